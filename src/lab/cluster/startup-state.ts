@@ -22,6 +22,7 @@ import { HOLD_SCRIPT, needsPreparation, type StartupStep } from "./steps.ts"
 const SHOWN_LINES_MAX = 5
 const SHOWN_LINE_MAX_CHARS = 300
 const SHOWN_COMMAND_MAX_CHARS = 120
+const ROUTER_ADVICE = ", which ends the router: run it in the foreground, as `bird -f`, or move it to `exec`"
 
 export interface ObservedWorkload {
   workload: LabWorkload
@@ -99,6 +100,11 @@ export async function lastLines({ client, view }: ObservedWorkload, more = 0): P
   return lines.filter((line) => line !== "").map((line) => withoutControls(line.slice(-SHOWN_LINE_MAX_CHARS)))
 }
 
+/** For a workload that has exited. A router must keep running. */
+export function hasDoneItsJob({ workload, view }: ObservedWorkload): boolean {
+  return view.exitCode === 0 && !workload.router
+}
+
 /** How the command of a workload has ended, and its output after that of `exec`. */
 export async function describeExit(observed: ObservedWorkload): Promise<{ text: string; lines: string[] }> {
   const { workload, view } = observed
@@ -108,8 +114,9 @@ export async function describeExit(observed: ObservedWorkload): Promise<{ text: 
   if (!hasFailed || view.exitCode === null) return { text: "it was stopped", lines: [] }
   const what = workload.image ? `image ${workload.image}` : `command ${commandText(workload.command)}`
   const reason = view.reason ? ` (${view.reason})` : ""
+  const advice = view.exitCode === 0 && workload.router ? ROUTER_ADVICE : ""
   return {
-    text: `${hasCommand(workload) ? what : "it"} exited with status ${view.exitCode}${reason}`,
+    text: `${hasCommand(workload) ? what : "it"} exited with status ${view.exitCode}${reason}${advice}`,
     lines: lines.slice(lines.findLastIndex((line) => line.startsWith(LAB_LOG_PREFIX)) + 1),
   }
 }

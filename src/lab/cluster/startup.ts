@@ -27,6 +27,7 @@ import {
   describeExit,
   EXEC_LOG_PREFIX,
   execLines,
+  hasDoneItsJob,
   lastLines,
   type ObservedWorkload,
   observeWorkloads,
@@ -83,7 +84,13 @@ async function finish(paths: LabPaths, observed: ObservedWorkload, timeoutMs: nu
     if (step.do === "workload-exec") await runExec(paths, observed, step, timeoutMs)
   // Read again: the commands may have added routes, or set links down.
   const steps = pendingSteps(observed).filter((step) => step.do !== "workload-exec")
-  for (const step of steps) if (step.do !== "workload-continue") applySetting(netns, step)
+  try {
+    for (const step of steps) if (step.do !== "workload-continue") applySetting(netns, step)
+  } catch (error) {
+    // The interfaces go with the command, whose end is the failure to report.
+    if (hasEnded(observed)) return
+    throw error
+  }
   if (workload.exec) new WorkloadDir(paths, workload.name).markExecDone(netns)
   if (!steps.some((step) => step.do === "workload-continue")) return
   await waitUntil(() => isStopped(view.pid!), STOP_TIMEOUT_MS)
@@ -153,11 +160,10 @@ async function runExec(
   throw new Error(withOutput(`exec[${at}] ${commandText(command)} ${outcome}`, own))
 }
 
-/** A command that ends with status 0 has done its job. */
 async function watchCommands(paths: LabPaths, watched: readonly ObservedWorkload[]): Promise<void> {
   const failures: Failure[] = []
   for (const ended of await Promise.all(watched.map((each) => earlyEnd(paths, each)))) {
-    if (!ended || ended.view.exitCode === 0) continue
+    if (!ended || hasDoneItsJob(ended)) continue
     const { text, lines } = await describeExit(ended)
     failures.push({ ...ended, text: withOutput(text, lines) })
   }

@@ -73,7 +73,8 @@ function checkQuotas({ tenants = [], networks, workloads }: Lab, report: Mistake
 function whyNotPublished(mapping: PortMapping, host: LabHost, workload: LabWorkload, lab: Lab): string | null {
   const { address } = mapping
   const own = bareIp(host.address)
-  if (address !== null && ![own, "::", bareIp(EGRESS_BRIDGE_ADDRESS)].includes(address) && !address.startsWith("127."))
+  const ofEveryNode = ["::", "::1", bareIp(EGRESS_BRIDGE_ADDRESS)]
+  if (address !== null && address !== own && !ofEveryNode.includes(address) && !address.startsWith("127."))
     return `not an address of ${host.name}: use ${own}, or leave the address out`
   const subnets = lab.networks.flatMap(({ name, subnets = [] }) => (workload.networks.includes(name) ? subnets : []))
   if (isIpv6Only(mapping) && !subnets.some(({ subnet }) => familyOf(subnet) === 6))

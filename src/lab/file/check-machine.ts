@@ -1,29 +1,51 @@
-/** Finds what this machine would refuse when it starts the workloads of a file: sysctls, programs and images. */
+/**
+ * Finds what this machine lacks for the workloads of a file: programs, the files that they read, and images. What makes a
+ * workload fail for certain is a mistake, and the rest a warning.
+ */
 import { posix } from "node:path"
 import type { MistakeReport } from "../../model/file/file-error.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
 import type { LabWorkload } from "../topology.ts"
 import type { Machine } from "./machine.ts"
-import type { WorkloadEntry } from "./schema.ts"
+import { simpleCommands } from "./shell-script.ts"
 
 /** Words that a shell does not look for in PATH. */
 const SHELL_WORDS = new Set(
-  `. alias bg break case cd command continue declare echo eval exec exit export false fg for function getopts hash if
-  jobs kill let local printf pwd read readonly return set shift source test time times trap true type ulimit umask
-  unalias unset until wait while`.split(/\s+/),
+  `: bg break command continue declare echo exec exit export false fg getopts hash jobs kill let local printf pwd read
+  readonly return set shift test time times trap true type ulimit umask unalias unset wait`.split(/\s+/),
 )
-/** One command of plain words, perhaps in the background. In any other script, a missing program may be no failure. */
-const SIMPLE_COMMAND = /^\s*(?:exec\s+)?([\w./][\w./+-]*)(?:[ \t][^;&|\n]*)?&?\s*$/
+/** They create no program or file that their arguments do not name. */
+const PLAIN_PROGRAMS = new Set(
+  `bridge cat chmod chown date echo export ip ip6tables iptables mkdir nft printf set sleep sysctl tc touch trap
+  ulimit umask`.split(/\s+/),
+)
+const PROGRAM = /^[\w./][\w./+-]*$/
+const RELATIVE_FILE = /^[\w.][\w./-]*\.\w+$/
+/** A command fails without the file that follows these words. */
+const READS_NEXT_WORD = /^(cat|sh|bash|python3?|node|perl|(bird|nginx) (.* )?-c|(nft|vtysh) (.* )?-f|.* <)$/
 /** Debian's packages for programs that routers run. */
-const PACKAGES: Record<string, string> = { bird: "bird2", birdc: "bird2", vtysh: "frr", watchfrr: "frr" }
+const PACKAGES: Record<string, string> = {
+  bird: "bird2",
+  birdc: "bird2",
+  vtysh: "frr",
+  watchfrr: "frr",
+  "frrinit.sh": "frr",
+}
 
-export function checkOnMachine(workload: LabWorkload, entry: WorkloadEntry, machine: Machine, report: MistakeReport) {
+interface Finding {
+  code: "lab_program_missing" | "lab_file_beside"
+  message: string
+  hint: string
+  failsCommand: boolean
+}
+
+export function checkOnMachine(workload: LabWorkload, machine: Machine, report: MistakeReport): void {
   const path = ["workloads", workload.name]
   const { exec = [], command, image } = workload
   for (const [at, each] of exec.entries())
     checkCommand([...path, "exec", at], each, exec.slice(0, at), workload, machine, report)
   if (image === undefined) checkCommand([...path, "command"], command, exec, workload, machine, report)
-  else checkImage([...path, "image"], entry.image ?? image, machine, report)
+  else checkImage([...path, "image"], image, machine, report)
 }
 
 function checkImage(path: Path, image: string, machine: Machine, report: MistakeReport): void {
@@ -37,42 +59,106 @@ function checkImage(path: Path, image: string, machine: Machine, report: Mistake
     })
 }
 
-/** `earlier`: the commands that the workload runs before this one. */
+/** `exec`: the commands that the workload runs before this one. */
 function checkCommand(
   path: Path,
   command: readonly string[],
-  earlier: readonly (readonly string[])[],
-  { env, files = [] }: LabWorkload,
+  exec: readonly (readonly string[])[],
+  workload: LabWorkload,
   machine: Machine,
   report: MistakeReport,
 ): void {
-  const isOwn = (file: string) => files.some(({ target }) => `${posix.resolve("/", file)}/`.startsWith(`${target}/`))
-  const words = command.flatMap((word) => word.split(/[\s;&|<>"'=]+/))
-  const beside = words.find((word) => /^[\w.][\w./-]*\.\w+$/.test(word) && !isOwn(word) && machine.isOnlyBeside(word))
-  const remedy = `add \`files: [${beside}:${posix.resolve("/", beside ?? "")}]\` to the workload`
-  const program = programOf(command)
-  const ownPath = env.findLast((pair) => pair.startsWith("PATH="))?.slice("PATH=".length)
-  const isProvided = (name: string) =>
-    mayCreate(earlier, name) || isOwn(name) || files.some(({ target }) => posix.basename(target) === name)
-  if (program !== null && !isProvided(program) && !machine.hasProgram(program, ownPath)) {
-    const known = PACKAGES[posix.basename(program)]
-    const install = known ? `install it (Debian: apt install ${known})` : "install it, or correct the name"
-    report.add(path, `this machine has no program ${program}: ${program === beside ? remedy : install}`)
-  } else if (beside !== undefined && !words.includes("cd")) {
-    const message = `${beside} is beside the lab's file, but commands start in the directory /`
-    report.warn(path, { code: "lab_file_beside", message, hint: remedy })
+  const scripts = exec.map(simpleCommands)
+  const earlier = exec.flat()
+  let isPredictable = scripts.every(({ commands, isComplete }) => isComplete && commands.every(isPlain))
+  for (const each of simpleCommands(command).commands) {
+    const { words } = each
+    const finding =
+      checkProgram(command, words[0]!, earlier, workload, machine) ?? checkArguments(words, earlier, workload, machine)
+    // A router without its daemon is of no use, even if its script continues.
+    const isCertain = finding?.failsCommand && isPredictable && (each.isDecisive || workload.router)
+    if (finding && isCertain) report.add(path, `${finding.message}: ${finding.hint}`)
+    else if (finding) report.warn(path, finding)
+    earlier.push(...words)
+    isPredictable &&= isPlain(each)
   }
 }
 
-/** Null if only running the command would tell. */
-function programOf(command: readonly string[]): string | null {
-  if (command.length !== 3 || command[0] !== "sh" || command[1] !== "-c") return command[0] ?? null
-  const program = SIMPLE_COMMAND.exec(command[2]!)?.[1]
-  return program === undefined || SHELL_WORDS.has(program) ? null : program
+function isPlain({ words }: { words: readonly string[] }): boolean {
+  return PLAIN_PROGRAMS.has(words[0]!)
 }
 
-/** Each node has a /run of its own, which the machine does not show. */
-function mayCreate(earlier: readonly (readonly string[])[], program: string): boolean {
-  if (program.includes("/")) return earlier.length > 0 || program.startsWith("/run/")
-  return earlier.flat().some((word) => word.includes(program) || /\b(install|mount)\b/.test(word))
+function checkArguments(words: readonly string[], earlier: readonly string[], workload: LabWorkload, machine: Machine) {
+  const at = words.findIndex((word, at) => at > 0 && isOnlyBeside(word, workload, machine) && !mayCreate(earlier, word))
+  if (at < 0) return null
+  const file = words[at]!
+  return besideFinding(file, posix.resolve("/", file), READS_NEXT_WORD.test(words.slice(0, at).join(" ")))
+}
+
+function isOnlyBeside(word: string, workload: LabWorkload, machine: Machine): boolean {
+  const isPath = RELATIVE_FILE.test(word) || word.startsWith("./")
+  return isPath && ownFile(workload, word) === undefined && machine.isOnlyBeside(word)
+}
+
+function besideFinding(file: string, target: string, failsCommand: boolean): Finding {
+  return {
+    code: "lab_file_beside",
+    message: `${file} is beside the lab's file, but commands start in the directory /`,
+    hint: `add \`files: [${file}:${target}]\` to the workload`,
+    failsCommand,
+  }
+}
+
+/** The innermost entry of `files` that has this path. */
+function ownFile({ files = [] }: LabWorkload, path: string) {
+  return files.findLast(({ target }) => `${posix.resolve("/", path)}/`.startsWith(`${target}/`))
+}
+
+/** `earlier`: the words of the commands that run before the program. */
+function checkProgram(
+  command: readonly string[],
+  program: string,
+  earlier: readonly string[],
+  workload: LabWorkload,
+  machine: Machine,
+): Finding | null {
+  const missing = { code: "lab_program_missing", failsCommand: true } as const
+  const isOfScript = program !== command[0]
+  if (isOfScript && (SHELL_WORDS.has(program) || !PROGRAM.test(program))) return null
+  if (mayCreate(earlier, program) || isOnlyKnownLater(program, earlier)) return null
+  const own = program.includes("/") ? ownFile(workload, program) : undefined
+  if (own) {
+    const source = own.source && posix.join(own.source, posix.relative(own.target, posix.resolve("/", program)))
+    if (!source || own.digest === null || machine.hasProgram(source, undefined)) return null
+    const message = `${program} is a copy of ${source}, which is not an executable file`
+    return { ...missing, message, hint: `correct the name, or run \`chmod +x ${source}\`` }
+  }
+  const ownPath = workload.env.findLast((pair) => pair.startsWith("PATH="))?.slice("PATH=".length)
+  if (machine.hasProgram(program, ownPath) || mayBeInFiles(program, workload, machine)) return null
+  if (isOnlyBeside(program, workload, machine))
+    return besideFinding(program, posix.resolve(program.includes("/") ? "/" : "/usr/local/bin", program), true)
+  return { ...missing, message: `this machine has no program ${program}`, hint: remedyFor(program) }
+}
+
+/** `files` may put it into a directory of PATH. */
+function mayBeInFiles(program: string, { files = [] }: LabWorkload, machine: Machine): boolean {
+  return files.some(({ source, target }) => {
+    return posix.basename(target) === program || (source && machine.hasProgram(posix.join(source, program), undefined))
+  })
+}
+
+function remedyFor(program: string): string {
+  if (/\s/.test(program))
+    return `each entry of a list is one argument: write [${program.split(/\s+/).join(", ")}], or leave out the brackets`
+  const known = PACKAGES[posix.basename(program)]
+  return known ? `install it (Debian: apt install ${known})` : "install it, or correct the name"
+}
+
+function mayCreate(earlier: readonly string[], file: string): boolean {
+  return earlier.some((word) => word.includes(posix.basename(file)) || /\b(install|mount)\b/.test(word))
+}
+
+/** Each node has a /run of its own, and earlier commands may wait until another workload has written the program. */
+function isOnlyKnownLater(program: string, earlier: readonly string[]): boolean {
+  return program.startsWith("/run/") || (earlier.length > 0 && /^\/(?!usr\/)/.test(program))
 }

@@ -1,14 +1,26 @@
 /** Resolves the `files` of a workload. */
 import { posix } from "node:path"
 import type { MistakeReport } from "../../model/file/file-error.ts"
+import type { Path } from "../../model/file/yaml-source.ts"
 import type { LabWorkloadFile } from "../topology.ts"
 import type { Machine } from "./machine.ts"
 import type { WorkloadEntry } from "./schema.ts"
 
 /** BIRD and FRR have their control sockets and pid files there. */
 const ROUTER_DIRECTORIES = ["/run/bird", "/run/frr"]
-/** ovl or the kernel provides them. */
-const RESERVED = /^\/((proc|sys|dev|run\/ovl|run\/netns)(\/|$)|(etc(\/(hosts|hostname|resolv\.conf))?|run)?$)/
+/** ovl or the kernel provides them, with all that is in them. */
+const RESERVED_TREES = ["/proc", "/sys", "/dev", "/run/ovl", "/run/netns"]
+/** ovl provides them, or no program starts without them. */
+const RESERVED_PATHS = [
+  ...["/", "/etc", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf", "/run", "/var/run"],
+  ...["/bin", "/lib", "/lib64", "/usr", "/usr/bin", "/usr/lib"],
+]
+
+/** An entry of `files`. `isDirectory` is null if its source was not read. */
+interface Placed extends LabWorkloadFile {
+  path: Path
+  isDirectory: boolean | null
+}
 
 /** A directory precedes what is in it. */
 export function resolveFiles(
@@ -17,32 +29,61 @@ export function resolveFiles(
   machine: Machine | undefined,
   report: MistakeReport,
 ): LabWorkloadFile[] {
-  const files = new Map<string, LabWorkloadFile>()
+  const byTarget = new Map<string, Placed>()
   for (const [at, text] of [entry.files ?? []].flat().entries()) {
     const path = ["workloads", name, "files", at]
-    const colon = text.lastIndexOf(":")
-    const [source, given] = [colon < 0 ? null : text.slice(0, colon), text.slice(colon + 1)]
-    const target = posix.resolve("/", given)
-    const malformed = whyMalformed(source, given) ?? (files.has(target) ? `${target} is named twice` : null)
-    if (malformed !== null) {
-      report.add(path, `${text}: ${malformed}`)
-      continue
-    }
-    const found = source === null ? null : report.validate(path, () => machine?.readSource(source) ?? null)
-    const isKnown = !entry.image && (source === null || found !== null)
-    const why = isKnown ? machine?.whyNotCoverable(target, found?.isDirectory ?? true) : null
-    if (why) report.add(path, why)
-    files.set(target, { target, source: found?.source ?? source, digest: found?.digest ?? null })
+    const file = readEntry(path, text, machine, report)
+    if (file && byTarget.has(file.target)) report.add(path, `${text}: ${file.target} is named twice`)
+    else if (file) byTarget.set(file.target, file)
   }
-  if (entry.router && !entry.image)
-    for (const target of ROUTER_DIRECTORIES) files.getOrInsert(target, { target, source: null, digest: null })
-  return [...files.values()].sort((a, b) => (a.target < b.target ? -1 : 1))
+  const placed = [...byTarget.values()].sort(compareTargets)
+  for (const file of placed) {
+    const why = machine && whyNotPlaced(file, placed, entry.image !== undefined, machine)
+    if (why) report.add(file.path, why)
+  }
+  const ofRouter = entry.router && !entry.image ? ROUTER_DIRECTORIES.filter((target) => !byTarget.has(target)) : []
+  return [
+    ...placed.map(({ target, source, digest }) => ({ target, source, digest })),
+    ...ofRouter.map((target) => ({ target, source: null, digest: null })),
+  ].sort(compareTargets)
+}
+
+function compareTargets(a: LabWorkloadFile, b: LabWorkloadFile): number {
+  return a.target < b.target ? -1 : 1
+}
+
+function readEntry(path: Path, text: string, machine: Machine | undefined, report: MistakeReport): Placed | null {
+  const colon = text.lastIndexOf(":")
+  const [source, given] = [colon < 0 ? null : text.slice(0, colon), text.slice(colon + 1)]
+  const malformed = whyMalformed(source, given)
+  if (malformed !== null) {
+    report.add(path, `${text}: ${malformed}`)
+    return null
+  }
+  const found = source === null ? null : report.validate(path, () => machine?.readSource(source) ?? null)
+  const isDirectory = source === null ? true : (found?.isDirectory ?? null)
+  // As with cp(1).
+  const target = posix.resolve(given, given.endsWith("/") && isDirectory === false ? posix.basename(source!) : "")
+  if (!RESERVED_PATHS.includes(target) && !RESERVED_TREES.some((tree) => `${target}/`.startsWith(`${tree}/`)))
+    return { path, target, source: found?.source ?? source, digest: found?.digest ?? null, isDirectory }
+  report.add(path, `${text}: ${target} cannot be replaced: choose another path`)
+  return null
 }
 
 function whyMalformed(source: string | null, target: string): string | null {
   if (source !== null && /^r[ow]$/.test(target)) return `leave out :${target}: the workload gets a copy`
   if (source === "" || !target.startsWith("/"))
     return "write SOURCE:/PATH, such as r1.conf:/etc/bird/bird.conf, or /PATH for an empty directory"
-  const path = posix.resolve(target)
-  return RESERVED.test(path) ? `${path} cannot be replaced: choose another path` : null
+  return null
+}
+
+/** An entry covers a path of the entry around it, else of the image or the machine. */
+function whyNotPlaced({ target, isDirectory }: Placed, all: readonly Placed[], hasImage: boolean, machine: Machine) {
+  if (isDirectory === null) return null
+  const outer = all.findLast((each) => target.startsWith(`${each.target}/`))
+  // Each node has a /run of its own.
+  if (!outer) return hasImage || target.startsWith("/run/") ? null : machine.whyNotCoverable(target, isDirectory)
+  if (outer.source === null || outer.isDirectory === null) return null
+  const why = machine.whyNotCoverable(posix.join(outer.source, posix.relative(outer.target, target)), isDirectory)
+  return why && `${target} is in the entry for ${outer.target}, and ${why}`
 }

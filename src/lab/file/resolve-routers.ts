@@ -52,6 +52,14 @@ export function addressAsRouter(file: LabFile, name: string, network: string, fa
   return address === undefined || isTaken(members, address) ? undefined : address
 }
 
+export function hasPublishedPorts(file: LabFile, network: string, report: MistakeReport): boolean {
+  return membersOf(file, network, report).some(publishesPorts)
+}
+
+function publishesPorts({ entry: { ports = [] } }: Member): boolean {
+  return ports.length > 0
+}
+
 function isRouter({ entry }: Member): boolean {
   return entry.router === true
 }
@@ -107,7 +115,7 @@ function routerDefaults(entry: NetworkEntry, members: readonly Member[]): Networ
 
 function needsEgress({ internal, services = {} }: NetworkEntry, members: readonly Member[]): boolean {
   const isPublished = Object.values(services).some(({ publish }) => publish !== undefined)
-  return internal === false || isPublished || members.some(({ entry }) => entry.ports?.length)
+  return internal === false || isPublished || members.some(publishesPorts)
 }
 
 /** For each family: the address that the file has for the router, else the last free one. */

@@ -42,7 +42,10 @@ export function resolveStartup(
   if (networks && !routes.some(isDefaultRoute)) routes.push(...routesByRouter(workload, networks))
   if (workload.publish.length > 0 && routes.some(isDefaultRoute))
     report.add([...path, "ports"], "a workload whose default route is a router cannot publish ports")
-  const sysctls = sysctlsOf([...path, "sysctls"], workload, entry, machine, report)
+  const isInternal = networks?.every(({ internal }) => internal)
+  const hasEgress = !isInternal && !routes.some((route) => isDefaultRoute(route) && !route.afterExec)
+  const interfaceCount = workload.networks.length + Number(hasEgress)
+  const sysctls = sysctlsOf([...path, "sysctls"], interfaceCount, entry, machine, report)
   const restart = restartOf([...path, "restart"], workload, entry, report)
   return {
     ...(routes.length > 0 && { routes }),
@@ -55,7 +58,7 @@ export function resolveStartup(
 /** Those of a router come first, so that the file's own win. */
 function sysctlsOf(
   path: Path,
-  { networks }: LabWorkload,
+  interfaceCount: number,
   entry: WorkloadEntry,
   machine: Machine | undefined,
   report: MistakeReport,
@@ -70,9 +73,8 @@ function sysctlsOf(
   if (pairs.length > SYSCTLS_PER_WORKLOAD_MAX) report.add(path, `must have at most ${SYSCTLS_PER_WORKLOAD_MAX} entries`)
   const failures = (pairs.length > 0 && machine?.trySysctls(Object.fromEntries(pairs))) || new Map<string, string>()
   for (const { given, key } of own) {
-    // The egress interface follows those of the networks.
     const index = Number(/^net\.\w+\.(?:conf|neigh)\.eth(\d+)\./.exec(key)?.[1] ?? 0)
-    const why = index > networks.length ? `the workload has no interface eth${index}` : failures.get(key)
+    const why = index >= Math.max(interfaceCount, 1) ? `the workload has no interface eth${index}` : failures.get(key)
     if (why) report.addForKey([...path, given], why)
   }
   // A kernel without IPv6 lacks one of a router's keys.

@@ -46,7 +46,7 @@ import { type AddressedLab, assignAddresses } from "../cluster/addresses.ts"
 import { checkOnMachine } from "./check-machine.ts"
 import type { Machine } from "./machine.ts"
 import { resolveFiles } from "./resolve-files.ts"
-import { addressAsRouter } from "./resolve-routers.ts"
+import { addressAsRouter, hasPublishedPorts } from "./resolve-routers.ts"
 import { commandOf, type FileNetwork, resolveStartup } from "./resolve-startup.ts"
 import { unknownName } from "./resolve-underlay.ts"
 import { interfaceEntry, type LabFile, type WorkloadEntry } from "./schema.ts"
@@ -54,7 +54,6 @@ import type { Path } from "../../model/file/yaml-source.ts"
 import { tenantIn } from "../tenants.ts"
 
 const GATEWAY = "the gateway"
-const FREE_THE_GATEWAY = "give the network `gateway: none`"
 
 /** The addresses of a network. */
 interface AddressSpace {
@@ -65,6 +64,8 @@ interface AddressSpace {
   taken: UniqueValues
   /** Null if the network itself is invalid, which `resolveNetworks` has reported. */
   settings: FileNetwork | null
+  /** A workload on it publishes ports. */
+  needsGateway: boolean
 }
 
 /** An address of a running lab that its topology does not have. `owner` is the name of the endpoint. */
@@ -81,17 +82,19 @@ export function resolveWorkloads(
   names: UniqueValues,
   { before, foreign, machine }: { before: Topology | null; foreign: readonly ForeignAddress[]; machine?: Machine },
 ): LabWorkload[] {
-  const spaces = new Map(networks.map((spec) => [spec.name, addressSpaceOf(spec)]))
+  const spaces = new Map(
+    networks.map((spec) => [spec.name, addressSpaceOf(spec, hasPublishedPorts(file, spec.name, report))]),
+  )
   const workloads = Object.entries(file.workloads ?? {}).map(([name, entry]) => {
     const workload = resolveWorkload(name, entry, { file, hosts, spaces, names, machine }, report)
-    if (machine) checkOnMachine(workload, entry, machine, report)
+    if (machine) checkOnMachine(workload, machine, report)
     return withTenant(workload, tenants, report)
   })
   for (const service of services)
     for (const vip of vipsOf(service))
       addressOf([...pathOfService(service), "vip"], vip, spaces.get(service.network), `service ${service.name}`, report)
   const published: { host: string; owner: string; mapping: PortMapping }[] = []
-  for (const workload of workloads) checkPorts(workload, networks, published, report)
+  for (const workload of workloads) checkPorts(workload, spaces, published, report)
   // Order of precedence: addresses in the file (already reserved), those of workloads outside the file, each workload's
   // current address, then free ones.
   const isNowFirst = ({ network, owner }: ForeignAddress, { name, networks: [first] }: LabWorkload) =>
@@ -122,7 +125,7 @@ function withTenant(workload: LabWorkload, tenants: Topology["tenants"], report:
   return tenant === undefined ? workload : { ...workload, tenant }
 }
 
-function addressSpaceOf(spec: NetworkSpec): AddressSpace {
+function addressSpaceOf(spec: NetworkSpec, needsGateway: boolean): AddressSpace {
   const taken = new UniqueValues()
   try {
     const requested = validateSubnets(spec)
@@ -136,9 +139,9 @@ function addressSpaceOf(spec: NetworkSpec): AddressSpace {
       ...networkSettings(spec, requested ?? withDefaultSubnet(spec)),
       subnets: requested?.subnets ?? [],
     }
-    return { spec, subnets, pools, taken, settings }
+    return { spec, subnets, pools, taken, settings, needsGateway }
   } catch {
-    return { spec, subnets: [], pools: [], taken, settings: null }
+    return { spec, subnets: [], pools: [], taken, settings: null, needsGateway }
   }
 }
 
@@ -308,9 +311,13 @@ function addressOf(
   const address = formatIp(ip)
   const other = space.taken.claim(address, owner)
   if (other === null) return address
-  const remedy = other === GATEWAY ? `: choose another address, or ${FREE_THE_GATEWAY}` : ""
+  const remedy = other === GATEWAY ? `: choose another address${gatewayAdvice(space)}` : ""
   report.add(path, `${text} is used by ${other} on ${space.spec.name}${remedy}`)
   return null
+}
+
+function gatewayAdvice({ needsGateway }: AddressSpace): string {
+  return needsGateway ? ", since published ports need the gateway" : ", or give the network `gateway: none`"
 }
 
 function whyOtherPrefix(text: string, { subnets }: AddressSpace): string | null {
@@ -357,8 +364,9 @@ function assignAddress(workload: LabWorkload, space: AddressSpace | undefined, r
   reportNoAddress(workload, space, report)
 }
 
-function reportNoAddress({ name }: LabWorkload, { spec, subnets }: AddressSpace, report: MistakeReport): void {
-  const remedy = subnets.some(({ gateway }) => gateway !== null) ? `, or ${FREE_THE_GATEWAY}` : ""
+function reportNoAddress({ name }: LabWorkload, space: AddressSpace, report: MistakeReport): void {
+  const { spec, subnets } = space
+  const remedy = subnets.some(({ gateway }) => gateway !== null) ? gatewayAdvice(space) : ""
   report.addForKey(["workloads", name], `network ${spec.name} has no free address: choose a larger subnet${remedy}`)
 }
 
@@ -373,14 +381,21 @@ function checkFurtherAddresses(lab: AddressedLab, spaces: ReadonlyMap<string, Ad
 
 function checkPorts(
   workload: LabWorkload,
-  networks: readonly NetworkSpec[],
+  spaces: ReadonlyMap<string, AddressSpace>,
   published: { host: string; owner: string; mapping: PortMapping }[],
   report: MistakeReport,
 ): void {
   const path = ["workloads", workload.name, "ports"]
-  const own = networks.filter((network) => workload.networks.includes(network.name))
-  if (workload.publish.length > 0 && own.length > 0 && own.every((network) => network.internal))
-    report.add(path, "a workload on internal networks only cannot publish ports")
+  const own = workload.networks.flatMap((network) => spaces.get(network) ?? [])
+  if (workload.publish.length > 0 && own.length > 0) {
+    if (own.every(({ spec }) => spec.internal))
+      report.add(path, "a workload on internal networks only cannot publish ports")
+    else if (own.every(({ settings }) => settings?.internal))
+      report.add(
+        path,
+        "a published port needs a network with ovl's gateway: leave out `gateway: none`, or add a network",
+      )
+  }
   workload.publish.forEach((text, at) => {
     const mapping = report.validate([...path, at], () => parsePortMapping(text))
     if (mapping === null) return

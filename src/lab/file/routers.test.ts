@@ -104,3 +104,28 @@ workloads:
     "workloads.pc.restart: must be a string, not a boolean: write `restart: on-failure`",
   ])
 })
+
+test.each([
+  ["{ internal: true }", "sysctls: { net.ipv4.conf.eth1.rp_filter: 0 }", "the workload has no interface eth1"],
+  [
+    "{ subnet: 10.1.0.0/24 }",
+    "routes: [default via 10.1.0.9], sysctls: { net.ipv4.conf.eth1.rp_filter: 0 }",
+    "the workload has no interface eth1",
+  ],
+  ["{ subnet: 10.1.0.0/24, gateway: none }", "ports: [8080:80]", "needs a network with ovl's gateway"],
+  [
+    "",
+    "router: true, ip: 10.1.0.1/24, ports: [8080:80]",
+    "choose another address, since published ports need the gateway",
+  ],
+])("on the network %s, a workload cannot have %s", (network, keys, reason) => {
+  const text = `name: lab\nnetworks: { lan: ${network} }\nworkloads: { a: { network: lan, ${keys} } }\n`
+  expect(mistakesOf(text)).toEqual([expect.stringContaining(reason)])
+})
+
+test.each(["127.0.0.1", "[::1]", "[::]"])("a port can be published at %s", (address) => {
+  const networks = 'networks: { lan: { subnet: [10.1.0.0/24, "fd00:1::/64"] } }'
+  expect(mistakesOf(`name: lab\n${networks}\nworkloads: { a: { network: lan, ports: ["${address}:81:80"] } }`)).toEqual(
+    [],
+  )
+})

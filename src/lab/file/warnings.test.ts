@@ -1,13 +1,17 @@
 /** The warnings of a lab's file, and its mistakes on this machine. */
 import { afterAll, expect, test } from "bun:test"
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
-import { tmpdir } from "node:os"
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { homedir, tmpdir } from "node:os"
 import { join } from "node:path"
 import { thisMachine } from "../workload/this-machine.ts"
 import { readLabFile } from "./read.ts"
 
 const folder = mkdtempSync(join(tmpdir(), "lab-"))
 writeFileSync(join(folder, "r1.conf"), "one")
+writeFileSync(join(folder, "run.sh"), "#!/bin/sh\n", { mode: 0o755 })
+for (const name of ["site", "broken"]) mkdirSync(join(folder, name))
+writeFileSync(join(folder, "site/index.html"), "")
+symlinkSync("moved", join(folder, "broken/link"))
 afterAll(() => rmSync(folder, { recursive: true }))
 
 function read(text: string) {
@@ -39,7 +43,7 @@ networks:
     services: { db: { port: 80 } }
 workloads:
   pc: { network: lan, routes: [default via 192.168.1.9] }
-  web: { network: dmz, exec: [cat r1.conf] }
+  web: { network: dmz, exec: [wc r1.conf] }
   db: { network: vault, labels: { tier: app } }
 `)
   expect(warnings).toEqual([
@@ -63,8 +67,25 @@ test.each([
   ["command: exec no-such-daemon -f, exec: [date]", "this machine has no program no-such-daemon"],
   ["command: [./r1.conf]", "add `files: [./r1.conf:/r1.conf]`"],
   ["files: r2.conf:/etc/a.conf", "did you mean r1.conf?"],
-  ["files: r1.conf:/usr", "/usr is a directory on this machine"],
+  ["files: r1.conf:/var", "/var is a directory on this machine"],
   ["files: r1.conf:/etc/passwd/a", "/etc/passwd is a file on this machine"],
+  ["command: echo 'a; b'; ip link set lo up && exec no-such-daemon", "this machine has no program no-such-daemon"],
+  ["command: set -e; no-such-daemon; sleep 9", "this machine has no program no-such-daemon"],
+  ["command: no-such-daemon start; sleep 9, router: true", "this machine has no program no-such-daemon"],
+  ['exec: "date 2>&1 | no-such-tool # a; b"', "this machine has no program no-such-tool"],
+  ["command: [date -u]", "write [date, -u], or leave out the brackets"],
+  ["command: run.sh", "add `files: [run.sh:/usr/local/bin/run.sh]`"],
+  ["command: cat r1.conf", "add `files: [r1.conf:/r1.conf]`"],
+  ["exec: [date, date < r1.conf]", "add `files: [r1.conf:/r1.conf]`"],
+  ["command: /start, files: r1.conf:/start", `chmod +x ${folder}/r1.conf`],
+  ["files: broken/link:/a", "broken/link is a link to moved, which does not exist"],
+  ["files: broken:/a", "broken/link is a link to moved, which does not exist"],
+  ["files: ~/no-such-source:/a", `no file ${homedir()}/no-such-source`],
+  ["files: [r1.conf:/a/b, r1.conf:/a]", `${folder}/r1.conf is a file`],
+  ["files: [site:/a, site:/a/index.html]", "site/index.html is a file"],
+  ["files: [site:/a, site:/a/index.html], image: box", "site/index.html is a file"],
+  ["files: /usr", "/usr cannot be replaced"],
+  ["files: /var/run", "/var/run cannot be replaced"],
 ])("this machine refuses %s", (keys, expected) => {
   expect(() => read(withKeys(keys))).toThrow(expected)
 })
@@ -74,10 +95,32 @@ test.each([
   "command: cd /tmp",
   "command: A=1 date",
   "command: [made], exec: [ln -s /bin/date /usr/local/bin/made]",
-  "command: [/opt/own/run], files: [r1.conf:/opt/own/run]",
+  "command: [/opt/own/run], files: [run.sh:/opt/own/run]",
+  "command: echo 'a; no-such-daemon'",
+  "command: which no-such-daemon && no-such-daemon",
+  "command: if test -e /a; then no-such-daemon; fi",
+  "command: 'f() { date; }; f'",
+  "command: PATH=/opt; no-such-daemon",
+  "command: cd /tmp; ./no-such-daemon",
+  "command: run.sh, files: run.sh:/usr/local/bin/",
+  "command: sleep 5; /tmp/made-by-another",
+  "files: [/var, r1.conf:/var/lib]",
   "exec: [cat r1.conf], files: [r1.conf:/r1.conf]",
 ])("what may work is accepted: %s", (keys) => {
   expect(read(withKeys(keys)).warnings).toEqual([])
+})
+
+test.each([
+  "command: no-such-daemon; sleep 9",
+  "exec: no-such-daemon &",
+  "command: no-such-daemon, exec: [sh -c date]",
+])("a missing program is a warning where the lab may run: %s", (keys) => {
+  expect(read(withKeys(keys)).warnings).toEqual(["f:4: lab_program_missing"])
+})
+
+test("a file is copied into a path that ends with a slash", () => {
+  const [{ files = [] } = {}] = read(withKeys("files: [r1.conf:/etc/none/, site:/www/]")).workloads
+  expect(files.map(({ target }) => target)).toEqual(["/etc/none/r1.conf", "/www"])
 })
 
 test("a changed source changes the workload", () => {

@@ -12,6 +12,11 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
     "name: [a\n",
     ["1:9 : invalid YAML: flow sequence in block collection must be sufficiently indented and end with a ]"],
   ],
+  [
+    "a tab, without its consequences",
+    "name: lab\nnodes:\n  n1:\n\trole: server\n    mtu: 1400\n  n2:\n",
+    ["4:1 : invalid YAML: tabs are not allowed as indentation"],
+  ],
   ["a tab", "name: lab\nnodes:\n\tn1:\n", ["3:1 : invalid YAML: tabs are not allowed as indentation"]],
   ["a no-break space", "name:\u00a0lab\nnodes:\n  n1:\n", ["1:6 : a no-break space (U+00A0): write a plain space"]],
   ["no name", "nodes: { n1: }\n", ["1:1 : name is missing: write `name: mine`"]],

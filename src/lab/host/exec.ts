@@ -7,9 +7,10 @@ import { OvlError } from "../../base/errors.ts"
 import { isMountPoint } from "../../linux/mounts.ts"
 import { execProgram } from "../../linux/exec.ts"
 import { selfCommand } from "../../linux/self-command.ts"
-import { tenantOf } from "../../model/tenant.ts"
+import { commandIn, tenantOf } from "../../model/tenant.ts"
 import type { WorkloadName } from "../../model/workload-name.ts"
 import { listedWorkloads } from "../cluster/observe.ts"
+import { describeExit, observeWorkloads } from "../cluster/startup-state.ts"
 import { ownName } from "../tenants.ts"
 import { hasContainer } from "../workload/container.ts"
 import { WorkloadDir } from "../workload/workload-dir.ts"
@@ -26,6 +27,7 @@ export async function execInLab(lab: string, name: string, argv: readonly string
   const paths = new LabPaths(lab)
   const workload = listHosts(paths).includes(name) ? undefined : await findWorkload(paths, name)
   if (!workload) return execInLabHost(lab, name, argv)
+  await refuseExited(paths, name)
   const task = new WorkloadDir(paths, name).loadTask()
   if (hasContainer(task)) {
     const { engine, env, name: container } = task.container
@@ -34,6 +36,18 @@ export async function execInLab(lab: string, name: string, argv: readonly string
   }
   const exec = ["exec", "--interactive", "--tenant", tenantOf(workload), ownName(workload)]
   return execInLabHost(lab, workload.host, ["ovl", ...exec, "--", ...argv])
+}
+
+/** The hints of `ovl exec` and of the engines name commands that do not work outside of the lab's hosts. */
+async function refuseExited(paths: LabPaths, name: string): Promise<void> {
+  const inFile = paths.loadTopology()?.workloads.filter((each) => each.name === name) ?? []
+  const [observed] = await observeWorkloads(paths, inFile).catch(() => [])
+  if (observed?.view.status !== "exited") return
+  const { workload } = observed
+  const logs = `ovl lab exec --name ${paths.lab} ${workload.host} -- ${commandIn(workload.tenant, `logs ${ownName(workload)}`)}`
+  throw new OvlError("workload_exited", `cannot enter ${name}: ${(await describeExit(observed)).text}`, {
+    hint: `\`ovl lab up\` with its file starts it again; \`${logs}\` has its output`,
+  })
 }
 
 /** One of the file, else one that was started by hand. */

@@ -20,6 +20,8 @@ export type ContainerTask = Required<StartTask>
 const ETC_FILES = ["/etc/hosts", "/etc/resolv.conf"]
 /** The machine's programs and libraries, for the container that holds the network. */
 const SYSTEM_DIRECTORIES = ["/usr", "/bin", "/lib", "/lib64"]
+const EMPTY_TAR_BYTES = 1_024
+const NOBODY = "65534"
 const FORWARDED_SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"] as const
 
 export function hasContainer(task: StartTask | null): task is ContainerTask {
@@ -43,7 +45,7 @@ export async function runContainer(saved: ContainerTask, dir: WorkloadDir): Prom
   const network =
     container.engine === "podman"
       ? ["--network", `ns:/proc/${process.pid}/ns/net`, "--hostname", name]
-      : ["--network", `container:${await startHolder(task, name)}`]
+      : ["--network", `container:${await startHolder(task, dir, name)}`]
   const args = [
     ...["run", "--rm", "--name", container.name, ...network, "--security-opt", "label=disable"],
     // FRR's daemons do not start without SYS_ADMIN.
@@ -62,20 +64,26 @@ export async function runContainer(saved: ContainerTask, dir: WorkloadDir): Prom
 }
 
 /**
- * Docker cannot join a namespace by its path, only that of another container's first process. That process runs the
- * machine's nsenter, so the image needs no program for it. Returns the container's name.
+ * Docker cannot join a namespace by its path, only that of another container's first process. That process is the
+ * machine's nsenter, in an empty image: the workload's image could run code with its privileges, by LD_PRELOAD. Returns
+ * the container's name.
  */
-async function startHolder(task: ContainerTask, name: string): Promise<string> {
+async function startHolder(task: ContainerTask, dir: WorkloadDir, name: string): Promise<string> {
   const holder = holderOf(task)
+  const call = (args: string[]) => callEngine(task.container.engine, args, task.container).error
+  const archive = join(dir.path, "empty.tar")
+  writeFileSync(archive, Buffer.alloc(EMPTY_TAR_BYTES))
   const args = [
-    ...["run", "--detach", "--rm", "--name", holder, "--hostname", name, "--network", "none", "--no-healthcheck"],
+    ...["run", "--detach", "--rm", "--name", holder, "--hostname", name, "--network", "none"],
     // To open the namespace of another process, and to enter it.
     ...["--pid", "host", "--cap-add", "SYS_PTRACE", "--cap-add", "SYS_ADMIN", "--security-opt", "apparmor=unconfined"],
-    ...["--security-opt", "label=disable", "--user", "0", "--entrypoint", "/usr/bin/nsenter"],
+    ...["--security-opt", "label=disable", "--entrypoint", "/usr/bin/nsenter"],
     ...SYSTEM_DIRECTORIES.filter(existsSync).flatMap((each) => ["--volume", `${each}:${each}:ro`]),
-    ...[task.workload.image!, `--net=/proc/${process.pid}/ns/net`, "/bin/sleep", "infinity"],
+    ...[holderImageOf(task), `--net=/proc/${process.pid}/ns/net`],
+    // The change of user drops the capabilities.
+    ...["--setuid", NOBODY, "--setgid", NOBODY, "/bin/sleep", "infinity"],
   ]
-  const { error } = callEngine(task.container.engine, args, task.container)
+  const error = call(["import", archive, holderImageOf(task)]) ?? call(args)
   const pid = error === null ? pidOf(task, holder) : 0
   const hasEntered = () => isProcessIn(pid, OWN_NETWORK)
   if (pid > 0) await waitUntil(() => hasEntered() || !existsSync(`/proc/${pid}`), ENGINE_TIMEOUT_MS)
@@ -87,6 +95,11 @@ async function startHolder(task: ContainerTask, name: string): Promise<string> {
 
 function holderOf({ container }: ContainerTask): string {
   return `${container.name}_network`
+}
+
+/** One for each workload, so that it goes with it. A container's name may be too long for a tag. */
+function holderImageOf({ container }: ContainerTask): string {
+  return `ovl-lab-network:${Bun.SHA256.hash(container.name, "hex").slice(0, 16)}`
 }
 
 /** 0 unless the container runs. */
@@ -108,6 +121,7 @@ export function removeContainers(task: ContainerTask): void {
     call("kill", ...names)
     call("rm", "--force", "--volumes", ...names)
   }
+  if (engine === "docker") call("image", "rm", holderImageOf(task))
 }
 
 /** Call on the machine, when the workloads that are not `kept` have ended: removes their containers and directories. */

@@ -5,6 +5,7 @@ import {
   readdirSync,
   readlinkSync,
   realpathSync,
+  rmSync,
   statSync,
   symlinkSync,
   writeFileSync,
@@ -46,6 +47,9 @@ export function mountOwnFiles(dir: WorkloadDir, files: readonly LabWorkloadFile[
     const path = join(parent, relative(existing, target))
     if (existing !== target) {
       if (!ownDevices.has(statSync(parent).dev)) ownDevices.add(mirrorDirectory(parent))
+      // A link to nothing would lead the mount point into the machine's file systems.
+      const first = join(parent, relative(existing, target).split("/")[0]!)
+      rmSync(first, { force: true })
       createMountPoint(path, isDirectory)
     }
     closeAfter(open(path, O_PATH), (at) => moveMount(tree, at))

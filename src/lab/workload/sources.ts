@@ -1,5 +1,15 @@
 /** Reads and copies the sources of a workload's `files`. Symbolic links are followed. */
-import { chmodSync, copyFileSync, mkdirSync, readdirSync, readFileSync, type Stats, statSync } from "node:fs"
+import {
+  chmodSync,
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  type Stats,
+  statSync,
+} from "node:fs"
 import { basename, dirname, join } from "node:path"
 import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { nearest } from "../../base/nearest.ts"
@@ -49,7 +59,7 @@ function listEntries(source: string): Entry[] {
   const entries: Entry[] = []
   let bytes = 0
   const visit = (path: string) => {
-    const stats = statSync(join(source, path))
+    const stats = statThroughLink(join(source, path))
     if (!stats.isFile() && !stats.isDirectory()) throw new Error(`${path || "it"} is neither a file nor a directory`)
     entries.push({ path, stats })
     if (stats.isFile()) bytes += stats.size
@@ -59,4 +69,10 @@ function listEntries(source: string): Entry[] {
   }
   visit("")
   return entries
+}
+
+function statThroughLink(path: string): Stats {
+  const link = existsSync(path) ? null : tryOr(null, () => readlinkSync(path))
+  if (link !== null) throw new Error(`${path} is a link to ${link}, which does not exist`)
+  return statSync(path)
 }

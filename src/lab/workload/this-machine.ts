@@ -1,5 +1,6 @@
 /** Answers the questions of a lab file's reader from this machine. Changes nothing. */
-import { existsSync, readdirSync, statSync, writeFileSync } from "node:fs"
+import { constants, existsSync, readdirSync, statSync, writeFileSync } from "node:fs"
+import { homedir } from "node:os"
 import { dirname, resolve } from "node:path"
 import { tryOr } from "../../base/errors.ts"
 import { nearest } from "../../base/nearest.ts"
@@ -12,8 +13,12 @@ import type { Machine } from "../file/machine.ts"
 import { engineWith, whyNoEngine } from "./engines.ts"
 import { readSource } from "./sources.ts"
 
+const READ_ONLY = "it cannot be set in a workload"
 /** Their modules may be loaded only when a node or a workload first needs them. */
-const KEYS_OF_MODULES = /^net\.(netfilter|bridge|mpls|sctp)\./
+const KEYS_OF_MODULES = /^net\.(netfilter|bridge)\./
+
+/** Nothing loads these modules on demand before a workload gets its sysctls. */
+const MODULES: Record<string, string> = { mpls: "mpls_router", sctp: "sctp" }
 
 /** `folder`: that of the lab's file. Without root, sysctls are only looked up, and engines are not asked. */
 export function thisMachine(folder: string, isRoot: boolean): Machine {
@@ -23,7 +28,8 @@ export function thisMachine(folder: string, isRoot: boolean): Machine {
   // The lab is started by root, whose PATH also has the directories sbin.
   const rootPath = [dirname(process.execPath), process.env.PATH, ...(isRoot ? [] : [DEFAULT_PATH])].join(":")
   return {
-    readSource: (path) => sources.getOrInsertComputed(path, () => readSource(resolve(folder, path))),
+    readSource: (path) =>
+      sources.getOrInsertComputed(path, () => readSource(resolve(folder, path.replace(/^~(?=\/|$)/, homedir)))),
     isOnlyBeside: (path) => existsSync(resolve(folder, path)) && !existsSync(resolve("/", path)),
     whyNotCoverable,
     hasProgram: (program, path = rootPath) =>
@@ -38,12 +44,13 @@ export function thisMachine(folder: string, isRoot: boolean): Machine {
 }
 
 function whyNotCoverable(target: string, isDirectory: boolean): string | null {
-  if (target.startsWith("/run/")) return null
   const existing = nearestExisting(target)
   const isFile = !statSync(existing).isDirectory()
   if (existing !== target) return isFile ? `${existing} is a file on this machine: choose another path` : null
-  if (isFile === isDirectory)
-    return `${target} is a ${isFile ? "file" : "directory"} on this machine: give it a source of that kind, or name ${isFile ? "another path" : `a file in it, ${target}/NAME`}`
+  if (isFile && isDirectory)
+    return `${target} is a file on this machine: give it a file as its source, or name another path`
+  if (!isFile && !isDirectory)
+    return `${target} is a directory on this machine: end the path with /, or with a file's name`
   return null
 }
 
@@ -63,16 +70,16 @@ function whyRefused(key: string, value: string, mayWrite: boolean): string | nul
   // Only the loopback interface exists here, and it has the same keys.
   const path = sysctlPath(key.replace(/^(net\.\w+\.(?:conf|neigh))\.eth\d+\./, "$1.lo."))
   if (KEYS_OF_MODULES.test(key) && !existsSync(dirname(path))) return null
-  if (!statSync(path, { throwIfNoEntry: false })?.isFile()) return `no such key in a workload${suggestion(key, path)}`
+  const stats = statSync(path, { throwIfNoEntry: false })
+  if (!stats?.isFile()) return `no such key in a workload${suggestion(key, path)}`
+  if (!(stats.mode & constants.S_IWUSR)) return READ_ONLY
   // Some keys of the modules are shared with the machine.
   if (!mayWrite || KEYS_OF_MODULES.test(key)) return null
   try {
     writeFileSync(path, value.trim())
     return null
   } catch (error) {
-    return isErrno(error, "EACCES", "EPERM")
-      ? "it cannot be set in a workload"
-      : `the kernel refuses the value ${value}`
+    return isErrno(error, "EACCES", "EPERM") ? READ_ONLY : `the kernel refuses the value ${value}`
   }
 }
 
@@ -81,6 +88,8 @@ function suggestion(key: string, path: string): string {
   const directory = nearestExisting(path)
   const parts = key.split(".")
   const at = directory.split("/").length - "/proc/sys".split("/").length
+  const module = at === 1 ? MODULES[parts[at]!] : undefined
+  if (module) return `: run \`modprobe ${module}\` on this machine`
   const known = tryOr([], () => readdirSync(directory))
   const meant = nearest(parts[at] ?? "", known)
   return meant ? `: did you mean ${parts.with(at, meant).join(".")}?` : ": `sysctl net` lists the keys"

@@ -61,8 +61,10 @@ export class YamlSource {
     const errors = "empty" in documents ? documents.errors : documents.flatMap((each) => each.errors)
     if (errors.length > 0) {
       const blank = unusualBlank(text)
+      // A tab makes the parser misread the lines around it.
+      const tabs = errors.filter(({ code }) => code === "TAB_AS_INDENT")
       if (blank !== null) this.mistakes.push({ ...blank, what: "" })
-      else for (const error of errors) this.#syntaxError(text, error)
+      else for (const error of tabs.length > 0 ? tabs : errors) this.#syntaxError(text, error)
       return null
     }
     // A separator at the end of a file begins an empty document.

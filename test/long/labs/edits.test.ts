@@ -91,6 +91,8 @@ describeAsRoot("a lab that is edited", () => {
   test.each([
     ["sysctls: { net.ipv4.ip_foward: 1 }", "did you mean net.ipv4.ip_forward?"],
     ["sysctls: { net.ipv4.ip_default_ttl: 999 }", "the kernel refuses the value 999"],
+    ["sysctls: { net.netfilter.nf_conntrack_max: 9 }", "it cannot be set in a workload"],
+    ["sysctls: { net.mpls.platform_lables: 9 }", "no such key in a workload"],
     ["exec: [no-such-tool --now]", "this machine has no program no-such-tool"],
     ["files: on.conf:/etc/a.conf", "did you mean one.conf?"],
     ["files: one.conf:/var/cache", "/var/cache is a directory on this machine"],
@@ -148,6 +150,28 @@ describeAsRoot("a lab that is edited", () => {
       LAB.replace("echo started; exec sleep 1000", "echo no; exit 3, restart: always"),
     )
     expect([status, stderr]).toEqual([1, expect.stringContaining("exited with status 3")])
+  })
+
+  test("commands that fail at once are named, not the routes that went with them", async () => {
+    const keys = "node: n1, network: west, files: /a, routes: [10.7.0.0/24 via 10.1.0.254], command: exit 3"
+    const failing = [1, 2, 3, 4, 5].map((at) => `  f${at}: { ${keys} }\n`)
+    const { stderr } = await up(LAB.replace("expect:", `${failing.join("")}expect:`))
+    expect([stderr, stderr.match(/exited with status 3/g)?.length]).toEqual([expect.any(String), 5])
+    expect(await output("f1", "true")).toMatch(/exited with status 3\nhint: `ovl lab up` with its file starts it/)
+  })
+
+  test("a router whose command goes to the background fails up and verify", async () => {
+    const { status, stderr } = await up(LAB.replace("files: two.conf", "command: sleep 1000 &\n    files: two.conf"))
+    const reason = expect.stringMatching(/r2: .*exited with status 0.*in the foreground/)
+    expect([status, stderr]).toEqual([1, reason])
+    expect(await machine.failures()).toContainEqual(reason)
+  })
+
+  test("a path that is a broken link on the machine creates nothing there", async () => {
+    machine.host.sh(`ln -s ${DIR}/sub/made ${DIR}/conf-link; mkdir ${DIR}/sub`)
+    expect(done(await up(LAB.replace("two.conf:/etc/none/app.conf", `two.conf:${DIR}/conf-link`)))).toBe("done")
+    expect(await output("r2", `cat ${DIR}/conf-link`)).toBe("two\n")
+    expect(machine.host.sh(`ls ${DIR}/sub; rm -r ${DIR}/sub ${DIR}/conf-link`)).toBe("")
   })
 
   test("a tenant's workload has files, lab exec and a kept log", async () => {

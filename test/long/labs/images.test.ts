@@ -78,6 +78,13 @@ for (const { engine, image, obstacle } of ENGINES)
       expect([inside.status, inside.stdout]).toEqual([4, expect.stringMatching(/10\.255\.0\.1.*10\.9\.0\.3/s)])
     })
 
+    if (engine === "docker")
+      test("the container that enters the network has nothing of the image, and keeps no capability", () => {
+        const pid = machine.host.run("docker inspect -f {{.State.Pid}} ovl-lab.images.web_network").trim()
+        expect(machine.host.sh(`ls /proc/${pid}/root`)).not.toContain("index.html")
+        expect(machine.host.sh(`cat /proc/${pid}/status`)).toMatch(/^CapPrm:\s0+$/m)
+      })
+
     test("a partition and a pause stop its answers", async () => {
       expect(done(await machine.ovl("lab", "partition", "pc", "web"))).toBe("done")
       expect(await page()).toBe("")
@@ -121,6 +128,7 @@ for (const { engine, image, obstacle } of ENGINES)
     test("down removes the containers", async () => {
       expect(done(await up())).toBe("done")
       expect(done(await machine.ovl("lab", "down"))).toBe("done")
+      expect(machine.host.run(`${engine} images -aq`).trim().split("\n")).toHaveLength(1)
       expect(containers()).toBe("")
     })
 

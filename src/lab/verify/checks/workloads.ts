@@ -11,7 +11,13 @@ import type { NetworkView } from "../../../model/network.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "../../../model/tunnel/addresses.ts"
 import { link, NetlinkSocket, type Route } from "../../../netlink/index.ts"
 import { routeState, sysctlOf } from "../../cluster/settings.ts"
-import { commandText, describeExit, type ObservedWorkload, pendingSteps } from "../../cluster/startup-state.ts"
+import {
+  commandText,
+  describeExit,
+  hasDoneItsJob,
+  type ObservedWorkload,
+  pendingSteps,
+} from "../../cluster/startup-state.ts"
 import { type Inside, readInside } from "../../host/inside.ts"
 import { hasCommand, routeWords, runsPrograms } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
@@ -58,7 +64,7 @@ async function checkExit(observed: ObservedWorkload, findings: Findings): Promis
   const { text, lines } = await describeExit(observed)
   const starter = observed.view.restarting ? "its restart policy" : "`ovl lab up`"
   const failure = `${[text, lines.join(" | ")].filter(Boolean).join(": ")}; ${starter} starts it again`
-  findings.expect(observed.view.exitCode === 0 && hasCommand(observed.workload), text, failure)
+  findings.expect(hasDoneItsJob(observed) && hasCommand(observed.workload), text, failure)
 }
 
 function checkStartup(observed: ObservedWorkload, findings: Findings): void {
