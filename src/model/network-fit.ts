@@ -25,7 +25,7 @@ export function checkMtuFits(mtu: number | undefined, nodes: Iterable<NodeRecord
 export function checkEgressClash(
   spec: Pick<NetworkSpec, "internal">,
   subnets: NetworkRecord["subnets"],
-  nodes: Iterable<NodeRecord>,
+  nodes: Iterable<Pick<NodeRecord, "name" | "state" | "egressSubnet">>,
 ): void {
   if (spec.internal) return
   const inPool = subnets.find(({ subnet }) => subnetsOverlap(parseSubnet(subnet), EGRESS_IPV6_POOL))

@@ -1,5 +1,9 @@
-/** Finds what endpoints that were created by hand hold of the addresses, MACs and ports of new workloads. Pure. */
-import { OvlError } from "../../base/errors.ts"
+/** Finds what a running lab holds of the addresses, MACs, ports and subnets of new workloads and networks. Pure. */
+import { messageOf, OvlError } from "../../base/errors.ts"
+import { validateSubnets } from "../../model/addresses/network-subnets.ts"
+import type { NetworkSpec } from "../../model/network.ts"
+import { checkEgressClash } from "../../model/network-fit.ts"
+import { networkSettings } from "../../model/network-settings.ts"
 import { mappingsOverlap, parsePortMapping, type PortMapping } from "../../model/port-mapping.ts"
 import type { WorkloadName } from "../../model/workload-name.ts"
 import { interfacesOf, type LabWorkload } from "../topology.ts"
@@ -10,6 +14,8 @@ export interface ObservedEndpoint extends WorkloadName {
   addresses?: readonly string[]
   mac?: string
   ports?: readonly PortMapping[]
+  /** That of its node's egress bridge, if it has an interface there. */
+  egressSubnet?: string | null
 }
 
 /** Errors: address_taken, mac_taken, port_taken (conflict). */
@@ -23,6 +29,21 @@ export function refuseConflicts(lab: string, runs: readonly LabWorkload[], forei
         hint: `choose another in the file, or remove ${endpoint.name} there`,
       })
     }
+}
+
+/** Errors: subnet_overlap (conflict). */
+export function refuseEgressClash(lab: string, spec: NetworkSpec, endpoints: readonly ObservedEndpoint[]): void {
+  const subnets = validateSubnets(spec)
+  if (!subnets) return
+  const settings = networkSettings(spec, subnets)
+  const nodes = endpoints.map(({ node, egressSubnet }) => ({ name: node, state: "member" as const, egressSubnet }))
+  try {
+    checkEgressClash(settings, settings.subnets, nodes)
+  } catch (error) {
+    throw new OvlError("subnet_overlap", `lab ${lab}: network ${spec.name}: ${messageOf(error)}`, {
+      hint: `choose another subnet, add \`internal: true\`, or run \`ovl lab down --name ${lab}\` first`,
+    })
+  }
 }
 
 function conflictOf(workload: LabWorkload, { network, node, addresses = [], mac, ports = [] }: ObservedEndpoint) {

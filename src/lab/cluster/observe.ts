@@ -3,7 +3,7 @@ import { vipsOf } from "../../model/services/settings.ts"
 import { nullIfNotFound } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import type { ObservedCluster } from "./plan.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
+import { bareIp, formatSubnet, subnetOfInterface } from "../../model/addresses/ip.ts"
 import type { ViewOf } from "../../model/resources.ts"
 import { ALL_TENANTS, qualifiedName } from "../../model/tenant.ts"
 import type { WorkloadView } from "../../model/workload.ts"
@@ -35,7 +35,7 @@ export async function observeCluster(clients: Clients, server: string): Promise<
     rules,
     routes,
     services: services.map((service) => ({ ...service, vips: vipsOf(service) })),
-    endpoints: endpoints.map(({ name, tenant, network, node, ip, ip6, mac, ports }) => {
+    endpoints: endpoints.map(({ name, tenant, network, node, ip, ip6, mac, ports, egress }) => {
       return {
         name,
         tenant,
@@ -43,6 +43,7 @@ export async function observeCluster(clients: Clients, server: string): Promise<
         node,
         mac,
         ports,
+        egressSubnet: egress && formatSubnet(subnetOfInterface(egress.ip)),
         addresses: [ip, ip6].flatMap((each) => (each === null ? [] : [bareIp(each)])),
       }
     }),

@@ -16,7 +16,7 @@ import {
   type Topology,
 } from "../topology.ts"
 import { assignAddresses, type UsedAddresses, usedAddresses } from "./addresses.ts"
-import { type ObservedEndpoint, refuseConflicts } from "./foreign-conflicts.ts"
+import { type ObservedEndpoint, refuseConflicts, refuseEgressClash } from "./foreign-conflicts.ts"
 import { type ObservedRoute, planRoutes, startsRelay } from "./plan-routes.ts"
 import { type ObservedRules, planRules } from "./plan-rules.ts"
 import { type ObservedService, planServices } from "./plan-services.ts"
@@ -120,7 +120,7 @@ function labDiffersError(lab: string, why: string, remedy?: string): OvlError {
 /**
  * Steps for tenants, networks, rules, routes, services and workloads, removals first. `gone`: the nodes that leave. Errors: lab_network_in_use (conflict)
  * if a network that must be removed or replaced has endpoints that do not belong to the lab; name_taken (conflict) if
- * a new workload would replace a running one that was created by hand; those of `refuseConflicts`.
+ * a new workload would replace a running one that was created by hand; those of `refuseConflicts` and `refuseEgressClash`.
  */
 export function planCluster(
   before: LabState | null,
@@ -141,6 +141,8 @@ export function planCluster(
   })
   const staying = foreignEndpoints(before, wanted, live).filter(({ node }) => !leaving.has(node))
   refuseConflicts(wanted.name, runs, staying)
+  const onStayingNodes = live.endpoints.filter(({ node }) => !leaving.has(node))
+  for (const spec of networks) refuseEgressClash(wanted.name, spec, onStayingNodes)
   const services = planServices(before, { ...wanted, workloads: complete }, live.services ?? [], outdated)
   const routes = planRoutes(before, wanted, live.routes ?? [], { outdated, leaving })
   const steps = [

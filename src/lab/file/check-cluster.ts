@@ -1,6 +1,6 @@
 /** Finds what the cluster of a lab would refuse: MTUs, subnets, published ports and what exceeds a tenant's quotas. */
 import { OvlError, tryOr } from "../../base/errors.ts"
-import { bareIp, familyOf, formatSubnet, subnetOfInterface, subnetsOverlap } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import { validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
 import type { MistakeReport } from "../../model/file/file-error.ts"
 import { checkEgressClash, checkMtuFits } from "../../model/network-fit.ts"
@@ -30,12 +30,8 @@ export function checkOnCluster(lab: Lab, report: MistakeReport): void {
 }
 
 function checkNetworks(lab: Lab, report: MistakeReport): void {
-  const egress = subnetOfInterface(EGRESS_BRIDGE_ADDRESS)
-  // A daemon chooses another subnet if its host is in this one.
-  const hasEgress = ({ address }: LabHost) => tryOr(false, () => !subnetsOverlap(subnetOfInterface(address), egress))
-  const nodes = lab.hosts.map((host) => {
-    return { ...nodeRecord(lab, host), ...(hasEgress(host) && { egressSubnet: formatSubnet(egress) }) }
-  })
+  // Without egress bridges: each daemon chooses a subnet that no network has. `planCluster` checks those that exist.
+  const nodes = lab.hosts.map((host) => nodeRecord(lab, host))
   for (const spec of lab.networks) {
     const path = ["networks", spec.name]
     const refuse = (key: string, remedy: string | null, check: () => void) => {

@@ -393,7 +393,7 @@ function checkPorts(
     else if (own.every(({ settings }) => settings?.internal))
       report.add(
         path,
-        "a published port needs a network with ovl's gateway: leave out `gateway: none`, or add a network",
+        "a published port needs a network with ovl's gateway, which a /31, `subnet: none` and `gateway: none` lack",
       )
   }
   workload.publish.forEach((text, at) => {

@@ -70,7 +70,7 @@ test.each([
   [LAN, "network: lan, ports: [10.9.9.9:80:80]", "not an address of n1: use 192.168.1.1"],
   [LAN, 'network: lan, ports: ["[::]:80:80"]', "no network with an IPv6 subnet"],
   ["lan: { mtu: 1500 }", "network: lan", "the largest that every node can carry is 1450"],
-  ["lan: { subnet: 172.18.5.0/24 }", "network: lan", "overlaps the egress bridge 172.18.0.0/16"],
+  ["lan: { subnet: 10.1.0.0/31 }", "network: lan, ports: [80:80]", "needs a network with ovl's gateway"],
   ["a: , lan: { subnet: 10.1.0.0/30 }", "networks: [a, lan]", "no free address: choose a larger subnet"],
 ])("mistake with %s and %s", (networks, keys, expected) => {
   const file = fileOf(networks, "pc: { network: lan }", `r: { ${keys} }`)
@@ -128,4 +128,8 @@ test.each(["127.0.0.1", "[::1]", "[::]"])("a port can be published at %s", (addr
   expect(mistakesOf(`name: lab\n${networks}\nworkloads: { a: { network: lan, ports: ["${address}:81:80"] } }`)).toEqual(
     [],
   )
+})
+
+test("a new lab may have the usual subnet of the egress bridge, which then takes another", () => {
+  expect(mistakesOf("name: lab\nnetworks: { lan: { subnet: 172.18.5.0/24 } }")).toEqual([])
 })

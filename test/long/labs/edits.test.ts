@@ -105,6 +105,13 @@ describeAsRoot("a lab that is edited", () => {
     expect(await workloads()).toBe(running)
   })
 
+  test("a subnet that the egress bridge has by now is refused, and replaces nothing", async () => {
+    const running = await workloads()
+    const { stderr } = await up(LAB.replace("lan: {", "new: { subnet: 172.18.5.0/24 }, lan: {").replace("started", "x"))
+    expect(stderr).toContain("network new: subnet 172.18.5.0/24: overlaps the egress bridge 172.18.0.0/16 of node n")
+    expect(await workloads()).toBe(running)
+  })
+
   test("a restart policy starts the command again with its files, and without exec", async () => {
     await machine.on("r1", "pkill -9 --ns $$ --nslist net -x sleep")
     const runs = async () => (await output("n1", "ovl logs r1")).match(/^runs with one$/gm)?.length
