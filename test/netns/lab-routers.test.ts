@@ -166,11 +166,11 @@ describeAsRoot("a lab with routers", () => {
   })
 
   test("a command that fails at once is named by up and by verify", async () => {
-    const broken = withWorkload("bad: { node: n1, network: west, command: echo starting; no-such-daemon }")
+    const broken = withWorkload("bad: { node: n1, network: west, command: echo starting; env no-such-daemon }")
     const failed = await up(
       broken.replace(/expect:.*/s, "expect: [pc does not reach bad, pc does not reach 10.2.0.99]"),
     )
-    const exit = "command `echo starting; no-such-daemon` exited with status 127"
+    const exit = "command `echo starting; env no-such-daemon` exited with status 127"
     expect([failed.status, failed.stderr]).toEqual([
       1,
       expect.stringContaining(`workload bad: ${exit}:\n    starting\n`),
