@@ -1,6 +1,7 @@
 /** Reads and sets the flags of a bridge port, like `bridge link`. */
 import {
   AF_BRIDGE,
+  IFLA_BRPORT_FLUSH,
   IFLA_BRPORT_GROUP_FWD_MASK,
   IFLA_BRPORT_ISOLATED,
   IFLA_BRPORT_LEARNING,
@@ -35,8 +36,11 @@ const ATTRIBUTES: Record<Flag, number> = {
 const FLAGS = Object.keys(ATTRIBUTES) as Flag[]
 const FLAG_OF = new Map(FLAGS.map((flag) => [ATTRIBUTES[flag], flag]))
 
-/** Changes the given flags of a port. EOPNOTSUPP if the interface is not a bridge port. */
-export function setPort(target: RequestTarget, index: number, flags: Partial<BridgePort>): void {
+/**
+ * Changes the given flags of a port. `flush` then deletes its learned FDB rows; static ones stay. EOPNOTSUPP if the
+ * interface is not a bridge port.
+ */
+export function setPort(target: RequestTarget, index: number, flags: Partial<BridgePort> & { flush?: boolean }): void {
   const writer = target.begin(RTM_SETLINK, 0)
   // `struct ifinfomsg`
   writer.u32(AF_BRIDGE)
@@ -49,6 +53,7 @@ export function setPort(target: RequestTarget, index: number, flags: Partial<Bri
     if (value !== undefined) writer.attributeU8(ATTRIBUTES[flag], value ? 1 : 0)
   }
   if (flags.groupFwdMask !== undefined) writer.attributeU16(IFLA_BRPORT_GROUP_FWD_MASK, flags.groupFwdMask)
+  if (flags.flush) writer.attributeBytes(IFLA_BRPORT_FLUSH, new Uint8Array())
   writer.endNest(nest)
   target.end()
 }

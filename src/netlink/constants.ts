@@ -125,6 +125,7 @@ export const IFLA_BR_VLAN_DEFAULT_PVID = 39
 export const IFLA_BRPORT_LEARNING = 8
 export const IFLA_BRPORT_UNICAST_FLOOD = 9
 export const IFLA_BRPORT_MODE = 4
+export const IFLA_BRPORT_FLUSH = 24
 export const IFLA_BRPORT_GROUP_FWD_MASK = 31
 export const IFLA_BRPORT_ISOLATED = 33
 export const IFLA_TUN_VNET_HDR = 5

@@ -188,6 +188,15 @@ describeAsRoot("changes by others in the kernel", () => {
   ]
   test.each(cases)("%s", (_, script, message) => harm(script(hidden), message))
 
+  test("a port that was learning for a moment, as a new one does, keeps no learned row", async () => {
+    const learned = "02:00:00:00:00:0d"
+    await harm(
+      `bridge -n ${hidden} link set dev vxlan1 learning on; bridge -n ${hidden} fdb add ${learned} dev vxlan1 master dynamic`,
+      "learning off",
+    )
+    expect(one.machine.run(`bridge -n ${hidden} fdb show`)).not.toContain(learned)
+  })
+
   test("a single element of the anti-spoofing sets, deleted or added by others", async () => {
     const { mac } = one.endpoint("w_n1")
     const places = [

@@ -58,7 +58,8 @@ export function request(batch: Batch, o: NetlinkOperation, index: number, descri
       return link.del(batch, o.name)
     case "port-set": {
       const { learning, flood, isolated, hairpin = false, groupFwdMask = 0 } = o
-      return link.setPort(batch, index, { learning, flood, isolated, hairpin, groupFwdMask })
+      // A port learns from the moment it joins a bridge, and those rows would stay for five minutes.
+      return link.setPort(batch, index, { learning, flood, isolated, hairpin, groupFwdMask, flush: !learning })
     }
     case "tbf-replace":
       return qdisc.replace(batch, { ...o, index })
