@@ -4,6 +4,7 @@ import type { Client } from "../client/client.ts"
 import type { KvClient } from "../client/kv.ts"
 import type { LabView } from "../lab/list.ts"
 import type { Plural } from "../model/resources.ts"
+import type { Command } from "./command.ts"
 import type { Runtime } from "./context.ts"
 import type { Io } from "./io/io.ts"
 import { runCommandLine } from "./command-line.ts"
@@ -131,4 +132,9 @@ export function callsOf(text: string): string[][] {
         .split(/\s+/)
         .slice(1),
     )
+}
+
+/** Its examples read or write the machine's files, or wait. test/long/labs/json-output.test.ts runs these commands. */
+export function needsRealHost({ path }: Command): boolean {
+  return ["lab", "install", "uninstall", "doctor", "wait", "snapshot", "backup", "leave", "ui"].includes(path[0]!)
 }

@@ -83,6 +83,7 @@ describeAsRoot("the health of members", () => {
     for (const node of [near, server]) node.ovl(`run -d --network red --name late-${node.name}`)
     for (const node of [near, server]) await healthBecomes(node, "web", "a passing, b critical")
     expect(serviceOf(near, "web")!.members[1]!.output).toContain("cannot answer the newer endpoints")
+    expect(near.try("service ls").stderr).toMatch(/^web: member b fails: .*cannot answer the newer endpoints/m)
     expect([await membersAt(WEB), await exchange()]).toEqual(["aaaa", before])
     expect([near, server].flatMap((node) => warningsOf(node, "service_host_silent"))).toEqual([])
     await far.resume()

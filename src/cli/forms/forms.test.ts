@@ -12,7 +12,7 @@ import { commandPage } from "../help/pages.ts"
 import type { Argument, Option } from "../option.ts"
 import { bindArguments } from "../parse/bind-arguments.ts"
 import { styleFor } from "../render/style.ts"
-import { callsOf, fakeRuntime, ovl } from "../testing.ts"
+import { callsOf, fakeRuntime, needsRealHost, ovl } from "../testing.ts"
 import type { KnownLabs } from "./lab.ts"
 import { withDeclaredPorts } from "./port.ts"
 import { readLine } from "./read-line.ts"
@@ -22,6 +22,7 @@ const FILES = {
   "broken.yml": "name: mine\nnodes: {n1: \n",
   "nameless.yaml": "nodes:\n",
   Labfile: "name: mine\n",
+  shop: "#!/bin/sh\n",
 }
 const LABS: KnownLabs = {
   names: () => ["mine", "n1", "piped"],
@@ -101,6 +102,9 @@ describe("a network", () => {
       expect(JSON.stringify(declared)).toContain("web.red")
       expect(await requestsOf("web", "--network", RED.id)).toEqual(declared)
       expect(await requestsOf("web.red", "--network", "red")).toEqual(declared)
+      if (!hasFixedCount(command)) return
+      const words = wordsFor(command)
+      expect(await meaning(command, ...words, "red")).toEqual(await meaning(command, ...words, "--network", "red"))
     },
   )
 
@@ -149,6 +153,8 @@ describe("a lab", () => {
       arguments: expect.objectContaining({ command: ["ip", "link"] }),
     })
     expect(await meaning("lab up", "--name", "second")).toEqual({ options: { name: ["second"] }, arguments: {} })
+    // A file that only happens to have the name.
+    expect((await meaning("lab down", "--name", "shop")).options).toEqual({ name: ["shop"] })
     expect((await meaning("lab up", "Labfile", "--name", "mine")).arguments).toEqual({ file: "Labfile" })
   })
 
@@ -217,11 +223,9 @@ function answering(answer: (method: string, ...args: unknown[]) => unknown): Cli
 }
 
 describe("--json", () => {
-  // Their examples read or write this machine's files, or wait.
-  const APART = /^(lab|install|uninstall|doctor|wait|snapshot|backup|leave|ui)\b/
   const daemon = answering((method) => (method === "list" ? [] : { ...ENDPOINT, ...RED }))
 
-  test.each(where((command) => !command.isStream && !APART.test(nameOf(command))))(
+  test.each(where((command) => !command.isStream && !needsRealHost(command)))(
     "each example of ovl %s prints one document, or an error",
     async (_, { path, examples }) => {
       const calls = examples.flatMap(({ line }) => callsOf(line))

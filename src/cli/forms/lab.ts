@@ -74,9 +74,10 @@ function isLab(word: string, labs: KnownLabs): boolean {
   return (names.includes(word) || looksLikeFile(word)) && !names.some((lab) => labs.members(lab).includes(word))
 }
 
-/** The name of a running lab wins over a file. */
+/** The name of a running lab wins over a file. A plain word stays a name unless its file is that of a lab. */
 async function nameFrom(word: string, io: Io, labs: KnownLabs): Promise<string> {
-  return labs.names().includes(word) || !isReadable(word, io) ? word : nameInFile(word, io)
+  if (labs.names().includes(word) || !isReadable(word, io)) return word
+  return looksLikeFile(word) ? nameInFile(word, io) : nameInFile(word, io).catch(() => word)
 }
 
 function isReadable(file: string, io: Io): boolean {

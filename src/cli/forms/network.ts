@@ -39,14 +39,17 @@ export function withDeclaredNetwork(command: Command, line: SplitLine): SplitLin
   const given = options.get("network")
   const at = wanted.findIndex(isNetwork)
   const hasFixedCount = wanted.every(({ takes = "one" }) => takes === "one")
-  if (command.options.network?.format === "network") {
-    if (!given && hasFixedCount && positionals.length === wanted.length + 1)
+  const isDeclared = command.options.network?.format === "network"
+  if (!given) {
+    const mayEndLine = hasFixedCount && (isDeclared || qualifiedKeyOf(command) !== undefined)
+    if (mayEndLine && positionals.length === wanted.length + 1)
       options.set("network", { name: "network", given: "--network", texts: [positionals.pop()!] })
-  } else if (given && at >= 0) {
+  } else if (isDeclared) return line
+  else if (at >= 0) {
     positionals.splice(at, 0, ...given.texts.flatMap((text) => text.split(",")))
     options.delete("network")
     if (hasFixedCount && positionals.length > wanted.length) throw secondNetwork(command)
-  } else if (given && given.texts.length > 1) throw secondNetwork(command)
+  } else if (given.texts.length > 1) throw secondNetwork(command)
   return { ...line, options, positionals }
 }
 
