@@ -82,6 +82,8 @@ export const PING_PAIR_INTERVAL_MAX_MS = 1_000
 export const PING_REQUESTS_PER_NODE_MAX = 16
 /** Longest wait for the reports of other nodes on a ping. */
 export const PING_ROUND_MAX_MS = 120_000
+/** The IP packet of ping(8), and the smallest that a trace sends. */
+export const PING_PACKET_BYTES = 84
 /** Captures that a node runs at the same time; each takes up to 64 MiB in the kernel, and twice that in its process. */
 export const CAPTURES_MAX = 8
 /** Bytes of a frame that a capture keeps: by default and at most all of a frame that the kernel has merged. */

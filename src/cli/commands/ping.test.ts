@@ -74,7 +74,9 @@ test("lost packets are listed, exit 1; with --json in both documents", async () 
 
 test("no reply, an unused address, and a node that does not answer", async () => {
   const shown = async (answer: PingView) => {
-    const { stdout, stderr } = await ovl(line("ping ns1 x"), { client: { pingLines: () => linesOf(answer) } })
+    const { stdout, stderr } = await ovl(line("ping ns1 x"), {
+      client: { pingLines: () => linesOf(answer), trace: () => Promise.reject(new Error("no leader")) },
+    })
     return `${stdout}${stderr.split("\n")[0]}`
   }
   const outside = { network: null, to: { name: null, node: null, ip: "203.0.113.1" } }
@@ -87,6 +89,29 @@ test("no reply, an unused address, and a node that does not answer", async () =>
   expect(await shown(view([], { problem: "node h1 does not answer" }))).toBe(
     "ns1 (10.65.10.2, h1) to ns3 (10.65.10.3, h2) on red\nnothing was sent: node h1 does not answer\novl: ping from ns1 to ns3: node h1 does not answer",
   )
+})
+
+test("after a total loss a trace names the cause, except with -q", async () => {
+  const hop = {
+    node: "h2",
+    at: "eth0",
+    ok: false,
+    detail: "ns3 has no route back",
+    code: "route_missing",
+    hint: "ip r",
+  }
+  const asked: unknown[] = []
+  const client = {
+    pingLines: () => linesOf(view(replies(null))),
+    trace: async (request: unknown) => asked.push(request) && { hops: [{ ...hop, ok: true }, hop] },
+  }
+  expect(await ovl(line("ping ns1 ns3"), { client })).toMatchObject({
+    status: 1,
+    stderr:
+      "ovl: ping from ns1 to ns3: the only packet was not answered: at eth0 on h2: ns3 has no route back\nhint: on h2: ip r\n",
+  })
+  expect((await ovl(line("ping -q ns1 ns3"), { client })).stderr).toContain("hint: `ovl trace ns1 10.65.10.3` shows")
+  expect(asked).toEqual([{ from: "ns1", to: "10.65.10.3", size: 84 }])
 })
 
 test("invalid arguments cause no request", async () => {

@@ -5,13 +5,16 @@ import {
   PING_INTERVAL_DEFAULT_MS,
   PING_INTERVAL_MAX_MS,
   PING_INTERVAL_MIN_MS,
+  PING_PACKET_BYTES,
   PING_PAIR_COUNT_MAX,
   PING_PAIR_INTERVAL_MAX_MS,
 } from "../../base/limits.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { PingReply, PingView } from "../../model/diagnostics/ping.ts"
+import type { TraceHop } from "../../model/diagnostics/trace.ts"
 import { defineCommand } from "../command.ts"
 import type { Context } from "../context.ts"
+import { withExitedWorkload } from "../exited-workload.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
 import { usageError } from "../usage-error.ts"
@@ -24,7 +27,7 @@ export const ping = defineCommand({
   path: ["ping"],
   task: "Inspect and troubleshoot",
   summary: "Ping from one workload to another, on any node",
-  details: `Sends the packets from FROM's own namespace, on its node, to another workload of the same network or behind a router, or to any address. If FROM runs on another node, the start takes up to 3 s. All packets together may take ${PING_DURATION_MAX_MS / 1_000} s. With --all-pairs, every workload of a network pings every other one. Exits 0 if every packet was answered, 1 if one was lost, 3 for an unknown name, 4 if the two workloads share no network and FROM has no route to TO by a router.`,
+  details: `Sends the packets from FROM's own namespace, on its node, to another workload of the same network or behind a router, or to any address. If FROM runs on another node, the start takes up to 3 s. All packets together may take ${PING_DURATION_MAX_MS / 1_000} s. With --all-pairs, every workload of a network pings every other one. If no packet from FROM is answered, a trace names the cause; -q leaves that out. Exits 0 if every packet was answered, 1 if one was lost, 3 for an unknown name, 4 if the two workloads share no network and FROM has no route to TO by a router.`,
   examples: [
     { what: "Between two workloads", line: "ovl ping namespace_01 namespace_03" },
     { what: "To an address outside", line: "ovl ping -c 1 namespace_01 203.0.113.1" },
@@ -87,7 +90,10 @@ export const ping = defineCommand({
         throw usageError("argument_unexpected", "ping: --all-pairs takes a network and no names", ALL_PAIRS_CALL)
       return pingNetwork(context, network)
     }
-    if (from !== undefined && to !== undefined) return pingOne(context, from, to)
+    if (from !== undefined && to !== undefined)
+      return pingOne(context, from, to).catch(async (error) => {
+        throw await withExitedWorkload(error, context, [from, to])
+      })
     const missing = from === undefined ? "FROM and TO are" : "TO is"
     throw usageError("argument_missing", `ping: ${missing} missing`, `ovl ping FROM TO, or ${ALL_PAIRS_CALL}`)
   },
@@ -109,7 +115,7 @@ async function pingOne(context: PingContext, from: string, to: string): Promise<
       `at most ${PING_DURATION_MAX_MS / 1_000} s: ask for fewer with -c, or a shorter time between them with -i`,
     )
   const client = await context.client()
-  const { packetsLost, pingHeading, pingSum, replyText } = await import("../render/ping.ts")
+  const { isUnexplained, packetsLost, pingHeading, pingSum, replyText } = await import("../render/ping.ts")
   const { json } = context.settings
   let view: PingView | null = null
   const shown = new Set<number>()
@@ -130,9 +136,19 @@ async function pingOne(context: PingContext, from: string, to: string): Promise<
     for (const reply of view.replies) show(reply)
     context.writeLine(pingSum(view, context.style))
   }
-  const lost = packetsLost(view)
+  const lost = packetsLost(view, isUnexplained(view) ? await brokenHopOf(context, view) : undefined)
   if (lost !== null) context.reportError(lost)
   return lost?.exitStatus ?? 0
+}
+
+/** Undefined if the trace fails or sees no broken hop: the result of the ping stands without it. */
+async function brokenHopOf(context: PingContext, { from, to }: PingView): Promise<TraceHop | undefined> {
+  if (context.settings.quiet) return undefined
+  const client = await context.client()
+  const traced = client.trace({ from: from.name, to: to.ip, size: PING_PACKET_BYTES })
+  const view = await withProgress(context, traced, "tracing the lost packets").catch(() => null)
+  const hop = view?.hops.find(({ ok }) => !ok)
+  return hop?.code === "trace_silent" ? undefined : hop
 }
 
 async function pingNetwork(context: PingContext, network: string): Promise<number> {

@@ -1,13 +1,13 @@
 import { OvlError } from "../../base/errors.ts"
-import { PORT_MAX } from "../../base/limits.ts"
+import { PING_PACKET_BYTES, PORT_MAX } from "../../base/limits.ts"
+import { remedyOf } from "../../model/diagnostics/broken-hop.ts"
 import type { TraceHop, TraceRequest } from "../../model/diagnostics/trace.ts"
 import { defineCommand } from "../command.ts"
+import { withExitedWorkload } from "../exited-workload.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
 import { type Column, table } from "../render/text.ts"
 import { usageError } from "../usage-error.ts"
-
-const SIZE_MIN_BYTES = 84
 
 export const trace = defineCommand({
   path: ["trace"],
@@ -47,7 +47,7 @@ export const trace = defineCommand({
       kind: "integer",
       value: "BYTES",
       config: NO_CONFIG_KEY,
-      min: SIZE_MIN_BYTES,
+      min: PING_PACKET_BYTES,
       max: 65_535,
       description: "Size of the large packet (default: the network's MTU)",
     },
@@ -66,7 +66,10 @@ export const trace = defineCommand({
       throw usageError("options_conflict", "trace: --port and --size exclude each other", "give one of them")
     const called = port === undefined ? {} : parsePort(port)
     const client = await context.client()
-    const view = await withProgress(context, client.trace({ from, to, ...called, size, network }), "tracing")
+    const traced = client.trace({ from, to, ...called, size, network })
+    const view = await withProgress(context, traced, "tracing").catch(async (error) => {
+      throw await withExitedWorkload(error, context, [from, to])
+    })
     context.writeResult(view, () => table(COLUMNS, view.hops).replace(/^broken.*/m, (line) => context.style.bad(line)))
     if (!context.settings.json)
       for (const { node, detail, hint } of view.warnings)
@@ -98,11 +101,11 @@ const COLUMNS: readonly Column<TraceHop>[] = [
   { title: "DETAIL", text: ({ detail }) => detail },
 ]
 
-function traceBroken(from: string, to: string, { node, at, detail, code, hint }: TraceHop): OvlError {
+function traceBroken(from: string, to: string, hop: TraceHop): OvlError {
+  const { node, at, detail, code } = hop
   const result = code === "trace_silent" ? `cannot follow the path from ${from} to ${to}` : `${from} cannot reach ${to}`
   const message = `trace: ${result}: ${at} on ${node}: ${detail} (${code})`
-  // The commands of a lab run on the machine, not on one of its hosts. A rule is added on any node.
-  const options = { hint: code === "lab_fault" || code === "rule_missing" ? `${hint}` : `on ${node}: ${hint}` }
+  const options = { hint: remedyOf(hop) }
   if (code === "no_shared_network") return new OvlError(code, message, options)
   return new OvlError("trace_broken", message, options)
 }

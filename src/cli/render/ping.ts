@@ -1,7 +1,9 @@
 /** The output of `ovl ping`: a line per reply and a summary, or a table of all pairs; and the error for lost packets. */
 import { OvlError } from "../../base/errors.ts"
+import { hopText, remedyOf } from "../../model/diagnostics/broken-hop.ts"
 import type { PingNetworkView, PingPairView, PingReply, PingView } from "../../model/diagnostics/ping.ts"
 import { isAnswered } from "../../model/diagnostics/ping-statistics.ts"
+import type { TraceHop } from "../../model/diagnostics/trace.ts"
 import { explainedPath } from "../../model/tunnel/usage.ts"
 import type { Style } from "./style.ts"
 import { plural, escapeControls } from "./text.ts"
@@ -37,13 +39,19 @@ function msText(ms: number): string {
   return ms < 1 ? ms.toFixed(3) : ms < 10 ? ms.toFixed(2) : ms < 100 ? ms.toFixed(1) : String(Math.round(ms))
 }
 
-/** Null if every packet was answered. */
-export function packetsLost(view: PingView): OvlError | null {
+/** Whether all packets were lost, and neither a rule nor a lab's fault explains that. */
+export function isUnexplained(view: PingView): boolean {
+  return view.received === 0 && view.problem === null && !view.fault && !isRefused(view)
+}
+
+/** Null if every packet was answered. `broken` is the hop at which a trace has lost its packet. */
+export function packetsLost(view: PingView, broken?: TraceHop): OvlError | null {
   if (isAnswered(view)) return null
   const { from, to, problem } = view
   const name = to.name ?? to.ip
   const why = problem ?? (isRefused(view) ? view.verdict!.detail : withFault(lostText(view), view))
-  return new OvlError("packets_lost", `ping from ${from.name} to ${name}: ${why}`, { hint: hintFor(view) })
+  const message = `ping from ${from.name} to ${name}: ${why}${broken ? `: ${hopText(broken)}` : ""}`
+  return new OvlError("packets_lost", message, { hint: (broken && remedyOf(broken)) ?? hintFor(view) })
 }
 
 function withFault(text: string, { fault }: PingView): string {
@@ -75,7 +83,6 @@ function numbersText(numbers: readonly number[]): string {
   return runs.map(([first, last]) => (first === last ? String(first) : `${first}-${last}`)).join(", ")
 }
 
-/** A ping sees no cause but a rule and a lab's fault, so it leaves the others to a trace. */
 function hintFor({ network, from, to, problem, path, verdict, fault }: PingView): string {
   if (problem !== null)
     return "check the state of the node with `ovl node ls`, and of the endpoint with `ovl endpoint inspect`"

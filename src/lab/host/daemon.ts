@@ -15,7 +15,7 @@ import { OvlError, tryOr } from "../../base/errors.ts"
 import { POLL_MS, READY_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import { type Client, createClient } from "../../client/client.ts"
 import { close, O_PATH, open } from "../../linux/libc.ts"
-import { kill, pidAlive, processStartTime, SIGKILL, SIGTERM } from "../../linux/process.ts"
+import { isStopped, kill, pidAlive, processStartTime, SIGKILL, SIGTERM } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { HOST_MARKER_FILE, HOST_RUN_DIR, hostMarker, type LabPaths } from "../paths.ts"
 import { waitUntil } from "../wait-until.ts"
@@ -144,6 +144,15 @@ function hostRoot(lab: string, host: string, pid: number): string | null {
     close(fd)
   }
   return null
+}
+
+/** A daemon that a signal has stopped accepts requests, and lets each run into its timeout. Errors: lab_node_down. */
+export function requireAwakeDaemon(paths: LabPaths, host: string): void {
+  const pid = daemonPid(paths, host)
+  if (pid === null || !isStopped(pid)) return
+  throw new OvlError("lab_node_down", `the daemon of ${host} is stopped`, {
+    hint: `\`kill -CONT ${pid}\` continues it`,
+  })
 }
 
 /** API client of the host's daemon. Errors: lab_node_down. */

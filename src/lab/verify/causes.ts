@@ -1,10 +1,10 @@
 /** Asks the trace of the sender's node why a packet of a check was lost. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
+import { hopText, remedyOf } from "../../model/diagnostics/broken-hop.ts"
 import type { TraceHop, TraceProtocol, TraceRequest } from "../../model/diagnostics/trace.ts"
 import { commandIn, tenantOf } from "../../model/tenant.ts"
 import { TRACE_TIMEOUT_MS, TRACES_AT_ONCE_MAX, TRACES_WAITING_MAX } from "../limits.ts"
-import { isStopped } from "../../linux/process.ts"
-import { daemonPid } from "../host/daemon.ts"
+import { requireAwakeDaemon } from "../host/daemon.ts"
 import type { LabPaths } from "../paths.ts"
 import { ownName } from "../tenants.ts"
 import type { LabWorkload } from "../topology.ts"
@@ -53,8 +53,7 @@ export class Tracer {
     try {
       const hop = await traced
       if (hop.ok) return { text: `${command} finds no broken hop: ${hop.detail}`, hop: null }
-      const where = hop.code === "lab_fault" || hop.code === "rule_missing" ? "" : `on ${hop.node}: `
-      return { text: `at ${hop.at} on ${hop.node}: ${hop.detail}${hop.hint ? ` (${where}${hop.hint})` : ""}`, hop }
+      return { text: `${hopText(hop)}${hop.hint ? ` (${remedyOf(hop)})` : ""}`, hop }
     } catch (error) {
       return { text: `${command} fails: ${asOvlError(error).message}`, hop: null }
     } finally {
@@ -72,8 +71,7 @@ export class Tracer {
   }
 
   async #trace({ host, wanted }: Sender, request: TraceRequest): Promise<TraceHop> {
-    const pid = daemonPid(this.#paths, host.name)
-    if (pid !== null && isStopped(pid)) throw new OvlError("probe_failed", `the daemon of ${host.name} is stopped`)
+    requireAwakeDaemon(this.#paths, host.name)
     const view = await within(TRACE_TIMEOUT_MS, host.client.of(tenantOf(wanted)).trace(request))
     if (!view) throw new OvlError("probe_failed", "it takes too long")
     return view.hops.find(({ ok }) => !ok) ?? view.hops.at(-1)!

@@ -2,7 +2,7 @@
 import { plainHosts } from "../sites/site.ts"
 import type { RouteView } from "../../model/routing/route.ts"
 import type { RuleView } from "../../model/rules/rule.ts"
-import { OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import { BRIDGE_NAME, hiddenNamespace, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import { addressesOf, type Egress, type EndpointView } from "../../model/endpoint.ts"
@@ -91,7 +91,9 @@ export interface VerifyContext {
 
 /** Errors: lab_node_down, and lab_incomplete if a workload of the topology is missing. */
 export async function loadVerifyContext(paths: LabPaths, topology: Topology): Promise<VerifyContext> {
-  const [hosts, observed] = await Promise.all([loadHosts(paths, topology), observeWorkloads(paths, topology.workloads)])
+  const faults = loadFaults(paths)
+  const hosts = await loadHosts(paths, topology, faults)
+  const observed = await observeWorkloads(paths, topology.workloads)
   const workloads = topology.workloads
     .filter((wanted) => !observed.some(({ workload, view }) => workload === wanted && view.status === "exited"))
     .map((wanted) => workloadOf(wanted, hosts))
@@ -100,7 +102,7 @@ export async function loadVerifyContext(paths: LabPaths, topology: Topology): Pr
   }
   return {
     topology,
-    faults: loadFaults(paths),
+    faults,
     tracer: new Tracer(paths),
     hosts,
     services: hosts[0]!.services,
@@ -149,20 +151,20 @@ type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints" | "rules" | "r
 
 /**
  * Reads each node's view. A node that cannot reach a leader cannot list cluster objects, so those are taken from
- * another node.
+ * another node. `faults` are those that are set now: unlike those of `topology`, they include that of a `link down`.
  */
-async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedHost[]> {
-  const informed = new Set(hostsWithLeader(topology, topology.faults ?? []).map((host) => host.name))
+async function loadHosts(paths: LabPaths, topology: Topology, faults: readonly Fault[]): Promise<VerifiedHost[]> {
+  const informed = new Set(hostsWithLeader(topology, faults).map((host) => host.name))
   const first = topology.hosts.find((host) => informed.has(host.name))
-  const common = first && (await listClusterObjects(clientOf(paths, first.name)))
+  const common = first && (await askNode(first.name, listClusterObjects(clientOf(paths, first.name))))
   return Promise.all(
     topology.hosts.map(async (wanted) => {
       const { name, address, site = topology.outside.name } = wanted
       const client = clientOf(paths, name)
       const isCutOff = common !== undefined && !informed.has(name)
       const [status, clusterObjects] = await Promise.all([
-        client.status(),
-        isCutOff ? asSeenFrom(name, common) : listClusterObjects(client),
+        askNode(name, client.status()),
+        isCutOff ? asSeenFrom(name, common) : askNode(name, listClusterObjects(client)),
       ])
       const pathInside = (path: string) => pathInsideHost(paths, name, path)
       return {
@@ -179,6 +181,13 @@ async function loadHosts(paths: LabPaths, topology: Topology): Promise<VerifiedH
       }
     }),
   )
+}
+
+/** Names the node in the error of a request. Its hint is dropped: that is for a command on the node. */
+function askNode<T>(node: string, request: Promise<T>): Promise<T> {
+  return request.catch((cause) => {
+    throw new OvlError("lab_node_down", `node ${node}: ${messageOf(cause)}`, { cause })
+  })
 }
 
 async function listClusterObjects(client: Client): Promise<ClusterObjects> {
@@ -212,6 +221,11 @@ export function networkPeers(context: VerifyContext, from: VerifiedWorkload): Ve
 /** Whether no fault is between the two. */
 export function areInTouch({ topology }: VerifyContext, from: VerifiedWorkload, to: VerifiedWorkload): boolean {
   return areConnected(topology, from.host.name, to.host.name) && areConnected(topology, from.name, to.name)
+}
+
+/** The workloads that have exited with an error or by a signal. */
+export function crashedWorkloads({ observed }: VerifyContext): LabWorkload[] {
+  return observed.filter(({ view }) => view.status === "exited" && view.exitCode !== 0).map(({ workload }) => workload)
 }
 
 export function isPaused({ observed }: VerifyContext, name: string): boolean {

@@ -1,6 +1,7 @@
 /** `ovl lab verify`: runs all checks on a lab that is up. Changes nothing. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { type LabCheck, type LabVerify, runChecks } from "./check.ts"
+import { requireAwakeDaemon } from "../host/daemon.ts"
 import { lockLab } from "../lock.ts"
 import { LabPaths } from "../paths.ts"
 import { resolveLabName } from "../list.ts"
@@ -53,6 +54,7 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
   try {
     progress.step("reading the state of the nodes")
     const topology = topologyOf(paths)
+    for (const { name } of topology.hosts) requireAwakeDaemon(paths, name)
     await waitForCluster(paths, topology)
     const context = await loadSettledContext(paths, topology)
     using _hosts = await openResponders(context, [...context.hosts, ...context.plainHosts, context.outside])
@@ -75,7 +77,11 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
     add(await runChecks(untriedChecks(context)))
     if (topology.expect.length > 0) checks.push(...(await settleExpectations(context, progress)))
   } catch (error) {
-    add([{ name: "the lab is complete", ok: false, detail: asOvlError(error).message }])
+    const { message, hint } = asOvlError(error)
+    add([
+      { name: "the lab is complete", ok: false, detail: hint ? `${message} (${hint})` : message },
+      { name: "the remaining checks and expectations", ok: true, detail: "", unknown: "not tried" },
+    ])
   }
   return checks
 }

@@ -42,6 +42,24 @@ workloads:
 expect: [m3 reaches m2 tcp 80, m1 reaches m3, s1 does not reach s2]
 `
 
+const CRASHING = `name: crashing
+nodes: { n1: , n2: }
+networks: { west: { subnet: 10.1.0.0/24 }, east: { subnet: 10.2.0.0/24 }, lan: }
+workloads:
+  pc1: { node: n1, network: west }
+  pc2: { node: n1, network: east }
+  gw: { node: n1, networks: [west, east], router: true, command: sleep 1d, exec: [iptables -A FORWARD -p tcp -j DROP] }
+  web: { node: n1, network: lan, ports: ["8080:80"], command: sleep 1d }
+  m1: { node: n1, network: lan }
+  m2: { node: n2, network: lan }
+expect:
+  - pc1 does not reach pc2 tcp 22
+  - outside reaches n1 tcp 8080
+  - outside reaches n2 tcp 8080
+  - outside reaches m1
+  - m1 reaches m2
+`
+
 const OSPF = join(import.meta.dir, "../../../labs/ospf.yaml")
 
 let machine: LabCommands
@@ -91,7 +109,10 @@ describeAsRoot("verify and ping name causes", () => {
       expect(cases.map(([name]) => name)).toEqual([...checks.keys()])
       expect(cases).toContainEqual(["pc1 reaches lost", "failure", detail])
 
+      expect(await ping("n1", "pc1 lost")).toMatch(/lost has no route back to 10.1.0.10\nhint: on n1: ip .* route /)
+
       await up(ROUTED.replace("ip_forward: 1", "ip_forward: 0"))
+      expect(await ping("n1", "pc1 pc2")).toMatch(/gw .*ip_forward is 0\nhint: on n1: .*ip_forward=1/)
       const { status, stdout } = await machine.ovl("lab", "verify", FILE)
       expect([status, stdout]).toEqual([7, expect.stringMatching(/^FAIL +pc1 reaches pc2: .*gw .*ip_forward is 0/m)])
 
@@ -144,7 +165,52 @@ describeAsRoot("verify and ping name causes", () => {
         expect.stringMatching(/^m2: is paused/),
         expect.stringMatching(/^m3 reaches m2 tcp 80: m2 is paused/),
       ])
-      expect(await ping("n1", "m1 m3")).toMatch(/hint: `ovl trace m1 10.30.0.\d+` shows/)
+      expect(await ping("n1", "m1 m3")).toMatch(/not answered: at eth0 on n2: /)
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "packets of hosts, and workloads that have crashed",
+    async () => {
+      await up(CRASHING)
+      expect(await machine.failures()).toEqual([
+        expect.stringMatching(/^outside reaches n2 tcp 8080: .*: the file publishes no tcp 8080 on n2$/),
+        expect.stringMatching(/^outside reaches m1: .*: outside is on no network of m1, and no route leads there$/),
+      ])
+
+      expect(done(await machine.on("n1", "ovl kill gw web"))).toBe("done")
+      await machine.on("n1", "while ovl endpoint ls | grep -E '^(gw|web)'; do sleep 0.1; done")
+      const checks = await verify()
+      expect(checks.get("outside reaches n1 tcp 8080")!.detail).toBe("web has exited")
+      expect(checks.get("pc1 does not reach pc2 tcp 22")!.unknown).toBe("a router may be the reason: gw has exited")
+      expect([...checks.keys()]).toContain("lan: all pairs reach each other (without exited web)")
+      for (const command of ["ping m2 web", "trace web m2"]) {
+        const { status, stderr } = await machine.on("n2", `ovl ${command}`)
+        expect([status, stderr]).toEqual([3, expect.stringMatching(/web has exited on n1 .*\nhint: .*ovl start web/)])
+      }
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "a node that is cut off, and a daemon that is stopped",
+    async () => {
+      await up(TRIO)
+      await lab("link down n1 n2")
+      const cut = await verify()
+      expect(cut.get("m1 reaches m3")?.detail).toContain("lost by a fault of the lab: n1 and n2: down")
+      expect(cut.get("m3 reaches m2 tcp 80")).toMatchObject({ ok: true })
+      await lab("heal")
+
+      const signal = (name: string) =>
+        machine.run(["sh", "-c", `kill -${name} $(ovl lab ls | awk '$2 == "n2" { print $3 }')`])
+      await signal("STOP")
+      await verify("--junit", REPORT).finally(() => signal("CONT"))
+      expect(await report()).toEqual([
+        ["the lab is complete", "failure", expect.stringMatching(/^the daemon of n2 is stopped \(`kill -CONT \d+`/)],
+        ["the remaining checks and expectations", "skipped", "not tried"],
+      ])
     },
     TIMEOUT_MS,
   )

@@ -37,14 +37,9 @@ export const labVerify = defineCommand({
     const result = await (junit === undefined
       ? verify()
       : (await import("../../lab/junit-file.ts")).withJunitFile(junit, name, verify))
-    context.writeResult(
-      result,
-      () => `
-${totalsLine(result, style)}
-`,
-    )
-    if (settings.json) return result.failed > 0 ? DEGRADED : 0
+    context.writeResult(result, () => `\n${totalsLine(result, style)}\n`)
     if (result.failed > 0) return DEGRADED
+    if (settings.json) return 0
     const { LabPaths } = await import("../../../lab/paths.ts")
     const topology = new LabPaths(result.lab).loadTopology()
     if (topology) context.notice(await tryNext(topology, io.programName(), true))

@@ -22,7 +22,8 @@ import { familiesOf, isPaused, type VerifiedWorkload, type VerifyContext } from 
 import { groupMac, udpFrame } from "../frames.ts"
 import { ping } from "../ping.ts"
 import { askByUdp, ECHO_PORT, openTestListeners, readGreeting, type TestListener } from "../test-listeners.ts"
-import { askDespiteFaults, faultsThatSilence } from "./faults.ts"
+import { askDespiteFaults, crashedRouters, faultsThatSilence } from "./faults.ts"
+import { causeOfHostLoss } from "./host-losses.ts"
 import { checkPathKind } from "./paths.ts"
 import { checkServiceReach, memberListeners, membersIn } from "./services.ts"
 import {
@@ -88,8 +89,12 @@ async function checkExpectation(context: Round, expectation: Expectation, findin
     const findCause = (to: string) => traceLoss(context, expectation, from, { address: to, owners: [] })
     await checkServiceReach(context, from.netns, expectation, findings, findCause)
   }
-  const faults = expectation.holds ? [] : faultsThatSilence(context, from, receiversOf(context, expectation))
+  if (expectation.holds) return
+  const receivers = receiversOf(context, expectation)
+  const faults = faultsThatSilence(context, from, receivers)
   if (faults.length > 0) findings.unknown(`a fault may be the reason: ${faults.map(faultText).join("; ")}`)
+  for (const router of crashedRouters(context, from, receivers))
+    findings.unknown(`a router may be the reason: ${router} has exited`)
 }
 
 function receiversOf(context: Round, expectation: ReachExpectation | HearExpectation): Participant[] {
@@ -154,6 +159,7 @@ async function checkEachFamily(
   findings: Findings,
 ): Promise<void> {
   const { from, to } = expectation
+  const sender = participant(context, from)
   const byFamily = Map.groupBy(targets, ({ address }) => familyOf(address))
   const shared = sharedFamilies(context, expectation)
   const required = shared.length > 0 && expectation.port === null ? shared : [byFamily.has(4) ? 4 : 6]
@@ -163,8 +169,10 @@ async function checkEachFamily(
     const { isReached, fact } = await attemptAny(context, expectation, own)
     if (isReached) findings.pass(fact)
     else if (required.includes(family))
-      await findings.lost(fact, () =>
-        traceLoss(context, expectation, participant(context, from), own[0]!, own.length > 1),
+      await findings.lost(fact, async () =>
+        sender.workload
+          ? traceLoss(context, expectation, sender, own[0]!, own.length > 1)
+          : causeOfHostLoss(context, expectation, own[0]!),
       )
     else
       findings.unknown(

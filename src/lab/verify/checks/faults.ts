@@ -10,7 +10,7 @@ import { clientOf } from "../../host/daemon.ts"
 import type { LabPaths } from "../../paths.ts"
 import { areConnected, cutBy, hostsWithLeader, type Topology } from "../../topology.ts"
 import type { Check, LabCheck } from "../check.ts"
-import { areInTouch, type VerifyContext, withEgressWorkloads } from "../context.ts"
+import { areInTouch, crashedWorkloads, type VerifyContext, withEgressWorkloads } from "../context.ts"
 import { isOnOneNetwork } from "../dead-ends.ts"
 import type { Participant } from "./targets.ts"
 
@@ -56,9 +56,13 @@ function pairsAcrossFaults(context: VerifyContext, network?: string): string[] {
   )
 }
 
-/** The end of the name of a check that leaves out such pairs. */
+/** The end of the name of a check that leaves out such pairs, or workloads that have crashed. */
 export function besideFaults(context: VerifyContext, network?: string): string {
-  return pairsAcrossFaults(context, network).length === 0 ? "" : " (not across faults)"
+  const crashed = crashedWorkloads(context).filter(
+    ({ networks }) => network === undefined || networks.includes(network),
+  )
+  const without = crashed.length === 0 ? "" : ` (without exited ${listOf(crashed.map(({ name }) => name))})`
+  return pairsAcrossFaults(context, network).length === 0 ? without : `${without} (not across faults)`
 }
 
 /** A check without a result for each part of the lab that a fault keeps the derived checks from. */
@@ -88,9 +92,7 @@ export function untriedChecks(context: VerifyContext): Check[] {
 
 /** The faults of commands that may be why nothing passes between two participants of an expectation. */
 export function faultsThatSilence(context: VerifyContext, from: Participant, to: readonly Participant[]): Fault[] {
-  const isDirect =
-    to.length > 0 && to.every(({ workload }) => workload && from.workload && isOnOneNetwork(from.workload, workload))
-  const routers = isDirect ? [] : context.workloads.filter(({ endpoints }) => endpoints.length > 1)
+  const routers = isDirect(from, to) ? [] : context.workloads.filter(({ endpoints }) => endpoints.length > 1)
   const way = [from, ...to].flatMap(({ name, workload }) => (workload ? [name, workload.host.name] : name))
   way.push(...routers.flatMap(({ name, host }) => [name, host.name]))
   return context.faults.filter((fault) => {
@@ -98,6 +100,16 @@ export function faultsThatSilence(context: VerifyContext, from: Participant, to:
     const cut = cutBy(context.topology, [fault])
     return way.some((a) => way.some((b) => isHost(context, a) === isHost(context, b) && !areConnected(cut, a, b)))
   })
+}
+
+/** The crashed routers that may be why nothing passes between them. */
+export function crashedRouters(context: VerifyContext, from: Participant, to: readonly Participant[]): string[] {
+  if (!from.workload || isDirect(from, to)) return []
+  return crashedWorkloads(context).flatMap(({ name, networks }) => (networks.length > 1 ? name : []))
+}
+
+function isDirect({ workload: sender }: Participant, to: readonly Participant[]): boolean {
+  return to.length > 0 && to.every(({ workload }) => workload && sender && isOnOneNetwork(sender, workload))
 }
 
 function isHost({ topology }: VerifyContext, name: string): boolean {

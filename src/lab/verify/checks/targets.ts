@@ -148,20 +148,19 @@ export function listenersFor(context: VerifyContext, expectation: Expectation): 
   )
 }
 
-/** The workload and its port behind a published port of a node. */
+/** The workload and its port behind a published port of a node. Throws for a workload that has exited. */
 export function publishedPort(
-  { topology, workloads }: VerifyContext,
+  context: VerifyContext,
   owner: Participant,
   wanted: { protocol: "tcp" | "udp"; number: number },
 ): { workload: VerifiedWorkload; port: number } | null {
   if (owner.workload) return null
-  for (const { name, host, publish } of topology.workloads) {
+  for (const { name, host, publish } of context.topology.workloads) {
     if (host !== owner.name) continue
     for (const mapping of publish.map(parsePortMapping)) {
       const offset = wanted.number - mapping.hostPort
       if (mapping.protocol !== wanted.protocol || offset < 0 || offset >= mapping.count) continue
-      const workload = workloads.find((each) => each.name === name)
-      if (workload) return { workload, port: mapping.port + offset }
+      return { workload: participant(context, name).workload!, port: mapping.port + offset }
     }
   }
   return null

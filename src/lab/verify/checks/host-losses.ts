@@ -1,0 +1,49 @@
+/** Why a packet of a host was lost. A trace begins at a workload, so the cause has to follow from the lab's file. */
+import type { ReachExpectation } from "../../expectation.ts"
+import { dropsAll, faultText } from "../../faults/fault.ts"
+import { isForwardedTo, mayLeave, siteOf } from "../../sites/reach.ts"
+import { onePort } from "../../sites/site.ts"
+import { areConnected, cutBy } from "../../topology.ts"
+import type { VerifyContext } from "../context.ts"
+import { ECHO_PORT } from "../test-listeners.ts"
+import { type Participant, publishedPort, type Target } from "./targets.ts"
+
+/** Null if the file shows no obstacle. */
+export function causeOfHostLoss(
+  context: VerifyContext,
+  expectation: ReachExpectation,
+  { owners: [owner, ...others] }: Target,
+): { text: string } | null {
+  if (!owner || others.length > 0) return null
+  const text = owner.workload
+    ? obstacleToWorkload(context, expectation, owner)
+    : obstacleToHost(context, expectation, owner)
+  return text === null ? null : { text }
+}
+
+function obstacleToWorkload({ hosts }: VerifyContext, { from }: ReachExpectation, to: Participant): string | null {
+  const { routes, endpoints } = hosts[0]!
+  const mayHaveWay = routes.length > 0 || endpoints.some(({ host }) => host !== undefined)
+  return mayHaveWay ? null : `${from} is on no network of ${to.name}, and no route leads there`
+}
+
+function obstacleToHost(context: VerifyContext, { from, port }: ReachExpectation, to: Participant): string | null {
+  const { topology, faults, services } = context
+  const fault = faults.find((each) => dropsAll(each) && !areConnected(cutBy(topology, [each]), from, to.name))
+  if (fault) return `lost by a fault of the lab: ${faultText(fault)}`
+
+  const { protocol, number } = port ?? { protocol: "udp", number: ECHO_PORT }
+  const [traffic, words] = [onePort(protocol, number), `${protocol} ${number}`]
+  const [source, target] = [siteOf(topology, from), siteOf(topology, to.name)]
+  const node = topology.hosts.find(({ name }) => name === to.name)
+  if (source !== target) {
+    if (source && !mayLeave(source, traffic)) return `site ${source.name} does not let ${words} out`
+    if (target && !(node && isForwardedTo(node, traffic)))
+      return `the router of site ${target.name} does not forward ${words} to ${to.name}`
+  }
+
+  if (!node || !port || publishedPort(context, to, port)) return null
+  const ofServices = services.flatMap(({ publish }) => publish)
+  const isService = ofServices.some((each) => each.protocol === protocol && each.hostPort === number)
+  return isService ? null : `the file publishes no ${words} on ${to.name}`
+}
