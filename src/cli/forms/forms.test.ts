@@ -158,6 +158,16 @@ describe("a lab", () => {
     expect((await meaning("lab up", "Labfile", "--name", "mine")).arguments).toEqual({ file: "Labfile" })
   })
 
+  test("OVL_NAME replaces the name in a file, as it does for lab up", async () => {
+    const { io } = fakeRuntime({ files: FILES, env: { OVL_NAME: "job-7" } }, {})
+    const nameIn = async (...words: string[]) =>
+      (await readLine(commandAt(["lab", "down"])!, words, io, LABS)).options.get("name")?.texts
+    expect(await nameIn("/labs/mine.yaml")).toEqual(["job-7"])
+    expect(await nameIn("--name", "/labs/mine.yaml")).toEqual(["job-7"])
+    expect(await nameIn("/labs/mine.yaml", "--name", "second")).toEqual(["second"])
+    expect(await nameIn("mine")).toEqual(["mine"])
+  })
+
   test("a copy of a file, two labs, a missing file and one without a name", async () => {
     expect((await meaning("lab down", "/labs/mine.yaml", "--name", "second")).options).toEqual({ name: ["second"] })
     await expect(meaning("lab down", "mine", "--name", "piped")).rejects.toMatchObject({ code: "options_conflict" })

@@ -8,6 +8,7 @@ import { type Command, invocationOf, nameOf } from "../command.ts"
 import type { Io } from "../io/io.ts"
 import { readInput, sourceName } from "../io/read-input.ts"
 import { withSampleHint } from "../lab/samples.ts"
+import { variableOf } from "../option.ts"
 import type { SplitLine } from "../parse/split-line.ts"
 import { usageError } from "../usage-error.ts"
 
@@ -84,6 +85,7 @@ function isReadable(file: string, io: Io): boolean {
   return file === "-" || tryOr(false, () => io.readFile(file, 1) !== undefined)
 }
 
+/** The name that `lab up FILE` gives the lab: the variable of `--name` replaces that in the file. */
 async function nameInFile(file: string, io: Io): Promise<string> {
   let bytes: Uint8Array
   try {
@@ -93,7 +95,7 @@ async function nameInFile(file: string, io: Io): Promise<string> {
   }
   const { labNameOf } = await import("../../lab/file/lab-name.ts")
   const name = labNameOf(decodeTextFile(sourceName(file), bytes, () => {}))
-  if (name !== null) return name
+  if (name !== null) return io.env[variableOf("name")] || name
   throw new OvlError("lab_file_invalid", `${sourceName(file)} has no lab's name`, {
     hint: "choose the lab with --name; `ovl lab ls` lists the names",
   })
