@@ -1,6 +1,5 @@
 /** A workload that has exited has no endpoint, so a command that wants one does not find its name. */
 import { OvlError } from "../base/errors.ts"
-import { commandIn } from "../model/tenant.ts"
 import type { Context } from "./context.ts"
 
 /** Adds that cause to an `endpoint_not_found` about one of `names`. Returns any other error as it is. */
@@ -16,6 +15,7 @@ export async function withExitedWorkload(
   const exited = list?.workloads.find(({ name, status }) => name === missing && status === "exited")
   if (!exited) return error
   const { name, node, tenant, exitCode } = exited
+  const { commandIn } = await import("../model/tenant.ts")
   const status = exitCode === null ? "" : ` with status ${exitCode}`
   return new OvlError(error.code, `${error.message}: workload ${name} has exited on ${node}${status}`, {
     hint: `\`${commandIn(tenant, `start ${name} --node ${node}`)}\` starts it again`,
