@@ -242,9 +242,13 @@ describeAsRoot("verify detects", () => {
 
   test("a node that is down", async () => {
     await machine.on("swarm-02", "kill -9 $(cat /run/ovl/ovl.pid)")
-    const [only = "", ...others] = await verify()
-    expect(others).toEqual([])
-    expect(only).toContain("the daemon of swarm-02 does not run")
+    const { status, stdout } = await machine.ovl("lab", "verify")
+    expect([status, ...stdout.split("\n").slice(0, 3)]).toEqual([
+      7,
+      expect.stringMatching(/^FAIL .*the daemon of swarm-02 does not run \(`ovl lab up` starts it again\)$/),
+      "?     the remaining checks and expectations: not tried",
+      "",
+    ])
   })
 })
 
@@ -289,11 +293,12 @@ expect: [a reaches b, all of both reach each other]
     const { status, stdout } = await machine.ovl("lab", "verify")
     expect([status, ...stdout.split("\n").filter((line) => /^(FAIL|\?|lab)/.test(line))]).toEqual([
       7,
+      "?     egress neighbours are apart: not tried: a beside b, c, d",
       expect.stringMatching(/^FAIL +both: pairs in IPv6: .*a to b \(fd00:7::9\): no reply, but there is one in IPv4/),
       expect.stringMatching(/^\? +six: pairs in IPv6: .*no reply, and d has a firewall/),
       expect.stringMatching(/^FAIL +a reaches b: a to fd00:7::9: no reply: .*the policy of chain INPUT .* drops/),
       expect.stringMatching(/^FAIL +all of both reach each other: .*a to fd00:7::9: no reply/),
-      expect.stringMatching(/ 3 failed, 1 unknown$/),
+      expect.stringMatching(/ 3 failed, 2 unknown$/),
     ])
   })
 
@@ -303,7 +308,8 @@ expect: [a reaches b, all of both reach each other]
     expect(done(await up(FILE.replace(/^expect.*/m, expectations)))).toBe("done")
     const { stdout } = await machine.ovl("lab", "verify")
     expect(stdout).toContain("ok    both: pairs in IPv6\n")
-    expect(stdout).toEndWith(" 0 failed\n")
+    expect(stdout.match(/^\?.*/gm)).toEqual([expect.stringContaining("egress neighbours are apart")])
+    expect(stdout).toEndWith(" 0 failed, 1 unknown\n")
   })
 
   test("a file that opens a closed network warns, also with -q", async () => {
