@@ -1,7 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** One connected part of the topology: frames below, lines in an SVG, and boxes and labels as links above it. */
 import { useMemo } from "hono/jsx/dom"
-import { linkTo } from "../address.ts"
 import type { View } from "../cluster.ts"
 import { classes, hueStyle } from "../parts.tsx"
 import { linkToDetails, type Selection } from "../selection.ts"
@@ -146,10 +145,15 @@ function OtherBox({ box, rect }: { box: Exclude<Box, { kind: "workload" }>; rect
     return link("net-name", linkToDetails({ kind: "network", name }), name, facts.join(", "))
   }
   if (box.kind === "service") {
-    const { name, members } = box.service
+    const { name, network, members } = box.service
     const passing = members.filter(({ health }) => health === "passing").length
     const look = classes("service", (passing === 0 || members.some(({ health }) => health === "critical")) && "broken")
-    return link(look, linkTo("services", { search: name }), name, `service, ${passing} of ${members.length} ok`)
+    return link(
+      look,
+      linkToDetails({ kind: "service", name, network }),
+      name,
+      `service, ${passing} of ${members.length} ok`,
+    )
   }
   return (
     <span class="box outside" style={placeOf(rect)} title={box.address}>

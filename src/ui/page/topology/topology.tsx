@@ -26,7 +26,7 @@ const FLOW_NETWORKS_MAX = 8
 export function Topology({ view }: { view: View }) {
   const { cluster } = view
   const { services, lab } = cluster
-  const [search, setSearch] = useParam("search", "replace")
+  const [search, setSearch] = useParam("q", "replace")
   const [network, setNetwork] = useParam("network")
   const all = useMemo(() => workloadsOf(cluster), [cluster.networks, services])
   const chosen = useMemo(() => choose(all, cluster.networks, { search, network }), [all, search, network])
