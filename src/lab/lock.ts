@@ -1,7 +1,9 @@
 /** One process at a time creates, verifies or removes a lab: flock(2) on the lab's run directory. */
 import { existsSync, fstatSync, statSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
+import { lockHolder } from "../linux/descriptors.ts"
 import { close, O_RDONLY, open, tryLock } from "../linux/libc.ts"
+import { isStopped, kill, SIGCONT, SIGSTOP } from "../linux/process.ts"
 import { FAULTS_POLL_MS } from "./limits.ts"
 import { HOST_MARKER_FILE, type LabPaths } from "./paths.ts"
 
@@ -25,11 +27,18 @@ export function lockLab(paths: LabPaths): Disposable {
   throw busy(paths)
 }
 
-/** Blocks until no other command or daemon changes the faults: flock(2) on the data directory. Errors: lab_busy. */
+/**
+ * Blocks until no other command or daemon changes the faults: flock(2) on the data directory. A daemon that SIGSTOP has
+ * hit while it had the lock runs until it has released it. Errors: lab_busy.
+ */
 export function lockFaults(paths: LabPaths): Disposable {
   const fd = open(paths.dataDir, O_RDONLY)
-  for (const until = performance.now() + FAULTS_WAIT_MS; performance.now() < until; Bun.sleepSync(FAULTS_POLL_MS))
+  using stopAgain = new DisposableStack()
+  for (const until = performance.now() + FAULTS_WAIT_MS; performance.now() < until; Bun.sleepSync(FAULTS_POLL_MS)) {
     if (tryLock(fd)) return { [Symbol.dispose]: () => close(fd) }
+    const holder = lockHolder(fd)
+    if (holder !== null && isStopped(holder) && kill(holder, SIGCONT)) stopAgain.defer(() => void kill(holder, SIGSTOP))
+  }
   close(fd)
   throw busy(paths)
 }

@@ -1,5 +1,5 @@
 /** The processes of this host and their open descriptors, from /proc (proc_pid_fd(5)). */
-import { readdirSync, readFileSync, readlinkSync } from "node:fs"
+import { fstatSync, readdirSync, readFileSync, readlinkSync, statSync } from "node:fs"
 import { tryOr } from "../base/errors.ts"
 import { libc } from "./ffi.ts"
 
@@ -7,6 +7,39 @@ export function listPids(): number[] {
   return readdirSync("/proc")
     .filter((name) => /^\d+$/.test(name))
     .map(Number)
+}
+
+/** Thread ids, oldest first; empty if the process has ended. */
+export function threadsOf(pid: number): number[] {
+  return tryOr([], () => readdirSync(`/proc/${pid}/task`).map(Number))
+}
+
+/** Empty if the process has ended, and without CONFIG_PROC_CHILDREN (proc_tid_children(5)). */
+export function childrenOf(pid: number): number[] {
+  const lists = threadsOf(pid).map((tid) =>
+    tryOr("", () => readFileSync(`/proc/${pid}/task/${tid}/children`, "latin1")),
+  )
+  return lists.flatMap((list) => list.split(" ").filter(Boolean).map(Number))
+}
+
+export function withDescendants(pids: Iterable<number>): number[] {
+  const all = new Set(pids)
+  // The loop also visits what it adds.
+  for (const pid of all) for (const child of childrenOf(pid)) all.add(child)
+  return [...all]
+}
+
+/** The process that holds flock(2) on this file; null if none does. */
+export function lockHolder(fd: number): number | null {
+  const { dev, ino } = fstatSync(fd)
+  const holds = (pid: number, its: string) => {
+    const file = statSync(`/proc/${pid}/fd/${its}`)
+    return file.dev === dev && file.ino === ino && /^lock:/m.test(readFileSync(`/proc/${pid}/fdinfo/${its}`, "latin1"))
+  }
+  // This list only gives candidates: on btrfs and overlayfs, its device differs from that of stat(2).
+  const locks = tryOr("", () => readFileSync("/proc/locks", "latin1")).matchAll(/FLOCK .* (\d+) \w+:\w+:(\d+) /g)
+  const candidates = [...locks].flatMap(([, pid, inode]) => (Number(inode) === ino ? Number(pid) : []))
+  return candidates.find((pid) => descriptorsOf(pid).some((each) => tryOr(false, () => holds(pid, each.fd)))) ?? null
 }
 
 /** Empty for another user's process and for one that has ended. */

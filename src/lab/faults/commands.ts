@@ -26,6 +26,7 @@ import {
   membersOf,
   newFault,
   separates,
+  unpluggedHost,
   without,
 } from "./fault.ts"
 import { sendersKnownByMac } from "./fault-paths.ts"
@@ -35,6 +36,7 @@ import {
   checkSharedNetwork,
   checkVisible,
   kindOfMembers,
+  type Memberships,
   possibleRouters,
   sharedNetworks,
 } from "./members.ts"
@@ -80,8 +82,8 @@ function waysAround(cut: Fault, bridges: LabBridges): string[] {
   return Object.entries(ways).flatMap(([way, names]) => (names.length > 0 ? `${way}: ${names.join(", ")}` : []))
 }
 
-/** Undoes `link down`: on `network`, else on all. */
-export function setLinkUp(lab: string, a: string, b: string, network?: string): void {
+/** Undoes `link down`: on `network`, else on all. Returns the other faults that still hold the link down. */
+export function setLinkUp(lab: string, a: string, b: string, network?: string): Fault[] {
   const paths = new LabPaths(lab)
   using _lock = lockLab(paths)
   using bridges = new LabBridges(paths)
@@ -100,21 +102,25 @@ export function setLinkUp(lab: string, a: string, b: string, network?: string): 
     throw new OvlError("lab_partitioned", message, { hint })
   }
   const after = without(before, down)
-  const isWider = (fault: Fault) =>
-    fault.kind === "down" &&
-    fault.of === "workloads" &&
-    down.groups.flat().every((end) => !isNetworkEnd(end)) &&
-    sharedNetworks(bridges.memberships, a, b).some((each) => appliesOn(down, each) && separates(fault, a, b, each))
-  const wider = after.length === before.length ? after.find(isWider) : undefined
-  if (wider)
+  const remaining = after.filter((fault) => holdsDown(fault, down, bridges.memberships))
+  const [other] = remaining
+  if (other && other.of === "workloads" && after.length === before.length)
     throw new OvlError(
       "lab_partitioned",
-      `lab link up: ${a} and ${b} are separated by another fault: ${faultText(wider)}`,
-      {
-        hint: `end that one: \`${endingCommand(lab, wider)}\``,
-      },
+      `lab link up: ${a} and ${b} are separated by another fault: ${faultText(other)}`,
+      { hint: `end that one: \`${endingCommand(lab, other)}\`` },
     )
   setFaults(paths, after)
+  return remaining
+}
+
+/** Whether `fault` is another `link down` that cuts `link`, or takes the carrier of its interface or cable. */
+function holdsDown(fault: Fault, link: Fault, memberships: Memberships): boolean {
+  if (fault.kind !== "down" || fault.of !== link.of) return false
+  const [a = "", b] = membersOf(link)
+  if (link.of === "nodes") return [a, b].some((host) => host === unpluggedHost(fault))
+  if (b === undefined) return fault.noCarrier === true && fault.network === link.network && membersOf(fault).includes(a)
+  return sharedNetworks(memberships, a, b).some((each) => appliesOn(link, each) && separates(fault, a, b, each))
 }
 
 /** Returns the faults that have ended, and those of the file. */
