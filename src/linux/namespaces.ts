@@ -10,7 +10,7 @@ import { isErrno, LinuxError, nullOnErrno } from "./errno.ts"
 import { close, closeAfter, ioctl, O_CREAT, O_EXCL, O_RDONLY, open, statfs } from "./libc.ts"
 import { MNT_DETACH, mount, MS_BIND, MS_REC, MS_SHARED, umount2, UMOUNT_NOFOLLOW } from "./mounts.ts"
 import { check, libc } from "./ffi.ts"
-import { listPids } from "./descriptors.ts"
+import { listPids, threadsOf } from "./descriptors.ts"
 
 const CLONE_FS = 0x200
 export const CLONE_NEWNS = 0x20000
@@ -258,7 +258,7 @@ export function listNamespaces(directory: string, matches: (name: string) => boo
 export function processesIn(netns: string): number[] {
   const wanted = namespaceLink(netns)
   if (wanted === null) return []
-  return listPids().filter((pid) => isIn(pid, wanted))
+  return listPids().filter((pid) => isMember(pid, wanted))
 }
 
 /** Processes examined in one turn of the event loop; each takes some ten microseconds. */
@@ -274,7 +274,7 @@ export async function* processesInSlices(netns: string): AsyncGenerator<number[]
     const pids = listPids().filter((pid) => !seen.has(pid))
     for (let start = 0; start < pids.length; start += PROCESSES_PER_SLICE) {
       if (start > 0) await new Promise(setImmediate)
-      yield pids.slice(start, start + PROCESSES_PER_SLICE).filter((pid) => seen.add(pid) && isIn(pid, wanted))
+      yield pids.slice(start, start + PROCESSES_PER_SLICE).filter((pid) => seen.add(pid) && isMember(pid, wanted))
     }
     if (pids.length <= PROCESSES_PER_SLICE) return
   }
@@ -289,6 +289,13 @@ export function isProcessIn(pid: number, netns: string): boolean {
 /** The text of the /proc/<pid>/ns/net link (namespaces(7)); null if there is no file. */
 function namespaceLink(path: string): string | null {
   return tryOr(null, () => `net:[${statSync(path).ino}]`)
+}
+
+/** False for a process that only visits the namespace with its main thread, as `withNamespace` does. */
+function isMember(pid: number, wanted: string): boolean {
+  if (!isIn(pid, wanted)) return false
+  const other = threadsOf(pid).find((tid) => tid !== pid)
+  return other === undefined || tryOr(true, () => readlinkSync(`/proc/${pid}/task/${other}/ns/net`) === wanted)
 }
 
 /** False if the process has ended. */

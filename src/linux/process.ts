@@ -32,18 +32,23 @@ export function kill(pid: number, signal: number): boolean {
   throw new LinuxError(`kill ${pid}`, errno)
 }
 
-/** State letter and start time of /proc/<pid>/stat (proc_pid_stat(5)); null if there is no such process. */
-function readStat(pid: number): { state: string; startTime: number } | null {
+/** State letter, parent and start time of /proc/<pid>/stat (proc_pid_stat(5)); null if there is no such process. */
+function readStat(pid: number): { state: string; parent: number; startTime: number } | null {
   const text = nullOnErrno(["ENOENT", "ESRCH"], () => readFileSync(`/proc/${pid}/stat`, "latin1"))
   if (text === null) return null
   // The command name in parentheses may contain spaces and parentheses.
   const fields = text.slice(text.lastIndexOf(")") + 2).split(" ")
-  return { state: fields[0]!, startTime: Number(fields[19]) }
+  return { state: fields[0]!, parent: Number(fields[1]), startTime: Number(fields[19]) }
 }
 
 /** Start time in clock ticks since boot; null if the process is gone. */
 export function processStartTime(pid: number): number | null {
   return readStat(pid)?.startTime ?? null
+}
+
+/** Null if the process is gone. */
+export function parentOf(pid: number): number | null {
+  return readStat(pid)?.parent ?? null
 }
 
 /** True if the process runs: it exists, is not a zombie and has the given start time. */
@@ -56,6 +61,11 @@ export function pidAlive(pid: number, startTime?: number): boolean {
 /** True if a signal has stopped the process. */
 export function isStopped(pid: number): boolean {
   return readStat(pid)?.state === "T"
+}
+
+/** True if the process waits for a debugger or strace(1). */
+export function isStoppedByTracer(pid: number): boolean {
+  return readStat(pid)?.state === "t"
 }
 
 /** True if this process ignores SIGHUP, the lowest bit of the mask (proc_pid_status(5)). */

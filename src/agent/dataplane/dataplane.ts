@@ -258,6 +258,11 @@ export class DataPlane {
     this.#o.onReconciled()
   }
 
+  /** As `reconcile`, for a namespace that ovl has just created: the interfaces that it lacks are no repairs. */
+  reconcileNewNamespace(): void {
+    this.#parts.repairs.unreported(() => this.reconcile())
+  }
+
   /** What it finds missing was never created, so it is no repair. */
   async #reconcileAfterRules(): Promise<void> {
     const pending = () => this.#pendingRules ?? this.#parts.filters.pendingPreparation

@@ -69,7 +69,9 @@ export class RestoredEndpoints {
       }
     }
     // A reconcile without a catalog would remove everything.
-    if (isChanged && catalog.revision > 0) dataplane.reconcile()
+    if (!isChanged || catalog.revision === 0) return
+    if (hasNewNamespace) dataplane.reconcileNewNamespace()
+    else dataplane.reconcile()
   }
 
   /**

@@ -3,14 +3,26 @@
  */
 import { type Clock, sleep } from "../../base/clock.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
+import { withDescendants } from "../../linux/descriptors.ts"
 import { processesIn } from "../../linux/namespaces.ts"
-import { isStopped, kill, pidAlive, processStartTime, SIGCONT, SIGKILL, SIGSTOP, SIGTERM } from "../../linux/process.ts"
+import {
+  isStopped,
+  isStoppedByTracer,
+  kill,
+  parentOf,
+  pidAlive,
+  processStartTime,
+  SIGCONT,
+  SIGKILL,
+  SIGSTOP,
+  SIGTERM,
+} from "../../linux/process.ts"
 import { processesInCgroups } from "./cgroup.ts"
 import { type FinalExit, readCommandState, readExit, readFinalExit, type WorkloadRecord } from "./record.ts"
 
 /** The supervisor writes the exit file shortly after the command's end. */
 const EXIT_FILE_WAIT_MS = 200
-const PAUSE_WAIT_MS = 1_000
+const PAUSE_WAIT_MS = 5_000
 /** The pause between two looks at a process doubles up to this. */
 const POLL_MAX_MS = 10
 
@@ -65,21 +77,30 @@ export class CommandProcesses {
     killProcesses(processesOf(record))
   }
 
-  /** Resolves when the processes have stopped, or after PAUSE_WAIT_MS: one in a system call stops when it returns. */
+  /**
+   * Resolves when the processes have stopped. One in a system call stops when that returns, and is waited for only
+   * PAUSE_WAIT_MS.
+   */
   async pause(record: WorkloadRecord): Promise<void> {
     const signalled = new Set<number>()
-    const stopFurther = () => {
+    const runs = (pid: number) => pidAlive(pid) && !isStopped(pid) && !isStoppedByTracer(pid)
+    const stopFurther = ({ parentsFirst }: { parentsFirst: boolean }) => {
+      // A stop may end the pause meanwhile.
+      if (!record.paused) return true
       // A process may fork until it has stopped.
-      const haveStopped = [...signalled].every((pid) => isStopped(pid) || !pidAlive(pid))
-      const further = processesOf(record).filter((pid) => !signalled.has(pid))
-      for (const pid of further) {
+      const haveStopped = ![...signalled].some(runs)
+      const members = processesOf(record)
+      const further = members.filter((pid) => !signalled.has(pid))
+      const running = new Set(parentsFirst ? members.filter(runs) : [])
+      for (const pid of further.filter((each) => !running.has(parentOf(each) ?? 0))) {
         kill(pid, SIGSTOP)
         signalled.add(pid)
       }
-      return haveStopped && further.length === 0
+      return further.length === 0 && (haveStopped || !parentsFirst)
     }
-    // A stop may end the pause meanwhile.
-    await this.#waitUntil(() => !record.paused || stopFurther(), PAUSE_WAIT_MS)
+    // A shell that still runs would find its job stopped, and go on with its next command.
+    const haveStopped = await this.#waitUntil(() => stopFurther({ parentsFirst: true }), PAUSE_WAIT_MS)
+    if (!haveStopped) await this.#waitUntil(() => stopFurther({ parentsFirst: false }), PAUSE_WAIT_MS)
   }
 
   /** Sends SIGTERM, then SIGKILL after the grace period. Resolves when the command has ended. */
@@ -88,12 +109,16 @@ export class CommandProcesses {
     if (last === null || !isAlive(record)) return
     // The supervisor still reads the last output after it has written the exit file.
     const hasEnded = () => readExit(this.#runDir, record) !== null || !isAlive(record)
+    refreshCommand(this.#runDir, record)
+    // After the command's end, nothing ties a child in another network namespace to the workload.
+    const family = withStartTimes(withDescendants(commandOf(record)))
     this.terminate(record)
     await this.#waitUntil(hasEnded, graceMs)
     refreshCommand(this.#runDir, record)
     if (!hasEnded() && record.process !== null) kill(record.process.pid, SIGKILL)
     await this.#waitUntil(hasEnded, STOP_GRACE_MS)
     if (!hasEnded()) kill(last.pid, SIGKILL)
+    killProcesses(family.flatMap(({ pid, startTime }) => (pidAlive(pid, startTime) ? pid : [])))
     await this.exit(record)
   }
 
@@ -103,10 +128,14 @@ export class CommandProcesses {
     return readFinalExit(this.#runDir, record)
   }
 
-  async #waitUntil(isTrue: () => boolean, ms: number): Promise<void> {
+  /** False if the time is over first. */
+  async #waitUntil(isTrue: () => boolean, ms: number): Promise<boolean> {
     const until = this.#clock.monotonic() + ms
-    for (let pauseMs = 1; !isTrue() && this.#clock.monotonic() < until; pauseMs = Math.min(pauseMs * 2, POLL_MAX_MS))
+    for (let pauseMs = 1; !isTrue(); pauseMs = Math.min(pauseMs * 2, POLL_MAX_MS)) {
+      if (this.#clock.monotonic() >= until) return false
       await sleep(this.#clock, pauseMs)
+    }
+    return true
   }
 }
 
@@ -116,17 +145,29 @@ export function unpause(record: WorkloadRecord): void {
   record.paused = undefined
 }
 
-/** The command, its descendants and those of `exec`, oldest first. */
-function processesOf({ process, netns, cgroups }: WorkloadRecord): number[] {
-  // The command may have moved to another network namespace.
-  const command = process !== null && pidAlive(process.pid, process.startTime) ? [process.pid] : []
-  const pids = new Set([...command, ...processesIn(netns), ...processesInCgroups(cgroups)])
-  const started = [...pids].map((pid) => ({ pid, at: processStartTime(pid) ?? 0 }))
-  return started.sort((a, b) => a.at - b.at || a.pid - b.pid).map(({ pid }) => pid)
+/** The command, those of `exec` and their descendants, also in other network namespaces. Oldest first. */
+function processesOf(record: WorkloadRecord): number[] {
+  const pids = withDescendants([
+    ...commandOf(record),
+    ...processesIn(record.netns),
+    ...processesInCgroups(record.cgroups),
+  ])
+  const sorted = withStartTimes(pids).sort((a, b) => a.startTime - b.startTime || a.pid - b.pid)
+  return sorted.map(({ pid }) => pid)
 }
 
+/** The command's pid, if it runs. */
+function commandOf({ process }: WorkloadRecord): number[] {
+  return process !== null && pidAlive(process.pid, process.startTime) ? [process.pid] : []
+}
+
+function withStartTimes(pids: readonly number[]): { pid: number; startTime: number }[] {
+  return pids.map((pid) => ({ pid, startTime: processStartTime(pid) ?? 0 }))
+}
+
+/** Kills their descendants too. */
 export function killProcesses(pids: Iterable<number>): void {
-  for (const pid of pids) kill(pid, SIGKILL)
+  for (const pid of withDescendants(pids)) kill(pid, SIGKILL)
 }
 
 /** Kills the supervisor first, so that it does not start the command again. */

@@ -39,3 +39,17 @@ export function workloadInForeground({ name }: WorkloadRecord): OvlError {
     hint: `end it with \`ovl stop ${name}\`, and repeat its \`ovl run\``,
   })
 }
+
+export function workloadOfOlderLab({ name }: WorkloadRecord): OvlError {
+  const message = `cannot start ${name} again: a lab of a version before 0.4.0 has run its \`exec\`, which cannot be repeated`
+  return new OvlError("workload_of_older_lab", message, {
+    hint: `remove it with \`ovl rm --force ${name}\`, and run \`ovl lab up\` on the machine`,
+  })
+}
+
+/** The hint of `run` names an option that `start` lacks. */
+export function withStartHint(error: unknown, { name }: WorkloadRecord): unknown {
+  if (!(error instanceof OvlError) || error.code !== "address_taken") return error
+  const hint = `free the address and repeat \`ovl start ${name}\`, or remove ${name} and run it with another one`
+  return new OvlError("address_taken", error.message, { hint, cause: error })
+}

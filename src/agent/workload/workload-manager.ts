@@ -7,6 +7,7 @@ import { kill, pidAlive, SIGCONT, SIGKILL, SIGTERM } from "../../linux/process.t
 import { bareIp } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { Change, ChangeBatch } from "../../model/catalog.ts"
+import { HOLD_SCRIPT } from "../../model/lab-start.ts"
 import { findByIdPrefix } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/network.ts"
@@ -36,9 +37,11 @@ import {
 import { readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import {
   pausedProblem,
+  withStartHint,
   workloadExited,
   workloadInForeground,
   workloadNotPaused,
+  workloadOfOlderLab,
   workloadPaused,
   workloadWithoutProcess,
 } from "./workload-errors.ts"
@@ -158,9 +161,13 @@ export class WorkloadManager {
 
   async #restart(record: WorkloadRecord, graceMs: number): Promise<Problem[]> {
     const { catalog, restoredEndpoints, taken } = this.#options
+    // Its shell would stop itself, and wait for `lab up`.
+    if (record.command[2] === HOLD_SCRIPT) throw workloadOfOlderLab(record)
     // As with `run`, the user asks for all of its networks.
     if (record.status === "exited") taken.forget(record)
-    const next = await this.lifecycle.restart(record, graceMs)
+    const next = await this.lifecycle.restart(record, graceMs).catch((error) => {
+      throw withStartHint(error, record)
+    })
     if (next === null) throw new OvlError("workload_not_found", `cannot start ${record.name}: it was removed meanwhile`)
     return [...changedAddresses(next, restoredEndpoints.of(next), catalog), ...this.#problemsOf(next)]
   }

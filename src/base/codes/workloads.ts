@@ -59,6 +59,12 @@ export const WORKLOAD_CODES = {
     causes: "Its input, output and exit status belong to an `ovl run` without -d.",
     remedy: "Stop it, and repeat that `ovl run`.",
   },
+  workload_of_older_lab: {
+    kinds: ["conflict"],
+    means: "A workload with `exec` that a lab of a version before 0.4.0 has started cannot be started again.",
+    causes: "Its stored command waits for `ovl lab up`, and does not repeat `exec`.",
+    remedy: "Remove it with `ovl rm --force`, and run `ovl lab up`.",
+  },
   workload_address_changed: {
     kinds: [],
     problem: "warning",

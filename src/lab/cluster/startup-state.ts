@@ -7,6 +7,7 @@ import { shellWord } from "../../base/shell-word.ts"
 import type { Client } from "../../client/client.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { NO_NAMESPACE } from "../../linux/namespaces.ts"
+import { HOLD_SCRIPT } from "../../model/lab-start.ts"
 import { tenantOf } from "../../model/tenant.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { clientOf, pathInsideHost } from "../host/daemon.ts"
@@ -16,7 +17,7 @@ import { hasCommand, type LabWorkload } from "../topology.ts"
 import { LAB_LOG_PREFIX } from "../workload/kept-logs.ts"
 import { missingSettings } from "./settings.ts"
 import { workloadsInLab } from "./observe.ts"
-import { HOLD_SCRIPT, needsPreparation, type StartupStep } from "./steps.ts"
+import { needsPreparation, type StartupStep } from "./steps.ts"
 
 /** Lines of a failed command's output in a message. */
 const SHOWN_LINES_MAX = 5

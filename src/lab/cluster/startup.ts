@@ -7,7 +7,7 @@ import { join } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import { isStopped, kill, pidAlive, processStartTime, SIGCONT, SIGKILL } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
-import { START_WORD } from "../../model/lab-start.ts"
+import { HOLD_SCRIPT, START_WORD } from "../../model/lab-start.ts"
 import { commandIn, tenantOf } from "../../model/tenant.ts"
 import { spawnOnHost } from "../host/daemon.ts"
 import { COMMAND_WATCH_MS, ENGINE_TIMEOUT_MS, EXEC_TIMEOUT_MS, STOP_TIMEOUT_MS } from "../limits.ts"
@@ -20,7 +20,7 @@ import { waitUntil } from "../wait-until.ts"
 import { hasContainer, pidOf } from "../workload/container.ts"
 import { WorkloadDir } from "../workload/workload-dir.ts"
 import { applySetting } from "./settings.ts"
-import { HOLD_SCRIPT, needsPreparation } from "./steps.ts"
+import { needsPreparation } from "./steps.ts"
 import {
   commandLineOf,
   commandText,

@@ -2,6 +2,7 @@
  * Steps that change the cluster of a lab: start and remove nodes, networks and workloads. Each corresponds to one `ovl`
  * command, which `--dry-run` prints.
  */
+import { HOLD_SCRIPT } from "../../model/lab-start.ts"
 import { ruleAddCommand } from "../../model/rules/settings.ts"
 import { vipsOf } from "../../model/services/settings.ts"
 import { withoutControls } from "../../base/excerpt.ts"
@@ -61,9 +62,6 @@ export type SettingStep =
   | ({ do: "workload-address" } & OwnAddress)
   | { do: "workload-route"; route: LabRoute }
   | { do: "workload-sysctl"; key: string; value: string }
-
-/** A workload with `exec` starts as a shell that stops itself, and becomes the command when it is continued. */
-export const HOLD_SCRIPT = 'kill -STOP $$; exec "$@"'
 
 /** Keeps the mounts and the log of a workload that has no command. */
 export const IDLE_COMMAND = ["sleep", "infinity"]

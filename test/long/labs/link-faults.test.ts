@@ -105,13 +105,16 @@ describeAsRoot("faults on single links", () => {
     await lab("link set a red --delay 100ms")
     await lab("link set a b --network red --delay 200ms")
     expect(await roundTrip("a", B_RED)).toBeGreaterThanOrEqual(600)
-    expect(await roundTrip("a", C)).toBeWithin(200, 600)
-    expect(await roundTrip("a", B_BLUE)).toBeLessThan(200)
-    expect(await roundTrip("c", B_RED)).toBeLessThan(200)
+    expect(await roundTrip("a", C)).toBeGreaterThanOrEqual(200)
     expect(await listed()).toEqual([
       "a and network red: delay 100ms: in force",
       "a and b on red: delay 200ms: in force",
     ])
+    // A ping that is delayed by this much gets no answer.
+    await lab("link set a b --network red --delay 60s")
+    expect([await isSilent("a", B_RED), await reaches("a", C)]).toEqual([true, true])
+    await lab("link set a red --delay 60s")
+    expect([await isSilent("a", C), await reaches("a", B_BLUE), await reaches("c", B_RED)]).toEqual([true, true, true])
   })
 
   test("both ends lose the carrier, through repairs and restarts, until the link is up", async () => {
@@ -141,6 +144,50 @@ describeAsRoot("faults on single links", () => {
     expect(await reaches("a", C)).toBe(true)
   })
 
+  test("link up does not say up while another fault holds the link down", async () => {
+    const others = [
+      ["a b --network blue --carrier", "a blue", "a and b on blue: no carrier"],
+      ["n1 underlay", "n1 n2", "n1 and underlay: down"],
+    ]
+    for (const [other, ends, text] of others) {
+      await lab(`link down ${other}`)
+      await lab(`link down ${ends}`)
+      const { status, stderr } = await tryLab(`link up ${ends}`)
+      expect([status, stderr]).toEqual([0, expect.stringContaining(`another fault still applies: ${text}`)])
+      expect([stderr.includes(": up"), await listed()]).toEqual([false, [`${text}: in force`]])
+      await lab("heal")
+    }
+    await lab("link down a b --network blue --carrier")
+    const refused = await tryLab("link up a blue")
+    expect([refused.status, refused.stderr]).toEqual([4, expect.stringContaining("links a b --network blue")])
+  })
+
+  test("a daemon that was stopped while it held the lock of the faults blocks no command, and stays stopped", async () => {
+    await lab("link set a b --delay 1ms")
+    const pids = (await machine.run(["sh", "-c", "cut -d' ' -f1 /run/ovl-lab/links/n?.pid"])).stdout.trim().split("\n")
+    // Stops them all at the first moment at which one of them has the lock.
+    const script = `import os, re, signal, sys, time
+lab = os.stat("/var/lib/ovl-lab/links")
+file = "%02x:%02x:%d" % (os.major(lab.st_dev), os.minor(lab.st_dev), lab.st_ino)
+held = re.compile("FLOCK.* (%s) %s " % ("|".join(sys.argv[1:]), file))
+def send(number):
+    for pid in sys.argv[1:]: os.kill(int(pid), number)
+while True:
+    while not held.search(open("/proc/locks").read()): time.sleep(0.001)
+    send(signal.SIGSTOP)
+    while any(") T " not in open("/proc/%s/stat" % pid).read() for pid in sys.argv[1:]): pass
+    if held.search(open("/proc/locks").read()): break
+    send(signal.SIGCONT)`
+    try {
+      expect(done(await machine.run(["python3", "-c", script, ...pids]))).toBe("done")
+      await lab("link down c red")
+      await becomes(async () => (await machine.run(["ps", "-o", "state=", "-p", pids.join()])).stdout, "T\nT\n")
+      expect(await unplugged()).toEqual(["c eth0"])
+    } finally {
+      await signalDaemons("CONT")
+    }
+  })
+
   test("a restarted workload has its delay from its first packet", async () => {
     const times = async () =>
       [...(await tryLab("exec n1 ovl logs d")).stdout.matchAll(/time=([\d.]+)/g)].map(([, ms]) => Number(ms))
@@ -153,7 +200,7 @@ describeAsRoot("faults on single links", () => {
     }
     const afterRestarts = (await times()).slice(1)
     await lab("exec n1 ovl rm --force d")
-    // ARP and the echo, each in both directions.
+    // ARP and the echo, each in both directions. The delay guarantees this lower bound.
     expect(Math.min(...afterRestarts)).toBeGreaterThanOrEqual(400)
   })
 
@@ -261,6 +308,24 @@ describeAsRoot("faults on single links", () => {
     const { status, stderr } = await tryLab("link down a red")
     expect([status, stderr]).toEqual([4, expect.stringContaining(`n1 (${LAST_RELEASE})`)])
     expect((await machine.run([released.path, "lab", "ls"])).stdout).toMatch(/delay 1ms +command +in force/)
+    await lab("down")
+  })
+
+  test(`a workload with exec that a lab of ${LAST_RELEASE} has started is not restarted into a stopped shell`, async () => {
+    const released = releasedProgram(LAST_RELEASE)
+    if ("missing" in released) throw new Error(released.missing)
+    writeFileSync(
+      machine.host.file(FILE),
+      `${LAB}  d: { node: n1, network: red, exec: [ip link], command: sleep 1000 }\n`,
+    )
+    expect(done(await machine.run([released.path, "lab", "up", "-q", FILE]))).toBe("done")
+    await signalDaemons("KILL")
+    await lab(`up -q ${FILE}`)
+    const { status, stderr } = await tryLab("exec n1 ovl restart d")
+    expect([status, stderr]).toEqual([4, expect.stringContaining("`ovl rm --force d`")])
+    await lab("exec n1 ovl rm --force d")
+    await lab(`up -q ${FILE}`)
+    await lab("exec n1 ovl restart d")
     await lab("down")
   })
 })

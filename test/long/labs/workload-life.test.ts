@@ -178,6 +178,67 @@ describeAsRoot("the life of a workload", () => {
     expect(web()).toMatchObject({ status: "exited", exitCode: 0, paused: false })
   })
 
+  test("pause, restart and kill reach a child in a network namespace of its own", async () => {
+    runWith("", "sh", "-c", "unshare --net sleep 1001 & while :; do wait; done")
+    const child = () => two.machine.try(["pgrep", "-fx", "sleep 1001"]).stdout.trim()
+    const state = (pid: string) => two.machine.try(`ps -o state= -p ${pid}`).stdout.trim().replace("Z", "")
+    for (const end of ["restart", "kill"]) {
+      await until(() => child() !== "", "it has started its child")
+      const pid = child()
+      two.ovl("pause web")
+      expect(state(pid)).toBe("T")
+      two.ovl("unpause web")
+      expect(state(pid)).not.toBe("T")
+      two.ovl(`${end} web`)
+      await until(() => state(pid) === "", `the child has ended with ${end}`)
+    }
+  })
+
+  test("a shell with job control does not find its job stopped after a pause", async () => {
+    // On one processor and with the higher priority, the job is the first to act on a signal that both get.
+    const script = "set -m; while :; do echo up; nice -n -20 sleep 1000; done"
+    runWith("", ..."taskset -c 0 bash -c".split(" "), script)
+    await until(() => states().join() === "S,S", "the shell waits for its job")
+    for (let round = 0; round < 10; round++) for (const verb of ["pause", "unpause"]) two.ovl(`${verb} web`)
+    expect(log()).toEqual(["up"])
+  })
+
+  test("a program with one thread in the namespace, as another daemon of a lab, is not paused or killed", async () => {
+    await run()
+    const script = [
+      "import ctypes, os, threading, time",
+      "threading.Thread(target=time.sleep, args=[1000], daemon=True).start()",
+      "ctypes.CDLL(None).setns(os.open('/run/netns/ovl-web', os.O_RDONLY), 0)",
+      "time.sleep(1000)",
+    ]
+    two.machine.start(["python3", "-c", script.join("; ")])
+    await until(() => processes("comm").includes("python3"), "it has entered")
+    const pid = processes("pid")[processes("comm").indexOf("python3")]!.trim()
+    const statesAfter = ["pause", "kill"].map((verb) => {
+      two.ovl(`${verb} web`)
+      return two.machine.try(`ps -o state= -p ${pid}`).stdout.trim()
+    })
+    two.machine.try(`kill -9 ${pid}`)
+    expect(statesAfter).toEqual(["S", "S"])
+  })
+
+  test("a restart is no repair of the kernel", async () => {
+    await run()
+    const { repairs } = two.status().kernel
+    two.ovl("restart web")
+    expect([isReached(), two.status().kernel.repairs]).toEqual([true, repairs])
+  })
+
+  test("start says what to do when the requested address is taken", async () => {
+    await run("--ip 10.65.10.200")
+    two.ovl("kill web")
+    one.ovl("run -d --network red --name other --ip 10.65.10.200")
+    const { status, stderr } = two.try("start web")
+    one.ovl("rm --force other")
+    expect([status, stderr]).toEqual([4, expect.stringMatching(/in use by other.*\nhint: .*`ovl start web`/)])
+    two.ovl("start web")
+  })
+
   test("without a command", () => {
     runWith("")
     const { ip } = two.endpoint("web")
