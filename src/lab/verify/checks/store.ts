@@ -42,10 +42,19 @@ function hasOnlyCutPaths({ problems }: StatusView): boolean {
   return errors.length > 0 && errors.every(({ code }) => CUT_PROBLEMS.includes(code))
 }
 
-/** A node reports a lost path until its next probe, also when `lab up` has just restored the link. */
-async function settledStatus({ status, client }: VerifiedHost, deadline: number): Promise<StatusView> {
+/**
+ * A node reports a lost path until its next probe, also when `lab up` has just restored the link. A client whose server
+ * has just been cut off reports no leader until it has found another. `isCut`: a fault explains lost paths.
+ */
+export async function settledStatus(
+  { status, client }: Pick<VerifiedHost, "status"> & { client: Pick<VerifiedHost["client"], "status"> },
+  isCut: boolean,
+  deadline: number,
+): Promise<StatusView> {
+  const mayPass = (latest: StatusView) =>
+    latest.problems.some(({ code }) => code === "no_leader") || (!isCut && hasOnlyCutPaths(latest))
   let latest = status
-  while (hasOnlyCutPaths(latest) && performance.now() < deadline) {
+  while (mayPass(latest) && performance.now() < deadline) {
     await Bun.sleep(STATUS_POLL_MS)
     latest = await client.status()
   }
@@ -60,7 +69,7 @@ async function nodes(lab: VerifyContext, context: VerifyContext, findings: Findi
     const isCut =
       context.hosts.length < lab.hosts.length ||
       lab.hosts.some((other) => !areConnected(lab.topology, name, other.name))
-    const status = isCut ? host.status : await settledStatus(host, deadline)
+    const status = await settledStatus(host, isCut, deadline)
     const { health, kernel, problems } = status
     const fact = `${name}: ${health}, kernel ${kernel.inSync ? "in sync" : "not in sync"}`
     const why = problems.map((problem) => `: ${problem.message}`).join("")

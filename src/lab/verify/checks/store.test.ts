@@ -1,0 +1,15 @@
+import { expect, test } from "bun:test"
+import type { StatusView } from "../../../model/node.ts"
+import { settledStatus } from "./store.ts"
+
+/** The code that is judged, of a node that reports these one after the other. */
+async function judged(isCut: boolean, ...codes: string[]): Promise<string | undefined> {
+  const next = () => ({ problems: [{ code: codes.shift(), level: "error" }] }) as StatusView
+  const host = { status: next(), client: { status: async () => next() } }
+  return (await settledStatus(host, isCut, Number.POSITIVE_INFINITY)).problems[0]?.code
+}
+
+test("a client that changes its server after a partition is asked again; a lasting problem is not", async () => {
+  expect(await judged(true, "no_leader", "voter_lost", "later")).toBe("voter_lost")
+  expect(await judged(false, "voter_lost", "disk_full", "later")).toBe("disk_full")
+})
