@@ -1,8 +1,9 @@
 /** The status of a workload, as `ovl ps` and the page show it. */
 import type { WorkloadView } from "./workload.ts"
 
-/** Those of a command that `ovl stop` or `ovl kill` has ended: 128 and SIGTERM or SIGKILL. */
-const STOPPED_CODES = [143, 137]
+/** 128 and the signal. */
+const TERMINATED = 143
+const KILLED = 137
 
 /** `running`, `paused`, `exited (137, out of memory)`. */
 export function workloadStatus({ status, exitCode, restarting, paused, reason }: WorkloadView): string {
@@ -13,8 +14,9 @@ export function workloadStatus({ status, exitCode, restarting, paused, reason }:
   return facts.length === 0 || state === "running" ? state : `${state} (${facts.join(", ")})`
 }
 
-/** Its command has ended with an error, and does not run now. */
-export function hasCrashed({ status, exitCode, restarting, reason }: WorkloadView): boolean {
+/** Its command was killed, or has ended with an error that no `ovl stop` has caused, and does not run now. */
+export function hasCrashed({ status, exitCode, restarting, reason, stopped }: WorkloadView): boolean {
   if (status === "running" && !restarting) return false
-  return reason === "oom" || (exitCode !== null && exitCode !== 0 && !STOPPED_CODES.includes(exitCode))
+  if (reason === "oom" || exitCode === KILLED) return true
+  return exitCode !== null && exitCode !== 0 && !(stopped ?? exitCode === TERMINATED)
 }

@@ -104,6 +104,8 @@ export const workloadViewSchema = z.object({
   restarting: z.boolean().optional(),
   /** True after `ovl pause`; `status` is `running` meanwhile. Daemons before 0.4.0 do not send it. */
   paused: z.boolean().optional(),
+  /** True if `ovl stop` or `ovl kill` has ended it. Daemons before 0.4.0 do not send it. */
+  stopped: z.boolean().optional(),
   /** Why it ended or waits: `oom` if the memory limit was reached, or a sentence. */
   reason: z.string().nullish(),
   limits: limitsSchema.optional(),

@@ -102,7 +102,7 @@ export function restorable(
     if (present?.status === "running") return []
     const isBack = isRestoredAtStart(parseRestartPolicy(record.restart), end)
     if (isBack) return [{ ...record, ...NOT_STARTED, status: "running", exitCode: null }]
-    return present ? [] : [{ ...record, ...NOT_STARTED, status: "exited" }]
+    return present ? [] : [{ ...record, ...NOT_STARTED, status: "exited", stopRequested: record.stopRequested }]
   })
 }
 

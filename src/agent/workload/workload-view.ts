@@ -36,6 +36,7 @@ export function workloadView(record: WorkloadRecord, { runDir, nodeName, catalog
     restartCount: record.restartCount,
     restarting: isRestarting(record),
     paused: record.paused === true,
+    stopped: record.status === "exited" && record.stopRequested === true,
     reason: record.reason,
     limits: record.limits,
     foreground: record.foreground,

@@ -10,7 +10,7 @@ import { Details, hostOf } from "./details.tsx"
 import { forgetDrafts } from "./form.tsx"
 import { Login } from "./login.tsx"
 import { Navigation, TopBar } from "./navigation.tsx"
-import { classes, type Failure, Session } from "./parts.tsx"
+import { classes, type Failure, Session, timeOf } from "./parts.tsx"
 import { may } from "./rights.ts"
 import { SCREENS } from "./screens.tsx"
 import { linkToDetails } from "./selection.ts"
@@ -54,9 +54,8 @@ function Page({ logOut }: { logOut(why: Failure | null): void }) {
   return <Frame {...{ cluster, activity, follower, connected }} logOut={() => logOut(null)} />
 }
 
-interface FrameProps extends Pick<View, "cluster" | "activity"> {
+interface FrameProps extends Pick<View, "cluster" | "activity" | "connected"> {
   follower: ClusterFollower
-  connected: boolean
   logOut(): void
 }
 
@@ -76,17 +75,22 @@ function Frame({ cluster, activity, follower, connected, logOut }: FrameProps) {
   if (address.screen === "")
     history.replaceState(null, "", formatAddress(screen.id, Object.fromEntries(address.params)))
   useLayoutEffect(() => void scrollTo(0, 0), [screen.id])
-  const view = useView({ cluster, activity, changes, draw })
+  const view = useView({ cluster, connected, activity, changes, draw })
   follower.opened = view.selection ? hostOf(cluster, view.selection) : undefined
   const { labExec, tenant, isAdministrator, mayWrite, status } = cluster
   document.title = `${screen.title} · ovl on ${status.node.name}`
   return (
     <Session.Provider value={{ labExec, own: status.node.name, tenant, isAdministrator, mayWrite }}>
       <div class="frame">
-        <TopBar view={view} connected={connected} logOut={logOut} />
+        <TopBar view={view} logOut={logOut} />
         <Navigation view={view} screens={screens} current={screen} />
         <div class={classes("content", view.selection !== null && "with-side", !connected && "stale")}>
-          <main key={screen.id}>{screen.draw(view)}</main>
+          <main key={screen.id}>
+            {!connected && (
+              <p class="note warning outdated">{`The daemon does not answer. This is the state of ${timeOf(cluster.loadedAt)}.`}</p>
+            )}
+            {screen.draw(view)}
+          </main>
           {view.selection && <Details view={view} selection={view.selection} />}
         </div>
         <ActionDialog onChange={onChange} />

@@ -6,10 +6,10 @@ import type { WorkloadView } from "../../model/workload.ts"
 import { causesOf, type Findings, type Report } from "./causes.ts"
 import { servicesOf } from "./service-model.ts"
 
+const NOTHING = { tenant: "default", reports: [], nodes: [], services: [], workloads: [], endpoints: [], lab: null }
+
 const titlesOf = (findings: Partial<Findings>) =>
-  causesOf({ tenant: "default", reports: [], nodes: [], services: [], workloads: [], endpoints: [], ...findings }).map(
-    ({ level, title }) => `${level} ${title}`,
-  )
+  causesOf({ ...NOTHING, ...findings }).map(({ level, title }) => `${level} ${title}`)
 
 const report = (host: string, code: Problem["code"], message: string, peer?: string): Report => ({
   host,
@@ -71,5 +71,14 @@ test("an unhealthy container is a cause, but not once more if it fails in a serv
   expect(titlesOf({ endpoints, services })).toEqual([
     "error Service web.red is down",
     "warning Endpoint alone is unhealthy",
+  ])
+})
+
+test("a paused workload is one cause, whether it is listed or only its node reports it", () => {
+  const reports = ["web", "db"].map((name) => report("n1", "workload_paused", `workload ${name} is paused`))
+  const workloads = [{ name: "web", node: "n1", status: "running", paused: true }] as WorkloadView[]
+  expect(titlesOf({ reports, workloads })).toEqual([
+    "error n1: workload db is paused",
+    "warning Workload web is paused",
   ])
 })

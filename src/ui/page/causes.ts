@@ -6,6 +6,7 @@ import { tenantOf } from "../../model/name-rule.ts"
 import type { NodeView, Problem } from "../../model/node.ts"
 import type { WorkloadView } from "../../model/workload.ts"
 import { hasCrashed, workloadStatus } from "../../model/workload-status.ts"
+import type { LabFacts } from "../lab-routes.ts"
 import { compareNames } from "./map-model.ts"
 import type { Selection } from "./selection.ts"
 import { isFailing, type Member, type Service } from "./service-model.ts"
@@ -36,6 +37,8 @@ export interface Findings {
   services: readonly Service[]
   workloads: readonly WorkloadView[]
   endpoints: readonly EndpointView[]
+  /** Null outside of a lab. */
+  lab: LabFacts | null
 }
 
 /** Problems whose message names a failed node as their reason. */
@@ -44,7 +47,7 @@ const ADVICE: readonly string[] = ["single_server", "even_voters"]
 const NAMES_MAX = 4
 
 /** Errors first. */
-export function causesOf({ tenant, reports, nodes, services, workloads, endpoints }: Findings): Cause[] {
+export function causesOf({ tenant, reports, nodes, services, workloads, endpoints, lab }: Findings): Cause[] {
   const failed = nodes.filter(({ state }) => state === "failed").map(({ name }) => name)
   const troubled = services.filter(({ state }) => state !== "passing")
   const failingMembers = troubled.flatMap(({ members }) => members.filter(isFailing))
@@ -52,7 +55,13 @@ export function causesOf({ tenant, reports, nodes, services, workloads, endpoint
   const isOfServices = (problem: Problem) =>
     (problem.code === "service_unavailable" && tenantOf(problem) === tenant) ||
     (problem.code === "service_host_silent" && failingMembers.some(({ node }) => mentions(problem, node)))
-  const others = reports.filter(({ problem }) => !isOfServices(problem))
+  const pausedOnes = workloads.filter((each) => each.paused)
+  // So do the workloads, where they are listed.
+  const isOfPaused = ({ host, problem }: Report) =>
+    problem.code === "workload_paused" &&
+    tenantOf(problem) === tenant &&
+    pausedOnes.some(({ name, node }) => node === host && mentions(problem, name))
+  const others = reports.filter((report) => !isOfServices(report.problem) && !isOfPaused(report))
   const byNode = Map.groupBy(others, ({ problem }) => failed.find((name) => isAbout(problem, name)))
   const rest = byNode.get(undefined) ?? []
   const ofPaths = rest.filter(({ problem }) => problem.peer !== undefined)
@@ -67,7 +76,9 @@ export function causesOf({ tenant, reports, nodes, services, workloads, endpoint
     ...[...Map.groupBy(ofPaths, ({ problem }) => problem.code).values()].flatMap(connectedGroups).map(reported),
     ...[...Map.groupBy(ofHosts, ({ problem }) => problem.message).values()].map(reported),
     ...workloads.filter((each) => hasCrashed(each) && !failing.has(each.name)).map(crashed),
+    ...pausedOnes.filter(({ name }) => !failing.has(name)).map(paused),
     ...endpoints.filter((each) => isBroken(each) && !failing.has(each.name)).map(broken),
+    ...(lab ? labFaults(lab) : []),
   ].sort((a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level))
 }
 
@@ -75,8 +86,8 @@ export function isFault({ level }: Cause): boolean {
   return level !== "advice"
 }
 
-function mentions({ message }: Problem, node: string): boolean {
-  return message.split(/[\s,:;()]+/).includes(node)
+export function mentions({ message }: Problem, name: string): boolean {
+  return message.split(/[\s,:;()]+/).includes(name)
 }
 
 function isAbout(problem: Problem, node: string): boolean {
@@ -162,6 +173,24 @@ function crashed(workload: WorkloadView): Cause {
     hint: "",
     command: `ovl logs --node ${shellWord(node)} ${shellWord(name)}`,
   }
+}
+
+function paused({ name, node }: WorkloadView): Cause {
+  const text = `on ${node} answers nothing, though its kernel accepts connections and passes a TCP check`
+  return {
+    level: "warning",
+    title: `Workload ${name} is paused`,
+    lines: [{ subject: { name, selection: { kind: "workload", name, node } }, text }],
+    hint: "",
+    command: `ovl unpause --node ${shellWord(node)} ${shellWord(name)}`,
+  }
+}
+
+/** Those of the lab's file are part of its design. */
+function labFaults({ name, faults }: LabFacts): Cause[] {
+  const lines = faults.filter(({ source }) => source === "command").map(({ text }) => ({ text }))
+  const hint = `\`ovl lab heal --name ${name}\` ends them.`
+  return lines.length > 0 ? [{ level: "warning", title: "Faults are set in this lab", lines, hint, command: "" }] : []
 }
 
 function isBroken({ state, unhealthy, nodeFailed }: EndpointView): boolean {

@@ -1,8 +1,10 @@
 /** The page's copy of the cluster, and its updates. A hidden tab asks for nothing. */
+import type { EndpointView } from "../../model/endpoint.ts"
 import type { NetworkView } from "../../model/network.ts"
 import type { NodeView, StatusView } from "../../model/node.ts"
 import type { ServiceView } from "../../model/services/service.ts"
 import type { TenantView } from "../../model/tenant.ts"
+import type { WorkloadView } from "../../model/workload.ts"
 import type { WorkloadList } from "../../model/workload-task.ts"
 import type { LabFacts } from "../lab-routes.ts"
 import { ActivityTracker, type ClusterActivity } from "./activity.ts"
@@ -31,6 +33,8 @@ export interface Cluster extends Rights {
   faults: string[]
   /** Null outside of a lab, and for a tenant. */
   lab: LabFacts | null
+  /** By the browser's clock. */
+  loadedAt: number
 }
 
 export interface Listener {
@@ -48,6 +52,8 @@ const STATUS_INTERVAL_MS = 2_000
 /** The next load waits this many times as long as the last one took, so that a large cluster is not loaded all the time. */
 const LOAD_SHARE = 2
 const LOAD_PAUSE_MIN_MS = 100
+/** A daemon that hangs, or a tunnel that is cut, leaves a request open for minutes. */
+const SILENCE_MAX_MS = 10_000
 
 export class ClusterFollower {
   /** Names of the hosts whose rates are shown. */
@@ -92,7 +98,8 @@ export class ClusterFollower {
       for (this.#isLoading = true; this.#isWanted && !this.#ended.signal.aborted; ) {
         const [start, known] = [performance.now(), this.#isStale ? null : this.#cluster]
         this.#isWanted = this.#isStale = false
-        this.#cluster = await loadCluster(known)
+        const silence = setTimeout(() => this.listener.onConnection(false), SILENCE_MAX_MS)
+        this.#cluster = await loadCluster(known).finally(() => clearTimeout(silence))
         this.listener.onCluster(this.#cluster)
         this.listener.onConnection(true)
         await sleep(Math.max(LOAD_PAUSE_MIN_MS, (performance.now() - start) * LOAD_SHARE))
@@ -142,6 +149,7 @@ async function loadCluster(known: Cluster | null): Promise<Cluster> {
     labExec,
     faults,
     lab,
+    loadedAt: Date.now(),
   }
 }
 
@@ -158,9 +166,12 @@ interface Polled<Value> {
 /** What the screens have in common. */
 export interface View {
   cluster: Cluster
+  /** False while the page's own daemon does not answer. */
+  connected: boolean
   activity: ClusterActivity
   /** Of all nodes. */
   workloads: Polled<WorkloadList>
+  workloadOf(endpoint: EndpointView): WorkloadView | undefined
   registry: Polled<Registry>
   /** With those of the registry, the worst first. */
   services: Service[]

@@ -7,7 +7,6 @@ import type { NetworkView } from "../../model/network.ts"
 import type { NodeView } from "../../model/node.ts"
 import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import { pathText } from "../../model/tunnel/usage.ts"
-import type { WorkloadView } from "../../model/workload.ts"
 import { type Rate, rateKey, rateText } from "./activity.ts"
 import { linkTo } from "./address.ts"
 import { labelsText, statusOfEndpoint, statusOfWorkload } from "./endpoint-rows.ts"
@@ -84,12 +83,8 @@ function link(kind: "host" | "network", name: string) {
   return <DetailsLink to={{ kind, name }} text={name} />
 }
 
-function findWorkload({ workloads }: View, node: string, name: string): WorkloadView | undefined {
-  return workloads.value?.workloads.find((each) => each.node === node && each.name === name)
-}
-
 function workloadDetails(view: View, node: string, name: string) {
-  const workload = findWorkload(view, node, name)
+  const workload = view.workloads.value?.workloads.find((each) => each.node === node && each.name === name)
   if (!workload) return null
   return (
     <div>
@@ -246,7 +241,7 @@ function TunnelDetails({ view, network, node }: { view: View; network: NetworkVi
 function EndpointDetails({ view, network, endpoint }: { view: View; network: NetworkView; endpoint: EndpointView }) {
   const { name, node, egress, owner } = endpoint
   const other = network.endpoints.find((each) => each.node !== node)?.node
-  const workload = owner ? undefined : findWorkload(view, node, endpoint.workload ?? name)
+  const workload = view.workloadOf(endpoint)
   const addresses = [...new Set([endpoint.ip, endpoint.ip6 ?? endpoint.ip])].join(", ") || "none"
   return (
     <div>

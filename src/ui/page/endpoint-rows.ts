@@ -32,14 +32,22 @@ export function labelsText(labels: Record<string, string> = {}): string {
 
 export function statusOfWorkload(workload: WorkloadView): EndpointRow["status"] {
   const text = workloadStatus(workload)
+  if (workload.paused) return { level: "warning", text }
   return { level: hasCrashed(workload) ? "bad" : text === "running" ? "ok" : "idle", text }
+}
+
+/** Finds the workload of `ovl run` that has the endpoint. */
+export function workloadFinder(workloads: readonly WorkloadView[]) {
+  const byName = new Map(workloads.map((each) => [`${each.node} ${each.name}`, each]))
+  return ({ owner, node, workload, name }: EndpointView) =>
+    owner ? undefined : byName.get(`${node} ${workload ?? name}`)
 }
 
 /** The worst that is known of an endpoint. */
 export function statusOfEndpoint(
   endpoint: EndpointView,
   memberships: Memberships,
-  workload?: WorkloadView,
+  workload: WorkloadView | undefined,
 ): EndpointRow["status"] {
   const { name, network, state, nodeFailed, unhealthy } = endpoint
   const failing = memberships.get(memberKey(network, name))?.find(({ member }) => isFailing(member))?.member
@@ -68,11 +76,11 @@ export function endpointRows(
   workloads: readonly WorkloadView[],
   memberships: Memberships,
 ): EndpointRow[] {
-  const byName = new Map(workloads.map((each) => [`${each.node} ${each.name}`, each]))
+  const workloadOf = workloadFinder(workloads)
   const unlisted = new Set(workloads)
   const rowOf = (endpoint: EndpointView): EndpointRow => {
     const { id, name, network, node, ip, ip6, ports, labels } = endpoint
-    const workload = endpoint.owner ? undefined : byName.get(`${node} ${endpoint.workload ?? name}`)
+    const workload = workloadOf(endpoint)
     if (workload) unlisted.delete(workload)
     return {
       ...{ id, name, network, node, labels: labelsText(labels), selection: { kind: "endpoint", name, network } },

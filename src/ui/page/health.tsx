@@ -3,10 +3,11 @@
 import { useState } from "hono/jsx/dom"
 import type { EventView } from "../../model/event.ts"
 import { EVENTS_MAX } from "./activity.ts"
-import { type Cause, isFault } from "./causes.ts"
+import type { Cause } from "./causes.ts"
 import type { View } from "./cluster.ts"
 import { Command, DetailsLink, Hint, ScreenHeader, Status, timeOf } from "./parts.tsx"
 import { type Column, Table } from "./table.tsx"
+import { unknownsOf, verdictOf } from "./verdict.ts"
 
 const FOLDED_CAUSES = 5
 const FOLDED_LINES = 3
@@ -29,7 +30,8 @@ export function Health({ view }: { view: View }) {
       <ScreenHeader title="Health" about="What is wrong now, and what has happened on all nodes." />
       <section class="stack" aria-label="Problems">
         <h3>Problems</h3>
-        {!view.causes.some(isFault) && <p class="note ok">No node reports a fault, and no service fails.</p>}
+        {verdictOf(view).level === "ok" && <p class="note ok">No node reports a fault, and no service fails.</p>}
+        <Unknowns view={view} />
         <Causes causes={view.causes} />
         <Command line="ovl status" />
       </section>
@@ -40,6 +42,18 @@ export function Health({ view }: { view: View }) {
         <Table noun="event" rows={view.activity.events} columns={EVENT_COLUMNS} keyOf={eventKey} />
         <Command line="ovl events -f" />
       </section>
+    </div>
+  )
+}
+
+export function Unknowns({ view }: { view: View }) {
+  const sentences = unknownsOf(view)
+  if (sentences.length === 0) return null
+  return (
+    <div class="note warning">
+      {sentences.map((sentence) => (
+        <span key={sentence}>{sentence}</span>
+      ))}
     </div>
   )
 }

@@ -5,11 +5,11 @@ import { DEFAULT_TENANT } from "../../model/name-rule.ts"
 import { linkTo, navigate, parseAddress } from "./address.ts"
 import { isFault } from "./causes.ts"
 import type { Cluster, View } from "./cluster.ts"
-import { verdictOf } from "./overview.tsx"
+import { verdictOf } from "./verdict.ts"
 import { classes, Status } from "./parts.tsx"
 import type { Screen } from "./screens.tsx"
 
-export function TopBar({ view, connected, logOut }: { view: View; connected: boolean; logOut(): void }) {
+export function TopBar({ view, logOut }: { view: View; logOut(): void }) {
   const { node } = view.cluster.status
   return (
     <header class="top">
@@ -19,7 +19,7 @@ export function TopBar({ view, connected, logOut }: { view: View; connected: boo
       <TenantChoice cluster={view.cluster} />
       <span class="connection" role="status">
         <a href={linkTo("overview")}>
-          <Status {...(connected ? verdictOf(view) : { level: "warning", text: "reconnecting" })} />
+          <Status {...verdictOf(view)} />
         </a>
       </span>
       <button type="button" class="quiet" onClick={logOut}>

@@ -3,24 +3,12 @@
 import { linkTo } from "./address.ts"
 import { isFault } from "./causes.ts"
 import type { View } from "./cluster.ts"
-import { Causes } from "./health.tsx"
+import { Causes, Unknowns } from "./health.tsx"
 import { NodeTable } from "./nodes.tsx"
-import { countOf, ErrorNote, type Level } from "./parts.tsx"
 import { ServiceTable } from "./services.tsx"
+import { verdictOf } from "./verdict.ts"
 
 const PAGE_ROWS = 8
-
-/** In the top bar too. It is `ok` only when all services are known, and nothing is wrong. */
-export function verdictOf({ causes, services, registry }: View): { level: Level; text: string } {
-  const down = services.filter(({ state }) => state === "down").length
-  const errors = causes.filter(({ level }) => level === "error").length
-  const warnings = causes.filter(({ level }) => level === "warning").length
-  if (down > 0) return { level: "bad", text: `${countOf(down, "service")} down` }
-  if (errors > 0) return { level: "bad", text: countOf(errors, "problem") }
-  if (warnings > 0) return { level: "warning", text: countOf(warnings, "warning") }
-  if (registry.failure) return { level: "warning", text: "Registry unknown" }
-  return registry.value ? { level: "ok", text: "All is well" } : { level: "idle", text: "Checking" }
-}
 
 export function Overview({ view }: { view: View }) {
   const { level, text } = verdictOf(view)
@@ -29,7 +17,7 @@ export function Overview({ view }: { view: View }) {
     <div class="screen">
       <h2 class={`headline ${level}`}>{text}</h2>
       <Figures view={view} />
-      <ErrorNote failure={view.registry.failure} about="The services of the registry are not known" />
+      <Unknowns view={view} />
       {faults.length > 0 && (
         <section class="stack" aria-label="Problems">
           <h3>Problems</h3>

@@ -161,7 +161,7 @@ export function countOf(count: number, noun: string): string {
 const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" })
 const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" })
 
-export function timeOf(time: string): string {
+export function timeOf(time: string | number): string {
   return TIME.format(new Date(time))
 }
 

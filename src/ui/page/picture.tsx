@@ -100,7 +100,8 @@ function LaneRow({ view, host, lane: { network, endpoints, rails } }: { view: Vi
   const above = isBusy ? `← ${rateText(rate.transmit)}` : wireLabel(record, paths)
   const below = isBusy ? `→ ${rateText(rate.receive)}` : ""
   // A fault is never folded away behind endpoints that are well.
-  const isWell = (endpoint: EndpointView) => statusOfEndpoint(endpoint, view.memberships).level === "ok"
+  const isWell = (endpoint: EndpointView) =>
+    statusOfEndpoint(endpoint, view.memberships, view.workloadOf(endpoint)).level === "ok"
   const ordered =
     endpoints.length > shown ? endpoints.toSorted((a, b) => Number(isWell(a)) - Number(isWell(b))) : endpoints
   const hidden = endpoints.length - shown
@@ -163,7 +164,7 @@ function Detours({ view, host, network, paths }: { view: View; host: string; net
 
 function Endpoint({ view, endpoint }: { view: View; endpoint: EndpointView }) {
   const { name, network, node, ip, ports } = endpoint
-  const status = statusOfEndpoint(endpoint, view.memberships)
+  const status = statusOfEndpoint(endpoint, view.memberships, view.workloadOf(endpoint))
   const rate = view.activity.hosts.get(node)?.rates.get(rateKey(network, name))
   const isBusy = rate !== undefined && rate.receive + rate.transmit > 0
   return (

@@ -8,11 +8,14 @@ import { linkWith, navigate, param } from "./address.ts"
 import { request } from "./api.ts"
 import { Field, useAction } from "./form.tsx"
 import { compareNames } from "./map-model.ts"
-import { Command, ErrorNote, type Failure, Hint } from "./parts.tsx"
+import { Command, ErrorNote, type Failure, Hint, timeOf } from "./parts.tsx"
 import { isCommandLine, isLabCommand } from "./trace-hints.ts"
 
 /** Empty: not chosen. */
 export type Ends = { from: string; to: string; port: string }
+
+/** It stays on the screen while the network changes, so it is shown with its time. */
+export type Traced = TraceView & { tracedAt: number }
 
 export interface Tracer {
   names: string[]
@@ -22,7 +25,7 @@ export interface Tracer {
   busy: boolean
   failure: Failure | null
   /** Null before the first trace, and during one. */
-  traced: TraceView | null
+  traced: Traced | null
 }
 
 /** Completes the choice with two workloads of one network, on different hosts if there are such. */
@@ -39,7 +42,7 @@ function suggestedEnds(networks: readonly NetworkView[], { from, to, port }: End
 export function useTrace(networks: readonly NetworkView[], usual?: Ends): Tracer {
   const inAddress = { from: param("from"), to: param("to"), port: param("port") }
   const [typed, setTyped] = useState(() => suggestedEnds(networks, inAddress.from ? inAddress : (usual ?? inAddress)))
-  const [traced, setTraced] = useState<TraceView | null>(null)
+  const [traced, setTraced] = useState<Traced | null>(null)
   const { busy, failure, run } = useAction()
   const names = useMemo(
     () => networks.flatMap(({ endpoints }) => endpoints.map(({ name }) => name)).sort(compareNames),
@@ -56,7 +59,7 @@ export function useTrace(networks: readonly NetworkView[], usual?: Ends): Tracer
     const body = { from: ends.from.trim(), to: ends.to.trim(), ...called }
     void run(async () => {
       setTraced(null)
-      setTraced(await request<TraceView>("POST", "/api/v1/trace", body))
+      setTraced({ ...(await request<TraceView>("POST", "/api/v1/trace", body)), tracedAt: Date.now() })
     })
   }
   return { names, ends: typed, choose, send, busy, failure, traced }
@@ -90,13 +93,16 @@ export function TraceForm({ tracer: { names, ends, choose, send, failure } }: { 
   )
 }
 
-export function Verdict({ trace: { hops, ok, from, to } }: { trace: TraceView }) {
+export function Verdict({ trace: { hops, ok, from, to, tracedAt } }: { trace: Traced }) {
   // A UDP datagram may arrive without an answer.
   const success = hops.at(-1)?.direction === "there" ? `${from} reaches ${to}` : `${to} answers ${from}`
   return (
-    <strong class={ok ? "verdict ok" : "verdict bad"} role="status">
-      {ok ? success : `${from} cannot reach ${to}`}
-    </strong>
+    <span>
+      <strong class={ok ? "verdict ok" : "verdict bad"} role="status">
+        {ok ? success : `${from} cannot reach ${to}`}
+      </strong>{" "}
+      <small>{`at ${timeOf(tracedAt)}`}</small>
+    </span>
   )
 }
 

@@ -1,10 +1,10 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The hops of a trace, one at a time. */
-import type { TraceHop, TraceView } from "../../model/diagnostics/trace.ts"
+import type { TraceHop } from "../../model/diagnostics/trace.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { classes } from "./parts.tsx"
 import { PlaybackButtons, usePlayback } from "./playback.tsx"
-import { Remedy, TraceForm, TraceWarnings, useTrace, Verdict } from "./trace-form.tsx"
+import { Remedy, type Traced, TraceForm, TraceWarnings, useTrace, Verdict } from "./trace-form.tsx"
 
 export function Trace({ networks }: { networks: NetworkView[] }) {
   const tracer = useTrace(networks)
@@ -27,7 +27,7 @@ export function Trace({ networks }: { networks: NetworkView[] }) {
 const KEYS: Record<string, number> = { ArrowLeft: -1, ArrowRight: 1 }
 
 /** The hops of a trace: down through the sender's host, across the underlay, up through the other. One hop is shown in full. */
-function Journey({ trace }: { trace: TraceView }) {
+function Journey({ trace }: { trace: Traced }) {
   const { hops } = trace
   const playback = usePlayback(hops.length, trace.ok)
   const { at, go } = playback

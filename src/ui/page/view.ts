@@ -1,11 +1,13 @@
 /** Builds the `View` from the page's copy of the cluster, and from what has to be asked for again and again. */
 import { useMemo } from "hono/jsx/dom"
+import type { WorkloadView } from "../../model/workload.ts"
 import type { WorkloadList } from "../../model/workload-task.ts"
 import type { ClusterActivity } from "./activity.ts"
 import { linkTo, navigate, param } from "./address.ts"
-import { request } from "./api.ts"
+import { ApiError, request } from "./api.ts"
 import { causesOf, type Report } from "./causes.ts"
 import type { Cluster, View } from "./cluster.ts"
+import { workloadFinder } from "./endpoint-rows.ts"
 import { networkHues } from "./map-model.ts"
 import { usePolled } from "./polled.ts"
 import { RegistryReader } from "./registry.ts"
@@ -18,27 +20,43 @@ const WORKLOADS_PAUSE_PER_NODE_MS = 50
 
 export function useView({
   cluster,
+  connected,
   activity,
   changes,
   draw,
-}: Pick<View, "cluster" | "activity" | "changes" | "draw">): View {
-  const { tenant, nodes, networks } = cluster
+}: Pick<View, "cluster" | "connected" | "activity" | "changes" | "draw">): View {
+  const { tenant, nodes, networks, lab } = cluster
   const pauseMs = Math.max(WORKLOADS_PAUSE_MIN_MS, nodes.length * WORKLOADS_PAUSE_PER_NODE_MS)
-  const list = () => request<WorkloadList>("GET", "/api/v1/cluster-workloads")
-  const workloads = useStable(usePolled(list, [changes, pauseMs], pauseMs))
+  const workloads = useStable(usePolled(listWorkloads, [changes, pauseMs], pauseMs))
   const reader = useMemo(() => new RegistryReader(), [])
   const registry = useStable(usePolled(() => reader.read(tenant), []))
   const services = useMemo(() => servicesOf(cluster.services, registry.value), [cluster.services, registry.value])
   const endpoints = useMemo(() => networks.flatMap((network) => network.endpoints), [networks])
+  const listed = workloads.value?.workloads ?? []
   const reports = reportsOf(cluster, activity)
   return {
-    ...{ cluster, activity, changes, draw, workloads, registry, services },
+    ...{ cluster, connected, activity, changes, draw, workloads, registry, services },
+    workloadOf: useMemo(() => workloadFinder(listed), [workloads.value]),
     memberships: useMemo(() => membershipsOf(services), [services]),
-    causes: causesOf({ tenant, reports, nodes, services, endpoints, workloads: workloads.value?.workloads ?? [] }),
+    causes: causesOf({ tenant, reports, nodes, services, endpoints, lab, workloads: listed }),
     hues: useMemo(() => networkHues(networks), [networks]),
     selection: parseSelection(param("open")),
     select: (chosen) => navigate(linkToDetails(chosen)),
     follow: (from, to = "") => navigate(linkTo("trace", { from, to })),
+  }
+}
+
+/** A limited node, and a cluster with an older server, refuse the list of all nodes. The node's own workloads remain. */
+async function listWorkloads(): Promise<WorkloadList> {
+  try {
+    return await request<WorkloadList>("GET", "/api/v1/cluster-workloads")
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error
+    const { message, hint } = error
+    return {
+      workloads: await request<WorkloadView[]>("GET", "/api/v1/workloads"),
+      problems: [{ code: "workload_node_silent", level: "warning", message, hint }],
+    }
   }
 }
 

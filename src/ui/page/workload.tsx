@@ -8,14 +8,12 @@ import type { Cluster } from "./cluster.ts"
 import { commandLine } from "./command-line.ts"
 import { Action } from "./confirm.tsx"
 import { networkField, wordsOf } from "./form.tsx"
+import { logText } from "./log-text.ts"
 import { Command, ErrorNote, type Fact, Session } from "./parts.tsx"
 import { usePolled } from "./polled.ts"
 import { may } from "./rights.ts"
 
 const LOG_LINES = 200
-/** Of colours and cursor movements (ECMA-48, 5.4). */
-// biome-ignore lint/suspicious/noControlCharactersInRegex: the escape character is what it looks for
-const CONTROL_SEQUENCE = /\x1b\[[0-?]*[ -/]*[@-~]/g
 
 /** By its id, so never of another one that has taken the name. */
 function pathOf({ id, node }: WorkloadView, verb = ""): string {
@@ -30,7 +28,7 @@ export function workloadFacts({ command, restart, restartCount }: WorkloadView):
 }
 
 export function WorkloadActions({ workload }: { workload: WorkloadView }) {
-  const { name, node, status, command, foreground } = workload
+  const { name, node, status, command, foreground, paused } = workload
   const line = (verb: string, force = false) => [commandLine(`ovl ${verb}`, [name], { node, force })]
   const post = (verb: string, effect: string) => () => ({
     effect,
@@ -42,6 +40,7 @@ export function WorkloadActions({ workload }: { workload: WorkloadView }) {
   const ending = "Its command gets SIGTERM, and SIGKILL after ten seconds. Its connections end."
   return (
     <div class="actions">
+      {paused && <Action verb="Unpause" name={name} needs="write" plan={post("unpause", "Its processes continue.")} />}
       {canStart && isRunning && (
         <Action verb="Restart" name={name} needs="full" plan={post("restart", `${ending} Then it starts again.`)} />
       )}
@@ -95,7 +94,7 @@ function Log({ workload }: { workload: WorkloadView }) {
       <div class="terminal">
         <Command line={commandLine("ovl logs", [name], { node, tail: String(LOG_LINES) })} />
         <pre class="log" ref={box} tabindex={0}>
-          {text?.replace(CONTROL_SEQUENCE, "") || (text === "" ? "(no output)" : "")}
+          {text === "" ? "(no output)" : logText(text ?? "")}
         </pre>
       </div>
       <ErrorNote failure={failure} />

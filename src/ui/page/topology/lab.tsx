@@ -7,10 +7,10 @@ import type { NetworkView } from "../../../model/network.ts"
 import type { Problem } from "../../../model/node.ts"
 import type { LabFacts, ShownFault } from "../../lab-routes.ts"
 import { request } from "../api.ts"
-import type { Cluster } from "../cluster.ts"
+import type { Cluster, View } from "../cluster.ts"
 import { Action, type Plan } from "../confirm.tsx"
 import { useAction, wordsOf } from "../form.tsx"
-import { Command, ErrorNote } from "../parts.tsx"
+import { Command, ErrorNote, timeOf } from "../parts.tsx"
 import { may } from "../rights.ts"
 import type { Ends } from "../trace-form.tsx"
 import { faultsBetween, nameInLab, networkInLab } from "./marks.ts"
@@ -168,13 +168,25 @@ export function LinkFaults({ lab, network }: { lab: LabFacts; network: NetworkVi
   )
 }
 
-export function Expectations({ cluster, lab, trace }: { cluster: Cluster; lab: LabFacts; trace(ends: Ends): void }) {
-  const [last, setLast] = useState<{ result: LabVerify; faults: string } | null>(null)
+/** The result of `ovl lab verify` says nothing about a lab in another state. */
+function stateOf({ cluster: { nodes }, workloads }: View, { faults }: LabFacts): string {
+  return JSON.stringify([
+    faults.map(({ ending, effect }) => [ending, effect]),
+    nodes.map(({ id, state }) => [id, state]),
+    workloads.value?.workloads.map(({ id, pid, status, paused }) => [id, pid, status, paused]),
+  ])
+}
+
+export function Expectations({ view, lab, trace }: { view: View; lab: LabFacts; trace(ends: Ends): void }) {
+  const [last, setLast] = useState<{ result: LabVerify; state: string; time: number } | null>(null)
   const { busy, failure, run } = useAction()
-  const faults = JSON.stringify(lab.faults.map(({ ending, effect }) => [ending, effect]))
-  const verify = () => run(async () => setLast({ result: (await runLab<LabVerify>(["verify"])).answer, faults }))
-  // A result says nothing about the lab with other faults.
-  const result = last?.faults === faults && !busy ? last.result : null
+  const state = stateOf(view, lab)
+  const verify = () =>
+    run(async () => {
+      setLast(null)
+      setLast({ result: (await runLab<LabVerify>(["verify"])).answer, state, time: Date.now() })
+    })
+  const result = last?.state === state ? last.result : null
   const checkOf = (text: string) => result?.checks.find(({ name }) => name === text || name.endsWith(`: ${text}`))
   const shown = new Set(lab.expectations.map(({ text }) => checkOf(text)))
   const others = result?.checks.filter((check) => !shown.has(check) && (!check.ok || check.unknown !== undefined)) ?? []
@@ -200,13 +212,16 @@ export function Expectations({ cluster, lab, trace }: { cluster: Cluster; lab: L
       </ul>
       {lab.expectations.length === 0 && <p class="empty">The lab's file has none.</p>}
       <ErrorNote failure={failure} />
-      {may(cluster, "full") && (
+      {may(view.cluster, "full") && (
         <div class="toolbar">
           <button type="button" class="once" disabled={busy} onClick={() => void verify()}>
             {busy ? "Verifying" : "Verify"}
           </button>
           <span class="count" role="status">
-            {result && `${result.passed} checks passed, ${result.failed} failed, ${result.unknown} unknown`}
+            {last &&
+              result &&
+              `${result.passed} checks passed, ${result.failed} failed, ${result.unknown} unknown, at ${timeOf(last.time)}`}
+            {last && !result && "The lab has changed since it was verified."}
           </span>
         </div>
       )}

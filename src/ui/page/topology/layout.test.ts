@@ -6,6 +6,7 @@ import type { FlowView } from "../../../model/flows/flow.ts"
 import type { NetworkView } from "../../../model/network.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
+import { membershipsOf, servicesOf } from "../service-model.ts"
 import { FLOW_LINES_MAX, graphOf, partsOf } from "./graph.ts"
 import { type Layout, layOut, type Rect } from "./layout.ts"
 import { stepsOf, wayOf } from "./trace-steps.ts"
@@ -16,17 +17,39 @@ function networksOf(members: Record<string, string[]>): NetworkView[] {
   return Object.entries(members).map(([network, names]) => {
     const endpoints = names.map((workload) => {
       const name = `${workload}.${network}`
-      return { id: name, name, workload, network, node: "n1", ip: null, state: "up" } as EndpointView
+      return {
+        id: name,
+        name,
+        workload,
+        network,
+        node: "n1",
+        ip: null,
+        state: "up",
+        ports: [],
+      } as unknown as EndpointView
     })
     return { name: network, endpoints } as NetworkView
   })
 }
 
 const ALL = { search: "", network: "" }
+const healthOf = (services: readonly ServiceView[] = []) => ({
+  memberships: membershipsOf(
+    servicesOf(
+      services.map((each) => ({ ...each, ports: [], publish: [] })),
+      null,
+    ),
+  ),
+  workloadOf: () => undefined,
+})
 
 function draw(members: Record<string, string[]>, more: Partial<Sources> = {}, flows = new Map<string, FlowView[]>()) {
   const sources = { networks: networksOf(members), services: [], routes: [], ...more }
-  const graph = graphOf(choose(workloadsOf(sources), sources.networks, ALL).workloads, sources, flows)
+  const graph = graphOf(
+    choose(workloadsOf(sources.networks, healthOf(sources.services)), sources.networks, ALL).workloads,
+    sources,
+    flows,
+  )
   const labelSize = () => ({ width: 80, height: 40 })
   return {
     graph,
@@ -59,7 +82,8 @@ test("a hundred workloads of one network fit on a screen", () => {
 })
 
 test("services, routes and flows are lines; a refused flow has its own", () => {
-  const services = [{ name: "api", network: "red", members: [{ name: "api1", health: "critical" }] }] as ServiceView[]
+  const members = [{ name: "api1.red", health: "critical" }]
+  const services = [{ name: "api", network: "red", members }] as ServiceView[]
   const routes = [
     { id: "1", network: "red", to: "10.9.0.0/16", via: "GW", node: "n1" },
     { id: "2", network: "red", to: "default", via: "gone", node: null },
@@ -88,11 +112,11 @@ test("beyond the limits the rest is counted, and a workload with trouble is stil
   const names = Array.from({ length: 1_000 }, (_, n) => `w${n}`)
   const networks = networksOf({ red: names, tiny: ["z"] })
   networks[0]!.endpoints[999]!.nodeFailed = true
-  const { workloads: drawn, omitted } = choose(workloadsOf({ networks, services: [] }), networks, ALL)
+  const { workloads: drawn, omitted } = choose(workloadsOf(networks, healthOf()), networks, ALL)
   expect([omitted.workloads, ...drawn.slice(-2).map(({ name }) => name)]).toEqual([1_001 - WORKLOADS_MAX, "w999", "z"])
   const wide = networksOf(Object.fromEntries(names.map((name) => [`of-${name}`, [name]])))
   const rest = 1_000 - NETWORKS_MAX
-  expect(choose(workloadsOf({ networks: wide, services: [] }), wide, ALL).omitted).toEqual({
+  expect(choose(workloadsOf(wide, healthOf()), wide, ALL).omitted).toEqual({
     workloads: rest,
     networks: rest,
   })

@@ -28,7 +28,7 @@ export interface LayoutRequest {
   widthMax: number
 }
 
-export const BOX: Size = { width: 124, height: 48 }
+const BOX: Size = { width: 124, height: 48 }
 const NAME_HEIGHT = 40
 const GAP = 8
 const COLUMNS_MAX = 8

@@ -146,8 +146,9 @@ function OtherBox({ box, rect }: { box: Exclude<Box, { kind: "workload" }>; rect
   }
   if (box.kind === "service") {
     const { name, network, members } = box.service
-    const passing = members.filter(({ health }) => health === "passing").length
-    const look = classes("service", (passing === 0 || members.some(({ health }) => health === "critical")) && "broken")
+    const passing = members.filter(({ health, unverified }) => health === "passing" && !unverified).length
+    const drained = members.filter(({ health }) => health === "draining").length
+    const look = classes("service", (passing === 0 || passing + drained < members.length) && "broken")
     return link(
       look,
       linkToDetails({ kind: "service", name, network }),

@@ -1,19 +1,21 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The view by workloads and links, on which a trace plays. */
 import { useLayoutEffect, useMemo, useRef, useState } from "hono/jsx/dom"
-import type { Inside, TraceView } from "../../../model/diagnostics/trace.ts"
+import type { Inside } from "../../../model/diagnostics/trace.ts"
 import type { FlowReport, FlowView } from "../../../model/flows/flow.ts"
 import type { NetworkView } from "../../../model/network.ts"
 import type { Problem } from "../../../model/node.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
+import { hasCrashed } from "../../../model/workload-status.ts"
 import { linkTo, useParam } from "../address.ts"
 import { request } from "../api.ts"
 import type { View } from "../cluster.ts"
+import { statusOfWorkload } from "../endpoint-rows.ts"
 import { Search } from "../form.tsx"
-import { classes, countOf, ErrorNote, Notes } from "../parts.tsx"
+import { classes, countOf, DetailsLink, ErrorNote, Notes, Status } from "../parts.tsx"
 import { PlaybackButtons, usePlayback } from "../playback.tsx"
 import { usePolled } from "../polled.ts"
-import { Remedy, TraceForm, type Tracer, TraceWarnings, useTrace, Verdict } from "../trace-form.tsx"
+import { Remedy, TraceForm, type Traced, type Tracer, TraceWarnings, useTrace, Verdict } from "../trace-form.tsx"
 import { graphOf, partsOf } from "./graph.ts"
 import { Expectations, Faults } from "./lab.tsx"
 import { Part } from "./part.tsx"
@@ -22,13 +24,14 @@ import { choose, type Workload, workloadsOf } from "./workloads.ts"
 
 /** Networks whose flows are loaded. Each load asks all nodes of the network. */
 const FLOW_NETWORKS_MAX = 8
+const ENDED_MAX = 12
 
 export function Topology({ view }: { view: View }) {
   const { cluster } = view
   const { services, lab } = cluster
   const [search, setSearch] = useParam("q", "replace")
   const [network, setNetwork] = useParam("network")
-  const all = useMemo(() => workloadsOf(cluster), [cluster.networks, services])
+  const all = useMemo(() => workloadsOf(cluster.networks, view), [cluster.networks, view.memberships, view.workloadOf])
   const chosen = useMemo(() => choose(all, cluster.networks, { search, network }), [all, search, network])
   const { workloads: drawn, networks, omitted } = chosen
   const recording = networks.filter(({ closed, flows }) => closed || flows)
@@ -75,14 +78,35 @@ export function Topology({ view }: { view: View }) {
             <Part key={part.boxes[0]!.id} {...{ part, view, marks, room }} steps={tracer.traced ? steps : []} />
           ))}
       </section>
+      <Ended view={view} network={network} />
       {tracer.traced && <Steps trace={tracer.traced} tracer={tracer} onSteps={setSteps} />}
       <TraceForm tracer={tracer} />
       {lab && (
         <div class="lab-panels">
           <Faults cluster={cluster} lab={lab} />
-          <Expectations cluster={cluster} lab={lab} trace={tracer.send} />
+          <Expectations view={view} lab={lab} trace={tracer.send} />
         </div>
       )}
+    </div>
+  )
+}
+
+/** A workload that has ended has no endpoint, and so no box. */
+function Ended({ view, network }: { view: View; network: string }) {
+  const ended = (view.workloads.value?.workloads ?? [])
+    .filter(({ status, networks }) => status === "exited" && (network === "" || networks.includes(network)))
+    .sort((a, b) => Number(hasCrashed(b)) - Number(hasCrashed(a)))
+  if (ended.length === 0) return null
+  return (
+    <div class="members">
+      <span class="count">Ended, and not drawn:</span>
+      {ended.slice(0, ENDED_MAX).map((workload) => {
+        const { id, name, node } = workload
+        const { level, text } = statusOfWorkload(workload)
+        const status = <Status level={level} text={`${name} ${text}`} />
+        return <DetailsLink key={id} to={{ kind: "workload", name, node }} text={status} />
+      })}
+      {ended.length > ENDED_MAX && <a href={linkTo("endpoints", { q: "exited" })}>{ended.length - ENDED_MAX} more</a>}
     </div>
   )
 }
@@ -137,7 +161,7 @@ function useRoom() {
 }
 
 /** The way of a packet in words. `onSteps` gets the steps of the present direction, up to the current one. */
-function Steps({ trace, tracer, onSteps }: { trace: TraceView; tracer: Tracer; onSteps(steps: Step[]): void }) {
+function Steps({ trace, tracer, onSteps }: { trace: Traced; tracer: Tracer; onSteps(steps: Step[]): void }) {
   const steps = useMemo(() => stepsOf(trace), [trace])
   const playback = usePlayback(
     steps.length,

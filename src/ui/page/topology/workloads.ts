@@ -4,7 +4,11 @@ import { ROUTE_PROGRAM, TAP_PROGRAM, WIREGUARD_PROGRAM } from "../../../model/en
 import type { NetworkView } from "../../../model/network.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
+import type { View } from "../cluster.ts"
+import { endpointText, statusOfEndpoint } from "../endpoint-rows.ts"
 import { compareNames } from "../map-model.ts"
+import { memberKey } from "../service-model.ts"
+import { matcherOf } from "../table-model.ts"
 
 /** Drawn at a time. */
 export const WORKLOADS_MAX = 240
@@ -18,7 +22,11 @@ export interface Workload {
   endpoints: EndpointView[]
   /** What is wrong with it; null if nothing is. */
   trouble: string | null
+  /** What the search finds, in lower case. */
+  searched: string
 }
+
+type Health = Pick<View, "memberships" | "workloadOf">
 
 export interface Sources {
   networks: readonly NetworkView[]
@@ -41,31 +49,29 @@ export function withoutPrefix(address: string): string {
 }
 
 /** In the order of their names. */
-export function workloadsOf({ networks, services }: Pick<Sources, "networks" | "services">): Workload[] {
-  const failures = new Map(
-    services.flatMap(({ name, members }) =>
-      members.filter(({ health }) => health === "critical").map((member) => [member.name, `fails in ${name}`]),
-    ),
-  )
+export function workloadsOf(networks: readonly NetworkView[], health: Health): Workload[] {
   const all = networks.flatMap(({ endpoints }) => endpoints)
   const workloads = [...Map.groupBy(all, workloadName)].map(([name, endpoints]): Workload => {
     const { node, owner, host } = endpoints[0]!
-    const troubles = endpoints.flatMap((each) => troubleOf(each) ?? failures.get(each.name) ?? failures.get(name) ?? [])
+    const troubles = endpoints.flatMap((each) => troubleOf(each, health) ?? [])
     return {
       name,
       node,
       kind: host ? "host" : (KINDS[owner?.program ?? ""] ?? null),
       endpoints,
       trouble: troubles[0] ?? null,
+      searched: endpoints.map((each) => endpointText(each, health.memberships).toLowerCase()).join(" "),
     }
   })
   return workloads.sort((a, b) => compareNames(a.name, b.name))
 }
 
-function troubleOf({ nodeFailed, state, unhealthy }: EndpointView): string | null {
-  if (nodeFailed) return "node failed"
-  if (state === "failed") return "failed"
-  return unhealthy ? "unhealthy" : null
+function troubleOf(endpoint: EndpointView, { memberships, workloadOf }: Health): string | null {
+  const { level, text } = statusOfEndpoint(endpoint, memberships, workloadOf(endpoint))
+  if (level === "ok" || level === "idle") return null
+  const own = memberships.get(memberKey(endpoint.network, endpoint.name))
+  const service = own?.find(({ member }) => member.health === text)?.service.own
+  return service ? `${text === "critical" ? "fails" : text} in ${service.name}` : text
 }
 
 /** The endpoint that forwards for the route now. */
@@ -75,7 +81,7 @@ export function forwardsFor(endpoint: EndpointView, { network, via, relay, node 
 }
 
 export interface Choice {
-  /** Matches names, addresses and labels of workloads, and the names of their nodes and networks. */
+  /** As in the table of endpoints. */
   search: string
   /** The only network; empty for all. */
   network: string
@@ -94,16 +100,14 @@ export function choose(
   allNetworks: readonly NetworkView[],
   { search, network }: Choice,
 ): Chosen {
-  const wanted = search.trim().toLowerCase()
+  const matches = matcherOf(search)
   const isChosen = (name: string) => network === "" || name === network
   const matching = all.filter(
-    ({ endpoints }) =>
-      endpoints.some((each) => isChosen(each.network)) &&
-      endpoints.flatMap(textsOf).some((text) => text?.toLowerCase().includes(wanted)),
+    ({ endpoints, searched }) => endpoints.some((each) => isChosen(each.network)) && matches(searched),
   )
   const weight = ({ trouble, endpoints }: Workload) => (trouble ? 2 : 0) + (endpoints.length > 1 ? 1 : 0)
   const byWeight = matching.toSorted((a, b) => weight(b) - weight(a))
-  const empty = wanted === "" ? allNetworks.filter(({ endpoints }) => endpoints.length === 0) : []
+  const empty = search.trim() === "" ? allNetworks.filter(({ endpoints }) => endpoints.length === 0) : []
   const names = [...new Set([...byWeight.flatMap(networksOf), ...empty.map(({ name }) => name)])].filter(isChosen)
   const shown = new Set(names.slice(0, NETWORKS_MAX))
   const groups = Map.groupBy(byWeight, (workload) => networksOf(workload).find((name) => shown.has(name)))
@@ -120,8 +124,4 @@ export function choose(
 
 function networksOf({ endpoints }: Workload): string[] {
   return endpoints.map(({ network }) => network)
-}
-
-function textsOf({ name, network, node, ip, ip6, aliases = [], labels = {} }: EndpointView): (string | null)[] {
-  return [name, network, node, ip, ip6, ...aliases, ...Object.entries(labels).map((label) => label.join("="))]
 }
