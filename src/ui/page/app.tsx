@@ -77,10 +77,10 @@ function Frame({ cluster, activity, follower, connected, logOut }: FrameProps) {
   useLayoutEffect(() => void scrollTo(0, 0), [screen.id])
   const view = useView({ cluster, connected, activity, changes, draw })
   follower.opened = view.selection ? hostOf(cluster, view.selection) : undefined
-  const { labExec, tenant, isAdministrator, mayWrite, status } = cluster
+  const { labExec, tenant, isAdministrator, mayWrite, isLimited, status } = cluster
   document.title = `${screen.title} · ovl on ${status.node.name}`
   return (
-    <Session.Provider value={{ labExec, own: status.node.name, tenant, isAdministrator, mayWrite }}>
+    <Session.Provider value={{ labExec, own: status.node.name, tenant, isAdministrator, mayWrite, isLimited }}>
       <div class="frame">
         <TopBar view={view} logOut={logOut} />
         <Navigation view={view} screens={screens} current={screen} />

@@ -146,6 +146,7 @@ async function loadCluster(known: Cluster | null): Promise<Cluster> {
     networks,
     services,
     ...{ tenant, tenants, isAdministrator, mayWrite },
+    isLimited: status.node.tenants !== undefined,
     labExec,
     faults,
     lab,

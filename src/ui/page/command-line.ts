@@ -1,5 +1,6 @@
 /** The command line that does what a form does. */
 import { shellWord } from "../../base/shell-word.ts"
+import { withTenant } from "../../model/tenant-hints.ts"
 
 /** By long name. True is a flag and a list repeats the option. False and an empty text leave it out. */
 type Options = Record<string, string | boolean | readonly string[] | undefined>
@@ -12,4 +13,12 @@ export function commandLine(command: string, words: readonly string[], options: 
     return values.map((each) => `--${name}${each.startsWith("-") ? "=" : " "}${shellWord(each)}`)
   })
   return [command, ...words.map(shellWord), ...given].join(" ")
+}
+
+const QUOTED = /\\.|'[^']*'/gs
+
+/** Adds `--tenant` to the commands of a line. Quoted words are the user's text: they neither get it nor count as having it. */
+export function lineForTenant(line: string, tenant: string): string {
+  const quoted = line.match(QUOTED) ?? []
+  return withTenant(line.replace(QUOTED, "''"), tenant).replace(/''/g, () => quoted.shift()!)
 }

@@ -212,7 +212,7 @@ function KeyRows({ state }: { state: KeysState }) {
       <Action
         verb="Remove"
         name={shownName(key)}
-        needs="write"
+        needs="writeLocal"
         look="danger"
         disabled={action.busy}
         plan={() =>
@@ -230,7 +230,7 @@ function KeyRows({ state }: { state: KeysState }) {
 
 function KeyForm({ state: { drafts, action, changeForm, save, discard } }: { state: KeysState }) {
   const { form } = drafts
-  const mayWrite = may(useContext(Session), "write")
+  const mayWrite = may(useContext(Session), "writeLocal")
   const replaced = form.opened?.key === keyOf(form) ? form.opened : null
   const submit = (event: Event) => {
     event.preventDefault()
@@ -279,7 +279,7 @@ function ConflictNote({ conflict: { key, isNew, stored }, state }: { conflict: C
       <Action
         verb={stored ? "Replace" : "Create"}
         name={shownName(key)}
-        needs="write"
+        needs="writeLocal"
         disabled={state.action.busy}
         plan={() =>
           planOf(

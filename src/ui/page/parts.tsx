@@ -7,6 +7,7 @@ import { DEFAULT_TENANT } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/node.ts"
 import { withTenant } from "../../model/tenant-hints.ts"
 import { ApiError } from "./api.ts"
+import { lineForTenant } from "./command-line.ts"
 import { linkToDetails, type Selection } from "./selection.ts"
 
 /** Where commands run, and what the caller may do: `own` is the page's host, the others are as in `Cluster`. */
@@ -16,18 +17,13 @@ export const Session = createContext({
   tenant: DEFAULT_TENANT,
   isAdministrator: false,
   mayWrite: false,
+  isLimited: false,
 })
-
-/** The text with `--tenant` in its commands. */
-function useTenantIn(text: string): string {
-  const { tenant } = useContext(Session)
-  return tenant === DEFAULT_TENANT ? text : withTenant(text, tenant)
-}
 
 /** A command line and a button that copies it. `host`: it must run there, not on any node; null: on no node. */
 export function Command({ line: given, host }: { line: string; host?: string | null }) {
-  const { labExec, own } = useContext(Session)
-  const plain = useTenantIn(given)
+  const { labExec, own, tenant } = useContext(Session)
+  const plain = tenant === DEFAULT_TENANT ? given : lineForTenant(given, tenant)
   const prefix = labExec === null || host === null ? "" : `${labExec} ${host ?? own} `
   const onHost = prefix !== "" && /( &&|;) /.test(plain) ? `sh -c ${shellWord(plain)}` : plain
   // On a lab's machine, ovl need not be on the PATH.
@@ -81,9 +77,10 @@ export function failureOf(error: unknown): Failure {
 
 /** Commands stand between backticks. */
 export function Hint({ text }: { text: string }) {
+  const { tenant } = useContext(Session)
   return (
     <span>
-      {useTenantIn(text)
+      {(tenant === DEFAULT_TENANT ? text : withTenant(text, tenant))
         .split("`")
         .map((part, i) => (i % 2 === 1 ? <code key={i}>{part}</code> : part))}
     </span>

@@ -1,6 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Chooses two workloads and sends a packet between them, as `ovl trace` does. The choice is in the address. */
-import { useMemo, useState } from "hono/jsx/dom"
+import { useLayoutEffect, useMemo, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import type { TraceView } from "../../model/diagnostics/trace.ts"
 import type { NetworkView } from "../../model/network.ts"
@@ -42,6 +42,11 @@ function suggestedEnds(networks: readonly NetworkView[], { from, to, port }: End
 export function useTrace(networks: readonly NetworkView[], usual?: Ends): Tracer {
   const inAddress = { from: param("from"), to: param("to"), port: param("port") }
   const [typed, setTyped] = useState(() => suggestedEnds(networks, inAddress.from ? inAddress : (usual ?? inAddress)))
+  // An address that is pasted into the tab, and the browser's back and forward.
+  useLayoutEffect(() => {
+    const isTyped = inAddress.from === typed.from && inAddress.to === typed.to && inAddress.port === typed.port
+    if (inAddress.from !== "" && !isTyped) setTyped(suggestedEnds(networks, inAddress))
+  }, [JSON.stringify(inAddress)])
   const [traced, setTraced] = useState<Traced | null>(null)
   const { busy, failure, run } = useAction()
   const names = useMemo(

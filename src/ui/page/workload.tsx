@@ -40,7 +40,9 @@ export function WorkloadActions({ workload }: { workload: WorkloadView }) {
   const ending = "Its command gets SIGTERM, and SIGKILL after ten seconds. Its connections end."
   return (
     <div class="actions">
-      {paused && <Action verb="Unpause" name={name} needs="write" plan={post("unpause", "Its processes continue.")} />}
+      {paused && (
+        <Action verb="Unpause" name={name} needs="writeLocal" plan={post("unpause", "Its processes continue.")} />
+      )}
       {canStart && isRunning && (
         <Action verb="Restart" name={name} needs="full" plan={post("restart", `${ending} Then it starts again.`)} />
       )}
@@ -48,12 +50,12 @@ export function WorkloadActions({ workload }: { workload: WorkloadView }) {
         <Action verb="Start" name={name} needs="full" plan={post("start", `Its command runs again on ${node}.`)} />
       )}
       {canStart && isRunning && (
-        <Action verb="Stop" name={name} needs="write" look="danger" plan={post("stop", ending)} />
+        <Action verb="Stop" name={name} needs="writeLocal" look="danger" plan={post("stop", ending)} />
       )}
       <Action
         verb="Remove"
         name={name}
-        needs="write"
+        needs="writeLocal"
         look="danger"
         plan={() => ({
           effect: `${isRunning ? "Its processes and connections end. " : ""}Its addresses, settings and log are deleted.`,
@@ -66,7 +68,7 @@ export function WorkloadActions({ workload }: { workload: WorkloadView }) {
 }
 
 export function WorkloadLog({ workload }: { workload: WorkloadView }) {
-  const mayRead = may(useContext(Session), "write")
+  const mayRead = may(useContext(Session), "writeLocal")
   if (workload.command.length === 0 || workload.foreground) return null
   return (
     <section aria-label="Log">

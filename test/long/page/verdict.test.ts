@@ -78,6 +78,13 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("the verdict o
     await user.link(/^web /).waitFor()
   })
 
+  test("an address that is pasted into the tab restores the ends of a trace", async () => {
+    await user.page.goto("http://127.0.0.1:8500/ui/#trace?from=web&to=app")
+    await user.see("ovl trace web app")
+    await user.page.goto("http://127.0.0.1:8500/ui/#trace?from=web&to=10.0.0.9&port=80")
+    await user.see("ovl trace web 10.0.0.9 --port 80")
+  })
+
   test("a workload that a signal has ended has crashed, unless it was stopped; the topology names it", async () => {
     run("stopped", "trap 'exit 1' TERM; sleep 9999 & wait")
     n2.ovl("stop stopped")
@@ -100,14 +107,25 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("the verdict o
     await headline("All is well in default")
   })
 
-  test("where the workloads of other nodes are refused, it says so and has those of its own node", async () => {
-    n1.ovl(["run", "-d", "--network", "red", "--name", "own", "--", "sh", "-c", "echo here; exec sleep 9999"])
-    const error = { code: "node_limited", message: "node n1 is limited", hint: "" }
-    await user.page.route("**/cluster-workloads", (route) => route.fulfill({ status: 403, json: { error } }))
-    await user.page.goto("http://127.0.0.1:8500/ui/#overview?open=endpoint:red:own")
-    await user.page.reload()
+  test("a limited node says what it cannot list, has its own logs, and offers no action that it would refuse", async () => {
+    const n3 = await cluster.addNode("n3")
+    const token = n1.ovl("token create --limited --tenant acme")
+    n1.ovl("network create own --tenant acme")
+    await n3.launch(["join", n1.address, "--token", token, "--name", "n3", "--advertise", n3.address])
+    n3.ovl([..."run -d --tenant acme --network own --name own -- sh -c".split(" "), "echo here; exec sleep 9999"])
+    await browser.close()
+    browser = await startBrowser(n3.machine)
+    user = new PageUser(await browser.open())
+    await user.page.goto("http://127.0.0.1:8500/ui/#overview?open=endpoint:own:own")
+    await user.page.getByLabel("Token").fill(n1.ovl("token create --access write --tenant acme"))
+    await user.page.keyboard.press("Enter")
     await headline("Partly unknown")
-    await user.see("node n1 is limited")
+    await user.see("node n3 is limited")
     await user.page.getByRole("region", { name: "Log" }).getByText("here").waitFor()
+    expect(await user.act("Stop own")).toBe("")
+    for (const screen of ["Services", "Networks", "Rules"]) {
+      await user.go(screen)
+      expect([screen, await user.page.locator(".action").count()]).toEqual([screen, 0])
+    }
   })
 })
