@@ -3,6 +3,7 @@ import type { EndpointView } from "../../model/endpoint.ts"
 import type { NodeView, Problem } from "../../model/node.ts"
 import type { ServiceView } from "../../model/services/service.ts"
 import type { WorkloadView } from "../../model/workload.ts"
+import type { LabFacts } from "../lab-routes.ts"
 import { causesOf, type Findings, type Report } from "./causes.ts"
 import { servicesOf } from "./service-model.ts"
 
@@ -81,4 +82,11 @@ test("a paused workload is one cause, whether it is listed or only its node repo
     "error n1: workload db is paused",
     "warning Workload web is paused",
   ])
+})
+
+test("the faults that commands have set in a lab are one cause, also one that a node reports for its duration", () => {
+  const labWith = (source: string) => ({ name: "x", faults: [{ source, text: "a and b: down" }] }) as LabFacts
+  const reports = [report("n1", "lab_fault", "the lab has a fault: a and b: down, 5s left")]
+  expect(titlesOf({ reports, lab: labWith("command") })).toEqual(["warning Faults are set in this lab"])
+  expect(titlesOf({ lab: labWith("file") })).toEqual([])
 })

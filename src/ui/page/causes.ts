@@ -56,12 +56,13 @@ export function causesOf({ tenant, reports, nodes, services, workloads, endpoint
     (problem.code === "service_unavailable" && tenantOf(problem) === tenant) ||
     (problem.code === "service_host_silent" && failingMembers.some(({ node }) => mentions(problem, node)))
   const pausedOnes = workloads.filter((each) => each.paused)
-  // So do the workloads, where they are listed.
+  // So do the workloads and the lab's faults, where they are listed.
   const isOfPaused = ({ host, problem }: Report) =>
     problem.code === "workload_paused" &&
     tenantOf(problem) === tenant &&
     pausedOnes.some(({ name, node }) => node === host && mentions(problem, name))
-  const others = reports.filter((report) => !isOfServices(report.problem) && !isOfPaused(report))
+  const isOfLab = ({ code }: Problem) => code === "lab_fault" && lab !== null
+  const others = reports.filter((each) => !isOfServices(each.problem) && !isOfPaused(each) && !isOfLab(each.problem))
   const byNode = Map.groupBy(others, ({ problem }) => failed.find((name) => isAbout(problem, name)))
   const rest = byNode.get(undefined) ?? []
   const ofPaths = rest.filter(({ problem }) => problem.peer !== undefined)
