@@ -79,8 +79,9 @@ describeAsRoot("a pair's path", () => {
     const capture = await b.machine.start([...b.program, "capture", "b", "--outer", "--for", "500ms"]).ended
     expect(capture.stdout).toMatch(/tls@b .*UDP 4794 > 4798, WireGuard/)
     b.exec("b", "sysctl -w net.ipv4.icmp_echo_ignore_all=1")
-    const lost = hub.try("ping a b -c 1")
+    const [traced, lost] = [hub.try("ping a b -c 1"), hub.try("ping a b -c 1 -q")]
     b.exec("b", "sysctl -w net.ipv4.icmp_echo_ignore_all=0")
+    expect(traced.stderr).toContain("b receives the packet and does not answer")
     expect(lost.stderr).toContain("the path to b is TLS through hub; no UDP passes")
     // The relay drops the trace's packets by their length, and passes the probes that keep the path.
     hub.machine.run("nft add table ip cut { chain c { type filter hook forward priority -10; ip length 204 drop; }; }")
