@@ -101,12 +101,11 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/e2e",
         `access authority backup bad-input capture client cni cni-default cni-runtimes docker docker-images
-        docker-names docker-networks doctor down egress etcd failing-programs families first-day health-checks
-        jumbo-frames membership nat neighbours node-routes odd-hosts outside-rules overlay page page-changes paths
-        ping podman probe restart routers routes secure segments servers servers-recover servers-restart
-        servers-snapshot service service-changes service-health shortcut spare-supervisor stale subnets takeover
-        trace trace-routers underlay untracked vtep6 vxlan-taken wireguard without-iptables workload-files
-        workload-limits workload-restarts`,
+        docker-networks doctor down egress etcd failing-programs first-day health-checks jumbo-frames membership nat
+        neighbours node-routes odd-hosts outside-rules overlay page paths ping podman probe restart routers routes
+        secure segments servers servers-recover service service-health shortcut spare-supervisor stale subnets
+        takeover trace underlay untracked vtep6 vxlan-taken wireguard without-iptables workload-files
+        workload-limits`,
       ),
     ],
   },
@@ -122,8 +121,9 @@ export const SUITES: readonly Suite[] = [
       ...named("test/netns", "crash-steps first-packet"),
       ...named(
         "test/e2e",
-        `bad-start client-failover cni-chains docker-engines docker-life docker-options egress-ipv6 guest-appliances
-        reservations secure-replaced servers-apart servers-move servers-replace`,
+        `bad-start client-failover cni-chains docker-engines docker-life docker-names docker-options egress-ipv6
+        families guest-appliances reservations secure-replaced servers-apart servers-move servers-replace
+        servers-restart servers-snapshot service-changes trace-routers workload-restarts`,
       ),
     ],
   },
@@ -185,7 +185,7 @@ export const SUITES: readonly Suite[] = [
     about: "errands on the web page in Chromium, with small and large clusters",
     level: "long",
     needsRoot: true,
-    files: ["test/long/page/*"],
+    files: ["test/long/page/*", "test/e2e/page-changes"],
   },
   {
     name: "limits",
