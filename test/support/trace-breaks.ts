@@ -221,11 +221,13 @@ export const SURROUNDINGS: Break[] = [
     what: "a full conntrack table",
     on: "n2",
     // Filling begins with a flush, after which the connection between the daemons would get no entry.
+    // Nothing is tracked meanwhile: the kernel evicts unassured entries of a full table, which would make room.
     harm: `nft 'table ip peers {
-      chain in { type filter hook prerouting priority raw; tcp dport 8300 notrack; }
-      chain out { type filter hook output priority raw; tcp sport 8300 notrack; }
+      chain in { type filter hook prerouting priority raw; notrack; }
+      chain out { type filter hook output priority raw; notrack; }
       chain state { type filter hook input priority 0; udp dport 4789 ct state new accept; }
-    }' && $CONNTRACK fill`,
+    }' && $CONNTRACK fill && nft 'flush chain ip peers in; add rule ip peers in tcp dport 8300 notrack
+      flush chain ip peers out; add rule ip peers out tcp sport 8300 notrack'`,
     undo: "$CONNTRACK flush; nft delete table ip peers",
     named: "conntrack_full firewall@n2",
     isAdvice: true,
