@@ -163,7 +163,7 @@ export const LAB_CODES = {
   lab_processes_left: {
     kinds: ["failed"],
     means: "Processes of the lab do not end.",
-    causes: "They hang in the kernel.",
+    causes: "They hang in the kernel, or Docker or Podman does not remove their container.",
     remedy: "Check them with `ps -o pid,stat,cmd -p PID`.",
   },
   probe_failed: {

@@ -1,4 +1,6 @@
 /** Asks the trace of the sender's node why a packet of a check was lost. */
+import { waitAtMost } from "../../base/clock.ts"
+import { systemClock } from "../../linux/system-clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { hopText, remedyOf } from "../../model/diagnostics/broken-hop.ts"
 import type { TraceHop, TraceProtocol, TraceRequest } from "../../model/diagnostics/trace.ts"
@@ -72,7 +74,7 @@ export class Tracer {
 
   async #trace({ host, wanted }: Sender, request: TraceRequest): Promise<TraceHop> {
     requireAwakeDaemon(this.#paths, host.name)
-    const view = await within(TRACE_TIMEOUT_MS, host.client.of(tenantOf(wanted)).trace(request))
+    const view = await waitAtMost(systemClock, TRACE_TIMEOUT_MS, host.client.of(tenantOf(wanted)).trace(request))
     if (!view) throw new OvlError("probe_failed", "it takes too long")
     return view.hops.find(({ ok }) => !ok) ?? view.hops.at(-1)!
   }
@@ -87,15 +89,4 @@ function requestOf({ from, to, port = { protocol: "udp", number: ECHO_PORT }, by
   const ends = { from: ownName(from.wanted), to }
   if (bytes) return { ...ends, size: bytes }
   return port ? { ...ends, port: port.number, protocol: port.protocol } : ends
-}
-
-/** Null if the work takes longer. */
-async function within<T>(ms: number, work: Promise<T>): Promise<T | null> {
-  const late = Promise.withResolvers<null>()
-  const timer = setTimeout(late.resolve, ms, null)
-  try {
-    return await Promise.race([work, late.promise])
-  } finally {
-    clearTimeout(timer)
-  }
 }

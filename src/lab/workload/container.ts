@@ -108,16 +108,20 @@ export function pidOf({ container }: ContainerTask, name = container.name): numb
   return Number(callEngine(container.engine, args, container).output)
 }
 
-/** Waits for a removal that the engine has begun by itself. */
-export function removeContainers(task: ContainerTask): void {
+/** Waits for a removal that the engine has begun by itself. Errors: lab_processes_left. */
+export function removeContainers(task: ContainerTask, timeoutMs = ENGINE_TIMEOUT_MS): void {
   const { engine, name } = task.container
   const call = (...args: string[]) => callEngine(engine, args, task.container).output
   const existing = () =>
     call("ps", "--all", "--format", "{{.Names}}")
       .split("\n")
       .filter((each) => each === name || each === holderOf(task))
-  const until = performance.now() + ENGINE_TIMEOUT_MS
-  for (let names = existing(); names.length > 0 && performance.now() < until; names = existing()) {
+  const until = performance.now() + timeoutMs
+  for (let names = existing(); names.length > 0; names = existing()) {
+    if (performance.now() > until)
+      throw new OvlError("lab_processes_left", `lab ${task.lab}: ${engine} has not removed the container ${names[0]}`, {
+        hint: `\`${engine} rm --force ${names.join(" ")}\` says why; then repeat the command`,
+      })
     call("kill", ...names)
     call("rm", "--force", "--volumes", ...names)
   }

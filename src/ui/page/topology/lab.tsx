@@ -43,7 +43,7 @@ const IMPAIRMENTS = {
 
 /** `--KEY VALUE` for each value that is given. */
 function optionWords(values: Record<string, string>): string[] {
-  return Object.entries(values).flatMap(([key, value]) => (value.trim() === "" ? [] : [`--${key}`, value.trim()]))
+  return Object.entries(values).flatMap(([key, value]) => (value === "" ? [] : [`--${key}`, value]))
 }
 
 export function Faults({ cluster, lab }: { cluster: Cluster; lab: LabFacts }) {
@@ -68,11 +68,7 @@ export function Faults({ cluster, lab }: { cluster: Cluster; lab: LabFacts }) {
           look="danger"
           fields={{ ...ends, ...DURATION }}
           plan={({ a, b, ...values }) =>
-            planOf(
-              lab,
-              ["link", "down", a.trim(), b.trim(), ...optionWords(values)],
-              "No frame passes between the two.",
-            )
+            planOf(lab, ["link", "down", a, b, ...optionWords(values)], "No frame passes between the two.")
           }
         />
         <Action
@@ -81,9 +77,7 @@ export function Faults({ cluster, lab }: { cluster: Cluster; lab: LabFacts }) {
           label="Impair a link"
           needs="full"
           fields={{ ...ends, ...IMPAIRMENTS }}
-          plan={({ a, b, ...values }) =>
-            planOf(lab, ["link", "set", a.trim(), b.trim(), ...optionWords(values)], IMPAIRED)
-          }
+          plan={({ a, b, ...values }) => planOf(lab, ["link", "set", a, b, ...optionWords(values)], IMPAIRED)}
         />
         <Action
           verb="Partition"

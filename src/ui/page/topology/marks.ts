@@ -1,10 +1,11 @@
 /** What is written on boxes and lines beyond their names: the addresses in use, and the faults of a lab. */
+import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
 import type { Inside } from "../../../model/diagnostics/trace.ts"
 import type { EndpointView } from "../../../model/endpoint.ts"
 import { qualifiedName } from "../../../model/name-rule.ts"
 import type { ShownFault } from "../../lab-routes.ts"
 import type { Line } from "./graph.ts"
-import { withoutPrefix, type Workload, workloadName } from "./workloads.ts"
+import { type Workload, workloadName } from "./workloads.ts"
 
 export interface Marks {
   /** By endpoint id, of the networks whose workloads may choose their addresses. */
@@ -15,7 +16,7 @@ export interface Marks {
 /** Without link-local ones. */
 export function addressesInUse(endpoint: EndpointView, { insides }: Pick<Marks, "insides">): string[] {
   const found =
-    insides.get(endpoint.id)?.addresses ?? [endpoint.ip, endpoint.ip6].flatMap((ip) => (ip ? withoutPrefix(ip) : []))
+    insides.get(endpoint.id)?.addresses ?? [endpoint.ip, endpoint.ip6].flatMap((ip) => (ip ? bareIp(ip) : []))
   return [...new Set(found)].filter((address) => !address.startsWith("fe80:"))
 }
 
@@ -23,9 +24,7 @@ export function addressesInUse(endpoint: EndpointView, { insides }: Pick<Marks, 
 export function isRouter({ endpoints }: Workload, { insides }: Pick<Marks, "insides">): boolean {
   const forwards = (endpoint: EndpointView) => {
     const off = insides.get(endpoint.id)?.notForwarded
-    return (
-      off !== undefined && addressesInUse(endpoint, { insides }).some((ip) => !off.includes(ip.includes(":") ? 6 : 4))
-    )
+    return off !== undefined && addressesInUse(endpoint, { insides }).some((ip) => !off.includes(familyOf(ip)))
   }
   return endpoints.length > 1 && endpoints.some(forwards)
 }

@@ -12,6 +12,7 @@ import { request } from "../api.ts"
 import type { View } from "../cluster.ts"
 import { statusOfWorkload } from "../endpoint-rows.ts"
 import { Search } from "../form.tsx"
+import { recordsFlows } from "../network-access.tsx"
 import { classes, countOf, DetailsLink, ErrorNote, Notes, Status } from "../parts.tsx"
 import { PlaybackButtons, usePlayback } from "../playback.tsx"
 import { usePolled } from "../polled.ts"
@@ -34,7 +35,7 @@ export function Topology({ view }: { view: View }) {
   const all = useMemo(() => workloadsOf(cluster.networks, view), [cluster.networks, view.memberships, view.workloadOf])
   const chosen = useMemo(() => choose(all, cluster.networks, { search, network }), [all, search, network])
   const { workloads: drawn, networks, omitted } = chosen
-  const recording = networks.filter(({ closed, flows }) => closed || flows)
+  const recording = networks.filter(recordsFlows)
   const [live, failure] = usePolled(() => loadLive(drawn, networks, recording.slice(0, FLOW_NETWORKS_MAX)), [drawn])
   const graph = useMemo(
     () => graphOf(drawn, { networks, services, routes: live?.routes ?? [] }, live?.flows ?? new Map()),
@@ -43,7 +44,7 @@ export function Topology({ view }: { view: View }) {
   const tracer = useTrace(cluster.networks, lab?.expectations.find(({ trace }) => trace)?.trace ?? undefined)
   const [steps, setSteps] = useState<Step[]>([])
   const [picture, room] = useRoom()
-  const marks = { insides: live?.insides ?? new Map(), faults: lab?.faults ?? [] }
+  const marks = { insides: live?.insides ?? new Map(), faults: lab?.faults.filter(({ inForce }) => inForce) ?? [] }
   const omissions = [
     omitted.workloads > 0 && countOf(omitted.workloads, "more workload"),
     omitted.networks > 0 && countOf(omitted.networks, "more network"),

@@ -44,10 +44,6 @@ export function workloadName({ name, workload }: EndpointView): string {
   return workload ?? name
 }
 
-export function withoutPrefix(address: string): string {
-  return address.split("/")[0]!
-}
-
 /** In the order of their names. */
 export function workloadsOf(networks: readonly NetworkView[], health: Health): Workload[] {
   const all = networks.flatMap(({ endpoints }) => endpoints)
