@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=../schemas/lab.schema.json
 #
 # A real etcd cluster of three members, each on a node of its own. It needs the programs etcd and etcdctl (Debian:
-# etcd-server, etcd-client). Cut one member off, and the other two keep serving; docs/guide/faults.md has the steps:
+# etcd-server, etcd-client). Cut one member off, and the other two keep serving; docs/labs/failures.md has the steps:
 #
 #     ovl lab partition --name etcd e1 e2,e3
 #     ovl lab exec --name etcd e2 etcdctl put colour blue

@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../schemas/lab.schema.json
 #
-# The hosts of docs/guide/home.md, which leads the phone to a service and to the NAS. Needs WireGuard.
+# The hosts of docs/tasks/phone.md, which leads the phone to a service and to the NAS. Needs WireGuard.
 name: home
 description: A VPS, a home behind NAT with a NAS, and a phone on a mobile network
 

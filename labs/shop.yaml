@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=../schemas/lab.schema.json
 #
 # An application of three tiers on an open network, and a user who sends requests without end.
-# docs/guide/close-a-network.md closes the network under that load.
+# docs/topics/rules.md closes the network under that load.
 name: shop
 description: Web servers, an API and a database on two hosts, with a user
 

@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../schemas/lab.schema.json
 #
-# One network over a cloud, a home and an office. docs/guide/sites.md walks through it. Needs WireGuard.
+# One network over a cloud, a home and an office. docs/labs/sites.md walks through it. Needs WireGuard.
 name: sites
 description: A server in a cloud, two nodes at home, and one in an office that lets only TCP port 443 out
 

@@ -1,5 +1,5 @@
 /**
- * Generates `docs/reference/` from the tables of commands, codes, events and container options. The pages do not depend
+ * Generates pages of `docs/reference/` from the tables of commands, codes, events and container options. The pages do not depend
  * on time, machine or version, so `make check` can compare them. `make reference` writes them, and the kinds of the codes.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
@@ -14,15 +14,18 @@ import { versionsPage } from "./reference/versions.ts"
 
 const FOLDER = "docs/reference"
 
-/** The pages by file name. */
+/** It has only generated pages. Beside it, the reference also has written ones. */
+const COMMANDS = "commands"
+
+/** The pages by their path in the folder. */
 export function referencePages(): Map<string, string> {
-  const pages = commandPages()
+  const pages = new Map([...commandPages()].map(([file, text]) => [`${COMMANDS}/${file}`, text]))
+  pages.set(`${COMMANDS}/README.md`, indexPage())
   pages.set("configuration.md", configurationPage())
   pages.set("container-options.md", containerOptionsPage())
   pages.set("errors.md", errorsPage())
   pages.set("events.md", eventsPage())
   pages.set("versions.md", versionsPage())
-  pages.set("README.md", indexPage([...pages.keys()]))
   return pages
 }
 
@@ -30,14 +33,18 @@ export function referencePages(): Map<string, string> {
 export function staleReference(root: string): string[] {
   const folder = join(root, FOLDER)
   const pages = referencePages()
-  const existing = existsSync(folder) ? readdirSync(folder) : []
   const stale = [...pages].flatMap(([name, text]) => {
-    if (!existing.includes(name)) return [`${FOLDER}/${name}: missing`]
+    if (!existsSync(join(folder, name))) return [`${FOLDER}/${name}: missing`]
     return readFileSync(join(folder, name), "utf8") === text ? [] : [`${FOLDER}/${name}: not up to date`]
   })
-  const foreign = existing.filter((name) => !pages.has(name)).map((name) => `${FOLDER}/${name}: no longer generated`)
+  const foreign = leftOver(folder, pages).map((name) => `${FOLDER}/${name}: no longer generated`)
   const found = [...stale, ...foreign]
   return found.length > 0 ? [...found, "run `make reference` to update these pages"] : []
+}
+
+function leftOver(folder: string, pages: ReadonlyMap<string, string>): string[] {
+  const files = existsSync(join(folder, COMMANDS)) ? readdirSync(join(folder, COMMANDS)) : []
+  return files.map((file) => `${COMMANDS}/${file}`).filter((name) => !pages.has(name))
 }
 
 /** A line if the kinds that errors get differ from those in the rows of their codes. */
@@ -49,8 +56,8 @@ export function staleKinds(root: string): string[] {
 function writeReference(root: string): void {
   const folder = join(root, FOLDER)
   const pages = referencePages()
-  mkdirSync(folder, { recursive: true })
-  for (const name of readdirSync(folder)) if (!pages.has(name)) rmSync(join(folder, name))
+  mkdirSync(join(folder, COMMANDS), { recursive: true })
+  for (const name of leftOver(folder, pages)) rmSync(join(folder, name))
   for (const [name, text] of pages) writeFileSync(join(folder, name), text)
   writeFileSync(join(root, ONLY_KINDS_FILE), onlyKindsText())
   console.log(`${FOLDER}: ${pages.size} pages`)

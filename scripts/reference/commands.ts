@@ -28,7 +28,7 @@ function commandPage(commands: readonly Command[]): string {
   const list = commands.map(
     (command) => `- [${invocationOf(command)}](#${anchor(invocationOf(command))}) - ${prose(command.summary)}`,
   )
-  const rest = `The options of every command are in [configuration](configuration.md#options-of-every-command).`
+  const rest = `The options of every command are in [configuration](../configuration.md#options-of-every-command).`
   return page(title, prose(introduction), list.join("\n"), ...commands.map(section), rest)
 }
 
@@ -82,9 +82,7 @@ function examples({ examples: all }: Command): string {
   )
 }
 
-/** `files` are the other pages. */
-export function indexPage(files: readonly string[]): string {
-  const pages = commandPages()
+export function indexPage(): string {
   const parts = TASKS.map((task) => {
     const commands = COMMANDS.filter((command) => command.task === task)
     const rows = commands.map((command) => [
@@ -93,10 +91,9 @@ export function indexPage(files: readonly string[]): string {
     ])
     return `## ${task}\n\n${table(["Command", "Description"], rows)}`
   })
-  const others = files.filter((file) => !pages.has(file)).map((file) => `[${file.replace(".md", "")}](${file})`)
   return page(
-    "# Reference",
-    `All commands, options, errors and events. \`ovl COMMAND --help\` shows the same for one command. Further pages: ${others.join(", ")}.`,
+    "# Commands",
+    "All commands with their options. `ovl COMMAND --help` and `man ovl-COMMAND` show the same.",
     ...parts,
   )
 }

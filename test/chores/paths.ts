@@ -1,4 +1,4 @@
-/** What a fault of the underlay does to frames and to `ovl status`: docs/operate/nat.md. */
+/** What a fault of the underlay does to frames and to `ovl status`: docs/reference/paths.md. */
 import {
   allRun,
   type Host,

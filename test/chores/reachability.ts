@@ -1,4 +1,4 @@
-/** Where a packet or a query must end, by the model: docs/guide/isolation.md, docs/guide/encryption.md, docs/guide/rules.md and docs/guide/names.md. */
+/** Where a packet or a query must end, by the model: docs/reference/networks.md, docs/reference/encryption.md, docs/reference/rules.md and docs/reference/names.md. */
 import {
   endpointsOf,
   hostOf,
@@ -40,7 +40,7 @@ const holdersOf = (model: Model, address: string) =>
 /** Null for none; undefined if that is open. */
 type Receiver = Workload | null | undefined
 
-/** A node without a daemon still delivers to a workload that has lost its endpoints since: docs/operate/failed-nodes.md. */
+/** A node without a daemon still delivers to a workload that has lost its endpoints since: docs/reference/failures.md. */
 const missesTakeover = (model: Model, from: Workload) =>
   model.workloads.some((each) => each.links.length === 0 && !isCurrentOn(hostOf(model, from), each))
 
@@ -97,7 +97,7 @@ export function isOfLimitedNode(model: Model, from: Workload, to: Workload, addr
   return directLink(from, address) !== undefined && [from, to].some((each) => hostOf(model, each).tenants !== null)
 }
 
-/** The order in which a container of Docker searches its networks: docs/integrations/container-names.md. */
+/** The order in which a container of Docker searches its networks: docs/reference/containers.md. */
 function searchOrder(one: Network, other: Network): number {
   const rank = ({ internal, subnet6 }: Network) => (internal ? 2 : 0) + (subnet6 === null ? 1 : 0)
   return rank(one) - rank(other) || one.name.localeCompare(other.name)

@@ -1,12 +1,12 @@
 /**
- * Runs the commands of docs/guide/first-day.md and compares their output; `manual.test.ts` does so for all pages.
- * `bun scripts/first-day.ts --write` updates the pages.
+ * Runs the commands of docs/start/first-day.md and compares their output; `manual.test.ts` does so for all pages.
+ * `bun scripts/manual.ts --write` updates the pages.
  */
 import { describe, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join, resolve } from "node:path"
-import { DOCKER_PAGE, type PageCommand, parsePage, readPages, withOutputs } from "../support/console-page.ts"
-import { MASKS, masked } from "../support/masks.ts"
+import { type PageCommand, pagesRunByOthers, parsePage, readPages, withOutputs } from "../support/console-page.ts"
+import { isAsShown, MASKS, masked } from "../support/masks.ts"
 import { describePages } from "./page-commands.ts"
 
 const ROOT = resolve(import.meta.dir, "../..")
@@ -43,6 +43,16 @@ describe("a page of commands", () => {
     expect(pageOf("```console", "n1$ one", "costs 5$ each", "swarm-02$ two", "```").steps).toMatchObject([
       { host: "n1", text: "one", output: ["costs 5$ each"] },
       { host: "swarm-02", text: "two", output: [] },
+    ])
+  })
+
+  test("has hidden commands in their place among the others", () => {
+    const page = pageOf("<!-- test: up -->", "```console", "$ one", "```", "<!-- test: wait -->", "```sh b/c.sh", "```")
+    expect(page.steps.map(({ kind, line }) => `${kind} ${line}`)).toEqual([
+      "hidden 1",
+      "command 3",
+      "hidden 5",
+      "file 7",
     ])
   })
 
@@ -96,6 +106,20 @@ describe("masks", () => {
     ])
   })
 
+  test.each([
+    [["a", "...", "d"], ["a", "b", "c", "d"], true],
+    [["a", "...", "d"], ["a", "b", "c"], false],
+    [["a   b ..."], ["a  b  c"], true],
+    [["a ..."], ["a b", "c"], false],
+    [["a.c"], ["abc"], false],
+    [["..."], ["a", "(exit 1)"], false],
+    [["...", "(exit 1)"], ["a", "(exit 1)"], true],
+    [[], [], true],
+    [[], ["a"], false],
+  ])("leave the rest to be equal, but for dots: %j and %j", (shown, actual, same) => {
+    expect(isAsShown(shown, actual)).toBe(same)
+  })
+
   test("are all used", () => {
     const shown = masked([...PAGES.values()].flatMap(({ lines }) => lines).join("\n"))
     expect(MASKS.filter(({ name }) => !shown.includes(`<${name}>`))).toEqual([])
@@ -106,9 +130,7 @@ test("the pages have commands, and all are run", () => {
   const pages = [...PAGES.values()]
   expect(pages.flatMap(({ steps }) => steps).length).toBeGreaterThan(60)
   expect(pages.flatMap(({ notRun }) => notRun)).toEqual([])
-  const all = [...new Bun.Glob("docs/**/*.md").scanSync({ cwd: ROOT })]
-  const withCommands = all.filter((path) => readFileSync(join(ROOT, path), "utf8").includes("```console"))
-  expect(withCommands.sort()).toEqual([...PAGES.keys(), DOCKER_PAGE].sort())
+  for (const [page, file] of pagesRunByOthers(ROOT)) expect(readFileSync(join(ROOT, file), "utf8")).toContain(page)
 })
 
-describePages([...PAGES].filter(([path]) => path === "docs/guide/first-day.md"))
+describePages([...PAGES].filter(([path]) => path === "docs/start/first-day.md"))

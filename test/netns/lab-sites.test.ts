@@ -1,4 +1,4 @@
-/** labs/sites.yaml: repaired, changed in place and removed. docs/guide/sites.md runs as a test of its paths and faults. */
+/** labs/sites.yaml: repaired, changed in place and removed. docs/labs/sites.md runs as a test of its paths and faults. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { availableImplementation } from "../../src/kernel/tunnel/wireguard.ts"
 import { ovlCommand } from "../support/cluster.ts"

@@ -9,7 +9,7 @@ import { until } from "./wait.ts"
 
 const NETWORK = "bystanders"
 const GATEWAY = "10.250.0.1"
-/** The limit of docs/operate/limits.md. It is printed and not asserted, as it holds only on a machine that is not overloaded. */
+/** The limit of docs/reference/limits.md. It is printed and not asserted, as it holds only on a machine that is not overloaded. */
 const ANSWER_MS = 250
 const PATIENCE_MS = 300_000
 

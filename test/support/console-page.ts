@@ -1,8 +1,9 @@
 /**
  * Parses a documentation page with commands that can be run. A `console` block has `$ command`, its output, and `(exit 2)` if the
- * exit status is not 0. On a page with several hosts, the prompt names one: `n1$ command`.
- * A block such as ` ```yaml mine.yaml ` is a file that the reader creates. In a tutorial,
- * every other block needs `<!-- not run: why -->` before it, so that no command on the page is untested.
+ * exit status is not 0. On a page with several hosts, the prompt names one: `n1$ command`. In an output, `...` stands for any lines,
+ * or for the rest of its line. A block such as ` ```yaml mine.yaml ` is a file that the reader creates.
+ * `<!-- test: command -->` is hidden from the reader: it provides the hosts that a page presumes, or waits where a reader is slower
+ * than a test. In a tutorial, every other block needs `<!-- not run: why -->` before it, so that no command on the page is untested.
  */
 import { readFileSync } from "node:fs"
 import { join } from "node:path"
@@ -25,7 +26,14 @@ export interface PageFile {
   text: string
 }
 
-export type PageStep = PageCommand | PageFile
+/** A command that the reader does not see. It must succeed. */
+export interface HiddenCommand {
+  kind: "hidden"
+  line: number
+  text: string
+}
+
+export type PageStep = PageCommand | PageFile | HiddenCommand
 
 export interface ConsolePage {
   lines: string[]
@@ -44,39 +52,36 @@ interface Block {
 const FENCE = /^```(.*)$/
 const COMMAND = /^([\w-]+)?\$ (.*)$/
 const NOT_RUN = /^<!-- not run: (\S.*) -->$/
-const FILE_BLOCK = /^yaml ([\w.-]+)$/
+const FILE_BLOCK = /^\w+ ([\w./-]+)$/
+const HIDDEN = /^<!-- test: (\S.*) -->$/
+const RUN_BY = /^<!-- run by: (\S+) -->$/m
+const TUTORIAL = /^docs\/(tasks\/|labs\/|start\/first-day)/
 
 type PageKind = "tutorial" | "examples"
 
-/** The page with `console` blocks that needs container engines: `make test SUITE=containers` runs it. */
-export const DOCKER_PAGE = "docs/integrations/docker.md"
-
-/** The other pages with `console` blocks. They run in one shell in this order, so a page may use the lab of an earlier one. */
-const PAGES: Record<string, PageKind> = {
-  "docs/guide/first-day.md": "tutorial",
-  "docs/guide/labs.md": "tutorial",
-  "docs/guide/trace.md": "examples",
-  "docs/guide/flows.md": "examples",
-  "docs/guide/host-member.md": "examples",
-  "docs/guide/close-a-network.md": "tutorial",
-  "docs/guide/failures.md": "tutorial",
-  "docs/guide/routing.md": "tutorial",
-  "docs/guide/faults.md": "examples",
-  "docs/guide/sites.md": "tutorial",
-  "docs/guide/home.md": "tutorial",
-  "docs/guide/apply.md": "tutorial",
-  "docs/guide/tenants.md": "tutorial",
-  "docs/operate/lost-access.md": "tutorial",
-  "docs/operate/troubleshooting.md": "examples",
-  "docs/operate/install.md": "examples",
-  "docs/operate/configuration.md": "examples",
+/** The text of each page with `console` blocks, by its path in the repository. */
+function sourcesOf(root: string): [string, string][] {
+  return [...new Bun.Glob("docs/**/*.md").scanSync({ cwd: root })]
+    .sort()
+    .map((path): [string, string] => [path, readFileSync(join(root, path), "utf8")])
+    .filter(([, source]) => source.includes("```console"))
 }
 
-/** The pages by their paths in the repository, in the order in which they run. */
+/** The pages that need nothing but a lab, by their paths. None depends on another. */
 export function readPages(root: string): Map<string, ConsolePage> {
   return new Map(
-    Object.entries(PAGES).map(([path, kind]) => [path, parsePage(readFileSync(join(root, path), "utf8"), kind)]),
+    sourcesOf(root)
+      .filter(([, source]) => !RUN_BY.test(source))
+      .map(([path, source]) => [path, parsePage(source, TUTORIAL.test(path) ? "tutorial" : "examples")]),
   )
+}
+
+/** The pages that need other software, each with the file that its `<!-- run by: FILE -->` names. */
+export function pagesRunByOthers(root: string): [page: string, file: string][] {
+  return sourcesOf(root).flatMap(([path, source]): [string, string][] => {
+    const file = RUN_BY.exec(source)?.[1]
+    return file ? [[path, file]] : []
+  })
 }
 
 /** Throws for a block of a tutorial that can neither be run nor is marked as not run. */
@@ -93,6 +98,11 @@ export function parsePage(source: string, kind: PageKind = "tutorial"): ConsoleP
     else if (kind === "tutorial")
       throw new Error(`line ${line}: a block of "${block.info}" is neither run nor marked as not run`)
   }
+  for (const [at, line] of lines.entries()) {
+    const text = HIDDEN.exec(line)?.[1]
+    if (text) page.steps.push({ kind: "hidden", line: at + 1, text })
+  }
+  page.steps.sort((a, b) => a.line - b.line)
   return page
 }
 

@@ -2,13 +2,15 @@
 import { expect } from "bun:test"
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { DOCKER_PAGE, parsePage } from "./console-page.ts"
+import { parsePage } from "./console-page.ts"
 import type { DockerHost } from "./docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab } from "./docker-lab.ts"
 import { ROOT } from "./environment.ts"
 import { differences, PageShell } from "./page-runner.ts"
 import { importPublicImages } from "./public-images.ts"
 import { until } from "./wait.ts"
+
+const DOCKER_PAGE = "docs/integrations/docker.md"
 
 /** Both hosts have `ovl` and `docker compose`. After `reboot`, ovl and Docker run again. */
 export async function followDockerPage(
@@ -25,7 +27,11 @@ export async function followDockerPage(
     return { docker, directory, shell: new PageShell(machine, directory) }
   })
   for (const step of page.steps) {
-    if (step.kind !== "command") {
+    if (step.kind === "hidden") {
+      for (const { shell } of readers) await shell.runHidden(step, DOCKER_TEST_MS)
+      continue
+    }
+    if (step.kind === "file") {
       for (const { directory } of readers) writeFileSync(join(directory, step.name), step.text)
       continue
     }

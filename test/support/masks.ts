@@ -36,3 +36,16 @@ export function masked(text: string): string {
     .map((line) => line.trimEnd().replace(COLUMN_GAP, "  "))
     .join("\n")
 }
+
+const EXIT_LINE = /^\(exit \d+\)$/
+
+/** Whether a page shows this output, but for masked parts and for those that it leaves out by `...`. An exit status is never left out. */
+export function isAsShown(shown: readonly string[], actual: readonly string[]): boolean {
+  const exitOf = (lines: readonly string[]) => lines.findLast((line) => EXIT_LINE.test(line))
+  const linesOf = (lines: readonly string[]) => masked(lines.join("\n").trimEnd()).split("\n")
+  const pattern = linesOf(shown).map((line) => {
+    if (line === "...") return "(?:.*\n)*"
+    return line.endsWith(" ...") ? `${RegExp.escape(line.slice(0, -3).trimEnd())}.*\n` : `${RegExp.escape(line)}\n`
+  })
+  return exitOf(shown) === exitOf(actual) && new RegExp(`^${pattern.join("")}$`).test(`${linesOf(actual).join("\n")}\n`)
+}

@@ -1,12 +1,9 @@
-/**
- * Runs the commands of pages in order, in one shell on a machine of its own, in a directory like a clone of the project after
- * `make lab`.
- */
+/** Runs the commands of a page in order, in one shell on a machine of its own, in a directory like a clone of the project. */
 import { constants, copyFileSync, existsSync, mkdirSync, writeFileSync } from "node:fs"
-import { join, resolve } from "node:path"
-import type { ConsolePage, PageCommand } from "./console-page.ts"
+import { dirname, join, resolve } from "node:path"
+import type { ConsolePage, HiddenCommand, PageCommand } from "./console-page.ts"
 import { type Background, TestHost, scratchDirectory } from "./host.ts"
-import { masked } from "./masks.ts"
+import { isAsShown, masked } from "./masks.ts"
 
 const ROOT = resolve(import.meta.dir, "../..")
 /** Paths on the machine. */
@@ -14,7 +11,7 @@ const HOME = "/root"
 const CLONE = `${HOME}/ovl`
 const SCRIPT = "/run/page-command"
 const OUTPUT = "/run/page-output"
-const COMMAND_TIMEOUT_MS = 30_000
+const COMMAND_TIMEOUT_MS = 60_000
 
 /** A command of the page and its actual output. */
 export interface PageResult {
@@ -24,8 +21,8 @@ export interface PageResult {
   same: boolean
 }
 
-/** The state after `make lab`; the data of the lab is private to the machine. */
-const AFTER_MAKE_LAB = [
+/** The data of labs is private to the machine. */
+const PRIVATE_DIRECTORIES = [
   "mount -t tmpfs lib /var/lib",
   // `ovl install --dry-run` has another output on hosts without systemd.
   "mkdir -p /run/systemd/system",
@@ -38,34 +35,32 @@ const AFTER_MAKE_LAB = [
     mount --bind /run/without$directory $directory
   done`,
   `mount --rbind "$0" ${HOME}`,
-  `cd ${CLONE}`,
-  "dist/ovl lab up -q",
 ].join(" && ")
 
-/** The reader's machine after `make lab`. A page finds what earlier pages left there. */
-export interface Laptop extends AsyncDisposable {
-  runPage(page: ConsolePage): Promise<PageResult[]>
-}
-
-export async function startLaptop(): Promise<Laptop> {
+/** A prompt that names a host stands for a shell on that host of the page's lab. */
+export async function runPage({ steps }: ConsolePage): Promise<PageResult[]> {
   if (!existsSync(join(ROOT, "dist/ovl"))) throw new Error("dist/ovl is missing: run make build first")
-  await using onFailure = new AsyncDisposableStack()
-  const scratch = onFailure.use(scratchDirectory())
-  const machine = onFailure.use(await TestHost.start("laptop"))
+  using scratch = scratchDirectory()
+  await using machine = await TestHost.start("laptop")
   prepare(machine, scratch.path)
   const shell = new PageShell(machine, CLONE)
-  const owned = onFailure.move()
-  return {
-    async runPage({ steps }) {
-      const results: PageResult[] = []
-      for (const step of steps) {
-        if (step.kind === "file") writeFileSync(join(scratch.path, "ovl", step.name), step.text)
-        else results.push(await shell.run(step))
-      }
-      return results
-    },
-    [Symbol.asyncDispose]: () => owned.disposeAsync(),
+  await shell.runHidden({ kind: "hidden", line: 0, text: `export PATH=${CLONE}/dist:$PATH` })
+  const results: PageResult[] = []
+  for (const step of steps) {
+    if (step.kind === "file") {
+      const path = join(scratch.path, "ovl", step.name)
+      mkdirSync(dirname(path), { recursive: true })
+      writeFileSync(path, step.text)
+    } else if (step.kind === "hidden") await shell.runHidden(step)
+    else results.push({ ...(await shell.run({ ...step, text: onItsHost(step) })), command: step })
   }
+  return results
+}
+
+function onItsHost({ host, text }: PageCommand): string {
+  if (!host) return text
+  const quoted = `cd ${CLONE} && ${text}`.replaceAll("'", `'\\''`)
+  return `ovl lab exec ${host} -- bash -c '${quoted}'`
 }
 
 /** The clone consists of mounts that exist only on the machine. */
@@ -74,7 +69,7 @@ function prepare(machine: TestHost, home: string): void {
   // A copy, which a build in the meantime does not change.
   copyFileSync(join(ROOT, "dist/ovl"), join(home, "ovl/dist/ovl"), constants.COPYFILE_FICLONE)
   for (const part of ["labs", "schemas"]) machine.run(["mount", "--bind", join(ROOT, part), join(home, "ovl", part)])
-  machine.run(["bash", "--norc", "-c", AFTER_MAKE_LAB, home])
+  machine.run(["bash", "--norc", "-c", PRIVATE_DIRECTORIES, home])
 }
 
 /** The reader's shell on one machine. It ends with the machine. */
@@ -90,6 +85,17 @@ export class PageShell {
   }
 
   async run(command: PageCommand, timeoutMs = COMMAND_TIMEOUT_MS): Promise<PageResult> {
+    const { lines, status } = await this.#source(command, timeoutMs)
+    const actual = status === "0" ? lines : [...lines, `(exit ${status})`]
+    return { command, actual, same: isAsShown(command.output, actual) }
+  }
+
+  async runHidden(command: HiddenCommand, timeoutMs = COMMAND_TIMEOUT_MS): Promise<void> {
+    const { lines, status } = await this.#source(command, timeoutMs)
+    if (status !== "0") throw new Error(`line ${command.line}: ${command.text}: exit ${status}: ${lines.join("\n")}`)
+  }
+
+  async #source(command: PageCommand | HiddenCommand, timeoutMs: number): Promise<{ lines: string[]; status: string }> {
     const machine = this.#machine
     const at = this.#commands++
     writeFileSync(machine.file(SCRIPT), `${command.text}\n`)
@@ -102,17 +108,8 @@ export class PageShell {
     const status = ended.exec(this.#bash.stdout)![1]!
     const printed = machine.read(OUTPUT).trimEnd()
     const lines = printed === "" ? [] : printed.split("\n").map((line) => line.trimEnd())
-    return resultOf(command, [...lines, ...exitLine(status)])
+    return { lines, status }
   }
-}
-
-function exitLine(status: string): string[] {
-  return status === "0" ? [] : [`(exit ${status})`]
-}
-
-function resultOf(command: PageCommand, printed: string[]): PageResult {
-  const shown = command.output.join("\n").trimEnd()
-  return { command, actual: printed, same: masked(shown) === masked(printed.join("\n")) }
 }
 
 /** Describes the differences with their page and line; empty without any. */

@@ -16,7 +16,7 @@ export const apply = defineCommand({
   task: "Networks",
   summary: "Create and change the networks, rules, routes and services of a file",
   details:
-    "The file applies whole or not at all, and a second run changes nothing. What it creates records the file's `name`, by default its base name. Other objects are changed only with --adopt: without it, one that differs from the file is a conflict, and one on its networks that it lacks is named. docs/guide/apply.md has the format.",
+    "The file applies whole or not at all, and a second run changes nothing. What it creates records the file's `name`, by default its base name. Other objects are changed only with --adopt: without it, one that differs from the file is a conflict, and one on its networks that it lacks is named. docs/reference/apply-file.md has the format.",
   examples: [
     { what: "Show the difference, then apply it", line: "ovl apply shop.yaml --dry-run\n  ovl apply shop.yaml" },
     { what: "Also remove what the file no longer has", line: "ovl apply shop.yaml --prune" },

@@ -14,7 +14,7 @@ const OF_DOCKER = /docker|containerd|\/ovl-test-|^[*:](?!OVL)|^COMMIT$|^net\..*(
 const OF_DRIVER = /ovl\.sock|OVL-|\/docker\.json/
 
 /**
- * Whether a line of a host that has had Docker may differ. docs/operate/host.md names the files that stay, and with them
+ * Whether a line of a host that has had Docker may differ. docs/reference/host.md names the files that stay, and with them
  * the data directory.
  */
 function mayStay(line: string, found: string[], dataDir: string, running: DockerHost | undefined): boolean {

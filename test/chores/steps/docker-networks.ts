@@ -1,4 +1,4 @@
-/** The commands of `docker network`: docs/integrations/docker-networks.md. */
+/** The commands of `docker network`: docs/reference/docker.md. */
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
 import { hasReservations, isLinkTo } from "../container-life.ts"
 import { noteChange } from "../life-cycle.ts"

@@ -1,6 +1,6 @@
 /**
- * Uses a route by a node and a WireGuard client after whatever came before, and removes both: docs/guide/routes.md and
- * docs/guide/wireguard.md. The outside host is the route's destination, and the client's device.
+ * Uses a route by a node and a WireGuard client after whatever came before, and removes both: docs/reference/routes.md and
+ * docs/reference/wireguard.md. The outside host is the route's destination, and the client's device.
  */
 import { OUTSIDE } from "../../support/cluster.ts"
 import { eventually, WAIT_TIMEOUT_MS } from "../../support/wait.ts"

@@ -1,4 +1,4 @@
-/** A host joins a network under its own name, and leaves it: docs/guide/host-member.md. */
+/** A host joins a network under its own name, and leaves it: docs/reference/networks.md. */
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
 import { HOSTS, hasOldMember, isReady, named } from "../model.ts"
 import { SERVICE_PORT } from "../service.ts"

@@ -1,5 +1,5 @@
 /**
- * Stops, starts, reboots and upgrades: docs/operate/cluster.md and docs/operate/upgrade.md. Nothing more is stopped while the majority of
+ * Stops, starts, reboots and upgrades: docs/operate/servers.md and docs/operate/upgrade.md. Nothing more is stopped while the majority of
  * the servers is lost, so that one start always restores it.
  */
 import type { Chore, Situation } from "../chore.ts"

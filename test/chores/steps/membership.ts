@@ -1,4 +1,4 @@
-/** Forms the cluster and changes its members: docs/operate/cluster.md. */
+/** Forms the cluster and changes its members: docs/operate/servers.md. */
 import { anyName, type Chore, EXIT } from "../chore.ts"
 import { endDaemon, endMembership, terminateCommands } from "../life-cycle.ts"
 import {
@@ -121,7 +121,7 @@ const wipe: Chore = {
   },
 }
 
-/** While the cluster has a tunnel: docs/guide/encryption.md. */
+/** While the cluster has a tunnel: docs/reference/encryption.md. */
 const rotateKeys: Chore = {
   command: "ovl node rotate-key",
   weight: 1,

@@ -1,4 +1,4 @@
-/** Namespaces of `ip netns`, and their attachment: docs/guide/workloads.md. */
+/** Namespaces of `ip netns`, and their attachment: docs/reference/workloads.md. */
 import { anyName, type Chore, type Situation } from "../chore.ts"
 import { addWorkload, forget, newLink, noteChange } from "../life-cycle.ts"
 import { endpointsOf, isReady, named, type Workload, workloadsOn } from "../model.ts"

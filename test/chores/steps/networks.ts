@@ -1,4 +1,4 @@
-/** Creates and removes networks, and moves workloads between them: docs/guide/networks.md. */
+/** Creates and removes networks, and moves workloads between them: docs/reference/networks.md. */
 import type { SeededRandom } from "../../support/seeded-random.ts"
 import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.ts"
 import { newLink, noteChange, startWaiting } from "../life-cycle.ts"

@@ -1,5 +1,5 @@
 /**
- * Adds and removes routes: docs/guide/routes.md. Their router never runs, so members must refuse the destination through
+ * Adds and removes routes: docs/reference/routes.md. Their router never runs, so members must refuse the destination through
  * every other step. Packets through routers are in test/e2e/routes.test.ts and test/long/edges.
  */
 import type { RouteView } from "../../../src/model/routing/route.ts"

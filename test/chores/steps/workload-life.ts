@@ -1,4 +1,4 @@
-/** Kills, starts, restarts and pauses commands: "Life of a workload" in docs/guide/workloads.md. */
+/** Kills, starts, restarts and pauses commands: "Life of a workload" in docs/reference/workloads.md. */
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
 import { countStart, exit, noteChange } from "../life-cycle.ts"
 import { hasOldMember, isReady, type Model, named, type Workload, workloadsOn } from "../model.ts"

@@ -1,4 +1,4 @@
-/** The hosts of sites that run no daemon, in labs/home.yaml. docs/guide/home.md runs as a test of the rest. */
+/** The hosts of sites that run no daemon, in labs/home.yaml. docs/tasks/phone.md runs as a test of the rest. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import SAMPLE from "../../../labs/home.yaml" with { type: "text" }

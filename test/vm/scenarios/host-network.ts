@@ -75,7 +75,7 @@ export const firewalls: Scenario = {
       assert.equal(await site.server.sh(`systemctl restart ovl; ${rules}`), before)
     },
     "everything works behind ufw with its default policies": async () => {
-      const allow = pageCommand("docs/operate/install.md", "ufw allow")
+      const allow = pageCommand("docs/start/install.md", "ufw allow")
       await site.onHosts((host) => host.sh(`systemctl stop nftables; ${allow}; ufw --force enable`))
       await everythingWorks(site)
     },

@@ -1,10 +1,10 @@
-/** From new machines to a cluster, and back, by the commands of docs/operate/install.md. */
+/** From new machines to a cluster, and back, by the commands of docs/start/install.md. */
 import { strict as assert } from "node:assert"
 import { pageCommand } from "../../support/page-commands.ts"
 import type { Scenario } from "../scenario.ts"
 import { APP, apt, copyFile, everythingWorks, installPackage, noFailedUnit, WEB, withoutLoss } from "./steps.ts"
 
-const typed = (start: string) => pageCommand("docs/operate/install.md", start)
+const typed = (start: string) => pageCommand("docs/start/install.md", start)
 
 /** DHCP and DNS for the link, and a web server on an address behind the router. */
 const ROUTER = `ip address add 203.0.113.10/32 dev lo
@@ -69,7 +69,7 @@ export const remove: Scenario = {
   checks: (site, { server, client } = site) => ({
     "apt remove stops the daemon, and no packet is lost": async () => {
       await server.sh("echo '# mine' >> /etc/ovl/config.yaml")
-      await withoutLoss(site, () => apt(server, "docs/operate/install.md", "apt remove"))
+      await withoutLoss(site, () => apt(server, "docs/start/install.md", "apt remove"))
       await server.sh("! systemctl is-active ovl")
     },
     "journalctl -p warning shows the client's warnings, and nothing less": async () => {
@@ -93,7 +93,7 @@ export const remove: Scenario = {
     },
     "apt purge leaves nothing, also of a running node": () =>
       site.onHosts(async (host) => {
-        await apt(host, "docs/operate/install.md", "apt purge")
+        await apt(host, "docs/start/install.md", "apt purge")
         assert.equal(await host.sh(LEFTOVERS), "")
       }),
   }),

@@ -18,7 +18,7 @@ export function apt(host: Guest, page: string, start: string, folder = "."): Pro
 }
 
 export function installPackage(host: Guest, folder = "."): Promise<string> {
-  return apt(host, "docs/operate/install.md", "apt install", folder)
+  return apt(host, "docs/start/install.md", "apt install", folder)
 }
 
 /** Copies a small file of root's home directory. */
