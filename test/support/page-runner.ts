@@ -11,6 +11,8 @@ const HOME = "/root"
 const CLONE = `${HOME}/ovl`
 const SCRIPT = "/run/page-command"
 const OUTPUT = "/run/page-output"
+/** Folders of the clone, and their sources. Only hidden commands use `test-labs`. */
+const FOLDERS = { labs: "labs", schemas: "schemas", "test-labs": "test/support/manual-labs" }
 const COMMAND_TIMEOUT_MS = 60_000
 
 /** A command of the page and its actual output. */
@@ -65,10 +67,13 @@ function onItsHost({ host, text }: PageCommand): string {
 
 /** The clone consists of mounts that exist only on the machine. */
 function prepare(machine: TestHost, home: string): void {
-  for (const part of ["dist", "labs", "schemas"]) mkdirSync(join(home, "ovl", part), { recursive: true })
+  mkdirSync(join(home, "ovl/dist"), { recursive: true })
   // A copy, which a build in the meantime does not change.
   copyFileSync(join(ROOT, "dist/ovl"), join(home, "ovl/dist/ovl"), constants.COPYFILE_FICLONE)
-  for (const part of ["labs", "schemas"]) machine.run(["mount", "--bind", join(ROOT, part), join(home, "ovl", part)])
+  for (const [name, source] of Object.entries(FOLDERS)) {
+    mkdirSync(join(home, "ovl", name))
+    machine.run(["mount", "--bind", join(ROOT, source), join(home, "ovl", name)])
+  }
   machine.run(["bash", "--norc", "-c", PRIVATE_DIRECTORIES, home])
 }
 
