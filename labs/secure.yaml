@@ -2,7 +2,7 @@
 #
 # A network that is encrypted between hosts, beside one that is not. Needs WireGuard in the kernel, or wireguard-go.
 name: secure
-description: An encrypted network, and a plain one
+description: A secure network, and an unencrypted one
 
 underlay:
   subnet: 192.168.1.0/24

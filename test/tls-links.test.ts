@@ -233,7 +233,7 @@ test("a removed node's link ends at once, and is refused from then on", async ()
   expect(server.to(client)).toBeNull()
   unaware.links.keep(new Set(["hub"]))
   await until(() => unaware.links.failure("hub") !== null && client.to(server) === null, "both are refused")
-  expect([unaware.attempts > 0, unaware.links.failure("hub")]).toEqual([true, "office is not a member of the cluster"])
+  expect([unaware.attempts > 0, unaware.links.failure("hub")]).toEqual([true, "office is not a node of the cluster"])
 })
 
 test("a link follows its peer to another tunnel address", async () => {

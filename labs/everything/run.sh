@@ -1,8 +1,8 @@
 #!/bin/sh
 # The lab everything.yaml with its containers and its virtual machine.
 #
-#   up        creates the lab and starts all members
-#   ping      asks each member, from the outside by its published port, which names it reaches
+#   up        creates the lab and starts all workloads
+#   ping      asks each workload, from the outside by its published port, which names it reaches
 #   restart   restarts both daemons of ovl, dockerd, containerd, the containers and QEMU
 #   down      removes everything
 set -eu

@@ -194,7 +194,7 @@ function connectionError(address: DaemonAddress, thrown: unknown): OvlError {
   if (CERTIFICATE_ERROR.test(code)) return untrusted(where, thrown as NodeJS.ErrnoException)
   if ("socket" in address && (code === "EACCES" || code === "EPERM")) {
     return new OvlError("socket_forbidden", `cannot use the daemon's socket at ${where}: permission denied`, {
-      hint: "become root, or a member of the group `ovl` if it exists",
+      hint: "become root, or join the group `ovl` if it exists",
       cause: thrown,
     })
   }

@@ -165,7 +165,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       stager.apply(batch)
       rotation.storeChanged()
     },
-    (error) => log.error("the stream of catalog changes ended", { why: error.message }),
+    (error) => log.error("the stream of changes to the cluster state ended", { why: error.message }),
   )
   const scopeOf = (nodeId: string) => scopeOfNode(context, nodeId)
   const cluster: LocalCluster = {

@@ -76,7 +76,7 @@ export function formatExposedPort({ port, last, protocol }: ExposedPort): string
 /** What a node must know to have the endpoint of a host with these ports. */
 export function featureOfHost({ expose }: { expose: readonly ExposedPort[] }): FeatureUse {
   if (expose.some(({ last }) => last !== undefined)) return { feature: "exposed_ranges", what: "a range in --expose" }
-  return { feature: "services", what: "a host as a member" }
+  return { feature: "services", what: "an attached host" }
 }
 
 function invalid(what: string, why: string, hint: string): OvlError {

@@ -39,7 +39,7 @@ function checkClosable<Settings extends NetworkSettings>(name: string, network: 
   if (!network.closed || !network.allowSpoof) return network
   const option = isWire(network) ? "--subnet none" : "--allow-spoof"
   throw new SubjectError("network_not_closable", `network ${name}`, `--closed and ${option} exclude each other`, {
-    hint: `rules know members by their addresses: create a network without ${option}`,
+    hint: `rules identify workloads by their addresses: create a network without ${option}`,
   })
 }
 

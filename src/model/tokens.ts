@@ -75,7 +75,7 @@ export function accessFromTokens(
   const problems = tokensRemain(`${what}: tokens that were created with it stay valid`, derived)
   const joined = nodes.filter(({ state, joinToken }) => state !== "left" && joinToken && revoked.includes(joinToken))
   if (joined.length === 0) return problems
-  const message = `${what}: nodes that joined with it stay members: ${listOf(joined.map(({ name }) => name))}`
+  const message = `${what}: nodes that joined with it stay in the cluster: ${listOf(joined.map(({ name }) => name))}`
   const hint = "remove a node that should not have joined: `ovl node rm NAME`"
   return [...problems, { code: "nodes_remain", message, hint, level: "warning" }]
 }

@@ -269,7 +269,7 @@ export function spoofWithoutMulticast({ name, allowSpoof, multicast }: NetworkRe
     {
       code: "spoof_without_multicast",
       message: `network ${name}: floating addresses and further MACs reach other hosts only with --multicast`,
-      hint: "create the network again with --multicast if it needs them; plain routing works without",
+      hint: "create the network again with --multicast if it needs them; routing itself works without",
       level: "warning",
     },
   ]

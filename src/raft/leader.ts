@@ -71,7 +71,7 @@ export class Leader {
     if (this.transfer) return "a transfer of leadership is in progress"
     // An uncommitted change of another leader could otherwise return, with a disjoint majority (Ongaro, raft-dev 2015).
     if (!this.hasCommittedInTerm) return "the leader has not committed an entry of its term yet"
-    if (log.hasUnappliedChange) return "another member change is in progress"
+    if (log.hasUnappliedChange) return "another change of the servers is in progress"
     if (countVoterChanges(configuration, next) > 1) return "a change may add or remove only one voter"
     if (!isVoter(next, id)) return "the leader cannot give up its own vote; transfer leadership first"
     this.append("memberChange", data)

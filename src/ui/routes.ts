@@ -73,7 +73,7 @@ export function pageRoutes(options: PageOptions): Route[] {
     route({
       method: "GET",
       path: "/ui/changes",
-      summary: "Stream the revisions of the catalog",
+      summary: "Stream the revisions of the cluster state",
       requirement: "read",
       answer: { status: 200, type: "text/event-stream" },
       async handle({ node, signal, disableIdleTimeout }) {

@@ -381,7 +381,7 @@ describe("an external node", () => {
 
   test("is refused with a member's name, or without name, address or the instance of a check", async () => {
     for (const path of ["catalog/register", "catalog/deregister"])
-      expect(await put(path, { ...node, Node: "SWARM-01" })).toStartWith("400 node SWARM-01 is a member")
+      expect(await put(path, { ...node, Node: "SWARM-01" })).toStartWith("400 node SWARM-01 belongs to the cluster")
     expect(await put("catalog/register", { Address: "a" })).toBe("400 Must provide node")
     expect(await put("catalog/register", { Node: "a" })).toStartWith("400 Must provide address")
     expect(await put("catalog/register", { ...node, Check: { Name: "a", ServiceID: "x" } })).toStartWith("404")

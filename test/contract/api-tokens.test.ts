@@ -158,7 +158,7 @@ describe("token rm", () => {
     await runs((await join("thief", leaked, { role: "server", peerPort: 8300 })).id)
     const { status, stderr } = await run(`token rm ${leaked.id}`)
     expect([status, stderr]).toEqual([0, expect.stringContaining(`\`ovl token rm ${child.id} ${grandchild.id}\``)])
-    expect(stderr).toContain("stay members: thief")
+    expect(stderr).toContain("stay in the cluster: thief")
     expect(stderr).not.toContain(other.id)
   })
 })

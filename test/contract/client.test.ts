@@ -186,7 +186,7 @@ describe("without a server", () => {
       const path = join(c1.dataDir, "catalog.json")
       writeFileSync(path, spoil(readFileSync(path, "utf8")))
       expect(c1.start()).toBe(false)
-      expect(c1.warnings).toContain("ignoring the cached catalog")
+      expect(c1.warnings).toContain("ignoring the saved copy of the cluster state")
       expect(c1.kernel.inventory()).toEqual(before)
       await f.open(FIRST)
       await c1.agent.synced

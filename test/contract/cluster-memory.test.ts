@@ -80,7 +80,7 @@ describe("rights of a client", () => {
     expect(await outcome(cluster.removeNode({ id: otherNode, leave: true }))).toBe(refused("removeNode"))
     expect(h.store.revision).toBe(before)
     await local.removeNode({ id: node, leave: false })
-    expect(await outcome(cluster.info())).toBe("forbidden not_member: node swarm-02: its membership has ended")
+    expect(await outcome(cluster.info())).toBe("forbidden not_member: node swarm-02: no longer in the cluster")
     await h.close()
   })
 

@@ -264,7 +264,7 @@ function membershipContract(harness: () => Harness): void {
     await local.removeNode({ id: node.id, leave: true })
     expect(JSON.parse(new TextDecoder().decode(store.get(`ovl/nodes/${node.id}`)!.value)).state).toBe("left")
     expect(await outcome(local.heartbeat({ nodeId: node.id }))).toBe(
-      "forbidden not_member: node third: its membership has ended",
+      "forbidden not_member: node third: no longer in the cluster",
     )
     const rejoined = await local.join(request)
     expect([rejoined.node.name, rejoined.node.id === node.id]).toEqual(["third", false])
@@ -287,7 +287,7 @@ function membershipContract(harness: () => Harness): void {
   test("the only server cannot be removed before the other nodes", async () => {
     const { cluster, local } = harness()
     expect(await outcome(local.removeNode({ id: "a".repeat(64), leave: true }))).toBe(
-      "conflict last_server: node swarm-01: the only server, and swarm-02 is still a member",
+      "conflict last_server: node swarm-01: the only server, and swarm-02 is still in the cluster",
     )
     expect((await cluster.info()).servers.length).toBe(1)
   })

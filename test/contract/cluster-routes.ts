@@ -76,7 +76,7 @@ export function routesContract(harness: () => Harness): void {
     await cluster.removeRoute({ id: route.id })
     const squatter = (await create(networkId, node, name)).endpoints[0]!
     const again = () => outcome(cluster.addRoute({ networkId, to: LAN, nodes: [nodeName] }))
-    expect(await again()).toContain("a workload has the name of its relay")
+    expect(await again()).toContain("a workload has the name of its router")
     await cluster.removeEndpoints([squatter.id])
     expect([await again(), await outcome(create(networkId, node, name, { owner }))]).toEqual(["ok", "ok"])
   })

@@ -121,7 +121,7 @@ describeAsRoot("clients without a server", () => {
     await c1.stop("SIGKILL")
     c1.machine.run(["sh", "-c", `printf x | dd of=${cached()} bs=1 seek=300 conv=notrunc status=none`])
     await c1.resume()
-    expect(c1.daemon?.stderr).toContain("ignoring the cached catalog")
+    expect(c1.daemon?.stderr).toContain("ignoring the saved copy of the cluster state")
     expect(kernelText(c1)).toBe(before)
     await server.resume()
     await until(() => c1.try("status").status === 0, "the client finds its server again")

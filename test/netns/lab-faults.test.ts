@@ -287,7 +287,7 @@ describeAsRoot("faults in a lab", () => {
       `for ns in $(ls /run/netns | grep ^1-); do
         ip -n $ns -br link | grep -o '^fault+[a-z0-9]*' | xargs -rn1 ip -n $ns link del; done`,
     )
-    const lost = "its relay has ended, and all frames are lost"
+    const lost = "its delay process has ended, and all frames are lost"
     expect(await listed()).toEqual([`link left right: ${lost}`, `link a b: ${lost}`, "link b c: in force"])
     const plan = await machine.ovl("lab", "up", FILE, "--dry-run")
     expect(plan.stdout).toContain("# Faults\novl lab link set --name faults left right --delay 30ms\n")

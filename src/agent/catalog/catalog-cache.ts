@@ -70,9 +70,9 @@ export class CatalogCache {
     if (!statsOf(path)) return null
     const text = stateFiles.read(path, STATE_FILES.catalog, () => readChecked(path))
     const known = text === null ? "it is damaged" : parse(text, { clusterId, nodeId })
-    if (typeof known === "string") log.warn("ignoring the cached catalog", { path, why: known })
+    if (typeof known === "string") log.warn("ignoring the saved copy of the cluster state", { path, why: known })
     if (typeof known === "string" || !isWanted(known)) return null
-    log.info("using the cached catalog until a server answers", { revision: known.revision })
+    log.info("using the saved copy of the cluster state until a server answers", { revision: known.revision })
     return known
   }
 
@@ -179,13 +179,13 @@ export class CatalogCache {
       (clock.monotonic() - start - pausedMs) * CATALOG_CACHE_PAUSE_FACTOR,
     )
     if (file.length > CATALOG_CACHE_MAX_BYTES)
-      throw new Error(`the catalog is larger than ${CATALOG_CACHE_MAX_BYTES} bytes`)
+      throw new Error(`the cluster state is larger than ${CATALOG_CACHE_MAX_BYTES} bytes`)
     return file
   }
 
   #logFailure(error: unknown): void {
     if (this.#failure === null)
-      this.#options.log.warn("cannot write the catalog cache", { why: asOvlError(error).message })
+      this.#options.log.warn("cannot save the copy of the cluster state", { why: asOvlError(error).message })
     this.#failure = error
   }
 }

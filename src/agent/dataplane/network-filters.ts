@@ -430,6 +430,6 @@ function unwanted(row: KernelRow): KernelRow {
 }
 
 function undecided(network: string): OvlError {
-  const message = `network ${network}: the kernel's rules differ from the catalog on the disk, and no server has answered`
+  const message = `network ${network}: the kernel's rules differ from the saved copy of the cluster state, and no server has answered`
   return new OvlError("rules_refused", message, { kind: "unavailable", hint: "check `ovl status`" })
 }

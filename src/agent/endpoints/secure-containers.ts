@@ -168,7 +168,7 @@ function marksLost(container: string, { name }: NetworkRecord): OvlError {
   const why = "the list of containers that were on a secure network is damaged"
   return new OvlError(
     "network_not_secure",
-    `container ${container} stays disconnected from plain network ${name}: ${why}`,
+    `container ${container} stays disconnected from unencrypted network ${name}: ${why}`,
     {
       hint: "follow the hint of state_file_damaged in `ovl status`, then start the container again",
     },

@@ -16,7 +16,7 @@ export function plainSuccessor(catalog: Catalog, name: string): NetworkRecord | 
 /** `what`: such as `workload web`. `accept`: the commands that connect it nevertheless. */
 export function networkNotSecure(what: string, network: string, accept: string): OvlError {
   const message = `${what} stays disconnected from network ${network}, which is no longer secure`
-  const hint = `accept plain frames with \`${accept}\`, or remove ${network} and create it with --secure`
+  const hint = `accept unencrypted traffic with \`${accept}\`, or remove ${network} and create it with --secure`
   return new OvlError("network_not_secure", message, { hint })
 }
 

@@ -34,7 +34,7 @@ export function resolveNamespace(
   if (id === null) throw notNamespace(spec, path)
   if (id === kernel.identify(HOST_NAMESPACE))
     throw new OvlError("netns_is_host", `cannot attach to ${path}: it is the host's own network namespace`, {
-      hint: "use the namespace of a workload, or --host to make the host a member",
+      hint: "use the namespace of a workload, or --host to attach the host itself",
     })
   if (path.startsWith(`${NETNS_DIRECTORY}/1-`) || (!spec.owner && isRelayPath(path, ["route", "wireguard"])))
     throw new OvlError("netns_is_hidden", `cannot attach to ${path}: it belongs to a network of ovl`, {

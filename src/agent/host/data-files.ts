@@ -31,7 +31,7 @@ export const STATE_FILES = {
   catalog: {
     path: "catalog.json",
     lifetime: "host",
-    lost: "this node's copy of the catalog",
+    lost: "this node's copy of the cluster state",
     safeSide: "the node leaves its networks as they are until a server has sent a new one",
     ofTenants: true,
   },
@@ -75,7 +75,7 @@ export const STATE_FILES = {
     path: "secure-containers.json",
     lifetime: "always",
     lost: "which containers were on a secure network",
-    safeSide: "a container of Podman or CNI joins no plain network that it has not been on",
+    safeSide: "a container of Podman or CNI joins no unencrypted network that it has not been on",
     remedy: "check that `ovl network ls` shows each network as secure that must be",
     hasEntries: true,
   },

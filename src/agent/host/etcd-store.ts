@@ -130,7 +130,7 @@ function membershipEnded(store: Store, { nodeId, name, recoveryEpoch }: Identity
   const cluster = read<ClusterRecord>(store, CLUSTER_KEY)
   const isRestored = cluster?.recoveryEpoch !== recoveryEpoch
   if (!cluster || (!isRestored && readRecord(store, "nodes", nodeId)?.voter)) return null
-  const why = isRestored ? "the cluster was restored without it" : "the store does not have it as a member"
+  const why = isRestored ? "the cluster was restored without it" : "the store does not list it as a node of the cluster"
   return new OvlError(isRestored ? "wrong_recovery_epoch" : "not_member", `server ${name}: ${why}`, {
     hint: "`ovl down --all` clears it, then `ovl join --server` with a new token",
   })

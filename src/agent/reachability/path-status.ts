@@ -53,7 +53,7 @@ function whyNotPlain(facts: PairFacts): string | null {
   if (faults?.length) return faultsText(faults)
   if (faultsBetween(catalog, self, peer).length > 0) return `UDP port ${VXLAN_PORT} did not pass, and is checked again`
   return familyOf(self.address) === 6 && !isPlain(facts)
-    ? "plain VXLAN fails between other nodes with IPv6 addresses"
+    ? "unencrypted VXLAN fails between other nodes with IPv6 addresses"
     : null
 }
 

@@ -151,7 +151,7 @@ function familyMissing(endpointName: string, family: Family, verb: Verb): OvlErr
 function noAddress(endpointName: string, network: string, verb: Verb): OvlError {
   return new OvlError(
     "family_missing",
-    `cannot ${verb}: ${endpointName} has no address from ovl on the wire ${network}`,
+    `cannot ${verb}: ${endpointName} has no address from ovl, as network ${network} has no subnet`,
     {
       hint: "name the address that the workload has set itself",
     },

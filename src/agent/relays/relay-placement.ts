@@ -83,7 +83,7 @@ export class RelayPlacement {
     if (this.#hinderedSince === null || clock.monotonic() - this.#hinderedSince < HANDOVER_AFTER_MS) return
     const others = await this.#countsOfOthers(group)
     if (this.#isClosed || !others.values().some((other) => other < count)) return
-    log.warn("handing the relay of a route over", { endpoint: endpoint.name, why: obstacles[0]!.why })
+    log.warn("handing the router of a route over", { endpoint: endpoint.name, why: obstacles[0]!.why })
     await endpoints.allocator.records.remove([endpoint])
   }
 
@@ -107,8 +107,8 @@ export class RelayPlacement {
       const winner = routerOf(this.#o.catalog, group.routes[0]!)
       if (kind === "unavailable") throw error
       if (winner && this.#o.catalog.alive.has(winner.nodeId)) return
-      const why = `cannot create the relay: ${message}`
-      if (why !== this.failure) this.#o.log.error("cannot create the relay of a route", { why: message })
+      const why = `cannot create the router: ${message}`
+      if (why !== this.failure) this.#o.log.error("cannot create the router of a route", { why: message })
       this.#failure = { why, at: this.#o.clock.monotonic() }
       // The address has passed to a member since the relay was removed.
       if (!winner && ["address_taken", "mac_taken"].includes(code)) this.#former = null

@@ -56,7 +56,7 @@ export class Relays {
       )
       for (const each of lost) void restoredEndpoints.record(workloadOf(each))
     } catch (error) {
-      log.error("cannot restore the namespace of a relay", { why: messageOf(error) })
+      log.error("cannot restore the namespace of a guest, router or WireGuard client", { why: messageOf(error) })
     }
   }
 
@@ -70,7 +70,7 @@ export class Relays {
     try {
       kernel.relays.remove((ns) => isRelayPath(ns, [program]) && !used.has(ns) && !isKept(ns))
     } catch (error) {
-      log.error("cannot remove the namespace of a relay", { why: messageOf(error) })
+      log.error("cannot remove the namespace of a guest, router or WireGuard client", { why: messageOf(error) })
     }
   }
 }

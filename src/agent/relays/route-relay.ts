@@ -48,7 +48,7 @@ export class RouteRelay {
   /** As of the last `observe` and `program`. */
   obstacles(): Obstacle[] {
     const { routes, device } = this.group
-    const superseded = this.#lease?.lease.isSuperseded ? `sees another node with the relay on ${device}` : null
+    const superseded = this.#lease?.lease.isSuperseded ? `sees another node with the router on ${device}` : null
     const why = this.#placement.failure ?? this.#failure ?? superseded
     if (why !== null) return [...this.#capability.obstacles, ...routes.map(({ id }) => ({ routeId: id, why }))]
     const isRefused = (to: string) => to === DEFAULT_DESTINATION || familyOf(to) === 6
@@ -83,8 +83,8 @@ export class RouteRelay {
       this.#write(endpoint, compares)
       this.#failure = null
     } catch (error) {
-      const why = `cannot set up the relay: ${messageOf(error)}`
-      if (why !== this.#failure) log.error("cannot set up the relay of a route", { why: messageOf(error) })
+      const why = `cannot set up the router: ${messageOf(error)}`
+      if (why !== this.#failure) log.error("cannot set up the router of a route", { why: messageOf(error) })
       this.#failure = why
       this.#written = null
     }
@@ -111,7 +111,7 @@ export class RouteRelay {
     const written = compares || !isKnown ? kernel.routeRelays.ensure(state) : []
     this.#written = { endpointId: endpoint.id, state }
     const findings = (isKnown ? written : []).map((name) => ({
-      object: `${name} of relay ${endpoint.name}`,
+      object: `${name} of router ${endpoint.name}`,
       expected: "as ovl made it",
       found: "missing or changed",
     }))
@@ -132,7 +132,7 @@ export class RouteRelay {
     try {
       this.#lease.lease.renew()
     } catch (error) {
-      log.error("cannot renew the lease of a relay", { why: messageOf(error) })
+      log.error("cannot renew the lease of a router", { why: messageOf(error) })
     }
   }
 

@@ -151,7 +151,7 @@ export class RouteRelays {
     const removal = await Promise.allSettled([this.#withdrawUnused()])
     const results = await Promise.allSettled([...this.#relays.values()].map((relay) => relay.place()))
     const [failed] = [...removal, ...results].filter((each) => each.status === "rejected")
-    if (failed) this.#o.log.debug("cannot place the relay of a route", { why: asOvlError(failed.reason).message })
+    if (failed) this.#o.log.debug("cannot place the router of a route", { why: asOvlError(failed.reason).message })
     return failed ? "again" : "done"
   }
 

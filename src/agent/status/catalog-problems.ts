@@ -89,7 +89,7 @@ export function encryptionProblems({ networks, nodes }: Catalog): Problem[] {
   if (!networks.values().some(({ secure }) => secure)) return []
   return nodesWithout(nodes.values(), "tunnel").map(({ name, version }) => ({
     code: "node_cannot_encrypt",
-    message: `node ${name} has version ${version}, which would send secure networks in plain`,
+    message: `node ${name} has version ${version}, which would send the frames of secure networks unencrypted`,
     hint: `upgrade it, or remove it: \`ovl node rm ${name}\``,
     level: "error",
   }))

@@ -96,9 +96,9 @@ describe("no leader", () => {
   })
 
   test("on a server that the others have replaced: no hint that would split the cluster", () => {
-    const refusal = new OvlError("not_member", "node s1: it is its membership has ended")
+    const refusal = new OvlError("not_member", "node s1: no longer in the cluster")
     const lines = problemLines({ info: { ...info, leader: null }, servers: view("s1 s2 s3"), refusal })
-    expect(lines[0]).toBe("error not_member: the cluster rejects this node: node s1: it is its membership has ended")
+    expect(lines[0]).toBe("error not_member: the cluster rejects this node: node s1: no longer in the cluster")
     expect(lines.join()).not.toContain("raft recover")
   })
 

@@ -160,7 +160,7 @@ test("before the first contact the node shows its own facts", () => {
 })
 
 test("a cluster that rejects this node differs from one that is unreachable", () => {
-  const refusal = new OvlError("not_member", "node c1: its membership has ended")
+  const refusal = new OvlError("not_member", "node c1: no longer in the cluster")
   const status = statusView(facts({ info: null, refusal }))
   expect(status.health).toBe("degraded")
   expect(status.problems.map((each) => each.code)).toEqual(["not_member"])

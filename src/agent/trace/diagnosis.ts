@@ -34,7 +34,7 @@ const ON_OVERLAY: Sentences = {
   ],
   firewall: [
     "The frame is now the payload of a UDP packet, which the host's firewall must let out.",
-    "The host's firewall must let the UDP packet in; ovl's rules admit only members of the cluster.",
+    "The host's firewall must let the UDP packet in; ovl's rules admit only nodes of the cluster.",
   ],
   underlay: [
     "The host routes the UDP packet like any other; the network between the hosts sees only their addresses.",

@@ -206,7 +206,7 @@ export function placeDetails(end: LocalEnd): Places {
 }
 
 function bridgeRow({ network, observed, peerIp }: LocalEnd, mac: string | undefined): string {
-  if (isWire(network)) return "a wire floods to all ports"
+  if (isWire(network)) return "a network without a subnet floods to all ports"
   if (mac === undefined) return `${peerIp} is not an endpoint`
   const port = observed?.ports.find(({ staticMacs }) => staticMacs.includes(mac))
   return port ? `fdb ${mac} dev ${port.name} static` : `${mac} is on no local port: to ${VXLAN_NAME}`

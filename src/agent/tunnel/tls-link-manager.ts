@@ -161,7 +161,7 @@ export class TlsLinkManager implements TlsLinks {
     const { nodes } = this.#o.catalog
     for (const id of [nodeId, this.#o.nodeId]) {
       const node = nodes.get(id)
-      if (node?.state !== "member") return refusal(`${this.#nameOf(id)} is not a member of the cluster`)
+      if (node?.state !== "member") return refusal(`${this.#nameOf(id)} is not a node of the cluster`)
       if (!node.tunnel) return refusal(`${node.name} has no WireGuard tunnel`)
     }
     return nodes.get(nodeId)!.tunnel!.address

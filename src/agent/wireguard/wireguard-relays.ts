@@ -115,7 +115,7 @@ export class WireguardRelays {
     try {
       keys.keep((networkId) => this.#held.has(networkId) || this.#clients.count(networkId) > 0)
     } catch (error) {
-      log.error("cannot delete the key of a WireGuard relay", { why: messageOf(error) })
+      log.error("cannot delete this node's key for a network's WireGuard clients", { why: messageOf(error) })
     }
   }
 
@@ -228,7 +228,7 @@ export class WireguardRelays {
   #fail(relay: Relay, error: unknown): void {
     const failure = asOvlError(error)
     if (failure.message !== relay.failure?.message)
-      this.#o.log.error("cannot set up the relay of WireGuard clients", { why: failure.message })
+      this.#o.log.error("cannot set up the namespace of WireGuard clients", { why: failure.message })
     relay.failure = failure
   }
 }

@@ -75,7 +75,7 @@ export const networkRouteRoutes: Route[] = [
       const found = call.node.catalog.get("routes", call.params.ref!)
       if (found.nodeIds) admit(call.caller, "full", BY_NODE)
       const { revision } = await call.node.cluster.removeRoute({ id: found.id })
-      const ifUnconfirmed = "the route is removed, but members there may still have it; see `ovl status` there"
+      const ifUnconfirmed = "the route is removed, but workloads there may still have it; see `ovl status` there"
       const change = { what: `route ${found.id}`, revision, networkIds: [found.networkId], ifUnconfirmed }
       const problems = await settle(call, change)
       await settleRelays(call, [found])

@@ -121,7 +121,7 @@ const drainRoute: Route = route({
   method: "POST",
   path: "/api/v1/nodes/:ref/drain",
   operationId: "drainNode",
-  summary: "Stop new connections to a node's members of all services, or with undo resume them; open connections stay",
+  summary: "Stop new connections to all service members on a node, or with undo resume them; open connections stay",
   requirement: "full",
   body: z.strictObject({ undo: z.boolean().optional() }),
   answer: { status: 200, schema: nodeDrainedSchema },

@@ -41,7 +41,7 @@ export const raftRoutes: Route[] = [
     method: "DELETE",
     path: "/api/v1/raft/servers/:ref",
     operationId: "removeServer",
-    summary: "Remove a server: its vote, its membership and its endpoints",
+    summary: "Remove a server from the cluster, with its vote and its endpoints",
     requirement: "full",
     answer: { status: 204, mayWarn: true },
     change: "raft rm",

@@ -53,7 +53,7 @@ export async function settleRelays(
   // Where a node cannot create a relay, the next one tries in the next round.
   for (let rounds = Math.max(...byNodes.map(({ nodeIds }) => nodeIds!.length)); ; rounds--) {
     const { obstacles, revision } = await askRelays(call, byNodes, true)
-    const problems = await settle(call, { what: `the relay of route ${byNodes[0]!.id}`, revision, networkIds })
+    const problems = await settle(call, { what: `the router of route ${byNodes[0]!.id}`, revision, networkIds })
     const catalog = await call.node.completeCatalog(networkIds)
     const stored = byNodes.flatMap(({ id }) => catalog.records("routes").get(id) ?? [])
     if (rounds === 1 || stored.every((route) => routerOf(catalog, route))) return { obstacles, problems }

@@ -143,8 +143,8 @@ async function awaitWorkloadsEnd(
 function withoutTenant(serving: NodeRecord[]): Problem[] {
   const names = serving.filter(({ tenants }) => tenants?.length === 1).map(({ name }) => name)
   if (names.length === 0) return []
-  const message = `limited nodes are still members, without any tenant: ${names.join(", ")}`
-  const hint = `to end their membership: \`ovl node rm ${names.join(" ")}\``
+  const message = `limited nodes are still in the cluster, without any tenant: ${names.join(", ")}`
+  const hint = `to remove them: \`ovl node rm ${names.join(" ")}\``
   return [{ code: "node_without_tenant", message, hint, level: "warning" }]
 }
 

@@ -7,7 +7,7 @@ export const API_CODES = {
     means: "You are not allowed to use the daemon's socket.",
     causes: "It belongs to root, and to the group `ovl` if it exists.",
     remedy:
-      "Use sudo, or join the group: `usermod -aG ovl NAME`, then log in again. Members of the group are equivalent to root on this node.",
+      "Use sudo, or join the group: `usermod -aG ovl NAME`, then log in again. Users in the group are equivalent to root on this node.",
   },
   connection_lost: {
     kinds: ["unavailable"],

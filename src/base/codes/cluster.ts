@@ -127,7 +127,7 @@ export const CLUSTER_CODES = {
   },
   last_server: {
     kinds: ["conflict"],
-    means: "The only server cannot leave while other nodes are members.",
+    means: "The only server cannot leave while the cluster has other nodes.",
     causes: "The cluster would be lost with it.",
     remedy: "Let the other nodes leave first. `ovl down --all` on this server deletes the cluster permanently.",
   },
@@ -196,7 +196,7 @@ export const CLUSTER_CODES = {
   node_without_tenant: {
     kinds: [],
     problem: "warning",
-    means: "A limited node has lost its last tenant. It is still a member, and sees the other nodes.",
+    means: "A limited node has lost its last tenant. It is still in the cluster, and sees the other nodes.",
     causes: "`ovl tenant rm --force`.",
     remedy: "Remove it with `ovl node rm`, or give it a tenant with `ovl node update`.",
   },
@@ -245,7 +245,7 @@ export const CLUSTER_CODES = {
   },
   not_member: {
     kinds: ["forbidden"],
-    means: "The node is no longer a member of the cluster.",
+    means: "The node is no longer in the cluster.",
     causes: "It was removed with `ovl node rm`, or it left.",
     remedy: "Run `ovl down --all` on it, which ends its workloads and deletes its data, then join with a new token.",
   },

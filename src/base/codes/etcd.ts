@@ -18,7 +18,7 @@ export const ETCD_CODES = {
     problem: "error",
     means: "etcd answers, but has no leader. Changes and consistent reads fail; traffic continues.",
     causes: "Half or more of etcd's members are down or cut off.",
-    remedy: "Start the missing members; `etcdctl endpoint status` shows them.",
+    remedy: "Start the missing etcd members; `etcdctl endpoint status` shows them.",
   },
   etcd_refused: {
     kinds: ["failed"],

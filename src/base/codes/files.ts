@@ -118,7 +118,7 @@ export const FILE_CODES = {
   base64_invalid: {
     kinds: ["usage"],
     means: "The value is not valid base64.",
-    causes: "--base64 with a plain text, or a truncated value.",
+    causes: "--base64 with text that is not encoded, or a truncated value.",
     remedy: "Leave out --base64 to write the value unchanged.",
   },
   import_invalid: {

@@ -94,8 +94,8 @@ export const JOINING_CODES = {
   nodes_remain: {
     kinds: [],
     problem: "warning",
-    means: "Nodes that joined with a revoked token stay members.",
-    causes: "A member uses its certificate, not the token.",
+    means: "Nodes that joined with a revoked token stay in the cluster.",
+    causes: "Once it has joined, a node uses its certificate, not the token.",
     remedy: "Remove a node that should not have joined with `ovl node rm`.",
   },
   authority_key_remains: {
@@ -163,7 +163,7 @@ export const JOINING_CODES = {
   forbidden: {
     kinds: ["forbidden"],
     means: "A node requested something that only another node may request.",
-    causes: "The daemon of a client that claims to be another node, or a host that is not a member.",
+    causes: "The daemon of a client that claims to be another node, or a host that is not in the cluster.",
     remedy: "Ask that node's own daemon, or join the cluster first.",
   },
 } as const satisfies CodeTable

@@ -222,7 +222,7 @@ export const NETWORK_CODES = {
     kinds: ["usage"],
     means: "The address of a service answers only on its ports.",
     causes: "`ovl ping` to a service.",
-    remedy: "Use `ovl trace`, or ping one of the members.",
+    remedy: "Use `ovl trace`, or ping one of the service's members.",
   },
   trace_silent: {
     kinds: ["failed"],

@@ -105,7 +105,7 @@ export const PEER_CODES = {
   },
   certificate_required: {
     kinds: ["unauthorized"],
-    means: "The request is only allowed to members of the cluster.",
+    means: "Only nodes of the cluster may make this request.",
     causes: "The node has not joined.",
     remedy: "Run `ovl join SERVER --token TOKEN`.",
   },

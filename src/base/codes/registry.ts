@@ -5,7 +5,8 @@ export const REGISTRY_CODES = {
   registration_invalid: {
     kinds: ["invalid"],
     means: "A request to Consul's service registry is not valid, or uses something that ovl leaves out.",
-    causes: "A missing or mistyped field, a script or gRPC check, or a member's name in `catalog/register`.",
+    causes:
+      "A missing or mistyped field, a script or gRPC check, or the name of one of the cluster's nodes in `/v1/catalog/register`.",
     remedy: "The message names the field. Use an HTTP, TCP or TTL check.",
   },
   registration_not_found: {
@@ -29,7 +30,7 @@ export const REGISTRY_CODES = {
   check_status_unstored: {
     kinds: [],
     problem: "warning",
-    means: "Registered checks of this node have a new status, but the catalog still shows the former one.",
+    means: "Registered checks of this node have a new status, but Consul's catalog still shows the former one.",
     causes: "The servers have no leader, this node reaches none, or their disks are full.",
     remedy: "See `ovl status` on a server. The node keeps trying.",
   },

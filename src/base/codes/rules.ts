@@ -65,7 +65,7 @@ export const RULE_CODES = {
   network_not_closable: {
     kinds: ["usage"],
     means: "A network whose endpoints may use any address cannot be closed.",
-    causes: "--closed with --allow-spoof or --subnet none. Rules know members by their addresses.",
+    causes: "--closed with --allow-spoof or --subnet none. Rules identify workloads by their addresses.",
     remedy: "Create a network without these options.",
   },
   flows_not_recorded: {

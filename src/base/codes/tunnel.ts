@@ -50,13 +50,15 @@ export const TUNNEL_CODES = {
     kinds: ["conflict"],
     problem: "warning",
     means: "A workload or container stays disconnected: its network was secure, and the one of that name is not.",
-    causes: "The network was created again without --secure, or a restored backup or another cluster has a plain one.",
-    remedy: "Remove the network and create it with --secure, or accept plain frames with the command in the hint.",
+    causes:
+      "The network was created again without --secure, or a restored backup or another cluster has an unencrypted one.",
+    remedy:
+      "Remove the network and create it with --secure, or accept unencrypted traffic with the command in the hint.",
   },
   node_cannot_encrypt: {
     kinds: ["forbidden"],
     problem: "error",
-    means: "A member runs a version that would send the frames of secure networks in plain.",
+    means: "A node runs a version that would send the frames of secure networks unencrypted.",
     causes: "It was stopped when the first secure network was created, and then started with version 0.1.",
     remedy: "Upgrade the node, or remove it.",
   },

@@ -314,7 +314,7 @@ export const WORKLOAD_CODES = {
   host_guard_refused: {
     kinds: ["failed"],
     means:
-      "The rules that close the host to members cannot be installed, so the host gets no interface on the network.",
+      "The rules that protect the host from the network's workloads cannot be installed, so the host gets no interface on the network.",
     causes: "The kernel lacks the family inet of nf_tables or connection tracking, or another program owns the table.",
     remedy: "Use a kernel with CONFIG_NF_TABLES_INET and CONFIG_NFT_CT.",
   },

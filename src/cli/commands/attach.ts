@@ -51,19 +51,19 @@ const OPTIONS = {
   },
   tap: { kind: "text", value: "IFNAME", description: "Create a tap device of this name for a virtual machine" },
   user: { kind: "text", value: "USER", description: "With --tap: a user besides root that may open the device" },
-  host: { kind: "flag", variable: "OVL_ATTACH_HOST", description: "Make this host itself a member of the network" },
+  host: { kind: "flag", variable: "OVL_ATTACH_HOST", description: "Attach this host itself to the network" },
   expose: {
     kind: "list",
     value: "PORT[/udp]",
     format: "port",
     variable: "OVL_ATTACH_EXPOSE",
-    description: "With --host: a port of the host that members may reach, a range FIRST-LAST, or all",
+    description: "With --host: a port of the host that workloads may reach, a range FIRST-LAST, or all",
   },
   wireguard: {
     kind: "text",
     value: "NAME",
     variable: "OVL_ATTACH_WIREGUARD",
-    description: "Make a WireGuard client of this name a member, and print its file for wg-quick",
+    description: "Attach a WireGuard client of this name, and print its file for wg-quick",
     format: "new workload",
   },
   "public-key": {
@@ -106,7 +106,7 @@ export const attach = defineCommand({
   task: "Workloads on this node",
   summary: "Connect a namespace, container, VM, WireGuard client or this host to a network",
   details:
-    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC; devices with the same --name are interfaces of one guest. With --host the interface is ovlh-NET on this host, which members reach only by ping and on the ports of --expose. Prints the endpoint's name, which `ovl detach` takes. With --wireguard it prints the client's file instead, on a terminal also as a QR code; a repeated call prints it without the private key.",
+    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC; devices with the same --name are interfaces of one guest. With --host the interface is ovlh-NET on this host, which workloads reach only by ping and on the ports of --expose. Prints the endpoint's name, which `ovl detach` takes. With --wireguard it prints the client's file instead, on a terminal also as a QR code; a repeated call prints it without the private key.",
   examples: [
     {
       what: "A namespace made with ip netns",
@@ -120,7 +120,7 @@ export const attach = defineCommand({
       what: "A tap device for QEMU or libvirt",
       line: "ovl attach --network red --tap vm1 --name db --mac 52:54:00:00:00:01",
     },
-    { what: "This host, with one port open to members", line: "ovl attach --network red --host --expose 9100" },
+    { what: "This host, with one port open to the workloads", line: "ovl attach --network red --host --expose 9100" },
     { what: "A laptop with WireGuard", line: "ovl attach --network red --wireguard laptop > laptop.conf" },
   ],
   options: OPTIONS,

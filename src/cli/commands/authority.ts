@@ -9,7 +9,7 @@ export const authorityRotate = defineCommand({
   task: "Nodes",
   summary: "Replace the certificate authority, and end all tokens",
   details:
-    "For an exposed backup, or a lost server. Every node gets a new key and certificate, while traffic and writes go on. Afterwards the old key, earlier backups and earlier tokens give no access. Every member stays one: remove those that you do not trust first. Refused while a node does not respond, unless --without names it. An interrupted rotation continues by itself, and the command waits for it again. It needs the socket of a node.",
+    "For an exposed backup, or a lost server. Every node gets a new key and certificate, while traffic and writes go on. Afterwards the old key, earlier backups and earlier tokens give no access. Every node stays in the cluster: remove those that you do not trust first. Refused while a node does not respond, unless --without names it. An interrupted rotation continues by itself, and the command waits for it again. It needs the socket of a node.",
   examples: [
     { what: "Check that all nodes respond, and list them", line: "ovl authority rotate --dry-run" },
     { what: "While one host is switched off", line: "ovl authority rotate --without swarm-02" },
@@ -54,7 +54,7 @@ function remainingAccess({ without, store }: RotationView): { message: string; h
     hint: "if etcd's credentials are exposed, change them and rotate again",
   }
   const leftOut = {
-    message: `${without.join(", ")}: still members, whose frames are accepted, and they trust the old authority and its tokens`,
+    message: `${without.join(", ")}: still in the cluster; their frames are accepted, and they trust the old authority and its tokens`,
     hint: "join each again with `ovl join SERVER --token TOKEN`, or `ovl node rm` it",
   }
   return [exposed, ...(store ? [inEtcd] : []), ...(without.length > 0 ? [leftOut] : [])]

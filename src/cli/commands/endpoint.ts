@@ -82,7 +82,7 @@ export const endpointRm = defineCommand({
   task: "Networks",
   summary: "Free an endpoint of a failed node",
   details:
-    "Its name and addresses become free, and the node stays a member. The other nodes drop the frames that it still sends for the endpoint. When it returns, it disconnects the workload.",
+    "Its name and addresses become free, and the node stays in the cluster. The other nodes drop the frames that it still sends for the endpoint. When it returns, it disconnects the workload.",
   examples: [
     { what: "All endpoints of a workload", line: "ovl endpoint rm web" },
     { what: "Its endpoint on one network", line: "ovl endpoint rm web --network red" },

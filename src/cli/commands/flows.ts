@@ -121,7 +121,7 @@ export const ruleSuggest = defineCommand({
   path: ["rule", "suggest"],
   task: "Networks",
   summary: "Print the rules that allow a network's recorded flows",
-  details: `Prints \`ovl rule add\` lines for the flows that no rule allows yet, and changes nothing. A rule names a service, alias or label only if all of its present members were seen to make these connections. Refused flows count only with --refused. ${INCOMPLETE}`,
+  details: `Prints \`ovl rule add\` lines for the flows that no rule allows yet, and changes nothing. A rule names a service, alias or label only if all workloads that it now selects were seen to make these connections. Refused flows count only with --refused. ${INCOMPLETE}`,
   examples: [
     { what: "Read them first, then run them", line: "ovl rule suggest red" },
     { what: "As a file for ovl apply, with the refused flows", line: "ovl rule suggest red --refused --yaml" },

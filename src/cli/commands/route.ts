@@ -14,12 +14,15 @@ const TEXT = { kind: "text", once: true, commandLineOnly: true } as const
 export const routeAdd = defineCommand({
   path: ["route", "add"],
   task: "Networks",
-  summary: "Lead a network's members to a destination beyond it and print the route's id",
+  summary: "Add a route to a destination beyond a network and print its id",
   details:
     "While the route cannot carry a packet, the packet is refused and leaves no other way. Returns when all live nodes of the network have the route, and warns of those that do not. Adding a route again changes nothing.",
   examples: [
     { what: "To the LAN behind a node", line: "ovl route add red --to 192.168.7.0/24 --node nas" },
-    { what: "One member through a VPN container", line: "ovl route add red --to default --via vpn --from downloader" },
+    {
+      what: "One workload through a VPN container",
+      line: "ovl route add red --to default --via vpn --from downloader",
+    },
   ],
   arguments: { network: { name: "NET", description: "The network's name or id", format: "network" } },
   options: {
@@ -28,7 +31,7 @@ export const routeAdd = defineCommand({
       ...TEXT,
       value: "WORKLOAD",
       suggests: "endpoint",
-      description: "The member that forwards, by name or alias",
+      description: "The workload that forwards, by name or alias",
     },
     node: {
       kind: "list",
@@ -37,13 +40,17 @@ export const routeAdd = defineCommand({
       commandLineOnly: true,
       description: "The node that forwards, with source NAT; further ones stand by. Needs an administrator",
     },
-    device: { ...TEXT, value: "IFNAME", description: "With --node: no NAT; members keep their addresses on this LAN" },
+    device: {
+      ...TEXT,
+      value: "IFNAME",
+      description: "With --node: no NAT; workloads keep their addresses on this LAN",
+    },
     from: {
       ...TEXT,
       value: "SELECTOR",
       suggests: "endpoint",
       description:
-        "The members that get the route: a name or alias, label:KEY=VALUE, an address or CIDR (default: any)",
+        "The workloads that get the route: a name or alias, label:KEY=VALUE, an address or CIDR (default: any)",
     },
   },
   async run(context) {
@@ -85,7 +92,7 @@ export const routeLs = listCommand(ROUTES, {
 export const routeRm = removeCommand(ROUTES, {
   summary: "Remove routes",
   details:
-    "Their members send these packets as they did without the route. Fails if a live node of the network does not confirm that, and warns of failed nodes.",
+    "The workloads then send these packets as they did without the route. Fails if a live node of the network does not confirm that, and warns of failed nodes.",
   examples: [
     { what: "By the beginning of its id", line: "ovl route rm 3f2a9c1b" },
     { what: "All routes of a network", line: "ovl route rm $(ovl route ls red -q)" },

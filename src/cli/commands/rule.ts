@@ -20,7 +20,7 @@ export const ruleAdd = defineCommand({
     "Replies pass with their connection. A name need not exist yet. Returns when all live nodes of the network have the rule, and warns of those that do not. Adding a rule again changes nothing.",
   examples: [
     { what: "From the web servers to the database", line: "ovl rule add red --from web --to db --port 5432" },
-    { what: "Ping between all members", line: "ovl rule add red --from any --to any --port icmp" },
+    { what: "Ping between all workloads", line: "ovl rule add red --from any --to any --port icmp" },
     { what: "Only the internet, by a route", line: "ovl rule add red --from app --to net:outside" },
     { what: "Everything, from the workloads with a label", line: "ovl rule add red --from label:role=admin --to any" },
   ],

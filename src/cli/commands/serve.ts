@@ -11,7 +11,7 @@ export const serve = defineCommand({
   task: "Nodes",
   summary: "Run the first server of a new cluster, in the foreground",
   details:
-    "With a data directory that belongs to a cluster, it resumes as a member of that cluster. When ready, it prints the command with which other nodes join. SIGTERM stops the daemon; networks and workloads keep working.",
+    "With a data directory that belongs to a cluster, it resumes as a node of that cluster. When ready, it prints the command with which other nodes join. SIGTERM stops the daemon; networks and workloads keep working.",
   isStream: true,
   examples: [
     { what: "On a host with one address", line: "ovl serve" },

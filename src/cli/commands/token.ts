@@ -152,7 +152,7 @@ export const tokenRm = defineCommand({
   task: "Nodes",
   summary: "Revoke tokens",
   details:
-    "Waits for the live nodes, and names those that lack the removal. Nodes that have joined with a token stay members, and tokens that were created with it stay valid; both are listed.",
+    "Waits for the live nodes, and names those that lack the removal. Nodes that have joined with a token stay in the cluster, and tokens that were created with it stay valid; both are listed.",
   examples: [
     { what: "One token", line: "ovl token rm 3f9c2a7e01bd" },
     { what: "A token that has leaked", line: 'ovl token rm "$LEAKED"' },

@@ -11,7 +11,7 @@ export const uninstall = defineCommand({
   task: "Nodes",
   summary: "Remove the service and the files of `ovl install`",
   details:
-    "Stops and disables the service, stops the workloads, removes all that ovl created in the kernel, and removes the installed files. Files changed since then are kept and listed. The node stays a member of its cluster: run `ovl leave` first, or `ovl node rm` on another node. The data directory stays, unless --purge is given.",
+    "Stops and disables the service, stops the workloads, removes all that ovl created in the kernel, and removes the installed files. Files changed since then are kept and listed. The node stays in its cluster: run `ovl leave` first, or `ovl node rm` on another node. The data directory stays, unless --purge is given.",
   examples: [
     { what: "Leave the cluster and remove everything", line: "ovl leave && sudo ovl uninstall --purge" },
     { what: "Show what would be removed", line: "ovl uninstall --dry-run" },

@@ -1,7 +1,7 @@
 import { OvlError } from "../../base/errors.ts"
 
 export function notMember(name: string): OvlError {
-  return new OvlError("not_member", `node ${name}: its membership has ended`, {
+  return new OvlError("not_member", `node ${name}: no longer in the cluster`, {
     hint: "to join again: ovl node rm on another node, ovl down --all here, then ovl join",
   })
 }
@@ -15,7 +15,7 @@ export function nodeIsSelf(name: string, action: "remove" | "limit" | "leave out
 export function notAServer(name: string): OvlError {
   return new OvlError("not_a_server", `cannot remove server ${name}: it is a client`, {
     kind: "conflict",
-    hint: `to end its membership: ovl node rm ${name}`,
+    hint: `to remove it from the cluster: ovl node rm ${name}`,
   })
 }
 

@@ -22,9 +22,13 @@ export function readmitted(store: Store, request: JoinRequest, joining: NodeReco
     }
   }
   if (!request.nodeId) return null
-  throw new OvlError("not_member", `node ${request.name}: not a member that \`ovl authority rotate\` has left out`, {
-    hint: "`ovl down --all` ends the workloads here and deletes this node's data; then `ovl join` again",
-  })
+  throw new OvlError(
+    "not_member",
+    `node ${request.name}: not one of the nodes that \`ovl authority rotate\` has left out`,
+    {
+      hint: "`ovl down --all` ends the workloads here and deletes this node's data; then `ovl join` again",
+    },
+  )
 }
 
 /**

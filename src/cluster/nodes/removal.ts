@@ -63,9 +63,13 @@ function checkNotLastServer(store: Store, leaving: NodeRecord): void {
   if (leaving.role !== "server" || hasOtherServer(store, leaving)) return
   const [other] = otherMembers(store, leaving)
   if (!other) return
-  throw new OvlError("last_server", `node ${leaving.name}: the only server, and ${other.name} is still a member`, {
-    hint: "run ovl leave on the other nodes first",
-  })
+  throw new OvlError(
+    "last_server",
+    `node ${leaving.name}: the only server, and ${other.name} is still in the cluster`,
+    {
+      hint: "run ovl leave on the other nodes first",
+    },
+  )
 }
 
 function otherMembers(store: Store, than: NodeRecord): NodeRecord[] {

@@ -125,7 +125,7 @@ function externalNamed(store: Store, name: string) {
   // A member's name is ASCII, and no other text is a valid key.
   const nameKey = nodeNameKey(encodeURIComponent(name.toWellFormed()))
   if (recordByIndex(store, "nodes", nameKey)?.state === "member") {
-    const why = `node ${name} is a member of the cluster: use /v1/agent/ on that node`
+    const why = `node ${name} belongs to the cluster: use /v1/agent/ on that node`
     throw new OvlError("registration_invalid", why)
   }
   const before = readRecord(store, "externals", externalId(name))

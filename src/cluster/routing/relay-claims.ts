@@ -19,7 +19,7 @@ export function checkRelayClaim(store: Store, claim: Claim): Compare[] {
   if (!isRouteRelay(claim)) {
     if (routes.length === 0) return []
     const hint = "choose another name"
-    throw new OvlError("name_taken", `workload ${claim.workload}: the relay of a route has this name`, { hint })
+    throw new OvlError("name_taken", `workload ${claim.workload}: the router of a route has this name`, { hint })
   }
   const route = routes.find(
     ({ networkId, nodeIds }) => networkId === claim.networkId && nodeIds?.includes(claim.nodeId),
@@ -39,7 +39,7 @@ export function checkRelayChange(store: Store, before: Claim, after: Claim): voi
 }
 
 function notRelay({ workload }: Claim): OvlError {
-  return new OvlError("forbidden", `endpoint ${workload}: no route of its network has this relay on this node`, {
+  return new OvlError("forbidden", `endpoint ${workload}: no route of its network has this router on this node`, {
     hint: "`ovl route ls` lists the routes with their nodes",
   })
 }

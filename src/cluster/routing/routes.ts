@@ -100,7 +100,7 @@ export function checkRoute(catalog: Catalog, network: NetworkRecord, route: Rout
   if (route.device !== undefined) checkUnusedOnLan(catalog, network, route)
   const named = route.relay === undefined ? [] : [...catalog.endpointsOfWorkload(route.relay, network.tenant)]
   if (!named.every(isRouteRelay))
-    throw routeInvalid(route.to, `a workload has the name of its relay, ${route.relay}`, "remove that workload")
+    throw routeInvalid(route.to, `a workload has the name of its router, ${route.relay}`, "remove that workload")
 }
 
 /** The relay would answer ARP for a member with a node's address. */

@@ -180,7 +180,7 @@ function parseParams<N extends MethodName>(name: N, params: unknown): Params<N> 
 }
 
 export function certificateMissing(): OvlError {
-  return new OvlError("forbidden", "call: only members of the cluster may make it", {
+  return new OvlError("forbidden", "call: only nodes of the cluster may make it", {
     hint: "join the cluster first: ovl join",
   })
 }

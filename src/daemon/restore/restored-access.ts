@@ -40,7 +40,7 @@ export function nodesToRemove(members: readonly NodeRecord[], self: NodeRecord, 
     if (node) return node
     const known = members.map((each) => each.name)
     const hint = `the backup has: ${listOf(known)}`
-    throw new OvlError("node_not_found", `cannot restore: --remove-node ${name}: the backup has no such member`, {
+    throw new OvlError("node_not_found", `cannot restore: --remove-node ${name}: the backup has no such node`, {
       hint,
     })
   })

@@ -194,6 +194,6 @@ function closing(connection: PeerConnection, error: OvlError): OvlError {
 }
 
 function cannotEncrypt(name: string): OvlError {
-  const message = `server ${name} has version 0.1, which would send secure networks in plain, and is kept out of Raft`
+  const message = `server ${name} has version 0.1, which would send the frames of secure networks unencrypted, and is kept out of Raft`
   return new OvlError("node_cannot_encrypt", message, { hint: `upgrade it, or remove it: \`ovl node rm ${name}\`` })
 }

@@ -186,7 +186,7 @@ const IPTABLES: readonly KernelOption[] = [
   },
   {
     name: "iptables bpf",
-    consequence: `VXLAN of other programs on UDP port ${VXLAN_PORT} is dropped unless a member sends it`,
+    consequence: `VXLAN of other programs on UDP port ${VXLAN_PORT} is dropped unless a node of the cluster sends it`,
     required: false,
     config: ["NETFILTER_XT_MATCH_BPF"],
     modules: ["xt_bpf"],

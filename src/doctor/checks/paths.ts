@@ -31,7 +31,7 @@ export const paths: Check = {
 export function pathFindings(self: string, view: ProbeView, isAlive: boolean, remedy: string | null = null): Finding[] {
   const pair = `way ${self} - ${view.node}`
   if (view.acrossNat)
-    return [skipped("no plain VXLAN: the nodes do not reach each other at their own addresses", "", pair)]
+    return [skipped("no unencrypted VXLAN: the nodes do not reach each other at their own addresses", "", pair)]
   const faults = probeFaults(self, view)
   const [first] = faults
   if (first?.code === "probe_unanswered") return [(isAlive ? failed : warning)(first.message, first.hint, pair)]

@@ -225,7 +225,7 @@ function problemOf(
   if (paths.length === 0) return absent === undefined ? "no network is shared" : `${absent} does not run`
   if (paths.every(isInstalled)) return null
   return !dropsAll(fault) && paths.some(isDeadEnd)
-    ? "its relay has ended, and all frames are lost"
+    ? "its delay process has ended, and all frames are lost"
     : "its rules are missing"
 }
 

@@ -36,9 +36,13 @@ export function startRelay(netns: string, taps: readonly RelayedTap[]): void {
     Bun.sleepSync(FAULTS_POLL_MS)
   }
   child.kill("SIGKILL")
-  throw new OvlError("lab_fault_refused", "lab: the kernel has no netem, and the relay cannot create its tap devices", {
-    hint: "load one of the modules sch_netem and tun",
-  })
+  throw new OvlError(
+    "lab_fault_refused",
+    "lab: the kernel has no netem, and the delay process cannot create its tap devices",
+    {
+      hint: "load one of the modules sch_netem and tun",
+    },
+  )
 }
 
 /** Each word is `TAP,DELAY_MS,JITTER_MS,LOSS_PERCENT`. Blocks until all devices are deleted. */

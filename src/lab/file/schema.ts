@@ -131,7 +131,10 @@ const tenantSchema = z.strictObject({
 })
 
 const interfaceSchema = z.strictObject({
-  ip: described(text, "Address, on a wire with its prefix length; default: the next free one").optional(),
+  ip: described(
+    text,
+    "Address, with its prefix length on a network without a subnet; default: the next free one",
+  ).optional(),
   ip6: described(text, "IPv6 address, in addition to an IPv4 one").optional(),
   mac: described(text, "MAC address; default: 02:42 followed by the IPv4 address").optional(),
 })

@@ -25,7 +25,7 @@ import type { LabFile } from "./schema.ts"
 /** In place of the hints that name options and commands. */
 const FILE_HINTS: Partial<Record<Problem["code"], string>> = {
   route_not_forwarded: "give the workload that forwards `router: true`, or the network `allow-spoof: true`",
-  spoof_without_multicast: "give the network `multicast: true` if it needs them; plain routing works without",
+  spoof_without_multicast: "give the network `multicast: true` if it needs them; routing itself works without",
   subnet_of_hosts: "give the network or the underlay another `subnet`, unless that is intended",
   network_open: "give the network `closed: true`",
   route_down: "name a workload of that network in `via`",

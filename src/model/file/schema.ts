@@ -49,21 +49,21 @@ export type RuleEntry = z.infer<typeof ruleEntrySchema>
 const routeEntrySchema = z.strictObject({
   to: text.describe("A subnet, an address, or default for everything in IPv4 and IPv6"),
   from: text
-    .describe("The members that get the route, a name, label:KEY=VALUE, or an address or CIDR; default: any")
+    .describe("The workloads that get the route: a name, label:KEY=VALUE, or an address or CIDR; default: any")
     .optional(),
-  via: text.describe("The member that forwards, by name or alias").optional(),
+  via: text.describe("The workload that forwards, by name or alias").optional(),
   node: z
     .union([text, z.array(text).min(1)])
     .describe("Instead of via: the node that forwards; further ones stand by")
     .optional(),
-  device: text.describe("With node: no NAT; members keep their addresses on the LAN of this interface").optional(),
+  device: text.describe("With node: no NAT; workloads keep their addresses on the LAN of this interface").optional(),
 })
 export type RouteEntry = z.infer<typeof routeEntrySchema>
 
 export const networkEntrySchema = z.strictObject({
   subnet: described(
     z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
-    "One subnet or several, IPv4 or IPv6; none for a wire without addresses; default: chosen by the cluster",
+    "One subnet or several, IPv4 or IPv6; none for a network without a subnet; default: chosen by the cluster",
   ).optional(),
   gateway: described(
     z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
@@ -88,7 +88,7 @@ export const networkEntrySchema = z.strictObject({
   "allow-spoof": described(z.boolean(), "Let endpoints send from other MAC and IP addresses than their own").optional(),
   dhcp: described(z.boolean(), "Answer the DHCP requests of guests; default: true").optional(),
   "no-dhcp": described(z.boolean(), "The opposite of dhcp, as on the command line").optional(),
-  closed: described(z.boolean(), "Pass only the connections between members that a rule allows").optional(),
+  closed: described(z.boolean(), "Pass only the connections between workloads that a rule allows").optional(),
   flows: described(z.boolean(), "Record flows also while the network is open").optional(),
   labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),
   rules: described(z.array(ruleEntrySchema), "Its rules, as `ovl rule add` makes them").optional(),

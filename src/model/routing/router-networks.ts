@@ -48,7 +48,7 @@ export function routerConflict(
 function conflictBetween(own: NetworkRecord, other: NetworkRecord): { between: string; hint: string } | null {
   if (own.secure !== other.secure) {
     const [secure, plain] = own.secure ? [own, other] : [other, own]
-    const between = `the secure network ${secure.name} and the plain network ${plain.name}`
+    const between = `the secure network ${secure.name} and the unencrypted network ${plain.name}`
     return { between, hint: "the packets would cross the underlay unencrypted; use two secure networks" }
   }
   const overlaps = ({ subnet }: { subnet: string }) =>

@@ -7,7 +7,7 @@ import { selectEndpoints } from "../services/members.ts"
 import type { RouteRecord } from "./route.ts"
 
 export function endpointOfRoute({ name }: EndpointRecord): OvlError {
-  return new OvlError("endpoint_of_route", `endpoint ${name}: it is the relay of a route`, {
+  return new OvlError("endpoint_of_route", `endpoint ${name}: it is the router of a route`, {
     hint: "it is removed with the last of its routes, which `ovl route ls` lists",
   })
 }

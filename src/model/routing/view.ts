@@ -30,9 +30,9 @@ function whyDown(catalog: Catalog, route: RouteRecord): string | null {
   const router = routerOf(catalog, route)
   if (route.nodeIds?.every((id) => catalog.nodes.get(id)?.state !== "member")) return "its nodes have left the cluster"
   if (router === null && hasUnsafeRouter(catalog, route))
-    return `${route.via} is between a secure and a plain network, or two with overlapping subnets`
+    return `${route.via} is between a secure and an unencrypted network, or two with overlapping subnets`
   if (router === null && namesNoWorkload(catalog, route))
-    return `${route.via} is a host, a WireGuard client or a relay, which cannot be a router`
+    return `${route.via} is an attached host, a WireGuard client or the router of a route by a node, which --via cannot name`
   if (router === null)
     return route.via ? `no workload ${route.via} runs on the network` : "none of its nodes forwards for it"
   if (!catalog.alive.has(router.nodeId)) return `node ${catalog.nameOf("nodes", router.nodeId)} has failed`

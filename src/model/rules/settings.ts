@@ -26,7 +26,7 @@ export function ruleSettings({ from, to, ports = [] }: Omit<RuleSpec, "network">
     throw ruleInvalid(`a rule has at most ${RULE_PORTS_MAX} ports`, "use ranges such as 8000-8100, or several rules")
   const sides = { from: canonicalSide(from), to: canonicalSide(to) }
   if (sides.from === OUTSIDE_SELECTOR && sides.to === OUTSIDE_SELECTOR)
-    throw ruleInvalid(`a rule cannot have ${OUTSIDE_SELECTOR} on both sides`, "name members on one of them")
+    throw ruleInvalid(`a rule cannot have ${OUTSIDE_SELECTOR} on both sides`, "name workloads on one of them")
   return { ...sides, ports: merged.map(formatRulePort) }
 }
 

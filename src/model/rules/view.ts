@@ -14,7 +14,7 @@ import { type ResolvedRule, resolveRule } from "./resolve.ts"
 import type { RuleRecord, RuleView } from "./rule.ts"
 
 const OUTSIDE_HINT =
-  "it needs a route to default or a --router: rules do not apply to the egress of a member's own node"
+  "it needs a route to default or a --router: rules do not apply to the egress of a workload's own node"
 
 export function ruleView(catalog: Catalog, { id, networkId, ...rest }: RuleRecord): RuleView {
   const tenant = catalog.networks.get(networkId)?.tenant

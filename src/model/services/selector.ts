@@ -33,7 +33,7 @@ const ADDRESS_PATTERN = /^\d+(\.\d+)+\.?$|[:/]/
 export function parseSelector(text: string): Selector {
   if (foldName(text) === "any") return { kind: "any" }
   if (text.startsWith(LABEL_PREFIX)) return labelSelector(text)
-  if (foldName(text) === OUTSIDE_SELECTOR) throw invalid(text, "selects no member, so only a rule can have it")
+  if (foldName(text) === OUTSIDE_SELECTOR) throw invalid(text, "selects no workload, so only a rule can have it")
   if (foldName(text).startsWith("net:")) throw invalid(text, `unknown; a rule can have ${OUTSIDE_SELECTOR}`)
   if (ADDRESS_PATTERN.test(text)) return { kind: "addresses", subnet: subnetOf(text) }
   if (NAME_PATTERN.test(text)) return { kind: "name", name: foldName(text) }

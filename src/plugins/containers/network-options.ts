@@ -29,7 +29,7 @@ export function specOfOptions(options: Record<string, string>): Partial<NetworkS
 export function checkEncryption(options: Record<string, string>, { name, secure }: NetworkRecord): void {
   if (secure || !specOfOptions(options).secure) return
   throw new OvlError("network_name_taken", `network ${name}: exists without encryption`, {
-    hint: "choose another name for the encrypted network",
+    hint: "choose another name for the secure network",
   })
 }
 

@@ -49,7 +49,7 @@ export function requestFailed(url: string, status: number, why: string): OvlErro
     return new OvlError("etcd_no_quorum", message, { hint })
   }
   if (NOT_SERVING.test(why)) {
-    const hint = "--store needs the address of a voting member: `etcdctl member list`"
+    const hint = "--store needs the address of a voting etcd member: `etcdctl member list`"
     return new OvlError("etcd_unreachable", message, { hint })
   }
   const refusal = REFUSALS.find(([answer]) => answer.test(why))?.[1]

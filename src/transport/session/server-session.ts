@@ -175,7 +175,7 @@ export class ServerSession {
     if (typeof method !== "string") return protocolViolation("a request without a method")
     if (this.#context.peer !== null) return null
     if (method === JOIN_METHOD && frame.type === FrameType.call) return null
-    return new OvlError("certificate_required", `${method}: only members of the cluster may call it`, {
+    return new OvlError("certificate_required", `${method}: only nodes of the cluster may call it`, {
       hint: "join the cluster first: ovl join SERVER --token TOKEN",
     })
   }
@@ -262,7 +262,7 @@ class ChannelPublisher implements Publisher {
 
 /** The error for a removed node, at connect or when its connections are closed. */
 export function notMember(peer: PeerIdentity): OvlError {
-  return new OvlError("not_member", `node ${peer.name}: no longer a member of the cluster`, {
+  return new OvlError("not_member", `node ${peer.name}: no longer in the cluster`, {
     hint: "it was removed or has left; join it again with a new token and an empty data directory",
   })
 }

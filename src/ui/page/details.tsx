@@ -196,7 +196,7 @@ function NetworkDetails({ view, network }: { view: View; network: NetworkView })
           ["Endpoints", <a href={linkTo("endpoints", { network: network.name })}>{network.endpoints.length}</a>],
           ["Internal", network.internal ? "yes" : "no"],
           ["Closed", network.closed ? "yes: only what a rule allows passes" : "no"],
-          ["Encrypted", network.secure ? "by WireGuard" : "no"],
+          ["Secure", network.secure ? "encrypted by WireGuard" : "no"],
           ["Labels", labelsText(network.labels)],
           [
             "Services",

@@ -94,7 +94,7 @@ function secondNetwork(one: string, two: string): LessonStep[] {
       title: "The same addresses again",
       task: "Start two workloads with the addresses of the first two.",
       result:
-        "Every address and every MAC now exists twice. On a host, the namespaces keep the two networks apart, and on the wire only the VNI does. No packet from teal can reach orange.",
+        "Every address and every MAC now exists twice. On a host, the namespaces keep the two networks apart, and between hosts only the VNI does. No packet from teal can reach orange.",
       commands: [run(one, "orange", 1), run(two, "orange", 2)],
       isDone: (view) => hasWorkload(view, "orange", 1) && hasWorkload(view, "orange", 2),
       kernel: both(({ device, object }) => device === "vxlan1" && object !== "neigh"),

@@ -135,7 +135,7 @@ export function Legend({
           <button type="button" class="network" {...selecting(view, { kind: "network", name })}>
             <i class="dot" />
             <b>{name}</b>
-            <small>{`${subnets[0]?.subnet ?? "no subnet"} · VNI ${vni}${secure ? " · encrypted" : ""}${closed ? " · closed" : ""}`}</small>
+            <small>{`${subnets[0]?.subnet ?? "no subnet"} · VNI ${vni}${secure ? " · secure" : ""}${closed ? " · closed" : ""}`}</small>
           </button>
           {onOnly && networks.length > 1 && (
             <button type="button" class="only" aria-label={`Show only ${name}`} onClick={() => onOnly(name)}>

@@ -30,7 +30,7 @@ export function NetworkAccess({ network, report, rules }: AccessProps) {
     commands: [commandLine("ovl network update", [name], { [option]: true })],
     run: () => request<NetworkView>("POST", `/api/v1/networks/${id}/update`, body),
   })
-  const whileOpen = `Everything passes between its members, and ${flows ? "the" : "no"} flows are recorded.`
+  const whileOpen = `Everything passes between its workloads, and ${flows ? "the" : "no"} flows are recorded.`
   return (
     <section class="panel heading" aria-label="Access">
       <p>
@@ -71,7 +71,7 @@ export function NetworkAccess({ network, report, rules }: AccessProps) {
               ? update(
                   "open",
                   { closed: false },
-                  "Every member reaches every other on all ports. The rules stay stored.",
+                  "Every workload reaches every other on all ports. The rules stay stored.",
                 )
               : update("closed", { closed: true }, closingEffect(report, rules))
           }

@@ -35,7 +35,7 @@ function columnsOf({ hues }: View): Column<NetworkView>[] {
       cell: (network) => <a href={linkTo("flows", { network: network.name })}>{accessText(network)}</a>,
       isChoice: true,
     },
-    { title: "Encrypted", text: ({ secure }) => (secure ? "encrypted" : "no"), isMinor: true },
+    { title: "Secure", text: ({ secure }) => (secure ? "secure" : "no"), isMinor: true },
     { title: "VNI", text: ({ vni }) => String(vni), isMinor: true },
     { title: "Labels", text: ({ labels }) => labelsText(labels), isMinor: true },
   ]
@@ -70,10 +70,10 @@ function CreateNetwork() {
       fields={{
         name: { label: "Name", required: true },
         subnet: { label: "Subnet", placeholder: "chosen by ovl" },
-        secure: { label: "Encrypted", kind: "checkbox" },
+        secure: { label: "Secure (encrypted)", kind: "checkbox" },
       }}
       plan={({ name, subnet, secure }) => ({
-        effect: `Its members reach each other on every port${secure ? ", through WireGuard" : ""}, until it is closed.`,
+        effect: `Its workloads reach each other on every port${secure ? ", through WireGuard" : ""}, until it is closed.`,
         commands: [commandLine("ovl network create", [name || "NAME"], { subnet, secure: secure !== "" })],
         run: () =>
           request("POST", "/api/v1/networks", {

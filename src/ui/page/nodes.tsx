@@ -125,7 +125,7 @@ export function NodeActions({ view, node }: { view: View; node: NodeView }) {
         name={`node ${name}`}
         needs="full"
         plan={() => ({
-          effect: undo ? "Its members of services get new connections again." : drainEffect(view, name),
+          effect: undo ? "The service members on it get new connections again." : drainEffect(view, name),
           commands: [commandLine("ovl node drain", [name], { undo })],
           run: () => request("POST", `/api/v1/nodes/${id}/drain`, { undo }),
         })}
@@ -157,7 +157,7 @@ function drainEffect({ services }: View, name: string): string {
     NAMES_MAX,
   )
   const loss = emptied.length > 0 ? ` No member is then left to serve ${titles}.` : ""
-  return `Its members of the services of all tenants get no new connections. Open ones stay, and the workloads keep running.${loss}`
+  return `The service members on it, of all tenants, get no new connections. Open ones stay, and the workloads keep running.${loss}`
 }
 
 function removalEffect({ cluster: { networks, tenants } }: View, { name, role, state }: NodeView): string {

@@ -53,7 +53,10 @@ export function Routes({ view }: { view: View }) {
   )
   return (
     <div class="screen">
-      <ScreenHeader title="Routes" about="They lead members beyond their network. `ovl route add` creates one." />
+      <ScreenHeader
+        title="Routes"
+        about="They lead workloads to destinations beyond their network. `ovl route add` creates one."
+      />
       <Table
         noun="route"
         rows={routes}

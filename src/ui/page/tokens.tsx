@@ -72,7 +72,7 @@ export function Tokens({ view: { cluster, changes } }: { view: View }) {
         effect:
           token.id === ownTokenId()
             ? "This is your own login: it ends at once."
-            : `It ${grantOf(token)}. That ends at once. Nodes that have joined with it stay members.`,
+            : `It ${grantOf(token)}. That ends at once. Nodes that have joined with it stay in the cluster.`,
         commands: [`ovl token rm ${token.id}`],
         run: () => remove(token.id, cluster.nodes),
       })}

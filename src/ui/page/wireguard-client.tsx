@@ -28,7 +28,7 @@ export function AddClient({ cluster: { networks, status } }: { cluster: Cluster 
         address: { label: "Public address", placeholder: `that of ${host}` },
       }}
       plan={({ name, network, address }) => ({
-        effect: `The device that has the file becomes a member of ${network}, through a UDP port that ${host} opens. Its private key is made in this browser, and is shown once.`,
+        effect: `The device that has the file is attached to ${network}, through a UDP port that ${host} opens. Its private key is made in this browser, and is shown once.`,
         commands: [commandLine("ovl attach", [], { network, wireguard: name || "NAME", "public-address": address })],
         host,
         run: () => attach(name, network, address),

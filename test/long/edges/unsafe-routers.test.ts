@@ -10,7 +10,7 @@ import { until } from "../../support/wait.ts"
 setDefaultTimeout(DOCKER_TEST_MS)
 
 const CONFLICTS = [
-  ["vault", "the secure network vault and the plain network red"],
+  ["vault", "the secure network vault and the unencrypted network red"],
   ["twin", "the networks red and twin, whose subnets overlap"],
 ]
 

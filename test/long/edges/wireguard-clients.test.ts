@@ -79,7 +79,9 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
     one.ovl("network create red")
     two.ovl("attach --network red --wireguard laptop")
     const { stderr } = one.try(`route add red --to ${OUTSIDE} --via laptop`)
-    expect(stderr).toContain("is down: laptop is a host, a WireGuard client or a relay, which cannot be a router")
+    expect(stderr).toContain(
+      "is down: laptop is an attached host, a WireGuard client or the router of a route by a node, which --via cannot name",
+    )
     expect(stderr).toContain("hint: name a workload in --via")
   })
 

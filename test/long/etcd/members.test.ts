@@ -52,7 +52,7 @@ describeUnless(NO_ETCD)("a member of etcd", () => {
     learner.flags = [`--initial-cluster=${cluster}`, "--initial-cluster-state=existing"]
     etcd.members.push(learner)
     learner.start()
-    const isNamed = /^etcd_unreachable: .*learner; --store needs the address of a voting member/
+    const isNamed = /^etcd_unreachable: .*learner; --store needs the address of a voting etcd member/
     await eventually("it answers", async () => isNamed.test(await answerOf([learner.clientUrl])), WAIT_TIMEOUT_MS)
     expect(await answerOf(etcd.endpoints.toReversed())).toBe("ok")
     using mock = new Relay(learner.clientUrl)

@@ -216,7 +216,7 @@ describeAsRoot("a host that is a member", () => {
 const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
 
 testUnless("missing" in released ? released.missing : null)(
-  "a node of 0.2 prevents a host as a member, and neither joins nor starts while there is one",
+  "a node of 0.2 prevents an attached host, and neither joins nor starts while there is one",
   () =>
     withCluster({ nodes: ["server", "client", "late"], start: false }, async ({ nodes }) => {
       const [server, client, late] = nodes as [TestNode, TestNode, TestNode]
@@ -231,7 +231,7 @@ testUnless("missing" in released ? released.missing : null)(
       server.program = ovlCommand()
       await server.serve()
       await until(() => attach().status === 0, "the host is attached")
-      await expect(late.join(server)).rejects.toThrow("a host as a member: needs version 0.3.0")
+      await expect(late.join(server)).rejects.toThrow("an attached host: needs version 0.3.0")
       const formats = () => [server, client].map(({ dataDir }) => loadIdentity(dataDir)?.format)
       await until(() => formats().every((format) => format === 3), "the data directories are marked")
       await client.stop()

@@ -32,7 +32,7 @@ interface Read {
 const READS: Read[] = [
   {
     path: "/v1/catalog/nodes",
-    summary: "List the members and the external nodes",
+    summary: "List the cluster's nodes and the external nodes",
     of: "nodes",
     shape: SHAPES.node,
     content: (selection, { hasMeta, filter }) =>

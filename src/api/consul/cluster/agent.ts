@@ -14,7 +14,7 @@ export const agentEndpoints: ConsulEndpoint[] = [
   {
     ...common,
     path: "/v1/agent/members",
-    summary: "List all members, including those that have left",
+    summary: "List all nodes, including those that have left",
     handle({ node: { catalog }, pretty }) {
       return consulJson(
         members(catalog, { left: true }).map((record) => memberJson(catalog, record)),

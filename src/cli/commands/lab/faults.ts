@@ -69,7 +69,7 @@ export const labPartition = defineCommand({
   task: "Labs on this machine",
   summary: "Split the nodes or the workloads of a lab into groups",
   details:
-    "No frame passes between the groups, also no broadcast or multicast. Members of no group still reach all others. A further partition adds to the earlier ones; all stay until `ovl lab heal`.",
+    "No frame passes between the groups, also no broadcast or multicast. Nodes and workloads that are in no group still reach all others. A further partition adds to the earlier ones; all stay until `ovl lab heal`.",
   examples: [
     { what: "One server against two", line: "ovl lab partition s1 s2,s3" },
     { what: "Three groups of workloads", line: "ovl lab partition db1,web1 db2,web2 db3" },

@@ -20,7 +20,7 @@ export const networkCreate = defineCommand({
       what: "Without egress, and with addresses from the upper half of the subnet",
       line: "ovl network create vault --subnet 10.9.0.0/24 --ip-range 10.9.0.128/25 --internal",
     },
-    { what: "Encrypted between nodes", line: "ovl network create payments --secure" },
+    { what: "A secure network, encrypted between nodes", line: "ovl network create payments --secure" },
     {
       what: "IPv4 and IPv6",
       line: "ovl network create both --subnet 10.65.11.0/24 --subnet fd00:65:11::/64",
@@ -29,7 +29,7 @@ export const networkCreate = defineCommand({
       what: "A second subnet, used when the first is full",
       line: "ovl network create wide --subnet 10.65.12.0/24 --subnet 10.65.13.0/24",
     },
-    { what: "A wire between routers that set their own addresses", line: "ovl network create link --subnet none" },
+    { what: "No subnet, for routers that set their own addresses", line: "ovl network create link --subnet none" },
   ],
   arguments: {
     name: { name: "NAME", description: "The network's name", format: "new network" },
@@ -38,7 +38,7 @@ export const networkCreate = defineCommand({
     subnet: {
       kind: "list",
       value: "CIDR",
-      description: `Subnet, such as 10.65.10.0/24 or fd00:65:10::/64; at most ${SUBNETS_PER_NETWORK_MAX}. none: a wire without addresses, on which every frame passes`,
+      description: `Subnet, such as 10.65.10.0/24 or fd00:65:10::/64; at most ${SUBNETS_PER_NETWORK_MAX}. none: ovl assigns no addresses, and every frame passes`,
     },
     gateway: {
       kind: "list",
@@ -98,7 +98,7 @@ export const networkCreate = defineCommand({
     },
     closed: {
       kind: "flag",
-      description: "Pass only the connections between members that a rule allows",
+      description: "Pass only the connections between workloads that a rule allows",
       variable: "OVL_NETWORK_CREATE_CLOSED",
     },
     flows: {

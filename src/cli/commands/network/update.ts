@@ -18,8 +18,8 @@ export const networkUpdate = defineCommand({
   ],
   arguments: { name: { name: "NAME", description: "The network's name or id", format: "network" } },
   options: {
-    closed: { ...SWITCH, description: "Pass only the connections between members that a rule allows" },
-    open: { ...SWITCH, description: "Pass everything between members; the rules stay stored" },
+    closed: { ...SWITCH, description: "Pass only the connections between workloads that a rule allows" },
+    open: { ...SWITCH, description: "Pass everything between workloads; the rules stay stored" },
     flows: { ...SWITCH, description: "Record flows also while the network is open; --no-flows ends that" },
     label: { kind: "pair", value: "KEY=VALUE", description: "Add or change a label", commandLineOnly: true },
     "label-rm": { kind: "list", value: "KEY", description: "Remove a label", commandLineOnly: true },

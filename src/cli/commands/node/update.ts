@@ -56,7 +56,7 @@ export const nodeUpdate = defineCommand({
 export const nodeDrain = defineCommand({
   path: ["node", "drain"],
   task: "Nodes",
-  summary: "Stop new connections to a node's members of all services",
+  summary: "Stop new connections to all service members on a node",
   details:
     "Returns when no node sends them new connections; open ones stay, and the workloads keep running. Members that start there later are drained too, until --undo. Warns of each service that has no other passing member.",
   examples: [

@@ -36,7 +36,7 @@ export interface Sources {
 
 const KINDS: Record<string, string> = {
   [TAP_PROGRAM]: "guest",
-  [ROUTE_PROGRAM]: "relay",
+  [ROUTE_PROGRAM]: "router",
   [WIREGUARD_PROGRAM]: "WireGuard",
 }
 
