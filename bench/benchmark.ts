@@ -13,14 +13,16 @@ export interface Row {
   unit: Unit
   ovl: number
   reference?: Reference
-  /** The README repeats the row. */
-  isHeadline?: boolean
+  /** Users decide by it: it stands in the first table of the page, and with `readme` also in the README. */
+  headline?: "page" | "readme"
 }
 
 export interface Reference {
   /** With its version, if it is another program. */
   name: string
   value: number
+  /** It only puts the figure in proportion, and is no rival: the row has no ratio. */
+  isContext?: boolean
 }
 
 export interface Context {

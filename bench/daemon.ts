@@ -63,8 +63,9 @@ async function startRows(node: TestNode, other: TestNode): Promise<Row[]> {
         `${manager}, with \`swarm init\``,
         fresh,
       ),
+      "readme",
     ),
-    pairedRow("a second start on the same data, until it has created another", "ms", manager, again),
+    pairedRow("a server's restart, until it has created a network", "ms", manager, again),
   ]
 }
 
@@ -120,8 +121,11 @@ async function idleRows(node: TestNode, docker: DockerHost): Promise<Row[]> {
   const used = counters.map((count) => count())
   const [processor, wakeUps] = [used.map((each) => each.processorMs), used.map((each) => each.wakeUps)]
   return [
-    headline(row(`resident memory of a server with one network, after ${IDLE_MS / 1_000} s idle`, "MiB", resident)),
-    row("its processor time in the second idle minute", "ms", processor),
+    headline(
+      row(`resident memory of a server with one network, after ${IDLE_MS / 1_000} s idle`, "MiB", resident),
+      "readme",
+    ),
+    row("processor time of a server in its second idle minute", "ms", processor),
     row("wake-ups of its threads in that minute", "count", wakeUps),
     row("its anonymous memory after that minute", "MiB", memory("RssAnon")),
   ]

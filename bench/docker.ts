@@ -6,7 +6,7 @@ import { Pinger } from "../test/support/pinger.ts"
 import type { Benchmark, Context, Row } from "./benchmark.ts"
 import { workloadNamespace } from "./nodes.ts"
 import { isAnswered } from "./ping.ts"
-import { faultRow, type Pair, pairedRow, slowestRow } from "./rows.ts"
+import { faultRow, headline, type Pair, pairedRow, slowestRow } from "./rows.ts"
 import { timed } from "../test/support/statistics.ts"
 import { requireDocker } from "./swarm.ts"
 import { versioned } from "./versions.ts"
@@ -28,7 +28,7 @@ async function run({ long }: Context): Promise<Row[]> {
     one.node.ovl("run -d --network red --name peer")
     for (const network of ["red", "local"]) two.run(`first-${network}`, `--network ${network}`)
     return [
-      await runRow(two),
+      headline(await runRow(two)),
       await connectRow(two),
       await mirrorRow(lab),
       ...(await parallelRows(lab, long ? PINGS.long : PINGS.short)),
@@ -45,7 +45,7 @@ async function command({ node }: DockerHost, line: string): Promise<void> {
 }
 
 function runRow(host: DockerHost): Promise<Row> {
-  return besideBridge("`docker run -d`", async (network) => {
+  return besideBridge("`docker run -d` on a network of ovl", async (network) => {
     const ms = await timed(() => command(host, `run -d --name timed --network ${network} busybox sleep 600`))
     await command(host, "rm -f timed")
     return ms

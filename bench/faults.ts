@@ -37,13 +37,13 @@ function measure(ovl: (line: string) => string): Row[] {
   const megabits = () =>
     JSON.parse(ovl(`${SENDER} iperf3 -c namespace_03 -t ${TCP_SECONDS} --json`)).end.sum_received.bits_per_second / 1e6
   const row = (what: string, unit: Row["unit"], options: string, figure: () => number): Row => {
-    const reference = { name: NO_FAULT, value: figure() }
+    const reference = { name: NO_FAULT, value: figure(), isContext: true }
     ovl(`lab link set ${PAIR} ${options}`)
     const value = figure()
     const hasNetem = ovl(`lab exec outside pgrep -fa ovl`).includes("__relay") === false
     ovl("lab heal")
     return {
-      what: `\`lab link set ${options}\` by ${hasNetem ? "netem" : "the relay"}: ${what}`,
+      what: `\`lab link set ${options}\` by ${hasNetem ? "netem" : "the delay process"}: ${what}`,
       unit,
       ovl: value,
       reference,

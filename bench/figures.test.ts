@@ -12,9 +12,20 @@ test.each<[Unit, number, number, string[]]>([
   ["s", 0.35349, 0.28, ["0.353 s", "0.28 s: other", "1.26 (lower is better)"]],
   ["ms", 12, 1_020, ["12 ms", "1,020 ms: other", "0.012 (lower is better)"]],
   ["%", 0.000_123_4, 0, ["0.000123 %", "0 %: other", "-"]],
-  ["count", 0, 12_345, ["0", "12,345: other", "0.00 (lower is better)"]],
+  ["count", 0, 12_345, ["0", "12,345: other", "-"]],
+  ["%", 8, 20, ["8 %", "20 %: other", "-"]],
 ])("%s: %d beside %d", (unit, ovl, reference, cells) => {
   expect(beside(unit, ovl, reference)).toEqual(cells)
+})
+
+test("a reference that is only context has no ratio", () => {
+  const reference = { name: "no fault", value: 0.09, isContext: true }
+  expect(cellsOf({ what: "delay", unit: "ms", ovl: 20, reference })).toEqual([
+    "delay",
+    "20 ms",
+    "0.09 ms: no fault",
+    "-",
+  ])
 })
 
 test("the ratio is that of the printed figures, not of the measured ones", () => {

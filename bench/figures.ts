@@ -18,7 +18,8 @@ export function cellsOf({ what, unit, ovl, reference }: Row): string[] {
   const ours = rounded(ovl)
   if (reference === undefined) return [what, withUnit(ours, unit), "-", "-"]
   const theirs = rounded(reference.value)
-  return [what, withUnit(ours, unit), `${withUnit(theirs, unit)}: ${reference.name}`, ratioText(ours, theirs, unit)]
+  const ratio = reference.isContext ? "-" : ratioText(ours, theirs, unit)
+  return [what, withUnit(ours, unit), `${withUnit(theirs, unit)}: ${reference.name}`, ratio]
 }
 
 function withUnit(value: number, unit: Unit): string {
@@ -26,8 +27,9 @@ function withUnit(value: number, unit: Unit): string {
   return unit === "/s" ? `${grouped(value)}/s` : `${grouped(value)} ${unit}`
 }
 
+/** A share of lost packets is a ratio already. */
 function ratioText(ours: number, theirs: number, unit: Unit): string {
-  if (theirs === 0) return "-"
+  if (ours === 0 || theirs === 0 || unit === "%") return "-"
   const ratio = ours / theirs
   const digits = ratio > 0 && ratio < 0.1 ? ratio.toPrecision(2) : ratio.toFixed(2)
   return `${digits} (${unit.endsWith("/s") ? "higher" : "lower"} is better)`

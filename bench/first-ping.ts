@@ -84,10 +84,10 @@ async function attachAndPing(hosts: readonly Host[], n: number): Promise<Try> {
 function rowsOf(ours: readonly Try[], theirs: readonly Try[]): Row[] {
   const times = (tries: readonly Try[]) => tries.map(({ ms }) => ms)
   const lost = (tries: readonly Try[]) => tries.filter(({ isFirstLost }) => isFirstLost).length
-  const time = medianRow("an attach, until a ping from another host is answered", "ms", times(ours))
+  const time = medianRow("connecting a workload, until it answers a ping from another host", "ms", times(ours))
   const connect = `\`network connect\` to ${swarmName()}, median of ${theirs.length}`
   return [
-    headline({ ...time, reference: { name: connect, value: median(times(theirs)) } }),
+    headline({ ...time, reference: { name: connect, value: median(times(theirs)) } }, "readme"),
     {
       ...faultRow("first pings after an attach that were lost", lost(ours), ours.length),
       reference: { name: `${swarmName()}, of ${theirs.length}`, value: lost(theirs) },

@@ -73,6 +73,24 @@ const GROUPS: Record<string, Benchmark[]> = {
   "Servers that fail or join": [replicatedFailover, replicatedCalm, replicatedDark, replicatedCatchUp],
   "Capture, trace and the web page": [capture, trace, page],
 }
+/** What a reader needs to know for the rows of a group. */
+const ABOUT: Record<string, string> = {
+  "Connecting a workload":
+    "An attach connects a new workload to a network. It is made through the daemon's API unless the row names a command.",
+  Services:
+    "A client on one host talks to a program on another over TCP. Each row has the time of ten transfers, round trips of one byte, or new connections.",
+  Rules: "The same exchanges as for services, on closed networks.",
+  "Faults in a lab": "How closely a fault keeps to what was asked, and how much traffic it carries.",
+  "Ten times the usual size":
+    "Two clusters run side by side, and one has ten times as much of one thing. Everyday commands and listings are timed on both.\n" +
+    "A row shows only the one that slows down most. A command should cost about the same; a listing may take ten times as long.",
+  "The store":
+    "etcd has as many members as ovl has servers, and is called by gRPC; ovl by Consul's HTTP API.\n" +
+    "One program makes the load for both, with one request in flight on each connection.",
+  "The store in etcd":
+    "The reference is the etcd that holds [ovl's store](operate/etcd.md), called at its leader through the JSON gateway, as ovl calls it, without TLS.\n" +
+    "A write through ovl takes two requests over HTTP, and the second is a transaction with compares, not a PUT.",
+}
 const BENCHMARKS = Object.values(GROUPS).flat()
 /** Those that `--released` runs. */
 const COMPARED = [
@@ -126,7 +144,11 @@ async function runAll(chosen: readonly Benchmark[], measure: Measure) {
     }
   }
   const sections: Section[] = Object.entries(GROUPS)
-    .map(([title, group]) => ({ title, rows: group.flatMap((benchmark) => measured.get(benchmark) ?? []) }))
+    .map(([title, group]) => ({
+      title,
+      about: ABOUT[title],
+      rows: group.flatMap((benchmark) => measured.get(benchmark) ?? []),
+    }))
     .filter(({ rows }) => rows.length > 0)
   return { sections, failed }
 }

@@ -111,7 +111,11 @@ async function largeRegistry({ node }: Measured, agent: ServerAddress): Promise<
     { what: `registrations, up to ${size}`, unit: "/s", ovl: (names.length * LARGE.instances * 1_000) / registering },
     medianRow(`${size}: until ${grouped(LARGE.watchers)} watchers of one service have a failed check`, "ms", ofOne),
     medianRow(`${size}: until a watcher of all checks has it`, "ms", ofAll),
-    { what: "delays of the event loop above 10 ms, in the two rows before", unit: "count", ovl: stalled },
+    {
+      what: "10,000 instances: delays of the daemon's event loop above 10 ms, while those watchers are answered",
+      unit: "count",
+      ovl: stalled,
+    },
     {
       what: `${size}: log entries in ${IDLE_MS / 1_000} s without a change`,
       unit: "count",

@@ -12,20 +12,25 @@ afterAll(() => rmSync(root, { recursive: true }))
 const marked = (part: string) => `before\n<!-- bench:start -->\n${part}\n<!-- bench:end -->\nafter\n`
 const reference = { name: "other 1.0", value: 8 }
 const SECTIONS: Section[] = [
-  { title: "Times", rows: [{ what: "start", unit: "ms", ovl: 2, reference, isHeadline: true }] },
-  { title: "Sizes", rows: [{ what: "files", unit: "kB", ovl: 27 }] },
+  { title: "Times", rows: [{ what: "start", unit: "ms", ovl: 2, reference, headline: "readme" }] },
+  {
+    title: "Sizes",
+    about: "Compressed.",
+    rows: [
+      { what: "files", unit: "kB", ovl: 27 },
+      { what: "memory", unit: "MiB", ovl: 9, headline: "page" },
+    ],
+  },
 ]
 
-test("the page gets all rows and the README the headline rows", () => {
+test("the page begins with the headlines and has each row once; the README has some headlines", () => {
   for (const path of [page, readme]) writeFileSync(path, marked("old"))
   writeDocs(root, SECTIONS, "One run.")
   const head = "| what | ovl | reference | ovl / reference |\n| --- | --- | --- | --- |"
-  const times = `${head}
-| start | 2 ms | 8 ms: other 1.0 | 0.25 (lower is better) |`
-  expect(readFileSync(readme, "utf8")).toBe(marked(times))
-  expect(readFileSync(page, "utf8")).toBe(
-    marked(`One run.\n\n## Times\n\n${times}\n\n## Sizes\n\n${head}\n| files | 27 kB | - | - |`),
-  )
+  const start = `${head}\n| start | 2 ms | 8 ms: other 1.0 | 0.25 (lower is better) |`
+  const sizes = `## Sizes\n\nCompressed.\n\n${head}\n| files | 27 kB | - | - |`
+  expect(readFileSync(readme, "utf8")).toBe(marked(start))
+  expect(readFileSync(page, "utf8")).toBe(marked(`${start}\n| memory | 9 MiB | - | - |\n\nOne run.\n\n${sizes}`))
 })
 
 test("neither file changes if one lacks its marks", () => {

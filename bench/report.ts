@@ -10,6 +10,8 @@ const END_MARK = "<!-- bench:end -->"
 
 export interface Section {
   title: string
+  /** What a reader needs to know for its rows. */
+  about?: string | undefined
   rows: Row[]
 }
 
@@ -30,13 +32,16 @@ function markdownTable(rows: readonly Row[]): string {
   return lines.map((line) => `| ${line.join(" | ")} |`).join("\n")
 }
 
-/** Writes all rows to docs/benchmarks.md and the headline rows to README.md, or throws and writes neither. */
+/** Writes each row once to docs/benchmarks.md, the headlines first, and some of those to README.md; or throws and writes neither. */
 export function writeDocs(root: string, sections: readonly Section[], caption: string): void {
-  const tables = sections.map(({ title, rows }) => `## ${title}\n\n${markdownTable(rows)}`)
-  const headlines = sections.flatMap(({ rows }) => rows.filter((row) => row.isHeadline))
+  const headlines = sections.flatMap(({ rows }) => rows.filter((row) => row.headline))
+  const others = sections.flatMap(({ title, about, rows }) => {
+    const rest = rows.filter((row) => !row.headline)
+    return rest.length === 0 ? [] : [`## ${title}`, ...(about ? [about] : []), markdownTable(rest)]
+  })
   const pages = [
-    { path: join(root, "docs/benchmarks.md"), blocks: [caption, ...tables] },
-    { path: join(root, "README.md"), blocks: [markdownTable(headlines)] },
+    { path: join(root, "docs/benchmarks.md"), blocks: [markdownTable(headlines), caption, ...others] },
+    { path: join(root, "README.md"), blocks: [markdownTable(headlines.filter((row) => row.headline === "readme"))] },
   ].map(({ path, blocks }) => ({ path, text: withMarkedPart(path, blocks.join("\n\n")) }))
   for (const { path, text } of pages) writeFileSync(path, text)
 }

@@ -25,6 +25,7 @@ export function faultRow(what: string, faults: number, tries: number): Row {
   return { what: `${what}, of ${grouped(tries)}`, unit: "count", ovl: faults }
 }
 
-export function headline(row: Row): Row {
-  return { ...row, isHeadline: true }
+/** Its title must be clear without any other row. */
+export function headline(row: Row, where: Row["headline"] = "page"): Row {
+  return { ...row, headline: where }
 }

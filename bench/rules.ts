@@ -7,7 +7,7 @@ import { ACCEPTING_PORT, type ConnectionPath } from "./connections.ts"
 import { grouped } from "./figures.ts"
 import { clientOf, workloadNamespace } from "./nodes.ts"
 import { pairedRow } from "./rows.ts"
-import { comparePaths } from "./services.ts"
+import { comparePaths, withHeadline } from "./services.ts"
 import { inTurn } from "./turns.ts"
 
 const SCALE = Number(process.env.SCALE ?? 1)
@@ -28,7 +28,7 @@ function run(): Promise<Row[]> {
     await addMembers(nodes.slice(2))
     // An attach to either network waits for the same nodes.
     for (const node of nodes.slice(2)) node.ovl(`run -d --network one --name on-${node.name}`)
-    const large = `with ${grouped(RULES)} rules and ${grouped(MEMBERS)} members`
+    const large = `with ${grouped(RULES)} rules and ${grouped(MEMBERS)} workloads`
     const attaches = await inTurn(ATTACH_ROUNDS, attachTo(nodes[0]!, "many"), attachTo(nodes[0]!, "one"))
     const firstAttaches = await inTurn(
       FIRST_ATTACH_ROUNDS,
@@ -36,7 +36,7 @@ function run(): Promise<Row[]> {
       await firstAttachTo(nodes[0]!, 200),
     )
     return [
-      ...(await comparePaths("with one rule", one, "an open network", open)),
+      ...withHeadline(await comparePaths("on a closed network with one rule", one, "an open network", open)),
       ...(await comparePaths(large, many, "one rule", one)),
       pairedRow(`one attach ${large}`, "ms", "one rule", attaches),
       pairedRow("a node's first attach with 2,000 rules", "ms", "200 rules", firstAttaches),

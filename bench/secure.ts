@@ -3,7 +3,7 @@ import { type TestNode, withCluster } from "../test/support/cluster.ts"
 import { addressOf, PingStream } from "../test/support/tunnel.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { IPERF_PORT, inPairs, type Path, startReceiver, throughputRow } from "./iperf.ts"
-import { faultRow, type Pair, pairedRow } from "./rows.ts"
+import { faultRow, headline, type Pair, pairedRow } from "./rows.ts"
 import { median, timed } from "../test/support/statistics.ts"
 import { versioned } from "./versions.ts"
 
@@ -28,7 +28,7 @@ async function run(): Promise<Row[]> {
     const bare: Path = { ...from, netns: null, to: bareAddress(1) }
     const beside = bareTunnelName(inKernel)
     return [
-      throughputRow("TCP through a secure network", beside, await inPairs(secure, bare)),
+      headline(throughputRow("TCP through a secure network", beside, await inPairs(secure, bare))),
       latencyRow(secure, bare, beside),
       ...(await rotationRows(sender)),
     ]

@@ -5,7 +5,7 @@ import type { Benchmark, Row } from "./benchmark.ts"
 import { ACCEPTING_PORT, type ConnectionPath, connectionRate, OpenConnection } from "./connections.ts"
 import { grouped } from "./figures.ts"
 import { clientOf, workloadNamespace } from "./nodes.ts"
-import { pairedRow } from "./rows.ts"
+import { headline, pairedRow } from "./rows.ts"
 import { inTurn } from "./turns.ts"
 
 const SERVICES = 1_000
@@ -23,9 +23,17 @@ function run(): Promise<Row[]> {
     nodes[1]!.ovl(`run -d --network one --name other --ip ${OTHER}`)
     const beside = { ...one, receiver: workloadNamespace(nodes[1]!, "other"), to: OTHER }
     return [
-      ...(await comparePaths("beside a service", beside, "a network without services", direct)),
-      ...(await comparePaths("through a service's address", one, "a network without services", direct)),
-      ...(await comparePaths("to a member through its service", one, "its own address", { ...one, to: MEMBER })),
+      ...(await comparePaths(
+        "past a service, to another workload of its network",
+        beside,
+        "a network without services",
+        direct,
+      )),
+      ...withHeadline(await comparePaths("through a service's address", one, "a network without services", direct)),
+      ...(await comparePaths("to a member through its service", one, "the member's own address", {
+        ...one,
+        to: MEMBER,
+      })),
       ...(await comparePaths(`through one of ${grouped(SERVICES)} services`, many, "the only service", one)),
     ]
   })
@@ -74,10 +82,15 @@ export async function comparePaths(
   const msOf = (each: ConnectionPath) => () => (REPEATS * 1_000) / connectionRate(each, REPEATS)
   const connections = await inTurn(ROUNDS, msOf(path), msOf(reference))
   return [
-    pairedRow(`${REPEATS} times 60 kB ${what}`, "ms", name, bulk),
+    pairedRow(`${REPEATS} transfers of 60 kB ${what}`, "ms", name, bulk),
     pairedRow(`${REPEATS} round trips ${what}`, "ms", name, roundTrips),
-    pairedRow(`${REPEATS} connections ${what}`, "ms", name, connections),
+    pairedRow(`${REPEATS} new TCP connections ${what}`, "ms", name, connections),
   ]
+}
+
+/** The rows of `comparePaths`, with that of new connections as a headline. */
+export function withHeadline(rows: Row[]): Row[] {
+  return rows.with(-1, headline(rows.at(-1)!))
 }
 
 /** In milliseconds. */

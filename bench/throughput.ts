@@ -44,8 +44,8 @@ function run(): Promise<Row[]> {
       )
     const [own, reference] = [connectionPath(ovl), connectionPath(byHand)]
     return [
-      headline(beside(BY_HAND, 1)),
-      beside(swarmName(), 2),
+      headline(beside(BY_HAND, 1), "readme"),
+      headline(beside(swarmName(), 2)),
       await connectionsRow("new TCP connections through the overlay", BY_HAND, own, reference),
       await jumboRow(cluster, ovlPath),
     ]
@@ -66,7 +66,7 @@ function connectionPath({ sender, receiver, prefix }: Overlay): ConnectionPath {
   }
 }
 
-/** A veth pair passes 64 KiB at once whatever its MTU; without segmentation offload it carries frames, as a wire does. */
+/** A veth pair passes 64 KiB at once whatever its MTU; without segmentation offload it carries frames, as a cable does. */
 async function jumboRow(cluster: TestCluster, overlay: Path): Promise<Row> {
   const nodes = [cluster.node("ovl-1"), cluster.node("ovl-2")]
   const measure = () => Array.from({ length: JUMBO_ROUNDS }, () => gigabits(overlay))

@@ -6,7 +6,7 @@ import { HttpConnection } from "../test/support/http-connection.ts"
 import { timed } from "../test/support/statistics.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
 import { clientOf } from "./nodes.ts"
-import { type Pair, pairedRow } from "./rows.ts"
+import { medianRow, pairedRow } from "./rows.ts"
 import { Shell } from "./shell.ts"
 import { inTurn, type Side } from "./turns.ts"
 
@@ -57,16 +57,16 @@ function attaching(node: TestNode, prefix: string, ports?: (round: number) => st
 async function removalRow(node: TestNode): Promise<Row> {
   const attach = attaching(node, "r")
   const other = new HttpConnection({ unix: node.machine.file("/run/ovl/ovl.sock") })
-  const pairs: Pair[] = []
+  const waits: number[] = []
   for (let round = 0; round < ROUNDS.warmUp + ROUNDS.rounds; round++) {
-    const attachMs = await attach(round)
+    await attach(round)
     await Bun.sleep(SETTLE_MS)
     const removal = clientOf(node).removeWorkload(`r${round}`, { force: true })
-    pairs.push([await longestWait(other, removal), attachMs])
+    waits.push(await longestWait(other, removal))
   }
   other.close()
   const what = `the longest wait of other requests during a removal and ${SETTLE_MS} ms after it`
-  return pairedRow(what, "ms", "an attach of ovl", pairs.slice(ROUNDS.warmUp))
+  return medianRow(what, "ms", waits.slice(ROUNDS.warmUp))
 }
 
 /** Sends a trivial request every millisecond, until `work` has ended and settled. */

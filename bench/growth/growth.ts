@@ -83,7 +83,10 @@ async function measure(dimension: Dimension, context: Context): Promise<Row[]> {
   await using cleanup = new AsyncDisposableStack()
   const large = await startSite(dimension, dimension.usual * FACTOR, cleanup)
   const usual = await startSite(dimension, dimension.usual, cleanup)
-  const [size, reference] = [`${grouped(dimension.usual * FACTOR)} ${dimension.what}`, `ovl with ${dimension.usual}`]
+  const [size, reference] = [
+    `${grouped(dimension.usual * FACTOR)} ${dimension.what}`,
+    `the same with ${dimension.usual}`,
+  ]
 
   const slowest = async (kind: string, commands: string[]) => {
     const rows = [...(await costsOf(commands, large, usual))].map(([command, rounds]) => {
@@ -92,7 +95,7 @@ async function measure(dimension: Dimension, context: Context): Promise<Row[]> {
         [0, 1].map((at) => median(pairs(figure).map((pair) => pair[at]!)).toFixed(1))
       if (context.profile)
         context.say(`${command}: ${medians("ms").join(" / ")} ms, daemon ${medians("daemonMs").join(" / ")}`)
-      const what = `${size}: of ${commands.length} ${kind}, \`${command}\` slows down most`
+      const what = `\`${command}\` with ${size} (the worst of ${commands.length} ${kind})`
       return pairedRow(what, "ms", reference, pairs("ms"))
     })
     const growth = (row: Row) => row.ovl / row.reference!.value
@@ -105,7 +108,7 @@ async function measure(dimension: Dimension, context: Context): Promise<Row[]> {
   return [
     await slowest("commands", [...COMMANDS, ...(dimension.hasDocker ? DOCKER_COMMANDS : [])]),
     await slowest("listings", LISTINGS),
-    throughputRow(`${size}: TCP between two hosts`, reference, streams()),
+    throughputRow(`TCP between two hosts with ${size}`, reference, streams()),
   ]
 }
 

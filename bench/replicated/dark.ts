@@ -2,7 +2,7 @@
 import { PingStream } from "../../test/support/tunnel.ts"
 import type { OvlCluster, OvlMember } from "../../test/chaos/ovl-cluster.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
-import { faultRow } from "../rows.ts"
+import { faultRow, headline } from "../rows.ts"
 import { SERVERS, withServers } from "./cluster.ts"
 
 const SECONDS = 60
@@ -14,7 +14,7 @@ const CALM_MS = 1_000
 function run(context: Context): Promise<Row[]> {
   return withServers(context, { clients: 2 }, async (ovl) => {
     const seconds = context.long ? SECONDS : SHORT_SECONDS
-    return [await measure(ovl, seconds)]
+    return [headline(await measure(ovl, seconds))]
   })
 }
 

@@ -2,7 +2,7 @@
 import { HttpConnection, NoResponse } from "../../test/support/http-connection.ts"
 import type { OvlCluster } from "../../test/chaos/ovl-cluster.ts"
 import type { Benchmark, Context, Row } from "../benchmark.ts"
-import { medianRow, slowestRow } from "../rows.ts"
+import { headline, medianRow, slowestRow } from "../rows.ts"
 import { leaderOf, SERVERS, withServers } from "./cluster.ts"
 
 const TRIES = 50
@@ -19,7 +19,7 @@ function run(context: Context): Promise<Row[]> {
     for (let number = 0; number < tries; number++) taken.push(await failover(ovl, number))
     context.say(`bench:   ${taken.map((ms) => Math.round(ms)).join(" ")} ms`)
     const what = `the leader of ${SERVERS} servers is killed (SIGKILL), until the next acknowledged write`
-    return [medianRow(what, "ms", taken), slowestRow("the same", "ms", taken)]
+    return [headline(medianRow(what, "ms", taken)), slowestRow(what, "ms", taken)]
   })
 }
 
