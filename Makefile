@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test test-all bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference build install dist clean install-deps
+.PHONY: help lab test test-all bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference docs build install dist clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -31,6 +31,7 @@ help:
 	@echo "make soak           use a cluster for an hour and check that nothing grows (root); ARGS='--minutes 480'"
 	@echo "make check          format, lint, types, layering, suites, documentation"
 	@echo "make reference      write docs/reference from the tables of commands, codes and events"
+	@echo "make docs           build the manual as a site with search, in dist/docs (micromamba)"
 	@echo "make build          build dist/ovl, a single executable"
 	@echo "make install        install dist/ovl to PREFIX/bin (default /usr/local), below DESTDIR (root)"
 	@echo "make dist           build packages in dist: deb, rpm, npm, tarball; ARGS='--only x64'"
@@ -129,6 +130,11 @@ check:
 reference:
 	@$(INSTALL) build
 	@$(BUN) scripts/reference.ts
+
+docs:
+	@$(INSTALL) build
+	@sh scripts/install-conda.sh .cache/mdbook 'mdbook=0.5'
+	@$(BUN) scripts/docs-site.ts
 
 clean:
 	@sh scripts/clean.sh

@@ -7,6 +7,7 @@ import { homedir } from "node:os"
 import { dirname, join } from "node:path"
 import { SUITES } from "../test/suites.ts"
 import { ROOT } from "./compile.ts"
+import { contentsProblems } from "./doc-contents.ts"
 import { docProblems } from "./doc-links.ts"
 import { checkTree } from "./layering.ts"
 import { lockfileProblems, readLockfile } from "./lockfile.ts"
@@ -57,7 +58,7 @@ const CHECKS: Check[] = [
   { name: "suites", findings: () => suiteProblems(SUITES, allTestFiles(ROOT)).join("\n") },
   { name: "lockfile", findings: () => lockfileProblems(readLockfile(ROOT)).join("\n") },
   { name: "reference", findings: () => [...staleReference(ROOT), ...staleKinds(ROOT)].join("\n") },
-  { name: "documentation", findings: () => docProblems(ROOT).join("\n") },
+  { name: "documentation", findings: () => [...docProblems(ROOT), ...contentsProblems(ROOT)].join("\n") },
   { name: "no local paths", findings: () => localPaths(ROOT).join("\n") },
 ]
 

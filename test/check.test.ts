@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { localPaths } from "../scripts/check.ts"
+import { contentsOf, contentsProblems } from "../scripts/doc-contents.ts"
 import { docProblems } from "../scripts/doc-links.ts"
 import { type Lockfile, lockfileProblems, repairLockfile } from "../scripts/lockfile.ts"
 
@@ -101,4 +102,29 @@ test("a lockfile with a download address or a missing package is reported and re
     optional: true,
     os: ["linux"],
   })
+})
+
+test("a page in no index, a long manual and a long README are reported", () => {
+  const tree = join(root, "contents")
+  const pages = {
+    "README.md": "line\n".repeat(91),
+    "docs/README.md": "# Index\n## Start\n[a](start/a.md#b)\n## More\n[r](reference/README.md) [a](start/a.md)",
+    "docs/start/a.md": `# A\n${"word ".repeat(30_000)}`,
+    "docs/reference/README.md": "# R\n[b](b.md) [elsewhere](../start/lost.md)",
+    "docs/reference/b.md": `# B\n${"word ".repeat(30_000)}`,
+    "docs/start/lost.md": "",
+  }
+  for (const [path, text] of Object.entries(pages)) {
+    mkdirSync(dirname(join(tree, path)), { recursive: true })
+    writeFileSync(join(tree, path), text)
+  }
+  expect(contentsOf(tree)).toMatchObject([
+    { title: "Start", entries: [{ title: "A", below: [] }] },
+    { title: "More", entries: [{ title: "R", below: [{ path: "docs/reference/b.md" }] }] },
+  ])
+  expect(contentsProblems(tree)).toEqual([
+    "docs/start/lost.md: in no index",
+    "the manual has 30002 words, more than 30000: move rare cases to the reference",
+    "README.md: 91 lines, more than 90",
+  ])
 })

@@ -126,15 +126,15 @@ describeUnless(notInstalled("rpm", "dpkg-deb"))("the rpm", () => {
   })
 })
 
-testUnless(notInstalled("rpm", "dpkg-deb"))("every package has every sample lab", () => {
-  const samples = [...new Bun.Glob("labs/**").scanSync({ cwd: ROOT }), "schemas/lab.schema.json"]
+testUnless(notInstalled("rpm", "dpkg-deb"))("every package has the manual and every sample lab", () => {
+  const samples = [...new Bun.Glob("{docs,labs}/**").scanSync({ cwd: ROOT }), "schemas/lab.schema.json", "CHANGELOG.md"]
   const listings = {
     "/usr/share/ovl": run(["rpm", "--dbpath", scratch, "-qlp", join(made, RPM)]),
     "./usr/share/ovl": run(["dpkg-deb", "-c", join(made, `ovl_${VERSION}_${ARCHITECTURE}.deb`)]),
     [`linux-${process.arch}`]: run(["tar", "-tf", join(made, `ovl-${VERSION}-linux-${process.arch}.tar.gz`)]),
     package: run(["tar", "-tf", join(made, `ovl-${VERSION}.tgz`)]),
   }
-  expect(samples).toContain("labs/shop.yaml")
+  expect(samples).toEqual(expect.arrayContaining(["labs/shop.yaml", "docs/start/first-day.md"]))
   for (const [folder, listing] of Object.entries(listings))
     expect(
       samples.filter((path) => !listing.includes(`${folder}/${path}\n`)),

@@ -5,7 +5,7 @@ import { SCRIPTS } from "../../src/cli/completion/scripts.ts"
 import { noticesText } from "../../src/cli/notices.ts"
 import { ROOT } from "../compile.ts"
 import { NOTICES_FILE } from "../notices/notices.ts"
-import { writeSamples } from "./contents.ts"
+import { writeManual } from "./contents.ts"
 import { manPages } from "./man-pages.ts"
 import { run } from "./platforms.ts"
 import type { Release } from "./release.ts"
@@ -19,14 +19,13 @@ export function tarball({ version, platform, program, epoch, notices }: Release,
   const folder = `ovl-${version}-linux-${platform}`
   try {
     staging.copyProgram(`${folder}/ovl`, program)
-    for (const name of ["LICENSE", "README.md", "CHANGELOG.md"])
-      staging.write(`${folder}/${name}`, readFileSync(join(ROOT, name)))
+    staging.write(`${folder}/LICENSE`, readFileSync(join(ROOT, "LICENSE")))
     staging.write(`${folder}/${NOTICES_FILE}`, noticesText(notices))
     if (platform === "x64") staging.copyProgram(`${folder}/${CHECK_CPU}`, join(ROOT, "scripts", CHECK_CPU))
     for (const [shell, text] of Object.entries(SCRIPTS)) staging.write(`${folder}/completions/ovl.${shell}`, text)
     for (const [name, text] of manPages(version, new Date(epoch * 1000).toISOString().slice(0, 10)))
       staging.write(`${folder}/man/man1/${name}`, text)
-    writeSamples(staging, folder)
+    writeManual(staging, folder)
     staging.setTimes()
     const file = `${folder}.tar.gz`
     const owner = ["--owner=0", "--group=0", "--numeric-owner"]
@@ -55,11 +54,11 @@ export function npmPackage({ version, platform, program, epoch, notices }: Relea
       cpu: [platform],
     }
     staging.write("package.json", `${JSON.stringify(manifest, null, 2)}\n`)
-    for (const each of ["LICENSE", "README.md"]) staging.write(each, readFileSync(join(ROOT, each)))
+    staging.write("LICENSE", readFileSync(join(ROOT, "LICENSE")))
     staging.write(`dist/${NOTICES_FILE}`, noticesText(notices))
     staging.copyProgram(CHECK_CPU, join(ROOT, "scripts", CHECK_CPU))
     staging.copyProgram(bin.ovl, program)
-    writeSamples(staging, ".")
+    writeManual(staging, ".")
     return run("npm", ["pack", "--silent", "--pack-destination", directory, staging.root]).trim()
   } finally {
     staging.remove()

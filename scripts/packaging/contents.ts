@@ -25,16 +25,16 @@ export const DESCRIPTION = `Isolated layer-2 networks over VXLAN for namespaces,
 with names, published ports and a replicated key-value store.
 
 Installing starts nothing: "ovl install serve" starts the first server of a
-cluster, "ovl install join" a further node. Sample labs are in
-/usr/share/ovl/labs.`
+cluster, "ovl install join" a further node. The manual is in
+/usr/share/ovl/docs, and sample labs are in /usr/share/ovl/labs.`
 
 /** The part of the script after an installation that does not depend on the package manager. */
 export const AFTER_INSTALL = readFileSync(join(import.meta.dir, "after-install.sh"), "utf8").trimEnd()
 export const CHECK_CPU = join(ROOT, "scripts/check-cpu.sh")
 
-/** The sample labs, and the schema that their first line names. */
-export function writeSamples(staging: Staging, directory: string): void {
-  for (const pattern of ["labs/**", "schemas/*"])
+/** The manual, the sample labs and their schema, laid out as in the repository so that links between them hold. */
+export function writeManual(staging: Staging, directory: string): void {
+  for (const pattern of ["README.md", "CHANGELOG.md", "docs/**", "labs/**", "schemas/*"])
     for (const path of new Bun.Glob(pattern).scanSync({ cwd: ROOT }))
       staging.write(join(directory, path), readFileSync(join(ROOT, path)))
 }
@@ -58,5 +58,5 @@ export function writeSystemFiles(staging: Staging, release: Release, zshDirector
     staging.write(`usr/share/man/man1/${name}.gz`, gzipSync(text))
   staging.write("usr/share/doc/ovl/changelog.gz", gzipSync(readFileSync(join(ROOT, "CHANGELOG.md"))))
   staging.write(`usr/share/doc/ovl/${NOTICES_FILE}`, noticesText(notices))
-  writeSamples(staging, "usr/share/ovl")
+  writeManual(staging, "usr/share/ovl")
 }

@@ -5,7 +5,12 @@ import { GLOBAL_OPTIONS } from "../../src/cli/global-options.ts"
 import { optionNotes, optionText, shownOptions, usageLine } from "../../src/cli/help/pages.ts"
 import { type Option, type OptionTable, variableOf } from "../../src/cli/option.ts"
 
-const CONFIG_FILE = "/etc/ovl/config.yaml"
+const FILES = {
+  "/etc/ovl/config.yaml": "The configuration: each long option without its dashes is a key.",
+  "/usr/share/ovl/docs":
+    "The manual; it begins at README.md. Paths such as docs/start/install.md in help and hints mean its pages.",
+  "/usr/share/ovl/labs": "Sample labs.",
+}
 
 /** `ovl.1`, and a page for each command: `ovl-network-create.1`. `date` is YYYY-MM-DD. */
 export function manPages(version: string, date: string): Map<string, string> {
@@ -35,7 +40,10 @@ function overview(commands: readonly Command[]): string[] {
     ...section("SYNOPSIS", ["\\fBovl\\fR \\fICOMMAND\\fR [options]"]),
     ...section("COMMANDS", tasks),
     ...section("OPTIONS OF EVERY COMMAND", options(GLOBAL_OPTIONS)),
-    ...section("FILES", [".TP", CONFIG_FILE, "The configuration: each long option without its dashes is a key."]),
+    ...section(
+      "FILES",
+      Object.entries(FILES).flatMap(([path, about]) => [".TP", path, about]),
+    ),
     ...section("SEE ALSO", [".BR ovl\\-explain (1),", ".BR ip\\-netns (8)"]),
   ]
 }

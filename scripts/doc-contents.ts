@@ -1,0 +1,58 @@
+/** The table of contents of the documentation, read from its index pages, and the limits of its size. */
+import { existsSync, readFileSync } from "node:fs"
+import { basename, dirname, join } from "node:path"
+
+export interface Entry {
+  /** In the repository. */
+  path: string
+  title: string
+  /** The pages of its folder, if it is an index page. */
+  below: Entry[]
+}
+
+export interface Part {
+  title: string
+  entries: Entry[]
+}
+
+const INDEX = "docs/README.md"
+const LINK = /\]\(([\w./-]+\.md)[#)]/g
+/** The pages that are meant to be read through; the reference may have any length. */
+const MANUAL = "docs/{start,tasks,labs,topics,operate,integrations}/*.md"
+const MANUAL_MAX_WORDS = 30_000
+const README_MAX_LINES = 90
+
+/** One part for each heading of the index. A page stands where it is first linked. */
+export function contentsOf(root: string): Part[] {
+  const read = (path: string) => readFileSync(join(root, path), "utf8")
+  const listed = new Set([INDEX, "README.md"])
+  const linkedBy = (folder: string, text: string) => [...text.matchAll(LINK)].map(([, link]) => join(folder, link!))
+  const entriesOf = (paths: string[]): Entry[] =>
+    paths.flatMap((path) => {
+      if (listed.has(path) || !existsSync(join(root, path))) return []
+      listed.add(path)
+      const [text, folder] = [read(path), dirname(path)]
+      const linked = basename(path) === "README.md" ? linkedBy(folder, text) : []
+      const below = entriesOf(linked.filter((each) => each.startsWith(`${folder}/`)))
+      return [{ path, title: /^# (.*)$/m.exec(text)?.[1] ?? path, below }]
+    })
+  const sections = read(INDEX).split(/^## /m).slice(1)
+  return sections.map((text) => ({ title: text.split("\n")[0]!, entries: entriesOf(linkedBy("docs", text)) }))
+}
+
+/** A line for each page that no index lists, and for each limit that is exceeded. */
+export function contentsProblems(root: string): string[] {
+  const read = (path: string) => readFileSync(join(root, path), "utf8")
+  const filesOf = (pattern: string) => [...new Bun.Glob(pattern).scanSync({ cwd: root })].sort()
+  const pathsOf = (entries: Entry[]): string[] => entries.flatMap(({ path, below }) => [path, ...pathsOf(below)])
+  const listed = new Set([INDEX, ...contentsOf(root).flatMap(({ entries }) => pathsOf(entries))])
+  const problems = filesOf("docs/**/*.md")
+    .filter((path) => !listed.has(path))
+    .map((path) => `${path}: in no index`)
+  const words = filesOf(MANUAL).flatMap((path) => read(path).match(/\S+/g) ?? []).length
+  if (words > MANUAL_MAX_WORDS)
+    problems.push(`the manual has ${words} words, more than ${MANUAL_MAX_WORDS}: move rare cases to the reference`)
+  const lines = read("README.md").trimEnd().split("\n").length
+  if (lines > README_MAX_LINES) problems.push(`README.md: ${lines} lines, more than ${README_MAX_LINES}`)
+  return problems
+}
