@@ -143,10 +143,10 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: "everything",
-    about: "labs/everything.yaml with Docker, Podman, containerd and QEMU",
+    about: "labs/everything.yaml with Docker, Podman, containerd and QEMU; the manual's virtual machine",
     level: "long",
     needsRoot: true,
-    files: ["test/e2e/everything"],
+    files: named("test/e2e", "everything guest-page"),
     prepare: [`node_modules/.bin/bun -e 'import { guestKernel } from "./test/vm/kernel.ts"; guestKernel()'`],
   },
   {

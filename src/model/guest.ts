@@ -1,6 +1,6 @@
 /**
  * Guests: virtual machines behind a tap device. For the data plane a guest is an attached namespace, its relay, which
- * passes frames between the endpoint's interface and the tap device (docs/tasks/virtual-machines.md).
+ * passes frames between the endpoint's interface and the tap device (docs/development/internals/containers.md).
  */
 import { OvlError } from "../base/errors.ts"
 import { hostVethMac } from "./addresses/mac.ts"

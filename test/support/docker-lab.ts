@@ -9,17 +9,21 @@ export const DOCKER_TEST_MS = 240_000
 
 export interface DockerLab {
   cluster: TestCluster
-  /** On the server `n1`. */
+  /** On the server, by default `n1`. */
   one: DockerHost
-  /** On the client `n2`. */
+  /** On the client, by default `n2`. */
   two: DockerHost
   close: () => Promise<void>
 }
 
 /** The hosts' resolver is on their loopback, as with dnsmasq; nothing listens there unless a test starts it. */
-export async function startDockerLab(serve: string[] = [], release?: DockerRelease): Promise<DockerLab> {
-  const cluster = await TestCluster.start({ nodes: ["n1", "n2"], serve })
-  const [one, two] = [new DockerHost(cluster.node("n1"), release), new DockerHost(cluster.node("n2"), release)]
+export async function startDockerLab(
+  serve: string[] = [],
+  release?: DockerRelease,
+  nodes: [server: string, client: string] = ["n1", "n2"],
+): Promise<DockerLab> {
+  const cluster = await TestCluster.start({ nodes, serve })
+  const [one, two] = [new DockerHost(cluster.node(nodes[0]), release), new DockerHost(cluster.node(nodes[1]), release)]
   const close = async () => {
     await Promise.allSettled([one.close(), two.close()])
     await cluster.close()

@@ -4,7 +4,7 @@
  */
 import { mkdirSync, writeFileSync } from "node:fs"
 import { dirname, join } from "node:path"
-import type { DockerHost } from "./docker-host.ts"
+import type { TestNode } from "./cluster.ts"
 import { ROOT } from "./environment.ts"
 import { run, scratchDirectory } from "./host.ts"
 
@@ -38,7 +38,7 @@ const IMAGES: Record<string, Image> = {
     tags: [],
     programs: ["usr/bin/redis-server", "usr/bin/redis-cli"],
     // The public image is compiled with protected mode off.
-    files: { entrypoint: 'exec "$@" --protected-mode no\n' },
+    files: { entrypoint: '[ "$1" != redis-server ] || set -- "$@" --protected-mode no\nexec "$@"\n' },
     changes: ['ENTRYPOINT ["sh", "/entrypoint"]', 'CMD ["redis-server"]', "WORKDIR /data"],
   },
 }
@@ -55,7 +55,7 @@ for program; do
   done
 done`
 
-export function importPublicImages(hosts: readonly DockerHost[]): void {
+export function importPublicImages(engine: "docker" | "podman", nodes: readonly TestNode[]): void {
   using scratch = scratchDirectory()
   for (const [name, { tags, programs, files, changes }] of Object.entries(IMAGES)) {
     const root = join(scratch.path, name)
@@ -65,9 +65,9 @@ export function importPublicImages(hosts: readonly DockerHost[]): void {
       writeFileSync(join(root, path), text)
     }
     run(["tar", "-C", root, "-cf", `${root}.tar`, "."])
-    for (const host of hosts) {
-      host.node.machine.run(["docker", "import", ...changes.flatMap((each) => ["-c", each]), `${root}.tar`, name])
-      for (const tag of tags) host.docker(`tag ${name} ${name}:${tag}`)
+    for (const { machine } of nodes) {
+      machine.run([engine, "import", ...changes.flatMap((each) => ["-c", each]), `${root}.tar`, name])
+      for (const tag of tags) machine.run(`${engine} tag ${name} ${name}:${tag}`)
     }
   }
 }

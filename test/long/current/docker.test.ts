@@ -2,10 +2,11 @@
 import { afterAll, beforeAll, setDefaultTimeout, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import { TestCluster } from "../../support/cluster.ts"
+import { PAGE_HOSTS } from "../../support/cluster-page.ts"
 import { composeOnTwoHosts } from "../../support/compose.ts"
 import { DockerHost } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab } from "../../support/docker-lab.ts"
-import { followDockerPage } from "../../support/docker-page.ts"
+import { followDockerPages } from "../../support/docker-page.ts"
 import { describeAsRoot } from "../../support/needs.ts"
 import { addSystemNode, rebootSystem, type SystemNode } from "../../support/system-host.ts"
 
@@ -22,7 +23,7 @@ describeAsRoot("Docker of Debian unstable", () => {
 
   beforeAll(async () => {
     cluster = await TestCluster.start({ nodes: [], start: false })
-    const [one, two] = await Promise.all([addHost("n1"), addHost("n2")])
+    const [one, two] = await Promise.all([addHost(PAGE_HOSTS[0]), addHost(PAGE_HOSTS[1])])
     lab = { cluster, one, two, close: () => cluster.close() }
     const options = { timeoutMs: DOCKER_TEST_MS }
     one.node.machine.run("mkdir -p /etc/docker")
@@ -33,8 +34,8 @@ describeAsRoot("Docker of Debian unstable", () => {
   })
   afterAll(() => cluster?.close())
 
-  test("each command of the page on Docker prints what it shows, through a reboot", () =>
-    followDockerPage(lab, ({ node }) => rebootSystem(cluster, node as SystemNode)))
+  test("each command of the pages on Docker prints what it shows, through a reboot", () =>
+    followDockerPages(lab, ({ node }) => rebootSystem(cluster, node as SystemNode)))
 
   test("Compose with an external network", async () => {
     lab.one.node.ovl("network create outer")

@@ -2,7 +2,7 @@
 import type { Answer } from "./answers.ts"
 
 interface GeneralDifference {
-  /** The first cell of its row in docs/integrations/consul.md. */
+  /** The first cell of its row in docs/reference/consul.md. */
   row: string
   /** The two answers without this difference. */
   reconcile(consul: Answer, ovl: Answer, request: string): [Answer, Answer]
@@ -53,7 +53,7 @@ export const GENERAL_DIFFERENCES: GeneralDifference[] = [
   inFields("fields of Connect", REGISTRY, "Proxy", "Connect", "ServiceProxy", "ServiceConnect"),
   inFields("tagged addresses that nobody registered", REGISTRY, "lan_ipv4", "wan_ipv4", "lan_ipv6", "wan_ipv6"),
   inFields(
-    "`Meta` of members and of the service `consul`",
+    "`Meta` of the cluster's nodes and of the service `consul`",
     REGISTRY,
     ...["consul-network-segment", "raft_version", "version"],
     ...["serf_protocol_current", "serf_protocol_min", "serf_protocol_max"],

@@ -3,7 +3,7 @@
  * `{node}` is the node that is asked.
  */
 
-/** A request whose answers differ by design. `row` is the first cell of its row in docs/integrations/consul.md. */
+/** A request whose answers differ by design. `row` is the first cell of its row in docs/reference/consul.md. */
 export interface Differing {
   request: string
   row: string
@@ -368,7 +368,7 @@ const oneSided = [
   ...differs("other kinds of checks; Connect", ":200", ":400", check({ Name: "x", GRPC: "127.0.0.1:1", ...probe })),
   ...differs("other kinds of checks; Connect", ":200", ":400", service({ Name: "x", Connect: { Native: true } })),
   ...differs(
-    "a member in `catalog/register`",
+    "a node of the cluster in `catalog/register`",
     ":200",
     ":400",
     put("catalog/register", { Node: "n1", Address: "192.168.1.51" }),
