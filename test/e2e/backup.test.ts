@@ -10,9 +10,11 @@ import type { EndpointView } from "../../src/model/endpoint.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { pageCommand } from "../support/page-commands.ts"
 import { http, succeeds } from "../support/servers.ts"
 
-const PAGE = readFileSync(resolve(import.meta.dir, "../../docs/operate/backup.md"), "utf8")
+const PATH = "docs/operate/backup.md"
+const PAGE = readFileSync(resolve(import.meta.dir, "../..", PATH), "utf8")
 /** Deriving a key from a passphrase takes seconds on a busy machine. */
 const PASSPHRASE_TIMEOUT_MS = 60_000
 
@@ -22,7 +24,10 @@ function blocks(language: string): string[] {
 }
 
 describeAsRoot("a cluster in one file", () => {
-  const [save, restore, snapshot] = blocks("sh") as [string, string, string]
+  const save = ["(umask 077", "ovl backup save", "ovl backup inspect"]
+    .map((start) => pageCommand(PATH, start))
+    .join("\n")
+  const [restore, snapshot] = blocks("sh") as [string, string]
   let cluster: TestCluster
   let s1: TestNode
   let c1: TestNode

@@ -66,7 +66,10 @@ describeAsRoot("installed outside the checkout", () => {
       const [asCaller, cache] = [["env", `HOME=${process.env[CALLER_HOME_VARIABLE]}`], join(cluster.scratch, "cache")]
       // npm writes to its cache, also when it is offline.
       run([...asCaller, "sh", "-c", 'mkdir "$0" && cp -r "$(npm config get cache)/_cacache" "$0"', cache])
-      const command = typed("npm install -g git").replace("/path/to/clone", ROOT)
+      const command = pageCommand("docs/reference/installation.md", "npm install -g git").replace(
+        "/path/to/clone",
+        ROOT,
+      )
       const options = ["--offline", "--cache", cache, "--prefix", prefix]
       run([...asCaller, "env", "-C", cluster.scratch, ...command.split(" "), ...options])
       node.machine.env.PATH = `${prefix}/bin:${node.machine.env.PATH}`

@@ -58,7 +58,7 @@ async function measuresOf(viewer: Viewer, source: Health): Promise<Measure[]> {
     ...(kernel.reconcileCpuMs === null
       ? []
       : [seconds("ovl_kernel_reconcile_cpu_seconds", RECONCILE_HELP, kernel.reconcileCpuMs)]),
-    gauge("ovl_services", "NodeApi in the cluster.", catalog.records("services").size),
+    gauge("ovl_services", "Services of the cluster", catalog.records("services").size),
     ...ofComponents,
   ].filter(({ values }) => values.length > 0)
 }

@@ -1,4 +1,4 @@
-/** Hosts return with other addresses: "A new address" in docs/operate/servers.md. */
+/** Hosts return with other addresses: "A new address" in docs/reference/servers.md. */
 import type { Chore, Situation } from "../chore.ts"
 import { allRun, hasOldMember, members, servers } from "../model.ts"
 import { impose } from "./faults.ts"

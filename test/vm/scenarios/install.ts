@@ -43,9 +43,9 @@ export const install: Scenario = {
     "ovl doctor finds the host fit": () => client.sh(typed("ovl doctor")),
     "ovl install serve": () => server.sh(typed("ovl install serve")),
     "ovl install join, which keeps no token": async () => {
-      await server.sh(typed("(umask 077; ovl token"))
+      await server.sh(typed("(umask 077; ovl token create >"))
       await copyFile("token", server, client)
-      await client.sh(`${typed("ovl install join")}; [ ! -e /etc/ovl/join-token ]`)
+      await client.sh(`${typed("ovl install join 192.168.1.51 --token")}; [ ! -e /etc/ovl/join-token ]`)
     },
     "the first packet of a new workload arrives": async () => {
       await server.sh(`ovl network create red --subnet 10.65.10.0/24
