@@ -49,7 +49,9 @@ test("outdated, missing and left-over pages are reported", () => {
         "run `make reference` to update these pages",
       ].sort((a, b) => order(a) - order(b)),
     )
-    expect(readdirSync(folder).length).toBe(pages.size)
+    expect(readdirSync(folder, { recursive: true }).filter((name) => String(name).endsWith(".md"))).toHaveLength(
+      pages.size,
+    )
     expect(readFileSync(join(folder, "events.md"), "utf8")).toBe(pages.get("events.md")!)
   } finally {
     rmSync(root, { recursive: true })
