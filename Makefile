@@ -78,7 +78,8 @@ bench:
 	@$(INSTALL) test
 	@sh scripts/install-consul.sh --if-possible
 	@$(BUN) scripts/build.ts
-	@$(BUN) scripts/bench.ts $(ARGS)
+	@$(BUN) scripts/current-programs.ts
+	@PATH="$(CURDIR)/.cache/current/usr/sbin:$(CURDIR)/.cache/current/usr/bin:$$PATH" $(BUN) scripts/bench.ts $(ARGS)
 
 chaos:
 	$(call need-root,network namespaces and packets that are lost in them)
@@ -120,6 +121,7 @@ soak:
 	$(call need-root,network namespaces for the daemons)
 	@$(INSTALL) vm
 	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/current-programs.ts
 	@$(BUN) scripts/soak.ts $(ARGS)
 	@$(BUN) scripts/vm.ts clock certificate full-disk log-rotation
 

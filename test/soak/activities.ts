@@ -7,7 +7,9 @@ import { RAFT_LOG_MAX_ENTRIES } from "../../src/store/limits.ts"
 import type { TestNode } from "../support/cluster.ts"
 import { allVote } from "../support/servers.ts"
 import { eventually } from "../support/wait.ts"
+import { allowClient, runContainer, useClient, useRegistry, useRoute, useService, useTenant } from "./application.ts"
 import type { SoakCluster } from "./cluster.ts"
+import { call, send, TIMEOUT_MS } from "./requests.ts"
 
 interface Activity {
   name: string
@@ -16,7 +18,6 @@ interface Activity {
   run(cluster: SoakCluster, turn: number): Promise<void> | void
 }
 
-const TIMEOUT_MS = 120_000
 const FILL_WRITERS = 32
 const FILL_TOMBSTONES = 65_536
 const FILL_CATALOG_CHANGES = 4_096
@@ -31,8 +32,15 @@ export const ACTIVITIES: Activity[] = [
   { name: "leases", everyRounds: 1, run: onNextNode(lockKey) },
   { name: "attach", everyRounds: 2, run: onNextNode((node, turn) => attach(node, "steady", `ns-${turn}`)) },
   { name: "monitoring", everyRounds: 3, run: onNextNode(monitor) },
+  { name: "registry", everyRounds: 5, run: onNextNode(useRegistry) },
   { name: "network", everyRounds: 7, run: onNextNode(useNetwork) },
+  { name: "rules", everyRounds: 11, run: onNextNode(allowClient) },
+  { name: "service", everyRounds: 13, run: useService },
   { name: "workload", everyRounds: 17, run: onNextNode(runWorkload) },
+  { name: "route", everyRounds: 19, run: useRoute },
+  { name: "tenant", everyRounds: 23, run: onNextNode(useTenant) },
+  { name: "container", everyRounds: 29, run: runContainer },
+  { name: "wireguard", everyRounds: 31, run: useClient },
   { name: "token", everyRounds: 61, run: onNextNode(createToken) },
   { name: "restart", everyRounds: 101, run: restartServer },
   { name: "labs", everyRounds: 293, run: useTwoLabs },
@@ -80,21 +88,6 @@ async function repeat(times: number, writers: number, write: (turn: number) => P
 
 function onNextNode(run: (node: TestNode, turn: number) => Promise<void> | void): Activity["run"] {
   return ({ nodes }, turn) => run(nodes[turn % nodes.length]!, turn)
-}
-
-function send(node: TestNode, target: string, init: RequestInit): Promise<Response> {
-  const unix = node.machine.file("/run/ovl/ovl.sock")
-  return fetch(`http://localhost${target}`, { ...init, unix, keepalive: false })
-}
-
-/** The body of the response. Throws if it is an error. */
-async function call(node: TestNode, method: string, target: string, body?: unknown): Promise<string> {
-  const headers = { "content-type": "application/json" }
-  const signal = AbortSignal.timeout(TIMEOUT_MS)
-  const response = await send(node, target, { method, headers, body: JSON.stringify(body), signal })
-  const text = await response.text()
-  assert(response.ok, `${node.name}: ${method} ${target}: ${response.status} ${text}`)
-  return text
 }
 
 async function watchKey(node: TestNode, turn: number): Promise<void> {

@@ -1,7 +1,9 @@
-/** The machines of a soak: three servers, a client, and a machine for labs. */
+/** The machines of a soak: three servers, a client with Docker, and a machine for labs. */
 import { copyFileSync } from "node:fs"
 import { join } from "node:path"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { DockerHost } from "../support/docker-host.ts"
+import type { TestHost } from "../support/host.ts"
 import { allVote, joinServer } from "../support/servers.ts"
 
 export interface SoakCluster extends AsyncDisposable {
@@ -11,6 +13,10 @@ export interface SoakCluster extends AsyncDisposable {
   /** The only daemon that is restarted, because a restart hides a leak. */
   restarted: TestNode
   labHost: TestNode
+  /** On the client node. It is not started yet, as it would copy every network of the histories. */
+  docker: DockerHost
+  /** A host without ovl, at OUTSIDE. */
+  outside: TestHost
 }
 
 export async function startSoakCluster(): Promise<SoakCluster> {
@@ -33,5 +39,11 @@ export async function startSoakCluster(): Promise<SoakCluster> {
   client.ovl("run -d --network steady --name restarting --restart always -- sleep 11")
   labHost.machine.run("mount -t tmpfs lib /var/lib")
   delete labHost.machine.env.OVL_DATA_DIR
-  return { nodes, servers, restarted: cluster.node("s3"), labHost, [Symbol.asyncDispose]: () => cluster.close() }
+  const docker = new DockerHost(client, "current")
+  const close = async () => {
+    await docker.close()
+    await cluster.close()
+  }
+  const [restarted, { outside }] = [cluster.node("s3"), cluster]
+  return { nodes, servers, restarted, labHost, docker, outside, [Symbol.asyncDispose]: close }
 }

@@ -3,6 +3,7 @@ import { join } from "node:path"
 import { messageOf } from "../../src/base/errors.ts"
 import { ROOT } from "../support/environment.ts"
 import { ACTIVITIES, fillHistories } from "./activities.ts"
+import { startApplication } from "./application.ts"
 import { type SoakCluster, startSoakCluster } from "./cluster.ts"
 import { growthTable, verdictOf } from "./growth.ts"
 import { Sampler } from "./sampler.ts"
@@ -42,6 +43,7 @@ async function soak(options: Values<typeof OPTIONS>): Promise<boolean> {
   await using cluster = await startSoakCluster()
   console.log("soak: filling the bounded histories first; this takes minutes")
   await fillHistories(cluster)
+  await startApplication(cluster)
   let [rounds, failures] = [0, 0]
   console.log(`soak: ${warmUpRounds} rounds to warm up`)
   while (rounds < warmUpRounds) failures += await runRound(cluster, rounds++)
