@@ -332,6 +332,7 @@ export const PROOFS: readonly Proof[] = [
   { name: "chaos-five", make: ["chaos", "ARGS=--servers 5"] },
   { name: "chaos-mixed", make: ["chaos", "ARGS=--mixed"] },
   { name: "chaos-etcd", make: ["chaos", "ARGS=--etcd"] },
+  { name: "chaos-busy", make: ["chaos", "ARGS=--busy 8 --calm 600"] },
   { name: "powercut", make: ["powercut", "ARGS=--images 1000"] },
   { name: "chores", make: ["chores", "ARGS=--seeds 3"] },
   { name: "chores-etcd", make: ["chores", "ARGS=--etcd"] },

@@ -1,4 +1,6 @@
 /** `make chaos`: applies faults to a cluster of real processes and checks its guarantees (docs/development/chaos.md). */
+import { startBusyLoops } from "./busy-loops.ts"
+import { watchCalm } from "./calm.ts"
 import { EtcdCluster } from "./etcd-cluster.ts"
 import { OvlCluster } from "./ovl-cluster.ts"
 import { ETCD_HOLD_FACTOR, FAULTS, type FaultKind, planFaults, roundText } from "./fault-plan.ts"
@@ -31,6 +33,8 @@ const OPTIONS = {
   "client-nodes": count("client nodes that clients use too", 1),
   clients: count("clients of the key-value store", 18),
   seconds: count("approximate duration of the fault plan", 60),
+  calm: count("seconds before the first fault, in which no election may happen and no lease may end", 0),
+  busy: count("busy loops beside the cluster", 0),
   faults: someOf(FAULTS, "only these, instead of all that the store supports"),
   store: text("NAME", "ovl, or etcd to test the harness (ovl)"),
   etcd: flag(`the servers keep the store in ${ETCD_MEMBERS} members of etcd, which the faults hit too`),
@@ -52,7 +56,7 @@ function planOf({ servers, seconds, faults, etcd }: Settings, seed: number) {
 }
 
 function repetition(settings: Settings, seed: number): string {
-  const names = ["store", "servers", "client-nodes", "clients", "seconds", "faults"] as const
+  const names = ["store", "servers", "client-nodes", "clients", "seconds", "calm", "busy", "faults"] as const
   const options = names.map((name) => `--${name} ${settings[name]}`)
   const flags = (["mixed", "etcd"] as const).flatMap((name) => (settings[name] ? `--${name}` : []))
   return [`bun scripts/chaos.ts --seed ${seed}`, ...options, ...flags].join(" ")
@@ -80,8 +84,10 @@ async function run(settings: Settings, seed: number): Promise<boolean> {
   try {
     const streams = ovl !== null && clientNodes > 0 ? new StreamFollowers(ovl, new SeededRandom(seed)) : null
     const rounds = planOf(settings, seed)
-    const { clients } = settings
-    const result = await runChaos({ cluster, seed, rounds, clients, consul: ovl !== null, streams, say: print })
+    const { clients, calm } = settings
+    const beforeFaults = ovl !== null && calm > 0 ? () => watchCalm(ovl, calm, print) : undefined
+    const consul = ovl !== null
+    const result = await runChaos({ cluster, seed, rounds, clients, consul, streams, beforeFaults, say: print })
     print(result.summary)
     if (ovl?.etcd === null) print(recoveriesText(ovl.logs()))
     for (const [note, count] of result.recorder.notes) print(`  ${count} x ${note}`)
@@ -112,8 +118,9 @@ async function main(values: Values<typeof OPTIONS>): Promise<boolean> {
     return true
   }
   requireRoot("chaos")
+  using _loops = startBusyLoops(settings.busy)
   const seeds = Array.from({ length: settings.runs }, (_, at) => settings.seed + at)
-  return runEach("chaos", seeds, (seed) => run(settings, seed))
+  return await runEach("chaos", seeds, (seed) => run(settings, seed))
 }
 
 await runHarness({ name: "chaos", options: OPTIONS, run: main })

@@ -30,6 +30,8 @@ export interface RunOptions {
   consul: boolean
   /** Followers of the change stream; null for etcd. */
   streams: StreamFollowers | null
+  /** Runs before the first fault, while the clients work, and returns violations. */
+  beforeFaults?: (() => Promise<string[]>) | undefined
   say: (line: string) => void
 }
 
@@ -53,6 +55,8 @@ export async function runChaos(options: RunOptions): Promise<RunResult> {
   const watchers = options.consul ? new BlockingQueries({ nodes, random }) : null
   await options.streams?.start()
   await Bun.sleep(CALM_MS)
+  const withoutFaults = (await options.beforeFaults?.()) ?? []
+  if (options.beforeFaults && leases?.ended) withoutFaults.push(`${leases.ended} sessions ended without a fault`)
   const nemesis = await runNemesis({ cluster, rounds: options.rounds, say })
   const violations = await settle(cluster, recorder, options.clients)
   if (violations.length === 0) await Bun.sleep(CALM_MS)
@@ -64,7 +68,7 @@ export async function runChaos(options: RunOptions): Promise<RunResult> {
   if (violations.length === 0) violations.push(...(await readAndCompare(cluster, recorder)))
   say("judging")
   violations.push(...(locks?.violations ?? []), ...(leases?.violations ?? []), ...(watchers?.violations ?? []))
-  violations.push(...judgeRecorded(recorder, held))
+  violations.push(...withoutFaults, ...judgeRecorded(recorder, held))
   violations.push(...nemesis.neverLed.map((version) => `no server of ${version} led during a fault`))
   return {
     violations,

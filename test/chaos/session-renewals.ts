@@ -15,6 +15,8 @@ const SESSION = JSON.stringify({ TTL: `${TTL_MS / 1000}s`, Checks: [], NodeCheck
 export class SessionRenewals {
   readonly violations: string[] = []
   renewals = 0
+  /** Sessions that have ended, also after their TTL. */
+  ended = 0
   readonly #running: Promise<void>[]
   #stopped = false
 
@@ -45,6 +47,7 @@ export class SessionRenewals {
         const early = aliveUntil - performance.now()
         if (early > 0) this.violations.push(`session ${session} ended ${Math.round(early)} ms before its TTL`)
         session = null
+        this.ended++
       }
       await Bun.sleep(answer?.status === 200 ? RENEW_MS : FAILURE_PAUSE_MS)
     }
