@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../schemas/lab.schema.json
 #
-# Two routers speak BGP with FRR (apt install frr). docs/labs/routed-lab.md has a walk-through.
+# Two routers speak BGP with FRR (apt install frr). docs/labs/routed-lab.md explains how FRR runs in a lab.
 #
 #   pc1 --- west --- r1 (AS 65001) --- link --- r2 (AS 65002) --- east --- pc2
 name: frr

@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../schemas/lab.schema.json
 #
-# Three routers on three hosts run OSPF with BIRD 2 (apt install bird2). docs/labs/routed-lab.md has a walk-through.
+# Three routers on three hosts run OSPF with BIRD 2 (apt install bird2). docs/labs/routed-lab.md builds a similar lab.
 #
 #   pc1 --- west --- r1 ------- r1-r2 ------- r2 --- east --- pc2
 #                      \                     /

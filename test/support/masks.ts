@@ -10,6 +10,9 @@ export interface Mask {
 
 export const MASKS: readonly Mask[] = [
   { name: "time", pattern: /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z/g },
+  // In the lines of `ovl capture`.
+  { name: "clock", pattern: /^\d\d:\d\d:\d\d\.\d{6}/gm },
+  { name: "echo", pattern: /(?<=\becho request id )\d+/g },
   { name: "login", pattern: /(?<=#login=)[\w-]+/g },
   { name: "handle", pattern: /(?<=\bhandle )\d+/g },
   // Ids of networks and clusters, and names of hidden namespaces, which contain them.
@@ -22,7 +25,7 @@ export const MASKS: readonly Mask[] = [
   { name: "daemon", pattern: /(?<=^[\w-]+ +[\w-]+ +)\d+$/gm },
   { name: "raft", pattern: /(?<=\b(?:term|index) )\d+/g },
   // Either of the two remaining servers may be elected.
-  { name: "leader", pattern: /\bn[23](?= is the leader)/g },
+  { name: "leader", pattern: /\b(?:n|host-)[23](?= is the leader)/g },
 ]
 
 /** Column widths depend on the content: several spaces count as two, except before a caret. */

@@ -186,6 +186,7 @@ test("every sample is valid, refers to the schema, and has the name of its file"
     "three-hosts",
     "three-servers",
     "three-tier",
+    "two-hosts",
   ])
   for (const file of samples) {
     const text = readFileSync(join(ROOT, "labs", file), "utf8")

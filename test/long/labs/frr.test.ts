@@ -1,7 +1,9 @@
-/** The sample with Debian's FRR. */
+/** The sample, and the routed lab of the manual, with Debian's FRR. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { join } from "node:path"
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs"
+import { dirname, join } from "node:path"
 import { done, LabCommands } from "../../netns/lab-commands.ts"
+import { parsePage } from "../../support/console-page.ts"
 import { ROOT } from "../../support/environment.ts"
 import { TestHost } from "../../support/host.ts"
 import { describeAsRoot } from "../../support/needs.ts"
@@ -36,5 +38,24 @@ describeAsRoot("labs/frr.yaml", () => {
     expect(await machine.failures()).toEqual([])
     expect(done(await machine.ovl("lab", "down"))).toBe("done")
     expect(machine.host.sh(MACHINE_FILES)).toBe(files)
+  })
+
+  test("the routed lab of the manual changes from BIRD to FRR", async () => {
+    const { steps } = parsePage(readFileSync(join(ROOT, "docs/labs/routed-lab.md"), "utf8"))
+    const files = new Map(steps.flatMap((step) => (step.kind === "file" ? [[step.name, step.text] as const] : [])))
+    const write = (name: string, text: string) => {
+      const path = machine.host.file(`/var/lib/routed/${name}`)
+      mkdirSync(dirname(path), { recursive: true })
+      writeFileSync(path, text)
+    }
+    const up = async () => done(await machine.ovl("lab", "up", "-q", "/var/lib/routed/routed.yaml"))
+    for (const [name, text] of files) write(name, text)
+    expect(await up()).toBe("done")
+    write("routed.yaml", files.get("routed.yaml")!.replace(/^x-router:.*\n(?: .*\n)+/m, files.get("x-router.yaml")!))
+    expect(await up()).toBe("done")
+    expect(await machine.failures()).toEqual([])
+    const { stdout } = await machine.ovl("lab", "exec", "r1", "vtysh", "-c", "show ip route")
+    expect(stdout).toMatch(/O>\* 10\.2\.0\.0\/24 /)
+    expect(done(await machine.ovl("lab", "down"))).toBe("done")
   })
 })
