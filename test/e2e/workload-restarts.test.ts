@@ -51,6 +51,15 @@ describeAsRoot("workloads come back", () => {
     two.ovl("rm fails")
   })
 
+  test("an exited workload has the count of its restarts, also if nothing asked for it in between", async () => {
+    run("--name unseen --restart on-failure:2", "sleep 0.2; exit 3")
+    // Not by `ovl ps`, which updates the count.
+    const record = () => two.machine.read("/run/ovl/workloads/unseen/workload.json")
+    await until(() => (JSON.parse(record()) as { status: string }).status === "exited", record)
+    expect(find("unseen")).toMatchObject({ exitCode: 3, restartCount: 2 })
+    two.ovl("rm unseen")
+  })
+
   test("always: restarts while the daemon is away; its descriptors do not grow; stop ends it", async () => {
     run("--name loop --restart always", "echo run; exit 0")
     await becomes("loop", { restartCount: 2 })

@@ -489,6 +489,8 @@ export class WorkloadLifecycle {
   }
 
   async #endOnce(record: WorkloadRecord, exit: FinalExit | null): Promise<void> {
+    // The supervisor may have restarted the command since the record was last read.
+    refreshCommand(this.#options.runDir, record)
     this.#up.delete(record)
     rememberAddresses(record, this.#options.restoredEndpoints.of(record))
     await this.#killLeftovers(record)
