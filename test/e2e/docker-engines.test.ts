@@ -68,7 +68,10 @@ describeUnless(whyNoDocker())("engines of Docker", () => {
     await host.close()
     setProxy({})
     host = new DockerHost(node, "current")
+    const connections = count(proxy.stdout, "GET /info")
     await host.start("--live-restore")
+    // A new event stream repeats refused creations, which the next test counts. ovl asks this when it has one.
+    await until(() => count(proxy.stdout, "GET /info") > connections, "ovl follows the new engine")
     await host.hasNetwork("six")
     await until(() => warningsOf(node, "docker_network_differs").length === 0, "the warning ends")
   })

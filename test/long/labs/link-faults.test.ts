@@ -25,7 +25,7 @@ workloads:
   c: { node: n1, network: red, ip: 10.1.0.12 }
 `
 const NODES: Record<string, string> = { a: "n1", b: "n2", c: "n1" }
-const [B_RED, B_BLUE, C] = ["10.1.0.11", "10.2.0.11", "10.1.0.12"]
+const [B_RED, B_BLUE, C, D] = ["10.1.0.11", "10.2.0.11", "10.1.0.12", "10.1.0.13"]
 
 let machine: LabCommands
 
@@ -191,7 +191,9 @@ while True:
   test("a restarted workload has its delay from its first packet", async () => {
     const times = async () =>
       [...(await tryLab("exec n1 ovl logs d")).stdout.matchAll(/time=([\d.]+)/g)].map(([, ms]) => Number(ms))
-    await machine.on("n1", `ovl run -d --name d --network red -- sh -c 'ping -c1 ${C}; exec sleep 1000'`)
+    await machine.on("n1", `ovl run -d --name d --network red --ip ${D} -- sh -c 'ping -c1 ${C}; exec sleep 1000'`)
+    // Otherwise c probes its neighbour after 5 s, from which d would learn the address without an ARP exchange of its own.
+    await inside("c", `ip neigh replace ${D} lladdr 02:42:0a:01:00:0d dev eth0 nud permanent`)
     await becomes(async () => (await times()).length, 1)
     await lab("link set c d --delay 100ms")
     for (const count of [2, 3, 4]) {
