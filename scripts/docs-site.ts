@@ -18,6 +18,7 @@ title = "ovl"
 use-default-preprocessors = false
 [output.html]
 no-section-label = true
+smart-punctuation = false
 print.enable = false
 fold.enable = true
 `
