@@ -20,7 +20,7 @@ async function run(): Promise<Row[]> {
     const from = { sender: laptop.machine, netns: null, port: IPERF_PORT }
     const member: Path = { ...from, to: addressOf(node, "receiver") }
     const pairs = await inPairs(member, { ...from, to: bareAddress(1) })
-    return [throughputRow("TCP from a WireGuard client to a member of its node", bareTunnelName(inKernel), pairs)]
+    return [throughputRow("TCP from a WireGuard client to a workload of its node", bareTunnelName(inKernel), pairs)]
   })
 }
 
