@@ -216,7 +216,7 @@ export const WORKLOAD_CODES = {
   node_not_failed: {
     kinds: ["conflict"],
     means: "`ovl endpoint rm` only frees endpoints of a failed node.",
-    causes: "The node is alive, or has been silent for less than 10 s.",
+    causes: "The node is alive, or has not been silent for long enough to count as failed.",
     remedy: "Remove the workload on its node, or wait until `ovl node ls` lists the node as failed.",
   },
   takeovers_exhausted: {
