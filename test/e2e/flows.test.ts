@@ -5,6 +5,7 @@ import { flowsOf } from "../support/flows.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { healthBecomes } from "../support/service-health.ts"
 import { ServicePeer, targetsOf } from "../support/service-peer.ts"
+import { until } from "../support/wait.ts"
 
 const addressesAt = (host: number) => [`10.65.10.${host}`, `fd00:65::${host}`] as const
 const at = (host: number) => `--network red --ip ${addressesAt(host)[0]} --ip6 ${addressesAt(host)[1]}`
@@ -103,5 +104,19 @@ describeAsRoot("flows", () => {
     one.ovl(/`ovl (rule add .*)`/.exec(stderr)![1]!)
     expect(await reach(50_002)).toEqual(["files 10.65.10.4"])
     expect(one.try("rule suggest red --refused").stderr).not.toContain("warning")
+  })
+
+  test("an older connection through a service, whose member sends first, is no flow to that member", async () => {
+    one.ovl("network create news --internal")
+    two.ovl("service create feed --network news --select sender --port 80:8080 --check none")
+    const sending = ["socat", "TCP-LISTEN:8080,fork", "SYSTEM:while sleep 0.1; do echo line; done"]
+    two.ovl(["run", "-d", "--network", "news", "--name", "sender", "--", ...sending])
+    one.ovl("run -d --network news --name reader -- socat -u TCP:feed:80,retry=100,interval=0.1 -")
+    const received = () => one.ovl("logs reader").length
+    await until(() => received() > 0, "the connection is open")
+    one.ovl("network update news --flows")
+    const before = received()
+    await until(() => received() > before + 10, "the member has sent since")
+    expect(flowsOf(one, "news").lines).toEqual(["reader feed 80/tcp allowed 1"])
   })
 })

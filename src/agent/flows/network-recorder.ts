@@ -173,7 +173,7 @@ export class NetworkRecorder {
       if (overflowAgesMs[verdict] !== undefined) history.lose(verdict, readAt - overflowAgesMs[verdict])
     const sets = new Map<string, KernelFlow[]>()
     await forEachInSlices(flows, (flow) => {
-      if (history.count(flow, readAt)) this.#file.changed()
+      if (!this.#isOfRemoteClient(flow, readAt) && history.count(flow, readAt)) this.#file.changed()
       sets.getOrInsert(`${flow.verdict}${flow.family} ${shortcutOf(flow.key)}`, []).push(flow)
     })
     await forEachInSlices(history.trim(readAt), () => {})
@@ -185,6 +185,17 @@ export class NetworkRecorder {
     await this.#delete([...sets.values()].flatMap(unwanted)).catch((error) =>
       this.#o.log.debug("cannot delete idle flows", { netns: this.netns, why: messageOf(error) }),
     )
+  }
+
+  /**
+   * A server's packet in a connection that is older than the recording is noted on the server's node too. Only the client's
+   * node knows whether the connection leads through a service.
+   */
+  #isOfRemoteClient({ verdict, connections, source, ageMs }: KernelFlow, readAt: number): boolean {
+    if (verdict !== "allowed" || connections > 0) return false
+    const owner = this.#history.owners.ownerAt(source, readAt - ageMs)
+    const client = owner && this.#endpoints.get(owner.id)
+    return client !== undefined && client.nodeId !== this.#o.nodeId
   }
 
   async #delete(flows: KernelFlow[]): Promise<void> {
