@@ -41,7 +41,7 @@ const FAULTS = {
   elections: "elections without cause",
   falseFailures: "running nodes taken for failed",
   failedAttaches: "failed attaches",
-  snapshots: "whole catalogs sent again",
+  snapshots: "whole copies of the cluster state sent again",
   wrongKernels: "kernels that differ from the store at the end",
   wrongLiveness: "agents whose failed nodes differ from the store's",
 }
@@ -71,7 +71,7 @@ const ROWS: Record<string, (results: Results) => string | number> = {
   "heap of a server without connections": ({ memory }) => `${megabytes(memory.serverBytes)} MB`,
   "heap of a connection, both ends": ({ memory }) => `${Math.round(memory.connectionBytes / 1e3)} kB`,
   "heap of an agent and its simulated kernel": ({ memory }) => `${megabytes(memory.agentBytes)} MB`,
-  "first catalog of a node": ({ firstCatalogBytes }) => `${megabytes(firstCatalogBytes)} MB`,
+  "a node's first copy of the cluster state": ({ firstCatalogBytes }) => `${megabytes(firstCatalogBytes)} MB`,
   ...Object.fromEntries(faultsOf.map(([fault, what]) => [what, ({ faults }: Results) => faults[fault]])),
 }
 
