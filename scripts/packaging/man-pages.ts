@@ -8,7 +8,7 @@ import { type Option, type OptionTable, variableOf } from "../../src/cli/option.
 const FILES = {
   "/etc/ovl/config.yaml": "The configuration: each long option without its dashes is a key.",
   "/usr/share/ovl/docs":
-    "The manual; it begins at README.md. Paths such as docs/start/install.md in help and hints mean its pages.",
+    "The manual of the deb and the rpm; the tarball has it in its folder docs. Paths such as docs/start/install.md in help and hints mean its pages.",
   "/usr/share/ovl/labs": "Sample labs.",
 }
 

@@ -143,7 +143,8 @@ export const RESOURCES = {
     event(id, node): ResourceEvent {
       if (!node) return { type: "node_removed", message: `node ${id.slice(0, 10)} removed`, fields: { id } }
       const { name, address, state } = node
-      return { type: "node_changed", message: `node ${name} at ${address}: ${state}`, fields: { node: name, address } }
+      const message = `node ${name} at ${address}: ${state === "member" ? "in the cluster" : state}`
+      return { type: "node_changed", message, fields: { node: name, address } }
     },
   }),
   // The endpoint's own node reports its events.

@@ -112,6 +112,7 @@ async function main(values: Values<typeof OPTIONS>): Promise<boolean> {
     throw new UsageError("--etcd requires --store ovl and at least 2 servers, and excludes --mixed")
   if (values.mixed && (store !== "ovl" || servers < 2))
     throw new UsageError("--mixed requires --store ovl and at least 2 servers")
+  if (values.calm > 0 && store !== "ovl") throw new UsageError("--calm requires --store ovl")
   const settings = { ...values, store, servers, faults: values.faults ?? faultsFor(store, servers) }
   if (settings.plan) {
     for (const round of planOf(settings, settings.seed)) console.log(roundText(round))

@@ -28,19 +28,17 @@ export async function startApplication({ nodes, docker }: SoakCluster): Promise<
   await docker.hasNetwork("steady")
 }
 
-/** A new client is refused, gets a rule, and then appears in the flows. */
+/** A new client is refused, gets a rule, and is allowed. The flows show both. */
 export async function allowClient(node: TestNode, turn: number): Promise<void> {
   const name = `client-${turn}`
   node.ovl(`run -d --network shop --name ${name}`)
   try {
-    assert.notEqual(node.try(`exec ${name} curl -s -m 0.3 http://web/passwd`).status, 0, "no rule allows it")
+    const hasFlow = (verdict: string) => new RegExp(`^${name} .* ${verdict} `, "m").test(node.try("flows shop").stdout)
+    const isRefused = async () => node.try(`exec ${name} curl -s -m 0.3 http://web/`).status !== 0 && hasFlow("refused")
+    await eventually(`${name} is refused`, isRefused, TIMEOUT_MS)
     const rule = node.ovl(`rule add shop --from ${name} --to web --port 80`)
     node.exec(name, `${FETCH} http://web/passwd`)
-    await eventually(
-      `the flows show ${name}`,
-      async () => node.try("flows shop").stdout.includes(`${name} `),
-      TIMEOUT_MS,
-    )
+    await eventually(`the flows show ${name}`, async () => hasFlow("allowed"), TIMEOUT_MS)
     node.ovl(`rule rm ${rule}`)
   } finally {
     node.ovl(`rm --force ${name}`)
