@@ -66,8 +66,8 @@ export const SUITES: readonly Suite[] = [
         "test/netns",
         `anti-spoof attach-anything attach-together crash-reboot delete-links dns-listener dns-resolvers egress
         egress-uplinks firewall host lab-routers lab-test-listeners linux mounts netlink network-ipv6
-        network-multicast overlapping-requests overlay owned-table port-map source-filter tracking-rules
-        tunnel-filter`,
+        network-multicast overlapping-requests overlay owned-table port-map shortcut-sweep source-filter
+        tracking-rules tunnel-filter`,
       ),
       ...named(
         "test/e2e",

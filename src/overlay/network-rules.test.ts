@@ -39,3 +39,22 @@ test("the addresses of a removed selector go with it, and its tag is not used ag
   expect([before.addresses, isNarrower]).toEqual([former, true])
   expect(after.addresses.map(({ tag }) => tag)).toEqual([former[0]!.tag + 1])
 })
+
+test("a change of a service narrows only if it changes what a rule allows", () => {
+  const { follow } = setUp()
+  const setTargets = (http: number, https: number) => {
+    const id = "f".repeat(64)
+    const ports = [
+      { port: 80, target: http, protocol: "tcp" as const },
+      { port: 443, target: https, protocol: "tcp" as const },
+    ]
+    const settings = { select: COLLIDING[0], ports, check: "none", intervalMs: 2_000, publish: [] }
+    const value = { id, name: "api", networkId: RED, vips: ["10.65.10.100"], created: "", ...settings }
+    return follow({ type: "service", id, value })
+  }
+  setTargets(8080, 8443)
+  const id = "1".repeat(16)
+  follow({ type: "rule", id, value: { id, networkId: RED, from: "any", to: "api", ports: ["80/tcp"], created: "" } })
+  expect(setTargets(8080, 9443)).toBeNull()
+  expect(setTargets(9080, 9443).isNarrower).toBe(true)
+})

@@ -1,5 +1,5 @@
 /** ovl's own routes and the client: results and errors of each. */
-import { afterAll, beforeAll, describe, expect, test } from "bun:test"
+import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test"
 import { appendFileSync, writeFileSync } from "node:fs"
 import { readRecord, writeRecord } from "../../src/cluster/records.ts"
 import { answer, refusal } from "./api-answers.ts"
@@ -390,4 +390,11 @@ test("healthz of a degraded node is 503 with the problem", async () => {
   fixture.nodeApi.health.status = async () => ({ ...(await status()), health: "degraded", problems })
   expect(await answer(fixture.socket, "GET", "/healthz")).toBe("503 degraded: no_leader\n")
   fixture.nodeApi.health.status = status
+})
+
+test("an export is refused while the node may lack recent changes", async () => {
+  const { client, nodeApi } = fixture
+  expect(await client.exportFile()).toHaveProperty("networks")
+  using _ = spyOn(nodeApi.node, "catchUp").mockResolvedValue(false)
+  await expect(client.exportFile()).rejects.toMatchObject({ code: "no_leader" })
 })

@@ -164,6 +164,11 @@ describeAsRoot("two hosts that do not repair", () => {
     )
   })
 
+  test("the lack of a publisher is not mentioned if a program of the host answers", async () => {
+    const { ok, hops } = await trace({ to: two.address, port: 9090 })
+    expect([ok, hops.at(-1)!.detail]).toEqual([true, expect.not.stringContaining("publishes")])
+  })
+
   test("a service's published port is followed to the member, or to the reason why not", async () => {
     const ports = "--port 80 --port 82 --port 7/udp --port 9/udp -p 8000:80 -p 8002:82 -p 8007:7/udp -p 8009:9/udp"
     // n2 has a program on port 9090.

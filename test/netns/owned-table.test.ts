@@ -7,7 +7,7 @@ import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
 import { IngressTable } from "../../src/kernel/services/ports/table.ts"
 import type { Contents } from "../../src/kernel/tables/contents.ts"
 import { OwnedTable } from "../../src/kernel/tables/owned-table.ts"
-import type { Table } from "../../src/kernel/tables/table.ts"
+import { ruleComments, type Table } from "../../src/kernel/tables/table.ts"
 import { ipBytes } from "../../src/model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../src/model/kernel/dataplane.ts"
 import type { AntiSpoofState, FirewallState } from "../../src/model/kernel/firewall.ts"
@@ -16,7 +16,7 @@ import type { RulesState } from "../../src/model/rules/tables.ts"
 import type { IngressState } from "../../src/model/services/ingress.ts"
 import type { BalancerState } from "../../src/model/services/tables.ts"
 import { transitOf } from "../../src/model/services/transit.ts"
-import { encodeAttributes, GET_ELEMENT, GET_TABLE, NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
+import { encodeAttributes, GET_ELEMENT, GET_RULE, GET_TABLE, NetfilterSocket } from "../../src/netlink/nfnetlink.ts"
 import { TestHost } from "../support/host.ts"
 import { describeAsRoot, describeUnless, notInstalled } from "../support/needs.ts"
 
@@ -91,6 +91,25 @@ describeAsRoot("an owned table", () => {
     using dumps = editDumps((objects) => objects)
     expect([table.ensure(blocking(2, 3)), dumps.mock.calls.length]).toEqual([true, 0])
     expect(table.matches(blocking(2, 3))).toBe(true)
+  })
+
+  test("ignores other tables and chains if the kernel lists the rules of the whole family", () => {
+    const base = baseOf("inet")
+    tableOf().ensure(blocking(1))
+    new OwnedTable(host.netns, { ...base, name: "other" }).ensure(blocking(1))
+    const { dump } = NetfilterSocket.prototype
+    using _ = spyOn(NetfilterSocket.prototype, "dump").mockImplementation(function (
+      this: NetfilterSocket,
+      type,
+      filter,
+      family,
+    ) {
+      return dump.call(this, type, type === GET_RULE ? [] : filter, family)
+    })
+    expect(tableOf().difference(blocking(1))).toEqual([])
+    const count = (chain: string) =>
+      NetfilterSocket.use(host.netns, (socket) => ruleComments(socket, base, chain).length)
+    expect([count("input"), count("output")]).toEqual([2, 0])
   })
 
   describeUnless(notInstalled("nft"))("after another program", () => {

@@ -9,9 +9,10 @@ import { readLabFile } from "./read.ts"
 const folder = mkdtempSync(join(tmpdir(), "lab-"))
 writeFileSync(join(folder, "r1.conf"), "one")
 writeFileSync(join(folder, "run.sh"), "#!/bin/sh\n", { mode: 0o755 })
-for (const name of ["site", "broken"]) mkdirSync(join(folder, name))
+for (const name of ["site", "broken", "special"]) mkdirSync(join(folder, name))
 writeFileSync(join(folder, "site/index.html"), "")
 symlinkSync("moved", join(folder, "broken/link"))
+Bun.spawnSync(["mkfifo", join(folder, "special/pipe")])
 afterAll(() => rmSync(folder, { recursive: true }))
 
 function read(text: string) {
@@ -80,6 +81,8 @@ test.each([
   ["command: /start, files: r1.conf:/start", `chmod +x ${folder}/r1.conf`],
   ["files: broken/link:/a", "broken/link is a link to moved, which does not exist"],
   ["files: broken:/a", "broken/link is a link to moved, which does not exist"],
+  ["files: special/pipe:/a", "special/pipe: it is neither a file nor a directory"],
+  ["files: special:/a", "special: pipe is neither a file nor a directory"],
   ["files: ~/no-such-source:/a", `no file ${homedir()}/no-such-source`],
   ["files: [r1.conf:/a/b, r1.conf:/a]", `${folder}/r1.conf is a file`],
   ["files: [site:/a, site:/a/index.html]", "site/index.html is a file"],
