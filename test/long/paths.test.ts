@@ -207,4 +207,24 @@ describeAsRoot("paths", () => {
     await Promise.all([untilPair(home, old, "wireguard"), untilPair(far, old, "relay hub")])
     expect(await Promise.all(streams.map((stream) => stream.stop()))).toEqual([[], [], []])
   })
+
+  test("a rule that drops VXLAN inside the tunnel too leaves no path", async () => {
+    const [a, b] = await hosts(["a", "b"])
+    const rule = "INPUT -p udp --dport 4789 -j DROP"
+    const errors = (node: TestNode) =>
+      node.status().problems.flatMap(({ level, message }) => (level === "error" ? message : []))
+    dropInput(b, "-p udp --dport 4789")
+    a.ovl("network create red")
+    for (const node of [a, b]) node.ovl(`run -d --network red --name ${node.name}`)
+    await untilPair(a, b, "wireguard")
+    b.machine.run(`iptables -I ${rule}`)
+    const blocked = "VXLAN between a and b (UDP port 4789) is blocked inside their WireGuard tunnel"
+    await until(() => errors(a).includes(blocked), "a reports the fault", 2 * WAIT_MS)
+    expect([pings(a, "a", "b", { waitSeconds: 1 }), a.try("status").status]).toEqual([false, 7])
+    expect(a.ovl("metrics")).toContain('ovl_paths{kind="none"} 1\n')
+    expect(a.try("doctor").stdout).not.toContain("frames use WireGuard instead")
+    b.machine.run(`iptables -D ${rule}`)
+    await until(() => errors(a).length === 0, "the fault ends", WAIT_MS)
+    expect(pings(a, "a", "b")).toBe(true)
+  })
 })

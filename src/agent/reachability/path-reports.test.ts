@@ -12,7 +12,16 @@ const BLOCKED = { node: "h2", there: SHUT, back: SHUT, largest: null } as ProbeV
 function pair(ofPeer: Partial<NodeRecord>, more: Partial<PairFacts> = {}): PairFacts {
   const [self, peer] = [nodeRecord(NODE_1, "192.168.1.51"), { ...nodeRecord(NODE_2, "10.0.0.2"), ...ofPeer }]
   const catalog = catalogOf({ nodes: [self, peer], networks: [], endpoints: [] })
-  return { catalog, self, peer, shared: { hasPlain: false, hasSecure: false }, faults: null, tunnel: null, ...more }
+  return {
+    catalog,
+    self,
+    peer,
+    shared: { hasPlain: false, hasSecure: false },
+    faults: null,
+    tunnel: null,
+    isBlockedInTunnel: false,
+    ...more,
+  }
 }
 
 test("a node with a forwarded address is across NAT without a shared network too, unless a probe arrives", () => {

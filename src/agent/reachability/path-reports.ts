@@ -39,7 +39,7 @@ export function workedAround(facts: PairFacts, secure: boolean): Problem[] {
 }
 
 function isCarried(facts: PairFacts): boolean {
-  return worksInTunnel(facts) && !(facts.shared.hasPlain && isPlain(facts))
+  return worksInTunnel(facts) && !(facts.shared.hasPlain && (isPlain(facts) || facts.isBlockedInTunnel))
 }
 
 function hasLoweredMtu(facts: PairFacts): boolean {

@@ -18,16 +18,21 @@ export interface PairFacts {
   faults: readonly ProbeFault[] | null
   /** Null unless both have a tunnel that they use. */
   tunnel: TunnelPair | null
+  /** The tunnel works, but the VXLAN of unencrypted networks does not pass in it. */
+  isBlockedInTunnel: boolean
 }
 
 export const isPlain = ({ catalog, self, peer }: PairFacts) => !isTunnelled(catalog, { secure: false }, self, peer)
 export const worksInTunnel = ({ tunnel }: PairFacts) =>
   tunnel !== null && !["connecting", "none"].includes(tunnel.view.kind)
+export const usesTunnel = (facts: PairFacts) => !isPlain(facts) && worksInTunnel(facts)
 
 /** Where secure and plain networks of the pair take different paths, it is the worse one. */
 export function pathView(facts: PairFacts): PathView {
   const { self, peer, shared, faults, tunnel } = facts
   const none = { node: peer.name, kind: "none", via: null, endpoint: null } as const
+  if (shared.hasPlain && facts.isBlockedInTunnel && usesTunnel(facts))
+    return { ...none, why: tunnelFault(facts).message }
   const usesPlain = shared.hasPlain && isPlain(facts)
   const blocked = faults?.filter(({ code }) => code === "path_blocked") ?? []
   if (usesPlain && blocked.length > 0) return { ...none, why: faultsText(blocked) }
@@ -68,13 +73,23 @@ export function isAcrossNat({ self, peer, tunnel }: PairFacts): boolean {
 
 /** A fault that ovl works around is a warning, and says how. */
 export function pathProblems(facts: PairFacts): Problem[] {
-  const isCarried = !isPlain(facts) && worksInTunnel(facts)
+  const isCarried = usesTunnel(facts)
+  if (isCarried && facts.isBlockedInTunnel) return [tunnelFault(facts)]
   if (isCarried && isAcrossNat(facts)) return []
   return (facts.faults ?? []).map(({ code, message, hint }): Problem => {
     if (isCarried) return { code, message: `${message}; frames use WireGuard instead`, hint, level: "warning" }
     if (code === "path_mtu") return { code, message: message + narrowRemedy(facts), hint, level: "warning" }
     return { code, message, hint: hint + missingWireguard(facts), level: "error" }
   })
+}
+
+function tunnelFault({ self, peer }: PairFacts): Problem {
+  return {
+    code: "path_blocked",
+    level: "error",
+    message: `VXLAN between ${self.name} and ${peer.name} (UDP port ${VXLAN_PORT}) is blocked inside their WireGuard tunnel`,
+    hint: "a firewall rule on one of the two drops it on ovl-wg too; `ovl doctor` on both names the rule",
+  }
 }
 
 /** Infinite unless an end lists the plain path as narrow. */

@@ -70,6 +70,7 @@ beforeEach(() => {
         return { ...view, node: name, address, there: spoiled.shift() ?? outbound, back, mtu: full }
       }),
     largestInTunnel: async () => 1200,
+    passesInTunnel: async () => new Map(),
   }
   hasWireguard = true
   passes = true

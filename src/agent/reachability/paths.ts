@@ -6,8 +6,9 @@ import { findsPaths, isForwardedTo } from "../../model/paths.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 import { PathList, type PathListOptions } from "./path-list.ts"
 import { PathMonitor, type PathMonitorOptions } from "./path-monitor.ts"
-import { type PairFacts, pathProblems, pathView } from "./path-status.ts"
+import { usesTunnel, type PairFacts, pathProblems, pathView } from "./path-status.ts"
 import type { Prober } from "./prober.ts"
+import { TunnelledVxlan } from "./tunnelled-vxlan.ts"
 
 /** An attach waits this long for a verdict on plain VXLAN, and for the tunnel of both ends. */
 const SETTLE_WAIT_MS = 6_000
@@ -16,7 +17,7 @@ const WAIT_STEP_MS = 20
 export interface PathsOptions
   extends Omit<PathMonitorOptions, "onTurn" | "prober">,
     Omit<PathListOptions, "monitor" | "prober" | "tunnel"> {
-  prober: Pick<Prober, "probe" | "largestInTunnel">
+  prober: Pick<Prober, "probe" | "largestInTunnel" | "passesInTunnel">
   tunnel: Pick<TunnelManager, "hasWireguard" | "fullSize" | "pairs"> | undefined
 }
 
@@ -24,12 +25,21 @@ export class Paths {
   readonly #o: PathsOptions
   readonly #monitor: PathMonitor
   readonly #list: PathList
+  readonly #tunnelled: TunnelledVxlan
   #presenceVersion = 0
 
   constructor(options: PathsOptions) {
     this.#o = options
-    this.#monitor = new PathMonitor({ ...options, onTurn: () => void this.#list.update() })
+    this.#monitor = new PathMonitor({ ...options, onTurn: () => this.#afterTurn() })
     this.#list = new PathList({ ...options, monitor: this.#monitor })
+    this.#tunnelled = new TunnelledVxlan(options.prober, options.clock)
+  }
+
+  #afterTurn(): void {
+    void this.#list.update()
+    // Nodes that find no paths do not answer probes in the tunnel.
+    const pairs = findsPaths(this.#o.catalog) ? this.pairs() : []
+    void this.#tunnelled.check(pairs.filter((pair) => pair.shared.hasPlain && usesTunnel(pair)).map(({ peer }) => peer))
   }
 
   catalogSynced(): void {
@@ -98,7 +108,8 @@ export class Paths {
       const peer = catalog.nodes.get(id)
       if (!self || !peer) return []
       const shared = this.#monitor.shared().get(id) ?? { hasSecure: false, hasPlain: false }
-      return { catalog, self, peer, shared, faults: this.#monitor.faults(id), tunnel: tunnels?.get(id) ?? null }
+      const [faults, isBlockedInTunnel] = [this.#monitor.faults(id), this.#tunnelled.isBlocked(id)]
+      return { catalog, self, peer, shared, faults, tunnel: tunnels?.get(id) ?? null, isBlockedInTunnel }
     })
   }
 }

@@ -115,6 +115,17 @@ export class Prober {
     return this.#largest(attempt, known)
   }
 
+  /** By node id, whether small probes pass the tunnel. A silent node is left out unless its daemon takes part. Never rejects. */
+  async passesInTunnel(nodes: readonly NodeRecord[], withoutRound: ReadonlySet<string>): Promise<Map<string, boolean>> {
+    const round = randomHex(this.#o.random, 16)
+    const attempts = nodes.flatMap((node) =>
+      node.tunnel ? new ProbeAttempt({ ...node, address: node.tunnel.address }, round, PROBE_SMALL_BYTES + 1) : [],
+    )
+    await this.#run(round, attempts, withoutRound)
+    const known = attempts.filter(({ small, report }) => small || report !== null)
+    return new Map(known.map(({ node, small }) => [node.id, small]))
+  }
+
   /** Sends probes to the requester, then returns what was received from it. */
   async #joinRound(requesterId: string, round: string): Promise<ReceivedSizes> {
     const { clock, catalog } = this.#o
@@ -134,14 +145,8 @@ export class Prober {
     const fullFor = (node: NodeRecord) =>
       Math.max(PROBE_SMALL_BYTES + 1, Math.min(PROBE_PAYLOAD_MAX_BYTES, options.full ?? this.#fullSize(node)))
     const round = randomHex(this.#o.random, 16)
-    const attempts = nodes.map((node) => this.#begin(new ProbeAttempt(node, round, fullFor(node))))
-    await Promise.all(attempts.map((attempt) => this.#ask(attempt, PROBE_TRIES_MAX)))
-    const silent = attempts.filter(({ small, node }) => !small && !options.withoutRound?.has(node.id))
-    if (silent.length > 0) {
-      this.#rounds = this.#rounds.then(() => this.#requestProbes(round, silent))
-      await this.#rounds
-    }
-    for (const { key } of attempts) this.#attempts.delete(key)
+    const attempts = nodes.map((node) => new ProbeAttempt(node, round, fullFor(node)))
+    await this.#run(round, attempts, options.withoutRound)
     return Promise.all(
       attempts.map(async (attempt) => {
         const largest = options.largest ? await this.#largest(attempt, options.known?.(attempt.node.id)) : null
@@ -149,6 +154,17 @@ export class Prober {
         return attempt.view(received, largest, this.#socket.canReceive(attempt.node.address))
       }),
     )
+  }
+
+  /** Asks all nodes, and then the silent ones through the leader. */
+  async #run(round: string, attempts: readonly ProbeAttempt[], withoutRound?: ReadonlySet<string>): Promise<void> {
+    await Promise.all(attempts.map((attempt) => this.#ask(this.#begin(attempt), PROBE_TRIES_MAX)))
+    const silent = attempts.filter(({ small, node }) => !small && !withoutRound?.has(node.id))
+    if (silent.length > 0) {
+      this.#rounds = this.#rounds.then(() => this.#requestProbes(round, silent))
+      await this.#rounds
+    }
+    for (const { key } of attempts) this.#attempts.delete(key)
   }
 
   #begin(attempt: ProbeAttempt): ProbeAttempt {
