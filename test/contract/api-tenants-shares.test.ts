@@ -154,6 +154,8 @@ test("a monitor without a token and an administrator see the errors that the tok
   const far = { ...node.catalog.nodes.get(SELF)!, id: "f".repeat(64), name: peer }
   await node.waitForRevision((await store.transact({ operations: writeRecord("nodes", far) })).revision)
   expect([await healthWith({ peer }), await healthWith({ peer }, beta)]).toEqual([503, 200])
+  const { problems } = JSON.parse((await world.send("socket", { target: "/api/v1/status?tenant=beta" })).text)
+  expect(problems).toMatchObject([{ code: "path_blocked" }])
   expect([await healthWith({ tenant: "acme" }), await healthWith({ tenant: "acme" }, beta)]).toEqual([503, 200])
   expect(JSON.parse((await world.send("socket", { target: "/api/v1/status?tenant=beta" })).text).health).toBe(
     "degraded",
@@ -161,4 +163,8 @@ test("a monitor without a token and an administrator see the errors that the tok
   await world.limit(["acme"])
   await until(() => node.catalog.nodes.get(SELF)?.tenants !== undefined, "the node is limited")
   expect(await healthWith({ tenant: "acme" })).toBe(503)
+  // All paths of a limited node are its tenants', also one to another limited node.
+  const limitedFar = writeRecord("nodes", { ...far, tenants: ["acme"] })
+  await node.waitForRevision((await store.transact({ operations: limitedFar })).revision)
+  expect(await healthWith({ peer })).toBe(503)
 })

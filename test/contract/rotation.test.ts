@@ -60,6 +60,14 @@ test("a node that was left out can repeat its join until it has reported its new
   expect(await outcome(joinAgain())).toContain("not_member")
 })
 
+test("a node that was left out cannot return with a token that allows less than it may do", async () => {
+  await begin([h.otherNode])
+  for (const key of [OLD_KEY, OLD_KEY, NEW_KEY]) await confirm([SERVER_ID], key)
+  const { token } = await h.local.createToken({ tenants: ["default"] })
+  const request = await joinRequest(h.local, { nodeId: h.otherNode, version: VERSION, token })
+  expect(await outcome(h.local.join(request))).toMatch(/^forbidden token_role.*allows less than node swarm-02/)
+})
+
 test("a node that is a step ahead of the store confirms with its new key, but not in the first step", async () => {
   await begin([])
   const early = h.local.reportKey({ nodeId: h.otherNode, key: NEW_KEY, round: rotation()!.round })

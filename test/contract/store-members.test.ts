@@ -1,6 +1,7 @@
 /** Several members of the replicated store: elections, replication, crashes, membership changes, snapshots. */
-import { beforeEach, expect, test } from "bun:test"
+import { beforeEach, expect, spyOn, test } from "bun:test"
 import { OvlError } from "../../src/base/errors.ts"
+import { RAFT_TICK_MS } from "../../src/store/limits.ts"
 import type { Transaction } from "../../src/store/store.ts"
 import { idOf, type Member, Members } from "./store-members.ts"
 
@@ -229,4 +230,18 @@ test("a write that fails on one member's disk is not reported, and that member s
   expect([keys(second!), second!.replication.status().failure]).toEqual(["", failure])
   expect(await code(second!.store.barrier())).toBe("store_failed")
   expect(keys(first!)).toBe("a")
+})
+
+test("an idle follower ticks with its leader's heartbeats, and its timer does not wake it", async () => {
+  const [, follower] = await members.cluster(3)
+  await members.ticks(10)
+  const tick = spyOn(follower!.consensus.driver, "tick")
+  let byTimer = 0
+  for (let count = 0; count < 10; count++) {
+    const before = tick.mock.calls.length
+    members.clock.advance(RAFT_TICK_MS)
+    byTimer += tick.mock.calls.length - before
+    await members.settle()
+  }
+  expect([byTimer, tick.mock.calls.length]).toEqual([0, 10])
 })

@@ -105,6 +105,14 @@ test("a new member and target stay in the bridge before anything is translated t
   expect(before).toEqual(expect.arrayContaining(["member 10.65.10.2", "target 8081/tcp"]))
 })
 
+test("only members and targets that it lacks are written", () => {
+  setService("w2", 8080)
+  const change = spyOn(kernel.shortcut, "change")
+  setService("w1", 8080)
+  setService("w2", 8080)
+  expect(change.mock.calls).toEqual([[NS, {}, { members: ["10.65.10.2"], targets: [] }]])
+})
+
 test("a former target stays while conntrack has it, and so does one that came and went during the listing", async () => {
   setService("w2", 8080)
   setService("w2", 8081)

@@ -10,8 +10,8 @@ import { memberId } from "../../model/services/service.ts"
 const web = serviceRecord(1, RED, { select: "any" })
 const [own, far] = [endpointRecord(1, RED, NODE_1, "10.65.10.2/24"), endpointRecord(2, RED, NODE_2, "10.65.10.3/24")]
 
-/** The health of the member whose host lacks an endpoint of this node, in IPv4 and IPv6. */
-function healthOfOutdated(ownFailsIn?: Family): string[] {
+/** Neither node is alive in it. */
+function catalogOfBoth(): Catalog {
   const catalog = new Catalog()
   const nodes = [nodeRecord(NODE_1, "192.0.2.1"), nodeRecord(NODE_2, "192.0.2.2")]
   const changes: Change[] = [
@@ -20,6 +20,11 @@ function healthOfOutdated(ownFailsIn?: Family): string[] {
     ...[own, far].map((value): Change => ({ type: "endpoint", id: value.id, value })),
   ]
   catalog.apply({ revision: 1, snapshot: true, changes })
+  return catalog
+}
+
+/** The health of the member whose host lacks an endpoint of this node, in IPv4 and IPv6. */
+function healthOfOutdated(ownFailsIn?: Family): string[] {
   const findings: Findings = {
     ...NO_FINDINGS,
     verdictOf: (id) => ({
@@ -29,11 +34,23 @@ function healthOfOutdated(ownFailsIn?: Family): string[] {
     }),
     reachOf: ({ nodeId }) => (nodeId === NODE_2 ? "outdated" : undefined),
   }
-  const member = membersOf(catalog, web, findings).find(({ endpoint }) => endpoint.id === far.id)!
+  const member = membersOf(catalogOfBoth(), web, findings).find(({ endpoint }) => endpoint.id === far.id)!
   return [healthIn(member, 4), healthIn(member, 6)]
 }
 
 test("a member in doubt is left out only if others pass in each family", () => {
   expect(healthOfOutdated()).toEqual(["critical", "critical"])
   expect(healthOfOutdated(6)).toEqual(["passing", "passing"])
+})
+
+test("a member of a failed node whose host is not watched is left out as unchecked, not as silent", () => {
+  const catalog = catalogOfBoth()
+  const findings: Findings = {
+    ...NO_FINDINGS,
+    verdictOf: (id) => (id === memberId(web.id, own.id) ? { isPassing: true, output: "" } : undefined),
+  }
+  expect(membersOf(catalog, { ...web, check: "none" }, findings)).toMatchObject([
+    { health: "passing" },
+    { health: "critical", output: `not checked since node ${catalog.nameOf("nodes", NODE_2)} failed` },
+  ])
 })

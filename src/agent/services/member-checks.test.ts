@@ -38,6 +38,7 @@ function world(...first: Change[]) {
     hasNamespace: true,
     hasLeader: true,
     probes: 0,
+    findings: 0,
     output: "",
     calls: [] as boolean[][],
   }
@@ -55,7 +56,7 @@ function world(...first: Change[]) {
     ...{ nodeId: NODE_1, catalog, serviceTracker, clock, log: { debug() {} } as unknown as Log },
     ...{ cluster: { reportChecks }, checker: new Checker(clock), isAttaching: () => state.isAttaching },
     hasNamespace: () => state.hasNamespace,
-    onFinding: () => {},
+    onFinding: () => void state.findings++,
     probe: async () => {
       state.probes++
       return { isPassing: state.isPassing, output: state.output }
@@ -105,6 +106,18 @@ test("a failing member's new reasons are written, up to a bound that a changed c
   expect(await writesOfNewOutputs()).toBe(REASONS_MAX)
   change(service({ ...web, check: "http:/" }))
   expect(await writesOfNewOutputs()).toBe(REASONS_MAX)
+})
+
+test("a service is computed again for a new verdict, not for each probe or output", async () => {
+  const { state, pass } = world(service(web), endpoint(own), member(true))
+  await pass(INTERVAL_MS)
+  state.findings = 0
+  state.output = "200 OK"
+  await pass(3 * INTERVAL_MS)
+  expect(state.findings).toBe(0)
+  state.isPassing = false
+  await pass(3 * INTERVAL_MS)
+  expect(state.findings).toBe(1)
 })
 
 test("a start writes nothing for a member whose record is right", async () => {
