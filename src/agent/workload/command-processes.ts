@@ -106,7 +106,9 @@ export class CommandProcesses {
   /** Sends SIGTERM, then SIGKILL after the grace period. Resolves when the command has ended. */
   async stop(record: WorkloadRecord, graceMs: number): Promise<void> {
     const last = lastProcess(record)
-    if (last === null || !isAlive(record)) return
+    if (last === null) return
+    // After `crash`, the command may be gone before its supervisor has written the exit file.
+    if (!isAlive(record)) return void (await this.exit(record))
     // The supervisor still reads the last output after it has written the exit file.
     const hasEnded = () => readExit(this.#runDir, record) !== null || !isAlive(record)
     refreshCommand(this.#runDir, record)
