@@ -23,7 +23,8 @@ async function run(context: Context): Promise<Row[]> {
     const rounds: Pair[] = []
     for (let round = 0; round < ROUNDS; round++) rounds.push(await firstJoin(cluster, server, `n${round}`))
     const what = `a node's first attach to a network of ${grouped(NODES * ENDPOINTS_PER_NODE)} endpoints on ${NODES} simulated nodes`
-    return [pairedRow(what, "ms", "ovl on an empty network", rounds)]
+    const row = pairedRow(what, "ms", "ovl on an empty network", rounds)
+    return [{ ...row, reference: { ...row.reference!, isContext: true } }]
   })
 }
 
