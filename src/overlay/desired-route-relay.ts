@@ -1,5 +1,5 @@
 /** The state of a route's relay, and what it may reach of its own host. */
-import { bareIp, familyOf, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
+import { bareIp, familyOf, hostPrefix, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import type { Catalog } from "../model/catalog.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoint.ts"
 import { isHost, isRouteRelay } from "../model/endpoint-kind.ts"
@@ -25,7 +25,8 @@ export function desiredRouteRelay(catalog: Catalog, facts: RelayFacts): RouteRel
     return { ns: group.ns, families, translated: [...carried], refused, lan: null }
   }
   const lan = carried.length > 0 ? desiredLan(catalog, group.device, facts) : null
-  return { ns: group.ns, families, translated: lan?.hostRoutes.map(({ dst }) => dst) ?? [], refused: [], lan }
+  const translated = lan?.hostRoutes.map(({ dst }) => hostPrefix(dst)) ?? []
+  return { ns: group.ns, families, translated, refused: [], lan }
 }
 
 function desiredLan(catalog: Catalog, parent: string, facts: RelayFacts): LanState {

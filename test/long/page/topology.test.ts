@@ -139,7 +139,9 @@ describeUnless(
       await awaitWay("→ r1 → r2 → pc2")
       sh(command!)
       expect(faultsOfLab()).toEqual(set)
+      await box(/^r1-r2.*no carrier$/).waitFor()
       sh("ovl lab heal")
+      await box(/^r1-r2.*no carrier$/).waitFor({ state: "detached" })
     })
 
     test("a lost packet ends at the fault, whose remedy runs on the machine; the expectations are verified", async () => {
