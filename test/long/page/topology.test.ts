@@ -73,7 +73,7 @@ describeUnless(
     for (const end = performance.now() + 90_000; seen !== way && performance.now() < end; await Bun.sleep(500)) {
       const answered = page.waitForResponse("**/api/v1/trace")
       await button("Ping").click()
-      await (await answered).finished()
+      await answered
       await region("Steps").waitFor()
       seen = (await page.locator(".steps-there button").allTextContents()).join(" ")
     }
