@@ -127,11 +127,11 @@ export function trustContract(transport: string, makeHarness: () => Promise<Tran
       member = false
       await attempt(0)
       await until(() => lines.length >= 3)
-      expect(lines.map((line) => /peer connection refused peer=swarm-02 .*(member|recovery)/.exec(line)?.[1])).toEqual([
-        "member",
-        "recovery",
-        "member",
-      ])
+      expect(
+        lines.map(
+          (line) => /peer connection refused peer=swarm-02 .*(no longer in the cluster|recovery)/.exec(line)?.[1],
+        ),
+      ).toEqual(["no longer in the cluster", "recovery", "no longer in the cluster"])
     })
 
     test("a removed node is refused at connect", async () => {
