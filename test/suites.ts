@@ -66,8 +66,8 @@ export const SUITES: readonly Suite[] = [
         "test/netns",
         `anti-spoof attach-anything attach-together crash-reboot delete-links dns-listener dns-resolvers egress
         egress-uplinks firewall host lab-routers lab-test-listeners linux mounts netlink network-ipv6
-        network-multicast overlapping-requests overlay owned-table port-map source-filter tracking-rules
-        tunnel-filter`,
+        network-multicast overlapping-requests overlay owned-table port-map shortcut-sweep source-filter
+        tracking-rules tunnel-filter`,
       ),
       ...named(
         "test/e2e",
@@ -143,10 +143,10 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: "everything",
-    about: "labs/everything.yaml with Docker, Podman, containerd and QEMU",
+    about: "labs/everything.yaml with Docker, Podman, containerd and QEMU; the manual's virtual machine",
     level: "long",
     needsRoot: true,
-    files: ["test/e2e/everything"],
+    files: named("test/e2e", "everything guest-page"),
     prepare: [`node_modules/.bin/bun -e 'import { guestKernel } from "./test/vm/kernel.ts"; guestKernel()'`],
   },
   {
@@ -332,6 +332,7 @@ export const PROOFS: readonly Proof[] = [
   { name: "chaos-five", make: ["chaos", "ARGS=--servers 5"] },
   { name: "chaos-mixed", make: ["chaos", "ARGS=--mixed"] },
   { name: "chaos-etcd", make: ["chaos", "ARGS=--etcd"] },
+  { name: "chaos-busy", make: ["chaos", "ARGS=--busy 8 --calm 600"] },
   { name: "powercut", make: ["powercut", "ARGS=--images 1000"] },
   { name: "chores", make: ["chores", "ARGS=--seeds 3"] },
   { name: "chores-etcd", make: ["chores", "ARGS=--etcd"] },

@@ -1,5 +1,5 @@
 /**
- * `ovl trace` of real breaks between two hosts. Each must be named, and its hint must mend it. docs/guide/trace.md has the table of
+ * `ovl trace` of real breaks between two hosts. Each must be named, and its hint must mend it. docs/reference/trace.md has the table of
  * what it says; with OVL_WRITE_DOCS=1 this test writes it.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
@@ -12,7 +12,7 @@ import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { type Break, OWN_OBJECTS, SURROUNDINGS } from "../support/trace-breaks.ts"
 
-const PAGE = join(import.meta.dir, "../../docs/guide/trace.md")
+const PAGE = join(import.meta.dir, "../../docs/reference/trace.md")
 const TABLE = /(?<=\| break \|.*\n\| --- .*\n)(?:\|.*\n)*/
 const NO_REPAIRS = { env: { OVL_REPAIRS: "off" }, extra: ["--no-fallback"] }
 const MENDED_TIMEOUT_MS = 30_000
@@ -164,6 +164,11 @@ describeAsRoot("two hosts that do not repair", () => {
     )
   })
 
+  test("the lack of a publisher is not mentioned if a program of the host answers", async () => {
+    const { ok, hops } = await trace({ to: two.address, port: 9090 })
+    expect([ok, hops.at(-1)!.detail]).toEqual([true, expect.not.stringContaining("publishes")])
+  })
+
   test("a service's published port is followed to the member, or to the reason why not", async () => {
     const ports = "--port 80 --port 82 --port 7/udp --port 9/udp -p 8000:80 -p 8002:82 -p 8007:7/udp -p 8009:9/udp"
     // n2 has a program on port 9090.
@@ -248,7 +253,7 @@ describeAsRoot("two hosts that do not repair", () => {
     rows.push(masked(`| ${what} | ${traced} | ${hop}, \`${said.code}\` | ${said.detail} | \`${said.hint}\` |\n`))
   })
 
-  test("docs/guide/trace.md has what was said, and no table of a trace is left", async () => {
+  test("docs/reference/trace.md has what was said, and no table of a trace is left", async () => {
     const table = rows.join("")
     if (process.env.OVL_WRITE_DOCS === "1")
       writeFileSync(

@@ -10,6 +10,9 @@ export interface Mask {
 
 export const MASKS: readonly Mask[] = [
   { name: "time", pattern: /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z/g },
+  // In the lines of `ovl capture`.
+  { name: "clock", pattern: /^\d\d:\d\d:\d\d\.\d{6}/gm },
+  { name: "echo", pattern: /(?<=\becho request id )\d+/g },
   { name: "login", pattern: /(?<=#login=)[\w-]+/g },
   { name: "handle", pattern: /(?<=\bhandle )\d+/g },
   // Ids of networks and clusters, and names of hidden namespaces, which contain them.
@@ -22,7 +25,7 @@ export const MASKS: readonly Mask[] = [
   { name: "daemon", pattern: /(?<=^[\w-]+ +[\w-]+ +)\d+$/gm },
   { name: "raft", pattern: /(?<=\b(?:term|index) )\d+/g },
   // Either of the two remaining servers may be elected.
-  { name: "leader", pattern: /\bn[23](?= is the leader)/g },
+  { name: "leader", pattern: /\b(?:n|host-)[23](?= is the leader)/g },
 ]
 
 /** Column widths depend on the content: several spaces count as two, except before a caret. */
@@ -35,4 +38,17 @@ export function masked(text: string): string {
     .split("\n")
     .map((line) => line.trimEnd().replace(COLUMN_GAP, "  "))
     .join("\n")
+}
+
+const EXIT_LINE = /^\(exit \d+\)$/
+
+/** Whether a page shows this output, but for masked parts and for those that it leaves out by `...`. An exit status is never left out. */
+export function isAsShown(shown: readonly string[], actual: readonly string[]): boolean {
+  const exitOf = (lines: readonly string[]) => lines.findLast((line) => EXIT_LINE.test(line))
+  const linesOf = (lines: readonly string[]) => masked(lines.join("\n").trimEnd()).split("\n")
+  const pattern = linesOf(shown).map((line) => {
+    if (line === "...") return "(?:.*\n)*"
+    return line.endsWith(" ...") ? `${RegExp.escape(line.slice(0, -3).trimEnd())}.*\n` : `${RegExp.escape(line)}\n`
+  })
+  return exitOf(shown) === exitOf(actual) && new RegExp(`^${pattern.join("")}$`).test(`${linesOf(actual).join("\n")}\n`)
 }

@@ -46,19 +46,19 @@ async function measuresOf(viewer: Viewer, source: Health): Promise<Measure[]> {
     gauge("ovl_networks", "Networks of the cluster", catalog.networks.size),
     gauge(
       "ovl_endpoints",
-      "Endpoints in this node's catalog: on a server all, on a client those of its networks",
+      "Endpoints in this node's copy of the cluster state: on a server all, on a client those of its networks",
       catalog.endpoints.size,
     ),
     gauge("ovl_local_endpoints", "Endpoints of this node", catalog.endpointsOfNode(node.id).length),
     byLabel("ovl_nodes", "Nodes of the cluster, by state", "state", nodesByState(node)),
-    gauge("ovl_catalog_revision", "Revision of this node's catalog", catalog.revision),
+    gauge("ovl_catalog_revision", "Revision of this node's copy of the cluster state", catalog.revision),
     ...(store ? [gauge("ovl_store_revision", "The store's last durable revision", store.revision)] : []),
     gauge("ovl_kernel_in_sync", "1 when the kernel matches the desired state", kernel.inSync ? 1 : 0),
     counter("ovl_kernel_repairs_total", "Kernel objects repaired", kernel.repairs),
     ...(kernel.reconcileCpuMs === null
       ? []
       : [seconds("ovl_kernel_reconcile_cpu_seconds", RECONCILE_HELP, kernel.reconcileCpuMs)]),
-    gauge("ovl_services", "NodeApi in the cluster.", catalog.records("services").size),
+    gauge("ovl_services", "Services of the cluster", catalog.records("services").size),
     ...ofComponents,
   ].filter(({ values }) => values.length > 0)
 }

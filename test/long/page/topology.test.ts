@@ -73,7 +73,7 @@ describeUnless(
     for (const end = performance.now() + 90_000; seen !== way && performance.now() < end; await Bun.sleep(500)) {
       const answered = page.waitForResponse("**/api/v1/trace")
       await button("Ping").click()
-      await (await answered).finished()
+      await answered
       await region("Steps").waitFor()
       seen = (await page.locator(".steps-there button").allTextContents()).join(" ")
     }
@@ -139,7 +139,9 @@ describeUnless(
       await awaitWay("→ r1 → r2 → pc2")
       sh(command!)
       expect(faultsOfLab()).toEqual(set)
+      await box(/^r1-r2.*no carrier$/).waitFor()
       sh("ovl lab heal")
+      await box(/^r1-r2.*no carrier$/).waitFor({ state: "detached" })
     })
 
     test("a lost packet ends at the fault, whose remedy runs on the machine; the expectations are verified", async () => {
