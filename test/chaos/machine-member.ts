@@ -67,7 +67,8 @@ export class MachineMember implements Member {
   async start(): Promise<void> {
     if (this.running) return
     this.#endRun()
-    this.#process = this.machine.start(this.command)
+    // In a session of its own, as under systemd. The scheduler would otherwise give all daemons and clients one share together.
+    this.#process = this.machine.start(["setsid", ...this.command])
     await until(() => this.#process?.pid != null || !this.running, `${this.name} starts`, END_TIMEOUT_MS)
   }
 
