@@ -19,8 +19,8 @@ export async function watchCalm(cluster: OvlCluster, seconds: number, say: (line
   const elections = (await highestTerm(cluster)) - before
   const violations = elections > 0 ? [`the term rose by ${elections} without a fault`] : []
   for (const node of cluster.httpNodes) {
-    if ((await node.ovl("events")).includes("node_failed"))
-      violations.push(`${node.name} saw a node fail without a fault`)
+    // From the log: under load, the history of events holds only the last moments.
+    if (node.log.includes("event=node_failed")) violations.push(`${node.name} saw a node fail without a fault`)
     const longest = /^ovl_event_loop_delay_max_seconds (\S+)/m.exec(await get(node, "/metrics"))?.[1]
     say(`${node.name}: longest delay of the event loop: ${Math.round(Number(longest) * 1_000)} ms`)
   }
