@@ -3,7 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import { waitForNodes } from "./start-nodes.ts"
 
-/** The statuses that each node answers in turn: its index, with `*` for the leader and `-` if it knows no leader. */
+/** The statuses that each node answers in turn: its index, with `*` for the leader, `?` for a learner, `-` without a leader. */
 function nodes(answers: Record<string, string[]>) {
   const asked: string[] = []
   const clients = new Map(
@@ -14,7 +14,7 @@ function nodes(answers: Record<string, string[]>) {
         asked.push(`${name} ${text}`)
         if (text === "down") throw new OvlError("no_daemon", "no daemon")
         const cluster = { index: Number.parseInt(text, 10), leader: text.endsWith("-") ? null : "n1" }
-        return { node: { leader: text.endsWith("*") }, cluster }
+        return { node: { role: "server", voter: !text.includes("?"), leader: text.endsWith("*") }, cluster }
       }
       return [name, { status } as unknown as Client] as const
     }),
@@ -30,10 +30,18 @@ test("waits until a node that was down has reached the leader's first index", as
   expect(asked).toEqual(["n1 7-", "n2 down", "n1 9*", "n2 5-", "n1 12*", "n2 8", "n1 12*", "n2 9"])
 })
 
+test("waits until a new server votes, and the others know that", async () => {
+  const { clients, asked } = nodes({ n1: ["7*", "9*"], n2: ["7?", "9"], n3: ["7", "8", "9"] })
+  await waitForNodes("mine", clients, { pollMs: 0 })
+  expect(asked.filter((answer) => answer.startsWith("n3"))).toEqual(["n3 7", "n3 8", "n3 9"])
+})
+
 test("the error names the node that is behind, and why", async () => {
   const late = (answers: Record<string, string[]>) => waitForNodes("mine", nodes(answers).clients, AT_ONCE)
   const outcome = async (answers: Record<string, string[]>) => late(answers).catch((error) => error.message)
   expect(await outcome({ n1: ["9*"], n2: ["8"] })).toBe("lab mine: node n2 is not ready: at index 8 of 9")
   expect(await outcome({ n1: ["9-"], n2: ["8-"] })).toBe("lab mine: node n1 is not ready: no leader known")
+  expect(await outcome({ n1: ["9*"], n2: ["9?"] })).toBe("lab mine: node n2 is not ready: no vote yet")
+  expect(await outcome({ n1: ["9-"], n2: ["9?-"] })).toBe("lab mine: node n1 is not ready: no leader known")
   expect(await outcome({ n1: ["9*"], n2: ["down"] })).toBe("lab mine: node n2 is not ready: no daemon")
 })

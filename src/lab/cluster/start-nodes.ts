@@ -158,9 +158,9 @@ function isMember(members: readonly NodeView[], { name }: LabHost): boolean {
 // Waits until the nodes whose daemons have just started have the current state of the cluster.
 
 /**
- * Resolves when every node answers, knows the leader, and has reached the index that the leader had at the first answer.
- * Before that, a restarted server still lists the networks of its old state. All nodes must be connected. Errors:
- * lab_not_ready.
+ * Resolves when every node answers, every server votes, and every node knows the leader and has reached the index that the
+ * leader had then. Before that, a restarted server still lists the networks of its old state, and a new lab does not survive
+ * the loss of its first server. All nodes must be connected. Errors: lab_not_ready.
  */
 export function waitForNodes(lab: string, clients: Clients, timing: Timing = {}): Promise<void> {
   let wanted: number | null = null
@@ -168,6 +168,8 @@ export function waitForNodes(lab: string, clients: Clients, timing: Timing = {})
     const seen = await Promise.all(
       [...clients].map(async ([host, client]) => ({ host, view: await answerOrWhy(client.status()) })),
     )
+    const learner = seen.find(({ view }) => isLearner(view))
+    if (learner) return { host: learner.host, why: "no vote yet" }
     wanted ??= indexOfLeader(seen.map(({ view }) => view))
     return seen.map(({ host, view }) => ({ host, why: whyBehind(view, wanted) })).find(({ why }) => why !== null)
   })
@@ -189,6 +191,11 @@ export async function waitUntilReady(
       })
     await Bun.sleep(pollMs)
   }
+}
+
+/** Without a leader, the lack of one is the cause to report. */
+function isLearner(view: StatusView | string): boolean {
+  return typeof view !== "string" && view.cluster.leader !== null && view.node.role === "server" && !view.node.voter
 }
 
 function indexOfLeader(views: readonly (StatusView | string)[]): number | null {
