@@ -128,7 +128,8 @@ export class TestNode {
 
   async launch(args: string[], options: Pick<StartOptions, "env"> = {}): Promise<void> {
     await this.stop("SIGKILL")
-    this.daemon = this.machine.start([...this.program, ...args], options)
+    // In a session of its own, as under systemd. The scheduler would otherwise give all daemons and the test one share together.
+    this.daemon = this.machine.start(["setsid", ...this.program, ...args], options)
     await this.daemon.waitForOutput("is ready")
   }
 
