@@ -103,10 +103,11 @@ export async function walk(plan: readonly Step[], options: WalkOptions): Promise
         step === plan.at(-1) ? options.lastPatienceMs : undefined,
         options.watch,
       )
+      const tookMs = performance.now() - started
+      options.delays?.read(site, step)
       if (verdict.models.length === 0) return failed(verdict.problems)
       models = verdict.models
-      options.onStep?.(step, performance.now() - started)
-      options.delays?.read(site, step)
+      options.onStep?.(step, tookMs)
     }
     const problems = before === null ? [] : await problemsOf(() => leftovers(site, before, steps))
     return problems.length > 0 ? failed(problems, true) : { steps, failure: null }
