@@ -103,7 +103,7 @@ export const SUITES: readonly Suite[] = [
         `access authority backup bad-input capture client cni cni-default cni-runtimes docker docker-images
         docker-networks doctor down egress etcd failing-programs first-day health-checks jumbo-frames membership nat
         neighbours node-routes odd-hosts outside-rules overlay page paths ping podman probe restart routers routes
-        secure segments servers servers-recover service service-health shortcut spare-supervisor stale subnets
+        secure segments servers servers-recover service service-health shortcut slow-disk spare-supervisor stale subnets
         takeover trace underlay untracked vtep6 vxlan-taken wireguard without-iptables workload-files
         workload-limits`,
       ),

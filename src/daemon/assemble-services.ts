@@ -69,7 +69,7 @@ export function assembleServiceHealth(context: AgentContext, parts: Parts) {
     random,
     send,
     canReceive,
-    file: stateFiles.open(STATE_FILES.silentHosts, z.array(z.string())),
+    openFile: (content) => stateFiles.open(STATE_FILES.silentHosts, z.array(z.string()), { content }),
     transits: () => dataplane.transits,
     hasServer: () => contact.isCatalogCurrent,
     // The socket of the prober has logged why one cannot be opened.

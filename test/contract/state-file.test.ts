@@ -2,14 +2,17 @@ import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
 import * as fs from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { setImmediate as nextTurn } from "node:timers/promises"
 import * as z from "zod"
 import { DAMAGES, removalIn } from "../support/damage.ts"
+import { until } from "../support/wait.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { ManualClock } from "../../src/base/manual-clock.ts"
 import { STATE_FILES, type StateFileKind } from "../../src/agent/host/data-files.ts"
-import { StateFiles } from "../../src/agent/host/state-file.ts"
+import { type StateFile, StateFiles } from "../../src/agent/host/state-file.ts"
 
 const schema = z.object({ ids: z.array(z.string()) })
+type Ids = z.infer<typeof schema>
 
 let dir: string
 let path: string
@@ -42,7 +45,7 @@ test("a value outlasts a restart, for root only, and null removes the file", () 
   expect(names()).toEqual([])
 })
 
-test("changes are written together, the last ones at the close, and none after it", () => {
+test("changes are written together, the last ones at the close, and none after it", async () => {
   const ids: string[] = []
   const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids }) })
   const add = (id: string) => {
@@ -53,12 +56,46 @@ test("changes are written together, the last ones at the close, and none after i
   add("a")
   expect(names()).toEqual([])
   add("b")
+  await until(() => !file.isChanged, "the file is written")
   expect(start().loaded).toEqual({ ids: ["a", "b"] })
   add("c")
   file.close()
   add("d")
   file.flush()
   expect(start().loaded).toEqual({ ids: ["a", "b", "c"] })
+})
+
+test.each([
+  ["save", (file: StateFile<Ids>) => file.save({ ids: ["new"] }), ["withdrawn.json"], { ids: ["new"] }],
+  ["remove", (file: StateFile<Ids>) => file.remove(), [], null],
+])("a write in the background never undoes a later %s, at whichever of its steps", async (_, change, left, value) => {
+  const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: ["old"] }) })
+  for (let turns = 0, isDone = false; !isDone; turns++) {
+    file.changed()
+    const write = file.flushInBackground().then(() => (isDone = true))
+    for (let turn = 0; turn < turns && !isDone; turn++) await nextTurn()
+    const hadEnded: boolean = isDone
+    change(file)
+    await write
+    expect([names(), start().loaded]).toEqual([left, value])
+    isDone = hadEnded
+  }
+})
+
+test("a change during a write in the background is still to be written, and so is one whose write fails", async () => {
+  const ids = ["a"]
+  const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids }) })
+  file.changed()
+  const write = file.flushInBackground()
+  ids.push("b")
+  file.changed()
+  await write
+  expect([start().loaded, file.isChanged]).toEqual([{ ids: ["a"] }, true])
+  fs.symlinkSync("/dev/full", `${path}.next`)
+  await file.flushInBackground()
+  expect([start().loaded, file.isChanged]).toEqual([{ ids: ["a"] }, true])
+  await file.flushInBackground()
+  expect([start().loaded, file.isChanged, names()]).toEqual([{ ids: ["a", "b"] }, false, ["withdrawn.json"]])
 })
 
 test.each(Object.keys(DAMAGES))("%s: damaged after restarts and writes, until the hint is followed", (damage) => {

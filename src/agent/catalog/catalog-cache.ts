@@ -3,9 +3,7 @@
  * header line and the catalog; a damaged file is kept aside.
  */
 import { createHash, type Hash } from "node:crypto"
-import { renameSync, rmSync, statSync } from "node:fs"
-import { type FileHandle, open } from "node:fs/promises"
-import { dirname } from "node:path"
+import { statSync } from "node:fs"
 import * as z from "zod"
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
@@ -16,6 +14,7 @@ import { type Change, featureOf } from "../../model/catalog.ts"
 import { logPositionSchema } from "../../model/log-position.ts"
 import type { AgentContext } from "../components.ts"
 import { writeFileAtomic } from "../host/atomic-files.ts"
+import { BackgroundFile } from "../host/background-file.ts"
 import { statsOf } from "../host/damaged-files.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import { readRegularFile, type StateFiles } from "../host/state-file.ts"
@@ -46,6 +45,7 @@ export interface CatalogCacheOptions extends Pick<AgentContext, "nodeId" | "clus
 export class CatalogCache {
   readonly #options: CatalogCacheOptions
   readonly #path: string
+  readonly #file: BackgroundFile
   readonly #read: () => CatalogSnapshot | null
   readonly #timer: Timer
   #pauseMs = CATALOG_CACHE_PAUSE_MS
@@ -59,6 +59,7 @@ export class CatalogCache {
   constructor(options: CatalogCacheOptions, read: () => CatalogSnapshot | null) {
     this.#options = options
     this.#path = options.stateFiles.pathOf(STATE_FILES.catalog)
+    this.#file = new BackgroundFile(this.#path)
     this.#timer = new Timer(options.clock, () => this.#startWrite())
     this.#read = read
   }
@@ -101,7 +102,10 @@ export class CatalogCache {
     this.#timer.close()
     try {
       const file = this.#stale ? runBlocking(this.#serialise()) : null
-      if (file !== null) writeFileAtomic(this.#path, file, 0o600)
+      if (file !== null) {
+        this.#file.cancel()
+        writeFileAtomic(this.#path, file, 0o600)
+      }
     } catch (error) {
       this.#logFailure(error)
     }
@@ -121,34 +125,13 @@ export class CatalogCache {
     this.#stale = false
     try {
       const file = await runInBackground(this.#serialise())
-      if (file !== null) await this.#replace(file)
+      const hasCloseWritten = this.#timer.isClosed && this.#stale
+      if (file !== null && !hasCloseWritten) await this.#file.replace(file)
       this.#failure = null
     } catch (error) {
       this.#stale = true
       this.#logFailure(error)
     }
-  }
-
-  /**
-   * Writes a temporary file, syncs and renames it, and syncs the directory: a reader finds the old file or the new one.
-   */
-  async #replace(contents: Buffer): Promise<void> {
-    const path = this.#path
-    // Always the same name, so that killed daemons do not leave a file each.
-    const temporaryPath = `${path}.next`
-    try {
-      await withFile(temporaryPath, "w", async (file) => {
-        await file.writeFile(contents)
-        await file.sync()
-      })
-      // Synchronous, so that `close` cannot write a newer file between this check and the rename.
-      if (this.#timer.isClosed && this.#stale) return rmSync(temporaryPath)
-      renameSync(temporaryPath, path)
-    } catch (error) {
-      rmSync(temporaryPath, { force: true })
-      throw error
-    }
-    await withFile(dirname(path), "r", (dir) => dir.sync())
   }
 
   /** The file for the catalog as it is now; null without one. */
@@ -212,13 +195,4 @@ function parse(text: string, self: { clusterId: string; nodeId: string }): Catal
 
 function checksum(text: string): string {
   return createHash("sha256").update(text).digest("hex")
-}
-
-async function withFile(path: string, flags: string, use: (file: FileHandle) => Promise<void>): Promise<void> {
-  const file = await open(path, flags, 0o600)
-  try {
-    await use(file)
-  } finally {
-    await file.close()
-  }
 }

@@ -178,7 +178,7 @@ export class NetworkRecorder {
     })
     await forEachInSlices(history.trim(readAt), () => {})
     // Only this reading can tell that the table is new.
-    if (isNew) this.#file.flush()
+    if (isNew) await this.#file.flushInBackground()
     const unwanted = (set: KernelFlow[]) =>
       set.length > CROWDED_FLOWS ? set : set.filter(({ ageMs }) => ageMs > IDLE_MS)
     // They stay counted, and the next reading tries again.
@@ -202,7 +202,7 @@ export class NetworkRecorder {
     if (flows.length === 0) return
     await takeTurn()
     // The file first, so that a daemon that is killed loses nothing.
-    this.#file.flush()
+    await this.#file.flushInBackground()
     while (flows.length > 0) {
       await takeTurn()
       // A later reading still has the counters of these elements.
@@ -229,7 +229,7 @@ export class NetworkRecorder {
   /** Reads the kernel, and writes the file if that has changed. */
   async flush(): Promise<void> {
     await this.read()
-    this.#file.flush()
+    await this.#file.flushInBackground()
   }
 
   async close(): Promise<void> {

@@ -8,6 +8,7 @@ import { type Log, silentLog } from "../../base/log.ts"
 import { isErrno } from "../../linux/errno.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { writeFileAtomic } from "./atomic-files.ts"
+import { BackgroundFile } from "./background-file.ts"
 import { DamagedFiles, statsOf } from "./damaged-files.ts"
 import { originalName, STATE_FILES, type StateFileKind } from "./data-files.ts"
 
@@ -54,7 +55,7 @@ export class StateFiles {
       entries = this.read(folder, kind, () => readdirSync(folder)) ?? []
     }
     const isUnfinished = (name: string) => name.endsWith(".new")
-    // Writes are synchronous, so these are left from a daemon that was killed.
+    // These writes are synchronous, so their files are left from a daemon that was killed.
     if (this.isDaemon) for (const name of entries.filter(isUnfinished)) rmSync(join(folder, name), { recursive: true })
     return [...new Set(entries.filter((name) => !isUnfinished(name)).map(originalName))]
   }
@@ -83,7 +84,10 @@ export interface StateFileOptions<T> {
 export class StateFile<T> {
   readonly path: string
   readonly #timer: Timer
-  #isChanged = false
+  readonly #background: BackgroundFile
+  /** The calls of `changed`, and how many of them the file has. */
+  #changes = 0
+  #savedChanges = 0
 
   constructor(
     private readonly files: StateFiles,
@@ -92,7 +96,8 @@ export class StateFile<T> {
     private readonly options: StateFileOptions<T>,
   ) {
     this.path = options.path ?? files.pathOf(kind)
-    this.#timer = new Timer(files.clock, () => this.flush())
+    this.#timer = new Timer(files.clock, () => void this.flushInBackground())
+    this.#background = new BackgroundFile(this.path, !kind.isVolatile)
   }
 
   /**
@@ -104,7 +109,7 @@ export class StateFile<T> {
   }
 
   get isChanged(): boolean {
-    return this.#isChanged
+    return this.#changes > this.#savedChanges
   }
 
   get isClosed(): boolean {
@@ -129,16 +134,21 @@ export class StateFile<T> {
 
   /** On disk when it returns. Null removes the file, but no damaged copy. Throws the system's error. */
   save(value: T | null = this.options.content!()): void {
-    const { files, kind, path } = this
+    this.#background.cancel()
+    this.#prepare(value)
+    if (value === null) rmSync(this.path, { force: true })
+    else writeFileAtomic(this.path, this.#textOf(value), 0o600, { durable: !this.kind.isVolatile })
+    this.#savedChanges = this.#changes
+  }
+
+  #prepare(value: T | null): void {
     this.#timer.cancel()
-    files.damaged.moveAside(path)
-    if (value === null) rmSync(path, { force: true })
-    else {
-      if (kind.isFolder) mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
-      const text = JSON.stringify(value) + (kind.endsWithNewline ? "\n" : "")
-      writeFileAtomic(path, text, 0o600, { durable: !kind.isVolatile })
-    }
-    this.#isChanged = false
+    this.files.damaged.moveAside(this.path)
+    if (value !== null && this.kind.isFolder) mkdirSync(dirname(this.path), { recursive: true, mode: 0o700 })
+  }
+
+  #textOf(value: T): string {
+    return JSON.stringify(value) + (this.kind.endsWithNewline ? "\n" : "")
   }
 
   /** As `save`, but a failure is logged. */
@@ -146,16 +156,20 @@ export class StateFile<T> {
     try {
       this.save(value)
     } catch (error) {
-      this.files.log.warn("cannot save a state file", { path: this.path, why: messageOf(error) })
+      this.#logFailure(error)
     }
+  }
+
+  #logFailure(error: unknown): void {
+    this.files.log.warn("cannot save a state file", { path: this.path, why: messageOf(error) })
   }
 
   /** Marks the content for the next `flush`. */
   changed(): void {
-    this.#isChanged = true
+    this.#changes++
   }
 
-  /** Changes within `delayMs` are written together, as a write waits for the disk. */
+  /** Changes within `delayMs` are written together, in the background. */
   saveSoon(delayMs: number): void {
     this.changed()
     this.#timer.setUnlessPending(delayMs)
@@ -163,7 +177,22 @@ export class StateFile<T> {
 
   /** Writes the content if it has changed. A failure is logged, and the next call tries again. */
   flush(): void {
-    if (this.#isChanged && !this.isClosed) this.trySave()
+    if (this.isChanged && !this.isClosed) this.trySave()
+  }
+
+  /** As `flush`, but the event loop waits for the disk only if the file is removed. */
+  async flushInBackground(): Promise<void> {
+    if (!this.isChanged || this.isClosed) return
+    const changes = this.#changes
+    try {
+      const value = this.options.content!()
+      if (value === null) return this.save(null)
+      this.#prepare(value)
+      if (await this.#background.replace(this.#textOf(value)))
+        this.#savedChanges = Math.max(this.#savedChanges, changes)
+    } catch (error) {
+      this.#logFailure(error)
+    }
   }
 
   /** Writes the last changes. Only `save` writes afterwards. */
@@ -174,9 +203,10 @@ export class StateFile<T> {
 
   /** Call when what the file describes has ended: removes it with its damaged copies. Throws the system's error. */
   remove(): void {
+    this.#background.cancel()
     this.files.damaged.remove(this.path)
-    rmSync(this.path, { recursive: true, force: true })
-    this.#isChanged = false
+    for (const path of [this.path, `${this.path}.next`]) rmSync(path, { recursive: true, force: true })
+    this.#savedChanges = this.#changes
   }
 }
 

@@ -37,7 +37,11 @@ function world(count: number, saved: string[] | null = null, services = [web]) {
     ...{ nodeId: NODE_1, catalog, serviceTracker, clock, transits: () => [], onFinding: () => {} },
     random: { bytes: (length: number) => new Uint8Array(length).fill(7) },
     hasServer: () => state.hasServer,
-    file: { load: () => saved, trySave: (ids) => void Object.assign(state, { saved: ids }) },
+    openFile: (content) => ({
+      load: () => saved,
+      saveSoon: () => void Object.assign(state, { saved: content() }),
+      close() {},
+    }),
     canReceive: () => true,
     capture: () => ({ close() {} }),
     send(_, payload) {
@@ -148,12 +152,12 @@ test("a host that was silent stays so after a restart, until it answers", () => 
   expect(reach()).toBe("nothing")
   state.runs = true
   pass(SECOND_MS)
-  expect([reach(), state.saved]).toEqual(["daemon", null])
+  expect([reach(), state.saved]).toEqual(["daemon", []])
 })
 
 test("a silent host is forgotten by a daemon that has no service", () => {
   const { state, reach } = world(1, [NODE_2], [])
-  expect([reach(), state.saved]).toEqual([undefined, null])
+  expect([reach(), state.saved]).toEqual([undefined, []])
 })
 
 test("members whose MACs differ in the first byte are told apart", () => {

@@ -22,12 +22,14 @@ const NAMED_MAX = 5
 /** While so many hosts all answer, they are asked in one turn, and the turns between two probes are left out. */
 const ASKED_TOGETHER_MAX = 16
 
+type SilentHostsFile = Pick<StateFile<string[]>, "load" | "saveSoon" | "close">
+
 export interface PeerWatchOptions
   extends Pick<AgentContext, "nodeId" | "catalog" | "serviceTracker" | "clock" | "random"> {
   transits: () => readonly TransitState[]
   hasServer: () => boolean
-  /** The ids of the nodes that are silent, for the next daemon. */
-  file: Pick<StateFile<string[]>, "load" | "trySave">
+  /** The file has the ids of the nodes that are silent, for the next daemon. */
+  openFile: (content: () => string[]) => SilentHostsFile
   /** False if answers from this VTEP cannot be received, so that silence says nothing. */
   canReceive: (vtep: string) => boolean
   /** To a VTEP; by default to the port of probes. Never throws. */
@@ -44,6 +46,7 @@ export interface PeerWatchOptions
 export class PeerWatch implements Component {
   readonly #o: PeerWatchOptions
   readonly #timer: Timer
+  readonly #file: SilentHostsFile
   /** By the key of the path. */
   #peers = new Map<string, PeerState>()
   #byRound = new Map<string, PeerState>()
@@ -67,7 +70,8 @@ export class PeerWatch implements Component {
   constructor(options: PeerWatchOptions) {
     this.#o = options
     this.#timer = new Timer(options.clock, () => this.#turn())
-    this.#silentIds = new Set(options.file.load())
+    this.#file = options.openFile(() => [...this.#silentIds])
+    this.#silentIds = new Set(this.#file.load())
   }
 
   reachOf({ nodeId, networkId }: EndpointRecord): Reach | undefined {
@@ -107,6 +111,7 @@ export class PeerWatch implements Component {
 
   close(): void {
     this.#timer.close()
+    this.#file.close()
     this.#closeCaptures()
   }
 
@@ -145,7 +150,7 @@ export class PeerWatch implements Component {
     const ids = new Set(this.#peers.values().flatMap(({ isSilent, path }) => (isSilent ? [path.nodeId] : [])))
     if (Bun.deepEquals(ids, this.#silentIds)) return
     this.#silentIds = ids
-    this.#o.file.trySave(ids.size > 0 ? [...ids] : null)
+    this.#file.saveSoon(0)
   }
 
   #updatePeers(): void {
