@@ -113,7 +113,10 @@ function ofPort(change: Change, owner: Workload): Client[] {
   const isPublished = (each: Workload) => each.port !== null && !each.mayLackPort && hasPorts(each)
   if (![owner, twinIn(change.after, owner)!].every(isPublished)) return []
   const budgetMs = firewallBudget(change)
-  return [{ from: null, to: owner.host, port: owner.port!, receivers: [owner], lasting: [owner], budgetMs }]
+  // In the old release, a flush ends the translation of open connections too.
+  const losesNat = hostOf(change.before, owner).isOld && isCommandOn(change, owner.host, ["nft flush ruleset"])
+  const lasting = losesNat ? [] : [owner]
+  return [{ from: null, to: owner.host, port: owner.port!, receivers: [owner], lasting, budgetMs }]
 }
 
 /** Its own name. The name server is its node's daemon. */
