@@ -56,7 +56,7 @@ describeAsRoot("the end of a class", () => {
       expect(node.try("kv put tenants/class/b 0123456789")).toMatchObject({ status: 4 })
     }
     expect(client.try("service create db --tenant class --network red --port 80").stderr).toContain("quota of services")
-    expect(client.ovl("tenant ls")).toMatch(/^class +1 +3 +1 of 1 +1 +1 +1000 of 1k +0 /m)
+    expect(client.ovl("tenant ls")).toMatch(/^class +1 +3 +1 of 1 +1 +0 +1 +1000 of 1k +0 /m)
   })
 
   test("a dry run names what would go or why it is refused, and no variable forces", () => {
