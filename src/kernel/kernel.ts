@@ -127,6 +127,8 @@ export interface TunnelDriver {
   filterSenders(senders: TunnelSenders | null, keepsPresent?: boolean): string[]
   /** Keeps packets for these subnets off a workload's default route. Idempotent; ignores a namespace that is gone. */
   containSubnets(ns: NamespacePath, subnets: readonly string[]): void
+  /** Takes the routes of `containSubnets` that overlap these out of the main table, and keeps their effect without a gap. */
+  containByRules(ns: NamespacePath, subnets: readonly string[]): void
   /** Opens ovl's device of this name, and creates it if it is missing. Errors: wireguard_missing, tunnel_failed. */
   ensureDevice(name: string): Promise<WireguardDevice>
   /** As `ensureDevice`, but null if it is missing. */

@@ -86,7 +86,8 @@ import type {
 } from "./kernel.ts"
 import { linuxSockets } from "./packet-sockets.ts"
 import { SavedHostState } from "./saved-host-state.ts"
-import { containSubnets, ensureContainment, removeTunnel } from "./tunnel/containment.ts"
+import { containByRules, containSubnets } from "./tunnel/contained-subnets.ts"
+import { ensureContainment, removeTunnel } from "./tunnel/containment.ts"
 import { SenderFilter } from "./tunnel/sender-filter.ts"
 import { availableImplementation, ensureDevice, findDevice, removeDevice } from "./tunnel/wireguard.ts"
 import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
@@ -107,6 +108,7 @@ export class LinuxKernel implements Kernel {
     contain: ensureContainment,
     filterSenders: (...args) => this.#senders.apply(...args),
     containSubnets,
+    containByRules,
     ensureDevice,
     findDevice,
     removeDevice,

@@ -88,8 +88,11 @@ function tunnelContract(kernelOf: () => Kernel, noWireguard: Obstacle): void {
     const { tunnel, diagnostics } = kernelOf()
     addInterface(kernelOf(), WORKLOAD)
     for (const ns of [WORKLOAD, WORKLOAD, "/run/netns/gone"]) tunnel.containSubnets(ns, ["10.9.0.0/24", "10.7.0.0/24"])
-    const devices = ["10.9.0.7", "10.7.0.7", "10.6.0.7"].map((to) => diagnostics.route(WORKLOAD, to, null)?.device)
-    expect(devices).toEqual(["eth0", undefined, "eth0"])
+    const devices = () =>
+      ["10.9.0.7", "10.7.0.7", "10.6.0.7"].map((to) => diagnostics.route(WORKLOAD, to, null)?.device)
+    expect(devices()).toEqual(["eth0", undefined, "eth0"])
+    for (const ns of [WORKLOAD, WORKLOAD, "/run/netns/gone"]) tunnel.containByRules(ns, ["10.0.0.0/8"])
+    expect(devices()).toEqual(["eth0", undefined, "eth0"])
   })
 }
 

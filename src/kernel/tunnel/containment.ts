@@ -4,8 +4,8 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
-import { isErrno, nullOnErrno } from "../../linux/errno.ts"
-import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { TUNNEL_TABLE } from "../../model/kernel/firewall.ts"
 import {
   DIRECT_RANGE,
@@ -119,24 +119,4 @@ export function filterTable(): Table {
     chain("postrouting", [rule([toTunnel], ACCEPT), rule([oif("lo")], ACCEPT), ...drops]),
   ]
   return { family: "inet", name: TUNNEL_TABLE, chains }
-}
-
-// A workload that loses its interface on a secure network, as at every shutdown of its host, would send that network's
-// packets by its default route, in plain. An `unreachable` route beneath the interface's prevents it. The route belongs
-// to no interface and stays for the life of the namespace, since programs go on sending after a detach.
-
-/** Every other route to the same subnet wins. */
-export const LAST_METRIC = 0x7fff_ffff
-
-export function containSubnets(namespace: NamespacePath, subnets: readonly string[]): void {
-  try {
-    using socket = NetlinkSocket.open({ namespace })
-    const batch = socket.batch()
-    for (const dst of subnets) route.add(batch, { dst, type: "unreachable", metric: LAST_METRIC })
-    // EOPNOTSUPP: an IPv6 subnet on a kernel without IPv6.
-    batch.commit(["EEXIST", "EOPNOTSUPP"])
-  } catch (error) {
-    // The workload has ended meanwhile.
-    if (!isErrno(error, "ENOENT")) throw error
-  }
 }

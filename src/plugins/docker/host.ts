@@ -31,7 +31,7 @@ export interface PluginHost {
   secureContainers: Pick<SecureContainers, "of" | "forget" | "isDamaged">
   kernel: Pick<
     Kernel,
-    "diagnostics" | "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload"
+    "diagnostics" | "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload" | "tunnel"
   >
   names: Pick<NameServers, "answerIfKnown" | "catchingUp">
   containerAliases: Pick<ContainerAliases, "fit" | "isSupported">

@@ -89,7 +89,7 @@ function newNetwork({ NetworkID, Options, IPv4Data, IPv6Data }: z.infer<typeof c
 }
 
 export function endpointCalls(
-  { node, state, usable }: PluginContext,
+  { node, state, usable, kernel }: PluginContext,
   mirror: NetworkMirror,
   endpoints: ContainerEndpoints,
   { egress, routes, options }: { egress: ContainerEgress; routes: ContainerRoutes; options: ContainerOptions },
@@ -123,6 +123,11 @@ export function endpointCalls(
       await egress.joined(SandboxKey)
       void options.joined(EndpointID)
       const network = node.catalog.get("networks", endpoint.networkId)
+      // Docker refuses an address that any route overlaps, also the one that a secure network has left in a running container.
+      kernel.tunnel.containByRules(
+        SandboxKey,
+        network.subnets.map(({ subnet }) => subnet),
+      )
       const others = endpoints.inSandbox(SandboxKey).filter(({ id }) => id !== endpoint.id)
       const hasMulticast = others.some(({ networkId }) => node.catalog.networks.get(networkId)?.multicast)
       return joinAnswer(endpoint, network, hasMulticast)

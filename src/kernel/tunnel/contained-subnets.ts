@@ -1,0 +1,52 @@
+/**
+ * A workload that loses its interface on a secure network, as at every shutdown of its host, would send that network's
+ * packets by its default route, in plain. An `unreachable` route beneath the interface's prevents it. The route belongs
+ * to no interface and stays for the life of the namespace, since programs go on sending after a detach.
+ */
+import { nullOnErrno } from "../../linux/errno.ts"
+import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
+import type { NamespacePath } from "../../model/kernel/dataplane.ts"
+import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
+import { NetlinkSocket, route, rule } from "../../netlink/index.ts"
+
+/** Every other route to the same subnet wins. */
+export const LAST_METRIC = 0x7fff_ffff
+/** Directly before the kernel's rule for the main table. */
+const PRIORITY = { lookup: 32_764, refusal: 32_765 }
+
+export function containSubnets(namespace: NamespacePath, subnets: readonly string[]): void {
+  inNamespace(namespace, (socket) => {
+    const batch = socket.batch()
+    for (const dst of subnets) route.add(batch, routeOf(dst))
+    // EOPNOTSUPP: an IPv6 subnet on a kernel without IPv6.
+    batch.commit(["EEXIST", "EOPNOTSUPP"])
+  })
+}
+
+/** Two routing rules do what the route did: they accept a route of the main table that is not wider, and refuse the rest. */
+export function containByRules(namespace: NamespacePath, subnets: readonly string[]): void {
+  const wanted = subnets.map((subnet) => parseSubnet(subnet))
+  inNamespace(namespace, (socket) => {
+    for (const { dst, family, type, metric } of route.list(socket)) {
+      if (type !== "unreachable" || metric !== LAST_METRIC || dst === "default") continue
+      const contained = parseSubnet(dst)
+      if (!wanted.some((subnet) => subnetsOverlap(subnet, contained))) continue
+      const rules = socket.batch()
+      const suppressPrefix = contained.prefix - 1
+      rule.add(rules, { family, dst, table: RT_TABLE_MAIN, suppressPrefix, priority: PRIORITY.lookup })
+      rule.add(rules, { family, dst, table: rule.UNREACHABLE, priority: PRIORITY.refusal })
+      rules.commit(["EEXIST"])
+      route.del(socket, routeOf(dst))
+    }
+  })
+}
+
+function routeOf(dst: string): route.RouteSpec {
+  return { dst, type: "unreachable", metric: LAST_METRIC }
+}
+
+/** Does nothing if the workload has ended, or has no namespace yet. */
+function inNamespace(namespace: NamespacePath, change: (socket: NetlinkSocket) => void): void {
+  using socket = nullOnErrno(["ENOENT"], () => NetlinkSocket.open({ namespace }))
+  if (socket) change(socket)
+}
