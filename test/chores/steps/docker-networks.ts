@@ -81,6 +81,8 @@ const connect: Chore = {
     const { model, step } = situation
     const { network, container } = operandsOf(situation) ?? {}
     if (!network || !container || isUnknownToOld(network) || step.value("alias") !== container.alias) return false
+    // The old release keeps the `unreachable` route of a secure network, for which Docker refuses the address.
+    if (situation.host.isOld && container.guarded.some((former) => overlap([network, former]))) return false
     const others = container.links.filter((link) => link.hasEndpoint || link.network.name !== network.name)
     return isAddressFree(model, step.value("ip")) && !overlap([network, ...others.map((link) => link.network)])
   },
