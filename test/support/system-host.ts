@@ -9,7 +9,15 @@ import { join } from "node:path"
 import { OUTSIDE_UNDERLAY, type TestCluster, type TestNode } from "./cluster.ts"
 import { ControlGroups } from "./control-groups.ts"
 import { ROOT } from "./environment.ts"
-import { type Holder, startFirstProcess, TestHost, type Words, words } from "./host.ts"
+import {
+  type Background,
+  type CommandOptions,
+  type Holder,
+  startFirstProcess,
+  TestHost,
+  type Words,
+  words,
+} from "./host.ts"
 import { until } from "./wait.ts"
 
 export interface SystemOptions {
@@ -120,6 +128,7 @@ type Installation = SystemOptions & {
 export class SystemHost extends TestHost {
   readonly #installation: Installation
   readonly #groups: ControlGroups
+  readonly #started: Background[] = []
 
   private constructor(name: string, holder: Holder, installation: Installation, groups: ControlGroups) {
     super(name, holder)
@@ -181,6 +190,12 @@ export class SystemHost extends TestHost {
     return this.try("systemctl show --value -p SystemState").stdout.trim()
   }
 
+  override start(command: Words, options?: Pick<CommandOptions, "env">): Background {
+    const program = super.start(command, options)
+    this.#started.push(program)
+    return program
+  }
+
   /** Lets systemd stop its units. The links stay until `close`. */
   async shutDown(): Promise<void> {
     if (this.#installation.init === "plain") return
@@ -188,7 +203,12 @@ export class SystemHost extends TestHost {
     void this.fd
     // SIGRTMIN+4 is `systemctl poweroff`, whose own process might be killed before it returns.
     this.sh("kill -RTMIN+4 1")
-    await until(() => this.holder.exitCode !== null, `${this.name} shuts down`, BOOT_TIMEOUT_MS)
+    const hasEnded = () => {
+      // systemd stops all processes before it kills them. `nsenter` stops with its child, and the init waits until that is reaped.
+      for (const program of this.#started) if (program.running) program.signal("SIGCONT")
+      return this.holder.exitCode !== null
+    }
+    await until(hasEnded, `${this.name} shuts down`, BOOT_TIMEOUT_MS)
   }
 
   override async close(): Promise<void> {
