@@ -98,7 +98,7 @@ interface Definition<Body extends z.ZodType, Query extends z.ZodObject>
   /** The answer is computed in slices, so a tenant gets only a few at a time. */
   isCostly?: true
   /** The tenant, if the body can name one. */
-  tenantIn?(body: z.infer<Body>): string | undefined
+  tenantIn?(body: z.infer<Body>, node: NodeApi["node"]): string | undefined
   /**
    * The changed object for the audit; default: the first path parameter. Called before the change with `result` null, and
    * after it. Returns null when the request changes nothing.
@@ -134,7 +134,8 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
         return nodeApi.node.waitForRevision(revision)
       }
       nameIt(null)
-      const requested = definition.tenantIn?.(body) ?? inQuery ?? request.headers.get("x-ovl-tenant") ?? undefined
+      const requested =
+        definition.tenantIn?.(body, nodeApi.node) ?? inQuery ?? request.headers.get("x-ovl-tenant") ?? undefined
       const user = () => bindings.user?.()
       const share = shareOf(caller)
       const call = { ...nodeApi, log, caller, share, params, body, query, signal, disableIdleTimeout, user, waitFor }

@@ -1,5 +1,6 @@
 /** The tenant that a request is about. Its handler gets a catalog in which no other tenant has anything. */
 import type { LocalNode } from "../agent/node-api.ts"
+import { OvlError } from "../base/errors.ts"
 import { notFound } from "../model/lookup.ts"
 import { foldName } from "../model/names.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
@@ -22,7 +23,10 @@ export function chooseTenant(
   const folded = foldName(wanted)
   const name = folded === DEFAULT_TENANT ? DEFAULT_TENANT : catalog.records("tenants").get(folded)?.name
   if (name !== undefined && (tenants?.includes(name) ?? true)) return name
-  throw notFound("tenant", wanted, tenants ?? catalog.namesOf("tenants"))
+  const error = notFound("tenant", wanted, tenants ?? catalog.namesOf("tenants"))
+  if (!served?.length || tenants) throw error
+  const hint = `this node is limited to ${served.join(", ")}; for other tenants, use another node`
+  throw new OvlError(error.code, error.message, { hint })
 }
 
 /** The node as the tenant sees it. */

@@ -1,6 +1,7 @@
 /** `/api/v1/tokens`: tokens for joining nodes and for API access over TCP. The secret is returned only at creation. */
 import { requireFeature } from "../../model/features.ts"
 import { type TokenCreated, tokenCreatedSchema } from "../../model/node.ts"
+import { ALL_TENANTS } from "../../model/tenant.ts"
 import { creatorField, tokenIdOf, tokenViews } from "../../model/tokens.ts"
 import { type Route, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
@@ -19,7 +20,8 @@ export const tokenRoutes: Route[] = [
     summary: "Create a token; by default for role client, 24 hours and any number of uses",
     answer: { status: 201, schema: tokenCreatedSchema },
     object: ({ result }) => (result as TokenCreated | null)?.id ?? "",
-    tenantIn: ({ tenant }) => tenant,
+    // A limited node does not know all tenants, and the leader refuses it any token.
+    tenantIn: ({ tenant }, { catalog, id }) => (catalog.nodes.get(id)?.tenants ? ALL_TENANTS : tenant),
     handle({ node, body, caller, user }) {
       // The leader checks too, but an older one would not name the nodes.
       if (body.access || body.tenants)

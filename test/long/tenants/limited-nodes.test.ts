@@ -122,6 +122,9 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     writeFileSync(passphrase, "correct horse battery staple\n", { mode: 0o600 })
     for (const line of [
       "token create",
+      "token create --access read --tenant acme",
+      "token create --access read --tenant zebra",
+      "token create --limited --tenant zebra",
       "token ls",
       "tenant create mine",
       "node update laptop --access admin",
@@ -140,6 +143,8 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     ])
       expect([line, laptop.try(line).status]).toEqual([line, 5])
     expect(laptop.try("run -d --network zebra-net.zebra --name spy").status).toBe(3)
+    const { status, stderr } = laptop.try("network ls --tenant zebra")
+    expect([status, stderr]).toEqual([3, expect.stringContaining("this node is limited to acme")])
   })
 
   test("reaches only its tenant's keys and sessions by Consul's API, also with an administrator's token", () => {
