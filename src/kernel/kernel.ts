@@ -439,6 +439,8 @@ export interface Kernel {
   deleteInBackground(links: readonly LinkName[], signal: AbortSignal): Promise<void> | null
   /** Does the slow part of the next `netns-add` with `loopback` in advance. Errors: those of `netns-add`. */
   prepareSpareNamespace(): void
+  /** The families that the namespace of the next `netns-add` with `loopback` forwards. Errors: those of `netns-add`. */
+  inheritedForwarding(): Family[]
   /** The changes that the host's firewall rules need, one text a line; empty if they match. Errors: no_iptables. */
   firewallDifference(state: FirewallState): Steps<string[]>
   /**

@@ -35,6 +35,8 @@ import {
 } from "./observe/workload-interfaces.ts"
 import { nullOnErrno } from "../linux/errno.ts"
 import { isNamespace, type NamespaceId, namespaceId, namespaceIdAt, SpareNamespace } from "../linux/namespaces.ts"
+import type { Family } from "../model/addresses/ip.ts"
+import { InheritedForwarding } from "./inherited-forwarding.ts"
 import type { Steps } from "../base/steps.ts"
 import {
   EGRESS_BRIDGE_NAME,
@@ -143,7 +145,11 @@ export class LinuxKernel implements Kernel {
   private readonly firewall: LinuxFirewall
   private readonly untracked = new UntrackedVxlan()
   private readonly translation = new KeptTranslation()
-  private readonly spare = new SpareNamespace(setLoopbackUp)
+  private readonly inherited = new InheritedForwarding()
+  private readonly spare = new SpareNamespace(() => {
+    setLoopbackUp()
+    this.inherited.open()
+  })
   private watching: LinuxKernelWatch | null = null
   /** Identities of the paths that were found to be network namespaces. */
   private readonly identified = new Map<NamespacePath, string>()
@@ -292,6 +298,11 @@ export class LinuxKernel implements Kernel {
     this.spare.prepare()
   }
 
+  inheritedForwarding(): Family[] {
+    this.spare.prepare()
+    return this.setsDefaultSysctls ? [] : this.inherited.families()
+  }
+
   firewallDifference(state: FirewallState): Steps<string[]> {
     return this.firewall.difference(state)
   }
@@ -381,6 +392,7 @@ export class LinuxKernel implements Kernel {
     this.untracked.set(null)
     this.translation.set(null)
     this.spare.close()
+    this.inherited.close()
     this.namespaces.close()
   }
 }

@@ -52,6 +52,7 @@ export function createRecord(
     addedHosts: (spec.addHosts ?? []).map(parseAddedHost),
     ...connections,
     sysctls: spec.sysctls && sysctlsOf(spec.sysctls),
+    inheritedForwarding: [],
     ports: (spec.publish ?? []).map(parsePortMapping),
     netns: join(NETNS_DIRECTORY, WORKLOAD_NETNS_PREFIX + localName({ name, tenant })),
     status: "running",

@@ -4,7 +4,6 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { isErrno } from "../../linux/errno.ts"
 import type { Problem } from "../../model/node.ts"
-import { FORWARDING_KEYS } from "../../model/sysctls.ts"
 import { setSysctl } from "../../overlay/operations.ts"
 import type { AgentContext } from "../components.ts"
 import { saveRecord, type WorkloadRecord } from "./record.ts"
@@ -36,10 +35,12 @@ export class WorkloadNamespaces {
   /** True if it had to be created. */
   ensure(record: WorkloadRecord): boolean {
     if (this.has(record)) return false
+    const inherited = this.#kernel.inheritedForwarding()
     this.#kernel.apply([{ op: "netns-add", ns: record.netns, loopback: true }], "all-or-nothing")
-    const forwards = (family: 4 | 6) => this.#kernel.diagnostics.sysctl(record.netns, FORWARDING_KEYS[family]) === "1"
-    record.inheritedForwarding = ([4, 6] as const).filter(forwards)
-    saveRecord(this.#runDir, record)
+    if (!Bun.deepEquals(inherited, record.inheritedForwarding)) {
+      record.inheritedForwarding = inherited
+      saveRecord(this.#runDir, record)
+    }
     return true
   }
 

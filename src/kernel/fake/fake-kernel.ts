@@ -3,6 +3,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
+import type { Family } from "../../model/addresses/ip.ts"
 import { atOnce, slowCall, type Steps } from "../../base/steps.ts"
 import {
   deviceSysctl,
@@ -222,6 +223,10 @@ export class FakeKernel extends FakeObserver implements Kernel {
   }
 
   prepareSpareNamespace(): void {}
+
+  inheritedForwarding(): Family[] {
+    return []
+  }
 
   firewallDifference(state: FirewallState): Steps<string[]> {
     return atOnce(() => {
