@@ -147,7 +147,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const { nodeId, clusterId } = identity
   const events = new EventBus(systemClock, log, identity.name)
   const stateFiles = new StateFiles(options.dataDir, systemClock, log)
-  stateFiles.findCopies()
+  stateFiles.start()
   const catalogParts = openCatalog(options, stateFiles, {
     onBatch: (batch, source) => {
       if (batch.changes.some(({ type }) => type !== "alive")) loopDelay.sample()

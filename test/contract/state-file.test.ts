@@ -28,7 +28,7 @@ afterEach(() => fs.rmSync(dir, { recursive: true }))
 /** As a daemon that starts. */
 function start(kind: StateFileKind = STATE_FILES.withdrawn, log = silentLog) {
   const files = new StateFiles(dir, clock, log)
-  files.findCopies()
+  files.start()
   const file = files.open(kind, schema)
   return { files, file, loaded: file.load(), problems: () => files.damaged.problems() }
 }
@@ -173,6 +173,15 @@ test.each(["workloads", "containers"])("a file in place of the folder %s is kept
   fs.writeFileSync(join(dir, folder), "x")
   for (const { problems } of [start(), start()]) expect(problems()).toHaveLength(1)
   expect(names()).toEqual([`${folder}.damaged`])
+})
+
+test("a daemon removes the unfinished writes of a killed one, and nothing else", () => {
+  const kept = ["addresses.json", "notes.next", "workloads/web.1.new.json"]
+  const unfinished = ["addresses.json.next", "addresses.json.41.new", "catalog.json.next", "flows/ab.json.next"]
+  for (const folder of ["flows", "workloads"]) fs.mkdirSync(join(dir, folder))
+  for (const name of [...kept, ...unfinished, "workloads/web.json.41.new"]) fs.writeFileSync(join(dir, name), "{}")
+  start()
+  expect([...new Bun.Glob("**").scanSync(dir)].sort()).toEqual(kept)
 })
 
 test("erasing other tenants empties their copies, which stay reported", () => {

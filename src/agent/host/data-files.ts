@@ -189,11 +189,16 @@ export const DATA_FILES = {
 } as const satisfies Record<string, DataFile>
 
 /** What ovl appends to a file's name: for a write in progress, and for a damaged copy. */
-const SUFFIX = /\.(\d+\.new|next|damaged(\.\d)?)$/
+const UNFINISHED_SUFFIX = /\.(\d+\.new|next)$/
+const DAMAGED_SUFFIX = /\.damaged(\.\d)?$/
+
+export function isUnfinished(entry: string): boolean {
+  return UNFINISHED_SUFFIX.test(entry)
+}
 
 /** The name of the file to which an entry of a directory belongs. */
 export function originalName(entry: string): string {
-  return entry.replace(SUFFIX, "")
+  return entry.replace(isUnfinished(entry) ? UNFINISHED_SUFFIX : DAMAGED_SUFFIX, "")
 }
 
 /** Of an entry of the data directory itself. Undefined if it is not ovl's. */

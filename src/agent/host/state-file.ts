@@ -3,14 +3,14 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type * as z from "zod"
 import { type Clock, Timer } from "../../base/clock.ts"
-import { messageOf } from "../../base/errors.ts"
+import { messageOf, tryOr } from "../../base/errors.ts"
 import { type Log, silentLog } from "../../base/log.ts"
 import { isErrno } from "../../linux/errno.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { writeFileAtomic } from "./atomic-files.ts"
 import { BackgroundFile } from "./background-file.ts"
 import { DamagedFiles, statsOf } from "./damaged-files.ts"
-import { originalName, STATE_FILES, type StateFileKind } from "./data-files.ts"
+import { isUnfinished, originalName, STATE_FILES, type StateFileKind } from "./data-files.ts"
 
 /** The state files of one data directory. */
 export class StateFiles {
@@ -30,11 +30,22 @@ export class StateFiles {
     return new StateFiles(dataDir, systemClock, silentLog, false)
   }
 
-  /** Finds the damaged copies of all files, also of those that this daemon will not load. */
-  findCopies(): void {
-    for (const kind of Object.values<StateFileKind>(STATE_FILES))
+  /**
+   * Call before the daemon's first write. Finds the damaged copies of all files, also of those that it will not load,
+   * and removes the unfinished writes of a daemon that was killed: they may have records that must be erased later.
+   */
+  start(): void {
+    for (const kind of Object.values<StateFileKind>(STATE_FILES)) {
       for (const path of kind.isFolder ? this.list(kind).map((name) => this.pathOf(kind, name)) : [this.pathOf(kind)])
         this.damaged.findCopies(path, kind)
+      this.#removeUnfinished(kind)
+    }
+  }
+
+  #removeUnfinished(kind: StateFileKind): void {
+    const folder = kind.isFolder ? this.pathOf(kind) : this.dataDir
+    for (const name of tryOr([], () => readdirSync(folder)).filter(isUnfinished))
+      if (kind.isFolder || originalName(name) === kind.path) rmSync(join(folder, name), { recursive: true })
   }
 
   /** `name`: of a file in a folder. */
@@ -54,9 +65,6 @@ export class StateFiles {
       this.damaged.findCopies(folder, kind)
       entries = this.read(folder, kind, () => readdirSync(folder)) ?? []
     }
-    const isUnfinished = (name: string) => name.endsWith(".new")
-    // These writes are synchronous, so their files are left from a daemon that was killed.
-    if (this.isDaemon) for (const name of entries.filter(isUnfinished)) rmSync(join(folder, name), { recursive: true })
     return [...new Set(entries.filter((name) => !isUnfinished(name)).map(originalName))]
   }
 
@@ -205,7 +213,7 @@ export class StateFile<T> {
   remove(): void {
     this.#background.cancel()
     this.files.damaged.remove(this.path)
-    for (const path of [this.path, `${this.path}.next`]) rmSync(path, { recursive: true, force: true })
+    rmSync(this.path, { recursive: true, force: true })
     this.#savedChanges = this.#changes
   }
 }
