@@ -1,4 +1,6 @@
+import { removeCgroups } from "../../src/agent/workload/cgroup.ts"
 import type { TestNode } from "./cluster.ts"
+import { until } from "./wait.ts"
 
 export const NEW_BOOT_ID = `cat /proc/sys/kernel/random/uuid > /run/boot-id
 mount --bind /run/boot-id /proc/sys/kernel/random/boot_id`
@@ -19,5 +21,14 @@ ${NEW_BOOT_ID}
 /** The daemon does not run afterwards: call `resume`. */
 export async function reboot(node: TestNode): Promise<void> {
   await node.stop("SIGKILL")
+  const groups = controlGroupsOf(node)
   node.machine.sh(REBOOT)
+  await until(() => removeCgroups(groups), "the control groups of the workloads are empty")
+}
+
+/** They belong to the real machine, which does not reboot. */
+function controlGroupsOf({ machine }: TestNode): string[] {
+  // A record may be damaged.
+  const records = machine.sh("cat /run/ovl/workloads/*/workload.json 2>/dev/null || true")
+  return [...records.matchAll(/"cgroups":(\[[^\]]*\])/g)].flatMap(([, groups]) => JSON.parse(groups!) as string[])
 }
