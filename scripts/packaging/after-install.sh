@@ -7,6 +7,7 @@ fi
 
 if [ -d /run/systemd/system ]; then
   systemctl --system daemon-reload || true
+  if systemctl --quiet is-active systemd-udevd.service; then udevadm control --reload || true; fi
   if systemctl --quiet is-active systemd-networkd.service; then networkctl reload || true; fi
   if systemctl --quiet is-active NetworkManager.service; then systemctl --quiet reload NetworkManager.service || true; fi
 fi

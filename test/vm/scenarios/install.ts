@@ -56,9 +56,9 @@ export const install: Scenario = {
     },
     "full-size frames, names, egress and a published port work": () => everythingWorks(site),
     "udev and systemd-networkd leave ovl's interfaces alone": () =>
-      server.sh(`for path in /sys/class/net/ovl*; do
-        udevadm info $path | grep ID_NET_LINK_FILE=.*05-ovl.link
-        networkctl list $(basename $path) | grep unmanaged
+      server.sh(`udevadm settle; for path in /sys/class/net/ovl*; do
+        udevadm info $path | tee /dev/stderr | grep ID_NET_LINK_FILE=.*05-ovl.link
+        networkctl list $(basename $path) | tee /dev/stderr | grep unmanaged
       done`),
   }),
 }
