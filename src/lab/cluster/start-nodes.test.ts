@@ -36,6 +36,12 @@ test("waits until a new server votes, and the others know that", async () => {
   expect(asked.filter((answer) => answer.startsWith("n3"))).toEqual(["n3 7", "n3 8", "n3 9"])
 })
 
+test("does not wait for the vote of a fourth server", async () => {
+  const { clients, asked } = nodes({ n1: ["9*"], n2: ["9"], n3: ["9"], n4: ["9?"] })
+  await waitForNodes("mine", clients, AT_ONCE)
+  expect(asked).toContain("n4 9?")
+})
+
 test("the error names the node that is behind, and why", async () => {
   const late = (answers: Record<string, string[]>) => waitForNodes("mine", nodes(answers).clients, AT_ONCE)
   const outcome = async (answers: Record<string, string[]>) => late(answers).catch((error) => error.message)

@@ -157,8 +157,11 @@ function isMember(members: readonly NodeView[], { name }: LabHost): boolean {
 
 // Waits until the nodes whose daemons have just started have the current state of the cluster.
 
+/** A further server gets its vote only after it has kept up for a while, which a lossy link can prevent. */
+const VOTERS_AWAITED = 3
+
 /**
- * Resolves when every node answers, every server votes, and every node knows the leader and has reached the index that the
+ * Resolves when every node answers, enough servers vote, and every node knows the leader and has reached the index that the
  * leader had then. Before that, a restarted server still lists the networks of its old state, and a new lab does not survive
  * the loss of its first server. All nodes must be connected. Errors: lab_not_ready.
  */
@@ -169,7 +172,8 @@ export function waitForNodes(lab: string, clients: Clients, timing: Timing = {})
       [...clients].map(async ([host, client]) => ({ host, view: await answerOrWhy(client.status()) })),
     )
     const learner = seen.find(({ view }) => isLearner(view))
-    if (learner) return { host: learner.host, why: "no vote yet" }
+    const voters = seen.filter(({ view }) => typeof view !== "string" && view.node.voter)
+    if (learner && voters.length < VOTERS_AWAITED) return { host: learner.host, why: "no vote yet" }
     wanted ??= indexOfLeader(seen.map(({ view }) => view))
     return seen.map(({ host, view }) => ({ host, why: whyBehind(view, wanted) })).find(({ why }) => why !== null)
   })
