@@ -1,5 +1,6 @@
-import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
+import { afterEach, beforeEach, expect, mock, spyOn, test } from "bun:test"
 import * as fs from "node:fs"
+import * as fsPromises from "node:fs/promises"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { setImmediate as nextTurn } from "node:timers/promises"
@@ -23,7 +24,10 @@ beforeEach(() => {
   path = join(dir, "withdrawn.json")
   clock = new ManualClock()
 })
-afterEach(() => fs.rmSync(dir, { recursive: true }))
+afterEach(() => {
+  mock.restore()
+  fs.rmSync(dir, { recursive: true })
+})
 
 /** As a daemon that starts. */
 function start(kind: StateFileKind = STATE_FILES.withdrawn, log = silentLog) {
@@ -82,6 +86,46 @@ test.each([
   }
 })
 
+test("a rename that is under way does not undo a later save", async () => {
+  const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: ["old"] }) })
+  const rename = spyOn(fsPromises, "rename").mockImplementationOnce(async (from, to) => {
+    file.save({ ids: ["new"] })
+    fs.renameSync(from, to)
+  })
+  file.changed()
+  await file.flushInBackground()
+  expect([rename.mock.calls.length, names(), start().loaded]).toEqual([1, ["withdrawn.json"], { ids: ["new"] }])
+})
+
+test("the cancelled write of a removed file does not disturb its successor, at whichever of its steps", async () => {
+  const { files } = start()
+  const write = (id: string) => {
+    const file = files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: [id] }) })
+    file.changed()
+    return { file, done: file.flushInBackground() }
+  }
+  for (let turns = 0; turns < 40; turns++) {
+    const old = write("old".repeat(1_000))
+    for (let turn = 0; turn < turns % 10; turn++) await nextTurn()
+    old.file.remove()
+    await Promise.all([old.done, write("new").done])
+    expect([names(), text()]).toEqual([["withdrawn.json"], '{"ids":["new"]}\n'])
+  }
+})
+
+test("no write in the background lands after close", async () => {
+  const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: ["a"] }) })
+  file.changed()
+  const first = file.flushInBackground()
+  await nextTurn()
+  const second = file.flushInBackground()
+  await first
+  file.close()
+  fs.rmSync(path)
+  await second
+  expect(names()).toEqual([])
+})
+
 test("a change during a write in the background is still to be written, and so is one whose write fails", async () => {
   const ids = ["a"]
   const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids }) })
@@ -91,7 +135,7 @@ test("a change during a write in the background is still to be written, and so i
   file.changed()
   await write
   expect([start().loaded, file.isChanged]).toEqual([{ ids: ["a"] }, true])
-  fs.symlinkSync("/dev/full", `${path}.next`)
+  spyOn(fsPromises, "rename").mockRejectedValueOnce(new Error("no space left"))
   await file.flushInBackground()
   expect([start().loaded, file.isChanged]).toEqual([{ ids: ["a"] }, true])
   await file.flushInBackground()
@@ -177,7 +221,7 @@ test.each(["workloads", "containers"])("a file in place of the folder %s is kept
 
 test("a daemon removes the unfinished writes of a killed one, and nothing else", () => {
   const kept = ["addresses.json", "notes.next", "workloads/web.1.new.json"]
-  const unfinished = ["addresses.json.next", "addresses.json.41.new", "catalog.json.next", "flows/ab.json.next"]
+  const unfinished = ["addresses.json.07.new", "addresses.json.41.new", "catalog.json.next", "flows/ab.json.02.new"]
   for (const folder of ["flows", "workloads"]) fs.mkdirSync(join(dir, folder))
   for (const name of [...kept, ...unfinished, "workloads/web.json.41.new"]) fs.writeFileSync(join(dir, name), "{}")
   start()

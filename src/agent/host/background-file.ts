@@ -9,8 +9,11 @@ interface Write {
   done: Promise<boolean>
 }
 
+/** The cancelled write of a closed file may still run when its path is opened again. */
+let instances = 0
+
 export class BackgroundFile {
-  /** Always the same name, so that killed daemons do not leave a file each. */
+  /** `StateFiles.start` removes what a killed daemon has left. */
   readonly #temporaryPath: string
   #running: Write | null = null
   #waiting: Write | null = null
@@ -20,7 +23,8 @@ export class BackgroundFile {
     private readonly path: string,
     private readonly durable = true,
   ) {
-    this.#temporaryPath = `${path}.next`
+    // As the name of `writeFileAtomic`, with a number that is no pid.
+    this.#temporaryPath = `${path}.0${++instances}.new`
   }
 
   /**

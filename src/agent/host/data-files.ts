@@ -188,7 +188,7 @@ export const DATA_FILES = {
   ...STATE_FILES,
 } as const satisfies Record<string, DataFile>
 
-/** What ovl appends to a file's name: for a write in progress, and for a damaged copy. */
+/** What ovl appends to a file's name: for a write in progress (`next` up to 0.3.0), and for a damaged copy. */
 const UNFINISHED_SUFFIX = /\.(\d+\.new|next)$/
 const DAMAGED_SUFFIX = /\.damaged(\.\d)?$/
 

@@ -45,7 +45,15 @@ export class StateFiles {
   #removeUnfinished(kind: StateFileKind): void {
     const folder = kind.isFolder ? this.pathOf(kind) : this.dataDir
     for (const name of tryOr([], () => readdirSync(folder)).filter(isUnfinished))
-      if (kind.isFolder || originalName(name) === kind.path) rmSync(join(folder, name), { recursive: true })
+      if (kind.isFolder || originalName(name) === kind.path) this.#tryRemove(join(folder, name))
+  }
+
+  #tryRemove(path: string): void {
+    try {
+      rmSync(path, { recursive: true })
+    } catch (error) {
+      this.log.warn("cannot remove an unfinished file", { path, why: messageOf(error) })
+    }
   }
 
   /** `name`: of a file in a folder. */
@@ -206,6 +214,7 @@ export class StateFile<T> {
   /** Writes the last changes. Only `save` writes afterwards. */
   close(): void {
     this.flush()
+    this.#background.cancel()
     this.#timer.close()
   }
 
