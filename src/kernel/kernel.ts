@@ -127,8 +127,11 @@ export interface TunnelDriver {
   filterSenders(senders: TunnelSenders | null, keepsPresent?: boolean): string[]
   /** Keeps packets for these subnets off a workload's default route. Idempotent; ignores a namespace that is gone. */
   containSubnets(ns: NamespacePath, subnets: readonly string[]): void
-  /** Takes the routes of `containSubnets` that overlap these out of the main table, and keeps their effect without a gap. */
-  containByRules(ns: NamespacePath, subnets: readonly string[]): void
+  /**
+   * Lets a workload reach all of the subnets that it joins: a contained subnet would hide a part of a `wider` one. With
+   * `overlapping`, no route of `containSubnets` that overlaps them stays in the main table. The default route stays closed.
+   */
+  admitSubnets(ns: NamespacePath, subnets: readonly string[], which: "wider" | "overlapping"): void
   /** Opens ovl's device of this name, and creates it if it is missing. Errors: wireguard_missing, tunnel_failed. */
   ensureDevice(name: string): Promise<WireguardDevice>
   /** As `ensureDevice`, but null if it is missing. */
@@ -439,8 +442,8 @@ export interface Kernel {
   deleteInBackground(links: readonly LinkName[], signal: AbortSignal): Promise<void> | null
   /** Does the slow part of the next `netns-add` with `loopback` in advance. Errors: those of `netns-add`. */
   prepareSpareNamespace(): void
-  /** The families that the namespace of the next `netns-add` with `loopback` forwards. Errors: those of `netns-add`. */
-  inheritedForwarding(): Family[]
+  /** The families that `ns` forwards if the next `netns-add` with `loopback` creates it. Errors: those of `netns-add`. */
+  inheritedForwarding(ns: NamespacePath): Family[]
   /** The changes that the host's firewall rules need, one text a line; empty if they match. Errors: no_iptables. */
   firewallDifference(state: FirewallState): Steps<string[]>
   /**

@@ -36,6 +36,7 @@ import {
 import { nullOnErrno } from "../linux/errno.ts"
 import { isNamespace, type NamespaceId, namespaceId, namespaceIdAt, SpareNamespace } from "../linux/namespaces.ts"
 import type { Family } from "../model/addresses/ip.ts"
+import { operationError } from "./apply/errors.ts"
 import { InheritedForwarding } from "./inherited-forwarding.ts"
 import type { Steps } from "../base/steps.ts"
 import {
@@ -88,7 +89,7 @@ import type {
 } from "./kernel.ts"
 import { linuxSockets } from "./packet-sockets.ts"
 import { SavedHostState } from "./saved-host-state.ts"
-import { containByRules, containSubnets } from "./tunnel/contained-subnets.ts"
+import { admitSubnets, containSubnets } from "./tunnel/contained-subnets.ts"
 import { ensureContainment, removeTunnel } from "./tunnel/containment.ts"
 import { SenderFilter } from "./tunnel/sender-filter.ts"
 import { availableImplementation, ensureDevice, findDevice, removeDevice } from "./tunnel/wireguard.ts"
@@ -110,7 +111,7 @@ export class LinuxKernel implements Kernel {
     contain: ensureContainment,
     filterSenders: (...args) => this.#senders.apply(...args),
     containSubnets,
-    containByRules,
+    admitSubnets,
     ensureDevice,
     findDevice,
     removeDevice,
@@ -298,8 +299,12 @@ export class LinuxKernel implements Kernel {
     this.spare.prepare()
   }
 
-  inheritedForwarding(): Family[] {
-    this.spare.prepare()
+  inheritedForwarding(ns: NamespacePath): Family[] {
+    try {
+      this.spare.prepare()
+    } catch (error) {
+      throw operationError({ op: "netns-add", ns, loopback: true }, error)
+    }
     return this.setsDefaultSysctls ? [] : this.inherited.families()
   }
 

@@ -91,8 +91,22 @@ function tunnelContract(kernelOf: () => Kernel, noWireguard: Obstacle): void {
     const devices = () =>
       ["10.9.0.7", "10.7.0.7", "10.6.0.7"].map((to) => diagnostics.route(WORKLOAD, to, null)?.device)
     expect(devices()).toEqual(["eth0", undefined, "eth0"])
-    for (const ns of [WORKLOAD, WORKLOAD, "/run/netns/gone"]) tunnel.containByRules(ns, ["10.0.0.0/8"])
+    for (const ns of [WORKLOAD, WORKLOAD, "/run/netns/gone"]) tunnel.admitSubnets(ns, ["10.7.0.0/24"], "overlapping")
     expect(devices()).toEqual(["eth0", undefined, "eth0"])
+  })
+
+  test("a wider subnet that a workload joins is reached, whether a route or rules contain a part of it", () => {
+    const kernel = kernelOf()
+    const { tunnel, diagnostics } = kernel
+    addInterface(kernel, WORKLOAD)
+    tunnel.containSubnets(WORKLOAD, ["10.7.1.0/24", "10.7.2.0/24", "10.6.0.0/24"])
+    tunnel.admitSubnets(WORKLOAD, ["10.7.2.0/24"], "overlapping")
+    tunnel.admitSubnets(WORKLOAD, ["10.7.0.0/16"], "wider")
+    const sources = () =>
+      ["10.7.1.7", "10.7.2.7", "10.6.0.7"].map((to) => diagnostics.route(WORKLOAD, to, null)?.source)
+    expect(sources()).toEqual([undefined, undefined, undefined])
+    kernel.apply([{ op: "addr-add", ns: WORKLOAD, name: "eth0", address: "10.7.0.2/16" }], "all-or-nothing")
+    expect(sources()).toEqual(["10.7.0.2", "10.7.0.2", undefined])
   })
 }
 

@@ -234,13 +234,14 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
     node.ovl("network rm --force vault")
   })
 
-  test("a running container returns to a secure network, or joins one with its subnet, and never sends it by its default route", async () => {
+  test("a running container returns to a secure network, or joins one that overlaps it, and never sends it by its default route", async () => {
     const { node } = one
     const subnets = ["10.65.77.0/24", "fd00:65:77::/64"]
     const targets = ["10.65.77.99", "fd00:65:77::99"]
     for (const network of ["sealed --secure", "twin"])
       node.ovl(`network create ${network} --subnet ${subnets.join(" --subnet ")}`)
-    for (const name of ["sealed", "twin"]) await one.hasNetwork(name)
+    node.ovl("network create wide --subnet 10.65.76.0/22 --subnet fd00:65:77::/48")
+    for (const name of ["sealed", "twin", "wide"]) await one.hasNetwork(name)
     one.run("mover", "--network sealed")
     one.docker("network connect red mover")
     const ip = (words: string) => node.machine.try(`nsenter -t ${one.pidOf("mover")} -n ip ${words}`)
@@ -249,7 +250,7 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
     expect(ip("-6 route replace default dev lo").status).toBe(0)
 
     let current = "sealed"
-    for (const next of ["sealed", "twin", "sealed"]) {
+    for (const next of ["sealed", "twin", "wide", "sealed"]) {
       if (current === "sealed") await until(isContained, "the subnets are contained")
       one.docker(`network disconnect ${current} mover`)
       expect(targets.map((to) => ip(`route get ${to}`).status)).toEqual([2, 2])
@@ -258,7 +259,7 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
       current = next
     }
     one.docker("rm -f mover")
-    for (const name of ["sealed", "twin"]) node.ovl(`network rm --force ${name}`)
+    for (const name of ["sealed", "twin", "wide"]) node.ovl(`network rm --force ${name}`)
   })
 
   test("a network of Docker that named a secure one is not adopted for a plain one after the state was lost", async () => {

@@ -190,6 +190,24 @@ describeAsRoot("a secure network", () => {
     }
   })
 
+  test("hides no part of a wider network that a workload or a namespace joins after it", () => {
+    one.ovl("network create narrow --secure --subnet 10.77.0.0/24")
+    one.ovl("network create wide --subnet 10.77.0.0/16")
+    one.ovl("run -d --network narrow --name mover")
+    one.ovl("network disconnect narrow mover")
+    one.ovl("network connect wide mover")
+    one.machine.run("ip netns add own")
+    one.ovl("attach --network narrow --netns /run/netns/own --name own")
+    one.ovl("detach own")
+    one.ovl("attach --network wide --netns /run/netns/own --name own")
+    for (const ns of ["ovl-mover", "own"])
+      expect(one.machine.run(`ip -n ${ns} route get 10.77.0.99`)).toMatch(/^10.77.0.99 dev eth/)
+    one.ovl("rm --force mover")
+    one.ovl("detach own")
+    one.machine.run("ip netns del own")
+    one.ovl("network rm narrow wide")
+  })
+
   test("is not routed to the outside for a guest, whatever its relay has lost", async () => {
     one.ovl("attach --network vault --tap vm1")
     const guest = await TapGuest.start(one.machine, { tap: "vm1", mac: one.endpoint("vm1").mac })

@@ -1,11 +1,14 @@
 /** Keeps packets for secure networks off the default routes of this node's workloads and guests. */
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
-import { isGuest } from "../../model/endpoint-kind.ts"
+import { type EndpointKind, isGuest, kindOf } from "../../model/endpoint-kind.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
 import type { AgentContext } from "../components.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
+
+/** Their namespace may have been on a secure network. A workload's is new, but for `WorkloadNetworks.connected`. */
+const OF_OLD_NAMESPACES: readonly EndpointKind[] = ["namespace", "container", "followed"]
 
 export interface SecureSubnetsOptions extends Pick<AgentContext, "nodeId" | "catalog"> {
   kernel: Pick<Kernel, "tunnel">
@@ -22,7 +25,10 @@ export class SecureSubnets {
 
   /** For the endpoints of an attach. Throws the kernel's refusal. */
   containNew(endpoints: readonly EndpointRecord[]): void {
-    for (const endpoint of endpoints) this.#contain(endpoint)
+    for (const endpoint of endpoints) {
+      this.#admit(endpoint)
+      this.#contain(endpoint)
+    }
     if (endpoints.some(isGuest)) this.#containGuests()
   }
 
@@ -49,6 +55,12 @@ export class SecureSubnets {
     for (const guest of guests)
       if (guest.netns && guest.egress && this.#o.presence.hasNamespace(guest))
         kernel.tunnel.containSubnets(guest.netns, subnets)
+  }
+
+  #admit(endpoint: EndpointRecord): void {
+    const { catalog, kernel, presence } = this.#o
+    if (endpoint.netns && OF_OLD_NAMESPACES.includes(kindOf(endpoint)) && presence.hasNamespace(endpoint))
+      kernel.tunnel.admitSubnets(endpoint.netns, subnetsOf(catalog, endpoint.networkId), "wider")
   }
 
   #contain(endpoint: EndpointRecord): void {

@@ -288,6 +288,7 @@ export class WorkloadManager {
     describeEndpoints(record, restoredEndpoints.of(record), catalog, connection)
     this.lifecycle.save(record)
     this.#etcFiles.refresh(record)
+    if (connection) this.lifecycle.networks.connected(record, connection.networkId)
     await this.lifecycle.networks.repair(record)
     this.lifecycle.restoreNow(record)
   }

@@ -35,7 +35,7 @@ export class WorkloadNamespaces {
   /** True if it had to be created. */
   ensure(record: WorkloadRecord): boolean {
     if (this.has(record)) return false
-    const inherited = this.#kernel.inheritedForwarding()
+    const inherited = this.#kernel.inheritedForwarding(record.netns)
     this.#kernel.apply([{ op: "netns-add", ns: record.netns, loopback: true }], "all-or-nothing")
     if (!Bun.deepEquals(inherited, record.inheritedForwarding)) {
       record.inheritedForwarding = inherited

@@ -10,6 +10,7 @@ import { withMembership } from "../../model/services/from-labels.ts"
 import type { Problem } from "../../model/node.ts"
 import { isWayOut, routerRoutes } from "../../model/routes.ts"
 import { tenantOf } from "../../model/tenant.ts"
+import { subnetsOf } from "../../overlay/desired-network.ts"
 import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
@@ -98,6 +99,11 @@ export class WorkloadNetworks {
     const refused = refusedNetworks(record, catalog)
     if (refused[0] && refused.length === record.networks.length) throw refusalOf(record, refused[0])
     await this.#create(record, this.#missing(record))
+  }
+
+  /** Call when a running workload has got a further network. */
+  connected({ netns }: WorkloadRecord, networkId: string): void {
+    this.#o.kernel.tunnel.admitSubnets(netns, subnetsOf(this.#o.catalog, networkId), "wider")
   }
 
   /** For a workload that may wait for a network. */

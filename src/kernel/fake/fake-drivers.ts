@@ -49,8 +49,8 @@ export function fakeTunnel(host: FakeHost): TunnelDriver {
     containSubnets(ns, subnets) {
       for (const subnet of subnets) host.namespaces.get(ns)?.unreachable.add(subnet)
     },
-    // The fake has no tables, and the effect stays.
-    containByRules() {},
+    // In the fake, an interface's subnet always wins.
+    admitSubnets() {},
     async ensureDevice(name) {
       const link = links.get(name) ?? host.addLink(HOST_NAMESPACE, { name, kind: "wireguard", alias: TUNNEL_MARK })
       if (link.alias !== TUNNEL_MARK) throw new OvlError("tunnel_failed", `${name}: not ovl's`)

@@ -23,22 +23,43 @@ export function containSubnets(namespace: NamespacePath, subnets: readonly strin
   })
 }
 
-/** Two routing rules do what the route did: they accept a route of the main table that is not wider, and refuse the rest. */
-export function containByRules(namespace: NamespacePath, subnets: readonly string[]): void {
-  const wanted = subnets.map((subnet) => parseSubnet(subnet))
+/**
+ * Two routing rules do what the route did: they accept a route of the main table that is no wider than the contained or
+ * the joined subnet, and refuse the rest.
+ */
+export function admitSubnets(
+  namespace: NamespacePath,
+  subnets: readonly string[],
+  which: "wider" | "overlapping",
+): void {
+  const joined = subnets.map((subnet) => parseSubnet(subnet))
   inNamespace(namespace, (socket) => {
-    for (const { dst, family, type, metric } of route.list(socket)) {
-      if (type !== "unreachable" || metric !== LAST_METRIC || dst === "default") continue
+    const byRoute = containedByRoute(socket)
+    for (const dst of new Set([...byRoute, ...containedByRule(socket)])) {
       const contained = parseSubnet(dst)
-      if (!wanted.some((subnet) => subnetsOverlap(subnet, contained))) continue
+      const overlapping = joined.find((subnet) => subnetsOverlap(subnet, contained))
+      if (!overlapping || (which === "wider" && overlapping.prefix >= contained.prefix)) continue
+      const { family } = contained
+      const suppressPrefix = Math.min(contained.prefix, overlapping.prefix) - 1
       const rules = socket.batch()
-      const suppressPrefix = contained.prefix - 1
       rule.add(rules, { family, dst, table: RT_TABLE_MAIN, suppressPrefix, priority: PRIORITY.lookup })
       rule.add(rules, { family, dst, table: rule.UNREACHABLE, priority: PRIORITY.refusal })
       rules.commit(["EEXIST"])
-      route.del(socket, routeOf(dst))
+      if (byRoute.includes(dst)) route.del(socket, routeOf(dst))
     }
   })
+}
+
+function containedByRoute(socket: NetlinkSocket): string[] {
+  const routes = route.list(socket).filter(({ type, metric }) => type === "unreachable" && metric === LAST_METRIC)
+  return routes.map(({ dst }) => dst).filter((dst) => dst !== "default")
+}
+
+function containedByRule(socket: NetlinkSocket): string[] {
+  const rules = [...rule.list(socket, 4), ...rule.list(socket, 6)]
+  return rules.flatMap(({ dst, priority, table }) =>
+    dst && priority === PRIORITY.refusal && table === rule.UNREACHABLE ? dst : [],
+  )
 }
 
 function routeOf(dst: string): route.RouteSpec {

@@ -124,10 +124,8 @@ export function endpointCalls(
       void options.joined(EndpointID)
       const network = node.catalog.get("networks", endpoint.networkId)
       // Docker refuses an address that any route overlaps, also the one that a secure network has left in a running container.
-      kernel.tunnel.containByRules(
-        SandboxKey,
-        network.subnets.map(({ subnet }) => subnet),
-      )
+      const subnets = network.subnets.map(({ subnet }) => subnet)
+      kernel.tunnel.admitSubnets(SandboxKey, subnets, "overlapping")
       const others = endpoints.inSandbox(SandboxKey).filter(({ id }) => id !== endpoint.id)
       const hasMulticast = others.some(({ networkId }) => node.catalog.networks.get(networkId)?.multicast)
       return joinAnswer(endpoint, network, hasMulticast)
