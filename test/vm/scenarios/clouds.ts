@@ -165,7 +165,7 @@ export const paths: Scenario = {
       await ipv4.reaches(both, "tls")
       await both.downloadsFrom(ipv4)
       await ipv4.downloadsFrom(ipv6)
-      await ipv4.machine.sh(`${ipv4.enter} nft list table ip batches | grep 'packets [1-9]'`)
+      await ipv4.machine.sh(`${ipv4.enter} nft list table ip batches | tee /dev/stderr | grep 'packets [1-9]'`)
     },
     "the direct path is taken up again without a lost packet": () => {
       const open = () => ipv4.machine.sh("iptables -F FORWARD").then(() => ipv4.reaches(both, "wireguard"))

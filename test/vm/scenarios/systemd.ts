@@ -28,7 +28,7 @@ const cgroupChecks = (host: Guest) => ({
   },
   "a new one is in a delegated scope, in the slice of the service": async () => {
     await host.sh(run("new"))
-    const [group, scope] = [await host.until(groupOf("new")), await host.sh(SCOPES)]
+    const [group, scope] = [await host.until(groupOf("new")), await host.sh(`${SCOPES} | grep ^ovl-new-`)]
     assert.equal(group, `/system.slice/${scope}/workload`)
     assert.equal(await host.sh(`systemctl show --value -p Delegate ${scope}`), "yes")
   },
