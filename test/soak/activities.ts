@@ -3,6 +3,7 @@
  * kept by name shows as growth.
  */
 import { strict as assert } from "node:assert"
+import { FORMER_VIPS_MAX } from "../../src/cluster/services/vips.ts"
 import { RAFT_LOG_MAX_ENTRIES } from "../../src/store/limits.ts"
 import type { TestNode } from "../support/cluster.ts"
 import { allVote } from "../support/servers.ts"
@@ -46,7 +47,7 @@ export const ACTIVITIES: Activity[] = [
   { name: "labs", everyRounds: 293, run: useTwoLabs },
 ]
 
-/** Fills the Raft log, the tombstones and the histories of keys and catalog, which grow up to their limits by design. */
+/** Fills the Raft log, the tombstones, and the histories of keys, catalog and services, which grow up to limits by design. */
 export async function fillHistories({ servers }: SoakCluster): Promise<void> {
   await repeat(FILL_TOMBSTONES / KEYS_PER_TRANSACTION, FILL_WRITERS, async (turn) => {
     const keys = Array.from({ length: KEYS_PER_TRANSACTION }, (_, at) =>
@@ -63,6 +64,11 @@ export async function fillHistories({ servers }: SoakCluster): Promise<void> {
     // The network may exist from an attempt whose answer was lost.
     await call(servers[0]!, "POST", "/api/v1/networks", { name: `fill-${turn}` }).catch(() => {})
     await call(servers[0]!, "DELETE", `/api/v1/networks/fill-${turn}`)
+  })
+  await repeat(FORMER_VIPS_MAX, 1, async (turn) => {
+    const service = { name: `fill-${turn}`, network: "steady", ports: ["80"] }
+    await call(servers[0]!, "POST", "/api/v1/services", service).catch(() => {})
+    await call(servers[0]!, "DELETE", `/api/v1/services/fill-${turn}`)
   })
 }
 

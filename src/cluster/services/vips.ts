@@ -17,7 +17,7 @@ import { indexOf } from "../indexes.ts"
 import { type FormerVips, VipCursors } from "./vip-cursors.ts"
 
 /** Of one network. */
-const FORMER_VIPS_MAX = 256
+export const FORMER_VIPS_MAX = 256
 
 /** Clients may keep an address for longer than its service lasts. The removal's comparison of the count guards these keys. */
 export function rememberVips(store: Records, removed: readonly ServiceRecord[]): Operation[] {
