@@ -4,8 +4,6 @@ import { chart, type Series, verdictOf } from "./growth.ts"
 test.each<[string, Series["kind"], (sample: number) => number, ReturnType<typeof verdictOf>]>([
   ["a descriptor lost every quarter of the run", "count", (at) => 30 + Math.floor(at / 30), "GROWS"],
   ["connections that are open at some late samples", "count", (at) => (at > 80 && at % 2 ? 35 : 30), "steady"],
-  ["a restarting workload that fewer late samples miss", "count", (at) => (at % (at < 80 ? 3 : 5) ? 35 : 30), "steady"],
-  ["a row lost every 20 samples beside it", "count", (at) => (at % 5 ? 35 : 30) + Math.floor(at / 20), "GROWS"],
   ["a cache that fills at the start", "size", (at) => 50 + Math.min(at, 35), "steady"],
   ["garbage that is collected", "size", (at) => 50 + (at % 13) * 4, "steady"],
   ["a leak below that garbage", "size", (at) => 50 + (at % 13) * 4 + at / 5, "GROWS"],

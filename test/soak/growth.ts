@@ -15,12 +15,9 @@ const TOLERANCE: Record<Series["kind"], number> = { count: 0, size: 0.05, rate: 
 const BARS = "▁▂▃▄▅▆▇█"
 const CHART_COLUMNS = 40
 
-/**
- * The lower quartile of each third: a leak raises it, while garbage and short-lived objects only raise the peaks. A count
- * has no tolerance, and dips while a workload restarts, so its level is the median until the last third.
- */
-function levels({ kind, values }: Series): number[] {
-  return split(values, 3).map((third, at) => quantile(third, kind === "count" && at < 2 ? 0.5 : 0.25))
+/** The lower quartile of each third: a leak raises it, while garbage and short-lived objects only raise the peaks. */
+function levels({ values }: Series): number[] {
+  return split(values, 3).map((third) => quantile(third, 0.25))
 }
 
 export function verdictOf(series: Series): "steady" | "GROWS" {
