@@ -16,10 +16,10 @@ const WRONG_PEER = new Set(["peer_wrong_node", "peer_wrong_cluster", "peer_not_s
 export interface ConnectFirstOptions {
   /** `host:port`, the likeliest first. A host may be a name. */
   addresses: readonly string[]
-  /** Called with IP addresses only. */
-  connect: (address: string) => Promise<PeerConnection>
+  /** Called with IP addresses only. It calls `onStep` when the server has completed a step of the connection. */
+  connect: (address: string, onStep: () => void) => Promise<PeerConnection>
   resolve: (name: string) => Promise<string[]>
-  /** For all attempts together. They start within about the first half. */
+  /** For all attempts together, and again after each step of one. They start within about the first half. */
   timeoutMs: number
   /** All addresses are those of one server, so its first refusal is final. */
   isOneServer?: boolean
@@ -84,7 +84,8 @@ class Attempts {
       this.#failures.delete(address)
       return this.#next()
     }
-    const connection = await this.#options.connect(address)
+    const { connect, timeoutMs } = this.#options
+    const connection = await connect(address, () => this.#deadline.set(timeoutMs))
     if (this.#deadline.isClosed) return connection.close()
     this.#end()
     this.#outcome.resolve(connection)

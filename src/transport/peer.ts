@@ -166,8 +166,10 @@ export interface ConnectOptions {
   expect: ClusterIdentity
   /** The expected node; another one is refused (`peer_wrong_node`) before anything is sent. Default: any server. */
   nodeId?: string
-  /** For TCP, TLS and the greeting together. Default PEER_CONNECT_TIMEOUT_MS. */
+  /** For each step: TCP, TLS and the greeting. Default PEER_CONNECT_TIMEOUT_MS. */
   timeoutMs?: number
+  /** A step is done, and the time of the next one begins. */
+  onStep?: () => void
   limits?: Partial<PeerLimits>
   clock?: Clock
 }

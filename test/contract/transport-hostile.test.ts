@@ -2,7 +2,8 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { connect as tcpConnect } from "node:net"
 import { connect as tlsConnect } from "node:tls"
-import { OvlError } from "../../src/base/errors.ts"
+import { asOvlError, OvlError } from "../../src/base/errors.ts"
+import { ManualClock } from "../../src/base/manual-clock.ts"
 import { encodeFrame, FrameDecoder, FrameType, PROTOCOL_VERSION } from "../../src/transport/session/frames.ts"
 import type { PeerLimits, PeerListener } from "../../src/transport/peer.ts"
 import { connectTls } from "../../src/transport/tls/connect-tls.ts"
@@ -39,6 +40,22 @@ describe("a hostile peer", () => {
   afterEach(async () => {
     await stillWorks()
     await listener.close()
+  })
+
+  test.each([
+    [[999, 999, 999], "connected"],
+    [[1_000], "peer_timeout"],
+    [[0, 1_000], "peer_timeout"],
+    [[0, 0, 1_000], "peer_timeout"],
+  ])("a server that takes %j ms for TCP, TLS and the greeting, with a limit of 1 s: %s", async (stepsMs, outcome) => {
+    const [clock, left] = [new ManualClock(), [...stepsMs]]
+    const onStep = () => clock.advance(left.shift() ?? 0)
+    const to = { address: `127.0.0.1:${listener.port}`, expect: CLUSTER, timeoutMs: 1_000, onStep, clock }
+    const connecting = connectTls({ ...to, credentials: await credentialsOf(CLIENT, "ours") })
+    onStep()
+    const connection = await connecting.catch(asOvlError)
+    expect([connection instanceof OvlError ? connection.code : "connected", left]).toEqual([outcome, []])
+    if (!(connection instanceof OvlError)) connection.close()
   })
 
   /** Whatever happened, an honest peer is served. */

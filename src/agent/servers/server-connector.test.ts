@@ -114,6 +114,21 @@ test("refuses a server whose removal it has seen, also after its recovery, but f
   expect(opened.identity.removedServers).toEqual([])
 })
 
+test("waits for a slow server as long as it completes each step in time", async () => {
+  manners = { a: "accepts" }
+  const slowly = async (options: ConnectOptions) => {
+    for (const _step of ["TCP", "TLS"]) {
+      await turn(999)
+      options.onStep?.()
+    }
+    await turn(999)
+    return connect(options)
+  }
+  const opened = openDirectory("self", "server", [serverRecord("a", hostOf("a"), { peerAddress: at("a") })])
+  const dialer = new ServerDialer({ ...opened, clock, connect: slowly })
+  expect(await address(dialer.toServer("a", { timeoutMs: 1_000 }))).toBe("a")
+})
+
 test("tries a candidate address and switches to a server that answers there", async () => {
   manners = { a: "accepts", b: "forbids", c: "accepts" }
   const one = link(["a"])

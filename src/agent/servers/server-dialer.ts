@@ -55,7 +55,7 @@ export class ServerDialer {
   }
 
   /** One attempt, of which the directory learns nothing. Errors: peer_removed, and those of `connectTls`. */
-  async at(address: string, options: Limits & { nodeId?: string }): Promise<PeerConnection> {
+  async at(address: string, options: Limits & Pick<ConnectOptions, "nodeId" | "onStep">): Promise<PeerConnection> {
     const { connect, clock } = this.#options
     const connection = await connect({
       timeoutMs: CONNECT_TIMEOUT_MS,
@@ -84,7 +84,7 @@ export class ServerDialer {
   async #first(addresses: readonly string[], options: Limits & { nodeId?: string }): Promise<PeerConnection> {
     const { resolve, clock } = this.#options
     const { timeoutMs = CONNECT_TIMEOUT_MS, nodeId } = options
-    const connect = (address: string) => this.at(address, { ...options, timeoutMs })
+    const connect = (address: string, onStep: () => void) => this.at(address, { ...options, timeoutMs, onStep })
     const isOneServer = nodeId !== undefined
     const connection = await connectFirst({ addresses, connect, resolve, timeoutMs, isOneServer, clock })
     this.directory.reached(connection.remote.identity, connection.remote.address)

@@ -12,7 +12,7 @@ import { RaftSendQueue } from "./send-queue.ts"
 import { FRAME_MAX_BYTES } from "../session/peer-limits.ts"
 import type { RaftPeer, RaftPeerState, RaftTransportOptions } from "./raft-transport.ts"
 
-/** Timeout of one attempt: short, so that a server that was unreachable is connected soon after its return. */
+/** For each step of an attempt: short, so that a server that was unreachable is connected soon after its return. */
 const RAFT_CONNECT_TIMEOUT_MS = 1_000
 /**
  * Keep-alives between servers, more frequent than the default: TCP retransmits too rarely after a long outage.

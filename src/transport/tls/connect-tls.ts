@@ -4,7 +4,7 @@
  */
 import type { LookupFunction } from "node:net"
 import { type ConnectionOptions, connect, type TLSSocket } from "node:tls"
-import type { Clock } from "../../base/clock.ts"
+import { type Clock, Timer } from "../../base/clock.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { parseAddress } from "../address.ts"
@@ -44,9 +44,9 @@ async function connectWithCredentials(
   { cert, key, ca, alsoTrusted = [] }: Partial<NodeCredentials> & { ca: string },
   expect: ClusterIdentity | null,
 ): Promise<PeerConnection> {
-  const { address, clock = systemClock, timeoutMs = PEER_CONNECT_TIMEOUT_MS } = options
+  const { address, onStep, clock = systemClock, timeoutMs = PEER_CONNECT_TIMEOUT_MS } = options
   const tls = { cert, key, ca: [ca, ...alsoTrusted], rejectUnauthorized: true }
-  return await dial({ address, timeoutMs, clock, tls }, (socket) => {
+  return await dial({ address, timeoutMs, onStep, clock, tls }, (socket) => {
     const certificate = socket.getPeerCertificate()
     const peer = identityOf(certificate)
     if (peer?.role !== "server") throw connectError(address, { code: "INVALID_PURPOSE" })
@@ -62,13 +62,17 @@ async function connectWithCredentials(
 export interface DialOptions {
   address: string
   timeoutMs: number
+  onStep?: () => void
   clock: Clock
   tls: ConnectionOptions
 }
 
 /**
- * Opens a TLS 1.3 connection and passes it to `then` after the handshake; both must finish within `timeoutMs`. The socket
- * is destroyed on failure. Host names in certificates are not checked.
+ * Opens a TLS 1.3 connection and passes it to `then` after the handshake. The socket is destroyed on failure. Host names
+ * in certificates are not checked.
+ *
+ * TCP, TLS and `then` have `timeoutMs` each. A silent server is given up after that time, but not a slow one, which would
+ * get a new handshake to compute for each one that it has almost finished.
  */
 export function dial<T>(options: DialOptions, then: (socket: TLSSocket) => T | Promise<T>): Promise<T> {
   const { address, timeoutMs, clock } = options
@@ -83,21 +87,28 @@ export function dial<T>(options: DialOptions, then: (socket: TLSSocket) => T | P
       checkServerIdentity: () => undefined,
     })
     const fail = (thrown: unknown) => {
-      cancelTimer()
+      deadline.close()
       reject(connectError(address, thrown))
       socket.destroy()
     }
-    const cancelTimer = clock.after(timeoutMs, () => fail(connectTimeout(address, timeoutMs)))
+    const deadline = new Timer(clock, () => fail(connectTimeout(address, timeoutMs)))
+    deadline.set(timeoutMs)
+    const beginNextStep = () => {
+      deadline.set(timeoutMs)
+      options.onStep?.()
+    }
     const closedEarly = () => fail(Object.assign(new Error("closed"), { code: "ECONNRESET" }))
     // This handler stays: an unhandled error event of a socket would end the process.
     socket.on("error", fail)
     socket.once("close", closedEarly)
+    socket.once("connect", beginNextStep)
     socket.once("secureConnect", async () => {
+      beginNextStep()
       // From here on the session handles closing and errors.
       socket.off("close", closedEarly)
       try {
         const result = await then(socket)
-        cancelTimer()
+        deadline.close()
         resolve(result)
       } catch (thrown) {
         fail(thrown)
