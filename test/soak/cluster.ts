@@ -6,6 +6,8 @@ import { DockerHost } from "../support/docker-host.ts"
 import type { TestHost } from "../support/host.ts"
 import { allVote, joinServer } from "../support/servers.ts"
 
+const SPARE_START_MS = 1_000
+
 export interface SoakCluster extends AsyncDisposable {
   /** All nodes. Each has a workload `on-NODE` on the network `steady`. */
   nodes: TestNode[]
@@ -17,6 +19,16 @@ export interface SoakCluster extends AsyncDisposable {
   docker: DockerHost
   /** A host without ovl, at OUTSIDE. */
   outside: TestHost
+}
+
+/**
+ * Starts what is absent from time to time, so that every sample counts it: the workload `restarting`, and the spare
+ * supervisor, which a node keeps for a minute after a `run`.
+ */
+export async function startIntermittent({ nodes }: SoakCluster): Promise<void> {
+  for (const node of nodes) node.ovl("run --network steady -- true")
+  nodes.at(-1)!.ovl("restart --grace 0s restarting")
+  await Bun.sleep(SPARE_START_MS)
 }
 
 export async function startSoakCluster(): Promise<SoakCluster> {

@@ -4,7 +4,7 @@ import { messageOf } from "../../src/base/errors.ts"
 import { ROOT } from "../support/environment.ts"
 import { ACTIVITIES, fillHistories } from "./activities.ts"
 import { startApplication } from "./application.ts"
-import { type SoakCluster, startSoakCluster } from "./cluster.ts"
+import { type SoakCluster, startIntermittent, startSoakCluster } from "./cluster.ts"
 import { growthTable, verdictOf } from "./growth.ts"
 import { Sampler } from "./sampler.ts"
 import { count, runHarness, saveFiles, text, type Values } from "../support/harness.ts"
@@ -55,6 +55,7 @@ async function soak(options: Values<typeof OPTIONS>): Promise<boolean> {
       failures += await runRound(cluster, rounds++)
       await pause
     } while (performance.now() - start < (minutes * 60_000 * sample) / SAMPLES)
+    await startIntermittent(cluster)
     sampler.sample(rounds)
     if (sample % SAMPLES_PER_PROGRESS_LINE !== 0) continue
     console.log(`soak: minute ${Math.round((performance.now() - start) / 60_000)}, ${rounds} rounds`)
