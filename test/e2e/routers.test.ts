@@ -173,6 +173,18 @@ describeAsRoot("routers", () => {
     expect(pings(two, "mover", OUTSIDE)).toBe(true)
   })
 
+  test.each([
+    ["unnumbered", "ip -4 address flush dev eth1"],
+    ["unrouted", "ip route del 10.4.0.0/24"],
+    ["down", "ip link set eth1 down"],
+  ])("a disconnect succeeds when the interface that is to get the default route is %s", async (name, change) => {
+    two.ovl(`run -d --name ${name} --network east --network lan`)
+    inside(two, name, change)
+    expect(two.try(`network disconnect east ${name}`)).toMatchObject({ status: 0, stderr: "" })
+    inside(two, name, "ip link set eth1 up")
+    await until(() => defaults(two, name).join() === "via 10.4.0.1 dev eth1", "the default route is added")
+  })
+
   test("the next network takes over from a removed one with a router, but not from --route default", async () => {
     one.ovl("network create gone --subnet 10.6.0.0/24 --router 10.6.0.9")
     two.ovl("run -d --name heir --network gone --network plain")

@@ -148,12 +148,19 @@ export class EgressMover {
   }
 
   async #addRoutes(endpoint: EndpointRecord, added: readonly Route[]): Promise<void> {
+    const { cluster, replica, dataplane, log } = this.#o
     const routes = [...(endpoint.routes ?? []), ...added]
-    const { revision } = await this.#o.cluster.updateEndpoints([{ id: endpoint.id, routes }])
+    const { revision } = await cluster.updateEndpoints([{ id: endpoint.id, routes }])
     // An interface that is being deleted may still have the default route.
-    await this.#o.dataplane.settled()
-    this.#o.dataplane.addRoutes(endpoint, added)
-    await this.#o.replica.waitForRevision(revision)
+    await dataplane.settled()
+    try {
+      dataplane.addRoutes(endpoint, added)
+    } catch (error) {
+      // The workload may have set the interface down, or removed its address.
+      log.warn("cannot move the default route to a router, will reconcile", { why: asOvlError(error).message })
+      return dataplane.applyChangedRecords(replica.waitForRevision(revision))
+    }
+    await replica.waitForRevision(revision)
   }
 
   #ownOf({ name, tenant }: WorkloadName): EndpointRecord[] {
