@@ -6,6 +6,7 @@
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { SERVER_CALL_BUDGET_MS } from "../../base/limits.ts"
+import { ANSWER_MIN_MS, connectWithin } from "../../cluster/rpc/remote-cluster.ts"
 import { forwardRequest, type HttpRequestMessage, type HttpResponseMessage } from "./http-forwarding.ts"
 import type { ServerConnector } from "./server-connector.ts"
 
@@ -26,15 +27,19 @@ export type ForwardRequest = (
 ) => Promise<HttpResponseMessage>
 
 /** `link` is null on a server. */
-export function requestForwarder(link: ServerConnector | null, clock: Clock): ForwardRequest {
+export function requestForwarder(link: Pick<ServerConnector, "connection"> | null, clock: Clock): ForwardRequest {
   const reads = new MonotonicReads()
   return async (question, signal, stale) => {
     if (!link) throw new OvlError("no_server", "cannot forward a request: this node is a server")
     const end = clock.monotonic() + SERVER_CALL_BUDGET_MS
     for (;;) {
-      const connection = await link.connection()
+      const connection = await connectWithin({ connection: () => link.connection(), clock }, SERVER_CALL_BUDGET_MS)
       const send: ServerSender["send"] = (message, signal) =>
-        forwardRequest(connection, message, { signal, clock, budgetMs: end - clock.monotonic() })
+        forwardRequest(connection, message, {
+          signal,
+          clock,
+          budgetMs: Math.max(ANSWER_MIN_MS, end - clock.monotonic()),
+        })
       try {
         return await reads.forward({ connection, send }, question, stale, signal)
       } catch (error) {

@@ -10,7 +10,7 @@ import { batchAssembler } from "./batch-messages.ts"
 import type { FollowParams } from "./schemas.ts"
 
 /** A server gets this long to answer even if the budget is used up, as when this process was blocked meanwhile. */
-const ANSWER_MIN_MS = 500
+export const ANSWER_MIN_MS = 500
 
 export interface RemoteClusterOptions {
   /** A connection to any server, existing or new. The provider also reconnects. */
@@ -74,7 +74,7 @@ async function call<N extends MethodName>(
   const end = clock.monotonic() + budgetOf(name, params)
   const leftMs = () => Math.max(0, Math.round(end - clock.monotonic()))
   for (let mayRepeat = METHODS[name].repeatable ?? false; ; mayRepeat = false) {
-    const connection = await connect(options, leftMs())
+    const connection = await connectWithin(options, leftMs())
     try {
       return await callServer(connection, name, params, Math.max(ANSWER_MIN_MS, leftMs()))
     } catch (thrown) {
@@ -86,7 +86,7 @@ async function call<N extends MethodName>(
 }
 
 /** Errors: `no_server` (unavailable) also where the provider fails or takes too long; a server's refusal as it is. */
-function connect({ connection, clock }: RemoteClusterOptions, timeoutMs: number): Promise<PeerConnection> {
+export function connectWithin({ connection, clock }: RemoteClusterOptions, timeoutMs: number): Promise<PeerConnection> {
   return new Promise((resolve, reject) => {
     const cancel = clock.after(timeoutMs, () => reject(noServer("none was reached in time")))
     const fail = (thrown: unknown) => {
@@ -117,7 +117,7 @@ function subscribe(
     if (!closed) assemble(message)
   }
   const onServerEnd = (error?: OvlError) => end(error ?? noServer("the server ended the stream of changes"))
-  connect(options, SERVER_CALL_BUDGET_MS).then((connection) => {
+  connectWithin(options, SERVER_CALL_BUDGET_MS).then((connection) => {
     if (!closed) subscription = connection.subscribe(FOLLOW_METHOD, params, onMessage, onServerEnd)
   }, end)
   return {
