@@ -208,6 +208,21 @@ describeAsRoot("a secure network", () => {
     one.ovl("network rm narrow wide")
   })
 
+  test.each([
+    ["a wider successor", ["network create narrow --secure --subnet 10.77.0.0/16"]],
+    ["another, wider network", ["network create wide --subnet 10.77.0.0/16", "network connect wide mover"]],
+  ])("that is removed hides no part of %s from a workload that starts again", (_what, commands) => {
+    one.ovl("network create narrow --secure --subnet 10.77.0.0/24")
+    one.ovl("run -d --network narrow --network vault --name mover")
+    one.ovl("network rm --force narrow")
+    for (const command of commands) one.ovl(command)
+    one.ovl("restart mover")
+    const route = one.machine.try("ip -n ovl-mover route get 10.77.0.99")
+    one.ovl("rm --force mover")
+    one.ovl(`network rm ${commands[0]!.split(" ")[2]}`)
+    expect(route.stdout + route.stderr).toMatch(/^10.77.0.99 dev eth/)
+  })
+
   test("is not routed to the outside for a guest, whatever its relay has lost", async () => {
     one.ovl("attach --network vault --tap vm1")
     const guest = await TapGuest.start(one.machine, { tap: "vm1", mac: one.endpoint("vm1").mac })

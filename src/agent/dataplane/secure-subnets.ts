@@ -7,7 +7,7 @@ import type { AgentContext } from "../components.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
 import type { RepairTracker } from "./repair-tracker.ts"
 
-/** Their namespace may have been on a secure network. A workload's is new, but for `WorkloadNetworks.connected`. */
+/** Their namespace may have been on a secure network. `WorkloadNetworks` looks after a workload's. */
 const OF_OLD_NAMESPACES: readonly EndpointKind[] = ["namespace", "container", "followed"]
 
 export interface SecureSubnetsOptions extends Pick<AgentContext, "nodeId" | "catalog"> {

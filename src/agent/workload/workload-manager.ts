@@ -288,7 +288,7 @@ export class WorkloadManager {
     describeEndpoints(record, restoredEndpoints.of(record), catalog, connection)
     this.lifecycle.save(record)
     this.#etcFiles.refresh(record)
-    if (connection) this.lifecycle.networks.connected(record, connection.networkId)
+    if (connection) this.lifecycle.networks.admitSubnets(record)
     await this.lifecycle.networks.repair(record)
     this.lifecycle.restoreNow(record)
   }

@@ -102,8 +102,9 @@ export class WorkloadNetworks {
   }
 
   /** Call when a running workload has got a further network. */
-  connected({ netns }: WorkloadRecord, networkId: string): void {
-    this.#o.kernel.tunnel.admitSubnets(netns, subnetsOf(this.#o.catalog, networkId), "wider")
+  admitSubnets({ netns, networks }: WorkloadRecord): void {
+    const subnets = networks.flatMap(({ id }) => subnetsOf(this.#o.catalog, id))
+    this.#o.kernel.tunnel.admitSubnets(netns, subnets, "wider")
   }
 
   /** For a workload that may wait for a network. */
@@ -219,6 +220,7 @@ export class WorkloadNetworks {
         return network && network.id !== each.id ? movedTo(each, network) : each
       })
       this.#hooks.save(record)
+      this.admitSubnets(record)
     }
     // A workload that comes back starts without its ports if its networks have no egress now; `repair` reports them.
     const wayOut = interfaces.find(isWayOut)
@@ -241,7 +243,9 @@ export class WorkloadNetworks {
 
   #contain(record: WorkloadRecord): void {
     const lost = lostSecureSubnets(record, this.#o.catalog)
-    if (lost.length > 0) this.#o.kernel.tunnel.containSubnets(record.netns, lost)
+    if (lost.length === 0) return
+    this.#o.kernel.tunnel.containSubnets(record.netns, lost)
+    this.admitSubnets(record)
   }
 
   /** Waits until the catalog has caught up with the leader. False if the daemon stops first. */

@@ -32,12 +32,12 @@ export function admitSubnets(
   subnets: readonly string[],
   which: "wider" | "overlapping",
 ): void {
-  const joined = subnets.map((subnet) => parseSubnet(subnet))
+  const widestFirst = subnets.map((subnet) => parseSubnet(subnet)).sort((a, b) => a.prefix - b.prefix)
   inNamespace(namespace, (socket) => {
     const byRoute = containedByRoute(socket)
     for (const dst of new Set([...byRoute, ...containedByRule(socket)])) {
       const contained = parseSubnet(dst)
-      const overlapping = joined.find((subnet) => subnetsOverlap(subnet, contained))
+      const overlapping = widestFirst.find((subnet) => subnetsOverlap(subnet, contained))
       if (!overlapping || (which === "wider" && overlapping.prefix >= contained.prefix)) continue
       const { family } = contained
       const suppressPrefix = Math.min(contained.prefix, overlapping.prefix) - 1
