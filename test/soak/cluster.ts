@@ -26,7 +26,10 @@ export interface SoakCluster extends AsyncDisposable {
  * supervisor, which a node keeps for a minute after a `run`.
  */
 export async function startIntermittent({ nodes }: SoakCluster): Promise<void> {
-  for (const node of nodes) node.ovl("run --network steady -- true")
+  for (const node of nodes) {
+    node.ovl("run -d --network steady --name brief -- true")
+    node.ovl("rm --force brief")
+  }
   nodes.at(-1)!.ovl("restart --grace 0s restarting")
   await Bun.sleep(SPARE_START_MS)
 }

@@ -22,15 +22,19 @@ const SAMPLES_PER_PROGRESS_LINE = 10
 async function runRound(cluster: SoakCluster, round: number): Promise<number> {
   let failures = 0
   for (const { name, everyRounds, run } of ACTIVITIES) {
-    if (round % everyRounds !== 0) continue
-    try {
-      await run(cluster, round / everyRounds)
-    } catch (error) {
-      failures++
-      console.log(`${new Date().toISOString()} FAILED ${name}: ${messageOf(error)}`)
-    }
+    if (round % everyRounds === 0) failures += await countFailure(name, () => run(cluster, round / everyRounds))
   }
   return failures
+}
+
+async function countFailure(name: string, activity: () => unknown): Promise<number> {
+  try {
+    await activity()
+    return 0
+  } catch (error) {
+    console.log(`${new Date().toISOString()} FAILED ${name}: ${messageOf(error)}`)
+    return 1
+  }
 }
 
 function save(directory: string, cluster: SoakCluster, sampler: Sampler): void {
@@ -55,7 +59,7 @@ async function soak(options: Values<typeof OPTIONS>): Promise<boolean> {
       failures += await runRound(cluster, rounds++)
       await pause
     } while (performance.now() - start < (minutes * 60_000 * sample) / SAMPLES)
-    await startIntermittent(cluster)
+    failures += await countFailure("before a sample", () => startIntermittent(cluster))
     sampler.sample(rounds)
     if (sample % SAMPLES_PER_PROGRESS_LINE !== 0) continue
     console.log(`soak: minute ${Math.round((performance.now() - start) / 60_000)}, ${rounds} rounds`)
