@@ -95,6 +95,25 @@ describeAsRoot("a secure network that is replaced", () => {
     expect(held()).toEqual([])
   })
 
+  test("a workload joins it after a reboot, and leaves another network the interface name that it has taken", async () => {
+    replace("--secure")
+    node.ovl("run -d --restart always --name renamed --network open,vault")
+    const { ifname } = node.endpoint("renamed.vault")
+    node.ovl("network create later")
+    node.ovl("network rm --force vault")
+    node.ovl("network connect later renamed")
+    expect(node.endpoint("renamed.later").ifname).toBe(ifname)
+    node.ovl("network rm --force later")
+    node.ovl("network create later")
+    node.ovl(`network create vault ${SUBNET} --secure`)
+    await reboot(node)
+    await node.resume()
+    await until(() => node.network("later").endpoints.length === 1, "it has joined its last network")
+    expect(joined()).toContain("renamed.vault")
+    expect(node.endpoint("renamed.later").ifname).toBe(ifname)
+    node.ovl("rm --force renamed")
+  })
+
   test("a container stays off the plain network of another cluster", async () => {
     replace("--secure")
     expect(startContainer("second", "box").status).toBe(0)

@@ -105,6 +105,8 @@ export interface WorkloadEndpoints {
   interfaces: WorkloadInterface[]
   netns: string
   egressIfname?: string | null
+  /** Of all its networks, also of those that it joins later. No other interface gets one of these names. */
+  ifnames: readonly (string | undefined)[]
   /** Of all its networks. */
   routes?: readonly Route[]
   ports: PortMapping[]
@@ -167,7 +169,7 @@ export class EndpointCreator {
     const ports = own.length === 0 ? request.ports : []
     if (ports.length > 0 && egress < 0) throw portsWithoutEgress(workload, networks, routes.flat())
     const taken = own.length === 0 ? [] : [...(this.options.kernel.observeWorkload(netns)?.interfaces ?? [])]
-    const named = [...interfaces.map(({ ifname }) => ifname), request.egressIfname].flatMap((each) => each ?? [])
+    const named = [...request.ifnames, request.egressIfname].flatMap((each) => each ?? [])
     const claim = (wanted: string | null | undefined) => {
       taken.push(wanted && !taken.includes(wanted) ? wanted : nextFreeIfname([...taken, ...named]))
       return taken.at(-1)!

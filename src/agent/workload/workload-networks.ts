@@ -227,8 +227,9 @@ export class WorkloadNetworks {
     const hasNoEgress = hasComeBack(record) && (!wayOut || routerRoutes(wayOut).length > 0)
     const ports = hasNoEgress ? [] : record.ports
     const mayTakeOver = !hasComeBack(record)
+    const ifnames = record.networks.map(({ ifname }) => ifname)
     const create = (wanted: typeof interfaces) =>
-      endpoints.createForWorkload({ ...record, workload: record.name, interfaces: wanted, ports, mayTakeOver })
+      endpoints.createForWorkload({ ...record, workload: record.name, interfaces: wanted, ifnames, ports, mayTakeOver })
     if (!missing.some(({ last }) => last)) return create(interfaces)
     const asBefore = interfaces.map((each) => {
       const last = missing.find(({ id }) => id === each.network.id)?.last
