@@ -78,6 +78,22 @@ describeUnless(whyNoDocker())("the life of containers", () => {
     expect(one.node.get<{ name: string }[]>("networks").map(({ name }) => name)).toEqual(["red"])
   })
 
+  test("a stopped container that Docker would start on a later network of the name has a reservation there", async () => {
+    const networkId = () => two.docker("inspect -f {{.NetworkSettings.Networks.again.NetworkID}} ended")
+    one.node.ovl("network create again")
+    await two.hasNetwork("again")
+    two.docker("run --name ended --network again busybox true")
+    two.docker("network prune -f")
+    await until(() => networkId() === "", "it is connected again, by the network's name")
+    one.node.ovl("network rm again")
+    expect(one.node.ovl("reservation ls -q")).toBe("")
+    one.node.ovl("network create again")
+    await until(() => one.node.ovl("reservation ls -q") === "ended", "it has a reservation")
+    two.docker("start --attach ended")
+    two.docker("rm ended")
+    one.node.ovl("network rm again")
+  })
+
   test("a container that is renamed while no server answers keeps its endpoint", async () => {
     const { id } = await two.endpoint("db")
     await one.node.stop("SIGKILL")

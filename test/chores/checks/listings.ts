@@ -107,13 +107,14 @@ const endpoints: Listing = (node, model, host) => {
   ]
 }
 
-/** A stopped container may have one also where its addresses are not remembered. */
+/** A stopped container may have one also where its addresses are not remembered, and on a later network of the name. */
 const reservations: Listing = (node, model) => {
   if (!hasReservations(model)) return [[], []]
   const stopped = model.workloads.filter((each) => isContainer(each) && each.state === "exited")
-  const isOpen = ({ container, network }: ReservationView) => {
+  const isOpen = ({ container, network, addresses }: ReservationView) => {
     const owner = named(stopped, container)
-    return owner !== undefined && linkTo(owner, network)?.isRemembered === false
+    const link = owner && linkTo(owner, network)
+    return link?.isRemembered === false || (link?.wasRemoved === true && addresses.length === 0)
   }
   return [
     stopped.flatMap(({ name, host, links }) =>
