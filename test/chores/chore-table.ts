@@ -1,5 +1,6 @@
 /** All kinds of steps, and what a step does to the model. */
 import { type Chore, EXIT, type Situation } from "./chore.ts"
+import { updateReservations } from "./container-life.ts"
 import { emptyModel, hostOf, type Model } from "./model.ts"
 import type { Step } from "./step.ts"
 import { AUTHORITY_CHORES } from "./steps/authority.ts"
@@ -91,6 +92,7 @@ export function advance(before: Model, step: Step, hasEffect = statusOf(before, 
   model.now++
   model.last = { doneOn: chore.isAsynchronous ? null : step.host, terminated: [] }
   if (hasEffect) chore.apply?.(situationOf(model, step))
+  updateReservations(model)
   return model
 }
 

@@ -7,13 +7,18 @@ import {
   hasOldMember,
   hasQuorum,
   hostOf,
+  isReady,
   type Link,
   type Model,
   type Network,
   type Workload,
 } from "./model.ts"
 
-export const hasReservations = (model: Model) => !hasOldMember(model)
+/** Each node makes its own. */
+export function updateReservations(model: Model): void {
+  for (const host of model.hosts)
+    host.hasReservations = !hasOldMember(model) && (host.hasReservations || isReady(model, host))
+}
 
 export const isLinkTo = (link: Link, network: Network) =>
   !link.wasRemoved && link.network.createdAt === network.createdAt
@@ -27,7 +32,7 @@ export function isStranded(container: Workload): boolean {
 /** Whether its host can start it without a server. */
 export function isReserved(model: Model, container: Workload): boolean {
   const links = container.state === "running" ? endpointsOf(container) : container.links
-  return hasReservations(model) && !isStranded(container) && links.every((link) => link.isRemembered)
+  return hostOf(model, container).hasReservations && !isStranded(container) && links.every((link) => link.isRemembered)
 }
 
 function forgetAddresses(link: Link): void {

@@ -203,6 +203,12 @@ describe("containers", () => {
     expect([canStart(), canStart("h3: install-0.2.0", "h3: ovl join")]).toEqual([true, false])
   })
 
+  test("a node that is down during the last upgrade makes its reservations when it is back", () => {
+    const upgraded = [...lines, "h3: install-0.2.0", "h3: ovl join", "h2: stop-daemon", "h3: upgrade"]
+    const hasReservations = (...more: string[]) => named(after(...upgraded, ...more).hosts, "h2")!.hasReservations
+    expect([hasReservations(), hasReservations("h2: start-daemon")]).toEqual([false, true])
+  })
+
   test("a prune removes a network of Docker unless a container of another host has it", () => {
     const create = "h2: docker network create -d ovl --ipam-driver ovl red --subnet=10.65.1.0/24"
     const stopped = ["h1: start-dockerd", "h2: start-dockerd", BLUE, create, container("c1"), "h2: docker stop c1"]

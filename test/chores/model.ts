@@ -24,6 +24,8 @@ export interface Host {
   starts: Record<string, number | null>
   /** dockerd runs whenever the host has power. */
   hasDocker: boolean
+  /** Its daemon has reached a leader since the last member with `OLD_RELEASE`, which knows no reservations. */
+  hasReservations: boolean
   /** The links of its removed containers, by their name. */
   formerLinks: Record<string, Link[]>
 }
@@ -218,6 +220,7 @@ export function emptyModel(): Model {
       stoppedAt: 0,
       starts: {},
       hasDocker: false,
+      hasReservations: false,
       formerLinks: {},
     })),
     tenants: [],

@@ -5,10 +5,10 @@ import type { ReservationView } from "../../../src/model/reservation.ts"
 import type { WorkloadView } from "../../../src/model/workload.ts"
 import type { TestNode } from "../../support/cluster.ts"
 import { requestSync } from "../../support/socket-request.ts"
-import { hasReservations } from "../container-life.ts"
 import {
   endpointsOf,
   type Host,
+  hasOldMember,
   hasQuorum,
   isContainer,
   linkTo,
@@ -109,8 +109,11 @@ const endpoints: Listing = (node, model, host) => {
 
 /** A stopped container may have one also where its addresses are not remembered, and on a later network of the name. */
 const reservations: Listing = (node, model) => {
-  if (!hasReservations(model)) return [[], []]
-  const stopped = model.workloads.filter((each) => isContainer(each) && each.state === "exited")
+  if (hasOldMember(model)) return [[], []]
+  const isExcused = (host: string) => named(model.hosts, host)?.hasReservations === false
+  const stopped = model.workloads.filter(
+    (each) => isContainer(each) && each.state === "exited" && !isExcused(each.host),
+  )
   const isOpen = ({ container, network, addresses }: ReservationView) => {
     const owner = named(stopped, container)
     const link = owner && linkTo(owner, network)
@@ -124,7 +127,7 @@ const reservations: Listing = (node, model) => {
     ),
     node
       .get<ReservationView[]>("reservations")
-      .filter((each) => !isOpen(each))
+      .filter((each) => !isOpen(each) && !isExcused(each.node))
       .map((each) => line(each.container, each.node, each.network, ...each.addresses, each.fixed && "fixed")),
   ]
 }

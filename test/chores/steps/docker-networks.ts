@@ -1,10 +1,11 @@
 /** The commands of `docker network`: docs/reference/docker.md. */
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
-import { hasReservations, isLinkTo } from "../container-life.ts"
+import { isLinkTo } from "../container-life.ts"
 import { noteChange } from "../life-cycle.ts"
 import {
   containersOn,
   endpointsOf,
+  hostOf,
   isContainer,
   isOn,
   isReady,
@@ -41,7 +42,7 @@ function isPruned({ model, host }: Situation, network: Network): boolean | null 
   const isReservedElsewhere = (each: Workload) =>
     isContainer(each) &&
     each.host !== host.name &&
-    hasReservations(model) &&
+    hostOf(model, each).hasReservations &&
     each.links.some((link) => isLinkTo(link, network) && link.isRemembered)
   if (model.hostMembers.some((each) => each.network === network.name)) return false
   if (!network.isOfDocker || users.some((each) => isOn(each, network.name) || isReservedElsewhere(each))) return false
