@@ -93,3 +93,22 @@ test("a server starts if no other instance answers, and sends no request if its 
   await done
   expect(dialled).toEqual([])
 })
+
+test.each([
+  [["peer_timeout"], "answered", 2],
+  [["peer_timeout", "peer_timeout"], "peer_timeout", 2],
+  [["no_leader"], "no_leader", 1],
+] as const)("a heartbeat that meets %j ends as %s after %d calls", async (codes, outcome, count) => {
+  let calls = 0
+  const announceNode = async () => {
+    const code = codes[calls++]
+    if (code) throw new OvlError(code, "call")
+    return NO_REQUESTS
+  }
+  const sent = announcement().heartbeat({ announceNode, heartbeat: fail(unknownMethod) })
+  const ended = await sent.then(
+    () => "answered",
+    ({ code }) => code,
+  )
+  expect([ended, calls]).toEqual([outcome, count])
+})

@@ -85,8 +85,18 @@ export class NodeAnnouncement {
     return this.#latest
   }
 
-  /** Sends a heartbeat. Errors: those of `announceNode`. */
-  async heartbeat(cluster: Pick<Cluster, "announceNode" | "heartbeat">): Promise<PendingRequests> {
+  /**
+   * Sends a heartbeat. After a timeout a client changes servers, and its lease would end before the next heartbeat, so it
+   * repeats this one at once. Errors: those of `announceNode`.
+   */
+  heartbeat(cluster: Pick<Cluster, "announceNode" | "heartbeat">): Promise<PendingRequests> {
+    return this.#sendHeartbeat(cluster).catch((error) => {
+      if (asOvlError(error).code !== "peer_timeout") throw error
+      return this.#sendHeartbeat(cluster)
+    })
+  }
+
+  async #sendHeartbeat(cluster: Pick<Cluster, "announceNode" | "heartbeat">): Promise<PendingRequests> {
     const pending = await cluster.announceNode(this.params).catch((error) => {
       this.#check(error)
       if (asOvlError(error).code !== "method_unknown") throw error
