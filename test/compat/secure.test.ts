@@ -43,6 +43,8 @@ testUnless("missing" in released ? released.missing : null)(
       old.program = ovlCommand()
       await old.resume()
       await until(() => server.nodes().every(({ version }) => version !== "0.1.0"), "the upgrade is recorded")
+      // The copy of the cluster state that it started from may have had the former secure network.
+      await until(() => loadIdentity(old.dataDir)?.format === 1, "the node has no tunnel")
       await old.stop()
       expect(create().status).toBe(0)
       old.program = before
