@@ -6,7 +6,8 @@ import { DockerHost } from "../support/docker-host.ts"
 import type { TestHost } from "../support/host.ts"
 import { allVote, joinServer } from "../support/servers.ts"
 
-const SPARE_START_MS = 1_000
+/** The spare starts, and the rules of removed ports go after 2 s. */
+const SETTLE_MS = 2_500
 
 export interface SoakCluster extends AsyncDisposable {
   /** All nodes. Each has a workload `on-NODE` on the network `steady`. */
@@ -31,7 +32,7 @@ export async function startIntermittent({ nodes }: SoakCluster): Promise<void> {
     node.ovl("rm --force brief")
   }
   nodes.at(-1)!.ovl("restart --grace 0s restarting")
-  await Bun.sleep(SPARE_START_MS)
+  await Bun.sleep(SETTLE_MS)
 }
 
 export async function startSoakCluster(): Promise<SoakCluster> {

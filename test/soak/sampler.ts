@@ -4,12 +4,12 @@ import type { TestNode } from "../support/cluster.ts"
 import type { SoakCluster } from "./cluster.ts"
 import type { Series } from "./growth.ts"
 
-/** Shell commands that print one line for each object. */
+/** Shell commands that print one line for each object, except for the elements of sets that the kernel lets expire. */
 const OBJECTS = {
   "links, routes, rows": `ip -o link; ip route show table all; ip rule
     for ns in /run/netns/1-*; do
       [ -e $ns ] && nsenter --net=$ns sh -c 'ip -o link; ip neigh show nud permanent; bridge fdb; nft list ruleset'
-    done`,
+    done | grep -v ' expires '`,
   "firewall rules": "iptables-save | grep -v '^#'; nft list ruleset",
   "mounts, namespaces": "cat /proc/mounts; ip netns list-id",
   processes: "grep -sLxE 'bash|grep|wc' /proc/[0-9]*/comm",
