@@ -97,6 +97,7 @@ test("a server starts if no other instance answers, and sends no request if its 
 test.each([
   [["peer_timeout"], "answered", 2],
   [["peer_timeout", "peer_timeout"], "peer_timeout", 2],
+  [["no_server"], "answered", 2],
   [["no_leader"], "no_leader", 1],
 ] as const)("a heartbeat that meets %j ends as %s after %d calls", async (codes, outcome, count) => {
   let calls = 0

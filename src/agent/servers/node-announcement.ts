@@ -86,12 +86,13 @@ export class NodeAnnouncement {
   }
 
   /**
-   * Sends a heartbeat. After a timeout a client changes servers, and its lease would end before the next heartbeat, so it
-   * repeats this one at once. Errors: those of `announceNode`.
+   * Sends a heartbeat. When it has used up its time on a silent server, a client changes servers, and its lease would end
+   * before the next heartbeat, so it repeats this one at once. Errors: those of `announceNode`.
    */
   heartbeat(cluster: Pick<Cluster, "announceNode" | "heartbeat">): Promise<PendingRequests> {
     return this.#sendHeartbeat(cluster).catch((error) => {
-      if (asOvlError(error).code !== "peer_timeout") throw error
+      const { code } = asOvlError(error)
+      if (code !== "peer_timeout" && code !== "no_server") throw error
       return this.#sendHeartbeat(cluster)
     })
   }
