@@ -125,8 +125,11 @@ export interface TunnelDriver {
    * `keepsPresent`: only writes a missing filter. Returns as `contain`. Errors: tunnel_failed.
    */
   filterSenders(senders: TunnelSenders | null, keepsPresent?: boolean): string[]
-  /** Keeps packets for these subnets off a workload's default route. Idempotent; ignores a namespace that is gone. */
-  containSubnets(ns: NamespacePath, subnets: readonly string[]): void
+  /**
+   * Keeps packets for these subnets off a workload's default route. Idempotent; ignores a namespace that is gone.
+   * `keepsAdmitted`: leaves the effect of `admitSubnets` in place.
+   */
+  containSubnets(ns: NamespacePath, subnets: readonly string[], keepsAdmitted?: boolean): void
   /**
    * Lets a workload reach all of the subnets that it joins: a contained subnet would hide a part of a `wider` one. With
    * `overlapping`, no route of `containSubnets` that overlaps them stays in the main table. The default route stays closed.

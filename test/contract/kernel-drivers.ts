@@ -107,6 +107,8 @@ function tunnelContract(kernelOf: () => Kernel, noWireguard: Obstacle): void {
     expect(sources()).toEqual([undefined, undefined, undefined])
     kernel.apply([{ op: "addr-add", ns: WORKLOAD, name: "eth0", address: "10.7.0.2/16" }], "all-or-nothing")
     expect(sources()).toEqual(["10.7.0.2", "10.7.0.2", undefined])
+    tunnel.containSubnets(WORKLOAD, ["10.7.1.0/24", "10.7.2.0/24"], true)
+    expect(sources()).toEqual(["10.7.0.2", "10.7.0.2", undefined])
   })
 }
 

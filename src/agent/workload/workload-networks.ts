@@ -101,7 +101,7 @@ export class WorkloadNetworks {
     await this.#create(record, this.#missing(record))
   }
 
-  /** Call when a running workload has got a further network. */
+  /** Call when the workload has got a further network, or a subnet was contained. */
   admitSubnets({ netns, networks }: WorkloadRecord): void {
     const subnets = networks.flatMap(({ id }) => subnetsOf(this.#o.catalog, id))
     this.#o.kernel.tunnel.admitSubnets(netns, subnets, "wider")
@@ -245,7 +245,7 @@ export class WorkloadNetworks {
   #contain(record: WorkloadRecord): void {
     const lost = lostSecureSubnets(record, this.#o.catalog)
     if (lost.length === 0) return
-    this.#o.kernel.tunnel.containSubnets(record.netns, lost)
+    this.#o.kernel.tunnel.containSubnets(record.netns, lost, true)
     this.admitSubnets(record)
   }
 

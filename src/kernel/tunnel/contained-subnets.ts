@@ -14,10 +14,11 @@ export const LAST_METRIC = 0x7fff_ffff
 /** Directly before the kernel's rule for the main table. */
 const PRIORITY = { lookup: 32_764, refusal: 32_765 }
 
-export function containSubnets(namespace: NamespacePath, subnets: readonly string[]): void {
+export function containSubnets(namespace: NamespacePath, subnets: readonly string[], keepsAdmitted = false): void {
   inNamespace(namespace, (socket) => {
+    const admitted = keepsAdmitted ? containedByRule(socket) : []
     const batch = socket.batch()
-    for (const dst of subnets) route.add(batch, routeOf(dst))
+    for (const dst of subnets) if (!admitted.includes(dst)) route.add(batch, routeOf(dst))
     // EOPNOTSUPP: an IPv6 subnet on a kernel without IPv6.
     batch.commit(["EEXIST", "EOPNOTSUPP"])
   })
