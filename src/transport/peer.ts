@@ -54,6 +54,11 @@ export interface Publisher {
    * closed and `onClose` is called. Ignored after the end of the subscription.
    */
   send(message: unknown): void
+  /**
+   * Resolves when the connection has room for this many bytes; send them at once. For data of which much may be ready at
+   * the same moment. Errors: peer_busy if too much waits already, answer_gone if the subscription ends meanwhile.
+   */
+  waitForRoom(bytes: number): Promise<void>
   /** Ends the subscription; the subscriber receives the error, if there is one. */
   end(error?: OvlError): void
   /**

@@ -43,6 +43,10 @@ function setAccess({ local, ids }: World, node: NodeName, tenants: string[] | nu
   return local.setNodeAccess({ id: ids[node], tenants, by: ids.server })
 }
 
+function publisherWith(parts: Partial<Publisher>): Publisher {
+  return { send() {}, async waitForRoom() {}, end() {}, onClose() {}, ...parts }
+}
+
 describe("the listener", () => {
   const OF_MEMBERS = ["api/forward/more", "cluster/follow", "api/forward", "tunnel/link", 2]
   const kinds = ["call", "subscribe", "posted"] as const
@@ -103,7 +107,7 @@ describe("the listener", () => {
   test("a forwarded request has the tenants of its node, and a node without a record has none", async () => {
     const tenants: unknown[] = []
     await using world = await openWorld(base, (_, node) => new Promise(() => tenants.push(node.tenants)))
-    const publisher: Publisher = { send() {}, end() {}, onClose() {} }
+    const publisher = publisherWith({})
     for (const node of ["client", "limited"] as const)
       world.handler.subscribe(FORWARD_METHOD, { id: "1", question: {} }, world.contextOf(node), publisher)
     expect(tenants).toEqual([undefined, ["acme"]])
@@ -117,11 +121,7 @@ describe("the listener", () => {
     const outcomes = (["client", "other"] as const).map(
       (node) =>
         new Promise((resolve) => {
-          const publisher: Publisher = {
-            send: () => resolve("sent"),
-            end: (error) => resolve(error?.code),
-            onClose() {},
-          }
+          const publisher = publisherWith({ send: () => resolve("sent"), end: (error) => resolve(error?.code) })
           world.handler.subscribe(FORWARD_METHOD, { id: "1", question: {} }, world.contextOf(node), publisher)
         }),
     )
@@ -135,7 +135,7 @@ describe("the listener", () => {
     await using world = await openWorld(base, async () => ({ status: 200, headers: [], body: endless() }))
     const context = world.contextOf("client")
     await new Promise((send) =>
-      world.handler.subscribe(FORWARD_METHOD, { id: "1", question: {} }, context, { send, end() {}, onClose() {} }),
+      world.handler.subscribe(FORWARD_METHOD, { id: "1", question: {} }, context, publisherWith({ send })),
     )
     const more = () => codeOf(() => world.handler.call(FORWARD_MORE_METHOD, { id: "1" }, context))
     expect(await more()).toBe("ok")
@@ -152,7 +152,7 @@ describe("the stream", () => {
       (batch) => catalog.apply(batches[batches.push(batch) - 1]!),
       (why) => expect.unreachable(why),
     )
-    const publisher: Publisher = { send, end: () => {}, onClose: (close) => closers.push(close) }
+    const publisher = publisherWith({ send, onClose: (close) => closers.push(close) })
     world.handler.subscribe(
       FOLLOW_METHOD,
       { fromRevision: catalog.revision, interest },

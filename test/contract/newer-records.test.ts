@@ -50,6 +50,7 @@ test("is never streamed to a node that sends no version, whatever its record say
   const publisher = {
     send: (message: unknown) => void sent.push(new TextDecoder().decode(message as Uint8Array)),
     end: (error?: Error) => void sent.push(`end: ${error?.message}`),
+    async waitForRoom() {},
     onClose() {},
   }
   clusterHandler(cluster).subscribe(FOLLOW_METHOD, { fromRevision: 0 }, { peer: PEER }, publisher)

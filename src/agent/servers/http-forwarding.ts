@@ -4,12 +4,14 @@
  * pieces are requested one by one, at the caller's pace, so that neither side buffers more than one.
  */
 import type { Clock } from "../../base/clock.ts"
-import { OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import { PEER_CALL_TIMEOUT_MS } from "../../base/limits.ts"
 import type { CallContext, PeerConnection, Publisher } from "../../transport/peer.ts"
 
 /** Size of one piece of a long response. */
 const FORWARD_CHUNK_BYTES = 1_048_576
+/** A piece may wait behind those of many other responses. The keep-alives notice a lost server sooner. */
+const PIECE_TIMEOUT_MS = 60_000
 /** Longest blocking query: ten minutes, and up to a sixteenth more that spreads the answers. */
 const BLOCKING_QUERY_MAX_MS = 637_500
 
@@ -62,10 +64,11 @@ export function forwardRequest(
   question: HttpRequestMessage,
   { signal, clock, budgetMs = PEER_CALL_TIMEOUT_MS }: { signal: AbortSignal; clock: Clock; budgetMs?: number },
 ): Promise<HttpResponseMessage> {
+  // A late write could replace one that the caller has made since.
+  if (signal.aborted) return Promise.reject(callerGone())
   const id = `${PROCESS_ID_PREFIX}.${requests++}`
   // A blocking query may wait as long as Consul allows; everything else is answered soon.
-  const blocking = /[?&]index=/.test(question.target)
-  const timeoutMs = budgetMs + (blocking ? BLOCKING_QUERY_MAX_MS : 0)
+  const timeoutMs = budgetMs + (isBlockingQuery(question) ? BLOCKING_QUERY_MAX_MS : 0)
   return new Promise((resolve, reject) => {
     const params: ForwardParams = { id, question }
     const finish = (error?: OvlError) => {
@@ -74,7 +77,7 @@ export function forwardRequest(
       subscription.close()
       if (error) reject(error)
     }
-    const gone = () => finish(new OvlError("caller_gone", "cannot forward a request: the caller has disconnected"))
+    const gone = () => finish(callerGone())
     const onHead = (message: unknown) => {
       const { status, headers, body, more } = message as Head
       if (!more) finish()
@@ -84,8 +87,11 @@ export function forwardRequest(
     const cancelTimer = clock.after(timeoutMs, () => finish(timedOut(connection, question)))
     const subscription = connection.subscribe(FORWARD_METHOD, params, onHead, (error) => finish(error ?? endedEarly()))
     signal.addEventListener("abort", gone)
-    if (signal.aborted) gone()
   })
+}
+
+export function isBlockingQuery({ target }: HttpRequestMessage): boolean {
+  return /[?&]index=/.test(target)
 }
 
 function pieces(connection: PeerConnection, id: string, first: Uint8Array, finish: () => void) {
@@ -97,7 +103,8 @@ function pieces(connection: PeerConnection, id: string, first: Uint8Array, finis
         next = null
         return
       }
-      const { body, more } = (await connection.call(FORWARD_MORE_METHOD, { id }).catch((error) => {
+      const piece = connection.call(FORWARD_MORE_METHOD, { id }, { timeoutMs: PIECE_TIMEOUT_MS })
+      const { body, more } = (await piece.catch((error) => {
         finish()
         throw error
       })) as Piece
@@ -127,7 +134,7 @@ export type AnswerForwardedRequest = (
 export class ForwardedRequestHandler {
   readonly #answer: AnswerForwardedRequest
   readonly #tenantsOf: (nodeId: string) => ForwardingNode["tenants"]
-  readonly #open = new Map<string, { reader: PieceReader; checkAccess(): void }>()
+  readonly #open = new Map<string, { reader: PieceReader; publisher: Publisher; checkAccess(): void }>()
 
   constructor(answer: AnswerForwardedRequest, tenantsOf: (nodeId: string) => ForwardingNode["tenants"]) {
     this.#answer = answer
@@ -159,7 +166,10 @@ export class ForwardedRequestHandler {
       const reader = body instanceof Uint8Array ? null : new PieceReader(body)
       const piece = reader ? await reader.next() : { body: body as Uint8Array, more: false }
       if (stop.signal.aborted) return void reader?.cancel()
-      if (reader && piece.more) this.#open.set(key, { reader, checkAccess })
+      if (reader && piece.more) this.#open.set(key, { reader, publisher, checkAccess })
+      await publisher.waitForRoom(piece.body.length).catch((error) => {
+        throw question.method === "GET" ? error : answerDropped(error)
+      })
       checkAccess()
       const head: Head = { status, headers, ...piece }
       publisher.send(head)
@@ -171,6 +181,7 @@ export class ForwardedRequestHandler {
     const open = this.#open.get(`${peer?.nodeId}/${(params as ForwardParams).id}`)
     if (!open) throw new OvlError("answer_gone", "cannot continue a response: it does not exist or is complete")
     const piece = await open.reader.next()
+    await open.publisher.waitForRoom(piece.body.length)
     open.checkAccess()
     return piece
   }
@@ -212,6 +223,15 @@ function timedOut(connection: PeerConnection, { method, target }: HttpRequestMes
 function accessChanged(name: string): OvlError {
   const message = `node ${name}: its access has changed during the request`
   return new OvlError("outcome_unknown", message, { hint: "repeat it, if it only reads" })
+}
+
+function answerDropped(cause: unknown): OvlError {
+  const message = `the request was carried out, but its answer was not sent: ${messageOf(cause)}`
+  return new OvlError("outcome_unknown", message, { hint: "repeat it, if it only reads", cause })
+}
+
+function callerGone(): OvlError {
+  return new OvlError("caller_gone", "cannot forward a request: the caller has disconnected")
 }
 
 function endedEarly(): OvlError {

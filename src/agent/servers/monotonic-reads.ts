@@ -7,8 +7,16 @@ import type { Clock } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { SERVER_CALL_BUDGET_MS } from "../../base/limits.ts"
 import { ANSWER_MIN_MS, connectWithin } from "../../cluster/rpc/remote-cluster.ts"
-import { forwardRequest, type HttpRequestMessage, type HttpResponseMessage } from "./http-forwarding.ts"
+import {
+  forwardRequest,
+  type HttpRequestMessage,
+  type HttpResponseMessage,
+  isBlockingQuery,
+} from "./http-forwarding.ts"
 import type { ServerConnector } from "./server-connector.ts"
+
+/** A blocking query that loses its connection sooner has not waited, and may be the cause of the loss. */
+const WAITED_MIN_MS = 1_000
 
 /** A request that a server may answer without a leader. */
 export interface StaleRead {
@@ -31,21 +39,23 @@ export function requestForwarder(link: Pick<ServerConnector, "connection"> | nul
   const reads = new MonotonicReads()
   return async (question, signal, stale) => {
     if (!link) throw new OvlError("no_server", "cannot forward a request: this node is a server")
-    const end = clock.monotonic() + SERVER_CALL_BUDGET_MS
-    for (;;) {
+    for (let isRepeat = false; ; isRepeat = true) {
+      const start = clock.monotonic()
       const connection = await connectWithin({ connection: () => link.connection(), clock }, SERVER_CALL_BUDGET_MS)
       const send: ServerSender["send"] = (message, signal) =>
         forwardRequest(connection, message, {
           signal,
           clock,
-          budgetMs: Math.max(ANSWER_MIN_MS, end - clock.monotonic()),
+          budgetMs: Math.max(ANSWER_MIN_MS, start + SERVER_CALL_BUDGET_MS - clock.monotonic()),
         })
       try {
         return await reads.forward({ connection, send }, question, stale, signal)
       } catch (error) {
-        // A GET is safe to repeat, however long the first server took.
+        // A GET is safe to repeat once. Only a blocking query can outlive several connections.
         const isLost = asOvlError(error).code === "peer_closed"
-        if (question.method !== "GET" || !isLost || signal.aborted) throw error
+        const hasWaited = isBlockingQuery(question) && clock.monotonic() - start >= WAITED_MIN_MS
+        const mayRepeat = question.method === "GET" && (!isRepeat || hasWaited)
+        if (!isLost || !mayRepeat || signal.aborted) throw error
       }
     }
   }

@@ -67,7 +67,7 @@ export const CLUSTER_CODES = {
   outcome_unknown: {
     kinds: ["unavailable"],
     means: "The server was lost, or did not answer in time: the change may have been made.",
-    causes: "It was stopped or disconnected during the request.",
+    causes: "It was stopped or disconnected during the request, or had too many answers to send.",
     remedy: "Check whether it was done before you try again.",
   },
   cluster_busy: {

@@ -50,6 +50,7 @@ export class Channel {
   #gone = false
   #keepAliveMs: number
   #onDrain: () => void = () => {}
+  #isDrained = true
   readonly #ticks: Timer
   #cancelEnd: () => void = () => {}
 
@@ -84,6 +85,7 @@ export class Channel {
     if (this.#outgoing.length === 0) this.#wire.soon(() => this.flush())
     this.#outgoing.push(frame)
     this.#outgoingBytes += frame.length
+    this.#isDrained = false
     this.#sentSinceTick = true
     const waiting = this.pendingBytes()
     if (waiting > this.#options.limits.queueMaxBytes) this.#closeSlowPeer(waiting)
@@ -131,7 +133,10 @@ export class Channel {
   }
 
   #written(): void {
-    if (!this.#closed && this.pendingBytes() === 0) this.#onDrain()
+    // A socket reports several writes at the same moment.
+    if (this.#closed || this.#isDrained || this.pendingBytes() > 0) return
+    this.#isDrained = true
+    this.#onDrain()
   }
 
   #receive(bytes: Uint8Array): void {

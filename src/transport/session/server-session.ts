@@ -8,6 +8,7 @@ import { Channel, type Wire } from "./channel.ts"
 import { type Frame, FrameType } from "./frames.ts"
 import { checkGreeting, checkProtocol, type Greeting, createGreeting, parseGreeting } from "./greeting.ts"
 import type { CallContext, ListenOptions, PeerIdentity, PeerLimits, Publisher } from "../peer.ts"
+import { SendWindow } from "./send-window.ts"
 import { encodeError, peerBusy, protocolViolation, serverStarting } from "./session-errors.ts"
 import type { Clock } from "../../base/clock.ts"
 
@@ -30,6 +31,7 @@ export interface ServerSessionOptions {
 
 export class ServerSession {
   readonly #channel: Channel
+  readonly #window: SendWindow
   readonly #options: ServerSessionOptions
   readonly #context: CallContext
   #open = false
@@ -48,6 +50,8 @@ export class ServerSession {
       onFrame: (frame) => this.#frame(frame),
       onClosed: (error) => this.#closed(error),
     })
+    this.#window = new SendWindow(limits)
+    this.#channel.onDrain(() => this.#window.drained())
   }
 
   close(error?: OvlError): void {
@@ -160,7 +164,7 @@ export class ServerSession {
   }
 
   #publish(id: number, { method, params }: Request): void {
-    const publisher = new ChannelPublisher(this.#channel, id, () => this.#publishers.delete(id))
+    const publisher = new ChannelPublisher(this.#channel, this.#window, id, () => this.#publishers.delete(id))
     this.#publishers.set(id, publisher)
     try {
       this.#options.listen.handler.subscribe(method, params, this.#context, publisher)
@@ -220,13 +224,15 @@ async function callHandler(listen: ListenOptions, request: Request, context: Cal
 
 class ChannelPublisher implements Publisher {
   readonly #channel: Channel
+  readonly #window: SendWindow
   readonly #id: number
   readonly #forget: () => void
   #live = true
   readonly #onClose: (() => void)[] = []
 
-  constructor(channel: Channel, id: number, forget: () => void) {
+  constructor(channel: Channel, window: SendWindow, id: number, forget: () => void) {
     this.#channel = channel
+    this.#window = window
     this.#id = id
     this.#forget = forget
   }
@@ -238,6 +244,10 @@ class ChannelPublisher implements Publisher {
     } catch (thrown) {
       this.end(asOvlError(thrown, "sending a message"))
     }
+  }
+
+  waitForRoom(bytes: number): Promise<void> {
+    return this.#window.wait(bytes, this)
   }
 
   end(error?: OvlError): void {

@@ -1,0 +1,54 @@
+/** `make test SUITE=limits`: many blocking queries on a client node, whose answers together exceed its connection's queue. */
+import { expect, setDefaultTimeout, test } from "bun:test"
+import { KV_VALUE_MAX_BYTES } from "../../../src/base/limits.ts"
+import { type TestNode, withCluster } from "../../support/cluster.ts"
+import { HttpConnection } from "../../support/http-connection.ts"
+import { describeAsRoot } from "../../support/needs.ts"
+
+setDefaultTimeout(300_000)
+const PATIENCE_MS = 60_000
+const VALUE = "v".repeat(KV_VALUE_MAX_BYTES)
+const REFUSED = "refused"
+
+async function ask({ machine }: TestNode, method: string, target: string, body = "") {
+  const connection = new HttpConnection({ namespace: machine.netns, port: 8500 })
+  return connection.request({ method, target, body }, PATIENCE_MS).finally(() => connection.close())
+}
+
+/** Returns the different answers that the watchers get when the keys below one prefix are created. */
+function watch({ watchers, keys }: { watchers: number; keys: number }): Promise<string[]> {
+  return withCluster({ nodes: ["server", "client"] }, async ({ nodes }) => {
+    const [server, client] = nodes as [TestNode, TestNode]
+    await ask(server, "PUT", "/v1/kv/app/0", "first")
+    const [{ ModifyIndex }] = JSON.parse((await ask(server, "GET", "/v1/kv/app/0")).body)
+    const answers = Array.from({ length: watchers }, async () => {
+      const { status, body } = await ask(client, "GET", `/v1/kv/app?recurse&index=${ModifyIndex}`)
+      if (status === 500 && body.includes("wait to be sent")) return REFUSED
+      return status === 200 ? `${JSON.parse(body).length} keys` : `${status} ${body}`
+    })
+    // It follows the blocking queries on the node's connection.
+    await ask(client, "GET", "/v1/kv/app/0")
+    const writes = Array.from({ length: keys }, (_, at) => ({
+      KV: { Verb: "set", Key: `app/${at}`, Value: btoa(VALUE) },
+    }))
+    expect((await ask(server, "PUT", "/v1/txn", JSON.stringify(writes))).status).toBe(200)
+    const different = [...new Set(await Promise.all(answers))].sort()
+    expect(client.daemon!.stderr.match(/connected to a server/g)).toHaveLength(1)
+    return different
+  })
+}
+
+describeAsRoot("watchers of large values on a client node", () => {
+  test("all get the value", async () => {
+    expect(await watch({ watchers: 350, keys: 1 })).toEqual(["1 keys"])
+  })
+
+  test("all get an answer of several pieces", async () => {
+    expect(await watch({ watchers: 120, keys: 4 })).toEqual(["4 keys"])
+  })
+
+  test("beyond the limit some may be refused, and the others get the value", async () => {
+    const answers = await watch({ watchers: 1_000, keys: 1 })
+    expect(answers.filter((answer) => answer !== REFUSED)).toEqual(["1 keys"])
+  })
+})
