@@ -47,6 +47,8 @@ export interface Subscription {
   close(): void
 }
 
+export type SendPriority = "high" | "low"
+
 /** The sending end of one subscription. */
 export interface Publisher {
   /**
@@ -56,9 +58,9 @@ export interface Publisher {
   send(message: unknown): void
   /**
    * Resolves when the connection has room for this many bytes; send them at once. For data of which much may be ready at
-   * the same moment. Errors: peer_busy if too much waits already, answer_gone if the subscription ends meanwhile.
+   * the same moment. Errors: peer_busy if too much of this priority waits, answer_gone if the subscription ends meanwhile.
    */
-  waitForRoom(bytes: number): Promise<void>
+  waitForRoom(bytes: number, priority: SendPriority): Promise<void>
   /** Ends the subscription; the subscriber receives the error, if there is one. */
   end(error?: OvlError): void
   /**
@@ -95,7 +97,8 @@ export interface PeerConnection {
   /**
    * Calls a method and waits for its answer. Rejects with the OvlError that the peer threw; with `peer_timeout` after
    * `timeoutMs` (default PEER_CALL_TIMEOUT_MS) or `peer_closed`, both of kind unavailable and without knowing whether the
-   * call was carried out; with `frame_too_large` when params exceed FRAME_MAX_BYTES (nothing is sent).
+   * call was carried out; with `frame_too_large` when params exceed FRAME_MAX_BYTES, or `peer_busy` when the send
+   * queue has no room for them (nothing is sent).
    */
   call(method: string, params: unknown, options?: { timeoutMs?: number }): Promise<unknown>
   /** Subscribes to messages. `onEnd` is called once, with the peer's error or when the connection has closed. */

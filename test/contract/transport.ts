@@ -210,6 +210,39 @@ export function transportContract(transport: string, makeHarness: () => Promise<
       expect(await closed(slow.connection)).toBe("peer_closed")
     })
 
+    test("a large request for which the queue has no room is refused, and a small one passes", async () => {
+      const { address } = await stage.listen()
+      const limits = { queueMaxBytes: 1_000_000 }
+      const connection = await stage.harness.connect({ address, expect: CLUSTER, limits }, CLIENT)
+      const echo = (length: number) =>
+        connection.call("echo", "x".repeat(length)).then(
+          () => "answered",
+          ({ code }) => code,
+        )
+      const outcomes = await Promise.all([460_000, 470_000, 460_000, 900, 900, 900].map(echo))
+      expect(outcomes).toEqual(["answered", "answered", "peer_busy", "answered", "answered", "answered"])
+    })
+
+    test("when small requests exceed the queue, those that were sent end as lost", async () => {
+      const { address } = await stage.listen()
+      const limits = { queueMaxBytes: 10_000 }
+      const connection = await stage.harness.connect({ address, expect: CLUSTER, limits }, CLIENT)
+      const codes = new Set<string | undefined>()
+      for (let at = 0; at < 20; at++) {
+        const subscription = connection.subscribe(
+          "events",
+          "x".repeat(900),
+          () => {},
+          (error) => {
+            subscription.close()
+            codes.add(error?.code)
+          },
+        )
+      }
+      expect(await closed(connection)).toBe("peer_too_slow")
+      expect([...codes]).toEqual(["peer_closed", "peer_too_slow"])
+    })
+
     test("both sides notice a silent peer", async () => {
       const limits = { keepAliveMs: 20, silentKeepAlivesMax: 5 }
       const { address } = await stage.listen({ limits })

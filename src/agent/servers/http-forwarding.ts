@@ -167,7 +167,8 @@ export class ForwardedRequestHandler {
       const piece = reader ? await reader.next() : { body: body as Uint8Array, more: false }
       if (stop.signal.aborted) return void reader?.cancel()
       if (reader && piece.more) this.#open.set(key, { reader, publisher, checkAccess })
-      await publisher.waitForRoom(piece.body.length).catch((error) => {
+      // Other requests have a short time limit.
+      await publisher.waitForRoom(piece.body.length, isBlockingQuery(question) ? "low" : "high").catch((error) => {
         throw question.method === "GET" ? error : answerDropped(error)
       })
       checkAccess()
@@ -181,7 +182,7 @@ export class ForwardedRequestHandler {
     const open = this.#open.get(`${peer?.nodeId}/${(params as ForwardParams).id}`)
     if (!open) throw new OvlError("answer_gone", "cannot continue a response: it does not exist or is complete")
     const piece = await open.reader.next()
-    await open.publisher.waitForRoom(piece.body.length)
+    await open.publisher.waitForRoom(piece.body.length, "high")
     open.checkAccess()
     return piece
   }

@@ -40,20 +40,21 @@ export function requestForwarder(link: Pick<ServerConnector, "connection"> | nul
   return async (question, signal, stale) => {
     if (!link) throw new OvlError("no_server", "cannot forward a request: this node is a server")
     for (let isRepeat = false; ; isRepeat = true) {
-      const start = clock.monotonic()
+      const end = clock.monotonic() + SERVER_CALL_BUDGET_MS
       const connection = await connectWithin({ connection: () => link.connection(), clock }, SERVER_CALL_BUDGET_MS)
+      const sentAt = clock.monotonic()
       const send: ServerSender["send"] = (message, signal) =>
         forwardRequest(connection, message, {
           signal,
           clock,
-          budgetMs: Math.max(ANSWER_MIN_MS, start + SERVER_CALL_BUDGET_MS - clock.monotonic()),
+          budgetMs: Math.max(ANSWER_MIN_MS, end - clock.monotonic()),
         })
       try {
         return await reads.forward({ connection, send }, question, stale, signal)
       } catch (error) {
         // A GET is safe to repeat once. Only a blocking query can outlive several connections.
         const isLost = asOvlError(error).code === "peer_closed"
-        const hasWaited = isBlockingQuery(question) && clock.monotonic() - start >= WAITED_MIN_MS
+        const hasWaited = isBlockingQuery(question) && clock.monotonic() - sentAt >= WAITED_MIN_MS
         const mayRepeat = question.method === "GET" && (!isRepeat || hasWaited)
         if (!isLost || !mayRepeat || signal.aborted) throw error
       }

@@ -73,7 +73,7 @@ export const PEER_CODES = {
     kinds: ["unavailable"],
     means: "The other node has too many requests to answer.",
     causes: "Very many nodes or changes at once.",
-    remedy: "ovl tries again automatically. If it continues, check the load of that node.",
+    remedy: "Try again. If it continues, check the load of that node.",
   },
   peer_too_slow: {
     kinds: ["unavailable"],

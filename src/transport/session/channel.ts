@@ -7,7 +7,10 @@ import { aligned, type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { encodeFrame, type Frame, FrameDecoder, FrameType } from "./frames.ts"
 import type { PeerLimits } from "../peer.ts"
-import { decodeError, encodeError, peerClosed } from "./session-errors.ts"
+import { decodeError, encodeError, peerBusy, peerClosed } from "./session-errors.ts"
+
+/** Heartbeats and the like. */
+const SMALL_FRAME_BYTES = 1_024
 
 /** A bidirectional byte stream: a TLS socket, or a pipe inside this process. */
 export interface Wire {
@@ -81,7 +84,21 @@ export class Channel {
    */
   send(type: FrameType, id: number, value: unknown): void {
     if (this.#closed) return
-    const frame = encodeFrame(type, id, value, this.#options.limits.frameMaxBytes)
+    this.#queue(encodeFrame(type, id, value, this.#options.limits.frameMaxBytes))
+  }
+
+  /** As `send`, but throws `peer_busy` for a large frame that would fill the queue. Its last sixteenth is for the others. */
+  sendIfRoom(type: FrameType, id: number, value: unknown): void {
+    if (this.#closed) return
+    const { frameMaxBytes, queueMaxBytes } = this.#options.limits
+    const frame = encodeFrame(type, id, value, frameMaxBytes)
+    const waiting = this.pendingBytes()
+    if (frame.length > SMALL_FRAME_BYTES && waiting + frame.length > (queueMaxBytes * 15) / 16)
+      throw peerBusy(`${waiting} bytes of requests wait to be sent already`)
+    this.#queue(frame)
+  }
+
+  #queue(frame: Uint8Array): void {
     if (this.#outgoing.length === 0) this.#wire.soon(() => this.flush())
     this.#outgoing.push(frame)
     this.#outgoingBytes += frame.length

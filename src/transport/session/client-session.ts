@@ -72,7 +72,7 @@ class ClientSession implements PeerConnection {
     if (this.#channel.closed) throw this.#closedBy ?? peerClosed(this.remote.address)
     if (this.#calls.size >= this.#options.limits.callsMax) throw peerBusy("too many pending calls")
     const id = this.#nextId()
-    this.#channel.send(FrameType.call, id, { method, params })
+    this.#channel.sendIfRoom(FrameType.call, id, { method, params })
     const timeoutMs = options.timeoutMs ?? PEER_CALL_TIMEOUT_MS
     return await new Promise((resolve, reject) => {
       // `send` closes the session when the peer is too slow.
@@ -96,10 +96,11 @@ class ClientSession implements PeerConnection {
     try {
       if (this.#channel.closed) throw this.#closedBy ?? peerClosed(this.remote.address)
       if (this.#subscriptions.size >= this.#options.limits.subscriptionsMax) throw peerBusy("too many subscriptions")
+      this.#channel.sendIfRoom(FrameType.subscribe, id, { method, params })
+      // Sending closes the session when the peer is too slow.
+      if (this.#channel.closed) throw this.#closedBy ?? peerClosed(this.remote.address)
       this.#subscriptions.set(id, { onMessage, onEnd })
-      this.#channel.send(FrameType.subscribe, id, { method, params })
     } catch (thrown) {
-      this.#subscriptions.delete(id)
       // Asynchronously, like every other end: the caller has the subscription by then.
       queueMicrotask(() => live && onEnd(asOvlError(thrown, `subscribing to ${method}`)))
     }
@@ -180,12 +181,18 @@ class ClientSession implements PeerConnection {
 
   #closed(error?: OvlError): void {
     this.#closedBy = error
-    const why = error ?? peerClosed(this.remote.address, "this node closed the connection")
+    const why = this.#errorOfPending(error)
     for (const id of [...this.#calls.keys()]) this.#takeCall(id)?.reject(why)
     const subscriptions = [...this.#subscriptions.values()]
     this.#subscriptions.clear()
     for (const subscription of subscriptions) subscription.onEnd(why)
     for (const callback of this.#onClose.splice(0)) callback(error)
+  }
+
+  /** Callers take only `peer_closed` and `peer_timeout` to mean that a request may have been carried out. */
+  #errorOfPending(error?: OvlError): OvlError {
+    if (!error) return peerClosed(this.remote.address, "this node closed the connection")
+    return error.code === "peer_too_slow" ? peerClosed(this.remote.address, "the peer is too slow") : error
   }
 
   #callTimeout(method: string, timeoutMs: number): OvlError {

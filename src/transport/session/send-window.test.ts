@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test"
+import type { SendPriority } from "../peer.ts"
 import { SendWindow } from "./send-window.ts"
 
 const PIECE_BYTES = 1_000
@@ -7,9 +8,9 @@ const PIECE_BYTES = 1_000
 function openWindow() {
   const window = new SendWindow({ queueMaxBytes: 16 * PIECE_BYTES })
   const outcomes: string[] = []
-  const ask = (name: string, bytes = PIECE_BYTES) => {
+  const ask = (name: string, bytes = PIECE_BYTES, priority: SendPriority = "low") => {
     const closers: (() => void)[] = []
-    window.wait(bytes, { onClose: (close) => closers.push(close) }).then(
+    window.wait(bytes, priority, { onClose: (close) => closers.push(close) }).then(
       () => outcomes.push(name),
       ({ code }) => outcomes.push(`${name} ${code}`),
     )
@@ -49,4 +50,13 @@ test("messages beyond four send queues are refused, until others have gone", asy
   window.drained()
   ask("later")
   expect(await settled()).toEqual(["early", "early"])
+})
+
+test("a message of high priority passes the others, and is not refused because of them", async () => {
+  const { window, ask, settled } = openWindow()
+  for (let at = 0; at < 2 + 64; at++) ask("low")
+  ask("high", PIECE_BYTES, "high")
+  expect(await settled()).toEqual(["low", "low"])
+  window.drained()
+  expect(await settled()).toEqual(["high", "low"])
 })

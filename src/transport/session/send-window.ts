@@ -3,7 +3,7 @@
  * one key. Queued together they would exceed the send queue, which closes the connection, and delay its other messages.
  */
 import { OvlError } from "../../base/errors.ts"
-import type { PeerLimits, Publisher } from "../peer.ts"
+import type { PeerLimits, Publisher, SendPriority } from "../peer.ts"
 import { peerBusy } from "./session-errors.ts"
 
 /** Such messages never wait: those of all requests that a client node forwards fit into the queue. */
@@ -14,35 +14,49 @@ interface Waiting {
   admit(): void
 }
 
+class WaitingLine {
+  readonly messages = new Set<Waiting>()
+  bytes = 0
+
+  add(waiting: Waiting): void {
+    this.messages.add(waiting)
+    this.bytes += waiting.bytes
+  }
+
+  remove(waiting: Waiting): boolean {
+    const wasWaiting = this.messages.delete(waiting)
+    if (wasWaiting) this.bytes -= waiting.bytes
+    return wasWaiting
+  }
+}
+
 export class SendWindow {
   readonly #windowBytes: number
-  readonly #waitingMaxBytes: number
-  readonly #waiting = new Set<Waiting>()
-  #waitingBytes = 0
+  readonly #lineMaxBytes: number
+  readonly #lines: Record<SendPriority, WaitingLine> = { high: new WaitingLine(), low: new WaitingLine() }
   /** Since the queue was last empty. */
   #admittedBytes = 0
 
   constructor({ queueMaxBytes }: Pick<PeerLimits, "queueMaxBytes">) {
     this.#windowBytes = queueMaxBytes / 8
-    this.#waitingMaxBytes = queueMaxBytes * 4
+    this.#lineMaxBytes = queueMaxBytes * 4
   }
 
   /** Implements `Publisher.waitForRoom`. */
-  async wait(bytes: number, publisher: Pick<Publisher, "onClose">): Promise<void> {
+  async wait(bytes: number, priority: SendPriority, publisher: Pick<Publisher, "onClose">): Promise<void> {
     if (bytes <= SMALL_BYTES) return
     if (this.#admittedBytes < this.#windowBytes) {
       this.#admittedBytes += bytes
       return
     }
-    if (this.#waitingBytes + bytes > this.#waitingMaxBytes)
-      throw peerBusy(`${this.#waitingBytes} bytes of answers wait to be sent already`)
+    const line = this.#lines[priority]
+    if (line.bytes + bytes > this.#lineMaxBytes)
+      throw peerBusy(`${line.bytes} bytes of answers wait to be sent already`)
     const { promise, resolve, reject } = Promise.withResolvers<void>()
     const waiting = { bytes, admit: resolve }
-    this.#waiting.add(waiting)
-    this.#waitingBytes += bytes
+    line.add(waiting)
     publisher.onClose(() => {
-      if (this.#remove(waiting))
-        reject(new OvlError("answer_gone", "cannot send a message: its subscription has ended"))
+      if (line.remove(waiting)) reject(new OvlError("answer_gone", "cannot send a message: its subscription has ended"))
     })
     return promise
   }
@@ -50,17 +64,16 @@ export class SendWindow {
   /** Call when the send queue has become empty. */
   drained(): void {
     this.#admittedBytes = 0
-    for (const waiting of this.#waiting) {
+    this.#admit(this.#lines.high)
+    this.#admit(this.#lines.low)
+  }
+
+  #admit(line: WaitingLine): void {
+    for (const waiting of line.messages) {
       if (this.#admittedBytes >= this.#windowBytes) return
-      this.#remove(waiting)
+      line.remove(waiting)
       this.#admittedBytes += waiting.bytes
       waiting.admit()
     }
-  }
-
-  #remove(waiting: Waiting): boolean {
-    const wasWaiting = this.#waiting.delete(waiting)
-    if (wasWaiting) this.#waitingBytes -= waiting.bytes
-    return wasWaiting
   }
 }

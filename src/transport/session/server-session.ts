@@ -7,7 +7,7 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import { Channel, type Wire } from "./channel.ts"
 import { type Frame, FrameType } from "./frames.ts"
 import { checkGreeting, checkProtocol, type Greeting, createGreeting, parseGreeting } from "./greeting.ts"
-import type { CallContext, ListenOptions, PeerIdentity, PeerLimits, Publisher } from "../peer.ts"
+import type { CallContext, ListenOptions, PeerIdentity, PeerLimits, Publisher, SendPriority } from "../peer.ts"
 import { SendWindow } from "./send-window.ts"
 import { encodeError, peerBusy, protocolViolation, serverStarting } from "./session-errors.ts"
 import type { Clock } from "../../base/clock.ts"
@@ -246,8 +246,8 @@ class ChannelPublisher implements Publisher {
     }
   }
 
-  waitForRoom(bytes: number): Promise<void> {
-    return this.#window.wait(bytes, this)
+  waitForRoom(bytes: number, priority: SendPriority): Promise<void> {
+    return this.#window.wait(bytes, priority, this)
   }
 
   end(error?: OvlError): void {

@@ -1,9 +1,10 @@
-/** `make test SUITE=limits`: many blocking queries on a client node, whose answers together exceed its connection's queue. */
+/** `make test SUITE=limits`: requests and answers of a client node that together exceed its connection's queue. */
 import { expect, setDefaultTimeout, test } from "bun:test"
 import { KV_VALUE_MAX_BYTES } from "../../../src/base/limits.ts"
 import { type TestNode, withCluster } from "../../support/cluster.ts"
-import { HttpConnection } from "../../support/http-connection.ts"
+import { HttpConnection, type HttpResponse } from "../../support/http-connection.ts"
 import { describeAsRoot } from "../../support/needs.ts"
+import { eventually } from "../../support/wait.ts"
 
 setDefaultTimeout(300_000)
 const PATIENCE_MS = 60_000
@@ -51,4 +52,21 @@ describeAsRoot("watchers of large values on a client node", () => {
     const answers = await watch({ watchers: 1_000, keys: 1 })
     expect(answers.filter((answer) => answer !== REFUSED)).toEqual(["1 keys"])
   })
+})
+
+describeAsRoot("large writes on a client node", () => {
+  test("each of a burst is written, refused or of unknown outcome, and the node keeps its connection", () =>
+    withCluster({ nodes: ["server", "client"] }, async ({ nodes }) => {
+      const [server, client] = nodes as [TestNode, TestNode]
+      server.daemon!.signal("SIGSTOP")
+      const writes = Array.from({ length: 200 }, (_, at) => ask(client, "PUT", `/v1/kv/${at}`, VALUE))
+      await Promise.race(writes).finally(() => server.daemon!.signal("SIGCONT"))
+      const answers = await Promise.all(writes)
+      await eventually("a write", async () => (await ask(client, "PUT", "/v1/kv/last")).status === 200, PATIENCE_MS)
+      const keys: string[] = JSON.parse((await ask(client, "GET", "/v1/kv/?keys")).body)
+      const isTrue = ({ status, body }: HttpResponse, at: number) =>
+        body.includes("it may have been done") || keys.includes(String(at)) === (status === 200)
+      expect(answers.filter((answer, at) => !isTrue(answer, at))).toEqual([])
+      expect(client.daemon!.stderr.match(/connected to a server/g)).toHaveLength(1)
+    }))
 })
