@@ -24,7 +24,8 @@ async function use(site: Site, { host, step, operands: [network] }: Situation): 
   await eventually("the outside answers through the route", () => pings(OUTSIDE), WAIT_TIMEOUT_MS)
   node.ovl(`route rm ${route}`)
   const file = node.ovl(`attach --network ${network} --wireguard ${CLIENT}`)
-  device.up(file.replace(/^DNS.*\n/m, ""))
+  // The step's clients run on the device too. While wg-quick adds a default route, it takes all their packets.
+  device.up(file.replace(/^DNS.*\n/m, "").replace(", 0.0.0.0/0, ::/0", ""))
   const address = node.endpoint(CLIENT).ip!.split("/")[0]!
   await eventually("the client answers", () => pings(address), WAIT_TIMEOUT_MS)
   node.ovl(`detach ${CLIENT}`)
