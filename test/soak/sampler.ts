@@ -1,5 +1,6 @@
 /** Measures the daemons and their machines from outside, by /proc and the system's tools. */
-import { readdirSync, readFileSync } from "node:fs"
+import { readdirSync, readFileSync, readlinkSync, statSync } from "node:fs"
+import { tryOr } from "../../src/base/errors.ts"
 import type { TestNode } from "../support/cluster.ts"
 import type { SoakCluster } from "./cluster.ts"
 import type { Series } from "./growth.ts"
@@ -16,10 +17,15 @@ const OBJECTS = {
   files: "find /run $DATA",
 }
 
+/** Bun keeps the input of an ended child process open until the next garbage collection. */
+const CHILD_INPUT = "/memfd:spawn_stdio_stdin"
+
 export class Sampler {
   readonly series: Series[] = []
   readonly #cluster: SoakCluster
   readonly #logBytes = new Map<TestNode, number>()
+  /** The inodes of each daemon's CHILD_INPUT at the last sample. */
+  readonly #childInputs = new Map<TestNode, number[]>()
   #rounds = 0
 
   constructor(cluster: SoakCluster) {
@@ -52,9 +58,19 @@ export class Sampler {
     // Without mapped files: the program and the store, whose pages the kernel takes back when it needs them.
     const kilobytes = /^RssAnon:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))![1]
     this.#add(node, "memory, MB", "size", Number(kilobytes) / 1_024)
-    this.#add(node, "descriptors", "count", readdirSync(`/proc/${pid}/fd`).length)
+    this.#add(node, "descriptors", "count", this.#countDescriptors(node, pid))
     this.#add(node, "log, bytes a round", "rate", (stderr.length - (this.#logBytes.get(node) ?? 0)) / newRounds)
     this.#logBytes.set(node, stderr.length)
+  }
+
+  /** The input of a child process counts from the second sample that finds it. */
+  #countDescriptors(node: TestNode, pid: number): number {
+    const paths = readdirSync(`/proc/${pid}/fd`).map((fd) => `/proc/${pid}/fd/${fd}`)
+    const inodeOfInput = (path: string) => (readlinkSync(path).startsWith(CHILD_INPUT) ? [statSync(path).ino] : [])
+    const inputs = paths.flatMap((path) => tryOr([], () => inodeOfInput(path)))
+    const former = this.#childInputs.get(node) ?? []
+    this.#childInputs.set(node, inputs)
+    return paths.length - inputs.filter((inode) => !former.includes(inode)).length
   }
 
   #sampleMachine(node: TestNode, data: string): void {
