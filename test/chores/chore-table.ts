@@ -23,7 +23,7 @@ import { EDGE_CHORES } from "./steps/edges.ts"
 import { ROUTE_CHORES } from "./steps/routes.ts"
 import { RULE_CHORES } from "./steps/rules.ts"
 import { SERVICE_CHORES } from "./steps/services.ts"
-import { TAKEOVER_CHORES } from "./steps/takeovers.ts"
+import { endTakeovers, TAKEOVER_CHORES } from "./steps/takeovers.ts"
 import { TENANT_CHORES } from "./steps/tenants.ts"
 import { WORKLOAD_LIFE_CHORES } from "./steps/workload-life.ts"
 import { WORKLOAD_CHORES } from "./steps/workloads.ts"
@@ -93,6 +93,7 @@ export function advance(before: Model, step: Step, hasEffect = statusOf(before, 
   model.last = { doneOn: chore.isAsynchronous ? null : step.host, terminated: [] }
   if (hasEffect) chore.apply?.(situationOf(model, step))
   updateReservations(model)
+  endTakeovers(model)
   return model
 }
 

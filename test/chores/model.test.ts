@@ -28,6 +28,13 @@ describe("workloads", () => {
   const policies = ["no", "on-failure", "unless-stopped", "always"]
   const all = [RED, ...policies.map((policy) => run("h2", policy, `--network=red --restart=${policy}`))]
 
+  test("a takeover keeps a node of 0.2.0 out until the failed node returns or is removed", () => {
+    const taken = [RED, run("h2", "w1", "--network=red"), "h2: stop-daemon", "h1: ovl endpoint rm w1"]
+    const joinEnds = (...more: string[]) =>
+      statusOf(after(...taken, "h3: install-0.2.0", ...more), new Step("h3: ovl join"))
+    expect([joinEnds(), joinEnds("h2: start-daemon"), joinEnds("h1: ovl node rm h2")]).toEqual([4, 0, 0])
+  })
+
   test("a reboot brings back those with a policy, and of the stopped ones only `always`", () => {
     expect(states(after(...all, "h2: reboot"))).toEqual([
       "on-failure running",

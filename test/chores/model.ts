@@ -26,6 +26,8 @@ export interface Host {
   hasDocker: boolean
   /** Its daemon has reached a leader since the last member with `OLD_RELEASE`, which knows no reservations. */
   hasReservations: boolean
+  /** The cluster lists a takeover of one of its endpoints. */
+  hasTakeover: boolean
   /** The links of its removed containers, by their name. */
   formerLinks: Record<string, Link[]>
 }
@@ -221,6 +223,7 @@ export function emptyModel(): Model {
       starts: {},
       hasDocker: false,
       hasReservations: false,
+      hasTakeover: false,
       formerLinks: {},
     })),
     tenants: [],
@@ -272,7 +275,8 @@ export const isUnknownToOld = (network: Network) => network.router !== null || !
 export function keepsOldOut(model: Model): boolean {
   const { networks, services, drainedHosts, rules, routes, closed, hostMembers, registrations, tenants } = model
   const records = [services, drainedHosts, rules, routes, closed, hostMembers, registrations, tenants]
-  return networks.some(isUnknownToOld) || records.some(({ length }) => length > 0)
+  const hasTakeover = model.hosts.some((host) => host.hasTakeover)
+  return hasTakeover || networks.some(isUnknownToOld) || records.some(({ length }) => length > 0)
 }
 export const linkTo = (workload: Workload, network: string | undefined) =>
   workload.links.find((link) => link.network.name === network)

@@ -30,7 +30,13 @@ const victimOf = ({ model, operands: [name] }: Situation) => named(stranded(mode
 
 function disconnect(model: Model, workload: Workload): void {
   workload.links = []
+  hostOf(model, workload).hasTakeover = true
   noteChange(model, workload)
+}
+
+/** A takeover is listed until its node has returned, or is removed. */
+export function endTakeovers(model: Model): void {
+  for (const host of model.hosts) if (host.role === null || isReady(model, host)) host.hasTakeover = false
 }
 
 function awaitFailure(site: Site, situation: Situation): Promise<void> {
