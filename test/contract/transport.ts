@@ -219,7 +219,7 @@ export function transportContract(transport: string, makeHarness: () => Promise<
           () => "answered",
           ({ code }) => code,
         )
-      const outcomes = await Promise.all([460_000, 470_000, 460_000, 900, 900, 900].map(echo))
+      const outcomes = await Promise.all([460_000, 476_500, 460_000, 900, 900, 900].map(echo))
       expect(outcomes).toEqual(["answered", "answered", "peer_busy", "answered", "answered", "answered"])
     })
 

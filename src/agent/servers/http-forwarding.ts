@@ -167,7 +167,7 @@ export class ForwardedRequestHandler {
       const piece = reader ? await reader.next() : { body: body as Uint8Array, more: false }
       if (stop.signal.aborted) return void reader?.cancel()
       if (reader && piece.more) this.#open.set(key, { reader, publisher, checkAccess })
-      // Other requests have a short time limit.
+      // Only a blocking query has the time to wait behind other answers.
       await publisher.waitForRoom(piece.body.length, isBlockingQuery(question) ? "low" : "high").catch((error) => {
         throw question.method === "GET" ? error : answerDropped(error)
       })
@@ -227,7 +227,7 @@ function accessChanged(name: string): OvlError {
 }
 
 function answerDropped(cause: unknown): OvlError {
-  const message = `the request was carried out, but its answer was not sent: ${messageOf(cause)}`
+  const message = `the request may have been carried out, but its answer was not sent: ${messageOf(cause)}`
   return new OvlError("outcome_unknown", message, { hint: "repeat it, if it only reads", cause })
 }
 

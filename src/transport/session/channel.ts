@@ -9,7 +9,7 @@ import { encodeFrame, type Frame, FrameDecoder, FrameType } from "./frames.ts"
 import type { PeerLimits } from "../peer.ts"
 import { decodeError, encodeError, peerBusy, peerClosed } from "./session-errors.ts"
 
-/** Heartbeats and the like. */
+/** Frames up to this size, such as heartbeats, are never refused. */
 const SMALL_FRAME_BYTES = 1_024
 
 /** A bidirectional byte stream: a TLS socket, or a pipe inside this process. */
