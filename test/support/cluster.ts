@@ -22,6 +22,7 @@ const EXECUTABLE = resolve(import.meta.dir, "../../dist/ovl")
 /** Underlay address of the outside host, and an address that only the default route reaches. */
 export const OUTSIDE_UNDERLAY = "192.168.1.1"
 export const OUTSIDE = "203.0.113.1"
+const VISITOR_UNDERLAY = "192.168.1.50"
 const FIRST_NODE = 51
 
 /** The command for `ovl`: the build, or OVL_TEST_COMMAND. */
@@ -207,6 +208,18 @@ export class TestCluster {
     this.#plug(machine, address)
     machine.run(`ip route add default via ${OUTSIDE_UNDERLAY}`)
     return node
+  }
+
+  /** Runs `use` with a further machine on the underlay, which is no node, and removes it. */
+  async withVisitor(use: (machine: TestHost, address: string) => Promise<void>): Promise<void> {
+    const machine = await TestHost.start("visitor")
+    try {
+      this.#plug(machine, VISITOR_UNDERLAY)
+      await use(machine, VISITOR_UNDERLAY)
+      this.underlay.run(`ip link del ${switchPortOf(VISITOR_UNDERLAY)}`)
+    } finally {
+      await machine.close()
+    }
   }
 
   node(name: string): TestNode {

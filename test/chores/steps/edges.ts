@@ -1,6 +1,6 @@
 /**
  * Uses a route by a node and a WireGuard client after whatever came before, and removes both: docs/reference/routes.md and
- * docs/reference/wireguard.md. The outside host is the route's destination, and the client's device.
+ * docs/reference/wireguard.md. The outside host is the route's destination.
  */
 import { OUTSIDE } from "../../support/cluster.ts"
 import { eventually, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
@@ -15,7 +15,6 @@ const [MEMBER, CLIENT] = ["edge-member", "edge-client"]
 
 async function use(site: Site, { host, step, operands: [network] }: Situation): Promise<void> {
   const node = site.node(host.name)
-  const device = new WireguardDevice(site.cluster.outside, OUTSIDE)
   const pings = async (to: string) => node.try(`exec ${MEMBER} ping -c1 -W1 ${to}`).status === 0
   node.ovl(`run -d --network ${network} --name ${MEMBER}`)
   const route = node.ovl(`route add ${network} --to ${OUTSIDE} --from ${MEMBER} --node ${step.value("node")}`)
@@ -24,12 +23,12 @@ async function use(site: Site, { host, step, operands: [network] }: Situation): 
   await eventually("the outside answers through the route", () => pings(OUTSIDE), WAIT_TIMEOUT_MS)
   node.ovl(`route rm ${route}`)
   const file = node.ovl(`attach --network ${network} --wireguard ${CLIENT}`)
-  // The step's clients run on the device too. While wg-quick adds a default route, it takes all their packets.
-  device.up(file.replace(/^DNS.*\n/m, "").replace(", 0.0.0.0/0, ::/0", ""))
-  const address = node.endpoint(CLIENT).ip!.split("/")[0]!
-  await eventually("the client answers", () => pings(address), WAIT_TIMEOUT_MS)
-  node.ovl(`detach ${CLIENT}`)
-  device.down()
+  await site.cluster.withVisitor(async (machine, underlayAddress) => {
+    new WireguardDevice(machine, underlayAddress).up(file.replace(/^DNS.*\n/m, ""))
+    const address = node.endpoint(CLIENT).ip!.split("/")[0]!
+    await eventually("the client answers", () => pings(address), WAIT_TIMEOUT_MS)
+    node.ovl(`detach ${CLIENT}`)
+  })
   node.ovl(`rm --force ${MEMBER}`)
 }
 
