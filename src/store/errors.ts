@@ -35,12 +35,9 @@ export function outcomeUnknown(action = WRITE, cause?: unknown): OvlError {
   })
 }
 
-/** The write is in the open file, which may or may not be the one that the next start finds. */
-export function perhapsWritten(replaced: OvlError): OvlError {
-  return new OvlError("outcome_unknown", `${replaced.message}; it may have been done`, {
-    hint: replaced.hint,
-    cause: replaced,
-  })
+/** For an error after the write: its result was too large to send, or its file was replaced and may not be found again. */
+export function perhapsWritten(cause: OvlError): OvlError {
+  return new OvlError("outcome_unknown", `${cause.message}; it may have been done`, { hint: cause.hint, cause })
 }
 
 const UNANSWERED = new Set(["peer_closed", "peer_timeout"])

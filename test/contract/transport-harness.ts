@@ -50,6 +50,7 @@ export class Recorder implements PeerHandler {
     if (method === "fail") throw new OvlError("name_taken", "network red: the name is taken", { hint: "h" })
     if (method === "crash") throw new TypeError("undefined is not a function")
     if (method === "large") return "x".repeat(params as number)
+    if (method === "bytes") return new Uint8Array(params as number)
     if (method === "hold") await new Promise<void>((resolve) => this.held.push(resolve))
     return params
   }

@@ -158,6 +158,18 @@ export function transportContract(transport: string, makeHarness: () => Promise<
       expect(await connection.call("echo", "x".repeat(9_000))).toHaveLength(9_000)
     })
 
+    test("answers that together exceed the send queue are paced, or said to be lost", async () => {
+      const { connection } = await stage.pair({ limits: { queueMaxBytes: 100_000 } })
+      const burst = async (length: number) => {
+        const calls = Array.from({ length }, () => connection.call("bytes", 10_000))
+        const outcomes = calls.map((call) => call.then(() => "answered").catch(({ code }) => code))
+        return [...new Set(await Promise.all(outcomes))]
+      }
+      expect(await burst(30)).toEqual(["answered"])
+      expect(await burst(100)).toEqual(["answered", "outcome_unknown"])
+      expect(await connection.call("echo", 1)).toBe(1)
+    })
+
     test("a frame over the receiver's limit closes the connection with an error", async () => {
       const { connection } = await stage.pair({ limits: { frameMaxBytes: 10_000 } })
       expect(await codeOf(connection.call("echo", "x".repeat(20_000)))).toBe("frame_too_large")

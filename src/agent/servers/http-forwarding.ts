@@ -4,9 +4,10 @@
  * pieces are requested one by one, at the caller's pace, so that neither side buffers more than one.
  */
 import type { Clock } from "../../base/clock.ts"
-import { messageOf, OvlError } from "../../base/errors.ts"
+import { OvlError } from "../../base/errors.ts"
 import { PEER_CALL_TIMEOUT_MS } from "../../base/limits.ts"
 import type { CallContext, PeerConnection, Publisher } from "../../transport/peer.ts"
+import { answerDropped } from "../../transport/session/session-errors.ts"
 
 /** Size of one piece of a long response. */
 const FORWARD_CHUNK_BYTES = 1_048_576
@@ -224,11 +225,6 @@ function timedOut(connection: PeerConnection, { method, target }: HttpRequestMes
 function accessChanged(name: string): OvlError {
   const message = `node ${name}: its access has changed during the request`
   return new OvlError("outcome_unknown", message, { hint: "repeat it, if it only reads" })
-}
-
-function answerDropped(cause: unknown): OvlError {
-  const message = `the request may have been carried out, but its answer was not sent: ${messageOf(cause)}`
-  return new OvlError("outcome_unknown", message, { hint: "repeat it, if it only reads", cause })
 }
 
 function callerGone(): OvlError {

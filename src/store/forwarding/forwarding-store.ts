@@ -16,7 +16,7 @@ import {
   type ResultAtRevision,
   STORE_METHODS,
 } from "./codec.ts"
-import { storeBusy, WRITE } from "../errors.ts"
+import { perhapsWritten, storeBusy, WRITE } from "../errors.ts"
 import { type LeaderLink, LeaderRoute } from "./leader-route.ts"
 import { sendSnapshot } from "./restore.ts"
 import type {
@@ -228,7 +228,9 @@ async function call(connection: PeerConnection, method: string, params: unknown)
   try {
     return await connection.call(method, params, { timeoutMs: FORWARD_TIMEOUT_MS })
   } catch (error) {
-    if (!(error instanceof OvlError) || error.code !== "peer_busy") throw error
-    throw storeBusy("too many writes are being forwarded to the leader")
+    if (!(error instanceof OvlError)) throw error
+    if (error.code === "peer_busy") throw storeBusy("too many writes are being forwarded to the leader")
+    // Commands are smaller than a frame, so it was the result.
+    throw error.code === "frame_too_large" ? perhapsWritten(error) : error
   }
 }

@@ -42,8 +42,8 @@ export class SendWindow {
     this.#lineMaxBytes = queueMaxBytes * 4
   }
 
-  /** Implements `Publisher.waitForRoom`. */
-  async wait(bytes: number, priority: SendPriority, publisher: Pick<Publisher, "onClose">): Promise<void> {
+  /** As `Publisher.waitForRoom`. Without a publisher, the message waits for as long as the connection lasts. */
+  async wait(bytes: number, priority: SendPriority, publisher?: Pick<Publisher, "onClose">): Promise<void> {
     if (bytes <= SMALL_BYTES) return
     if (this.#admittedBytes < this.#windowBytes) {
       this.#admittedBytes += bytes
@@ -55,7 +55,7 @@ export class SendWindow {
     const { promise, resolve, reject } = Promise.withResolvers<void>()
     const waiting = { bytes, admit: resolve }
     line.add(waiting)
-    publisher.onClose(() => {
+    publisher?.onClose(() => {
       if (line.remove(waiting)) reject(new OvlError("answer_gone", "cannot send a message: its subscription has ended"))
     })
     return promise

@@ -9,7 +9,7 @@ import { type Frame, FrameType } from "./frames.ts"
 import { checkGreeting, checkProtocol, type Greeting, createGreeting, parseGreeting } from "./greeting.ts"
 import type { CallContext, ListenOptions, PeerIdentity, PeerLimits, Publisher, SendPriority } from "../peer.ts"
 import { SendWindow } from "./send-window.ts"
-import { encodeError, peerBusy, protocolViolation, serverStarting } from "./session-errors.ts"
+import { answerDropped, encodeError, peerBusy, protocolViolation, serverStarting } from "./session-errors.ts"
 import type { Clock } from "../../base/clock.ts"
 
 /** The shortest keep-alive interval that a peer may request. */
@@ -132,7 +132,7 @@ export class ServerSession {
       this.#calls.delete(id)
       this.#callBytes -= length
     }
-    callHandler(this.#options.listen, request, this.#context).then(
+    this.#callAndWaitForRoom(request).then(
       (answer) => {
         done()
         this.#answer(id, answer)
@@ -142,6 +142,16 @@ export class ServerSession {
         this.#fail(FrameType.failure, id, this.#handlerError(thrown, request.method))
       },
     )
+  }
+
+  /** Only answers that are bytes have a size before they are encoded. Those of the store are. */
+  async #callAndWaitForRoom({ method, params }: Request): Promise<unknown> {
+    const answer = await this.#options.listen.handler.call(method, params, this.#context)
+    if (!(answer instanceof Uint8Array)) return answer
+    await this.#window.wait(answer.length, "high").catch((error) => {
+      throw answerDropped(error)
+    })
+    return answer
   }
 
   #answer(id: number, answer: unknown): void {
@@ -215,11 +225,6 @@ export class ServerSession {
 interface Request {
   method: string
   params: unknown
-}
-
-/** `async`, so that a handler that throws synchronously rejects too. */
-async function callHandler(listen: ListenOptions, request: Request, context: CallContext): Promise<unknown> {
-  return await listen.handler.call(request.method, request.params, context)
 }
 
 class ChannelPublisher implements Publisher {

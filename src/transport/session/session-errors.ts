@@ -1,6 +1,6 @@
 /** Errors of sessions: their encoding in frames, and constructors that several files share. */
 import { type ErrorKind, isErrorKind } from "../../base/error-kind.ts"
-import { OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 
 /** Length of code, message and hint in an error sent to another node; longer texts are truncated. */
 const PEER_ERROR_MAX_CHARS = 4_096
@@ -46,6 +46,11 @@ export function serverStarting(): OvlError {
 
 export function peerBusy(why: string): OvlError {
   return new OvlError("peer_busy", `connection between nodes: ${why}`, { hint: "try again later" })
+}
+
+export function answerDropped(cause: unknown): OvlError {
+  const message = `the request may have been carried out, but its answer was not sent: ${messageOf(cause)}`
+  return new OvlError("outcome_unknown", message, { hint: "repeat it, if it only reads", cause })
 }
 
 export function protocolViolation(why: string): OvlError {

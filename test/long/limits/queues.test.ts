@@ -1,9 +1,10 @@
-/** `make test SUITE=limits`: requests and answers of a client node that together exceed its connection's queue. */
+/** `make test SUITE=limits`: forwarded requests and their answers that exceed a connection's queue or frame. */
 import { expect, setDefaultTimeout, test } from "bun:test"
 import { KV_VALUE_MAX_BYTES } from "../../../src/base/limits.ts"
 import { type TestNode, withCluster } from "../../support/cluster.ts"
 import { HttpConnection, type HttpResponse } from "../../support/http-connection.ts"
 import { describeAsRoot } from "../../support/needs.ts"
+import { startServers } from "../../support/servers.ts"
 import { eventually } from "../../support/wait.ts"
 
 setDefaultTimeout(300_000)
@@ -68,5 +69,35 @@ describeAsRoot("large writes on a client node", () => {
         body.includes("it may have been done") || keys.includes(String(at)) === (status === 200)
       expect(answers.filter((answer, at) => !isTrue(answer, at))).toEqual([])
       expect(client.daemon!.stderr.match(/connected to a server/g)).toHaveLength(1)
+    }))
+})
+
+describeAsRoot("transactions on a follower that write, and read large values", () => {
+  async function withFollower(use: (follower: TestNode) => Promise<void>): Promise<void> {
+    const cluster = await startServers(["leader", "follower"])
+    try {
+      await ask(cluster.node("follower"), "PUT", "/v1/kv/large", VALUE)
+      await use(cluster.node("follower"))
+    } finally {
+      await cluster.close()
+    }
+  }
+
+  function writeAndRead(node: TestNode, key: string, reads: number): Promise<HttpResponse> {
+    const gets = Array.from({ length: reads }, () => ({ KV: { Verb: "get", Key: "large" } }))
+    return ask(node, "PUT", "/v1/txn", JSON.stringify([{ KV: { Verb: "set", Key: key } }, ...gets]))
+  }
+
+  test("a burst is answered", () =>
+    withFollower(async (follower) => {
+      const answers = await Promise.all(Array.from({ length: 40 }, (_, at) => writeAndRead(follower, `${at}`, 10)))
+      expect(answers.filter(({ status }) => status !== 200).map(({ body }) => body)).toEqual([])
+    }))
+
+  test("one whose answer exceeds a frame is not reported as refused", () =>
+    withFollower(async (follower) => {
+      const { status, body } = await writeAndRead(follower, "written", 33)
+      expect((await ask(follower, "GET", "/v1/kv/written?consistent")).status).toBe(200)
+      expect([status, body]).toEqual([500, expect.stringContaining("it may have been done")])
     }))
 })
