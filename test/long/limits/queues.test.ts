@@ -72,7 +72,7 @@ describeAsRoot("large writes on a client node", () => {
     }))
 })
 
-describeAsRoot("transactions on a follower that write, and read large values", () => {
+describeAsRoot("forwarded transactions that write, and read large values", () => {
   async function withFollower(use: (follower: TestNode) => Promise<void>): Promise<void> {
     const cluster = await startServers(["leader", "follower"])
     try {
@@ -88,16 +88,23 @@ describeAsRoot("transactions on a follower that write, and read large values", (
     return ask(node, "PUT", "/v1/txn", JSON.stringify([{ KV: { Verb: "set", Key: key } }, ...gets]))
   }
 
-  test("a burst is answered", () =>
+  test("a burst on a follower is answered", () =>
     withFollower(async (follower) => {
       const answers = await Promise.all(Array.from({ length: 40 }, (_, at) => writeAndRead(follower, `${at}`, 10)))
       expect(answers.filter(({ status }) => status !== 200).map(({ body }) => body)).toEqual([])
     }))
 
-  test("one whose answer exceeds a frame is not reported as refused", () =>
+  test("a follower does not report one as refused whose answer exceeds a frame", () =>
     withFollower(async (follower) => {
       const { status, body } = await writeAndRead(follower, "written", 33)
       expect((await ask(follower, "GET", "/v1/kv/written?consistent")).status).toBe(200)
       expect([status, body]).toEqual([500, expect.stringContaining("it may have been done")])
+    }))
+
+  test("a client node of the leader gets such an answer", () =>
+    withCluster({ nodes: ["server", "client"] }, async ({ nodes: [, client] }) => {
+      await ask(client!, "PUT", "/v1/kv/large", VALUE)
+      const { status, body } = await writeAndRead(client!, "written", 33)
+      expect(status === 200 ? JSON.parse(body).Results.length : body).toBe(34)
     }))
 })
