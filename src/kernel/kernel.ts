@@ -391,6 +391,8 @@ export interface Kernel {
   readonly flows: FlowDriver
   readonly diagnostics: Diagnostics
   readonly sockets: PacketSockets
+  /** Called before `apply` creates an interface in a workload or another namespace. The creation may fail. */
+  beforeInterface?: (netns: NamespacePath, ifname: string) => void
   /** A network's hidden namespace with its links and rows; null if it does not exist. */
   observeNetwork(netns: NamespacePath, scope?: BridgeScope): ObservedNetwork | null
   /** The egress bridge and its ports; null if it does not exist. */

@@ -105,6 +105,7 @@ export interface LinuxKernelOptions {
 }
 
 export class LinuxKernel implements Kernel {
+  beforeInterface?: Kernel["beforeInterface"]
   readonly #senders = new SenderFilter()
   readonly tunnel: TunnelDriver = {
     implementation: availableImplementation,
@@ -267,6 +268,7 @@ export class LinuxKernel implements Kernel {
   apply(operations: readonly Operation[], mode: ApplyMode): void {
     if (operations.length === 0) return
     for (const { op, ns } of operations) if (op === "netns-del") this.flows.beforeRemoval?.(ns, "namespace")
+    for (const each of operations) if (each.op === "veth-add") this.beforeInterface?.(each.peer.ns, each.peer.name)
     const run = () =>
       this.namespaces.keepOpenDuring(() =>
         new OperationRunner(this.namespaces, this.saved, mode, this.spare, this.setsDefaultSysctls).run(operations),

@@ -20,3 +20,8 @@ export function checkSysctl(given: string, value: string): string {
     throw refuse(`the value must be one line of at most ${VALUE_MAX_CHARS} characters`, `for example: ${key}=1`)
   return key
 }
+
+/** The interface that a key belongs to, such as `eth0` of `net.ipv4.conf.eth0.rp_filter`. */
+export function interfaceOf(key: string): string | undefined {
+  return /^net\.\w+\.(?:conf|neigh)\.([^.]+)\./.exec(key)?.[1]?.replaceAll("/", ".")
+}

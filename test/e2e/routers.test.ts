@@ -52,6 +52,23 @@ describeAsRoot("routers", () => {
     expect(two.ovl(["run", "--network", "plain", ...options, "--", "cat", ...files])).toBe("2\n40000\t40999")
   })
 
+  test("an interface that is created again gets its sysctls, and other keys stay as the workload left them", async () => {
+    const keys = ["net.ipv4.conf.eth0.tag", "net.ipv4.conf.eth1.tag", "net.ipv4.ip_default_ttl"]
+    two.ovl(`run -d --name tagged --network plain --network east ${keys.map((key) => `--sysctl ${key}=75`).join(" ")}`)
+    const values = () => inside(two, "tagged", `sysctl -ne ${keys.join(" ")} | xargs`)
+    const areBack = () => until(() => values() === "75 9 9", values)
+    inside(two, "tagged", `sysctl -w ${keys.map((key) => `${key}=9`).join(" ")}; ip link del eth0`)
+    await areBack()
+    two.ovl("network disconnect plain tagged")
+    two.ovl("network connect plain tagged --ifname eth0")
+    expect(values()).toBe("75 9 9")
+    await two.stop()
+    inside(two, "tagged", "ip link del eth0")
+    await two.resume()
+    await areBack()
+    two.ovl("rm --force tagged")
+  })
+
   test.each([
     ["--route 10.9.0.0/24", /^2 route_invalid .*not a destination and a router/],
     ["--route 10.9.0.1/24=10.1.0.254", /^2 route_invalid .*host bits/],

@@ -105,8 +105,18 @@ export class WorkloadLifecycle {
       isUp: (record) => this.#isWanted(record) && this.#up.has(record),
       save: (record) => this.save(record),
       refreshEtcFiles: (record) => etcFiles.refresh(record),
-      retrySysctls: (record) => this.namespaces.retrySysctls(record),
     })
+    options.kernel.beforeInterface = (netns, ifname) => queueMicrotask(() => this.#interfaceCreated(netns, ifname))
+  }
+
+  #interfaceCreated(netns: string, ifname: string): void {
+    const record = this.#records.values().find((each) => each.sysctls && each.netns === netns)
+    if (record?.status !== "running") return
+    try {
+      this.namespaces.setSysctlsOf(record, ifname)
+    } catch (error) {
+      this.#options.log.warn("cannot save a workload", { workload: record.name, why: asOvlError(error).message })
+    }
   }
 
   /** Saves the description of a running workload. */

@@ -4,6 +4,7 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { isErrno } from "../../linux/errno.ts"
 import type { Problem } from "../../model/node.ts"
+import { interfaceOf } from "../../model/sysctls.ts"
 import { setSysctl } from "../../overlay/operations.ts"
 import type { AgentContext } from "../components.ts"
 import { saveRecord, type WorkloadRecord } from "./record.ts"
@@ -56,12 +57,14 @@ export class WorkloadNamespaces {
     record.sysctlFailures = failures
   }
 
-  /** Call when the workload may have a further interface. Sets only those that have failed. */
-  retrySysctls(record: WorkloadRecord): void {
-    const failed = Object.keys(record.sysctlFailures ?? {})
-    if (failed.length === 0) return
-    record.sysctlFailures = this.#set(record, failed)
-    if (Object.keys(record.sysctlFailures).length < failed.length) saveRecord(this.#runDir, record)
+  /** Call when an interface has been created: it has the kernel's defaults, whatever its predecessor had. */
+  setSysctlsOf(record: WorkloadRecord, ifname: string): void {
+    const { sysctls = {}, sysctlFailures } = record
+    const keys = Object.keys(sysctls).filter((key) => interfaceOf(key) === ifname)
+    if (!sysctlFailures || keys.length === 0) return
+    const others = Object.entries(sysctlFailures).filter(([key]) => !keys.includes(key))
+    record.sysctlFailures = { ...Object.fromEntries(others), ...this.#set(record, keys) }
+    if (!Bun.deepEquals(record.sysctlFailures, sysctlFailures)) saveRecord(this.#runDir, record)
   }
 
   /** Returns the message of each key that has failed. */

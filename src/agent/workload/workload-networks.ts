@@ -52,8 +52,6 @@ export interface WorkloadHooks {
   /** Saves a changed description. */
   save: (record: WorkloadRecord) => void
   refreshEtcFiles: (record: WorkloadRecord) => void
-  /** Sets those whose interface was missing. */
-  retrySysctls: (record: WorkloadRecord) => void
 }
 
 export class WorkloadNetworks {
@@ -147,7 +145,6 @@ export class WorkloadNetworks {
       lacks,
       endpoints.mover.restore(record, { ifname: egressIfname ?? null, ports, order: defaultRouteOrder(record) }),
     )
-    if (this.#hooks.isUp(record)) this.#hooks.retrySysctls(record)
     if (failures.length > 0 && !this.#isClosed)
       this.#retries.set(
         record,

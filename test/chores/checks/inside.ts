@@ -26,9 +26,9 @@ interface KernelRoute {
 const OVERLAY_ADDRESS = /^10\.65\.|^fd00:65:/
 const EGRESS_ADDRESS = /^172\./
 
-/** A sysctl of an interface is open once that has been disconnected. */
+/** A sysctl of an interface goes and returns with that. */
 function knownSysctls(workload: Workload): [string, string][] {
-  const own = endpointsOf(workload).filter((link) => !link.isConnected)
+  const own = endpointsOf(workload)
   const isKnown = (device: string | undefined) => device === undefined || own.some(({ ifname }) => ifname === device)
   return Object.entries(sysctlsOf(workload)).filter(([key]) => isKnown(/\.conf\.(\w+)\./.exec(key)?.[1]))
 }
