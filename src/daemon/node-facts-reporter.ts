@@ -69,7 +69,7 @@ export class NodeFactsReporter {
   readonly #timer: Timer
   readonly #check: Timer
   #checkedAt = Number.NEGATIVE_INFINITY
-  /** The last report reached no leader. */
+  /** The last report reached no leader, or the cluster may have lost it. */
   #isOwed = false
   /** Every member knew the feature `paths` at the last report; null before the first one. */
   #hadPaths: boolean | null = null
@@ -99,8 +99,12 @@ export class NodeFactsReporter {
     this.#check.close()
   }
 
-  /** An upgraded node may allow further facts, and a node that has moved may have freed this one's address. */
+  /**
+   * A snapshot may be of a restored cluster, with an old record of this node. An upgraded node may allow further facts,
+   * and a node that has moved may have freed this one's address.
+   */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
+    this.#isOwed ||= snapshot
     const { catalog, id } = this.#o.node
     const isSettled = this.#hadPaths === true && !catalog.nodes.get(id)?.displaced
     if (snapshot || (!isSettled && changes.some(({ type }) => type === "node"))) this.addressesMayHaveChanged()

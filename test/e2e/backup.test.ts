@@ -7,7 +7,7 @@ import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { join, resolve } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { EndpointView } from "../../src/model/endpoint.ts"
-import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { pageCommand } from "../support/page-commands.ts"
@@ -167,4 +167,32 @@ describeAsRoot("a cluster in one file", () => {
     expect((await ping.ended).stdout).toContain(" 0% packet loss")
     expect(s9.status().kernel.repairs).toBe(0)
   })
+})
+
+describeAsRoot("a client that has changed since the backup", () => {
+  test(
+    "reports its address and options again",
+    () =>
+      withCluster({ nodes: ["server", "client"] }, async (cluster) => {
+        const [server, client] = cluster.nodes as [TestNode, TestNode]
+        const [file, passphrase] = [join(cluster.scratch, "backup"), join(cluster.scratch, "passphrase")]
+        writeFileSync(passphrase, "a passphrase for the test")
+        server.ovl(`backup save ${file} --passphrase-file ${passphrase}`, { timeoutMs: PASSPHRASE_TIMEOUT_MS })
+        await cluster.powerOff(client)
+        client.address = "192.168.1.101"
+        await cluster.powerOn(client)
+        await client.resume({ extra: ["--nat"] })
+        const recorded = () => {
+          const { address, nat } = server.nodes().find(({ name }) => name === "client")!
+          return `${address}, behind NAT: ${nat}`
+        }
+        const isRecorded = () => until(() => recorded() === "192.168.1.101, behind NAT: true", recorded)
+        await isRecorded()
+        await server.stop("SIGKILL")
+        rmSync(server.dataDir, { recursive: true })
+        await server.serve({ extra: ["--restore", file, "--passphrase-file", passphrase] })
+        await isRecorded()
+      }),
+    3 * PASSPHRASE_TIMEOUT_MS,
+  )
 })
