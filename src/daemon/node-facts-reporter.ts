@@ -20,7 +20,7 @@ import { mayBeBehindNat } from "../cluster/nodes/address-claims.ts"
 import type { NodeRecord } from "../model/node.ts"
 import { isTranslated } from "../model/tunnel/usage.ts"
 import type { Kernel } from "../kernel/kernel.ts"
-import { familyOf } from "../model/addresses/ip.ts"
+import { familyOf, formatSubnet, subnetOfInterface } from "../model/addresses/ip.ts"
 import { unmapped } from "../model/node-addresses.ts"
 import type { ChangeBatch } from "../model/catalog.ts"
 import { changedAddressFacts, publicFacts } from "./address-facts.ts"
@@ -132,6 +132,13 @@ export class NodeFactsReporter {
     return changedAddressFacts({ ...known, address: this.#address }, sources)
   }
 
+  /** An attach reports the subnet, but a restored record may be older than the first one. */
+  #lostEgressSubnet(known: NodeRecord): NodeFacts {
+    if (known.egressSubnet) return {}
+    const egress = this.#o.node.catalog.endpointsOfNode(known.id).find((each) => each.egress)?.egress
+    return egress ? { egressSubnet: formatSubnet(subnetOfInterface(egress.ip)) } : {}
+  }
+
   #usedVnis(): number[] {
     const start = performance.now()
     const vnis = this.#o.kernel.foreignVnis().slice(0, USED_VNIS_MAX)
@@ -218,7 +225,7 @@ export class NodeFactsReporter {
     if (nat !== (known.nat ?? false)) facts.nat = nat
     this.#hadPaths = this.#allKnow("paths")
     if (this.#hadPaths) Object.assign(facts, this.#addressFacts(known))
-    Object.assign(facts, await this.#publicFacts(known))
+    Object.assign(facts, this.#lostEgressSubnet(known), await this.#publicFacts(known))
     const changed = (Object.keys(facts) as (keyof NodeFacts)[]).some((key) => !Bun.deepEquals(known[key], facts[key]))
     if (changed) await node.waitForRevision((await node.cluster.updateNode({ id: node.id, facts })).revision)
     if (identity.address === address) return

@@ -171,7 +171,7 @@ describeAsRoot("a cluster in one file", () => {
 
 describeAsRoot("a client that has changed since the backup", () => {
   test(
-    "reports its address and options again",
+    "reports its address, options and egress subnet again",
     () =>
       withCluster({ nodes: ["server", "client"] }, async (cluster) => {
         const [server, client] = cluster.nodes as [TestNode, TestNode]
@@ -188,10 +188,14 @@ describeAsRoot("a client that has changed since the backup", () => {
         }
         const isRecorded = () => until(() => recorded() === "192.168.1.101, behind NAT: true", recorded)
         await isRecorded()
+        client.ovl("network create red")
+        client.ovl("run -d --network red --name late")
+        const egressSubnet = client.endpoint("late").egress!.gateway.replace(/\d+$/, "0/24")
         await server.stop("SIGKILL")
         rmSync(server.dataDir, { recursive: true })
         await server.serve({ extra: ["--restore", file, "--passphrase-file", passphrase] })
         await isRecorded()
+        expect(server.try(`network create blue --subnet ${egressSubnet}`).stderr).toContain("of node client")
       }),
     3 * PASSPHRASE_TIMEOUT_MS,
   )
