@@ -132,10 +132,10 @@ export class NodeFactsReporter {
     return changedAddressFacts({ ...known, address: this.#address }, sources)
   }
 
-  /** An attach reports the subnet, but a restored record may be older than the first one. */
-  #lostEgressSubnet(known: NodeRecord): NodeFacts {
-    if (known.egressSubnet) return {}
-    const egress = this.#o.node.catalog.endpointsOfNode(known.id).find((each) => each.egress)?.egress
+  /** An attach reports the subnet too, but a restored record may be older than that. */
+  #egressFacts(): NodeFacts {
+    const { catalog, id } = this.#o.node
+    const egress = catalog.endpointsOfNode(id).find((each) => each.egress)?.egress
     return egress ? { egressSubnet: formatSubnet(subnetOfInterface(egress.ip)) } : {}
   }
 
@@ -225,7 +225,7 @@ export class NodeFactsReporter {
     if (nat !== (known.nat ?? false)) facts.nat = nat
     this.#hadPaths = this.#allKnow("paths")
     if (this.#hadPaths) Object.assign(facts, this.#addressFacts(known))
-    Object.assign(facts, this.#lostEgressSubnet(known), await this.#publicFacts(known))
+    Object.assign(facts, this.#egressFacts(), await this.#publicFacts(known))
     const changed = (Object.keys(facts) as (keyof NodeFacts)[]).some((key) => !Bun.deepEquals(known[key], facts[key]))
     if (changed) await node.waitForRevision((await node.cluster.updateNode({ id: node.id, facts })).revision)
     if (identity.address === address) return

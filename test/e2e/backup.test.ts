@@ -7,7 +7,7 @@ import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { join, resolve } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { EndpointView } from "../../src/model/endpoint.ts"
-import { TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
+import { OUTSIDE, TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { pageCommand } from "../support/page-commands.ts"
@@ -170,32 +170,36 @@ describeAsRoot("a cluster in one file", () => {
 })
 
 describeAsRoot("a client that has changed since the backup", () => {
-  test(
-    "reports its address, options and egress subnet again",
-    () =>
+  test.each(["before", "after"])(
+    "reports its address, options and egress again, with a workload from %s it",
+    (moment) =>
       withCluster({ nodes: ["server", "client"] }, async (cluster) => {
         const [server, client] = cluster.nodes as [TestNode, TestNode]
         const [file, passphrase] = [join(cluster.scratch, "backup"), join(cluster.scratch, "passphrase")]
+        const run = () => client.ovl("run -d --network red --name web --restart always")
         writeFileSync(passphrase, "a passphrase for the test")
+        client.ovl("network create red")
+        if (moment === "before") run()
         server.ovl(`backup save ${file} --passphrase-file ${passphrase}`, { timeoutMs: PASSPHRASE_TIMEOUT_MS })
+        if (moment === "after") run()
         await cluster.powerOff(client)
         client.address = "192.168.1.101"
         await cluster.powerOn(client)
-        await client.resume({ extra: ["--nat"] })
+        await client.resume({ extra: ["--nat", "--egress-subnet", "172.30.0.0/24"] })
         const recorded = () => {
           const { address, nat } = server.nodes().find(({ name }) => name === "client")!
-          return `${address}, behind NAT: ${nat}`
+          const gateways = server.get<EndpointView[]>("endpoints").map(({ egress }) => egress?.gateway)
+          return `${address}, behind NAT: ${nat}, egress by ${gateways}`
         }
-        const isRecorded = () => until(() => recorded() === "192.168.1.101, behind NAT: true", recorded)
+        const isRecorded = () =>
+          until(() => recorded() === "192.168.1.101, behind NAT: true, egress by 172.30.0.1", recorded)
         await isRecorded()
-        client.ovl("network create red")
-        client.ovl("run -d --network red --name late")
-        const egressSubnet = client.endpoint("late").egress!.gateway.replace(/\d+$/, "0/24")
         await server.stop("SIGKILL")
         rmSync(server.dataDir, { recursive: true })
         await server.serve({ extra: ["--restore", file, "--passphrase-file", passphrase] })
         await isRecorded()
-        expect(server.try(`network create blue --subnet ${egressSubnet}`).stderr).toContain("of node client")
+        expect(server.try("network create blue --subnet 172.30.0.0/24").stderr).toContain("of node client")
+        expect(client.exec("web", `ping -c1 -W5 ${OUTSIDE}`)).toContain("1 received")
       }),
     3 * PASSPHRASE_TIMEOUT_MS,
   )

@@ -2,7 +2,8 @@
  * Keeps a node's workloads connected when the cluster continues from an older state: after a restored backup, a recovery
  * with an incomplete log, or a restore of etcd. Endpoints that the cluster has lost stay in this node's catalog, and so
  * in its kernel. This node reports its own endpoints again, with the same addresses, and keeps those of other nodes until
- * these nodes do the same. It also reports those that the older state has in a former namespace, as from before a reboot.
+ * these nodes do the same. It also reports those that the older state has in a former namespace, as from before a reboot,
+ * or with a former egress address.
  */
 import { Timer } from "../../base/clock.ts"
 import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
@@ -83,9 +84,11 @@ export class LostRecords {
   }
 }
 
-function hasMoved({ id, netns, netnsId, ifname }: EndpointRecord, catalog: Catalog): boolean {
+function hasMoved({ id, netns, netnsId, ifname, egress }: EndpointRecord, catalog: Catalog): boolean {
   const now = catalog.endpoints.get(id)
-  return now !== undefined && (now.netns !== netns || now.netnsId !== netnsId || now.ifname !== ifname)
+  if (now === undefined) return false
+  const isRenumbered = !!egress && !!now.egress && (now.egress.ip !== egress.ip || now.egress.ip6 !== egress.ip6)
+  return isRenumbered || now.netns !== netns || now.netnsId !== netnsId || now.ifname !== ifname
 }
 
 /** A member that may have endpoints which the state lacks. After a restore a voter holds that state, and has no more. */

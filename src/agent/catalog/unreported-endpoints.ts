@@ -176,8 +176,8 @@ export class UnreportedEndpoints {
 
   /** Only containers get other names without a server. Errors: endpoint_not_found. */
   async #update(endpoint: EndpointRecord): Promise<{ revision: number }> {
-    const { id, netns, netnsId, ifname, workload, aliases = [], moreAliases, owner } = endpoint
-    const placed = await this.#o.cluster.updateEndpoints([{ id, netns, netnsId, ifname }])
+    const { id, netns, netnsId, ifname, egress, workload, aliases = [], moreAliases, owner } = endpoint
+    const placed = await this.#o.cluster.updateEndpoints([{ id, netns, netnsId, ifname, ...(egress && { egress }) }])
     if (kindOf(endpoint) !== "container") return placed
     return this.#o.cluster.renameEndpoint({ id, workload, aliases, moreAliases, owner, ...labelsAndHealthOf(endpoint) })
   }

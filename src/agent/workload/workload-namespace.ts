@@ -62,6 +62,8 @@ export class WorkloadNamespaces {
     const { sysctls = {}, sysctlFailures } = record
     const keys = Object.keys(sysctls).filter((key) => interfaceOf(key) === ifname)
     if (!sysctlFailures || keys.length === 0) return
+    // Its creation may have failed.
+    if (this.#kernel.observeInterface(record.netns, ifname) === null) return
     const others = Object.entries(sysctlFailures).filter(([key]) => !keys.includes(key))
     record.sysctlFailures = { ...Object.fromEntries(others), ...this.#set(record, keys) }
     if (!Bun.deepEquals(record.sysctlFailures, sysctlFailures)) saveRecord(this.#runDir, record)
