@@ -26,7 +26,7 @@ interface KernelRoute {
 const OVERLAY_ADDRESS = /^10\.65\.|^fd00:65:/
 const EGRESS_ADDRESS = /^172\./
 
-/** A sysctl of an interface goes and returns with that. */
+/** An interface's sysctls are checked only while the workload has that interface. */
 function knownSysctls(workload: Workload): [string, string][] {
   const own = endpointsOf(workload)
   const isKnown = (device: string | undefined) => device === undefined || own.some(({ ifname }) => ifname === device)
