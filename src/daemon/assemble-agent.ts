@@ -67,7 +67,7 @@ import type { Kernel } from "../kernel/kernel.ts"
 import { loopDelay } from "../linux/loop-delay.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
 import type { Change, ChangeBatch } from "../model/catalog.ts"
-import { nodesWithout } from "../model/features.ts"
+import { nodesWithout, serversKnow } from "../model/features.ts"
 import type { LogHistory } from "../model/log-position.ts"
 import { clusterUsesTunnel } from "../model/paths.ts"
 import { unsafeRouters } from "../agent/endpoints/unsafe-routers.ts"
@@ -541,6 +541,7 @@ function openCatalog(
     pendingRemovals: withdrawals,
     waitForRevision: (revision): Promise<void> => replica.waitForRevision(revision),
     knowsTakeovers: (): boolean => nodesWithout(replica.catalog.nodes.values(), "takeovers").length === 0,
+    serversKnow: (feature): boolean => serversKnow(replica.catalog.nodes.values(), feature),
   })
   // An embedded store never loses what its own server has seen.
   const mayBeAhead = isClient || history !== undefined

@@ -203,4 +203,33 @@ describeAsRoot("a client that has changed since the backup", () => {
       }),
     3 * PASSPHRASE_TIMEOUT_MS,
   )
+
+  test(
+    "keeps the egress that has moved to another interface of a namespace",
+    () =>
+      withCluster({ nodes: ["server", "client"] }, async (cluster) => {
+        const [server, client] = cluster.nodes as [TestNode, TestNode]
+        const [file, passphrase] = [join(cluster.scratch, "backup"), join(cluster.scratch, "passphrase")]
+        writeFileSync(passphrase, "a passphrase for the test")
+        client.machine.run("ip netns add box")
+        for (const network of ["red", "blue"]) {
+          client.ovl(`network create ${network}`)
+          client.ovl(`attach --network ${network} --netns /run/netns/box --name box`)
+        }
+        server.ovl(`backup save ${file} --passphrase-file ${passphrase}`, { timeoutMs: PASSPHRASE_TIMEOUT_MS })
+        client.ovl("network disconnect red box")
+        const recorded = () =>
+          server
+            .get<EndpointView[]>("endpoints")
+            .map(({ network, egress }) => `${network} by ${egress?.ip}`)
+            .join()
+        const moved = recorded()
+        await server.stop("SIGKILL")
+        rmSync(server.dataDir, { recursive: true })
+        await server.serve({ extra: ["--restore", file, "--passphrase-file", passphrase] })
+        await until(() => recorded() === moved, recorded)
+        expect(client.machine.run(`ip netns exec box ping -c1 -W5 ${OUTSIDE}`)).toContain("1 received")
+      }),
+    3 * PASSPHRASE_TIMEOUT_MS,
+  )
 })

@@ -9,6 +9,7 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import type { Cluster, EndpointUpdate } from "../../cluster/cluster.ts"
 import { Catalog, type Change, type ChangeBatch } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import { knowsFeature } from "../../model/features.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
 import { StateFiles } from "../host/state-file.ts"
@@ -20,6 +21,8 @@ import { TAKE_OVER_AFTER_MS, UnreportedEndpoints } from "./unreported-endpoints.
 let clock: ManualClock
 let catalog: Catalog
 let reported: string[]
+let updates: EndpointUpdate[]
+let serverVersion: string
 let withdrawn: string[]
 let refusal: OvlError | null
 let lost: LostRecords
@@ -33,7 +36,10 @@ const endpoint = (id: string, nodeId: string, networkId: string, ip: string) =>
   ({
     type: "endpoint",
     id,
-    value: { id, nodeId, networkId, workload: id, name: id, ip: `${ip}/24`, mac: id, origin: "run" } as EndpointRecord,
+    value: {
+      ...{ id, nodeId, networkId, workload: id, name: id, ip: `${ip}/24`, mac: id },
+      ...{ origin: "run", state: "up", egress: null },
+    } as EndpointRecord,
   }) as const
 const node = (id: string, role: "client" | "server"): Change => ({
   type: "node",
@@ -46,6 +52,8 @@ beforeEach(() => {
   clock = new ManualClock()
   catalog = new Catalog()
   reported = []
+  updates = []
+  serverVersion = "0.4.0"
   withdrawn = []
   refusal = null
   const call = async (what: string) => {
@@ -66,13 +74,14 @@ beforeEach(() => {
     pendingRemovals: { send: async () => {}, add: () => {} },
     waitForRevision: async () => {},
     knowsTakeovers: () => true,
+    serversKnow: (feature) => knowsFeature(serverVersion, feature),
     cluster: {
       restoreNetwork: ({ network: { id } }: { network: { id: string } }) => call(`network ${id}`),
       createEndpoints: (specs: { id?: string; ip: string | null; takeOver?: string }[]) =>
         call(specs.map(({ id, ip, takeOver }) => `${id} ${ip}${takeOver ? ` for ${takeOver}` : ""}`).join()),
       updateEndpoints: async ([update]: EndpointUpdate[]) => {
-        if (update!.id !== "old") throw new OvlError("endpoint_not_found", "none")
-        reported.push(`old in ${update!.netnsId}`)
+        if (update!.id !== "old" && refusal) throw new OvlError("endpoint_not_found", "none")
+        updates.push(update!)
         return { revision: 1 }
       },
     } as unknown as Cluster,
@@ -115,21 +124,55 @@ test("lost endpoints of members stay, and this node reports its own with their a
   expect(withdrawn).toEqual(["removed"])
   await pass(0)
   expect(reported).toEqual(["network blue", "late 10.0.1.2"])
+  expect(updates).toEqual([])
   arrive(network("blue"), endpoint("late", "c1", "blue", "10.0.1.2"))
   arrive(endpoint("other", "c2", "red", "10.0.0.3"))
   await pass(LOST_RECORDS_KEPT_MS)
   expect(endpoints()).toBe("late,old,other,removed")
 })
 
-test("an endpoint that the older state has in a former namespace stays in its present one, and is reported", async () => {
+const CHANGES: [what: string, now: Partial<EndpointRecord>, update?: Partial<EndpointUpdate>][] = [
+  ["namespace", { netnsId: "after-reboot" }],
+  ["state", { state: "pending" }],
+  ["egress", { egress: { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" } }],
+  ["routes", { routes: [{ dst: "default", via: "10.0.0.1" }] }],
+  ["ports", { ports: [{ protocol: "tcp", address: null, hostPort: 8080, port: 80, count: 1 }] }],
+  ["link-local addresses", { linkLocal: ["169.254.0.7"] }],
+  ["MAC", { mac: "02:00:00:00:00:07" }],
+  ["owner", { owner: { program: "docker", id: "renamed", ifname: "eth0", followed: true } }],
+  ["health", { unhealthy: true }, { labelsAndHealth: { unhealthy: true } }],
+]
+
+for (const [what, now, update = now] of CHANGES)
+  test(`an endpoint keeps and reports its present ${what}`, async () => {
+    const old = endpoint("old", "c1", "red", "10.0.0.2")
+    arrive({ ...old, value: { ...old.value, ...now } })
+    refusal = new OvlError("address_taken", "in use")
+    restore(network("blue"))
+    expect(catalog.endpoints.get("old")).toMatchObject(now)
+    await pass(0)
+    expect(updates).toMatchObject([{ id: "old", ...update }])
+  })
+
+test("a server of 0.2.0 gets only the fields that it knows", async () => {
   const old = endpoint("old", "c1", "red", "10.0.0.2")
-  arrive({ ...old, value: { ...old.value, netnsId: "after-reboot" } })
-  refusal = new OvlError("id_taken", "in use")
-  restore()
-  expect(catalog.endpoints.get("old")!.netnsId).toBe("after-reboot")
+  serverVersion = "0.2.0"
+  refusal = new OvlError("address_taken", "in use")
+  unreported.put({ ...old.value, owner: { program: "docker", id: "web", ifname: "eth0", followed: true } })
   await pass(0)
-  expect(reported).toContain("old in after-reboot")
+  expect(Object.keys(updates[0]!).sort()).toEqual(["egress", "id", "ifname", "netns", "netnsId", "state"])
 })
+
+test.each<Partial<EndpointRecord>>([{ state: "pending" }, { linkLocal: ["169.254.0.7"] }])(
+  "a lost endpoint gets back %j, which a new one cannot have",
+  async (now) => {
+    const late = endpoint("late", "c1", "blue", "10.0.1.2")
+    arrive({ ...late, value: { ...late.value, ...now } })
+    restore()
+    await pass(0)
+    expect(updates).toMatchObject([{ id: "late", ...now }])
+  },
+)
 
 test("endpoints of other nodes that are not reported in time are removed", async () => {
   restore()

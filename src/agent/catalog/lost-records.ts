@@ -2,8 +2,7 @@
  * Keeps a node's workloads connected when the cluster continues from an older state: after a restored backup, a recovery
  * with an incomplete log, or a restore of etcd. Endpoints that the cluster has lost stay in this node's catalog, and so
  * in its kernel. This node reports its own endpoints again, with the same addresses, and keeps those of other nodes until
- * these nodes do the same. It also reports those that the older state has in a former namespace, as from before a reboot,
- * or with a former egress address.
+ * these nodes do the same. It also reports those that have changed since the older state, as by a reboot.
  */
 import { Timer } from "../../base/clock.ts"
 import type { Catalog, Change, ChangeBatch } from "../../model/catalog.ts"
@@ -52,10 +51,10 @@ export class LostRecords {
     const older = snapshot.changes.flatMap((change) =>
       change.type === "endpoint" && change.value?.nodeId === nodeId ? change.value : [],
     )
-    const moved = new Set(older.filter((each) => hasMoved(each, before)).map(({ id }) => id))
+    const changed = new Set(older.filter((each) => hasChanged(each, before)).map(({ id }) => id))
     for (const endpoint of before.endpoints.values()) {
       const network = before.networks.get(endpoint.networkId)
-      const isLost = !known.has(endpoint.id) || moved.has(endpoint.id)
+      const isLost = !known.has(endpoint.id) || changed.has(endpoint.id)
       if (!isLost || !awaited.has(endpoint.nodeId) || !network) continue
       kept.endpoints.set(endpoint.id, endpoint)
       if (!known.has(network.id)) kept.networks.set(network.id, network)
@@ -84,11 +83,10 @@ export class LostRecords {
   }
 }
 
-function hasMoved({ id, netns, netnsId, ifname, egress }: EndpointRecord, catalog: Catalog): boolean {
-  const now = catalog.endpoints.get(id)
-  if (now === undefined) return false
-  const isRenumbered = !!egress && !!now.egress && (now.egress.ip !== egress.ip || now.egress.ip6 !== egress.ip6)
-  return isRenumbered || now.netns !== netns || now.netnsId !== netnsId || now.ifname !== ifname
+/** Only its own node changes an endpoint, so that node's version is the newer one. */
+function hasChanged(older: EndpointRecord, catalog: Catalog): boolean {
+  const now = catalog.endpoints.get(older.id)
+  return now !== undefined && !Bun.deepEquals(now, older)
 }
 
 /** A member that may have endpoints which the state lacks. After a restore a voter holds that state, and has no more. */

@@ -5,11 +5,12 @@
 import * as z from "zod"
 import { asOvlError, type OvlError, tryOr } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
-import type { Cluster, EndpointSpec } from "../../cluster/cluster.ts"
+import type { Cluster, EndpointSpec, EndpointUpdate } from "../../cluster/cluster.ts"
 import { endpointSpecSchema } from "../../cluster/rpc/schemas.ts"
 import type { Change } from "../../model/catalog.ts"
 import { bareAddresses, type EndpointRecord, endpointRecordSchema, labelsAndHealthOf } from "../../model/endpoint.ts"
 import { kindOf } from "../../model/endpoint-kind.ts"
+import type { Feature } from "../../model/features.ts"
 import { NAME_MAX_CHARS } from "../../model/name-rule.ts"
 import { foldName } from "../../model/names.ts"
 import { networkRecordSchema } from "../../model/network.ts"
@@ -49,6 +50,7 @@ export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterI
   waitForRevision: (revision: number) => Promise<void>
   /** True if all nodes have the feature `takeovers`. */
   knowsTakeovers: () => boolean
+  serversKnow: (feature: Feature) => boolean
   /** Changes the catalog and the kernel. */
   amend: (changes: Change[]) => void
 }
@@ -163,21 +165,25 @@ export class UnreportedEndpoints {
       // One that was withdrawn meanwhile would stay in the cluster.
       if (!this.has(endpoint.id)) continue
       const spec = { ...specOf(endpoint), ...(takesOver && { takeOver: endpoint.workload }) }
-      const { revision } = await cluster.createEndpoints([spec]).catch((error) => {
-        if (!TAKEN_CODES.includes(asOvlError(error).code)) throw error
-        // The endpoint itself may be what has the name or the address.
-        return this.#update(endpoint).catch((next) =>
-          Promise.reject(asOvlError(next).kind === "not_found" ? error : next),
-        )
-      })
+      const isLikeNew = endpoint.state === "up" && !endpoint.linkLocal
+      const { revision } = await cluster.createEndpoints([spec]).then(
+        (created) => (isLikeNew ? created : this.#update(endpoint)),
+        (error) => {
+          if (!TAKEN_CODES.includes(asOvlError(error).code)) throw error
+          // The endpoint itself may be what has the name or the address.
+          return this.#update(endpoint).catch((next) =>
+            Promise.reject(asOvlError(next).kind === "not_found" ? error : next),
+          )
+        },
+      )
       await waitForRevision(revision)
     }
   }
 
   /** Only containers get other names without a server. Errors: endpoint_not_found. */
   async #update(endpoint: EndpointRecord): Promise<{ revision: number }> {
-    const { id, netns, netnsId, ifname, egress, workload, aliases = [], moreAliases, owner } = endpoint
-    const placed = await this.#o.cluster.updateEndpoints([{ id, netns, netnsId, ifname, ...(egress && { egress }) }])
+    const { id, workload, aliases = [], moreAliases, owner } = endpoint
+    const placed = await this.#o.cluster.updateEndpoints([updateOf(endpoint, this.#o.serversKnow)])
     if (kindOf(endpoint) !== "container") return placed
     return this.#o.cluster.renameEndpoint({ id, workload, aliases, moreAliases, owner, ...labelsAndHealthOf(endpoint) })
   }
@@ -239,4 +245,18 @@ function specOf(endpoint: EndpointRecord): EndpointSpec {
   const fields = Object.entries(endpoint).filter(([field]) => field in endpointSpecSchema.shape)
   const spec = { ...(Object.fromEntries(fields) as EndpointSpec), ...bareAddresses(endpoint) }
   return endpoint.tenant === undefined ? spec : { ...spec, inUse: true }
+}
+
+/** The request that gives an older version of the endpoint all that can change, but for its names. */
+function updateOf(endpoint: EndpointRecord, serversKnow: (feature: Feature) => boolean): EndpointUpdate {
+  const { id, state, netns, netnsId, ifname, egress, routes, ports, linkLocal, mac, owner } = endpoint
+  return {
+    ...{ id, state, netns, netnsId, ifname, egress },
+    ...(routes && { routes }),
+    ...(ports && { ports }),
+    ...(linkLocal && { linkLocal }),
+    ...(serversKnow("changed_macs") && { mac }),
+    ...(owner && serversKnow("followed_renames") && { owner }),
+    ...(serversKnow("services") && { labelsAndHealth: labelsAndHealthOf(endpoint) }),
+  }
 }

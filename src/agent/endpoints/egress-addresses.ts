@@ -1,5 +1,6 @@
 /** Assigns addresses on this node's egress bridge, and reassigns them when the bridge gets another subnet. */
 import { OvlError } from "../../base/errors.ts"
+import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { endpointsOfKind } from "../../model/endpoint-kind.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../../model/addresses/ipv4.ts"
@@ -13,10 +14,12 @@ import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { IPV6_HINT } from "../dataplane/egress-problems.ts"
 import type { CatalogReplica } from "../catalog/catalog-replica.ts"
+import type { UnreportedEndpoints } from "../catalog/unreported-endpoints.ts"
 
 export interface EgressAddressesOptions extends Pick<AgentContext, "nodeId" | "cluster" | "kernel" | "log"> {
   replica: CatalogReplica
   dataplane: DataPlane
+  unreported: Pick<UnreportedEndpoints, "has" | "put">
 }
 
 export class EgressAddresses {
@@ -88,10 +91,20 @@ export class EgressAddresses {
         updates.push({ id, egress: stays ? { ...former, ...this.#ipv6(former.ip, ipv6) } : this.reserve(ifname, ipv6) })
       }
       await this.reportSubnet(updates[0]?.egress ?? null)
-      const { revision } = await this.#o.cluster.updateEndpoints(updates)
-      await this.#o.replica.waitForRevision(revision)
+      await this.#record(updates)
     } finally {
       for (const { egress } of updates) this.release(egress)
+    }
+  }
+
+  async #record(updates: readonly { id: string; egress: Egress }[]): Promise<void> {
+    const { cluster, replica, unreported } = this.#o
+    const { known = [], waiting = [] } = Object.groupBy(updates, ({ id }) => (unreported.has(id) ? "waiting" : "known"))
+    // Their report would bring the former address back.
+    for (const { id, egress } of waiting) unreported.put({ ...replica.catalog.endpoints.get(id)!, egress })
+    for (let start = 0; start < known.length; start += ENDPOINTS_PER_CALL_MAX) {
+      const { revision } = await cluster.updateEndpoints(known.slice(start, start + ENDPOINTS_PER_CALL_MAX))
+      await replica.waitForRevision(revision)
     }
   }
 
