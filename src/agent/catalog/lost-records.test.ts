@@ -154,6 +154,18 @@ for (const [what, now, update = now] of CHANGES)
     expect(updates).toMatchObject([{ id: "old", ...update }])
   })
 
+test("an endpoint that the older state has stays when another one of its workload is refused", async () => {
+  const [old, late] = [endpoint("old", "c1", "red", "10.0.0.2"), endpoint("late", "c1", "blue", "10.0.1.2")]
+  arrive({ ...old, value: { ...old.value, workload: "late", netnsId: "after-reboot" } }, late)
+  refusal = new OvlError("network_name_taken", "taken")
+  restore()
+  await pass(0)
+  expect(endpoints()).toBe("old,other,removed")
+  refusal = new OvlError("address_taken", "in use")
+  await pass(1_000)
+  expect(updates).toMatchObject([{ id: "old", netnsId: "after-reboot" }])
+})
+
 test("a server of 0.2.0 gets only the fields that it knows", async () => {
   const old = endpoint("old", "c1", "red", "10.0.0.2")
   serverVersion = "0.2.0"

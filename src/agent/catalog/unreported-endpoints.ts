@@ -201,13 +201,16 @@ export class UnreportedEndpoints {
     // A limited node may not restore its network or pass its quota, but another node may be about to help.
     const mayPass = [...TAKEN_CODES, "node_limited", "quota_exceeded"].includes(code)
     if (mayPass && this.#takenForMs(first) < TAKEN_RETRIED_MS) return
+    // Those that the cluster has are tried again without the others.
+    const lacking = endpoints.filter(({ id }) => !kept.isStored(id))
+    const removed = lacking.length > 0 ? lacking : endpoints
     log.error("endpoints removed: the cluster refused them", {
-      endpoints: endpoints.map(({ name }) => name).join(", "),
+      endpoints: removed.map(({ name }) => name).join(", "),
       why,
     })
     // The cluster may have an older version, or some of them.
-    tryOr(null, () => this.#o.pendingRemovals.add(endpoints.map(({ id }) => id)))
-    kept.drop(endpoints)
+    tryOr(null, () => this.#o.pendingRemovals.add(removed.map(({ id }) => id)))
+    kept.drop(removed)
   }
 
   #takenForMs(endpoint: EndpointRecord): number {
