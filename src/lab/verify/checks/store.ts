@@ -5,6 +5,7 @@ import { areConnected, hostsWithLeader } from "../../topology.ts"
 import type { Check, Findings } from "../check.ts"
 import type { VerifyContext, VerifiedHost } from "../context.ts"
 import { OvlError } from "../../../base/errors.ts"
+import { SERVER_CALL_BUDGET_MS } from "../../../base/limits.ts"
 import { REPLY_TIMEOUT_MS } from "../../limits.ts"
 import { withNamespace } from "../../../linux/namespaces.ts"
 import { bareIp } from "../../../model/addresses/ip.ts"
@@ -17,6 +18,8 @@ const CUT_PROBLEMS: readonly string[] = ["path_blocked", "handshake_failed", "vo
 /** Time for the nodes to notice that a path is back. */
 const PATH_REPAIR_MS = 15_000
 const STATUS_POLL_MS = 500
+/** A client node asks a server, and may have to find another one. */
+const READ_TIMEOUT_MS = SERVER_CALL_BUDGET_MS + REPLY_TIMEOUT_MS
 
 /** Covers only the nodes that are connected to a leader. */
 export function recordChecks(lab: VerifyContext): Check[] {
@@ -139,10 +142,10 @@ interface HttpAnswer {
 }
 
 /** Errors: http_failed without a valid response in time. */
-async function httpGet(netns: string, port: number, target: string): Promise<HttpAnswer> {
+export async function httpGet(netns: string, port: number, target: string): Promise<HttpAnswer> {
   const { promise, resolve, reject } = Promise.withResolvers<string>()
   const fail = (why: string) => reject(new OvlError("http_failed", `GET ${target}: ${why}`))
-  const timer = setTimeout(() => fail("no answer"), REPLY_TIMEOUT_MS)
+  const timer = setTimeout(() => fail("no answer"), READ_TIMEOUT_MS)
   const chunks: Buffer[] = []
   let size = 0
   const handlers = {
