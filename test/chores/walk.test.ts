@@ -158,6 +158,8 @@ testWithDocker(
         h1: ovl network create blue --subnet=10.65.2.0/24
         h2: docker stop c1
         h2: docker network prune -f
+        h1: ovl network create gold --subnet=none
+        h2: docker network create -d ovl --ipam-driver ovl gold --subnet=10.65.3.0/24
         h1: stop-daemon
         h2: docker start c1
         h1: start-daemon

@@ -34,7 +34,7 @@ const POLICIES = ["always", "unless-stopped"]
  * With a stop timeout of 0 in place of the signal, dockerd may handle an exit twice. The resolver's options make it
  * answer an unknown name at once, and ask no other server.
  */
-const RUN_WORDS = "--stop-signal=KILL --dns=127.0.0.1 --dns-option=ndots:1 busybox sleep 86400".split(" ")
+export const RUN_WORDS = "--stop-signal=KILL --dns=127.0.0.1 --dns-option=ndots:1 busybox sleep 86400".split(" ")
 
 export const hasReadyDocker = ({ model, host }: Situation) => host.hasDocker && isReady(model, host)
 

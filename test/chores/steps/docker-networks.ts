@@ -1,4 +1,5 @@
 /** The commands of `docker network`: docs/reference/docker.md. */
+import { until } from "../../support/wait.ts"
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
 import { isLinkTo } from "../container-life.ts"
 import { noteChange } from "../life-cycle.ts"
@@ -15,8 +16,11 @@ import {
   named,
   type Workload,
 } from "../model.ts"
-import { containerLink, containerOf, hasReadyDocker } from "./containers.ts"
+import type { Site } from "../site.ts"
+import { containerLink, containerOf, hasReadyDocker, RUN_WORDS } from "./containers.ts"
 import { addNetwork, drawAddress, drawNetwork, dropLinks, isAddressFree, overlap } from "./networks.ts"
+
+const isShared = ({ model, step }: Situation) => model.networks.some(({ subnet }) => subnet === step.value("subnet"))
 
 const create: Chore = {
   command: "docker network create -d ovl --ipam-driver ovl",
@@ -27,13 +31,35 @@ const create: Chore = {
   },
   optional: ["opt", "internal"],
   possible: hasReadyDocker,
-  status: ({ model, operands: [name] }) => (named(model.networks, name) ? EXIT.failed : EXIT.done),
-  apply: addNetwork,
-  isAsynchronous: true,
-  async perform(site, { model, step, operands: [name] }) {
-    const isShared = model.networks.some(({ subnet }) => subnet === step.value("subnet"))
-    return site.run(step, isShared ? [`--ipam-opt=ovl.network=${name}`] : [])
+  status(situation) {
+    const existing = named(situation.model.networks, situation.operands[0])
+    // Docker lacks a network without a gateway, and ovl learns the name in time only from `--ipam-opt`.
+    return existing && (existing.hasGateway || isShared(situation)) ? EXIT.failed : EXIT.done
   },
+  apply(situation) {
+    if (!named(situation.model.networks, situation.operands[0])) addNetwork(situation)
+  },
+  isAsynchronous: true,
+  async perform(site, situation) {
+    const { model, host, step, operands } = situation
+    const name = operands[0]!
+    const result = site.run(step, isShared(situation) ? [`--ipam-opt=ovl.network=${name}`] : [])
+    if (result.status === 0 && named(model.networks, name)) await removeNamesake(site, host.name, name)
+    return result
+  },
+}
+
+/** ovl must report Docker's network, and refuse containers on it, until it is removed from Docker. */
+async function removeNamesake(site: Site, host: string, name: string): Promise<void> {
+  const node = site.node(host)
+  const cause = `network ${name} exists in the cluster`
+  const isReported = () => node.status().problems.some(({ message }) => message.includes(cause))
+  await until(isReported, `${host} reports that ${cause}`)
+  const { stderr } = node.machine.try(["docker", "run", "-d", "--name=refused", `--network=${name}`, ...RUN_WORDS])
+  if (!stderr.includes(cause)) throw new Error(`a container on ${name} was not refused: ${stderr}`)
+  node.machine.run("docker rm refused")
+  node.machine.run(`docker network rm ${name}`)
+  await until(() => !isReported(), `${host} ends its report of ${name}`)
 }
 
 /** Whether a prune on this host removes the network from the cluster; null if that is open. */

@@ -51,3 +51,8 @@ test("options are compared by their effect with a network of ovl network create"
   expect(check({ Options: { mtu: "1300" } }, record)).not.toThrow()
   expect(check({ Options: { mtu: "1200" } }, record)).toThrow("driver_opts mtu is 1300 there, 1200 here")
 })
+
+test("what a wire lacks is not set", () => {
+  const wire = { ...recordOf({}), subnets: [] }
+  expect(check({}, wire)).toThrow("subnet is not set there, 10.1.0.0/24 here; gateway is not set there, 10.1.0.1 here")
+})

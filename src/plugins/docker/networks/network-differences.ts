@@ -67,7 +67,7 @@ function addressSettings(subnets: NetworkRecord["subnets"], ipRange: string | nu
     subnets
       .map((each) => each[field])
       .sort()
-      .join(" and ")
+      .join(" and ") || undefined
   const has = (family: Family) => subnets.some(({ subnet }) => familyOf(subnet) === family)
   return {
     enable_ipv4: has(4),
