@@ -1,6 +1,5 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Facts about the selected object, with its kernel rows and the commands that show the same. */
-import { useEffect } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import type { EndpointView } from "../../model/endpoint.ts"
 import type { NetworkView } from "../../model/network.ts"
@@ -9,6 +8,7 @@ import { formatPortMapping } from "../../model/port-mapping-text.ts"
 import { pathText } from "../../model/tunnel/usage.ts"
 import { type Rate, rateKey, rateText } from "./activity.ts"
 import { linkTo } from "./address.ts"
+import { useFrameEffect } from "./effect.ts"
 import { labelsText, statusOfEndpoint, statusOfWorkload } from "./endpoint-rows.ts"
 import { lastContact, NodeActions, nodeStatus, roleText } from "./nodes.tsx"
 import { KernelRows } from "./kernel-rows.tsx"
@@ -25,7 +25,7 @@ const TUNNELS_MAX = 12
 
 export function Details({ view, selection }: { view: View; selection: Selection }) {
   // The keyboard goes on in the details, and afterwards where it was.
-  useEffect(() => {
+  useFrameEffect(() => {
     const opener = document.activeElement as HTMLElement | null
     document.getElementById("details")?.focus({ preventScroll: true })
     return () => {

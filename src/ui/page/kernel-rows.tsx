@@ -1,11 +1,12 @@
 /** @jsxImportSource hono/jsx/dom */
 /** What a node's kernel has of a network, below the `ip` or `bridge` command that shows the same. */
-import { useEffect, useState } from "hono/jsx/dom"
+import { useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import type { RequestResult } from "../../model/diagnostics/requests.ts"
 import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { request } from "./api.ts"
+import { useFrameEffect } from "./effect.ts"
 import { Command, failureOf } from "./parts.tsx"
 
 /** Rows of one command before they fold. */
@@ -49,7 +50,7 @@ export function KernelRows({ network, host, shows }: KernelRowsProps) {
 /** Null until the first answer. */
 function useKernel(network: NetworkView, host: string): RequestResult<"kernel"> | null {
   const [result, setResult] = useState<RequestResult<"kernel"> | null>(null)
-  useEffect(() => {
+  useFrameEffect(() => {
     let isCurrent = true
     const load = async () => {
       if (document.hidden) return

@@ -1,10 +1,11 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Browses and changes the key-value store, a folder at a time. */
-import { useContext, useEffect, useMemo, useRef, useState } from "hono/jsx/dom"
+import { useContext, useMemo, useRef, useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import { linkWith, navigate, param, useParam } from "./address.ts"
 import { refusal } from "./api.ts"
 import { Action, type Plan } from "./confirm.tsx"
+import { useFrameEffect } from "./effect.ts"
 import { Field, TextArea, useAction, useDraft } from "./form.tsx"
 import {
   draftOf,
@@ -89,13 +90,13 @@ function useKeys() {
     })
   const openFolder = (folder: string) => list(folder, (all) => inFolder(all, folder))
   const [inAddress] = useParam("folder")
-  useEffect(() => {
+  useFrameEffect(() => {
     if (isUnsaved(form) && inAddress === "") return list(form.folder, (all) => all)
     if (!isUnsaved(form)) changeForm(() => emptyDraft(inAddress))
     list(inAddress, (all) => (all.form.folder === inAddress ? all : inFolder(all, inAddress)))
   }, [])
   // Back and forward.
-  useEffect(() => {
+  useFrameEffect(() => {
     if (state.listing.index > 0 && inAddress !== state.listing.folder.toWellFormed()) openFolder(inAddress)
   }, [inAddress])
   const resume = (draft: KeyDraft) => list(draft.folder, (all) => withForm(all, draft))

@@ -1,9 +1,10 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Hosts as cards with their workloads. Beside them each network is a line, to which the hosts' VXLAN devices connect. */
-import { useEffect, useState } from "hono/jsx/dom"
+import { useState } from "hono/jsx/dom"
 import type { EndpointView } from "../../model/endpoint.ts"
 import type { NodeView } from "../../model/node.ts"
 import { type HostActivity, rateKey, rateText } from "./activity.ts"
+import { useFrameEffect } from "./effect.ts"
 import { statusOfEndpoint } from "./endpoint-rows.ts"
 import type { HostModel, Lane, Rail } from "./map-model.ts"
 import { pathLabel, pathsOf, type ShownPath, usualKind, wireLabel } from "./pair-paths.ts"
@@ -19,7 +20,7 @@ const DETOURS_MAX = 4
 
 export function Picture({ view, hosts }: { view: View; hosts: readonly HostModel[] }) {
   const names = hosts.map(({ node }) => node.name)
-  useEffect(() => {
+  useFrameEffect(() => {
     view.draw(names)
     return () => view.draw([])
   }, [names.join()])

@@ -1,6 +1,7 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Moves through the hops or the steps of a trace. */
-import { useEffect, useState } from "hono/jsx/dom"
+import { useState } from "hono/jsx/dom"
+import { useFrameEffect } from "./effect.ts"
 
 /** Time at each place while the packet moves by itself. */
 const PAUSE_MS = 1_400
@@ -22,7 +23,7 @@ export function usePlayback(count: number, ok: boolean, still = 0): Playback {
     setPlaying(false)
     setAt(Math.max(0, Math.min(count - 1, index)))
   }
-  useEffect(() => {
+  useFrameEffect(() => {
     if (!isPlaying) return
     const timer = setTimeout(() => (at < count - 1 ? setAt(at + 1) : setPlaying(false)), PAUSE_MS)
     return () => clearTimeout(timer)

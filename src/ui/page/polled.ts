@@ -1,5 +1,6 @@
 /** Data that changes without a revision of the catalog. */
-import { useEffect, useState } from "hono/jsx/dom"
+import { useState } from "hono/jsx/dom"
+import { useFrameEffect } from "./effect.ts"
 import { type Failure, failureOf } from "./parts.tsx"
 
 const PAUSE_MS = 2_000
@@ -12,7 +13,7 @@ export function usePolled<Value>(
 ): [Value | null, Failure | null] {
   const [value, setValue] = useState<Value | null>(null)
   const [failure, setFailure] = useState<Failure | null>(null)
-  useEffect(() => {
+  useFrameEffect(() => {
     let [timer, isEnded] = [0, false]
     const loadOnce = async () => {
       const loaded = await load()

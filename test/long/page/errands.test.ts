@@ -127,6 +127,27 @@ describeUnless(NOT_ROOT, ...["chromium-headless-shell", "busybox", "wg", "zbarim
       expect(await user.page.getByRole("table", { name: "services" }).locator("tbody tr").count()).toBe(2)
     })
 
+    test("a screen that is left before the browser has painted it asks for nothing", async () => {
+      await user.page.evaluate(`{
+        const paint = requestAnimationFrame.bind(window), cancel = cancelAnimationFrame.bind(window), held = []
+        window.requestAnimationFrame = (callback) => -held.push(callback)
+        window.cancelAnimationFrame = (id) => (id < 0 ? delete held[-id - 1] : cancel(id))
+        window.releaseFrames = () => {
+          window.requestAnimationFrame = paint
+          held.forEach((callback) => callback())
+        }
+      }`)
+      await user.go("Flows")
+      await user.see("Record who connects to whom")
+      await user.go("Overview")
+      await user.row(/mailer/).waitFor()
+      const asked: string[] = []
+      user.page.on("request", (request) => asked.push(request.url()))
+      await user.page.evaluate("releaseFrames()")
+      await user.page.waitForRequest(/cluster-workloads/)
+      expect(asked.filter((url) => url.includes("/rules?network="))).toEqual([])
+    })
+
     test("take a network from open to closed", async () => {
       await user.go("Flows")
       await user.see("shop is open.")
