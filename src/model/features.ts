@@ -85,6 +85,8 @@ export const FEATURES = {
   link_faults: "0.4.0",
   /** `attach --wireguard`. */
   wireguard_clients: "0.4.0",
+  /** The kernel answers a limited node's probe on the transit. */
+  limited_probes: "0.4.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -1,6 +1,7 @@
 /** The paths from this node to the hosts of the members that it sends connections to. Pure. */
 import type { Catalog } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import { knowsFeature } from "../../model/features.ts"
 import type { NetworkRecord } from "../../model/network.ts"
 import type { NodeRecord } from "../../model/node.ts"
 import { vtepOf } from "../../model/paths.ts"
@@ -83,8 +84,9 @@ function wayFinder({ catalog, self, transits }: PathsView) {
   const own = Map.groupBy(catalog.endpointsOfNode(self.id).toSorted(byAge), ({ networkId }) => networkId)
   const numbers = transits.length > 0 ? nodeNumbers(catalog) : new Map<string, number>()
   const byTransit = (service: ServiceRecord, network: NetworkRecord, node: NodeRecord): Way | undefined => {
-    // The other nodes drop what a limited node sends to any but its tenants' ports.
-    if (service.publish.length === 0 || self.tenants) return undefined
+    if (service.publish.length === 0) return undefined
+    // An older node drops the probe, and would count as dead.
+    if (self.tenants && !knowsFeature(node.version, "limited_probes")) return undefined
     const transit = transits.find(({ id }) => id === transitOfNetwork(catalog, network).id)
     const number = numbers.get(node.id)
     if (!transit || number === undefined) return undefined

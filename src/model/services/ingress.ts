@@ -98,7 +98,7 @@ export interface IngressPort extends Pick<PortMapping, "protocol" | "address" | 
 /** A limited node on the secure transit, in one family. */
 export interface LimitedEntry {
   pair: string
-  /** Those of its tenants' ports. */
+  /** Those of its tenants' ports, and that of the probe. */
   transitPorts: readonly Pick<IngressPort, "protocol" | "transitPort">[]
   /** Those that it has reported. */
   addresses: readonly string[]

@@ -66,6 +66,9 @@ export function interfaceAddresses({ address, addresses }: NodeRecord): string[]
   return [address, ...(addresses ?? [])].map(bareIp)
 }
 
+/** No service has it, so the kernel's reset shows an entry node that this host lives. */
+const PROBED_PORT = { protocol: "tcp", transitPort: 0 } as const
+
 /** The other limited nodes that have published ports. `transit` is the secure one. */
 export function limitedEntries(view: Pick<PortsView, "nodeId" | "catalog" | "transit" | "numbers">): LimitedEntry[] {
   const { nodeId, catalog, transit, numbers } = view
@@ -77,7 +80,7 @@ export function limitedEntries(view: Pick<PortsView, "nodeId" | "catalog" | "tra
     )
     return (transitPorts.length > 0 ? transit.families : []).map((family) => ({
       pair: pairAddress(transit, family, transit.number, number),
-      transitPorts,
+      transitPorts: [...transitPorts, PROBED_PORT],
       addresses: interfaceAddresses(node).filter((address) => familyOf(address) === family),
     }))
   })

@@ -223,6 +223,23 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("a limited node", () => {
     }),
   )
 
+  test("leaves a dead host out of a published port while no server answers, but not one without a daemon", () =>
+    withCluster({ nodes: ["hub", "peer"] }, async (cluster) => {
+      const [hub, peer, laptop] = [cluster.node("hub"), cluster.node("peer"), await cluster.addNode("laptop")]
+      createTenants(hub)
+      await laptop.launch(["join", hub.address, "--token", limitedToken(hub)])
+      await Promise.all([attach(hub, "acme", 2), attach(peer, "acme", 3)])
+      hub.ovl("service create web --tenant acme --network red --select any --check none --port 80 -p 8080:80")
+      await Promise.all([untilPair(laptop, hub, "wireguard"), untilPair(laptop, peer, "wireguard")])
+      const member = () => ask({ machine: cluster.outside }, laptop.address, 8080).split(" ")[0]
+      await hub.stop()
+      const silence = () => laptop.status().problems.find(({ code }) => code === "service_host_silent")?.message
+      await cluster.powerOff(peer)
+      await until(() => !!silence()?.includes("peer"), "the laptop notices")
+      expect(silence()).toEndWith("do not answer this node: peer")
+      expect(new Set(Array.from({ length: 10 }, member))).toEqual(new Set(["acme-hub"]))
+    }))
+
   test("on an IPv6 underlay moves only its own tenant into the tunnel", () =>
     withCluster({ nodes: ["hub", "peer", "laptop"], start: false }, async (cluster) => {
       const [hub, peer, laptop] = cluster.nodes as [TestNode, TestNode, TestNode]

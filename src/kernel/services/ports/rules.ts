@@ -127,7 +127,7 @@ function admissions(transit: TransitState, family: Family): FirewallRule[] {
 
 /**
  * The tunnel's filter has checked that a limited node's packets have its own pair as source or destination. It may ask for
- * its tenants' transit ports only, and in the name of no client for which the reply would go elsewhere.
+ * its tenants' transit ports and the probe's only, and in the name of no client for which the reply would go elsewhere.
  */
 function limitedRules(transit: TransitState, family: Family): FirewallRule[] {
   const [from, destination] = [iif(transit.device), ADDRESS_FIELDS.daddr[family]]
