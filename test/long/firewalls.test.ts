@@ -82,9 +82,16 @@ function ruleCount({ machine }: TestNode): number {
   return [...rules, ...legacy].filter((rule) => /OVL-|"table":"ovl/.test(rule)).length
 }
 
-function hasTraffic(node: TestNode): boolean {
-  return ["peer", OUTSIDE].every((to) => node.try(`exec ${node.name} ping -c 1 -W 2 ${to}`).status === 0)
+/** The output of the first ping that fails, to the peer or to the outside; otherwise null. */
+function failedPing(node: TestNode): string | null {
+  for (const to of ["peer", OUTSIDE]) {
+    const { status, stdout, stderr } = node.try(`exec ${node.name} ping -c 1 -W 2 ${to}`)
+    if (status !== 0) return `${to}: ${stdout}${stderr}`
+  }
+  return null
 }
+
+const hasTraffic = (node: TestNode) => failedPing(node) === null
 
 describeAsRoot("beside other firewalls", () => {
   let cluster: TestCluster
@@ -174,7 +181,7 @@ describeAsRoot("beside other firewalls", () => {
       expect([...counts.values()]).not.toContain(0)
       await Bun.sleep(OBSERVED_MS)
       for (const [node, count] of counts) {
-        expect([ruleCount(node), hasTraffic(node)], node.name).toEqual([count, true])
+        expect([ruleCount(node), failedPing(node)], node.name).toEqual([count, null])
         node.ovl("down")
         expect(ruleCount(node), node.name).toBe(0)
       }
