@@ -19,7 +19,7 @@ const DAEMON_ANSWER_TIMEOUT_MS = 10_000
 const DAEMON_PROBE_TIMEOUT_MS = 60_000
 
 import type { HostFacts } from "../model/kernel/observed.ts"
-import { type BlockedByFirewalld, blockedByFirewalld, readFirewalld } from "./firewalld.ts"
+import { type BlockedByFirewalld, blockedByFirewalld, type Firewalld, readFirewalld } from "./firewalld.ts"
 import { withTimeout } from "../linux/system-clock.ts"
 import { ALL_TENANTS } from "../model/tenant.ts"
 
@@ -53,7 +53,7 @@ export class DoctorContext {
   #kernel: LinuxKernel | null = null
   #facts: HostFacts | null = null
   #rules: SavedTables | null = null
-  #firewalld: BlockedByFirewalld | null | undefined
+  #firewalld: Firewalld | OvlError | null | undefined
   #daemonAnswers: Promise<DaemonAnswers | OvlError> | null = null
 
   constructor(options: DoctorContextOptions) {
@@ -82,13 +82,21 @@ export class DoctorContext {
     return this.options.isRoot ? runBlocking(userChains()) : []
   }
 
-  /** What firewalld blocks; null if it does not run. */
-  get blockedByFirewalld(): BlockedByFirewalld | null {
-    if (this.#firewalld === undefined) {
-      const firewalld = readFirewalld()
-      this.#firewalld = firewalld && blockedByFirewalld(firewalld, this.#underlayDevice())
+  /** The zones of firewalld, or why they cannot be read; null if it does not run. */
+  get firewalld(): Firewalld | OvlError | null {
+    try {
+      if (this.#firewalld === undefined) this.#firewalld = readFirewalld()
+    } catch (thrown) {
+      this.#firewalld = asOvlError(thrown)
     }
     return this.#firewalld
+  }
+
+  /** What firewalld blocks; null if it does not run, or does not answer, which its own check reports. */
+  get blockedByFirewalld(): BlockedByFirewalld | null {
+    const { firewalld } = this
+    if (firewalld === null || firewalld instanceof OvlError) return null
+    return blockedByFirewalld(firewalld, this.#underlayDevice())
   }
 
   #underlayDevice(): string | null {

@@ -1,4 +1,5 @@
 /** The zones of firewalld, and the commands with which it lets ovl's traffic pass. */
+import { OvlError } from "../base/errors.ts"
 import { PEER_PORT, VXLAN_PORT } from "../base/limits.ts"
 import { EGRESS_BRIDGE_NAME } from "../model/kernel/dataplane.ts"
 import { isRunning, outputOf } from "./host-programs.ts"
@@ -19,12 +20,16 @@ export interface Firewalld {
   zones: readonly Zone[]
 }
 
-/** Null if firewalld does not run on this host. */
+/** Null if firewalld does not run on this host. Throws if it runs and does not answer. */
 export function readFirewalld(): Firewalld | null {
   if (!isRunning("firewalld")) return null
   const zones = outputOf("firewall-cmd", ["--list-all-zones"])
   const defaultZone = outputOf("firewall-cmd", ["--get-default-zone"])
-  return zones === null || defaultZone === null ? null : { defaultZone: defaultZone.trim(), zones: parseZones(zones) }
+  if (zones === null || defaultZone === null)
+    throw new OvlError("internal", "firewalld runs, but firewall-cmd cannot list its zones", {
+      hint: "`firewall-cmd --list-all-zones` shows why",
+    })
+  return { defaultZone: defaultZone.trim(), zones: parseZones(zones) }
 }
 
 /** Exported for tests. `text`: the output of `firewall-cmd --list-all-zones`. */

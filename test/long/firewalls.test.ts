@@ -143,6 +143,20 @@ describeAsRoot("beside other firewalls", () => {
       test(`${firewall.name}, started ${order} ovl`, () => startBoth(firewall, order), TIMEOUT_MS)
 
   test(
+    "doctor says so if firewalld runs and cannot be asked",
+    () => {
+      const node = cluster.node("firewalld-before")
+      const program = node.machine.sh("command -v firewall-cmd").trim()
+      node.machine.run(`mount --bind /bin/false ${program}`)
+      const { stdout } = node.try("doctor", { timeoutMs: TIMEOUT_MS })
+      node.machine.run(`umount ${program}`)
+      expect(stdout).toMatch(/^warning +firewalld .*firewall-cmd cannot list its zones/im)
+      expect(stdout).toContain("VXLAN passes")
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
     "a service's port passes each, as entry node and as the member's",
     async () => {
       const nodes = cluster.nodes.slice(1)

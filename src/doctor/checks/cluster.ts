@@ -10,7 +10,7 @@ import { etcdUrl } from "../../model/store-url.ts"
 import { pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
-import { readFirewalld, tunnelRemedy } from "../firewalld.ts"
+import { tunnelRemedy } from "../firewalld.ts"
 
 /** Problems of the status that this check reports. */
 const TUNNEL_PROBLEMS: readonly string[] = ["handshake_failed", "tunnel_mtu"]
@@ -21,8 +21,9 @@ export const tunnel: Check = {
   async run(context): Promise<Finding[]> {
     const answers = await context.daemonAnswers()
     if (answers instanceof OvlError || !answers.status.tunnel) return []
-    const firewalld = readFirewalld()
-    const remedy = firewalld && tunnelRemedy(firewalld, deviceWithAddress(context.facts, answers.status.node.address))
+    const { firewalld } = context
+    const device = deviceWithAddress(context.facts, answers.status.node.address)
+    const remedy = firewalld === null || firewalld instanceof OvlError ? "" : tunnelRemedy(firewalld, device)
     const firewall = remedy ? [warning("firewalld may block the tunnel", remedy)] : []
     return [...firewall, ...tunnelFindings(answers.status, answers.status.tunnel)]
   },

@@ -2,6 +2,7 @@
  * Reads the host's firewall rules and reports those of other programs that drop VXLAN or the traffic of workloads. Only
  * the text of the rules is examined; the probes of the paths show the actual effect.
  */
+import { OvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { ownTables, sharedTables } from "../../kernel/firewall/backends.ts"
 import { hasIptables, type SavedTables, targetOf } from "../../kernel/firewall/iptables.ts"
@@ -216,6 +217,7 @@ function hasRules(saved: string): boolean {
 export const firewalld: Check = {
   name: "firewalld",
   async run(context): Promise<Finding[]> {
+    if (context.firewalld instanceof OvlError) throw context.firewalld
     const blocked = context.blockedByFirewalld
     // firewalld does not run here.
     if (blocked === null) return []

@@ -52,7 +52,11 @@ def exchange(peer):
 
 
 def connect(client):
-    return socket.create_connection((client["address"], client["port"]), PATIENCE)
+    try:
+        return socket.create_connection((client["address"], client["port"]), PATIENCE)
+    except socket.timeout:
+        # The kernel completes a handshake by itself, so this tells lost packets from a starved server.
+        raise OSError(errno.ETIMEDOUT, "no handshake") from None
 
 
 def request(client):
@@ -69,7 +73,7 @@ def request(client):
 
 
 def why(error):
-    return errno.errorcode.get(error.errno, "timeout")
+    return errno.errorcode.get(error.errno, "no answer")
 
 
 def attempt(client, seen):
