@@ -15,6 +15,8 @@ export class ProbeAttempt {
   small = false
   fullThere = false
   fullBack = false
+  /** Requests sent after the small one was answered. */
+  triesSinceAnswer = 0
   /** Why this host could not send. */
   refused: string | null = null
   /** The other node's report of what it received. */

@@ -179,6 +179,16 @@ test("finds the largest frame that passes, whichever direction is the narrower o
   })
 })
 
+test.each([
+  ["last try", 750],
+  ["round through the leader", 1_250],
+])("a node whose first answer comes in the %s has no narrow path", async (_, silentMs) => {
+  const firstAnswerAt = clock.time + silentMs
+  route = ({ size }) => (clock.time < firstAnswerAt || (clock.time === firstAnswerAt && size > 200) ? "lost" : null)
+  if (silentMs > 1_000) targets.delete(B)
+  expect((await a.probe([b]))[0]).toMatchObject({ there: OPEN, back: OPEN })
+})
+
 test("answers only members, and only packets from their own address", async () => {
   const receiver = receivers.get(ADDRESS[B]!)!
   const ask = (given: Partial<Probe>, source: string) => {

@@ -164,6 +164,9 @@ export class Prober {
       this.#rounds = this.#rounds.then(() => this.#requestProbes(round, silent))
       await this.#rounds
     }
+    // A node that was late, as on a busy host, has had fewer tries for its full-size answers.
+    const answered = attempts.filter(({ small }) => small)
+    await Promise.all(answered.map((attempt) => this.#ask(attempt, PROBE_TRIES_MAX - 1 - attempt.triesSinceAnswer)))
     for (const { key } of attempts) this.#attempts.delete(key)
   }
 
@@ -181,6 +184,7 @@ export class Prober {
   }
 
   #send(attempt: ProbeAttempt): void {
+    if (attempt.small) attempt.triesSinceAnswer++
     attempt.sentAt = this.#o.clock.monotonic()
     attempt.refused = this.#sendAsks(attempt.node, attempt.round, attempt.full)
   }
