@@ -44,6 +44,15 @@ export async function runCheck(check: Check, context: DoctorContext): Promise<Do
   }))
 }
 
+/** For a part of a check: an error becomes a finding, and those of the other parts stay. */
+export function findingsOrError(run: () => Finding[]): Finding[] {
+  try {
+    return run()
+  } catch (thrown) {
+    return [findingOfError(thrown)]
+  }
+}
+
 function findingOfError(thrown: unknown): Finding {
   const error = asOvlError(thrown)
   if (error instanceof OvlError && error.kind === "forbidden")

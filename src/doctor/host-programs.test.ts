@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test"
+import { findingsOrError, ok } from "./check.ts"
 import { outputOf } from "./host-programs.ts"
 
 test("a program that is missing or fails has no output", () => {
@@ -8,5 +9,7 @@ test("a program that is missing or fails has no output", () => {
 })
 
 test("a program that does not end is not taken for a missing one", () => {
-  expect(() => outputOf("sleep", ["60"], 50)).toThrow("`sleep 60` did not end within 0.05 s")
+  expect(findingsOrError(() => [ok(outputOf("sleep", ["60"], 50) ?? "not installed")])).toMatchObject([
+    { level: "warning", detail: "the check failed: `sleep 60` did not end within 0.05 s" },
+  ])
 })

@@ -12,7 +12,7 @@ import { DockerApi, isPodmanError } from "../../plugins/docker/docker-api.ts"
 import { PLUGIN_SOCKET } from "../../plugins/docker/plugin-socket.ts"
 import { SavedState } from "../../plugins/docker/saved-state.ts"
 import { needsCni, networkBackend, podmanVersion } from "../../plugins/podman/version.ts"
-import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
+import { type Check, failed, type Finding, findingsOrError, ok, skipped, warning } from "../check.ts"
 import { outputOf } from "../host-programs.ts"
 
 /** The API version of Docker 20.10. */
@@ -105,7 +105,7 @@ const RUNTIMES: readonly CniRuntime[] = [
 /** Checks that the host's CNI runtimes are new enough and find ovl's networks. Reports nothing before `ovl install cni`. */
 export const cniRuntimes: Check = {
   name: "CNI runtimes",
-  run: () => (isInstalled(CNI_FILES) ? RUNTIMES.flatMap(findingsOf) : []),
+  run: () => (isInstalled(CNI_FILES) ? RUNTIMES.flatMap((each) => findingsOrError(() => findingsOf(each))) : []),
 }
 
 function findingsOf({ program, oldest, finds }: CniRuntime): Finding[] {

@@ -9,7 +9,7 @@ import { hasIptables, type SavedTables, targetOf } from "../../kernel/firewall/i
 import { changeoverHint, leftBehind, type UserChain } from "../../kernel/firewall/user-chains.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import { CHAIN_PREFIX, NATIVE_TABLE_PREFIX, USER_CHAIN } from "../../model/kernel/firewall.ts"
-import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
+import { type Check, failed, type Finding, findingsOrError, ok, skipped, warning } from "../check.ts"
 import { isRunning, outputOf } from "../host-programs.ts"
 import { avoidsPlainVxlan } from "./paths.ts"
 
@@ -67,19 +67,23 @@ export function iptablesVariantFinding(version: string, legacy: string | null, m
 export const foreignRules: Check = {
   name: "firewall",
   async run(context): Promise<Finding[]> {
-    const ruleset = outputOf("nft", ["list", "ruleset"])
-    if (ruleset === null && !hasIptables(4))
-      return [skipped("not checked: nft cannot list the rules", "install the package nftables, and run as root")]
     const manager = managerOf(context.rules)
     const drops = vxlanFindings(context.rules, manager)
     const isAvoided = drops.length > 0 && (await avoidsPlainVxlan(context))
     const ofVxlan = isAvoided ? drops.map((each): Finding => ({ ...each, level: "warning" })) : drops
     const isNative = context.userChains.some(({ family, place }) => family === 4 && place === ownTables)
     const ofForwarding = forwardFindings(context.rules, isNative)
-    const found = [...ofVxlan, ...ofForwarding, ...nftRuleFindings(ruleset ?? "", hasIptables(4))]
+    const found = [...ofVxlan, ...ofForwarding, ...findingsOrError(nativeFindings)]
     const suffix = manager === null ? "" : `; ${manager} is active`
     return found.length > 0 ? found : [ok(`no rule against VXLAN or forwarding found${suffix}`)]
   },
+}
+
+function nativeFindings(): Finding[] {
+  const ruleset = outputOf("nft", ["list", "ruleset"])
+  if (ruleset === null && !hasIptables(4))
+    return [skipped("not checked: nft cannot list the rules", "install the package nftables, and run as root")]
+  return nftRuleFindings(ruleset ?? "", hasIptables(4))
 }
 
 /** Exported for tests. Finds rules of other programs that drop VXLAN, and an INPUT policy that drops it. */
