@@ -34,11 +34,6 @@ export class KeptRecords {
     return nodeId === this.#o.nodeId
   }
 
-  /** True if the cluster is known to have a version of this node's kept endpoint. */
-  isStored(id: string): boolean {
-    return this.#stored.has(id)
-  }
-
   /** The batch as this node applies it. */
   complete(batch: ChangeBatch): ChangeBatch {
     if (this.endpoints.size + this.networks.size + this.tenants.size + this.#hidden.size === 0) return batch

@@ -16,7 +16,7 @@ import { StateFiles } from "../host/state-file.ts"
 import { LeaderContact } from "../servers/leader-contact.ts"
 import { KeptRecords } from "./kept-records.ts"
 import { LOST_RECORDS_KEPT_MS, LostRecords, REWIND_SHOWN_MS } from "./lost-records.ts"
-import { TAKE_OVER_AFTER_MS, UnreportedEndpoints } from "./unreported-endpoints.ts"
+import { TAKE_OVER_AFTER_MS, TAKEN_RETRIED_MS, UnreportedEndpoints } from "./unreported-endpoints.ts"
 
 let clock: ManualClock
 let catalog: Catalog
@@ -25,6 +25,8 @@ let updates: EndpointUpdate[]
 let serverVersion: string
 let withdrawn: string[]
 let refusal: OvlError | null
+/** Which requests get the refusal. */
+let refuses: RegExp
 let lost: LostRecords
 let kept: KeptRecords
 let unreported: UnreportedEndpoints
@@ -56,9 +58,10 @@ beforeEach(() => {
   serverVersion = "0.4.0"
   withdrawn = []
   refusal = null
+  refuses = /./
   const call = async (what: string) => {
     reported.push(what)
-    if (refusal) throw refusal
+    if (refusal && refuses.test(what)) throw refusal
     return { revision: 1, endpoints: [] }
   }
   dataDir = mkdtempSync(join(tmpdir(), "ovl-lost-"))
@@ -164,6 +167,21 @@ test("an endpoint that the older state has stays when another one of its workloa
   refusal = new OvlError("address_taken", "in use")
   await pass(1_000)
   expect(updates).toMatchObject([{ id: "old", netnsId: "after-reboot" }])
+})
+
+test.each([
+  ["late", "old,removed,second"],
+  ["second", "late,old,removed"],
+  ["network blue", "old,removed,second"],
+])("of a workload's lost endpoints, only the one goes for which %s is refused", async (request, left) => {
+  const second = endpoint("second", "c1", "red", "10.0.0.5")
+  arrive({ ...second, value: { ...second.value, workload: "late" } })
+  refusal = new OvlError("address_taken", "in use")
+  refuses = new RegExp(`^${request}`)
+  restore()
+  await pass(0)
+  await pass(TAKEN_RETRIED_MS)
+  expect(endpoints()).toBe(left)
 })
 
 test("a server of 0.2.0 gets only the fields that it knows", async () => {

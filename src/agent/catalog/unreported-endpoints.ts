@@ -41,6 +41,12 @@ const fileSchema = z.object({
 })
 type Saved = z.infer<typeof fileSchema>
 
+interface Refusal {
+  error: OvlError
+  /** The endpoint that the request was about, or those of its network. */
+  refused: EndpointRecord[]
+}
+
 export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterId" | "clock" | "log"> {
   cluster: Pick<Cluster, "restoreNetwork" | "createEndpoints" | "updateEndpoints" | "renameEndpoint">
   stateFiles: StateFiles
@@ -141,12 +147,12 @@ export class UnreportedEndpoints {
     for (const endpoints of this.#isSynced
       ? Map.groupBy(this.#own(), (each) => workloadKey(workloadOf(each))).values()
       : []) {
-      const error = await this.#o.contact.call(() => this.#report(endpoints)).then(() => null, asOvlError)
+      const refusal = await this.#report(endpoints)
       if (this.#reporting.isClosed) return "done"
-      if (error?.kind === "unavailable") break
+      if (refusal?.error.kind === "unavailable") break
       const unchanged = endpoints.filter((each) => this.#o.kept.endpoints.get(each.id) === each)
-      if (error === null) for (const { id } of unchanged) this.#o.kept.settle(id)
-      else if (unchanged.length === endpoints.length) this.#refused(endpoints, error)
+      if (refusal === null) for (const { id } of unchanged) this.#o.kept.settle(id)
+      else if (unchanged.length === endpoints.length) this.#refused(endpoints, refusal)
       this.#file.trySave()
     }
     if (this.#own().length > 0) return "again"
@@ -154,30 +160,41 @@ export class UnreportedEndpoints {
     return "done"
   }
 
-  async #report(endpoints: EndpointRecord[]): Promise<void> {
-    const { cluster, kept, waitForRevision, knowsTakeovers } = this.#o
+  /** Stops at the first error. Never rejects. */
+  async #report(endpoints: EndpointRecord[]): Promise<Refusal | null> {
+    const { cluster, contact, kept, knowsTakeovers } = this.#o
+    const errorOf = (send: () => Promise<unknown>) => contact.call(send).then(() => null, asOvlError)
     const takesOver = this.#takenForMs(endpoints[0]!) >= TAKE_OVER_AFTER_MS && knowsTakeovers()
-    for (const id of new Set(endpoints.map(({ networkId }) => networkId))) {
+    for (const [id, refused] of Map.groupBy(endpoints, ({ networkId }) => networkId)) {
       const network = kept.networks.get(id)
-      if (network) await cluster.restoreNetwork({ network, tenant: kept.tenants.get(foldName(network.tenant)) })
+      if (!network) continue
+      const tenant = kept.tenants.get(foldName(network.tenant))
+      const error = await errorOf(() => cluster.restoreNetwork({ network, tenant }))
+      if (error) return { error, refused }
     }
     for (const endpoint of endpoints) {
       // One that was withdrawn meanwhile would stay in the cluster.
       if (!this.has(endpoint.id)) continue
-      const spec = { ...specOf(endpoint), ...(takesOver && { takeOver: endpoint.workload }) }
-      const isLikeNew = endpoint.state === "up" && !endpoint.linkLocal
-      const { revision } = await cluster.createEndpoints([spec]).then(
-        (created) => (isLikeNew ? created : this.#update(endpoint)),
-        (error) => {
-          if (!TAKEN_CODES.includes(asOvlError(error).code)) throw error
-          // The endpoint itself may be what has the name or the address.
-          return this.#update(endpoint).catch((next) =>
-            Promise.reject(asOvlError(next).kind === "not_found" ? error : next),
-          )
-        },
-      )
-      await waitForRevision(revision)
+      const error = await errorOf(() => this.#create(endpoint, takesOver))
+      if (error) return { error, refused: [endpoint] }
     }
+    return null
+  }
+
+  async #create(endpoint: EndpointRecord, takesOver: boolean): Promise<void> {
+    const spec = { ...specOf(endpoint), ...(takesOver && { takeOver: endpoint.workload }) }
+    const isLikeNew = endpoint.state === "up" && !endpoint.linkLocal
+    const { revision } = await this.#o.cluster.createEndpoints([spec]).then(
+      (created) => (isLikeNew ? created : this.#update(endpoint)),
+      (error) => {
+        if (!TAKEN_CODES.includes(asOvlError(error).code)) throw error
+        // The endpoint itself may be what has the name or the address.
+        return this.#update(endpoint).catch((next) =>
+          Promise.reject(asOvlError(next).kind === "not_found" ? error : next),
+        )
+      },
+    )
+    await this.#o.waitForRevision(revision)
   }
 
   /** Only containers get other names without a server. Errors: endpoint_not_found. */
@@ -188,7 +205,8 @@ export class UnreportedEndpoints {
     return this.#o.cluster.renameEndpoint({ id, workload, aliases, moreAliases, owner, ...labelsAndHealthOf(endpoint) })
   }
 
-  #refused(endpoints: EndpointRecord[], { code, message: why }: OvlError): void {
+  #refused(endpoints: EndpointRecord[], { error, refused }: Refusal): void {
+    const { code, message: why } = error
     const { kept, clock, log } = this.#o
     const first = endpoints[0]!
     // The older state may lack this node's tunnel too, which is reported at the same time.
@@ -197,20 +215,18 @@ export class UnreportedEndpoints {
       for (const each of endpoints) kept.endpoints.set(each.id, withFreeName(each, suffixOf(first)))
       return this.#o.amend(endpoints.map(({ id }) => presenceOf(kept.endpoints.get(id)!)))
     }
-    if (!this.#takenSince.has(first)) this.#takenSince.set(first, clock.monotonic())
+    for (const each of endpoints) if (!this.#takenSince.has(each)) this.#takenSince.set(each, clock.monotonic())
     // A limited node may not restore its network or pass its quota, but another node may be about to help.
     const mayPass = [...TAKEN_CODES, "node_limited", "quota_exceeded"].includes(code)
     if (mayPass && this.#takenForMs(first) < TAKEN_RETRIED_MS) return
-    // Those that the cluster has are tried again without the others.
-    const lacking = endpoints.filter(({ id }) => !kept.isStored(id))
-    const removed = lacking.length > 0 ? lacking : endpoints
+    // The workload's other endpoints are tried again.
     log.error("endpoints removed: the cluster refused them", {
-      endpoints: removed.map(({ name }) => name).join(", "),
+      endpoints: refused.map(({ name }) => name).join(", "),
       why,
     })
-    // The cluster may have an older version, or some of them.
-    tryOr(null, () => this.#o.pendingRemovals.add(removed.map(({ id }) => id)))
-    kept.drop(removed)
+    // The cluster may have an older version.
+    tryOr(null, () => this.#o.pendingRemovals.add(refused.map(({ id }) => id)))
+    kept.drop(refused)
   }
 
   #takenForMs(endpoint: EndpointRecord): number {
