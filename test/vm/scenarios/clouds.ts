@@ -160,11 +160,13 @@ export const paths: Scenario = {
       await ipv4.reaches(ipv6, "relay")
       await ipv4.downloadsFrom(ipv6)
     },
-    "without UDP, a TLS link carries transfers to the server and from its relay, and delivers in batches": async () => {
+    "without UDP, a TLS link carries transfers with the server and from its relay, and delivers batches": async () => {
       await ipv4.machine.sh(`iptables -A FORWARD -p udp -j DROP; ${ipv4.enter} ${COUNT_BATCHES}`)
       await ipv4.reaches(both, "tls")
       await both.downloadsFrom(ipv4)
       await ipv4.downloadsFrom(ipv6)
+      // Only this one brings runs of equal packets: a relayed one arrives in two fragments.
+      await ipv4.downloadsFrom(both)
       await ipv4.machine.sh(`${ipv4.enter} nft list table ip batches | tee /dev/stderr | grep 'packets [1-9]'`)
     },
     "the direct path is taken up again without a lost packet": () => {
