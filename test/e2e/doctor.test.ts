@@ -96,6 +96,16 @@ describeAsRoot("doctor on a host without a daemon", () => {
     })
   })
 
+  test("says that the native tables were not read if nft cannot list them", () => {
+    node.machine.run("iptables -P FORWARD ACCEPT")
+    expect(named(examine(node).view, "firewall").detail).toBe("no rule against VXLAN or forwarding found")
+    node.machine.run("mount --bind /bin/false /usr/sbin/nft")
+    const { view } = examine(node)
+    node.machine.run("umount /usr/sbin/nft")
+    expect(named(view, "firewall").detail).toBe("no rule against VXLAN or forwarding found in iptables")
+    expect(named(view, "firewall: nftables").level).toBe("skipped")
+  })
+
   test("warns of a device that has a port of the tunnel", () => {
     node.machine.run("ip link add other up type vxlan id 1 dstport 4795")
     const { view } = examine(node)

@@ -14,6 +14,8 @@ import { isRunning, outputOf } from "../host-programs.ts"
 import { avoidsPlainVxlan } from "./paths.ts"
 
 const REFUSALS = new Set(["DROP", "REJECT"])
+const NO_RULES_READ = skipped("not checked: nft cannot list the rules", "install the package nftables, and run as root")
+const NATIVE_TABLES_UNREAD: Finding = { ...NO_RULES_READ, name: "firewall: nftables" }
 
 export const iptablesVariant: Check = {
   name: "iptables",
@@ -74,16 +76,17 @@ export const foreignRules: Check = {
     const isNative = context.userChains.some(({ family, place }) => family === 4 && place === ownTables)
     const ofForwarding = forwardFindings(context.rules, isNative)
     const found = [...ofVxlan, ...ofForwarding, ...findingsOrError(nativeFindings)]
+    if (found.some((each) => each !== NATIVE_TABLES_UNREAD)) return found
+    const where = found.length > 0 ? " in iptables" : ""
     const suffix = manager === null ? "" : `; ${manager} is active`
-    return found.length > 0 ? found : [ok(`no rule against VXLAN or forwarding found${suffix}`)]
+    return [ok(`no rule against VXLAN or forwarding found${where}${suffix}`), ...found]
   },
 }
 
 function nativeFindings(): Finding[] {
   const ruleset = outputOf("nft", ["list", "ruleset"])
-  if (ruleset === null && !hasIptables(4))
-    return [skipped("not checked: nft cannot list the rules", "install the package nftables, and run as root")]
-  return nftRuleFindings(ruleset ?? "", hasIptables(4))
+  if (ruleset !== null) return nftRuleFindings(ruleset, hasIptables(4))
+  return [hasIptables(4) ? NATIVE_TABLES_UNREAD : NO_RULES_READ]
 }
 
 /** Exported for tests. Finds rules of other programs that drop VXLAN, and an INPUT policy that drops it. */
