@@ -184,6 +184,30 @@ test.each([
   expect(endpoints()).toBe(left)
 })
 
+test("the endpoint that has the workload's name is reported first, since a server gives that name to a sole one", async () => {
+  const first = endpoint("web", "c1", "red", "10.0.0.5")
+  const late = endpoint("late", "c1", "blue", "10.0.1.2")
+  arrive({ ...late, value: { ...late.value, workload: "web", name: "web.blue" } }, first)
+  refusal = new OvlError("address_taken", "in use")
+  refuses = /^web/
+  restore(network("blue"))
+  await pass(0)
+  expect(reported).toEqual(["web 10.0.0.5"])
+  refusal = null
+  await pass(1_000)
+  expect(reported.slice(1)).toEqual(["web 10.0.0.5", "late 10.0.1.2"])
+})
+
+test("a workload whose name stays taken asks to take over on each of its networks", async () => {
+  const second = endpoint("second", "c1", "red", "10.0.0.5")
+  arrive({ ...second, value: { ...second.value, workload: "late" } })
+  refusal = new OvlError("name_taken", "taken on node c2")
+  restore(network("blue"))
+  await pass(0)
+  await pass(TAKE_OVER_AFTER_MS)
+  expect(reported).toEqual(["late 10.0.1.2", "late 10.0.1.2 for late", "second 10.0.0.5 for late"])
+})
+
 test("a server of 0.2.0 gets only the fields that it knows", async () => {
   const old = endpoint("old", "c1", "red", "10.0.0.2")
   serverVersion = "0.2.0"

@@ -160,7 +160,7 @@ export class UnreportedEndpoints {
     return "done"
   }
 
-  /** Stops at the first error. Never rejects. */
+  /** Stops at the first error, unless the takeover of a later endpoint may free the name. Never rejects. */
   async #report(endpoints: EndpointRecord[]): Promise<Refusal | null> {
     const { cluster, contact, kept, knowsTakeovers } = this.#o
     const errorOf = (send: () => Promise<unknown>) => contact.call(send).then(() => null, asOvlError)
@@ -172,13 +172,17 @@ export class UnreportedEndpoints {
       const error = await errorOf(() => cluster.restoreNetwork({ network, tenant }))
       if (error) return { error, refused }
     }
-    for (const endpoint of endpoints) {
+    let nameTaken: Refusal | null = null
+    // A server gives the workload's name to an endpoint that is the only one.
+    for (const endpoint of endpoints.toSorted(byOwnNameFirst)) {
       // One that was withdrawn meanwhile would stay in the cluster.
       if (!this.has(endpoint.id)) continue
       const error = await errorOf(() => this.#create(endpoint, takesOver))
-      if (error) return { error, refused: [endpoint] }
+      if (!error) continue
+      if (!takesOver || error.code !== "name_taken") return { error, refused: [endpoint] }
+      nameTaken ??= { error, refused: [endpoint] }
     }
-    return null
+    return nameTaken
   }
 
   async #create(endpoint: EndpointRecord, takesOver: boolean): Promise<void> {
@@ -245,6 +249,10 @@ export class UnreportedEndpoints {
     const networks = [...kept.networks.values()].filter(({ id }) => endpoints.some(({ networkId }) => networkId === id))
     return { clusterId, endpoints, networks, tenants: [...kept.tenants.values()] }
   }
+}
+
+function byOwnNameFirst(a: EndpointRecord, b: EndpointRecord): number {
+  return Number(b.name === b.workload) - Number(a.name === a.workload)
 }
 
 function suffixOf({ id }: EndpointRecord): string {
