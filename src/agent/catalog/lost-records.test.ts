@@ -27,6 +27,8 @@ let withdrawn: string[]
 let refusal: OvlError | null
 /** Which requests get the refusal. */
 let refuses: RegExp
+/** For the requests about one endpoint, instead of `refusal`. */
+let refusalsById: Record<string, OvlError>
 let lost: LostRecords
 let kept: KeptRecords
 let unreported: UnreportedEndpoints
@@ -59,9 +61,11 @@ beforeEach(() => {
   withdrawn = []
   refusal = null
   refuses = /./
+  refusalsById = {}
   const call = async (what: string) => {
     reported.push(what)
-    if (refusal && refuses.test(what)) throw refusal
+    const error = refusalsById[what.split(" ")[0]!] ?? (refuses.test(what) ? refusal : null)
+    if (error) throw error
     return { revision: 1, endpoints: [] }
   }
   dataDir = mkdtempSync(join(tmpdir(), "ovl-lost-"))
@@ -82,6 +86,7 @@ beforeEach(() => {
       restoreNetwork: ({ network: { id } }: { network: { id: string } }) => call(`network ${id}`),
       createEndpoints: (specs: { id?: string; ip: string | null; takeOver?: string }[]) =>
         call(specs.map(({ id, ip, takeOver }) => `${id} ${ip}${takeOver ? ` for ${takeOver}` : ""}`).join()),
+      renameEndpoint: ({ id }: { id: string }) => call(`rename ${id}`),
       updateEndpoints: async ([update]: EndpointUpdate[]) => {
         if (update!.id !== "old" && refusal) throw new OvlError("endpoint_not_found", "none")
         updates.push(update!)
@@ -184,28 +189,51 @@ test.each([
   expect(endpoints()).toBe(left)
 })
 
-test("the endpoint that has the workload's name is reported first, since a server gives that name to a sole one", async () => {
-  const first = endpoint("web", "c1", "red", "10.0.0.5")
-  const late = endpoint("late", "c1", "blue", "10.0.1.2")
-  arrive({ ...late, value: { ...late.value, workload: "web", name: "web.blue" } }, first)
-  refusal = new OvlError("address_taken", "in use")
-  refuses = /^web/
+/** The container `web` on red as `web`, and on blue as `web.blue`, which the catalog lists first. */
+function containerOnTwoNetworks(): void {
+  const [first, second] = [endpoint("web", "c1", "red", "10.0.0.5"), endpoint("late", "c1", "blue", "10.0.1.2")]
+  const container = { origin: "attach", owner: { program: "docker", id: "web", ifname: "eth0" } } as const
+  arrive(
+    { ...second, value: { ...second.value, ...container, workload: "web", name: "web.blue" } },
+    { ...first, value: { ...first.value, ...container } },
+  )
+}
+
+test("a container's names are reported once the cluster has all its endpoints, its own name first", async () => {
+  containerOnTwoNetworks()
+  refusalsById = { late: new OvlError("address_taken", "by itself"), web: new OvlError("tunnel_missing", "not yet") }
   restore(network("blue"))
   await pass(0)
-  expect(reported).toEqual(["web 10.0.0.5"])
-  refusal = null
+  expect(reported).toEqual(["late 10.0.1.2", "web 10.0.0.5"])
+  refusalsById.web = new OvlError("address_taken", "by itself")
   await pass(1_000)
-  expect(reported.slice(1)).toEqual(["web 10.0.0.5", "late 10.0.1.2"])
+  expect(reported.slice(2)).toEqual(["late 10.0.1.2", "web 10.0.0.5", "rename web", "rename late"])
 })
 
-test("a workload whose name stays taken asks to take over on each of its networks", async () => {
-  const second = endpoint("second", "c1", "red", "10.0.0.5")
-  arrive({ ...second, value: { ...second.value, workload: "late" } })
-  refusal = new OvlError("name_taken", "taken on node c2")
+test.each([
+  ["name_taken", "address_taken"],
+  ["address_taken", "name_taken"],
+  ["mac_taken", "address_taken"],
+] as const)("a container that meets %s and %s keeps its name, and asks to take over on both networks", async (a, b) => {
+  containerOnTwoNetworks()
+  refusal = new OvlError(a, "taken on node c2")
+  refusalsById = { web: new OvlError(b, "taken on node c2") }
   restore(network("blue"))
   await pass(0)
   await pass(TAKE_OVER_AFTER_MS)
-  expect(reported).toEqual(["late 10.0.1.2", "late 10.0.1.2 for late", "second 10.0.0.5 for late"])
+  expect(reported.slice(-2)).toEqual(["late 10.0.1.2 for web", "web 10.0.0.5 for web"])
+})
+
+test("an endpoint is tried again at once after a later one has taken over", async () => {
+  containerOnTwoNetworks()
+  refusal = new OvlError("name_taken", "taken on node c2")
+  refuses = /^late/
+  refusalsById = { web: new OvlError("address_taken", "taken on node c2") }
+  restore(network("blue"))
+  await pass(0)
+  refusalsById = {}
+  await pass(TAKE_OVER_AFTER_MS)
+  expect(reported.slice(2)).toEqual(["late 10.0.1.2 for web", "web 10.0.0.5 for web", "late 10.0.1.2 for web"])
 })
 
 test("a server of 0.2.0 gets only the fields that it knows", async () => {

@@ -160,53 +160,73 @@ export class UnreportedEndpoints {
     return "done"
   }
 
-  /** Stops at the first error, unless the takeover of a later endpoint may free the name. Never rejects. */
+  /** Never rejects. */
   async #report(endpoints: EndpointRecord[]): Promise<Refusal | null> {
-    const { cluster, contact, kept, knowsTakeovers } = this.#o
-    const errorOf = (send: () => Promise<unknown>) => contact.call(send).then(() => null, asOvlError)
+    const { cluster, kept, knowsTakeovers } = this.#o
     const takesOver = this.#takenForMs(endpoints[0]!) >= TAKE_OVER_AFTER_MS && knowsTakeovers()
     for (const [id, refused] of Map.groupBy(endpoints, ({ networkId }) => networkId)) {
       const network = kept.networks.get(id)
       if (!network) continue
       const tenant = kept.tenants.get(foldName(network.tenant))
-      const error = await errorOf(() => cluster.restoreNetwork({ network, tenant }))
+      const error = await this.#errorOf(() => cluster.restoreNetwork({ network, tenant }))
       if (error) return { error, refused }
     }
-    let nameTaken: Refusal | null = null
-    // A server gives the workload's name to an endpoint that is the only one.
-    for (const endpoint of endpoints.toSorted(byOwnNameFirst)) {
-      // One that was withdrawn meanwhile would stay in the cluster.
-      if (!this.has(endpoint.id)) continue
-      const error = await errorOf(() => this.#create(endpoint, takesOver))
-      if (!error) continue
-      if (!takesOver || error.code !== "name_taken") return { error, refused: [endpoint] }
-      nameTaken ??= { error, refused: [endpoint] }
+    const updated: EndpointRecord[] = []
+    const createEach = async (wanted: EndpointRecord[]) => {
+      const refusals: Refusal[] = []
+      for (const endpoint of wanted) {
+        // One that was withdrawn meanwhile would stay in the cluster.
+        if (!this.has(endpoint.id)) continue
+        const error = await this.#errorOf(async () => {
+          if ((await this.#create(endpoint, takesOver)) === "updated") updated.push(endpoint)
+        })
+        if (error) refusals.push({ error, refused: [endpoint] })
+      }
+      return refusals
     }
-    return nameTaken
+    let refusals = await createEach(endpoints)
+    // The takeover of one endpoint frees the name and the MACs of those that were tried before it.
+    if (takesOver && refusals.length < endpoints.length)
+      refusals = await createEach(refusals.flatMap(({ refused }) => refused))
+    return decisiveOf(refusals) ?? this.#reportNames(updated)
   }
 
-  async #create(endpoint: EndpointRecord, takesOver: boolean): Promise<void> {
+  async #create(endpoint: EndpointRecord, takesOver: boolean): Promise<"created" | "updated"> {
+    const { cluster, serversKnow, waitForRevision } = this.#o
     const spec = { ...specOf(endpoint), ...(takesOver && { takeOver: endpoint.workload }) }
     const isLikeNew = endpoint.state === "up" && !endpoint.linkLocal
-    const { revision } = await this.#o.cluster.createEndpoints([spec]).then(
-      (created) => (isLikeNew ? created : this.#update(endpoint)),
+    const update = () => cluster.updateEndpoints([updateOf(endpoint, serversKnow)])
+    let outcome: "created" | "updated" = "created"
+    const { revision } = await cluster.createEndpoints([spec]).then(
+      (created) => (isLikeNew ? created : update()),
       (error) => {
         if (!TAKEN_CODES.includes(asOvlError(error).code)) throw error
         // The endpoint itself may be what has the name or the address.
-        return this.#update(endpoint).catch((next) =>
-          Promise.reject(asOvlError(next).kind === "not_found" ? error : next),
-        )
+        outcome = "updated"
+        return update().catch((next) => Promise.reject(asOvlError(next).kind === "not_found" ? error : next))
       },
     )
-    await this.#o.waitForRevision(revision)
+    await waitForRevision(revision)
+    return outcome
   }
 
-  /** Only containers get other names without a server. Errors: endpoint_not_found. */
-  async #update(endpoint: EndpointRecord): Promise<{ revision: number }> {
-    const { id, workload, aliases = [], moreAliases, owner } = endpoint
-    const placed = await this.#o.cluster.updateEndpoints([updateOf(endpoint, this.#o.serversKnow)])
-    if (kindOf(endpoint) !== "container") return placed
-    return this.#o.cluster.renameEndpoint({ id, workload, aliases, moreAliases, owner, ...labelsAndHealthOf(endpoint) })
+  /**
+   * Only containers get other names without a server. A server gives the workload's own name to an endpoint if no other
+   * has it, so call this when the cluster has all of them.
+   */
+  async #reportNames(endpoints: EndpointRecord[]): Promise<Refusal | null> {
+    const { cluster, waitForRevision } = this.#o
+    for (const endpoint of endpoints.filter((each) => kindOf(each) === "container").sort(byOwnNameFirst)) {
+      const { id, workload, aliases = [], moreAliases, owner } = endpoint
+      const names = { id, workload, aliases, moreAliases, owner, ...labelsAndHealthOf(endpoint) }
+      const error = await this.#errorOf(async () => waitForRevision((await cluster.renameEndpoint(names)).revision))
+      if (error) return { error, refused: [endpoint] }
+    }
+    return null
+  }
+
+  #errorOf(send: () => Promise<unknown>): Promise<OvlError | null> {
+    return this.#o.contact.call(send).then(() => null, asOvlError)
   }
 
   #refused(endpoints: EndpointRecord[], { error, refused }: Refusal): void {
@@ -249,6 +269,15 @@ export class UnreportedEndpoints {
     const networks = [...kept.networks.values()].filter(({ id }) => endpoints.some(({ networkId }) => networkId === id))
     return { clusterId, endpoints, networks, tenants: [...kept.tenants.values()] }
   }
+}
+
+/** A container gives up a taken name only when it need not wait for a server or a takeover. */
+function decisiveOf(refusals: Refusal[]): Refusal | undefined {
+  return (
+    refusals.find(({ error }) => error.kind === "unavailable") ??
+    refusals.find(({ error }) => error.code !== "name_taken") ??
+    refusals[0]
+  )
 }
 
 function byOwnNameFirst(a: EndpointRecord, b: EndpointRecord): number {
