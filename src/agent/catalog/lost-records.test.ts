@@ -199,7 +199,7 @@ function containerOnTwoNetworks(): void {
   )
 }
 
-test("a container's names are reported once the cluster has all its endpoints, its own name first", async () => {
+test("a container's names are reported once the cluster has the endpoint with its own name, and that first", async () => {
   containerOnTwoNetworks()
   refusalsById = { late: new OvlError("address_taken", "by itself"), web: new OvlError("tunnel_missing", "not yet") }
   restore(network("blue"))
@@ -222,6 +222,25 @@ test.each([
   await pass(0)
   await pass(TAKE_OVER_AFTER_MS)
   expect(reported.slice(-2)).toEqual(["late 10.0.1.2 for web", "web 10.0.0.5 for web"])
+})
+
+test("a container's name is reported while another of its endpoints is refused", async () => {
+  containerOnTwoNetworks()
+  refusalsById = { late: new OvlError("tunnel_missing", "not yet"), web: new OvlError("address_taken", "by itself") }
+  restore(network("blue"))
+  await pass(0)
+  expect(reported).toEqual(["late 10.0.1.2", "web 10.0.0.5", "rename web"])
+})
+
+test("a container gives up a taken name once its takeover is refused", async () => {
+  containerOnTwoNetworks()
+  refusal = new OvlError("name_taken", "taken on node c2")
+  refusalsById = { web: new OvlError("address_taken", "taken on node c2") }
+  restore(network("blue"))
+  await pass(0)
+  expect(catalog.endpoints.get("web")?.name).toBe("web")
+  await pass(TAKE_OVER_AFTER_MS)
+  expect(catalog.endpoints.get("web")?.name).toBe("web-late")
 })
 
 test("an endpoint is tried again at once after a later one has taken over", async () => {

@@ -188,7 +188,9 @@ export class UnreportedEndpoints {
     // The takeover of one endpoint frees the name and the MACs of those that were tried before it.
     if (takesOver && refusals.length < endpoints.length)
       refusals = await createEach(refusals.flatMap(({ refused }) => refused))
-    return decisiveOf(refusals) ?? this.#reportNames(updated)
+    // Without the endpoint that has the workload's own name, a server would give that name to another one.
+    if (!refusals.some(({ refused }) => refused.some(hasOwnName))) refusals.push(...(await this.#reportNames(updated)))
+    return decisiveOf(refusals, knowsTakeovers() && !takesOver)
   }
 
   async #create(endpoint: EndpointRecord, takesOver: boolean): Promise<"created" | "updated"> {
@@ -210,19 +212,17 @@ export class UnreportedEndpoints {
     return outcome
   }
 
-  /**
-   * Only containers get other names without a server. A server gives the workload's own name to an endpoint if no other
-   * has it, so call this when the cluster has all of them.
-   */
-  async #reportNames(endpoints: EndpointRecord[]): Promise<Refusal | null> {
+  /** Only containers get other names without a server. Stops at the first error. */
+  async #reportNames(endpoints: EndpointRecord[]): Promise<Refusal[]> {
     const { cluster, waitForRevision } = this.#o
-    for (const endpoint of endpoints.filter((each) => kindOf(each) === "container").sort(byOwnNameFirst)) {
+    const containers = endpoints.filter((each) => kindOf(each) === "container")
+    for (const endpoint of containers.sort((a, b) => Number(hasOwnName(b)) - Number(hasOwnName(a)))) {
       const { id, workload, aliases = [], moreAliases, owner } = endpoint
       const names = { id, workload, aliases, moreAliases, owner, ...labelsAndHealthOf(endpoint) }
       const error = await this.#errorOf(async () => waitForRevision((await cluster.renameEndpoint(names)).revision))
-      if (error) return { error, refused: [endpoint] }
+      if (error) return [{ error, refused: [endpoint] }]
     }
-    return null
+    return []
   }
 
   #errorOf(send: () => Promise<unknown>): Promise<OvlError | null> {
@@ -271,17 +271,16 @@ export class UnreportedEndpoints {
   }
 }
 
-/** A container gives up a taken name only when it need not wait for a server or a takeover. */
-function decisiveOf(refusals: Refusal[]): Refusal | undefined {
+/** A container gives up a taken name at once, so that refusal comes last while a takeover may free the name. */
+function decisiveOf(refusals: Refusal[], awaitsTakeover: boolean): Refusal | null {
+  const unanswered = refusals.find(({ error }) => error.kind === "unavailable")
   return (
-    refusals.find(({ error }) => error.kind === "unavailable") ??
-    refusals.find(({ error }) => error.code !== "name_taken") ??
-    refusals[0]
+    unanswered ?? refusals.find(({ error }) => awaitsTakeover && error.code !== "name_taken") ?? refusals[0] ?? null
   )
 }
 
-function byOwnNameFirst(a: EndpointRecord, b: EndpointRecord): number {
-  return Number(b.name === b.workload) - Number(a.name === a.workload)
+function hasOwnName({ name, workload }: EndpointRecord): boolean {
+  return name === workload
 }
 
 function suffixOf({ id }: EndpointRecord): string {
