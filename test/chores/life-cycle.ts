@@ -85,6 +85,10 @@ export function exit(model: Model, workload: Workload): void {
   workload.egressNetwork = null
   for (const link of workload.links) Object.assign(link, { hasEndpoint: false, isAwaited: false })
   workload.changedAt = model.now
+  if (workload.kind !== "command" || !hostOf(model, workload).isOld) return
+  // The old release stores only the addresses that `run` has asked for, so no later one can know the others.
+  for (const link of workload.links)
+    Object.assign(link, { ifname: null, ip: link.isFixed && !link.isConnected ? link.ip : null, ip6: null })
 }
 
 /** `down` and `leave` end commands as `stop` does. The old release kills them. */

@@ -96,6 +96,22 @@ test("a workload comes back with its interface names, and without its ports if i
       h1: reboot`),
   ))
 
+test("workloads that 0.2.0 has stopped start after the upgrade, with the addresses that they asked for", () =>
+  expectToPass(
+    "stopped-before-upgrade",
+    parseSteps(`
+      h1: install-0.2.0
+      h1: ovl serve
+      h1: ovl network create red --subnet=10.65.1.0/24 --subnet=fd00:65:1::/64
+      h1: ovl network create green --subnet=10.65.4.0/24
+      h1: ovl run -d --name=w1 --network=red -- chores-service w1
+      h1: ovl run -d --name=w2 --network=green --ip=10.65.4.200 --restart=always -- chores-service w2
+      h1: ovl stop w1
+      h1: ovl stop w2
+      h1: upgrade
+      h1: ovl start w1`),
+  ))
+
 test("a node continues after the damage of a state file", () =>
   expectToPass(
     "damaged",
