@@ -11,6 +11,7 @@ import { processes, terminations } from "./checks/processes.ts"
 import { wires } from "./checks/wires.ts"
 import { advance } from "./chore-table.ts"
 import { emptyModel, type Model } from "./model.ts"
+import { sendProbes } from "./probes.ts"
 import { programsOf } from "./programs.ts"
 import { Site } from "./site.ts"
 import { parseSteps, Step } from "./step.ts"
@@ -48,6 +49,16 @@ describeAsRoot("two hosts with a workload each", () => {
     change(copy)
     return copy
   }
+
+  test("a connection that gets no answer ends with its round, since it would keep its namespace alive", async () => {
+    const { machine } = site.node("h1")
+    machine.run("ip netns exec ovl-w1 ip neigh add 10.65.1.99 lladdr 02:00:00:00:00:99 dev eth0")
+    const probe = { from: "w1", protocol: "tcp", address: "10.65.1.99", port: 7, isAwaited: false } as const
+    const outcomes = await sendProbes(new Map([["w1", machine.file("/run/netns/ovl-w1")]]), [probe])
+    const sockets = machine.run("ip netns exec ovl-w1 ss -Htn")
+    machine.run("ip netns exec ovl-w1 ip neigh del 10.65.1.99 dev eth0")
+    expect([outcomes, sockets]).toEqual([[{ receiver: null, isAnswered: false }], ""])
+  })
 
   test("a step without effect", async () => {
     expect(await kindsOf(listings, pretending("h1: ovl kv put app/a 1"))).toContain("list of keys")

@@ -3,6 +3,7 @@
  * of some hundred probes starts no program. None outlives its round, as it would keep its namespace alive.
  */
 import { LinuxError } from "../../src/linux/errno.ts"
+import { libc as library } from "../../src/linux/ffi.ts"
 import { AF_INET6, socketAddress } from "../../src/linux/ip-sockets.ts"
 import { close } from "../../src/linux/libc.ts"
 import * as libc from "../../src/linux/sockets.ts"
@@ -40,7 +41,11 @@ const ANSWER_TIMEOUT_MS = 1_000
  */
 const GRACE_MS = 5
 const LARGE_BYTES = 1_500
+const SOCK_STREAM = 1
 const SOCK_DGRAM = 2
+const SO_LINGER = 13
+/** `struct linger` with which a close resets the connection. */
+const RESET_AT_CLOSE = new Uint8Array(new Int32Array([1, 0]).buffer)
 const AF_PACKET = 17
 /** ETH_P_ALL in network byte order. */
 const ALL_PROTOCOLS = 0x0300
@@ -67,6 +72,8 @@ export async function awaitAnswers(receive: () => boolean): Promise<void> {
 class Round {
   readonly outcomes: Outcome[]
   readonly #sockets = new Map<string, { listener: number; sender: number }>()
+  /** By the probe's id. */
+  readonly #connections = new Map<number, number>()
   readonly #resources = new DisposableStack()
   /** Tells this round's packets from late ones of an earlier round. */
   readonly #id = crypto.randomUUID()
@@ -95,22 +102,21 @@ class Round {
   }
 
   send(id: number, { from, protocol, address, port, isSecret, isLarge }: Probe): void {
-    if (protocol === "tcp") return this.#connect(id, from, address, port)
     const bytes = address.includes(":")
       ? address6(address)
       : Buffer.concat([address6("::ffff:0:0").subarray(0, 12), address4(address)])
+    if (protocol === "tcp") return this.#connect(id, from, socketAddress(bytes, port))
     const payload = Buffer.from(`${this.#id} ${id} ${isSecret ? SECRET : PUBLIC}`.padEnd(isLarge ? LARGE_BYTES : 0))
     trySend(this.#sockets.get(from)!.sender, payload, socketAddress(bytes, port))
   }
 
-  #connect(id: number, from: string, hostname: string, port: number): void {
-    const data = (socket: Bun.Socket, name: Buffer) => {
-      this.outcomes[id] = { receiver: name.toString(), isAnswered: true }
-      socket.terminate()
-    }
-    const connect = () => Bun.connect({ hostname, port, socket: { data, error() {} } })
-    const connecting = withNamespace(this.places.get(from)!, connect).catch(() => null)
-    this.#resources.defer(() => void connecting.then((socket) => socket?.terminate()))
+  /** Not by `Bun.connect`, which cannot give up a handshake. One that fails gets no greeting. */
+  #connect(id: number, from: string, address: Uint8Array): void {
+    const open = () => libc.socket(AF_INET6, SOCK_STREAM | FLAGS, 0)
+    const fd = this.#resources.adopt(withNamespace(this.places.get(from)!, open), close)
+    libc.setsockopt(fd, libc.SOL_SOCKET, SO_LINGER, RESET_AT_CLOSE)
+    library().calls.connect(fd, address, address.length)
+    this.#connections.set(id, fd)
   }
 
   /** Echoes the datagrams that have arrived. True if all awaited probes are answered. */
@@ -122,6 +128,11 @@ class Round {
       }
     for (const { sender } of this.#sockets.values())
       for (const { outcome } of this.#datagrams(sender)) outcome.isAnswered = true
+    const greeting = Buffer.alloc(128)
+    for (const [id, fd] of this.#connections) {
+      const length = libc.recv(fd, greeting)
+      if (length > 0) this.outcomes[id] = { receiver: greeting.toString("utf8", 0, length), isAnswered: true }
+    }
     return this.probes.every((probe, id) => !probe.isAwaited || this.outcomes[id]!.isAnswered)
   }
 
