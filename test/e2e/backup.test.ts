@@ -8,8 +8,9 @@ import { join, resolve } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { EndpointView } from "../../src/model/endpoint.ts"
 import { OUTSIDE, TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
+import { DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { until } from "../support/wait.ts"
-import { describeAsRoot } from "../support/needs.ts"
+import { describeAsRoot, describeUnless } from "../support/needs.ts"
 import { pageCommand } from "../support/page-commands.ts"
 import { http, succeeds } from "../support/servers.ts"
 
@@ -229,6 +230,46 @@ describeAsRoot("a client that has changed since the backup", () => {
         await server.serve({ extra: ["--restore", file, "--passphrase-file", passphrase] })
         await until(() => recorded() === moved, recorded)
         expect(client.machine.run(`ip netns exec box ping -c1 -W5 ${OUTSIDE}`)).toContain("1 received")
+      }),
+    3 * PASSPHRASE_TIMEOUT_MS,
+  )
+})
+
+describeUnless(whyNoDocker())("a restore after containers were renamed", () => {
+  test(
+    "gives a name to the container that has it now, not to the one that had it",
+    () =>
+      withCluster({ nodes: ["server", "client"] }, async (cluster) => {
+        const [server, client] = cluster.nodes as [TestNode, TestNode]
+        const [file, passphrase] = [join(cluster.scratch, "backup"), join(cluster.scratch, "passphrase")]
+        writeFileSync(passphrase, "a passphrase for the test")
+        const host = new DockerHost(client)
+        const names = () => server.network("red").endpoints.map(({ name, ip }) => `${name} ${ip}`)
+        const areRecorded = (expected: string) =>
+          until(
+            () => names().sort().join() === expected,
+            () => `endpoints are ${expected}: ${names()}`,
+          )
+        try {
+          await host.start()
+          host.importImage()
+          server.ovl("network create red --subnet 10.65.10.0/24")
+          await host.hasNetwork("red")
+          for (const name of ["next", "web"]) host.run(name, "--network red")
+          await areRecorded("next 10.65.10.2/24,web 10.65.10.3/24")
+          server.ovl(`backup save ${file} --passphrase-file ${passphrase}`, { timeoutMs: PASSPHRASE_TIMEOUT_MS })
+          host.docker("rename web former")
+          await areRecorded("former 10.65.10.3/24,next 10.65.10.2/24")
+          host.docker("rename next web")
+          const swapped = "former 10.65.10.3/24,web 10.65.10.2/24"
+          await areRecorded(swapped)
+          await server.stop("SIGKILL")
+          rmSync(server.dataDir, { recursive: true })
+          await server.serve({ extra: ["--restore", file, "--passphrase-file", passphrase] })
+          await areRecorded(swapped)
+        } finally {
+          await host.close()
+        }
       }),
     3 * PASSPHRASE_TIMEOUT_MS,
   )

@@ -34,6 +34,11 @@ export class KeptRecords {
     return nodeId === this.#o.nodeId
   }
 
+  /** Null if the cluster has sent none since the endpoint is kept. */
+  storedVersion(id: string): EndpointRecord | null {
+    return this.#stored.get(id) ?? null
+  }
+
   /** The batch as this node applies it. */
   complete(batch: ChangeBatch): ChangeBatch {
     if (this.endpoints.size + this.networks.size + this.tenants.size + this.#hidden.size === 0) return batch

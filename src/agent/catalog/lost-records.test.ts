@@ -255,6 +255,19 @@ test("an endpoint is tried again at once after a later one has taken over", asyn
   expect(reported.slice(2)).toEqual(["late 10.0.1.2 for web", "web 10.0.0.5 for web", "late 10.0.1.2 for web"])
 })
 
+test("a renamed container is reported before the one that has got its former name", async () => {
+  const container = (id: string, ip: string, name: string) => {
+    const change = endpoint(id, "c1", "red", ip)
+    const owner = { program: "docker", id, ifname: "eth0" } as const
+    return { ...change, value: { ...change.value, origin: "attach", owner, workload: name, name } } as const
+  }
+  arrive(container("third", "10.0.0.7", "next"), container("second", "10.0.0.6", "web"))
+  arrive(container("first", "10.0.0.5", "former"))
+  restore(network("blue"), container("second", "10.0.0.6", "next"), container("first", "10.0.0.5", "web"))
+  await pass(0)
+  expect(reported).toEqual(["late 10.0.1.2", "first 10.0.0.5", "second 10.0.0.6", "third 10.0.0.7"])
+})
+
 test("a server of 0.2.0 gets only the fields that it knows", async () => {
   const old = endpoint("old", "c1", "red", "10.0.0.2")
   serverVersion = "0.2.0"

@@ -140,13 +140,29 @@ export class UnreportedEndpoints {
     return [...kept.endpoints.values()].filter((each) => kept.isOwn(each))
   }
 
+  /** The endpoints of each workload. One that was renamed comes before the one that has got its former name. */
+  #inOrderOfReport(): EndpointRecord[][] {
+    const own = this.#own()
+    const waiting = Map.groupBy(own, workloadKeyOf)
+    const byStoredName = new Map<string, string>()
+    for (const endpoint of own) {
+      const stored = this.#o.kept.storedVersion(endpoint.id)
+      if (stored) byStoredName.set(workloadKeyOf(stored), workloadKeyOf(endpoint))
+    }
+    const take = (key: string | undefined): EndpointRecord[][] => {
+      const endpoints = key && waiting.get(key)
+      if (!endpoints) return []
+      waiting.delete(key)
+      return [...take(byStoredName.get(key)), endpoints]
+    }
+    return [...waiting.keys()].flatMap(take)
+  }
+
   /** A workload's endpoints are reported together. Never rejects. */
   async #reportAll(): Promise<JobResult> {
     // The former endpoint of a container that started again has its name and address.
     if (this.#isSynced) await this.#o.pendingRemovals.send()
-    for (const endpoints of this.#isSynced
-      ? Map.groupBy(this.#own(), (each) => workloadKey(workloadOf(each))).values()
-      : []) {
+    for (const endpoints of this.#isSynced ? this.#inOrderOfReport() : []) {
       const refusal = await this.#report(endpoints)
       if (this.#reporting.isClosed) return "done"
       if (refusal?.error.kind === "unavailable") break
@@ -277,6 +293,10 @@ function decisiveOf(refusals: Refusal[], awaitsTakeover: boolean): Refusal | nul
   return (
     unanswered ?? refusals.find(({ error }) => awaitsTakeover && error.code !== "name_taken") ?? refusals[0] ?? null
   )
+}
+
+function workloadKeyOf(endpoint: EndpointRecord): string {
+  return workloadKey(workloadOf(endpoint))
 }
 
 function hasOwnName({ name, workload }: EndpointRecord): boolean {
