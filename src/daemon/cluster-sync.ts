@@ -57,6 +57,8 @@ async function firstSync({ agent, node, facts, announcement, log }: ClusterSyncO
     await announcement
       .heartbeat(node.cluster)
       .then(() => facts.report())
+      // The workloads start next, and the store of a server that was away is still behind.
+      .then(() => resumed === null && node.catchUp())
       .catch((error) => log.warn("cannot announce this node yet, will retry", { why: messageOf(error) }))
     if (resumed) await resumed.then(() => withdrawVanished(agent))
     else await resume(agent)

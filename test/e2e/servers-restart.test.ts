@@ -1,9 +1,11 @@
 /** Rolling restart and rolling upgrade of servers. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join, resolve } from "node:path"
+import type { WorkloadView } from "../../src/model/workload.ts"
 import type { TestCluster, TestNode } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { allVote, dumpsEqual, Load, raftOf, startServers } from "../support/servers.ts"
+import { allVote, dumpsEqual, http, leaderOf, Load, raftOf, startServers } from "../support/servers.ts"
+import { until } from "../support/wait.ts"
 
 const NEXT_VERSION = "0.99.0"
 
@@ -40,6 +42,26 @@ describeAsRoot("a rolling restart of three servers", () => {
     expect(acknowledged.length).toBeGreaterThan(50)
     for (const node of servers) expect(await load.missingAt(node)).toEqual([])
     await dumpsEqual(servers)
+  })
+
+  test("a server that is behind starts no workload on a network that was removed meanwhile", async () => {
+    const [away, stays] = servers as [TestNode, TestNode]
+    const workload = () => away.json<WorkloadView[]>("ps")[0]
+    away.ovl("network create red")
+    away.ovl("run -d --network red --name web --restart always -- sleep 1000")
+    away.ovl("down")
+    await leaderOf(servers.slice(1))
+    for (let n = 0; n < 20; n++) expect(await http(stays, "PUT", "/v1/kv/large", "x".repeat(500_000))).toBe("true")
+    stays.ovl("network rm --force red")
+    await away.resume()
+    await allVote(servers)
+    await until(
+      () => workload()?.reason === "network red: not found",
+      () => `web waits for red: ${JSON.stringify(workload())}`,
+    )
+    expect(workload()).toMatchObject({ restarting: true })
+    away.ovl("rm --force web")
+    stays.ovl("kv del large")
   })
 
   test("upgrades all servers while two versions and protocols work together", async () => {
