@@ -268,6 +268,15 @@ test("a renamed container is reported before the one that has got its former nam
   expect(reported).toEqual(["late 10.0.1.2", "first 10.0.0.5", "second 10.0.0.6", "third 10.0.0.7"])
 })
 
+test("changes without a server are reported in their order, also those of an endpoint that was new", async () => {
+  const [old, added] = [endpoint("old", "c1", "red", "10.0.0.2").value, endpoint("new", "c1", "red", "10.0.0.7").value]
+  unreported.put(added)
+  unreported.put({ ...old, workload: "former", name: "former" })
+  unreported.put({ ...added, workload: "old", name: "old" })
+  await pass(0)
+  expect(reported).toEqual(["old 10.0.0.2", "new 10.0.0.7"])
+})
+
 test("a server of 0.2.0 gets only the fields that it knows", async () => {
   const old = endpoint("old", "c1", "red", "10.0.0.2")
   serverVersion = "0.2.0"

@@ -95,6 +95,8 @@ export class UnreportedEndpoints {
   put(endpoint: EndpointRecord): void {
     const { kept, amend } = this.#o
     this.#file.save(this.#saved([...this.#own().filter(({ id }) => id !== endpoint.id), endpoint]))
+    // Reports follow this order, and an earlier change may have freed the name.
+    kept.endpoints.delete(endpoint.id)
     kept.endpoints.set(endpoint.id, endpoint)
     amend([presenceOf(endpoint)])
     this.#reporting.request()
