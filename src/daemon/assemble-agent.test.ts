@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import type { Identity } from "../agent/host/identity.ts"
+import type { OvlError } from "../base/errors.ts"
 import { silentLog } from "../base/log.ts"
 import { FakeKernel } from "../kernel/fake/fake-kernel.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
@@ -258,6 +259,20 @@ describe("a new daemon with an existing kernel state", () => {
     again.agent.workloads.lifecycle.restoreNamespaces()
     await again.agent.workloads.lifecycle.resume()
     expect(kernel.observeInterface(ns, "eth0")).not.toBeNull()
+  })
+
+  test("keeps a saved workload from a run of its name that comes before it is restored", async () => {
+    const [h1] = await twoNodes()
+    await cluster.createNetwork({ name: "red" })
+    await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
+    h1.agent.components.close()
+    h1.kernel.apply([{ op: "netns-del", ns: "/run/netns/ovl-w1" }], "all-or-nothing")
+    rmSync(join(h1.runDir, "workloads/w1"), { recursive: true })
+    const { workloads } = (await start(h1.id, "h1", h1.kernel)).agent
+    const run = workloads.run({ networks: ["red"], name: "w1", detach: true })
+    const code = await run.catch((error: OvlError) => error.code)
+    workloads.lifecycle.restoreNamespaces()
+    expect([code, workloads.list().map(({ name }) => name)]).toEqual(["name_taken", ["w1"]])
   })
 
   test("does not resume a workload that was run before the first catalog arrived", async () => {

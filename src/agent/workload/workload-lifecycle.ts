@@ -125,6 +125,11 @@ export class WorkloadLifecycle {
     this.#saved.save(record, record.stopRequested ? "stopped" : null)
   }
 
+  /** Also true for a saved workload that is not restored yet, as before the first catalog. */
+  isNameTaken(record: WorkloadRecord): boolean {
+    return this.#records.has(workloadKey(record)) || this.namespaces.has(record) || !!this.#saved.find(record)
+  }
+
   /** Call when networks were created or removed. */
   networksChanged(): void {
     for (const record of this.#records.values()) {

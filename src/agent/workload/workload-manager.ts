@@ -97,7 +97,7 @@ export class WorkloadManager {
         hint: "add `-- CMD...`, or -d for a workload without a command",
       })
     const record = createRecord(spec, tenant, this.#options)
-    if (this.#records.has(workloadKey(record)) || this.lifecycle.namespaces.has(record))
+    if (this.lifecycle.isNameTaken(record))
       throw new OvlError("name_taken", `cannot run ${record.name}: this node has a workload of that name`, {
         hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
