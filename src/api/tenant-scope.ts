@@ -23,10 +23,21 @@ export function chooseTenant(
   const folded = foldName(wanted)
   const name = folded === DEFAULT_TENANT ? DEFAULT_TENANT : catalog.records("tenants").get(folded)?.name
   if (name !== undefined && (tenants?.includes(name) ?? true)) return name
-  const error = notFound("tenant", wanted, tenants ?? catalog.namesOf("tenants"))
-  if (!served?.length || tenants) throw error
+  throw tenantNotFound({ catalog, id }, { tenants }, wanted, tenants ?? catalog.namesOf("tenants"))
+}
+
+/** A limited node knows only its own tenants, and says so. */
+export function tenantNotFound(
+  { catalog, id }: Pick<LocalNode, "catalog" | "id">,
+  { tenants }: Pick<Caller, "tenants">,
+  reference: string,
+  known: Iterable<string>,
+): OvlError {
+  const served = catalog.nodes.get(id)?.tenants
+  const error = notFound("tenant", reference, known)
+  if (!served?.length || tenants) return error
   const hint = `this node is limited to ${served.join(", ")}; for other tenants, use another node`
-  throw new OvlError(error.code, error.message, { hint })
+  return new OvlError(error.code, error.message, { hint })
 }
 
 /** The node as the tenant sees it. */

@@ -36,12 +36,13 @@ export async function removeTenants(
 /** Errors: those with which the daemon would refuse the removal. */
 async function preview(client: Client, reference: string, force: boolean): Promise<string[]> {
   refuseDefault(reference, "cannot be removed")
+  // First, because a limited node refuses it, where it would not find the tenant.
+  const tokens = await client.list("tokens")
   const tenant = await client.get("tenants", reference)
   const { name } = tenant
   const own = client.of(name)
-  const [nodes, tokens, networks, endpoints, services, rules, routes] = await Promise.all([
+  const [nodes, networks, endpoints, services, rules, routes] = await Promise.all([
     client.list("nodes"),
-    client.list("tokens"),
     own.list("networks"),
     own.list("endpoints"),
     own.list("services"),

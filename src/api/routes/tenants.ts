@@ -2,10 +2,10 @@
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
 import { WORKLOADS_END_WAIT_MS } from "../../base/limits.ts"
+import { limitedNode } from "../../cluster/nodes/errors.ts"
 import type { Catalog } from "../../model/catalog.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import { knowsFeature, requireFeature } from "../../model/features.ts"
-import { notFound } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
 import type { NodeRecord, Problem } from "../../model/node.ts"
 import {
@@ -20,6 +20,7 @@ import {
   type TenantView,
 } from "../../model/tenant.ts"
 import { flagSchema, type Route, type RouteCall, route } from "../route.ts"
+import { tenantNotFound } from "../tenant-scope.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle } from "./settle.ts"
 
@@ -66,6 +67,7 @@ export const tenantRoutes: Route[] = [
     answer: get.answer,
     change: "tenant update",
     async handle(call) {
+      refuseOnLimitedNode(call, "update tenant")
       const { name } = tenantNamed(call, call.params.ref!)
       requireQuotas(call, call.body)
       await call.waitFor((await call.node.cluster.updateTenant({ name, ...call.body })).revision)
@@ -81,6 +83,7 @@ export const tenantRoutes: Route[] = [
     object: ({ params, query }) => `${params.ref}${query.force ? " --force" : ""}`,
     async handle({ query: { force }, ...call }) {
       const { node, params } = call
+      refuseOnLimitedNode(call, "remove tenant")
       const { name } = tenantNamed(call, params.ref!)
       // The leader checks too, but an older one does not know the field.
       if (force) requireFeature(node.catalog, "tenant_limits", "tenant rm --force")
@@ -93,8 +96,14 @@ export const tenantRoutes: Route[] = [
   }),
 ]
 
-type Call = Pick<RouteCall<unknown, unknown>, "node" | "tenant" | "requests">
+type Call = Pick<RouteCall<unknown, unknown>, "node" | "caller" | "tenant" | "requests">
 type Tenant = Omit<TenantRecord, "created"> & Pick<TenantView, "created">
+
+/** The leader refuses too, but a tenant that the node does not know would seem to be gone. Errors: node_limited. */
+function refuseOnLimitedNode({ node }: Pick<Call, "node">, what: string): void {
+  const self = node.catalog.nodes.get(node.id)
+  if (self?.tenants) throw limitedNode(self.name, what)
+}
 
 /** The leader checks too, but an older one does not know the fields. Errors: nodes_too_old (conflict). */
 function requireQuotas({ node }: Pick<Call, "node">, quotas: Quotas): void {
@@ -164,7 +173,7 @@ function tenantNamed(call: Call, reference: string): Tenant {
   const tenant = tenants.find(({ id }) => id === foldName(reference))
   if (tenant) return tenant
   const names = tenants.map(({ name }) => name)
-  throw notFound("tenant", reference, names)
+  throw tenantNotFound(call.node, call.caller, reference, names)
 }
 
 async function tenantView(call: Call, reference: string): Promise<TenantView> {

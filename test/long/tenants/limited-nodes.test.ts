@@ -134,6 +134,10 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
       "node rotate-key client",
       "raft transfer",
       "tenant update acme --max-networks 9",
+      "tenant update zebra --max-networks 9",
+      "tenant rm zebra",
+      "tenant rm zebra --force",
+      "tenant rm zebra --dry-run",
       "service create front --network red --port 80",
       "network create blue",
       "network rm red --force",
@@ -143,8 +147,8 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
     ])
       expect([line, laptop.try(line).status]).toEqual([line, 5])
     expect(laptop.try("run -d --network zebra-net.zebra --name spy").status).toBe(3)
-    const { status, stderr } = laptop.try("network ls --tenant zebra")
-    expect([status, stderr]).toEqual([3, expect.stringContaining("this node is limited to acme")])
+    for (const { status, stderr } of [laptop.try("network ls --tenant zebra"), laptop.try("tenant inspect zebra")])
+      expect([status, stderr]).toEqual([3, expect.stringContaining("this node is limited to acme")])
   })
 
   test("reaches only its tenant's keys and sessions by Consul's API, also with an administrator's token", () => {
