@@ -235,9 +235,9 @@ describeAsRoot("a client that has changed since the backup", () => {
   )
 })
 
-describeUnless(whyNoDocker())("a restore after containers were renamed", () => {
+describeUnless(whyNoDocker())("a restore beside Docker", () => {
   test(
-    "gives a name to the container that has it now, not to the one that had it",
+    "gives a name to the container that has it now, and gives Docker the networks of the backup",
     () =>
       withCluster({ nodes: ["server", "client"] }, async (cluster) => {
         const [server, client] = cluster.nodes as [TestNode, TestNode]
@@ -250,6 +250,8 @@ describeUnless(whyNoDocker())("a restore after containers were renamed", () => {
             () => names().sort().join() === expected,
             () => `endpoints are ${expected}: ${names()}`,
           )
+        const networks = () => host.docker("network ls --filter driver=ovl --format {{.Name}}").split("\n").join()
+        const areInDocker = (expected: string) => until(() => networks() === expected, networks)
         try {
           await host.start()
           host.importImage()
@@ -257,16 +259,21 @@ describeUnless(whyNoDocker())("a restore after containers were renamed", () => {
           await host.hasNetwork("red")
           for (const name of ["next", "web"]) host.run(name, "--network red")
           await areRecorded("next 10.65.10.2/24,web 10.65.10.3/24")
+          server.ovl("network create earlier")
           server.ovl(`backup save ${file} --passphrase-file ${passphrase}`, { timeoutMs: PASSPHRASE_TIMEOUT_MS })
           host.docker("rename web former")
           await areRecorded("former 10.65.10.3/24,next 10.65.10.2/24")
           host.docker("rename next web")
           const swapped = "former 10.65.10.3/24,web 10.65.10.2/24"
           await areRecorded(swapped)
+          server.ovl("network rm earlier")
+          server.ovl("network create later")
+          await areInDocker("later,red")
           await server.stop("SIGKILL")
           rmSync(server.dataDir, { recursive: true })
           await server.serve({ extra: ["--restore", file, "--passphrase-file", passphrase] })
           await areRecorded(swapped)
+          await areInDocker("earlier,red")
         } finally {
           await host.close()
         }

@@ -208,6 +208,10 @@ export function startNetworkFilesSync(options: NetworkFilesSyncOptions): Compone
   const timer = new Timer(systemClock, () => synced.then(compare))
   timer.repeat(COMPARE_INTERVAL_MS)
   return {
+    // A snapshot makes no events.
+    applyBatch({ snapshot }) {
+      if (snapshot) void synced.then(compare)
+    },
     problems: () => problems,
     close: () => {
       closed = true

@@ -99,6 +99,11 @@ export class DockerDriver {
     ]
   }
 
+  /** Call after a snapshot of the cluster state, which makes no events. */
+  catalogReplaced(): void {
+    void this.#compare()
+  }
+
   /** Call when the event stream opens: earlier events may have been missed. */
   connected(): void {
     this.#stopped.mayHaveFailed = true

@@ -1,10 +1,12 @@
 /** Starts Docker's driver where a Docker socket is found, also when Docker comes later, and follows the engine. */
+import type { Component } from "../../agent/components.ts"
 import { statSync } from "node:fs"
 import { systemClock } from "../../linux/system-clock.ts"
 import { aligned, waitAtMost } from "../../base/clock.ts"
 import { StateFiles } from "../../agent/host/state-file.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
+import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
 import { ApiRefusal } from "./api-refusal.ts"
 import { DockerApi, isPodmanError } from "./docker-api.ts"
@@ -25,6 +27,7 @@ export interface DockerPluginOptions extends PluginHost {
 }
 
 export interface DockerPlugin {
+  applyBatch?: Component["applyBatch"]
   problems: () => Problem[]
   close: () => void | Promise<void>
 }
@@ -61,6 +64,10 @@ class EngineConnection implements DockerPlugin {
     this.#changes = new FileReplacements([socket])
     this.#refusal = new ApiRefusal(context.log)
     void this.#follow()
+  }
+
+  applyBatch({ snapshot }: ChangeBatch): void {
+    if (snapshot) this.#driver?.catalogReplaced()
   }
 
   problems(): Problem[] {
