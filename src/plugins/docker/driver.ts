@@ -25,6 +25,8 @@ import { StoppedContainers } from "./stopped-containers.ts"
 /** Time between two comparisons while something is unfinished, and otherwise. */
 const UNSETTLED_INTERVAL_MS = 2_000
 const SETTLED_INTERVAL_MS = 30_000
+/** After a restore, other nodes report their networks within this time. Docker's are not removed before. */
+const AFTER_SNAPSHOT_MS = 5_000
 const STARTED_WITHIN_MS = 1_000
 const COMPARED_EVENTS: readonly string[] = ["network_created", "network_removed", "node_changed", "node_removed"]
 
@@ -101,7 +103,7 @@ export class DockerDriver {
 
   /** Call after a snapshot of the cluster state, which makes no events. */
   catalogReplaced(): void {
-    void this.#compare()
+    this.#dueAt = Math.min(this.#dueAt, performance.now() + AFTER_SNAPSHOT_MS)
   }
 
   /** Call when the event stream opens: earlier events may have been missed. */
