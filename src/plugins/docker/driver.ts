@@ -25,7 +25,7 @@ import { StoppedContainers } from "./stopped-containers.ts"
 /** Time between two comparisons while something is unfinished, and otherwise. */
 const UNSETTLED_INTERVAL_MS = 2_000
 const SETTLED_INTERVAL_MS = 30_000
-/** After a restore, other nodes report their networks within this time. Docker's are not removed before. */
+/** Delay of the comparison after a snapshot: after a restore, other nodes report their networks within this time. */
 const AFTER_SNAPSHOT_MS = 5_000
 const STARTED_WITHIN_MS = 1_000
 const COMPARED_EVENTS: readonly string[] = ["network_created", "network_removed", "node_changed", "node_removed"]
