@@ -1,6 +1,6 @@
 /** Starts Docker's driver where a Docker socket is found, also when Docker comes later, and follows the engine. */
-import type { Component } from "../../agent/components.ts"
 import { statSync } from "node:fs"
+import type { Component } from "../../agent/components.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { aligned, waitAtMost } from "../../base/clock.ts"
 import { StateFiles } from "../../agent/host/state-file.ts"
