@@ -18,7 +18,7 @@ async function turn(ms: number): Promise<void> {
 }
 
 /** Behaviour of each server; those not listed never answer. */
-type Manner = "accepts" | "refuses" | "forbids" | "foreign"
+type Manner = "accepts" | "delays" | "refuses" | "forbids" | "foreign"
 
 let clock: ManualClock
 let dialled: string[]
@@ -31,6 +31,8 @@ let leader: string | null
 /** The servers to which every name resolves. */
 let named: string[]
 const ends = new Map<string, (error?: OvlError) => void>()
+/** By server that delays: lets it accept. */
+const delayed = new Map<string, () => void>()
 
 beforeEach(() => {
   clock = new ManualClock()
@@ -57,14 +59,20 @@ function connect({ address }: ConnectOptions): Promise<PeerConnection> {
   if (manner === "foreign") return Promise.reject(connectError(address, { code: "SELF_SIGNED_CERT_IN_CHAIN" }))
   if (manner === "refuses") return Promise.reject(new OvlError("peer_refused", "refused"))
   if (manner === "forbids") return Promise.reject(new OvlError("not_member", "no member"))
-  if (manner !== "accepts") return new Promise(() => {})
+  if (manner === "accepts") return Promise.resolve(connectionTo(server, address))
+  return new Promise((resolve) => {
+    if (manner === "delays") delayed.set(server, () => resolve(connectionTo(server, address)))
+  })
+}
+
+function connectionTo(server: string, address: string): PeerConnection {
   const identity = { nodeId: server, name: server, role: "server" }
-  return Promise.resolve({
+  return {
     remote: { address, identity, cluster: { clusterId: "c", recoveryEpoch: epoch } },
     onClose: (callback: () => void) => ends.set(server, callback),
     close: () => closed.push(server),
     call: async () => ({ id: "c", kvPrefix: "", leader, term: 1, index: 1, servers: [], endpoints: 0 }),
-  } as unknown as PeerConnection)
+  } as unknown as PeerConnection
 }
 
 function link(servers: string[], start = 0, more: { given?: string[]; clients?: string[] } = {}): ServerConnector {
@@ -158,6 +166,33 @@ test("callers that wait for the former address get the connection of a server th
   await settle()
   await turn(10_000)
   expect(await waiting).toBe("b")
+})
+
+test.each([
+  ["its own attempt", ["a", "b"]],
+  ["the server's notification", ["b", "a"]],
+])("a client that connects twice at a time keeps the first connection, that of %s", async (_, [first, second]) => {
+  manners = { a: "delays", b: "delays" }
+  const one = link(["a"])
+  const waiting = address(one.connection())
+  one.tryAddresses([at("b")])
+  await settle()
+  for (const server of [first!, second!]) {
+    delayed.get(server)!()
+    await settle()
+  }
+  expect([await waiting, await address(one.connection()), closed]).toEqual([first!, first!, [second!]])
+})
+
+test("of two connections that are made at a time, that to a recovered server stays", async () => {
+  manners = { a: "accepts", b: "delays" }
+  const one = link(["a"])
+  one.tryAddresses([at("b")])
+  await one.connection()
+  epoch = 1
+  delayed.get("b")!()
+  await settle()
+  expect([await address(one.connection()), closed, epochs]).toEqual(["b", ["a"], [1]])
 })
 
 test("a candidate that answers after close is disconnected", async () => {

@@ -108,8 +108,9 @@ export class ServerConnector {
   tryAddresses(addresses: readonly string[]): void {
     const [first] = addresses
     const { dialer } = this.#options
+    const present = this.#connection
     // A server that has not moved is no reason to give up a connection.
-    const known = this.#connection ? [this.#connection.remote.address, ...dialer.directory.addresses()] : []
+    const known = present ? [present.remote.address, ...dialer.directory.addresses()] : []
     const isKnown = addresses.some((address) => known.includes(address))
     if (this.#closed || first === undefined || isKnown || this.#candidates.has(first)) return
     if (this.#candidates.size >= CANDIDATES_AT_ONCE_MAX) return
@@ -117,7 +118,10 @@ export class ServerConnector {
     dialer
       .toAny(addresses.slice(0, ADDRESSES_PER_ROUND_MAX))
       .then(
-        async (found) => ((await this.#isSplitOff(found)) || this.#closed ? found.close() : void this.#use(found)),
+        async (found) => {
+          if ((await this.#isSplitOff(found)) || this.#closed) found.close()
+          else this.#use(found, present)
+        },
         (error) => this.#options.log.debug("no server at the candidate address", { why: asOvlError(error).message }),
       )
       .finally(() => {
@@ -188,7 +192,11 @@ export class ServerConnector {
     return round.sort((a, b) => rank(a) - rank(b))
   }
 
-  #use(connection: PeerConnection): PeerConnection {
+  /**
+   * Returns the connection to use. `replaced` is the one that the attempt was to replace. Another that was made meanwhile
+   * may have calls in progress, and gives way only to a later recovery epoch.
+   */
+  #use(connection: PeerConnection, replaced: PeerConnection | null = null): PeerConnection {
     if (this.#closed) {
       connection.close()
       throw this.#noServer()
@@ -196,6 +204,10 @@ export class ServerConnector {
     const { address, identity, cluster } = connection.remote
     const { nodeId } = identity
     const before = this.#connection
+    if (before && before !== replaced && cluster.recoveryEpoch <= before.remote.cluster.recoveryEpoch) {
+      connection.close()
+      return before
+    }
     this.#connection = connection
     before?.close()
     this.#preferred = nodeId
