@@ -1,10 +1,11 @@
 import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { slowCall } from "../../base/steps.ts"
+import { runBlocking, slowCall } from "../../base/steps.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import type { Catalog, Change } from "../../model/catalog.ts"
 import type { EndpointRecord } from "../../model/endpoint.ts"
+import type { HostFacts } from "../../model/kernel/observed.ts"
 import { parsePortMapping } from "../../model/port-mapping.ts"
 import { catalogOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
@@ -26,10 +27,12 @@ describe("while iptables runs in the background", () => {
   let catalog: Catalog
   let dataplane: DataPlane
   let iptables: PromiseWithResolvers<void>
+  let routes: HostFacts["routes"][number][]
 
   beforeEach(() => {
     clock = new ManualClock()
-    kernel = new FakeKernel({ facts: { routes: [{ dst: "default", via: "192.168.1.1", device: "up0" }] } })
+    routes = [{ dst: "default", via: "192.168.1.1", device: "up0" }]
+    kernel = new FakeKernel({ facts: { routes } })
     catalog = catalogOf({
       nodes: [nodeRecord(NODE_1, "192.168.1.51")],
       networks: [networkRecord(RED, 256)],
@@ -167,6 +170,23 @@ describe("while iptables runs in the background", () => {
     }
     await settled
     expect([dataplane.settled(), kernel.inventory().firewall]).toEqual([null, []])
+  })
+
+  test("rules that follow a new device of the host are no repair, and rules that are missing are one", async () => {
+    iptables.resolve()
+    await attach(record(1, "80:80"))
+    const written = spyOn(kernel, "applyFirewall")
+    const repairsAfterCheck = async () => {
+      dataplane.checkNamespaces(new Set(), true)
+      await new Promise(setImmediate)
+      return dataplane.health().repairs
+    }
+    routes.push({ dst: "172.30.1.0/24", via: null, device: "br1" })
+    expect(await repairsAfterCheck()).toBe(0)
+    const [rules] = written.mock.lastCall!
+    expect(rules.egress?.guarded).toEqual(["br1", "up0"])
+    runBlocking(kernel.applyFirewall({ ...rules, egress: null }))
+    expect(await repairsAfterCheck()).toBe(1)
   })
 
   test("a further port is one change, and only UDP waits for the tracked connections", async () => {

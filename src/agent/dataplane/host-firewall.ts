@@ -245,15 +245,15 @@ export class HostFirewall {
     this.readForeignDevices()
     const [before, inputs] = [this.#written, this.#inputs()]
     const wanted = this.#wanted(inputs)
-    const isUnchanged = before !== null && isSame(before.inputs, inputs)
     this.#attempted.push(inputs)
-    if (!isUnchanged) this.#written = null
+    if (before && !isSame(before.inputs, inputs)) this.#written = null
     const difference = yield* kernel.firewallDifference(wanted)
-    let byOthers = isUnchanged ? difference : []
+    let byOthers: string[] = []
     if (difference.length > 0) {
       this.#written = null
-      // What follows from new inputs, such as a VNI that is not written yet, is not a change by others.
-      if (before && !isUnchanged) byOthers = yield* kernel.firewallDifference(before.rules)
+      // What follows from a new VNI, or from a new device or route of the host, is not a change by others.
+      if (before)
+        byOthers = Bun.deepEquals(before.rules, wanted) ? difference : yield* kernel.firewallDifference(before.rules)
       yield* kernel.applyFirewall(wanted)
     }
     this.#recordWritten(inputs, wanted, difference.length > 0)
