@@ -181,7 +181,7 @@ async function settle(site: Site, candidates: Model[], end: number): Promise<Ver
   let models = candidates
   for (const check of CHECKS) {
     for (let pauseMs = PAUSE_MS.first; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS.longest)) {
-      const isLastTry = performance.now() > end
+      const lateMs = performance.now() - end
       const found: Problem[][] = []
       for (const model of models) found.push(await problemsOf(() => check(site, model)))
       if (found.some((problems) => problems.length === 0)) {
@@ -190,7 +190,8 @@ async function settle(site: Site, candidates: Model[], end: number): Promise<Ver
       }
       const final = found.map((problems) => problems.filter((problem) => problem.isFinal))
       if (final.every((problems) => problems.length > 0)) return { models: [], problems: final[0]! }
-      if (isLastTry) return { models: [], problems: found[0]! }
+      const overdue = found.map((problems) => problems.filter(({ graceMs = 0 }) => lateMs > graceMs))
+      if (overdue.every((problems) => problems.length > 0)) return { models: [], problems: overdue[0]! }
       await Bun.sleep(pauseMs)
     }
   }

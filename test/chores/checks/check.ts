@@ -8,6 +8,8 @@ export interface Problem {
   text: string
   /** Waiting cannot make it right. */
   isFinal?: boolean
+  /** It may last this much longer than others. */
+  graceMs?: number
 }
 
 /** Repeated until it finds nothing, or the time is over. */

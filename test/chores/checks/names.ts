@@ -13,6 +13,8 @@ import { type Check, namespaceOf, type Problem, processDirectory } from "./check
 const NAMES = [...WORKLOAD_NAMES, ...NAMESPACE_NAMES, ...CONTAINER_NAMES, ...ALIASES]
 const DOCKER_RESOLVER = "127.0.0.11"
 const TIMEOUT_MS = 2_000
+/** A client of 0.2.0 waits this long for a restored server to report endpoints, also those that it has freed. */
+const OLD_KEEPS_LOST_MS = 30_000
 
 function gatewaysOf(workload: Workload): string[] {
   return endpointsOf(workload).flatMap(({ network }) =>
@@ -52,7 +54,8 @@ async function queriesOf(site: Site, model: Model, from: Workload): Promise<Prob
     const isLeftToDocker = isContainer(from) && answer !== "silence"
     if (isRight && (found.length > 0 || isEmpty || isLeftToDocker)) return []
     const text = `${from.name} asks ${server} for ${type} of ${name}: expected ${expected.join(" ") || "NXDOMAIN"}, got ${answer}`
-    return [{ kind: "name", text }]
+    const mayKeepLost = hostOf(model, from).isOld && model.restoredAt === model.now
+    return [{ kind: "name", text, graceMs: mayKeepLost ? OLD_KEEPS_LOST_MS : 0 }]
   }
   return (await Promise.all(NAMES.flatMap((name) => [query(name, "A"), query(name, "AAAA")]))).flat()
 }

@@ -36,9 +36,6 @@ const saveBackup: Chore = {
   },
 }
 
-/** A client of 0.2.0 waits this long for the restored server to report endpoints, also those that it has freed. */
-const OLD_KEEPS_LOST_MS = 30_000
-
 /** The networks that clients report to a restored server. */
 function usedByOthers(model: Model, server: Host): Network[] {
   const used = model.hosts.flatMap((host) => (host === server ? [] : networksUsedBy(model, host)))
@@ -95,7 +92,7 @@ const restoreBackup: Chore = {
     startDaemon(model, host)
   },
   isAsynchronous: true,
-  async perform(site, { model, host }) {
+  async perform(site, { host }) {
     const node = site.node(host.name)
     await site.powerOff(host.name)
     await site.leasesExpired()
@@ -104,8 +101,6 @@ const restoreBackup: Chore = {
     mkdirSync(node.dataDir, { mode: 0o700 })
     await site.powerOn(host.name)
     await node.serve({ extra: ["--restore", site.file("backup"), "--passphrase-file", site.file("key")] })
-    if (model.hosts.some((each) => each !== host && each.isOld && each.role !== null))
-      await Bun.sleep(OLD_KEEPS_LOST_MS)
   },
 }
 
