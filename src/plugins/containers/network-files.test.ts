@@ -3,9 +3,13 @@ import { afterAll, describe, expect, test } from "bun:test"
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
-import { networkRecord, RED } from "../../overlay/fixture.ts"
+import { setImmediate as nextTurn } from "node:timers/promises"
+import { EventBus } from "../../agent/events/event-bus.ts"
+import { silentLog } from "../../base/log.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { catalogOf, NODE_1, networkRecord, RED } from "../../overlay/fixture.ts"
 import { CNI_FILES, PODMAN_FILES } from "./integrations.ts"
-import { fileProblems, removeNetworkFiles, syncNetworkFiles } from "./network-files.ts"
+import { fileProblems, removeNetworkFiles, startNetworkFilesSync, syncNetworkFiles } from "./network-files.ts"
 
 const FOREIGN = '{ "driver": "bridge" }\n'
 const red = networkRecord(RED, 256, { name: "red" })
@@ -43,6 +47,27 @@ describe.each([CNI_FILES, PODMAN_FILES])("files of $runtime", (files) => {
     remove()
     expect(texts()).toEqual([FOREIGN])
   })
+})
+
+test("the files follow a snapshot of the cluster state at once, although it makes no events", async () => {
+  const directory = mkdtempSync(join(dir, "host-"))
+  const catalog = catalogOf({ nodes: [], networks: [red], endpoints: [] })
+  const sync = startNetworkFilesSync({
+    node: { id: NODE_1, catalog },
+    events: new EventBus(new ManualClock(), silentLog, "n1"),
+    synced: Promise.resolve(),
+    integrations: [{ ...PODMAN_FILES, directory, link: directory }],
+    socket: "/run/other.sock",
+    log: silentLog,
+  })
+  await nextTurn()
+  expect(readdirSync(directory)).toEqual(["red.json"])
+  const snapshot = { revision: catalog.revision + 1, snapshot: true, changes: [] }
+  catalog.apply(snapshot)
+  sync.applyBatch!(snapshot, "cluster")
+  await nextTurn()
+  await sync.close!()
+  expect(readdirSync(directory)).toEqual([])
 })
 
 test("the name servers of `podman network update` stay in the file, and are reported", () => {
