@@ -54,6 +54,7 @@ import { clusterSync, secureDefault } from "./cluster-sync.ts"
 import { NodeFactsReporter } from "./node-facts-reporter.ts"
 import { type Host, warnAboutEgressSubnet } from "./prepare-host.ts"
 import { restoreWarnings } from "./restore/restored-access.ts"
+import { disconnectRemovedNodes } from "./server/removed-nodes.ts"
 import { ServerMovedNotifier } from "./server/server-moved-notifier.ts"
 import { auditTakeovers } from "./audit/audit.ts"
 import { gatewayListener } from "./gateway-listener.ts"
@@ -100,7 +101,7 @@ function addComponents(parts: Parts): NodeApi {
     workloadTasks: serveOtherNodes(nodeApi, { requests: agent.requests, audit, clock }),
     labPage,
     restoreWarnings: server && restoreWarnings(server.store, clock),
-    removedNodes: server && disconnectRemovedNodes(server, agent),
+    removedNodes: server && disconnectRemovedNodes(node.catalog, server.disconnect),
     // A lab host shares the machine's files.
     pluginLinks: isLabHost ? null : pluginLinks(INTEGRATIONS, compiledProgram(), log),
     networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
@@ -266,13 +267,6 @@ function rotationFollower(parts: Parts, api: { useCertificate(): Promise<void> }
     clock,
     log: options.log,
   })
-}
-
-function disconnectRemovedNodes(server: NonNullable<Parts["server"]>, { events }: Agent): Component {
-  const close = events.subscribe((event) => {
-    if (event.type === "node_removed" && event.fields.id) server.disconnect(event.fields.id)
-  })
-  return { close }
 }
 
 /** On a client nothing is scheduled: the servers do it. */

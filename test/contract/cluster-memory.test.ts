@@ -137,6 +137,23 @@ describe("rights of a client", () => {
     expect(seen).toEqual(["node set", "not_member"])
     await h.close()
   })
+
+  test("its stream ends too if the server learns of the removal from a snapshot", async () => {
+    const [h, ahead] = [await remoteHarness(), await onMemory()]
+    const seen: string[] = []
+    h.cluster.follow(
+      0,
+      () => seen.push("a batch"),
+      (error) => seen.push(error.code),
+    )
+    await turn()
+    await ahead.local.removeNode({ id: ahead.otherNode, leave: false })
+    const scope = { areas: [""] }
+    await h.store.importSnapshot(ahead.store.exportSnapshot(scope).chunks, scope)
+    await turn()
+    expect(seen).toEqual(["a batch", "not_member"])
+    await Promise.all([h.close(), ahead.close()])
+  })
 })
 
 describe("a client without a server", () => {

@@ -128,6 +128,8 @@ function publishChanges(
   const encoding = knowsFeature(peer.version, "big_cluster") ? "packed" : "plain"
   const sender = new BatchSender(cluster.clock, (message) => publisher.send(message), encoding)
   const send = (batch: ChangeBatch) => {
+    // A snapshot has no change for the removal.
+    if (batch.snapshot && !cluster.isMember(peer.nodeId)) return publisher.end(notMember(peer.name))
     const unknown = batch.changes.map(featureOf).find((use) => use && !knowsFeature(peer.version, use.feature))
     if (unknown) {
       outdated.set(peer.nodeId, unknown)
