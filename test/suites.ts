@@ -95,35 +95,36 @@ export const SUITES: readonly Suite[] = [
       ),
       ...named(
         "test/netns",
-        `attack attack-node dns full-bridge idle-daemon inside-changes large-tables kernel-notifications lab
-        lab-changes lab-faults node-address repair-kernel rules-table sysctls`,
+        `attack attack-node dns full-bridge idle-daemon inside-changes kernel-notifications lab large-tables
+        node-address repair-kernel rules-table sysctls`,
       ),
       ...named(
         "test/e2e",
-        `access authority backup bad-input capture client cni cni-default cni-runtimes docker docker-images
-        docker-networks doctor down egress etcd failing-programs first-day health-checks jumbo-frames membership nat
-        neighbours node-routes odd-hosts outside-rules overlay page paths ping podman probe restart routers routes
-        secure segments servers servers-recover service service-health shortcut slow-disk spare-supervisor stale subnets
-        takeover trace underlay untracked vtep6 vxlan-taken wireguard without-iptables workload-files
-        workload-limits`,
+        `access authority backup bad-input client cni cni-runtimes docker doctor down egress etcd failing-programs
+        first-day health-checks membership nat neighbours overlay page paths ping podman probe restart secure segments
+        servers servers-recover service shortcut slow-disk spare-supervisor stale subnets takeover trace underlay
+        untracked vtep6 vxlan-taken wireguard workload-files workload-limits`,
       ),
     ],
   },
   {
     name: "rare",
-    about: "rarer situations of the features in `ci`: replaced servers, crashes, the life of Docker's containers",
+    about:
+      "rarer situations of the features in `ci`: replaced servers, crashes, routers, the life of Docker's containers",
     level: "long",
     prepare: [CURRENT_PROGRAMS],
     env: { OVL_TEST_DOCKER: "current" },
     needsRoot: true,
     files: [
       "test/sim/big-cluster",
-      ...named("test/netns", "crash-steps first-packet"),
+      ...named("test/netns", "crash-steps first-packet lab-changes lab-faults"),
       ...named(
         "test/e2e",
-        `bad-start client-failover cni-chains docker-engines docker-life docker-names docker-options egress-ipv6
-        families guest-appliances reservations secure-replaced servers-apart servers-move servers-replace
-        servers-restart servers-snapshot service-changes trace-routers workload-restarts`,
+        `bad-start capture client-failover cni-chains cni-default docker-engines docker-images docker-life
+        docker-names docker-networks docker-options egress-ipv6 families guest-appliances jumbo-frames node-routes
+        odd-hosts outside-rules reservations routers routes secure-replaced servers-apart servers-move servers-replace
+        servers-restart servers-snapshot service-changes service-health trace-routers without-iptables
+        workload-restarts`,
       ),
     ],
   },
