@@ -134,7 +134,7 @@ export class DataPlane {
 
   /** Ids of the networks that are in this kernel. */
   localNetworks(): Iterable<string> {
-    return this.#parts.programmed.networks.keys()
+    return this.#parts.programmed.networksInKernel()
   }
 
   localNetwork(networkId: string): NetworkView["local"] {

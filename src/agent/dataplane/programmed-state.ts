@@ -66,6 +66,8 @@ export class ProgrammedState {
    * that was switched on.
    */
   egressIpv6: string | null = null
+  /** Wanted networks that are in the kernel, but that the last reconcile has not recorded again. */
+  #formerNetworks = new Set<string>()
   #egressMtu = 0
   /** As `EgressState.loopback`. */
   #egressLoopback = false
@@ -81,6 +83,18 @@ export class ProgrammedState {
     this.#nodeId = nodeId
   }
 
+  /** Call before a reconcile records the `wanted` networks again. */
+  forgetNetworks(wanted: ReadonlySet<string>): void {
+    this.#formerNetworks = wanted.intersection(new Set(this.networksInKernel()))
+    this.networks.clear()
+  }
+
+  /** Also those that the last reconcile had to leave as they were: their repair failed, or the tunnel is missing. */
+  networksInKernel(): string[] {
+    const { byNetwork } = this.#catalog.indexOfNode(this.#nodeId)
+    return [...this.networks.keys(), ...this.#formerNetworks.values().filter((id) => byNetwork.count(id) > 0)]
+  }
+
   /** Call when the network is in the kernel as `state` says. */
   recordNetwork(state: NetworkState): void {
     const ports = new Map([...state.ports].map(([id, port]) => [id, port.device]))
@@ -94,6 +108,7 @@ export class ProgrammedState {
       if (state.multicast) changeFlood(state.netns, flood, null, peer)
     }
     const { netns, mtu, multicast, wire } = state
+    this.#formerNetworks.delete(state.networkId)
     this.networks.set(state.networkId, { netns, mtu, multicast, wire, ports, peers, flood })
   }
 

@@ -115,7 +115,7 @@ export class Reconciler {
     for (const { netns, networkId } of namespaces)
       if (networkId === null || !wanted.has(networkId)) this.#attempt(netns, () => this.#removeNetwork(netns))
     if (!this.#o.filters.prepare(networkIds)) return "deferred"
-    this.#o.programmed.networks.clear()
+    this.#o.programmed.forgetNetworks(networkIds)
     for (const id of networkIds) this.#reconcileNetwork(id, view, "all")
     // If the desired state is unknown, keep what is there.
     if (egress !== undefined) this.#reconcileEgress(egress, "all")
