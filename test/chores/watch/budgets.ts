@@ -61,7 +61,7 @@ export function clientsOf(change: Change): Client[] {
   const { before, after, step } = change
   if (before.fault || after.fault || UNWATCHED.includes(choreOf(step).command)) return []
   const lasting = liveWorkloads(before).filter((each) => lasts(change, each))
-  return [
+  const clients = [
     ...before.services.flatMap((service) => ofService(change, service, lasting)),
     ...lasting.flatMap((each) => [
       ...ofPort(change, each),
@@ -69,6 +69,15 @@ export function clientsOf(change: Change): Client[] {
       ...ofName(change, each),
     ]),
   ]
+  return clients.map((each) => (awaitsTunnel(change, each) ? { ...each, budgetMs: OUTAGE_MS } : each))
+}
+
+/** Narrowing ends a node's plain frames at once, and the first limited node of a cluster may have no tunnel yet. */
+function awaitsTunnel({ before, after, step }: Change, { from, to, receivers }: Client): boolean {
+  const limited = (model: Model) => members(model).find(({ tenants }) => tenants !== null)
+  if (choreOf(step).command !== "ovl node update" || limited(before) || !limited(after)) return false
+  const hosts = new Set([from?.host ?? to, ...receivers.map(({ host }) => host)])
+  return hosts.size > 1 && hosts.has(limited(after)!.name)
 }
 
 /** How long the clients go on after the step. Other nodes take some seconds to judge a host or a daemon that is silent. */

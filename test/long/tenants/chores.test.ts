@@ -5,6 +5,7 @@ import { programsOf } from "../../chores/programs.ts"
 import { describeFailure } from "../../chores/report.ts"
 import { parseSteps, type Step } from "../../chores/step.ts"
 import { walk } from "../../chores/walk.ts"
+import { Watch } from "../../chores/watch/watch.ts"
 import { releasedProgram } from "../../compat/released.ts"
 import { isRoot, NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
 
@@ -88,10 +89,19 @@ const ENDED = parseSteps(`
   h1: restore-backup
   h2: ovl leave`)
 
+const NARROWED = parseSteps(`
+  h1: ovl serve
+  h2: ovl join
+  h1: ovl tenant create acme
+  h1: ovl network create red@acme --subnet=10.65.1.0/24
+  h1: ovl run -d --name=w1@acme --network=red@acme -- chores-service w1@acme
+  h2: ovl run -d --name=w2@acme --network=red@acme -- chores-service w2@acme
+  h1: ovl node update h2 --access=limited --tenant=acme`)
+
 const release = isRoot ? releasedProgram(OLD_RELEASE) : null
 
-async function expectToPass(plan: Step[]): Promise<void> {
-  const { steps, failure } = await walk(plan, { programs: programsOf() })
+async function expectToPass(plan: Step[], watch?: Watch): Promise<void> {
+  const { steps, failure } = await walk(plan, { programs: programsOf(), watch })
   if (failure !== null) throw new Error(describeFailure({ steps, failure }))
   expect(steps).toEqual(plan)
 }
@@ -111,5 +121,11 @@ testUnless(NOT_ROOT, release !== null && "missing" in release ? release.missing 
 testUnless(NOT_ROOT, notInstalled("curl"))(
   "removed nodes, ended tokens and replaced certificates stay refused over rotations and restores",
   () => expectToPass(ENDED),
+  TIMEOUT_MS,
+)
+
+testUnless(NOT_ROOT)(
+  "the first node that is narrowed keeps answering names, and keeps its tenant's open connections",
+  () => expectToPass(NARROWED, new Watch()),
   TIMEOUT_MS,
 )
