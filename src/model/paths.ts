@@ -77,7 +77,7 @@ export function prefersTunnel(catalog: Nodes, node: NodeRecord): boolean {
   return isNeverPlain(node) || displaced === true || (familyOf(address) === 6 && clusterPaths(catalog).tunnelsIpv6)
 }
 
-/** Without a tunnel, only such a node gives up its VXLAN devices. */
+/** Without a tunnel, such a node reaches no other. */
 export function isNeverPlain({ nat, tenants }: NodeRecord): boolean {
   return nat === true || tenants != null
 }

@@ -19,7 +19,7 @@ import { networkMtu } from "../model/views.ts"
 import { subnetsWithoutAddress, portName } from "./port-name.ts"
 import { isIpv6Text, MULTICAST_PORT_FLAGS, OVERLAY_PORT_FLAGS, WIRE_PORT_FLAGS } from "./operations.ts"
 import { hasServices, needsBridgeFilter, serviceNeighbours } from "./service-networks.ts"
-import { vtepOf } from "../model/paths.ts"
+import { isNeverPlain, vtepOf } from "../model/paths.ts"
 import { vxlanPortOf } from "../model/tunnel/usage.ts"
 
 /**
@@ -68,8 +68,8 @@ export function networkWithoutPorts(catalog: Catalog, nodeId: string, networkId:
 }
 
 /**
- * A network's own objects, whether or not it has endpoints here. Null if the network or the node is unknown, or the node
- * lacks the tunnel that the network needs.
+ * A network's own objects, whether or not it has endpoints here. Null if the network or the node is unknown, or the
+ * network is secure and the node lacks its tunnel. Any other network then lives on without peers, for the workloads here.
  */
 export function networkBase(
   catalog: Catalog,
@@ -79,7 +79,7 @@ export function networkBase(
   const network = catalog.networks.get(networkId)
   const node = catalog.nodes.get(nodeId)
   if (!network || !node) return null
-  const vtep = vtepOf(catalog, network, node, node)
+  const vtep = vtepOf(catalog, network, node, node) ?? (network.secure ? null : node.address)
   if (vtep === null) return null
   return {
     networkId,
@@ -123,15 +123,15 @@ export function localMacsOn(catalog: Catalog, nodeId: string, networkId: string)
 }
 
 /**
- * The rows that represent an endpoint on this node; null for a local endpoint, and if its node is not a member or has
- * no VTEP. `localMacs`: the result of `localMacsOn` for its network, needed for `pinned`.
+ * The rows that represent an endpoint on this node; null for a local endpoint, if its node is not a member, and if either
+ * node has no VTEP. `localMacs`: the result of `localMacsOn` for its network, needed for `pinned`.
  */
 export function peerOf(catalog: Catalog, nodeId: string, endpoint: EndpointRecord, localMacs = NONE): PeerState | null {
   if (endpoint.nodeId === nodeId) return null
   const node = catalog.nodes.get(endpoint.nodeId)
   const self = catalog.nodes.get(nodeId)
   const network = catalog.networks.get(endpoint.networkId)
-  if (node?.state !== "member" || !self || !network) return null
+  if (node?.state !== "member" || !self || !network || (isNeverPlain(self) && !self.tunnel)) return null
   const vtep = vtepOf(catalog, network, self, node)
   if (vtep === null) return null
   const { mac, linkLocal } = endpoint

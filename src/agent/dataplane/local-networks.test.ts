@@ -4,21 +4,30 @@ import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import type { Catalog, Change } from "../../model/catalog.ts"
+import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
-import { catalogOf, endpointRecord, NODE_1, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
+import {
+  catalogOf,
+  endpointRecord,
+  HOME,
+  NODE_1,
+  NODE_2,
+  networkRecord,
+  nodeRecord,
+  RED,
+  tunnelCatalog,
+} from "../../overlay/fixture.ts"
 import { DataPlane } from "./dataplane.ts"
 
 const node = nodeRecord(NODE_1, "192.168.1.51")
-const endpoint = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { netns: "/run/netns/w1" })
+const other = nodeRecord(NODE_2, "192.168.1.52", { tunnel: tunnelCatalog().nodes.get(HOME)!.tunnel })
+const own = [1, 2].map((n) => endpointRecord(n, RED, NODE_1, `10.65.10.${n + 1}/24`, { netns: `/run/netns/w${n}` }))
 
 let kernel: FakeKernel
 let catalog: Catalog
 let dataplane: DataPlane
 
-beforeEach(() => {
-  kernel = new FakeKernel()
-  kernel.host.addNamespace("/run/netns/w1")
-  catalog = catalogOf({ nodes: [node], networks: [networkRecord(RED, 256)], endpoints: [endpoint] })
+function start(): void {
   dataplane = new DataPlane({
     serviceTracker: new ServiceTracker(catalog),
     kernel,
@@ -32,8 +41,19 @@ beforeEach(() => {
     onAttached() {},
   })
   dataplane.reconcile()
+}
+
+beforeEach(() => {
+  kernel = new FakeKernel()
+  for (const n of [1, 2]) kernel.host.addNamespace(`/run/netns/w${n}`)
+  const endpoints = [...own, endpointRecord(3, RED, NODE_2, "10.65.10.4/24")]
+  catalog = catalogOf({ nodes: [node, other], networks: [networkRecord(RED, 256)], endpoints })
+  start()
 })
 afterEach(() => dataplane.close())
+
+const observed = () => kernel.observeNetwork(hiddenNamespace(RED))!
+const hasFilter = () => kernel.inventory().firewall.length > 0
 
 async function localAfter(...changes: Change[]): Promise<string[]> {
   const batch = { revision: catalog.revision + 1, snapshot: false, changes }
@@ -43,11 +63,20 @@ async function localAfter(...changes: Change[]): Promise<string[]> {
   return [...dataplane.localNetworks()]
 }
 
-test("a network stays while a node that was just narrowed lacks its tunnel, until its last endpoint goes", async () => {
+test("a narrowed node without a tunnel keeps its network and its filter, and sends to no other node", async () => {
+  expect(observed().fdb.map(({ dst }) => dst)).toContain(other.address)
   expect(await localAfter({ type: "node", id: NODE_1, value: { ...node, tenants: ["default"] } })).toEqual([RED])
-  dataplane.reconcile()
-  expect([dataplane.localNetwork(RED), await localAfter()]).toEqual([null, [RED]])
-  expect(await localAfter({ type: "endpoint", id: endpoint.id, value: null })).toEqual([])
+  expect([observed().fdb.filter(({ dst }) => dst !== null), hasFilter()]).toEqual([[], true])
+  expect(await localAfter({ type: "endpoint", id: own[0]!.id, value: null })).toEqual([RED])
+  expect(observed().ports).toHaveLength(1)
+})
+
+test("a secure network whose node has lost its tunnel stays with its filter, also over a restart", async () => {
+  await dataplane.close()
+  catalog = catalogOf({ nodes: [node], networks: [networkRecord(RED, 256, { secure: true })], endpoints: own })
+  start()
+  expect([await localAfter(), hasFilter()]).toEqual([[RED], true])
+  expect(await localAfter(...own.map(({ id }): Change => ({ type: "endpoint", id, value: null })))).toEqual([])
 })
 
 test("a network stays while its repair fails, and is listed once after it", async () => {

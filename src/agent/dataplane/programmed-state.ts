@@ -83,13 +83,17 @@ export class ProgrammedState {
     this.#nodeId = nodeId
   }
 
-  /** Call before a reconcile records the `wanted` networks again. */
-  forgetNetworks(wanted: ReadonlySet<string>): void {
-    this.#formerNetworks = wanted.intersection(new Set(this.networksInKernel()))
+  /** Call before a reconcile records the networks again. `kept` are those that are wanted and have their namespace. */
+  forgetNetworks(kept: Iterable<string>): void {
+    this.#formerNetworks = new Set(kept)
     this.networks.clear()
   }
 
-  /** Also those that the last reconcile had to leave as they were: their repair failed, or the tunnel is missing. */
+  get hasNetworks(): boolean {
+    return this.networks.size + this.#formerNetworks.size > 0
+  }
+
+  /** Also those that the last reconcile had to leave as they were: their repair failed, or a secure one lacks its tunnel. */
   networksInKernel(): string[] {
     const { byNetwork } = this.#catalog.indexOfNode(this.#nodeId)
     return [...this.networks.keys(), ...this.#formerNetworks.values().filter((id) => byNetwork.count(id) > 0)]

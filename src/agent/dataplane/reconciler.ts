@@ -115,7 +115,7 @@ export class Reconciler {
     for (const { netns, networkId } of namespaces)
       if (networkId === null || !wanted.has(networkId)) this.#attempt(netns, () => this.#removeNetwork(netns))
     if (!this.#o.filters.prepare(networkIds)) return "deferred"
-    this.#o.programmed.forgetNetworks(networkIds)
+    this.#o.programmed.forgetNetworks(networkIds.intersection(new Set(namespaces.map(({ networkId }) => networkId))))
     for (const id of networkIds) this.#reconcileNetwork(id, view, "all")
     // If the desired state is unknown, keep what is there.
     if (egress !== undefined) this.#reconcileEgress(egress, "all")
@@ -229,7 +229,7 @@ export class Reconciler {
 
   get hasNetworks(): boolean {
     if (this.#o.removals.includes("netns-del")) return true
-    return this.#o.programmed.networks.size > 0 || (this.mayHoldMore && this.#wanted.networks)
+    return this.#o.programmed.hasNetworks || (this.mayHoldMore && this.#wanted.networks)
   }
 
   get hasEgress(): boolean {

@@ -72,7 +72,7 @@ export function clientsOf(change: Change): Client[] {
   return clients.map((each) => (awaitsTunnel(change, each) ? { ...each, budgetMs: OUTAGE_MS } : each))
 }
 
-/** Narrowing ends a node's plain frames at once, and the first limited node of a cluster may have no tunnel yet. */
+/** Narrowing ends a node's plain frames at once, and a cluster without a limited node may have no tunnel yet. */
 function awaitsTunnel({ before, after, step }: Change, { from, to, receivers }: Client): boolean {
   const limited = (model: Model) => members(model).find(({ tenants }) => tenants !== null)
   if (choreOf(step).command !== "ovl node update" || limited(before) || !limited(after)) return false

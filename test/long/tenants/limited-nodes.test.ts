@@ -223,13 +223,21 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
   })
 
   testUnless(availableImplementation() === "kernel" ? "the kernel's WireGuard cannot be hidden" : null)(
-    "narrowing a node without WireGuard warns that it is cut off",
+    "narrowing a node without WireGuard warns that it is cut off, and leaves its networks whole and filtered",
     async () => {
       const node = await cluster.addNode("bare")
       hideWireguard(node)
       await node.join(server)
+      server.ovl("network create island --subnet 10.65.90.0/24")
+      for (const name of ["one", "two"]) node.ovl(`run -d --network island --name ${name}`)
       expect(server.try("node update bare --access limited").stderr).toContain("bare has no WireGuard")
+      const pings = () => node.try("exec one ping -c1 -W1 two").status === 0
+      expect(pings()).toBe(true)
+      expect(node.machine.run("iptables -S OVL-INPUT")).toContain("VXLAN only from members")
+      server.ovl("network update island --closed")
+      expect(pings()).toBe(false)
       node.ovl("leave")
+      server.ovl("network rm island")
     },
   )
 
