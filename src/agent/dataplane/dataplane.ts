@@ -310,7 +310,9 @@ export class DataPlane {
     this.#parts.routing.applyBatch(batch)
     const isFinding = source === "here" && batch.changes.length === 0
     this.#reconcileChanged([...refiltered, ...services.applyChanges(isFinding)])
-    if (this.#tenants !== tenantsBefore) repairs.unreported(() => this.reconcile())
+    // Once the kernel has followed the cluster, what a batch finds different is the batch's own change.
+    const isChange = needsReconcile && !repairs.isStarting && !reconciler.additiveOnly
+    if (isChange || this.#tenants !== tenantsBefore) repairs.unreported(() => this.reconcile())
     else if (needsReconcile) this.reconcile()
     else transits.applyBatch(batch)
   }

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
+import { snapshotOf } from "../../cluster/stream/interest-filter.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import type { Catalog, Change } from "../../model/catalog.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
@@ -69,6 +70,20 @@ test("a narrowed node without a tunnel keeps its network and its filter, and sen
   expect([observed().fdb.filter(({ dst }) => dst !== null), hasFilter()]).toEqual([[], true])
   expect(await localAfter({ type: "endpoint", id: own[0]!.id, value: null })).toEqual([RED])
   expect(observed().ports).toHaveLength(1)
+})
+
+test("what follows from a change of the node's own paths, or from a snapshot, is no repair", async () => {
+  const repairsAtStart = dataplane.health().repairs
+  const remoteRows = () => observed().fdb.filter(({ dst }) => dst !== null)
+  await localAfter({ type: "node", id: NODE_1, value: { ...node, nat: true } })
+  expect(remoteRows()).toEqual([])
+  await localAfter({ type: "node", id: NODE_1, value: node })
+  expect([remoteRows().length, dataplane.health().repairs]).toEqual([1, repairsAtStart])
+  const snapshot = snapshotOf(catalog, null)
+  const batch = { ...snapshot, changes: snapshot.changes.filter(({ id }) => id !== own[0]!.id) }
+  catalog.apply(batch)
+  dataplane.applyBatch(batch)
+  expect([observed().ports.length, dataplane.health().repairs]).toEqual([1, repairsAtStart])
 })
 
 test("a secure network whose node has lost its tunnel stays with its filter, also over a restart", async () => {
