@@ -100,10 +100,9 @@ export const SUITES: readonly Suite[] = [
       ),
       ...named(
         "test/e2e",
-        `access authority backup bad-input client cni cni-runtimes docker doctor down egress etcd failing-programs
-        first-day health-checks membership nat neighbours overlay page paths ping podman probe restart secure segments
-        servers servers-recover service shortcut slow-disk spare-supervisor stale subnets takeover trace underlay
-        untracked vtep6 vxlan-taken wireguard workload-files workload-limits`,
+        `access authority backup bad-input client cni docker doctor down egress etcd first-day health-checks
+        membership nat overlay page paths ping podman probe restart secure segments servers servers-recover service
+        shortcut stale subnets takeover trace underlay wireguard workload-files`,
       ),
     ],
   },
@@ -120,10 +119,11 @@ export const SUITES: readonly Suite[] = [
       ...named("test/netns", "crash-steps first-packet lab-changes lab-faults"),
       ...named(
         "test/e2e",
-        `bad-start capture client-failover cni-chains cni-default docker-engines docker-images docker-life
-        docker-names docker-networks docker-options egress-ipv6 families guest-appliances jumbo-frames node-routes
-        odd-hosts outside-rules reservations routers routes secure-replaced servers-apart servers-move servers-replace
-        servers-restart servers-snapshot service-changes service-health trace-routers without-iptables
+        `bad-start capture client-failover cni-chains cni-default cni-runtimes docker-engines docker-images
+        docker-life docker-names docker-networks docker-options egress-ipv6 failing-programs families guest-appliances
+        jumbo-frames neighbours node-routes odd-hosts outside-rules reservations routers routes secure-replaced
+        servers-apart servers-move servers-replace servers-restart servers-snapshot service-changes service-health
+        slow-disk spare-supervisor trace-routers untracked vtep6 vxlan-taken without-iptables workload-limits
         workload-restarts`,
       ),
     ],
