@@ -74,7 +74,13 @@ export const SOFTWARE: readonly Software[] = [
   ofUnstable("netavark", "1.17", "netavark"),
   { name: "Compose", version: "1.29", origin: "Debian 12", runs: ["ci"], probe: "docker-compose --version" },
   { name: "Podman", version: "4.3", origin: "Debian 12", runs: ["ci", "containers"], probe: "podman --version" },
-  { name: "containerd", version: "1.6", origin: "Debian 12", runs: ["ci"], probe: "containerd --version" },
+  {
+    name: "containerd",
+    version: "1.6",
+    origin: "Debian 12",
+    runs: ["containers", "everything"],
+    probe: "containerd --version",
+  },
   { name: "etcd", version: "3.4", origin: "Debian 12", runs: ["ci", "etcd"], probe: "etcd --version" },
   {
     name: "etcd",

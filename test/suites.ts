@@ -80,7 +80,7 @@ export const SUITES: readonly Suite[] = [
   {
     name: "ci",
     about:
-      "the other end-to-end tests, container runtimes, mixed clusters, labs, short simulations, chaos, power cuts and chores",
+      "most other end-to-end tests, container runtimes, mixed clusters, labs, short simulations, chaos, power cuts and chores",
     level: "ci",
     prepare: [CURRENT_PROGRAMS],
     env: { OVL_TEST_DOCKER: "current" },
