@@ -1,6 +1,9 @@
 /**
  * Exchanges hellos with active peers inside the tunnel. They show whether small and full-size packets pass, make
  * WireGuard replace a session that the peer has lost, and carry what NAT traversal needs.
+ *
+ * They also confirm a new session. A node that has read no session may create its peer again (`HandshakeTurns`), and so
+ * end one that began just after the reading. Therefore it sends no hello, and no answer, until it has read one.
  */
 import type { Clock } from "../../base/clock.ts"
 import type { Topology, TunnelPeer } from "../../overlay/tunnel/topology.ts"
@@ -19,7 +22,9 @@ const FRAME_HEADER_BYTES = 22
 
 export interface HelloExchangeOptions {
   main: Pick<DeviceSync, "peers" | "hasSession">
-  finder: PathFinder
+  finder: Pick<PathFinder, "needsHellos" | "makeOffer" | "takeHello" | "countHello">
+  /** Resolves after a pass that began after the call. */
+  wake: () => Promise<void>
   /** Sends to a tunnel address. Never throws. */
   send: (address: string, payload: Uint8Array) => void
   clock: Clock
@@ -30,12 +35,19 @@ interface Series {
   lost: number
 }
 
+interface Exchange {
+  mtu: number
+  small: Series
+  full: Series
+  isConfirmed: boolean
+}
+
 export class HelloExchange {
   readonly #o: HelloExchangeOptions
   #topology: Topology | null = null
   #byAddress = new Map<string, TunnelPeer>()
   /** By node id, for the peers that are being asked. */
-  #series = new Map<string, { mtu: number; small: Series; full: Series }>()
+  #series = new Map<string, Exchange>()
 
   constructor(options: HelloExchangeOptions) {
     this.#o = options
@@ -55,6 +67,11 @@ export class HelloExchange {
     return full !== undefined && full.lost === 0 && Number.isFinite(full.sentAt)
   }
 
+  /** Whether the peer has shown that it keeps the session. */
+  isConfirmed(nodeId: string): boolean {
+    return this.#series.get(nodeId)?.isConfirmed ?? false
+  }
+
   /** True if a hello was repeated, so that the next tick should come soon. */
   get isRetrying(): boolean {
     return this.#series.values().some(({ small, full }) => small.lost > 1 || full.lost > 1)
@@ -70,14 +87,14 @@ export class HelloExchange {
     for (const peer of topology.peers) {
       if (!peer.active || !peer.alive || !main.hasSession(peer.tunnel.publicKey)) continue
       const known = before.get(peer.id)
-      const series = known?.mtu === peer.mtu ? known : { mtu: peer.mtu, small: newSeries(), full: newSeries() }
+      const series = known?.mtu === peer.mtu ? known : newExchange(peer.mtu)
       this.#series.set(peer.id, series)
       this.#ask(peer, series, finder.needsHellos(peer.id))
     }
   }
 
   /** A lost full-size hello counts only while small ones pass. */
-  #ask(peer: TunnelPeer, { small, full }: Record<"small" | "full", Series>, isUrgent: boolean): void {
+  #ask(peer: TunnelPeer, { small, full }: Exchange, isUrgent: boolean): void {
     if (peer.mtu > 0 && small.lost === 0 && this.#takeTurn(full, false))
       this.#send(peer, { kind: "ask", full: true }, peer.mtu + FRAME_HEADER_BYTES)
     if (this.#takeTurn(small, isUrgent || full.lost > 1)) this.#send(peer, { kind: "ask", full: false })
@@ -96,10 +113,18 @@ export class HelloExchange {
     const hello = peer && decodeHello(bytes)
     if (!peer || !hello) return
     this.#o.finder.takeHello(peer.id, hello, bytes.length)
-    if (hello.kind === "ask")
-      return this.#send(peer, { kind: "answer", full: hello.full }, hello.full ? bytes.length : 0)
-    const series = this.#series.get(peer.id)?.[hello.full ? "full" : "small"]
-    if (series) series.lost = 0
+    const exchange = this.#series.get(peer.id)
+    if (exchange) exchange.isConfirmed = true
+    if (hello.kind === "ask") void this.#answer(peer, hello.full, bytes.length)
+    else if (exchange) exchange[hello.full ? "full" : "small"].lost = 0
+  }
+
+  async #answer(peer: TunnelPeer, full: boolean, askedBytes: number): Promise<void> {
+    const { main, wake } = this.#o
+    // Not `hasSession`: during a change of this node's key, the peer's hellos come by the standby device.
+    const hasReadNone = () => main.peers.get(peer.tunnel.publicKey)?.lastHandshake === 0
+    if (hasReadNone()) await wake()
+    if (!hasReadNone()) this.#send(peer, { kind: "answer", full }, full ? askedBytes : 0)
   }
 
   #send(peer: TunnelPeer, hello: Hello, bytes = 0): void {
@@ -113,6 +138,7 @@ export class HelloExchange {
   }
 }
 
-function newSeries(): Series {
-  return { sentAt: Number.NEGATIVE_INFINITY, lost: 0 }
+function newExchange(mtu: number): Exchange {
+  const newSeries = () => ({ sentAt: Number.NEGATIVE_INFINITY, lost: 0 })
+  return { mtu, small: newSeries(), full: newSeries(), isConfirmed: false }
 }

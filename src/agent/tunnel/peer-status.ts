@@ -17,6 +17,8 @@ export interface PeerStatus {
   observed: ObservedPeer
   /** How long the active peer has been without a session; null: it has one. */
   waitedMs: number | null
+  /** Whether a hello of the peer has shown that it keeps the session. */
+  isConfirmed: boolean
   loss: "all" | "full-size" | null
   passesFullSize: boolean
   /** The path that answers probes. */
@@ -32,6 +34,12 @@ export function pathOf({ peer, observed, waitedMs, loss }: PeerStatus): TunnelPa
   if (waitedMs !== null) return waitedMs < CONNECTING_MAX_MS ? "connecting" : "down"
   if (loss === "all") return "down"
   return rankOf({ endpoint: observed.endpoint ?? "" }) === RANK.direct ? "direct" : "relay"
+}
+
+/** Whether a packet that is sent now may be lost, and a later one will probably arrive. */
+export function isSettling(status: PeerStatus): boolean {
+  const path = pathOf(status)
+  return status.peer.alive && path !== "idle" && path !== "down" && (path === "connecting" || !status.isConfirmed)
 }
 
 /** The server at which the peer's endpoint is: a relay, or the server's end of a TLS link. */

@@ -20,7 +20,15 @@ import { emitRepairEvents } from "../events/event-bus.ts"
 import { hasMark, type Identity, setMark } from "../host/identity.ts"
 import type { StateFiles } from "../host/state-file.ts"
 import { type AskDaemons, Outages } from "./outages.ts"
-import { pathOf, type PeerStatus, peerMeasures, peerProblems, type TunnelPair, tunnelPair } from "./peer-status.ts"
+import {
+  isSettling,
+  pathOf,
+  type PeerStatus,
+  peerMeasures,
+  peerProblems,
+  type TunnelPair,
+  tunnelPair,
+} from "./peer-status.ts"
 import { SenderSync } from "./sender-sync.ts"
 import type { TlsLinks } from "./tls-links.ts"
 import { Tunnel } from "./tunnel.ts"
@@ -154,13 +162,12 @@ export class TunnelManager {
     })
   }
 
-  /** Waits a limited time for handshakes with the networks' nodes, so that the first packet arrives. Never rejects. */
+  /** Waits a limited time for confirmed sessions with the networks' nodes, so that the first packet arrives. Never rejects. */
   async awaitHandshakes(networkIds: readonly string[]): Promise<void> {
     if (this.#topology === null) return
     const nodes = new Set(networkIds.flatMap((id) => [...this.#o.catalog.nodesOf(id)]))
     const isConnecting = () =>
-      this.#applied !== this.#topology ||
-      this.#statuses().some((each) => nodes.has(each.peer.id) && each.peer.alive && pathOf(each) === "connecting")
+      this.#applied !== this.#topology || this.#statuses().some((each) => nodes.has(each.peer.id) && isSettling(each))
     await this.#runUntil(() => this.#failure !== null || !isConnecting(), HANDSHAKE_WAIT_MS)
   }
 
@@ -247,7 +254,7 @@ export class TunnelManager {
       onPeers: ({ senders }) => {
         if (senders === null && this.#topology?.senders === null) this.#senders.remove()
       },
-      wake: () => void this.#loop.run(),
+      wake: () => this.#loop.run(),
     })
     return this.#tunnel
   }

@@ -32,8 +32,8 @@ export interface TunnelOptions extends Pick<AgentContext, "nodeId" | "clock" | "
   onRepair: (objects: readonly string[]) => void
   /** Called when the devices have no other peers than those of the topology. */
   onPeers: (topology: Topology) => void
-  /** Requests a pass. */
-  wake: () => void
+  /** Requests a pass, and resolves after it. */
+  wake: () => Promise<void>
 }
 
 export interface PassOptions {
@@ -83,7 +83,7 @@ export class Tunnel {
       ...options,
       probeKey,
       send: sockets.sendProbe.bind(sockets),
-      onChange: options.wake,
+      onChange: () => void options.wake(),
     })
     this.#hellos = new HelloExchange({ ...options, main, finder, send: sockets.sendHello.bind(sockets) })
     const standbyEndpoint = finder.standbyEndpoint.bind(finder)
@@ -176,7 +176,8 @@ export class Tunnel {
       const waitedMs = waitingSince === null ? null : now - waitingSince
       const probed = { chosen: this.#finder.chosen(peer.id), linkFailure: this.#o.links.failure(peer.id) }
       const hellos = { loss: this.#hellos.loss(peer.id), passesFullSize: this.#hellos.passesFullSize(peer.id) }
-      return { peer, observed, waitedMs, handshakes, ...probed, ...hellos }
+      const isConfirmed = this.#hellos.isConfirmed(peer.id)
+      return { peer, observed, waitedMs, isConfirmed, handshakes, ...probed, ...hellos }
     })
   }
 

@@ -1,0 +1,89 @@
+import { expect, test } from "bun:test"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
+import { NODE_1, NODE_2, topologyAt, tunnelCatalog } from "../../overlay/fixture.ts"
+import { HelloExchange } from "./hello-exchange.ts"
+import { isSettling, type PeerStatus } from "./peer-status.ts"
+
+const FINDER = { needsHellos: () => false, makeOffer: () => undefined, takeHello() {}, countHello() {} }
+
+/** One end of a pair. Its device has the handshake time `handshake`, which the daemon knows after a pass. */
+class End {
+  handshake = 1
+  /** Whether the handshake is of the node's present key. */
+  hasSameKey = true
+  readonly sent: Uint8Array[] = []
+  readonly hellos: HelloExchange
+  readonly #topology
+  readonly #peer
+  readonly #observed
+
+  constructor(nodeId: string, peerId: string) {
+    const topology = topologyAt(nodeId, tunnelCatalog(true))
+    this.#peer = { ...topology.peers.find(({ id }) => id === peerId)!, alive: true }
+    this.#topology = { ...topology, peers: [this.#peer] }
+    this.#observed = newObservedPeer(this.#peer.tunnel.publicKey)
+    const peers = new Map([[this.#observed.publicKey, this.#observed]])
+    this.hellos = new HelloExchange({
+      main: { peers, hasSession: () => this.hasSameKey && this.#observed.lastHandshake > 0 },
+      finder: FINDER,
+      clock: new ManualClock(),
+      send: (_address, payload) => void this.sent.push(payload),
+      wake: async () => this.pass(),
+    })
+    this.hellos.tick(this.#topology)
+  }
+
+  pass(): void {
+    this.#observed.lastHandshake = this.handshake
+    this.hellos.tick(this.#topology)
+  }
+
+  async receiveFrom(other: End): Promise<void> {
+    for (const payload of other.sent.splice(0)) this.hellos.receive(payload, this.#peer.tunnel.address)
+    await Bun.sleep(0)
+  }
+
+  /** Whether an attach would wait. */
+  get isSettling(): boolean {
+    const { id } = this.#peer
+    const session = { waitedMs: null, isConfirmed: this.hellos.isConfirmed(id), loss: this.hellos.loss(id) }
+    return isSettling({ peer: this.#peer, observed: this.#observed, ...session } as PeerStatus)
+  }
+}
+
+/** The first end has read its new session and asked; the second has read none yet. */
+function newPair(): [End, End] {
+  const first = new End(NODE_1, NODE_2)
+  first.pass()
+  return [first, new End(NODE_2, NODE_1)]
+}
+
+test("a new session counts once the peer has read it, which a hello makes it do at once", async () => {
+  const [first, second] = newPair()
+  expect(first.isSettling).toBe(true)
+  await second.receiveFrom(first)
+  await first.receiveFrom(second)
+  expect([first.isSettling, first.hellos.passesFullSize(NODE_2)]).toEqual([false, true])
+})
+
+test("a peer that has ended the session by a restart does not confirm it, and confirms the next one", async () => {
+  const [first, second] = newPair()
+  second.handshake = 0
+  await second.receiveFrom(first)
+  await first.receiveFrom(second)
+  expect(first.isSettling).toBe(true)
+  second.handshake = 2
+  second.pass()
+  await first.receiveFrom(second)
+  expect(first.isSettling).toBe(false)
+})
+
+test("a node whose key has just changed still answers", async () => {
+  const [first, second] = newPair()
+  second.hasSameKey = false
+  second.pass()
+  await second.receiveFrom(first)
+  await first.receiveFrom(second)
+  expect(first.hellos.passesFullSize(NODE_2)).toBe(true)
+})
