@@ -39,6 +39,11 @@ class End {
     this.hellos.tick(this.#topology)
   }
 
+  peerHasNewDevice(): void {
+    this.#peer.tunnel = { ...this.#peer.tunnel, instance: "new" }
+    this.pass()
+  }
+
   async receiveFrom(other: End): Promise<void> {
     for (const payload of other.sent.splice(0)) this.hellos.receive(payload, this.#peer.tunnel.address)
     await Bun.sleep(0)
@@ -77,6 +82,14 @@ test("a peer that has ended the session by a restart does not confirm it, and co
   second.pass()
   await first.receiveFrom(second)
   expect(first.isSettling).toBe(false)
+})
+
+test("a peer with a new device must confirm again", async () => {
+  const [first, second] = newPair()
+  await second.receiveFrom(first)
+  await first.receiveFrom(second)
+  first.peerHasNewDevice()
+  expect(first.isSettling).toBe(true)
 })
 
 test("a node whose key has just changed still answers", async () => {

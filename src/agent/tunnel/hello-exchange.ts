@@ -37,6 +37,8 @@ interface Series {
 
 interface Exchange {
   mtu: number
+  /** Of the peer's device. A new one has lost the session. */
+  instance: string
   small: Series
   full: Series
   isConfirmed: boolean
@@ -87,7 +89,7 @@ export class HelloExchange {
     for (const peer of topology.peers) {
       if (!peer.active || !peer.alive || !main.hasSession(peer.tunnel.publicKey)) continue
       const known = before.get(peer.id)
-      const series = known?.mtu === peer.mtu ? known : newExchange(peer.mtu)
+      const series = known?.mtu === peer.mtu && known.instance === peer.tunnel.instance ? known : newExchange(peer)
       this.#series.set(peer.id, series)
       this.#ask(peer, series, finder.needsHellos(peer.id))
     }
@@ -138,7 +140,7 @@ export class HelloExchange {
   }
 }
 
-function newExchange(mtu: number): Exchange {
+function newExchange({ mtu, tunnel }: TunnelPeer): Exchange {
   const newSeries = () => ({ sentAt: Number.NEGATIVE_INFINITY, lost: 0 })
-  return { mtu, small: newSeries(), full: newSeries(), isConfirmed: false }
+  return { mtu, instance: tunnel.instance, small: newSeries(), full: newSeries(), isConfirmed: false }
 }
