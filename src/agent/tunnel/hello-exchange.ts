@@ -3,7 +3,7 @@
  * WireGuard replace a session that the peer has lost, and carry what NAT traversal needs.
  *
  * They also confirm a new session. A node that has read no session may create its peer again (`HandshakeTurns`), and so
- * end one that began just after the reading. Therefore it sends no hello, and no answer, until it has read one.
+ * end one that began just after the reading. Therefore it sends no hello, and no answer, until it has read a session.
  */
 import type { Clock } from "../../base/clock.ts"
 import type { Topology, TunnelPeer } from "../../overlay/tunnel/topology.ts"
