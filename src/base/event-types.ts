@@ -32,7 +32,7 @@ export const EVENT_MEANINGS = {
   route_added: "A route was added",
   route_updated: "A route got another router, or another origin",
   route_removed: "A route was removed",
-  nodes_lagging: "Other nodes have not applied a change in time",
+  nodes_lagging: "Other nodes have not applied a change, or confirmed a tunnel, in time",
   workload_started: "A workload of this node was started",
   workload_exited: "The command of a workload of this node exited",
   workload_paused: "A workload of this node was paused",

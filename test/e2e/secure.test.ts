@@ -50,6 +50,7 @@ describeAsRoot("a secure network", () => {
     // A published range must not take the tunnel's packets.
     two.ovl("run -d --network vault --name b --restart always -p 4795-4796:4795-4796/udp")
     expect(pings(two, "b", "a", { mtu: 1390 })).toBe(true)
+    expect(two.ovl("events --type nodes_lagging")).not.toContain("has no tunnel")
     expect(one.network("vault")).toMatchObject({ secure: true, mtu: 1390 })
     background = new PingStream(one, "a", "b")
   })
@@ -350,5 +351,22 @@ describeAsRoot("a secure network", () => {
       () => traces(one) === "" && one.status().node.tunnel === undefined,
       () => traces(one),
     )
+  })
+})
+
+describeAsRoot("a tunnel session that the peer does not confirm", () => {
+  let cluster: TestCluster
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
+  })
+  afterAll(() => cluster.close())
+
+  test("is named in an event of the attach", () => {
+    const [one, two] = cluster.nodes as [TestNode, TestNode]
+    one.machine.run("iptables -I OUTPUT -p udp --dport 4797 -j DROP")
+    one.ovl("network create vault --secure")
+    one.ovl("run -d --network vault --name a")
+    two.ovl("run -d --network vault --name b")
+    expect(two.ovl("events --type nodes_lagging")).toContain("endpoint b has no tunnel yet to n1")
   })
 })

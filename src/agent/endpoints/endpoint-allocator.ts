@@ -23,6 +23,7 @@ import type { AgentContext } from "../components.ts"
 import type { FormerAddress, FormerAddresses } from "../reservations/former-addresses.ts"
 import { reclaim, type ReclaimOptions } from "../reservations/reclaim.ts"
 import type { Reservations } from "../reservations/reservations.ts"
+import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 import { BridgeCapacity } from "./bridge-capacity.ts"
 import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records.ts"
 import { EgressAddresses } from "./egress-addresses.ts"
@@ -43,7 +44,7 @@ export interface EndpointOptions
   /** True if the request comes from a container that has lost this endpoint to a takeover. */
   wasTaken: (spec: EndpointSpec) => boolean
   /** Called before and after endpoints are created on these networks. Left out with a fake kernel. */
-  tunnel?: Record<"prepare" | "awaitHandshakes", (networkIds: readonly string[]) => Promise<void>>
+  tunnel?: Pick<TunnelManager, "prepare" | "awaitHandshakes">
   /** Waits until the paths to the networks' nodes are chosen. */
   settlePaths?: (networkIds: readonly string[]) => Promise<void>
 }
@@ -181,7 +182,8 @@ export class EndpointAllocator {
         this.records.create(wanted, () => this.egress.reportSubnet(reserved)),
       )
       await this.#o.settlePaths?.(networkIds)
-      await tunnel?.awaitHandshakes(networkIds)
+      const unconnected = (await tunnel?.awaitHandshakes(networkIds)) ?? []
+      this.records.reportLagging(records[0]!, unconnected, "has no tunnel yet to")
       return records
     } finally {
       release()

@@ -188,7 +188,7 @@ export class EndpointRecords {
       const { lagging } = await this.#waits.run(`${revision} ${networkIds}`, () =>
         this.#o.cluster.awaitProgrammed({ networkIds, revision, timeoutMs: PROGRAMMED_WAIT_MS }),
       )
-      this.#reportLagging(endpoints[0]!, lagging)
+      this.reportLagging(endpoints[0]!, lagging, "is not programmed yet on")
     } catch (error) {
       this.#o.log.warn("cannot check whether the other nodes have programmed the endpoint", {
         why: asOvlError(error).message,
@@ -214,10 +214,11 @@ export class EndpointRecords {
     this.#o.replica.removeEndpoints(ids)
   }
 
-  #reportLagging({ name: endpoint, tenant }: EndpointRecord, lagging: string[]): void {
+  /** `what` stands between the endpoint and the nodes. */
+  reportLagging({ name: endpoint, tenant }: EndpointRecord, lagging: string[], what: string): void {
     if (lagging.length === 0) return
     const nodes = lagging.join(", ")
-    const message = `endpoint ${endpoint} is not programmed yet on ${nodes}`
+    const message = `endpoint ${endpoint} ${what} ${nodes}`
     this.#o.events.emit("nodes_lagging", message, { endpoint, nodes }, tenantOf({ tenant }))
   }
 

@@ -49,7 +49,7 @@ export class HelloExchange {
   #topology: Topology | null = null
   #byAddress = new Map<string, TunnelPeer>()
   /** By node id, for the peers that are being asked. */
-  #series = new Map<string, Exchange>()
+  #exchanges = new Map<string, Exchange>()
 
   constructor(options: HelloExchangeOptions) {
     this.#o = options
@@ -57,26 +57,26 @@ export class HelloExchange {
 
   /** Which packets to or from the peer are lost. */
   loss(nodeId: string): "all" | "full-size" | null {
-    const series = this.#series.get(nodeId)
-    if (!series) return null
-    if (series.small.lost > HELLOS_LOST_MAX) return "all"
-    return series.full.lost > HELLOS_LOST_MAX ? "full-size" : null
+    const exchange = this.#exchanges.get(nodeId)
+    if (!exchange) return null
+    if (exchange.small.lost > HELLOS_LOST_MAX) return "all"
+    return exchange.full.lost > HELLOS_LOST_MAX ? "full-size" : null
   }
 
   /** Whether the last full-size hello was answered. */
   passesFullSize(nodeId: string): boolean {
-    const full = this.#series.get(nodeId)?.full
+    const full = this.#exchanges.get(nodeId)?.full
     return full !== undefined && full.lost === 0 && Number.isFinite(full.sentAt)
   }
 
   /** Whether the peer has shown that it keeps the session. */
   isConfirmed(nodeId: string): boolean {
-    return this.#series.get(nodeId)?.isConfirmed ?? false
+    return this.#exchanges.get(nodeId)?.isConfirmed ?? false
   }
 
   /** True if a hello was repeated, so that the next tick should come soon. */
   get isRetrying(): boolean {
-    return this.#series.values().some(({ small, full }) => small.lost > 1 || full.lost > 1)
+    return this.#exchanges.values().some(({ small, full }) => small.lost > 1 || full.lost > 1)
   }
 
   tick(topology: Topology): void {
@@ -84,14 +84,14 @@ export class HelloExchange {
     if (topology !== this.#topology)
       this.#byAddress = new Map(topology.peers.map((peer) => [peer.tunnel.address, peer]))
     this.#topology = topology
-    const before = this.#series
-    this.#series = new Map()
+    const before = this.#exchanges
+    this.#exchanges = new Map()
     for (const peer of topology.peers) {
       if (!peer.active || !peer.alive || !main.hasSession(peer.tunnel.publicKey)) continue
       const known = before.get(peer.id)
-      const series = known?.mtu === peer.mtu && known.instance === peer.tunnel.instance ? known : newExchange(peer)
-      this.#series.set(peer.id, series)
-      this.#ask(peer, series, finder.needsHellos(peer.id))
+      const exchange = known?.mtu === peer.mtu && known.instance === peer.tunnel.instance ? known : newExchange(peer)
+      this.#exchanges.set(peer.id, exchange)
+      this.#ask(peer, exchange, finder.needsHellos(peer.id))
     }
   }
 
@@ -115,7 +115,7 @@ export class HelloExchange {
     const hello = peer && decodeHello(bytes)
     if (!peer || !hello) return
     this.#o.finder.takeHello(peer.id, hello, bytes.length)
-    const exchange = this.#series.get(peer.id)
+    const exchange = this.#exchanges.get(peer.id)
     if (exchange) exchange.isConfirmed = true
     if (hello.kind === "ask") void this.#answer(peer, hello.full, bytes.length)
     else if (exchange) exchange[hello.full ? "full" : "small"].lost = 0

@@ -36,10 +36,15 @@ export function pathOf({ peer, observed, waitedMs, loss }: PeerStatus): TunnelPa
   return rankOf({ endpoint: observed.endpoint ?? "" }) === RANK.direct ? "direct" : "relay"
 }
 
+export function isConnected(status: PeerStatus): boolean {
+  const path = pathOf(status)
+  return (path === "direct" || path === "relay") && status.isConfirmed
+}
+
 /** Whether a packet that is sent now may be lost, and a later one will probably arrive. */
 export function isSettling(status: PeerStatus): boolean {
   const path = pathOf(status)
-  return status.peer.alive && path !== "idle" && path !== "down" && (path === "connecting" || !status.isConfirmed)
+  return status.peer.alive && path !== "idle" && path !== "down" && !isConnected(status)
 }
 
 /** The server at which the peer's endpoint is: a relay, or the server's end of a TLS link. */

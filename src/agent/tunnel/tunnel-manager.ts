@@ -11,7 +11,7 @@ import type { ChangeBatch } from "../../model/catalog.ts"
 import type { Problem } from "../../model/node.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
-import { clusterUsesTunnel, isNeverPlain, prefersTunnel } from "../../model/paths.ts"
+import { clusterUsesTunnel, isNeverPlain, isTunnelled, prefersTunnel } from "../../model/paths.ts"
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { type Topology, topologyOf } from "../../overlay/tunnel/topology.ts"
 import type { AgentContext } from "../components.ts"
@@ -21,6 +21,7 @@ import { hasMark, type Identity, setMark } from "../host/identity.ts"
 import type { StateFiles } from "../host/state-file.ts"
 import { type AskDaemons, Outages } from "./outages.ts"
 import {
+  isConnected,
   isSettling,
   pathOf,
   type PeerStatus,
@@ -162,13 +163,34 @@ export class TunnelManager {
     })
   }
 
-  /** Waits a limited time for confirmed sessions with the networks' nodes, so that the first packet arrives. Never rejects. */
-  async awaitHandshakes(networkIds: readonly string[]): Promise<void> {
-    if (this.#topology === null) return
+  /**
+   * Waits a limited time for confirmed sessions with the networks' nodes, so that the first packet arrives.
+   * Resolves to the names of the live nodes that need one and have none. Never rejects.
+   */
+  async awaitHandshakes(networkIds: readonly string[]): Promise<string[]> {
+    if (this.#topology === null) return []
     const nodes = new Set(networkIds.flatMap((id) => [...this.#o.catalog.nodesOf(id)]))
     const isConnecting = () =>
       this.#applied !== this.#topology || this.#statuses().some((each) => nodes.has(each.peer.id) && isSettling(each))
     await this.#runUntil(() => this.#failure !== null || !isConnecting(), HANDSHAKE_WAIT_MS)
+    return this.#unconnectedNodes(networkIds, nodes)
+  }
+
+  /** A node that has joined a network during the wait is not `awaited`: its own attach waits for the session. */
+  #unconnectedNodes(networkIds: readonly string[], awaited: ReadonlySet<string>): string[] {
+    const { catalog } = this.#o
+    const self = this.#topology?.self
+    if (!self) return []
+    const connected = new Set(this.#statuses().flatMap((each) => (isConnected(each) ? each.peer.id : [])))
+    const names = new Set<string>()
+    for (const network of networkIds.flatMap((id) => catalog.networks.get(id) ?? [])) {
+      for (const id of catalog.nodesOf(network.id)) {
+        const node = catalog.nodes.get(id)
+        if (!node || id === self.id || !awaited.has(id) || connected.has(id)) continue
+        if (catalog.alive.has(id) && isTunnelled(catalog, network, self, node)) names.add(node.name)
+      }
+    }
+    return [...names].sort()
   }
 
   async #runUntil(holds: () => boolean, timeoutMs: number): Promise<void> {
