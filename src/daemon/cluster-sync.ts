@@ -2,7 +2,7 @@
 import type { Component } from "../agent/components.ts"
 import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
 import type { LocalNode } from "../agent/node-api.ts"
-import { type Clock, Timer, waitAtMost } from "../base/clock.ts"
+import { type Clock, sleep, Timer, waitAtMost } from "../base/clock.ts"
 import { asOvlError, messageOf, type OvlError } from "../base/errors.ts"
 import { Job } from "../base/job.ts"
 import type { Log } from "../base/log.ts"
@@ -16,6 +16,11 @@ export const NODE_HEARTBEAT_MS = 3_000
 const FIRST_SYNC_WAIT_MS = 3_000
 /** Further time for the cluster to refuse a copied machine before the daemon reports that it is ready. */
 const COPY_CHECK_MS = 1_500
+/** Longest time that the workloads of a server wait for its store to catch up. */
+const CATCH_UP_MAX_MS = 30_000
+const CATCH_UP_RETRY_MS = 250
+/** They do not wait for a leader that has been silent for this long. */
+const LEADER_SILENCE_MS = 3_000
 
 export interface ClusterSyncOptions {
   agent: Agent
@@ -29,17 +34,21 @@ export interface ClusterSyncOptions {
 
 export function clusterSync(options: ClusterSyncOptions): Component {
   const { announcement, stop, log } = options
+  const closing = new AbortController()
   let stopHeartbeats = () => {}
   return {
     async start() {
-      await Promise.race([firstSync(options), announcement.refused])
+      await Promise.race([firstSync(options, closing.signal), announcement.refused])
       stopHeartbeats = startHeartbeats(options)
       announcement.refused.catch((error: OvlError) => {
         log.error("another machine runs as this node", { why: error.message, hint: error.hint })
         stop(error.exitStatus)
       })
     },
-    close: () => stopHeartbeats(),
+    close() {
+      closing.abort()
+      stopHeartbeats()
+    },
   }
 }
 
@@ -47,22 +56,26 @@ export function clusterSync(options: ClusterSyncOptions): Component {
  * Starts following the catalog and withdraws local endpoints that have vanished. Resolves after FIRST_SYNC_WAIT_MS at the
  * latest: a client without a reachable server starts with its data plane as it is, and synchronises later.
  */
-async function firstSync({ agent, node, facts, announcement, log }: ClusterSyncOptions): Promise<void> {
+async function firstSync(options: ClusterSyncOptions, closing: AbortSignal): Promise<void> {
+  const { agent, node, facts, announcement, log } = options
   // Ended workloads and vanished namespaces are handled even if no server can be reached.
   const resumed = agent.restore() ? resume(agent) : null
   agent.replica.start()
   const sync = agent.synced.then(async () => {
     // A server that starts before the others has no leader yet. Heartbeats and reports are repeated; its workloads are
     // restored anyway.
-    await announcement
+    const isCurrent = await announcement
       .heartbeat(node.cluster)
       .then(() => facts.report())
-      // The workloads start next, and the store of a server that was away is still behind.
       .then(() => resumed === null && node.catchUp())
       .catch((error) => log.warn("cannot announce this node yet, will retry", { why: messageOf(error) }))
     if (resumed) await resumed.then(() => withdrawVanished(agent))
-    else await resume(agent)
-    await agent.endpoints.renumberEgress()
+    else if (isCurrent) await resume(agent)
+    else {
+      const release = agent.workloads.lifecycle.holdRestores("the server's store is catching up")
+      await Promise.all([awaitStore(options, closing).finally(release), resume(agent)])
+    }
+    if (!closing.aborted) await agent.endpoints.renumberEgress()
   })
   const logged = sync.catch((error) =>
     log.error("first synchronisation with the cluster failed", { why: messageOf(error) }),
@@ -70,6 +83,16 @@ async function firstSync({ agent, node, facts, announcement, log }: ClusterSyncO
   await waitAtMost(systemClock, FIRST_SYNC_WAIT_MS, logged)
   // The cluster may take longer to find out whether this machine is a copy of the node.
   await waitAtMost(systemClock, COPY_CHECK_MS, announcement.settled())
+}
+
+/** The store of a server that was away is behind, and may name networks that are gone. Waits while a leader sends to it. */
+async function awaitStore({ node, log }: ClusterSyncOptions, closing: AbortSignal): Promise<void> {
+  const end = systemClock.monotonic() + CATCH_UP_MAX_MS
+  const hearsLeader = () => (node.server?.status().lastContactMs ?? Number.POSITIVE_INFINITY) < LEADER_SILENCE_MS
+  while (!closing.aborted && hearsLeader() && !(await node.catchUp())) {
+    if (systemClock.monotonic() > end) return log.warn("starting the workloads although the store is still behind")
+    await sleep(systemClock, CATCH_UP_RETRY_MS)
+  }
 }
 
 /**

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join, resolve } from "node:path"
 import type { WorkloadView } from "../../src/model/workload.ts"
-import type { TestCluster, TestNode } from "../support/cluster.ts"
+import { switchPortOf, type TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { allVote, dumpsEqual, http, leaderOf, Load, raftOf, startServers } from "../support/servers.ts"
 import { until } from "../support/wait.ts"
@@ -46,21 +46,33 @@ describeAsRoot("a rolling restart of three servers", () => {
 
   test("a server that is behind starts no workload on a network that was removed meanwhile", async () => {
     const [away, stays] = servers as [TestNode, TestNode]
-    const workload = () => away.json<WorkloadView[]>("ps")[0]
+    const workload = (name = "web") => away.json<WorkloadView[]>("ps --all").find((each) => each.name === name)
     away.ovl("network create red")
     away.ovl("run -d --network red --name web --restart always -- sleep 1000")
+    away.ovl("network create blue")
+    for (const name of ["kept", "stopped"])
+      away.ovl(`run -d --network blue --name ${name} --restart always -- sleep 1000`)
     away.ovl("down")
     await leaderOf(servers.slice(1))
-    for (let n = 0; n < 20; n++) expect(await http(stays, "PUT", "/v1/kv/large", "x".repeat(500_000))).toBe("true")
+    for (let n = 0; n < 15; n++) expect(await http(stays, "PUT", "/v1/kv/large", "x".repeat(500_000))).toBe("true")
     stays.ovl("network rm --force red")
+    // The 7.5 MB then take 15 s, longer than any single call may take.
+    const port = switchPortOf(away.address)
+    cluster.underlay.run(`tc qdisc add dev ${port} root tbf rate 4mbit burst 32k latency 50ms`)
     await away.resume()
+    await until(() => Boolean(workload()?.reason ?? workload()?.pid), "web waits or runs")
+    expect(workload()).toMatchObject({ restarting: true, reason: "the server's store is catching up" })
+    away.ovl("stop stopped")
+    cluster.underlay.run(`tc qdisc del dev ${port} root`)
     await allVote(servers)
     await until(
       () => workload()?.reason === "network red: not found",
       () => `web waits for red: ${JSON.stringify(workload())}`,
     )
     expect(workload()).toMatchObject({ restarting: true })
-    away.ovl("rm --force web")
+    await until(() => workload("kept")?.pid != null, "kept runs")
+    expect([workload("kept")!.reason, workload("stopped")!.status]).toEqual([null, "exited"])
+    away.ovl("rm --force web kept stopped")
     stays.ovl("kv del large")
   })
 

@@ -143,7 +143,7 @@ export class TestNode {
   }
 }
 
-const switchPortOf = (address: string) => `p${address.split(".")[3]}`
+export const switchPortOf = (address: string) => `p${address.split(".")[3]}`
 
 export interface ClusterOptions {
   /** Names of the nodes; the first is the server. */

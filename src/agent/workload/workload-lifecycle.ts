@@ -83,6 +83,7 @@ export class WorkloadLifecycle {
   readonly #cancels = new Set<() => void>()
   /** For each workload that waits for its next restore, the function that begins it at once. */
   readonly #waiting = new WeakMap<WorkloadRecord, () => void>()
+  #holdReason: string | null = null
   /** Workloads that have got their endpoints and are not ending. */
   readonly #up = new WeakSet<WorkloadRecord>()
   readonly #processes: CommandProcesses
@@ -348,6 +349,14 @@ export class WorkloadLifecycle {
     for (const record of this.#records.values()) mark(record, () => saveRecord(runDir, record))
   }
 
+  /** Until the returned function is called, workloads that come back wait with this reason. */
+  holdRestores(reason: string): () => void {
+    this.#holdReason = reason
+    return () => {
+      this.#holdReason = null
+    }
+  }
+
   /** Ends the pause of a workload that could not be restored. */
   restoreNow(record: WorkloadRecord): void {
     this.#waiting.get(record)?.()
@@ -459,6 +468,10 @@ export class WorkloadLifecycle {
   async #restore(record: WorkloadRecord, retryMs: number): Promise<void> {
     const { log } = this.#options
     if (!this.#isWanted(record)) return
+    if (this.#holdReason !== null) {
+      record.reason = this.#holdReason
+      return this.#restoreLater(record, RESTORE_RETRY_MIN_MS)
+    }
     try {
       const attempt = this.#bringUp(record, "restore")
       this.#restoring.set(
