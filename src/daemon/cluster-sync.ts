@@ -73,7 +73,8 @@ async function firstSync(options: ClusterSyncOptions, closing: AbortSignal): Pro
     else if (isCurrent) await resume(agent)
     else {
       const release = agent.workloads.lifecycle.holdRestores("the server's store is catching up")
-      await Promise.all([awaitStore(options, closing).finally(release), resume(agent)])
+      const waited = awaitStore(options, closing).finally(() => closing.aborted || release())
+      await Promise.all([waited, resume(agent)])
     }
     if (!closing.aborted) await agent.endpoints.renumberEgress()
   })
