@@ -136,9 +136,34 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     expect([tables(), reaches(OUTSIDE)]).toEqual([OWN, false])
     const { level, hint } = finding("iptables")!
     expect(level).toBe("warning")
-    machine.sh(`iptables -N OVL-USER; iptables -A OVL-USER -d ${OUTSIDE} -j DROP; ${hint.split("then: ")[1]}`)
+    machine.run("iptables -N OVL-USER")
+    // The daemon compares its rules while the new chain is empty.
+    const { repairs } = node.status().kernel
+    machine.run("nft flush chain ip ovl-filter OVL-INPUT")
+    await until(() => node.status().kernel.repairs > repairs, "the flush is repaired")
+    machine.run(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
+    machine.sh(hint.split("then: ")[1]!)
     await changesOver(SHARED, false)
     expect(reaches(OUTSIDE)).toBe(false)
+  })
+
+  test("an empty OVL-USER that the administrator has made stays until `down`", async () => {
+    machine.run("iptables -N OVL-USER")
+    await node.serve()
+    expect(machine.run("iptables -S")).toContain("-N OVL-USER")
+    node.ovl("down")
+    expect(machine.run("iptables -S")).not.toContain("OVL-")
+  })
+
+  test("a native table that only the administrator's rules have kept goes after them", async () => {
+    removeIptables(machine)
+    await serve()
+    machine.run(`nft add rule ip ovl-filter OVL-USER ip daddr ${OUTSIDE} drop`)
+    node.ovl("down --all")
+    restoreIptables(machine)
+    machine.run("nft flush chain ip ovl-filter OVL-USER")
+    await serve()
+    expect(tables()).toBe(SHARED)
   })
 
   const apart = () => node.status().problems.find(({ code }) => code === "firewall_backend_mismatch")

@@ -44,7 +44,7 @@ export const legacyPlace: RulesPlace = {
       // Deletes the first rule with this text. Among identical rules it does not matter which.
       ...jumps.map(({ chain, id }) => `-D ${chain} ${id}`),
       // All chains are emptied before one is deleted, since they refer to each other.
-      ...chains.map((chain) => `-F ${chain}`),
+      ...chains.filter((chain) => chain !== USER_CHAIN).map((chain) => `-F ${chain}`),
       ...chains.map((chain) => `-X ${chain}`),
     ]
     if (lines.length > 0) yield* restoreLegacyRules(family, [`*${table}`, ...lines, "COMMIT", ""].join("\n"))

@@ -17,6 +17,7 @@ import {
   compareTable,
   emptyTable,
   type FamilyChange,
+  hasUnusedUserChain,
   hookPlace,
   type InstalledJump,
   type InstalledTable,
@@ -118,7 +119,10 @@ export class HostRules {
     const removed = new Set<string>()
     for (const family of FAMILIES) {
       this.requireLegacyProgram(family)
-      for (const place of PLACES) if (yield* removeAll(place, family)) removed.add(removalLine(place, family))
+      for (const place of PLACES) {
+        const hadRules = yield* removeAll(place, family)
+        if ((yield* removeUnusedUserChain(place, family)) || hadRules) removed.add(removalLine(place, family))
+      }
     }
     this.forget()
     return [...removed]
@@ -233,7 +237,8 @@ export class HostRules {
     for (const place of PLACES.filter((each) => each !== backend.place)) {
       const installed = yield* place.read(family)
       const filter = installed.get("filter")
-      if (surplusOf(installed, family).length > 0) former.push(place)
+      const isOwnLeftover = place === ownTables && filter !== undefined && hasUnusedUserChain(filter)
+      if (isOwnLeftover || surplusOf(installed, family).length > 0) former.push(place)
       if (isHeldBack && filter?.dropsForwarded) apart.push(heldBack(family))
       // Beside native rules of the administrator, these are the copies for the change.
       if (!isHeldBack && filter?.chains.get(USER_CHAIN)?.length) apart.push(leftBehind(family, place, backend.place))
@@ -245,6 +250,7 @@ export class HostRules {
 
   private *leave(place: RulesPlace, family: Family): Steps<void> {
     yield* removeAll(place, family)
+    if (place === ownTables) yield* removeUnusedUserChain(place, family)
     if (place === sharedTables) this.deleteCreated([family])
     if (place === legacyPlace)
       this.saved.update((state) => {
@@ -378,4 +384,12 @@ function* removeAll(place: RulesPlace, family: Family): Steps<boolean> {
   for (const { table, surplusJumps, surplusChains } of surplus)
     yield* place.remove(family, table, surplusJumps, surplusChains)
   return surplus.length > 0
+}
+
+/** Returns false if there was none. */
+function* removeUnusedUserChain(place: RulesPlace, family: Family): Steps<boolean> {
+  const filter = (yield* place.read(family)).get("filter")
+  if (!filter || !hasUnusedUserChain(filter)) return false
+  yield* place.remove(family, "filter", [], [USER_CHAIN])
+  return true
 }

@@ -68,11 +68,15 @@ export function compareTable(
   return { chains, hooks, createUserChain, surplusJumps, surplusChains, differences }
 }
 
-/** The administrator's chain is only removed when ovl has no other rules, and if it is empty and nothing refers to it. */
-function isSurplus(chain: string, wanted: WantedTable, { chains, jumps }: InstalledTable): boolean {
+/** The administrator's chain goes only with ovl's last ones. Where it is alone, the administrator may be about to fill it. */
+function isSurplus(chain: string, wanted: WantedTable, installed: InstalledTable): boolean {
   if (chain !== USER_CHAIN) return !wanted.chains.has(chain)
-  const isUsed = wanted.userChain || wanted.chains.size > 0 || jumps.some(({ target }) => target === USER_CHAIN)
-  return !isUsed && chains.get(chain)!.length === 0
+  return !wanted.userChain && wanted.chains.size === 0 && installed.chains.size > 1 && hasUnusedUserChain(installed)
+}
+
+/** It is empty, and no chain but ovl's refers to it. */
+export function hasUnusedUserChain({ chains, jumps }: InstalledTable): boolean {
+  return chains.get(USER_CHAIN)?.length === 0 && !jumps.some(({ target }) => target === USER_CHAIN)
 }
 
 export function isJumpOf({ chain, target }: InstalledJump, hook: Hook): boolean {
@@ -166,7 +170,7 @@ export interface RulesPlace {
   name: string
   /** The tables that exist. */
   read(family: Family): Steps<InstalledTables>
-  /** Deletes jumps, then chains with their rules. */
+  /** Deletes jumps, then chains with their rules. Never a rule that the administrator has added to OVL-USER meanwhile. */
   remove(family: Family, table: TableName, jumps: readonly InstalledJump[], chains: readonly string[]): Steps<void>
 }
 

@@ -57,7 +57,9 @@ export function nftPlace(prefix: string): RulesPlace {
     remove: (family, role, jumps, chains) =>
       atOnce(() => {
         const table = prefix + role
-        commit(family, removals(table, jumps, chains))
+        const own = chains.filter((chain) => chain !== USER_CHAIN)
+        commit(family, removals(table, jumps, own))
+        if (chains.includes(USER_CHAIN)) deleteUnusedChain(family, table, USER_CHAIN)
         if (chains.includes(GUARD_CHAIN)) deleteUnused(family, () => deletionOfSet(table, BRIDGES_SET))
         const left = prefix === "" ? undefined : read(family).get(role)
         if (left?.chains.size === 0 && !left.hasOthers) commit(family, [deletionOfTable(table)])

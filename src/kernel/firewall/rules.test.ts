@@ -115,10 +115,11 @@ describe("iptables rules", () => {
     ])
   })
 
-  test("OVL-USER is kept while it has rules", () => {
+  test("OVL-USER is kept while it has rules, or is the only chain", () => {
     const filter = (rule: string) => `*filter\n:INPUT ACCEPT [0:0]\n:OVL-USER - [0:0]\n${rule}COMMIT\n`
-    expect(change(NOTHING, filter("-A OVL-USER -j ACCEPT\n"))).toEqual([])
-    expect(change(NOTHING, filter(""))).toEqual(["-X OVL-USER"])
+    expect(change(NOTHING, filter(":OVL-INPUT - [0:0]\n-A OVL-USER -j ACCEPT\n"))).toEqual(["-X OVL-INPUT"])
+    expect(change(NOTHING, filter(":OVL-INPUT - [0:0]\n"))).toEqual(["-X OVL-USER", "-X OVL-INPUT"])
+    expect(change(NOTHING, filter(""))).toEqual([])
     expect(change(STATE, filter("-A OVL-USER -j ACCEPT\n"))).not.toContain(":OVL-USER - [0:0]")
   })
 
