@@ -2,8 +2,8 @@
 import { takeTurn } from "../../../linux/slices.ts"
 
 const CACHE_MAX_BYTES = 33_554_432
-/** Counted for each answer, or empty ones would accumulate. */
-const ANSWER_OVERHEAD_BYTES = 512
+/** Counted for each answer, or empty ones would accumulate. Its Blob alone takes about 1,300 bytes. */
+const ANSWER_OVERHEAD_BYTES = 2_048
 
 export interface Answer {
   index: number
