@@ -73,7 +73,10 @@ async function firstSync(options: ClusterSyncOptions, closing: AbortSignal): Pro
     else if (isCurrent) await resume(agent)
     else {
       const release = agent.workloads.lifecycle.holdRestores("the server's store is catching up")
-      const waited = awaitStore(options, closing).finally(() => closing.aborted || release())
+      const waited = awaitStore(options, closing).finally(() => {
+        // A daemon that stops while its store is behind must not start the workloads on its way out.
+        if (!closing.aborted) release()
+      })
       await Promise.all([waited, resume(agent)])
     }
     if (!closing.aborted) await agent.endpoints.renumberEgress()
