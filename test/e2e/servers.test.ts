@@ -116,7 +116,12 @@ describeAsRoot("three servers", () => {
     await leaderOf(rest)
     client.ovl(["kv", "put", "after", "the leader died"])
     load.setPace("trickle")
-    const { term } = raftOf(rest[0]!)
+    const { term, leader: successor } = raftOf(rest[0]!)
+    for (const { daemon } of rest)
+      await until(
+        () => daemon!.stderr.includes(`leader found leader=${successor} term=${term}`),
+        () => `the log names the new leader: ${daemon!.stderr}`,
+      )
     const lost = () => rest[0]!.status().problems.find(({ code }) => code === "voter_lost")
     await until(
       () => lost() !== undefined,
