@@ -16,6 +16,19 @@ udp.bind(("", 4797))
 print("bound")
 signal.pause()`
 
+/** Sends one jumbo packet as soon as its interface takes it. If the tunnel refuses it, the kernel remembers that. */
+const SEND_FIRST_JUMBO = `import socket, time
+IP_MTU_DISCOVER, IP_PMTUDISC_DO = 10, 2
+udp = socket.socket(type=socket.SOCK_DGRAM)
+udp.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_DO)
+print("trying")
+while True:
+    try:
+        udp.sendto(bytes(8862), ("10.65.10.3", 9))
+        break
+    except OSError:
+        time.sleep(0.0005)`
+
 describeAsRoot("a secure network", () => {
   let cluster: TestCluster
   let tap: UnderlayTap
@@ -300,8 +313,15 @@ describeAsRoot("a secure network", () => {
     expect(await carriesTcp(one, "a", two, "b")).toBe(true)
     const { checks } = JSON.parse(one.try("doctor --json").stdout) as DoctorView
     expect(checks.find(({ detail }) => detail.includes("in the tunnel to node n2"))?.level).toBe("warning")
+    const inA = ["nsenter", `--net=${one.endpoint("a").netns}`]
+    const eager = one.machine.start([...inA, "python3", "-uSc", SEND_FIRST_JUMBO])
+    await eager.waitForOutput("trying")
     cluster.underlay.sh("ip link set p51 mtu 9000; ip link set p52 mtu 9000")
-    await until(() => pings(one, "a", "b", { mtu: 8890, waitSeconds: 0.2 }), "jumbo frames pass", 60_000)
+    await until(
+      () => !eager.running && pings(one, "a", "b", { mtu: 8890, waitSeconds: 0.2 }),
+      () => `jumbo frames pass: ${one.machine.run([...inA, "ip", "route", "get", "10.65.10.3"])}`,
+      60_000,
+    )
     await until(() => !problemOf(one, "tunnel_mtu"), "the problem is gone")
   })
 

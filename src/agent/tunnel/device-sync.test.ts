@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { WireguardDevice } from "../../kernel/kernel.ts"
-import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
+import { type LinkSettings, newObservedPeer } from "../../model/tunnel/wireguard.ts"
 import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
 import { DeviceSync, type DeviceSyncOptions } from "./device-sync.ts"
 import { HOLDS_MAX } from "./endpoint-hold.ts"
@@ -61,4 +61,27 @@ test("a peer that keeps to another path costs one write in a pass in the end", a
   const passes = busyDevice(() => RELAYED)
   await passes(HOLDS_MAX + 1)
   expect((await passes(3)).writes).toBe(3)
+})
+
+test("new MTUs reach the device and its routes at once, and are no repair", async () => {
+  const written: LinkSettings[] = []
+  const repairs: string[] = []
+  const ensureSettings = (settings: LinkSettings) => {
+    if (Bun.deepEquals(settings, written.at(-1))) return []
+    written.push(settings)
+    return ["route"]
+  }
+  const kernel = { tunnel: { ensureDevice: async () => ({ index: 1, ensureSettings }) } }
+  const onRepair = (objects: string[]) => repairs.push(...objects)
+  const sync = new DeviceSync({ kernel, onRepair } as unknown as DeviceSyncOptions)
+  const route = { dst: "247.110.0.2/32", source: "247.110.0.1", metric: 20 }
+  const narrow = { mtu: 1440, forwarding: false, addresses: [], routes: [{ ...route, mtu: 1300 }] }
+  const wide = { mtu: 8940, limits: new Map() }
+  sync.applyMtus(wide)
+  await sync.syncLink(narrow, false)
+  const recheck = sync.syncLink(narrow, true)
+  sync.applyMtus(wide)
+  expect(written).toEqual([narrow, { ...narrow, mtu: 8940, routes: [route] }])
+  await recheck
+  expect(repairs).toEqual([])
 })

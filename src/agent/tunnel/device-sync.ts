@@ -3,7 +3,7 @@ import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Kernel, WireguardDevice } from "../../kernel/kernel.ts"
 import type { DeviceChange, LinkSettings, ObservedDevice, ObservedPeer } from "../../model/tunnel/wireguard.ts"
-import { type DesiredPeer, planPeers } from "../../overlay/tunnel/desired.ts"
+import { type DesiredPeer, planPeers, type TunnelMtus } from "../../overlay/tunnel/desired.ts"
 import { EndpointHold } from "./endpoint-hold.ts"
 import { HandshakeTurns } from "./handshake-turns.ts"
 import { explainPortInUse } from "./sockets.ts"
@@ -55,15 +55,29 @@ export class DeviceSync {
   /** Creates the device if it is missing. Reads the kernel only if the settings are new, or with `recheck`. */
   async syncLink(settings: LinkSettings, recheck: boolean): Promise<WireguardDevice> {
     const { kernel, name, onRepair } = this.#o
-    const isSame = Bun.deepEquals(settings, this.#settings)
-    if (this.device && isSame && !recheck) return this.device
+    const isSame = () => Bun.deepEquals(settings, this.#settings)
+    if (this.device && !recheck && isSame()) return this.device
     const device = await kernel.tunnel.ensureDevice(name)
     if (device.index !== this.device?.index) this.peers = new Map()
     this.device = device
-    const changed = await explainPortInUse(this.#o, () => device.ensureSettings(settings))
-    this.#settings = settings
-    if (isSame && changed.length > 0) onRepair(changed)
+    await explainPortInUse(this.#o, () => {
+      // Compared here, because `applyMtus` may have run since the call.
+      const wasApplied = isSame()
+      const changed = device.ensureSettings(settings)
+      this.#settings = settings
+      if (wasApplied && changed.length > 0) onRepair(changed)
+    })
     return device
+  }
+
+  /** Changes only a device that `syncLink` has set up. */
+  applyMtus({ mtu, limits }: TunnelMtus): void {
+    if (this.device === null || this.#settings === null) return
+    const routes = this.#settings.routes.map(({ mtu: _, ...route }) => ({ ...route, ...limits.get(route.dst) }))
+    const settings = { ...this.#settings, mtu, routes }
+    if (Bun.deepEquals(settings, this.#settings)) return
+    this.device.ensureSettings(settings)
+    this.#settings = settings
   }
 
   /** Call after `syncLink`. */

@@ -96,7 +96,8 @@ export class TunnelManager {
 
   /**
    * Call before the data plane applies the batch: containment must exist before the first secure VXLAN device.
-   * A node that the batch has narrowed is filtered when this returns.
+   * A node that the batch has narrowed is filtered when this returns, and a running tunnel has its new MTUs: a workload
+   * whose interface grew first would be refused a large packet, and its kernel would keep the smaller size for ten minutes.
    */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { catalog, identity } = this.#o
@@ -114,6 +115,7 @@ export class TunnelManager {
     try {
       if (topology && !this.#isContained) this.#contain()
       this.#filterSenders(false)
+      if (topology) this.#tunnel?.applyMtus(topology)
     } catch (error) {
       this.#failed(error)
     }

@@ -4,7 +4,7 @@ import { bootId } from "../../linux/process.ts"
 import { STANDBY_DEVICE, STANDBY_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
 import { newObservedPeer, type ObservedPeer } from "../../model/tunnel/wireguard.ts"
-import { mainPeer, mainSettings } from "../../overlay/tunnel/desired.ts"
+import { mainPeer, mainSettings, tunnelMtus } from "../../overlay/tunnel/desired.ts"
 import { standbyPeers, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
 import type { AgentContext } from "../components.ts"
 import type { Identity } from "../host/identity.ts"
@@ -121,6 +121,12 @@ export class Tunnel {
     this.#hellos.tick(topology)
     const probeKey = topology.findsPaths && { probeKey: this.#probeKey.publicKey }
     return { publicKey, nextKey, instance: `${this.#bootId}/${index}`, ...probeKey }
+  }
+
+  /** Changes the MTUs of the devices and of their present routes at once, ahead of the next pass. */
+  applyMtus(topology: Topology): void {
+    const mtus = tunnelMtus(topology)
+    for (const device of [this.#main, this.#standby]) device.applyMtus(mtus)
   }
 
   /** Call before a pass with limited nodes, which then creates the devices again. Errors: tunnel_failed. */

@@ -135,18 +135,12 @@ export function standbySettings(topology: Topology, routed: readonly DesiredPeer
 
 function settings(topology: Topology, prefixes: readonly string[], metric: number): LinkSettings {
   const { self, peers } = topology
-  const mtu = self.underlayMtu - WIREGUARD_OVERHEAD_BYTES[familyOf(self.address)]
+  const { mtu, limits } = tunnelMtus(topology)
   const forwarding = ownSlot(topology) !== null
   if (!self.tunnel) return { mtu, forwarding, addresses: [], routes: [] }
   const own = self.tunnel.address
   const relayed = new Map(usedRelays(topology).map(({ id, slot }) => [id, relayedAddress(own, slot)]))
   const sourceOf = (dst: string) => (isRelayed(dst) && relayed.get(relayOf(topology, dst)?.id ?? "")) || own
-  // The kernel tells a workload that sends larger packets, or fragments them (skb_tunnel_check_pmtu).
-  const limits = new Map(
-    peers.flatMap(({ tunnel, narrowMtu }) =>
-      narrowMtu === null ? [] : [[`${tunnel.address}/32`, { mtu: narrowMtu + VXLAN_OVERHEAD_V4_BYTES }]],
-    ),
-  )
   return {
     mtu,
     forwarding,
@@ -154,6 +148,22 @@ function settings(topology: Topology, prefixes: readonly string[], metric: numbe
     addresses: [own, ...relayed.values()].map((address) => `${address}/32`),
     routes: prefixes.map((dst) => ({ dst, source: sourceOf(dst), metric, ...limits.get(dst) })),
   }
+}
+
+/** The MTU of the tunnel's devices, and by prefix that of the routes to narrow peers. */
+export interface TunnelMtus {
+  mtu: number
+  limits: ReadonlyMap<string, { mtu: number }>
+}
+
+export function tunnelMtus({ self, peers }: Topology): TunnelMtus {
+  // The kernel tells a workload that sends larger packets, or fragments them (skb_tunnel_check_pmtu).
+  const limits = new Map(
+    peers.flatMap(({ tunnel, narrowMtu }) =>
+      narrowMtu === null ? [] : [[`${tunnel.address}/32`, { mtu: narrowMtu + VXLAN_OVERHEAD_V4_BYTES }]],
+    ),
+  )
+  return { mtu: self.underlayMtu - WIREGUARD_OVERHEAD_BYTES[familyOf(self.address)], limits }
 }
 
 // The changes that turn a device's peers into the desired ones. Unchanged peers keep their sessions.
