@@ -17,7 +17,7 @@ import {
   SOL_SOCKET,
 } from "./sockets.ts"
 import type { NamespaceRef } from "./namespaces.ts"
-import { type DatagramReader, readDatagrams, whenReadable } from "./readable.ts"
+import { type DatagramReader, readDatagrams, TURN_MAX_DATAGRAMS, whenReadable } from "./readable.ts"
 
 const IPPROTO_IP = 0
 const IPPROTO_UDP = 17
@@ -169,9 +169,6 @@ export function openUdpCapture(options: UdpCaptureOptions): DatagramReader {
     return readDatagrams(fd, { onDatagram, onFailed: options.onFailed })
   })
 }
-
-/** Datagrams of one socket before the event loop has its turn. */
-const TURN_MAX_DATAGRAMS = 64
 
 /** Bun's reader does not tell the sender. `onDatagram` gets it as a `struct sockaddr_in6`. Takes over `fd`. */
 function readWithSenders(fd: number, onDatagram: (bytes: Uint8Array, sender: Uint8Array) => void): DatagramReader {

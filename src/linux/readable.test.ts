@@ -1,8 +1,22 @@
 import { expect, test } from "bun:test"
-import { readdirSync } from "node:fs"
+import { existsSync, readdirSync } from "node:fs"
+import { isErrno } from "./errno.ts"
 import { close } from "./libc.ts"
-import { AF_UNIX, bind, MSG_DONTWAIT, recv, SOCK_DGRAM, sendto, socket } from "./sockets.ts"
-import { whenReadable } from "./readable.ts"
+import { AF_INET, socketAddress } from "./ip-sockets.ts"
+import {
+  AF_UNIX,
+  bind,
+  getsockname,
+  MSG_DONTWAIT,
+  recv,
+  SO_RCVBUF,
+  SOCK_DGRAM,
+  SOL_SOCKET,
+  sendto,
+  setsockopt,
+  socket,
+} from "./sockets.ts"
+import { readDatagrams, TURN_MAX_DATAGRAMS, whenReadable } from "./readable.ts"
 
 /** A socket with an abstract address, which sends to itself. */
 function loopSocket() {
@@ -33,4 +47,76 @@ test("a cancelled wait does not wake, and no wait leaves a descriptor", async ()
   }
   expect(wakes).toBe(0)
   expect(readdirSync("/proc/self/fd").length).toBeLessThan(before + 10)
+})
+
+function udpSocket() {
+  const fd = socket(AF_INET, SOCK_DGRAM, 0)
+  setsockopt(fd, SOL_SOCKET, SO_RCVBUF, 1_048_576)
+  bind(fd, socketAddress(Uint8Array.of(127, 0, 0, 1)))
+  const address = getsockname(fd, 16)
+  return { fd, address, send: (byte: number, to = address) => sendto(fd, Uint8Array.of(byte), to) }
+}
+
+/** Calls `holds` once in each turn of the event loop. */
+async function turnsUntil(holds: () => boolean): Promise<void> {
+  for (let turn = 0; !holds(); turn++) {
+    if (turn === 1_000) throw new Error(`did not come true: ${holds}`)
+    await new Promise((resolve) => setImmediate(resolve))
+  }
+}
+
+test("the datagrams that wait are read in one turn, in order and up to a limit", async () => {
+  const { fd, send } = udpSocket()
+  const sent = Array.from({ length: TURN_MAX_DATAGRAMS + 10 }, (_, index) => index)
+  for (const byte of sent) send(byte)
+  const received: number[] = []
+  const reader = readDatagrams(fd, { onDatagram: (bytes) => received.push(...bytes), onFailed: () => {} })
+  const counts = new Set<number>()
+  await turnsUntil(() => counts.add(received.length).has(sent.length))
+  reader.close()
+  expect(received).toEqual(sent)
+  expect([...counts]).toEqual([0, TURN_MAX_DATAGRAMS, sent.length])
+})
+
+test("a reader that its handler closes delivers nothing more", async () => {
+  const { fd, send } = udpSocket()
+  for (const byte of [1, 2, 3]) send(byte)
+  const received: number[] = []
+  const onDatagram = (bytes: Uint8Array) => {
+    if (received.push(...bytes) === 2) reader.close()
+  }
+  const reader = readDatagrams(fd, { onDatagram, onFailed: () => {} })
+  await turnsUntil(() => !existsSync(`/proc/self/fd/${fd}`))
+  expect(received).toEqual([1, 2])
+})
+
+test("an error between two datagrams is reported once, and closes the socket", async () => {
+  const [IPPROTO_IP, IP_RECVERR] = [0, 11]
+  const [{ fd, send }, gone] = [udpSocket(), udpSocket()]
+  close(gone.fd)
+  setsockopt(fd, IPPROTO_IP, IP_RECVERR, 1)
+  for (const byte of [1, 2]) send(byte)
+  const events: unknown[] = []
+  readDatagrams(fd, {
+    onDatagram: (bytes) => {
+      events.push(...bytes)
+      send(0, gone.address)
+    },
+    onFailed: (error) => events.push(isErrno(error, "ECONNREFUSED") ? "refused" : error),
+  })
+  await turnsUntil(() => !existsSync(`/proc/self/fd/${fd}`))
+  expect(events).toEqual([1, "refused"])
+})
+
+test("a handler that throws ends the reader, and closes the socket", async () => {
+  const { fd, send } = udpSocket()
+  send(1)
+  const failures: unknown[] = []
+  const fault = new Error("a fault of the handler")
+  const onDatagram = () => {
+    throw fault
+  }
+  readDatagrams(fd, { onDatagram, onFailed: (error) => failures.push(error) })
+  await turnsUntil(() => !existsSync(`/proc/self/fd/${fd}`))
+  expect(failures).toEqual([fault])
 })

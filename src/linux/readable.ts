@@ -1,5 +1,7 @@
 /** Lets the event loop wait for descriptors that this program reads itself. */
+import { errnoName, LinuxError } from "./errno.ts"
 import { close, epollCreate, epollWatch } from "./libc.ts"
+import { MSG_DONTWAIT, recv } from "./sockets.ts"
 
 /**
  * Calls `wake` once, in a later turn, when one of the descriptors is readable. Nothing is read from them. The returned
@@ -36,30 +38,47 @@ export interface DatagramReader {
   close(): void
 }
 
-/** Takes over `fd`, a non-blocking socket. */
+/** Datagrams of one socket before the event loop has its turn. */
+export const TURN_MAX_DATAGRAMS = 64
+/** The size of Bun's own receive buffer. */
+const DATAGRAM_MAX_BYTES = 524_288
+/** Shared by all readers. */
+let buffer: Uint8Array | undefined
+
+/** Takes over the socket `fd`. */
 export function readDatagrams(fd: number, { onDatagram, onFailed }: DatagramHandlers): DatagramReader {
   let closed = false
-  const end = (error: unknown) => {
-    if (closed) return
+  const stop = () => {
     closed = true
+    connecting.then(
+      (each) => each.terminate(),
+      () => {},
+    )
+  }
+  const fail = (error: unknown) => {
+    if (closed) return
+    stop()
     onFailed(error)
+  }
+  // Bun reads only the first datagram in each turn. With long turns, a busy process would fall ever further behind.
+  const readWaiting = () => {
+    buffer ??= new Uint8Array(DATAGRAM_MAX_BYTES)
+    for (let count = 1; count < TURN_MAX_DATAGRAMS && !closed; count++) {
+      const length = recv(fd, buffer, MSG_DONTWAIT)
+      if (length >= 0) onDatagram(buffer.subarray(0, length))
+      else if (errnoName(-length) === "EAGAIN") return
+      else fail(new LinuxError(`recv descriptor ${fd}`, -length))
+    }
   }
   const handlers = {
     data: (_socket: unknown, bytes: Uint8Array) => {
       if (!closed) onDatagram(bytes)
+      readWaiting()
     },
-    close: (_socket: unknown, error?: Error) => end(error ?? new Error("the socket was closed")),
-    error: (_socket: unknown, error: Error) => end(error),
+    close: (_socket: unknown, error?: Error) => fail(error ?? new Error("the socket was closed")),
+    error: (_socket: unknown, error: Error) => fail(error),
   }
   const connecting = Bun.connect({ fd, socket: handlers } as unknown as Parameters<typeof Bun.connect>[0])
-  connecting.catch(end)
-  return {
-    close: () => {
-      closed = true
-      connecting.then(
-        (each) => each.terminate(),
-        () => {},
-      )
-    },
-  }
+  connecting.catch(fail)
+  return { close: stop }
 }
