@@ -106,7 +106,9 @@ function onAll(nodes: readonly Node[], action: (node: Node) => Promise<unknown>)
 }
 
 async function runWorkloads(nodes: readonly Node[]): Promise<void> {
-  await nodes[0]!.ovl("network create red --subnet 10.65.30.0/24")
+  const { machine, enter } = nodes[0]!
+  // An attempt that ended with `outcome_unknown` may have created it.
+  await machine.until(`${enter} ovl network create red --subnet 10.65.30.0/24 || ${enter} ovl network inspect red`)
   await onAll(nodes, (node) => node.runWorkload())
 }
 
