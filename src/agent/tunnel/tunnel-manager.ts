@@ -96,8 +96,9 @@ export class TunnelManager {
 
   /**
    * Call before the data plane applies the batch: containment must exist before the first secure VXLAN device.
-   * A node that the batch has narrowed is filtered when this returns, and a running tunnel has its new MTUs: a workload
-   * whose interface grew first would be refused a large packet, and its kernel would keep the smaller size for ten minutes.
+   * A node that the batch has narrowed is filtered when this returns.
+   * A running tunnel then has its new MTUs too: a workload whose interface grew first would be refused a large packet,
+   * and its kernel would keep the smaller size for ten minutes.
    */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { catalog, identity } = this.#o

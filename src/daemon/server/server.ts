@@ -16,7 +16,7 @@ import type { Log } from "../../base/log.ts"
 import { raiseThreadPriority } from "../../linux/scheduling.ts"
 import { systemClock as clock, systemRandom as random } from "../../linux/system-clock.ts"
 import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
-import { nodeRecords } from "../../cluster/nodes/node-records.ts"
+import { nodeName } from "../../cluster/nodes/nodes.ts"
 import { allRecords } from "../../cluster/records.ts"
 import { leaderCluster } from "../../cluster/rpc/leader-cluster.ts"
 import { LeaderConnection } from "../../cluster/rpc/leader-connection.ts"
@@ -99,7 +99,7 @@ export async function openServer(options: ServerOptions, components: Components)
   components.add({ storeWatch: { close: replication.onChange(() => endOnFailure(options)) } })
   const { peers, handlers, listener, sockets, observed, mesh } = await connectServers(options, components)
   const { store, local, cluster } = openLeaderAccess(options, mesh, components)
-  const nameOf = (id: string) => nodeRecords(opened.store).get(id)?.name ?? id
+  const nameOf = (id: string) => nodeName(opened.store, id)
   components.add({ leaderLog: { close: logLeaderChanges(replication, nameOf, log) } })
   handlers.cluster = cluster
   handlers.store = storeHandler({ local: opened.store, isMember: (id) => cluster.isMember(id), clock })
