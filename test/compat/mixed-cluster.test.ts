@@ -120,13 +120,16 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     return ((await response.json()) as ProbeView[]).map(({ there, back }) => [there.small, back.small])
   }
 
+  const lastLogLines = () =>
+    cluster.nodes.map(({ name, daemon }) => [name, ...daemon!.stderr.split("\n").slice(-15)].join("\n")).join("\n")
+
   test("each build requests, relays and answers probes, pings, traces and captures", async () => {
     const [old, current] = clients
     for (const leader of [servers[0], servers[1]]) {
       await lead(leader)
       // Servers have no workloads, so the blocked paths carry nothing else.
       const probes = await Promise.all([probeBlocked(old, servers[1]), probeBlocked(current, servers[2])])
-      expect(probes).toEqual([[[false, true]], [[false, true]]])
+      expect(probes, `${leader.name} was to lead\n${lastLogLines()}`).toEqual([[[false, true]], [[false, true]]])
       expect([old.try("ping -c 1 b a").status, current.try("ping -c 1 a b").status]).toEqual([0, 0])
       const capture = (node: TestNode, workload: string) => node.try(`capture ${workload} icmp -c 2`)
       if (release === "0.1.0") {
