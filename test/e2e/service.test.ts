@@ -114,7 +114,11 @@ describeAsRoot("the service", () => {
     node.ovl("network create red")
     const line = JSON.parse(readFileSync(audit, "utf8").trim())
     expect(line).toMatchObject({ who: "socket", from: "local", node: "n2", what: "network create", object: "red" })
-    expect(node.machine.read("/run/unit.log")).toMatch(/ info {2}audit who=socket from=local node=n2 .*object=red/)
+    // Unlike the audit file, the daemon's log is written after the answer.
+    await until(
+      () => / info {2}audit who=socket from=local node=n2 .*object=red/.test(node.machine.read("/run/unit.log")),
+      () => `the unit's log has the audit line: ${node.machine.read("/run/unit.log")}`,
+    )
     expect(statSync(audit).mode & 0o777).toBe(0o600)
     for (const expected of [
       /audit who=node\/n2 from=n2 node=n1 what="network create" object=red revision=/,
