@@ -79,15 +79,14 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: "ci",
-    about:
-      "most other end-to-end tests, container runtimes, mixed clusters, labs, short simulations, chaos, power cuts and chores",
+    about: "most other end-to-end tests, container runtimes, mixed clusters, labs, short simulations and chaos",
     level: "ci",
     prepare: [CURRENT_PROGRAMS],
     env: { OVL_TEST_DOCKER: "current" },
     needsRoot: false,
     files: [
       ...EXPENSIVE,
-      "test/{chaos,chores,powercut}/*",
+      "test/chaos/*",
       "test/sim/sim",
       ...named(
         "test/compat",
@@ -109,12 +108,13 @@ export const SUITES: readonly Suite[] = [
   {
     name: "rare",
     about:
-      "rarer situations of the features in `ci`: replaced servers, crashes, routers, the life of Docker's containers",
+      "rarer situations of the features in `ci`: replaced servers, crashes, routers, Docker's containers; short chores and power cuts",
     level: "long",
     prepare: [CURRENT_PROGRAMS],
     env: { OVL_TEST_DOCKER: "current" },
     needsRoot: true,
     files: [
+      "test/{chores,powercut}/*",
       "test/sim/big-cluster",
       ...named("test/netns", "crash-steps first-packet lab-changes lab-faults"),
       ...named(
