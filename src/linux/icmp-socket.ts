@@ -4,13 +4,22 @@
  */
 import { errnoName, errnoText, LinuxError } from "./errno.ts"
 import { AF_INET, AF_INET6, socketAddress } from "./ip-sockets.ts"
-import { bind, openSocket, sendto, setsockopt, SO_RCVBUF, SOCK_NONBLOCK, SOCK_RAW, SOL_SOCKET } from "./sockets.ts"
+import {
+  bind,
+  openSocket,
+  sendto,
+  setsockopt,
+  SO_BINDTODEVICE,
+  SO_RCVBUF,
+  SOCK_NONBLOCK,
+  SOCK_RAW,
+  SOL_SOCKET,
+} from "./sockets.ts"
 import { type NamespaceRef, withNamespace } from "./namespaces.ts"
 import { readDatagrams } from "./readable.ts"
 
 const IPPROTO_ICMP = 1
 const IPPROTO_ICMPV6 = 58
-const SO_BINDTODEVICE = 25
 /** include/uapi/linux/icmp.h and icmpv6.h. A set bit in a filter drops that type. */
 const SOL_RAW = 255
 const ICMP_FILTER = 1

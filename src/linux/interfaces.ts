@@ -1,25 +1,43 @@
 /** What needs no netlink of network interfaces: indexes by name and names by index, counters, tun and tap devices. */
 import { readFileSync } from "node:fs"
+import { errnoName } from "./errno.ts"
 import { close, closeAfter, ioctl, O_NONBLOCK, O_RDWR, open, tryIoctl } from "./libc.ts"
 import { isNamespace, withNamespace } from "./namespaces.ts"
+import { tryBindToInterface } from "./sockets.ts"
 
 /** SIOCGIFINDEX of include/uapi/linux/sockios.h. */
 const SIOCGIFINDEX = 0x8933
 const SIOCGIFNAME = 0x8910
 /** `struct ifreq`: a name with its terminating zero, then a union that begins with the index. */
 const NAME_BYTES = 16
+const NO_NAME = new Uint8Array(1)
 const ifreq = new Uint8Array(40)
 const view = new DataView(ifreq.buffer)
 
 /**
- * The index of an interface in the namespace of a socket of any family; null if there is none of this name, or if the
- * name is longer than 15 characters. A tenth of the cost of reading the whole link.
+ * The index of an interface in the namespace of a netlink or packet socket; null if there is none of this name, or if
+ * the name is longer than 15 characters. Cheaper than reading the whole link, and it does not wait for the RTNL lock.
  */
 export function interfaceIndex(fd: number, name: string): number | null {
-  if (name.length >= NAME_BYTES) return null
+  // The ioctl takes the label of an address, such as `eth0:1`, for its interface.
+  const [device = ""] = name.split(":")
+  if (device === "" || name.length >= NAME_BYTES) return null
   ifreq.fill(0)
-  for (let at = 0; at < name.length; at++) ifreq[at] = name.charCodeAt(at)
+  for (let at = 0; at < device.length; at++) ifreq[at] = device.charCodeAt(at)
+  if (isMissing(fd, ifreq)) return null
   return tryIoctl(fd, SIOCGIFINDEX, ifreq) ? view.getInt32(NAME_BYTES, true) : null
+}
+
+/**
+ * For a missing interface, SIOCGIFINDEX runs modprobe twice, waits for it, and loads any module of that name (`dev_load`
+ * in net/core/dev_ioctl.c). SO_BINDTODEVICE only looks up the name, before it checks privileges. Netlink and packet
+ * sockets ignore that binding.
+ */
+function isMissing(fd: number, name: Uint8Array): boolean {
+  const errno = tryBindToInterface(fd, name)
+  if (errno !== 0) return errnoName(errno) === "ENODEV"
+  tryBindToInterface(fd, NO_NAME)
+  return false
 }
 
 /** The name of an interface in the namespace of a socket of any family; null if there is none with this index. */

@@ -12,6 +12,7 @@ export const SOCK_CLOEXEC = 0o2000000
 export const SOCK_NONBLOCK = 0o4000
 export const SOL_SOCKET = 1
 export const SO_RCVBUF = 8
+export const SO_BINDTODEVICE = 25
 export const SO_SNDBUFFORCE = 32
 export const SO_RCVBUFFORCE = 33
 export const MSG_DONTWAIT = 0x40
@@ -80,6 +81,11 @@ export function trySetsockopt(fd: number, level: number, option: number, value: 
 export function setsockopt(fd: number, level: number, option: number, value: number | Uint8Array): void {
   const bytes = typeof value === "number" ? new Int32Array([value]) : value
   check(libc().calls.setsockopt(fd, level, option, bytes, bytes.byteLength), `setsockopt ${level}/${option}`)
+}
+
+/** `name` ends with a zero; an empty one removes the binding. Returns the error number, or 0. */
+export function tryBindToInterface(fd: number, name: Uint8Array): number {
+  return libc().calls.setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, name, name.byteLength) < 0 ? lastErrno() : 0
 }
 
 /**

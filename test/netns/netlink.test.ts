@@ -2,7 +2,8 @@
  * The netlink library against the real kernel: what it makes is read back by `ip` and `bridge`, and what they make is
  * listed by it. Everything happens in namespaces of the test's own.
  */
-import { beforeAll, expect, test } from "bun:test"
+import { beforeAll, expect, spyOn, test } from "bun:test"
+import * as libc from "../../src/linux/libc.ts"
 import {
   addr,
   fdb,
@@ -228,6 +229,15 @@ describeAsRoot("objects made by the library, as ip and bridge show them", () => 
     expect(ipLink(hidden, "vxlan2")).toMatchObject({ mtu: 1400 })
     expect(link.indexOf(host.socket, "tmp-vxlan")).toBeNull()
     link.del(hidden.socket, "vxlan2")
+  })
+
+  test("a missing name is not looked up by ioctl, for which the kernel would run modprobe", () => {
+    using ioctl = spyOn(libc, "tryIoctl")
+    for (const name of ["nobody", "nobody:1", ":1"]) expect(link.indexOf(hidden.socket, name)).toBeNull()
+    expect(ioctl).not.toHaveBeenCalled()
+    const { ifindex } = ipLink(hidden, "br0")
+    for (const name of ["br0", "br0:1"]) expect(link.indexOf(hidden.socket, name)).toBe(ifindex)
+    expect(ioctl).toHaveBeenCalledTimes(2)
   })
 
   test("chosen indexes allow dependent requests in one batch", () => {

@@ -9,6 +9,7 @@ import { limited } from "./scenarios/limited.ts"
 import { nspawn } from "./scenarios/nspawn.ts"
 import { powerCut, reboot } from "./scenarios/reboot.ts"
 import { restore } from "./scenarios/restore.ts"
+import { modules } from "./scenarios/modules.ts"
 import { nat, secure } from "./scenarios/secure.ts"
 import { rules } from "./scenarios/rules.ts"
 import { services } from "./scenarios/services.ts"
@@ -23,7 +24,7 @@ import { oneOf, runHarness, UsageError } from "../support/harness.ts"
 
 const SCENARIOS = [
   ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, paths, clouds],
-  ...[limited, wireguard, withoutIptables, services, rules, nspawn, systemd, faults, sysctls],
+  ...[limited, wireguard, withoutIptables, services, rules, nspawn, systemd, faults, sysctls, modules],
   ...[clock, certificate, fullDisk, logRotation],
 ]
 
