@@ -74,6 +74,15 @@ export class Guest {
     return this.#retry(() => this.sh(script), CONDITION_TIMEOUT_MS)
   }
 
+  /**
+   * Repeats `ovl run -d` until the workload runs. An attempt that got no answer in time may have started it. `enter` is a
+   * prefix that enters the namespaces of a node.
+   */
+  async untilStarted(name: string, options: string, enter = ""): Promise<void> {
+    const isRunning = `${enter} ovl ps --all-tenants | grep -E ' ${name} .* running '`
+    await this.until(`${enter} ovl run -d --name ${name} ${options} || ${isRunning}`)
+  }
+
   /** Boots with a new disk. */
   async create(): Promise<void> {
     await this.cutPower()

@@ -48,7 +48,7 @@ export const limited: Scenario = {
             ovl run -d --network own --name left --ip 10.65.30.2 --restart always -- sleep infinity`)
         const token = await server.sh("ovl token create --limited --tenant acme 2> /dev/null")
         await client.sh(`ovl install join ${server.address} --token ${token}`)
-        await client.until("ovl run -d --tenant acme --network own --name right")
+        await client.untilStarted("right", "--tenant acme --network own")
         await connected()
       },
       "its frames for another tenant are dropped, between those for its own": async () =>

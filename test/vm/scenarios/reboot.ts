@@ -11,7 +11,7 @@ export const reboot: Scenario = {
   from: "cluster",
   checks: (site, { server, client } = site) => ({
     "the server reboots, and everything works again": async () => {
-      await server.until("ovl run -d --network red --name once")
+      await server.untilStarted("once", "--network red")
       await server.reboot()
       await everythingWorks(site)
     },

@@ -23,7 +23,7 @@ export const rules: Scenario = {
           ovl run -d --network shut --name db --ip 10.66.0.9 --ip6 fd00:66::9 -- busybox httpd -f -h /etc`)
         assert.match(await client.sh("ovl run -d --network shut --json || true"), /bridge_filter_missing/)
         await client.sh(`rm ${BLOCKED}`)
-        await client.until("ovl run -d --network shut --name caller")
+        await client.untilStarted("caller", "--network shut")
       },
       "a connection is refused, and recorded": async () => {
         await isRefused()

@@ -91,7 +91,7 @@ export const nat: Scenario = {
       for (const n of [1, 2]) {
         await client.sh(startHome(n, `ovl join ${server.address} --token ${token}`))
         await client.until(`cat home${n}.log; grep -q 'is ready' home${n}.log`)
-        await client.until(`${atHome(n)} ovl run -d --network red --name at-${n} --ip 10.65.10.10${n}`)
+        await client.untilStarted(`at-${n}`, `--network red --ip 10.65.10.10${n}`, atHome(n))
       }
     },
     "they reach the server, and each other through its relay, with no frame in plain": async () => {
