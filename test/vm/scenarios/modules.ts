@@ -16,7 +16,7 @@ export const modules: Scenario = {
       await healthy(site)
       await server.sh(`${RECORD_REQUESTS}
         ovl rm --force $(ovl ps -q)
-        while ip link show ovl_gwbridge; do sleep 1; done
+        while [ -e /sys/class/net/ovl_gwbridge ]; do sleep 1; done
         ovl run -d --network red --name first`)
       // The control: ifconfig looks up its interface by an ioctl.
       await server.sh("busybox ifconfig control0 || true")
