@@ -23,6 +23,7 @@ ovl() {
   done
   return $status
 }`
+const UNAVAILABLE = "ended-as-unavailable"
 const SNAPSHOT = "saved"
 
 export interface Hardware {
@@ -75,12 +76,22 @@ export class Guest {
   }
 
   /**
-   * Repeats `ovl run -d` until the workload runs. An attempt that got no answer in time may have started it. `enter` is a
-   * prefix that enters the namespaces of a node.
+   * Repeats `ovl run -d` until it succeeds, or until the workload runs after an attempt that ended as unavailable. `enter`
+   * is a prefix that enters the namespaces of a node.
    */
   async untilStarted(name: string, options: string, enter = ""): Promise<void> {
-    const isRunning = `${enter} ovl ps --all-tenants | grep -E ' ${name} .* running '`
-    await this.until(`${enter} ovl run -d --name ${name} ${options} || ${isRunning}`)
+    const isRunning = async () =>
+      new RegExp(` ${name} .* running `).test(await this.sh(`${enter} ovl ps --all-tenants`))
+    // `env` goes past the function of the prologue, whose repeats would hide the first status.
+    const start = `${enter} env ovl run -d --name ${name} ${options} || { [ $? = 6 ] && echo ${UNAVAILABLE}; }`
+    let mayHaveStarted = false
+    await this.#retry(async () => {
+      if (mayHaveStarted && (await isRunning())) return
+      const output = await this.sh(start)
+      if (!output.endsWith(UNAVAILABLE)) return
+      mayHaveStarted = true
+      throw new Error(`${this.name}: ${start}\n${output}`)
+    }, CONDITION_TIMEOUT_MS)
   }
 
   /** Boots with a new disk. */

@@ -1,5 +1,6 @@
 /** The kernel runs modprobe on behalf of some system calls, and the caller waits for it. */
 import { strict as assert } from "node:assert"
+import { EGRESS_BRIDGE_NAME } from "../../../src/model/kernel/dataplane.ts"
 import type { Scenario } from "../scenario.ts"
 import { healthy } from "./steps.ts"
 
@@ -16,7 +17,7 @@ export const modules: Scenario = {
       await healthy(site)
       await server.sh(`${RECORD_REQUESTS}
         ovl rm --force $(ovl ps -q)
-        while [ -e /sys/class/net/ovl_gwbridge ]; do sleep 1; done
+        while [ -e /sys/class/net/${EGRESS_BRIDGE_NAME} ]; do sleep 1; done
         ovl run -d --network red --name first`)
       // The control: ifconfig looks up its interface by an ioctl.
       await server.sh("busybox ifconfig control0 || true")
