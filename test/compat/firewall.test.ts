@@ -32,6 +32,7 @@ describeUnless("missing" in released ? released.missing : null, notInstalled("nf
     await peer.serve()
     await node.join(peer)
     peer.ovl("network create red --subnet 10.65.10.0/24")
+    await node.untilHasNetwork("red")
     node.ovl("run -d --network red --name web -p 5300:53/udp -p 7000-7999:8000-8999/udp")
     peer.ovl("run -d --network red --name far")
     await Promise.all([serve("web", 53), serve("web", 8000)])

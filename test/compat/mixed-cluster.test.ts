@@ -48,6 +48,7 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     await allVote(servers)
     await Promise.all(clients.map((client, at) => client.join(servers[at]!)))
     servers[0].ovl("network create shared --subnet 10.65.10.0/24")
+    await clients[0].untilHasNetwork("shared")
     clients[0].ovl("run -d --network shared --name a")
     clients[1].ovl("run -d --network shared --name b")
     ping = clients[0].machine.start("ip netns exec ovl-a ping -i 0.1 10.65.10.3")

@@ -50,6 +50,7 @@ testUnless("missing" in released ? released.missing : null)(
       old.program = before
       await old.resume()
       await until(() => server.status().problems.some(({ code }) => code === "node_cannot_encrypt"), "it is reported")
+      await old.untilHasNetwork("vault")
       expect(old.try("run -d --network vault --name plain").stderr).toContain("has no WireGuard tunnel")
     } finally {
       await cluster.close()
@@ -117,7 +118,7 @@ testUnless("missing" in second ? second.missing : null)(
       await old.join(server, { extra: ["--no-secure-by-default"] })
       for (const name of ["early", "late", "open --no-secure"]) server.ovl(`network create ${name}`)
       expect(server.network("early").secure).toBe(true)
-      await until(() => old.try("network inspect open").status === 0, "the client has the networks")
+      await old.untilHasNetwork("open")
       for (const name of ["early", "late", "open"])
         old.ovl(`run -d --restart always --network ${name} --name on-${name}`)
       const replace = (name: string) => {

@@ -48,7 +48,7 @@ testUnless("missing" in released ? released.missing : null)(
       expect(client.try("network create red").stderr).toContain("with --no-dhcp, which needs version 0.3.0")
       server.ovl("network rm plain")
       server.ovl("network create red")
-      await until(() => client.try("network inspect red").status === 0, "the client follows")
+      await client.untilHasNetwork("red")
       client.ovl("run -d --network red --name web")
     }),
   180_000,

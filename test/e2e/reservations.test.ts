@@ -188,7 +188,7 @@ describeAsRoot("reserved addresses", () => {
 
   test("containers that start together each reclaim an address of a subnet that stopped ones fill", async () => {
     one.ovl("network create full --subnet 10.65.40.0/28")
-    await until(() => two.try("network inspect full").status === 0, "n2 has it")
+    await two.untilHasNetwork("full")
     const named = (prefix: string, length: number) => Array.from({ length }, (_, index) => `${prefix}${index}`)
     await Promise.all(named("old", 13).map((name) => start(two, name, "full").then(() => stop(two, name, "full"))))
     await until(() => listed("full").length === 13, "all are reserved")

@@ -195,7 +195,9 @@ describeAsRoot("paths", () => {
     old.program = OLD
     await hub.serve()
     for (const node of [home, old, far]) await node.launch(["join", hub.address, "--token", hub.ovl("token create")])
-    connect([hub, home, old, far])
+    connect([hub, home, far])
+    await old.untilHasNetwork("red")
+    old.ovl("run -d --restart always --network red --name old")
     await Promise.all([untilPath(home, old, "direct"), untilPath(old, home, "direct"), untilPath(far, old, "relay")])
     const streams = [hub, home, far].map((node) => new PingStream(node, node.name, "old"))
     await Promise.all(streams.map((stream) => stream.flows()))

@@ -17,6 +17,7 @@ import {
   words,
 } from "./host.ts"
 import { requestSync } from "./socket-request.ts"
+import { until } from "./wait.ts"
 
 const EXECUTABLE = resolve(import.meta.dir, "../../dist/ovl")
 /** Underlay address of the outside host, and an address that only the default route reaches. */
@@ -89,6 +90,11 @@ export class TestNode {
 
   network(name: string): NetworkView {
     return this.get<NetworkView>(`networks/${name}`)
+  }
+
+  /** Releases before 0.3.0 deny a network that another node has created until the change has reached them. */
+  async untilHasNetwork(name: string): Promise<void> {
+    await until(() => this.try(`network inspect ${name}`).status === 0, `${this.name} has the network ${name}`)
   }
 
   endpoint(name: string): EndpointView {
