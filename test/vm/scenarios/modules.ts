@@ -2,10 +2,16 @@
 import { strict as assert } from "node:assert"
 import { EGRESS_BRIDGE_NAME } from "../../../src/model/kernel/dataplane.ts"
 import type { Scenario } from "../scenario.ts"
-import { healthy } from "./steps.ts"
+import { DAEMON_PID, healthy } from "./steps.ts"
 
 const REQUESTS = "/run/module-requests"
-const RECORD_REQUESTS = `printf '#!/bin/sh\\necho "$*" >> ${REQUESTS}\\nexec /sbin/modprobe "$@"\\n' > /root/modprobe
+/** Writes each request with the control groups of its callers: systemd-networkd also asks for ports that are gone. */
+const RECORD_REQUESTS = `cat > /root/modprobe << 'END'
+#!/bin/sh
+callers=$(grep -ls call_usermodehelper /proc/[0-9]*/task/*/wchan | sed s/wchan/cgroup/)
+echo "$*" $(cat $callers) >> ${REQUESTS}
+exec /sbin/modprobe "$@"
+END
 chmod +x /root/modprobe
 echo /root/modprobe > /proc/sys/kernel/modprobe`
 
@@ -13,15 +19,17 @@ export const modules: Scenario = {
   name: "modules",
   from: "cluster",
   checks: (site, { server } = site) => ({
-    "no module is requested for a missing interface, from a node's last workload to its next": async () => {
+    "ovl requests no module for a missing interface, from a node's last workload to its next": async () => {
       await healthy(site)
       await server.sh(`${RECORD_REQUESTS}
         ovl rm --force $(ovl ps -q)
         while [ -e /sys/class/net/${EGRESS_BRIDGE_NAME} ]; do sleep 1; done
         ovl run -d --network red --name first`)
-      // The control: ifconfig looks up its interface by an ioctl.
-      await server.sh("busybox ifconfig control0 || true")
-      assert.equal(await server.sh(`grep -o 'netdev-.*' ${REQUESTS} | sort -u`), "netdev-control0")
+      // The control: ifconfig looks up its interface by an ioctl, here as a part of ovl's unit.
+      await server.sh(`echo $$ > /sys/fs/cgroup$(cut -d: -f3 /proc/$(${DAEMON_PID})/cgroup)/cgroup.procs
+        busybox ifconfig control0 || true`)
+      const requested = await server.sh(`grep -F /ovl.service ${REQUESTS} | grep -o 'netdev-[^ ]*' | sort -u`)
+      assert.equal(requested, "netdev-control0")
     },
   }),
 }
