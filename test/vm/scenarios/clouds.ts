@@ -171,9 +171,11 @@ export const paths: Scenario = {
       await ipv4.downloadsFrom(both)
       await ipv4.machine.sh(`${ipv4.enter} nft list table ip batches | tee /dev/stderr | grep 'packets [1-9]'`)
     },
-    "the direct path is taken up again without a lost packet": () => {
+    "the direct path is taken up again without a lost packet": async () => {
+      // After the transfers, an emulated daemon can be busy for so long that the server closes its link.
+      await ipv4.reaches(both, "tls")
       const open = () => ipv4.machine.sh("iptables -F FORWARD").then(() => ipv4.reaches(both, "wireguard"))
-      return withoutLoss(site, open, { from: "w2", to: both.workload, enter: ipv4.enter })
+      await withoutLoss(site, open, { from: "w2", to: both.workload, enter: ipv4.enter })
     },
   }),
 }

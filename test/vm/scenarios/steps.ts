@@ -60,7 +60,8 @@ export async function withoutLoss(
   const output = await client.sh(`kill ${pid}; cat /run/pings`)
   const answered = new Set([...output.matchAll(/icmp_seq=(\d+) ttl/g)].map(([, sequence]) => Number(sequence)))
   const sent = Math.max(...answered)
-  assert.equal(answered.size, sent, `${sent - answered.size} of ${sent} pings were lost`)
+  const lost = Array.from({ length: sent }, (_, at) => at + 1).filter((sequence) => !answered.has(sequence))
+  assert.equal(answered.size, sent, `${lost.length} of ${sent} pings were lost: ${lost.join(" ")}`)
 }
 
 export async function noFailedUnit(host: Guest): Promise<void> {
