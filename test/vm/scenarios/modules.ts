@@ -2,18 +2,21 @@
 import { strict as assert } from "node:assert"
 import { EGRESS_BRIDGE_NAME } from "../../../src/model/kernel/dataplane.ts"
 import type { Scenario } from "../scenario.ts"
-import { DAEMON_PID, healthy } from "./steps.ts"
+import { healthy } from "./steps.ts"
 
 const REQUESTS = "/run/module-requests"
-/** Writes each request with the control groups of its callers: systemd-networkd also asks for ports that are gone. */
+/** Writes each request with the control groups of its callers. */
 const RECORD_REQUESTS = `cat > /root/modprobe << 'END'
 #!/bin/sh
 callers=$(grep -ls call_usermodehelper /proc/[0-9]*/task/*/wchan | sed s/wchan/cgroup/)
-echo "$*" $(cat $callers) >> ${REQUESTS}
+echo "$*" $(cat /dev/null $callers) >> ${REQUESTS}
 exec /sbin/modprobe "$@"
 END
 chmod +x /root/modprobe
 echo /root/modprobe > /proc/sys/kernel/modprobe`
+
+/** A request whose only callers are networkd and udev, which ask for the driver of a port that may be gone by then. */
+const BY_SYSTEMD = "netdev-[^ ]+( 0::/system.slice/systemd-(networkd|udevd)[^ ]+)+$"
 
 export const modules: Scenario = {
   name: "modules",
@@ -25,10 +28,9 @@ export const modules: Scenario = {
         ovl rm --force $(ovl ps -q)
         while [ -e /sys/class/net/${EGRESS_BRIDGE_NAME} ]; do sleep 1; done
         ovl run -d --network red --name first`)
-      // The control: ifconfig looks up its interface by an ioctl, here as a part of ovl's unit.
-      await server.sh(`echo $$ > /sys/fs/cgroup$(cut -d: -f3 /proc/$(${DAEMON_PID})/cgroup)/cgroup.procs
-        busybox ifconfig control0 || true`)
-      const requested = await server.sh(`grep -F /ovl.service ${REQUESTS} | grep -o 'netdev-[^ ]*' | sort -u`)
+      // The control: ifconfig looks up its interface by an ioctl.
+      await server.sh("busybox ifconfig control0 || true")
+      const requested = await server.sh(`grep -vE '${BY_SYSTEMD}' ${REQUESTS} | grep -o 'netdev-[^ ]*' | sort -u`)
       assert.equal(requested, "netdev-control0")
     },
   }),
