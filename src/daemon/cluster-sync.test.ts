@@ -1,9 +1,12 @@
 import { expect, test } from "bun:test"
 import type { LocalNode } from "../agent/node-api.ts"
+import { sleep } from "../base/clock.ts"
+import type { ErrorCode } from "../base/codes/codes.ts"
+import { OvlError } from "../base/errors.ts"
 import { silentLog } from "../base/log.ts"
 import { ManualClock } from "../base/manual-clock.ts"
 import { limitedNode } from "../cluster/nodes/errors.ts"
-import { secureDefault } from "./cluster-sync.ts"
+import { secureDefault, withRetriesUntilExpiry } from "./cluster-sync.ts"
 
 test("a limited node with --secure-by-default asks only once", async () => {
   const clock = new ManualClock()
@@ -16,4 +19,43 @@ test("a limited node with --secure-by-default asks only once", async () => {
   await secureDefault(true, node, clock, silentLog).start!()
   clock.advance(60_000)
   expect(calls).toBe(1)
+})
+
+/** When the attempts of `heartbeats` in a row begin. They end with `codes` after `takesMs`; null is an answer. */
+async function startsOf(codes: (ErrorCode | null)[], takesMs: number, heartbeats = 1): Promise<number[]> {
+  const clock = new ManualClock(0)
+  const starts: number[] = []
+  const send = withRetriesUntilExpiry(clock, async () => {
+    const code = codes[starts.length]
+    starts.push(clock.monotonic())
+    await sleep(clock, takesMs)
+    if (code) throw new OvlError(code, "heartbeat")
+  })
+  for (let count = 0; count < heartbeats; count++) {
+    const sent = send()
+    for (let next = clock.next(); next !== null; next = clock.next()) {
+      clock.advance(next - clock.monotonic())
+      await Bun.sleep(0)
+    }
+    await sent
+  }
+  return starts
+}
+
+test("a heartbeat that has waited for a leader in vain is repeated without a pause", async () => {
+  expect(await startsOf(["no_leader", "outcome_unknown", "no_server"], 2_500)).toEqual([0, 2_500, 5_000, 7_500])
+})
+
+test("attempts that fail at once are two seconds apart", async () => {
+  expect(await startsOf(["no_server", "no_server"], 10)).toEqual([0, 2_000, 4_000])
+})
+
+test("a refused heartbeat is not repeated", async () => {
+  expect(await startsOf(["not_member"], 10)).toEqual([0])
+})
+
+test("the repeats end when the lease has expired, and an answer starts a new lease", async () => {
+  const outage = Array<ErrorCode>(5).fill("no_leader")
+  expect(await startsOf(outage, 2_500)).toEqual([0, 2_500, 5_000, 7_500, 10_000])
+  expect((await startsOf([...outage, null, "no_leader"], 2_500, 3)).slice(5)).toEqual([12_500, 15_000, 17_500])
 })

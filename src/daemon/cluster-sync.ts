@@ -6,12 +6,16 @@ import { type Clock, sleep, Timer, waitAtMost } from "../base/clock.ts"
 import { asOvlError, messageOf, type OvlError } from "../base/errors.ts"
 import { Job } from "../base/job.ts"
 import type { Log } from "../base/log.ts"
+import { NODE_LEASE_TTL_MS } from "../cluster/limits.ts"
+import { LEASE_GRACE_MAX_MS } from "../store/leases/lease-timers.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import type { Agent } from "./assemble-agent.ts"
 import type { NodeFactsReporter } from "./node-facts-reporter.ts"
 
 /** Interval of heartbeats, which renew the node's lease. */
 export const NODE_HEARTBEAT_MS = 3_000
+/** Shortest time between the starts of two attempts. Below LEADER_WAIT_MS: one that has waited is repeated at once. */
+const HEARTBEAT_RETRY_MS = 2_000
 /** Time that a starting client waits for a server before it continues with its cached state. */
 const FIRST_SYNC_WAIT_MS = 3_000
 /** Further time for the cluster to refuse a copied machine before the daemon reports that it is ready. */
@@ -122,23 +126,42 @@ function withdrawVanished(agent: Agent): Promise<void> {
  */
 function startHeartbeats({ node, agent, announcement, log }: ClusterSyncOptions): () => void {
   agent.requests.poll()
-  const timer = new Timer(systemClock, () =>
-    announcement
-      .heartbeat(node.cluster)
-      .then((pending) => {
-        agent.contact.hasHeartbeat = true
-        agent.requests.receive(pending)
-        agent.requests.poll()
-      })
-      .catch((error) => {
-        agent.contact.hasHeartbeat = false
-        log.debug("heartbeat failed", { why: messageOf(error) })
-      }),
-  )
+  const send = async () => {
+    if (timer.isClosed) return
+    try {
+      const pending = await announcement.heartbeat(node.cluster)
+      agent.contact.hasHeartbeat = true
+      agent.requests.receive(pending)
+      agent.requests.poll()
+    } catch (error) {
+      agent.contact.hasHeartbeat = false
+      log.debug("heartbeat failed", { why: messageOf(error) })
+      throw error
+    }
+  }
+  const timer = new Timer(systemClock, withRetriesUntilExpiry(systemClock, send))
   timer.repeat(NODE_HEARTBEAT_MS)
   return () => {
     agent.requests.close()
     timer.close()
+  }
+}
+
+/**
+ * Returns `send`, repeated while it fails as unavailable: a pause of NODE_HEARTBEAT_MS could let the lease expire after
+ * the link is back. The repeats end with the lease, because each makes a client connect to another server. Never rejects.
+ */
+export function withRetriesUntilExpiry(clock: Clock, send: () => Promise<unknown>): () => Promise<void> {
+  let renewedAt = clock.monotonic()
+  const hasExpired = () => clock.monotonic() >= renewedAt + NODE_LEASE_TTL_MS + LEASE_GRACE_MAX_MS
+  return async () => {
+    for (;;) {
+      const retryAt = clock.monotonic() + HEARTBEAT_RETRY_MS
+      const error = await send().then(() => null, asOvlError)
+      if (error === null) renewedAt = clock.monotonic()
+      if (error?.kind !== "unavailable" || hasExpired()) return
+      await sleep(clock, Math.max(0, retryAt - clock.monotonic()))
+    }
   }
 }
 

@@ -12,7 +12,8 @@ import { silentLog as log } from "../../src/base/log.ts"
 import type { Cluster } from "../../src/cluster/cluster.ts"
 import { type Agent, assembleAgent } from "../../src/daemon/assemble-agent.ts"
 import { openClientAccess } from "../../src/daemon/cluster-access.ts"
-import { NODE_HEARTBEAT_MS } from "../../src/daemon/cluster-sync.ts"
+import type { Clock } from "../../src/base/clock.ts"
+import { NODE_HEARTBEAT_MS, withRetriesUntilExpiry } from "../../src/daemon/cluster-sync.ts"
 import { Components } from "../../src/agent/components.ts"
 import { FakeKernel } from "../../src/kernel/fake/fake-kernel.ts"
 import { Catalog, type ChangeBatch } from "../../src/model/catalog.ts"
@@ -55,24 +56,23 @@ export abstract class Client {
       new Components(log),
     )
     const requests = new NodeRequests({ nodeId: identity.nodeId, catalog: NO_RECORDS, cluster, clock, random, log })
-    void sendHeartbeats(announcement, cluster, requests)
+    void sendHeartbeats(clock, announcement, cluster, requests)
     return cluster
   }
 }
 
 /** A failed heartbeat shows as a failed node. */
 async function sendHeartbeats(
+  clock: Clock,
   announcement: NodeAnnouncement,
   cluster: Cluster,
   requests: NodeRequests,
 ): Promise<never> {
+  const send = withRetriesUntilExpiry(clock, () => announcement.heartbeat(cluster).then(() => requests.poll()))
   requests.poll()
   for (;;) {
     await sleep(NODE_HEARTBEAT_MS)
-    await announcement.heartbeat(cluster).then(
-      () => requests.poll(),
-      () => {},
-    )
+    await send()
   }
 }
 

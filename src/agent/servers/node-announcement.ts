@@ -86,8 +86,8 @@ export class NodeAnnouncement {
   }
 
   /**
-   * Sends a heartbeat. When it has used up its time on a silent server, a client changes servers, and its lease would end
-   * before the next heartbeat, so it repeats this one at once. Errors: those of `announceNode`.
+   * Sends a heartbeat. After `peer_timeout` or `no_server` a client changes servers, so the call is repeated once before
+   * it counts as failed. Errors: those of `announceNode`.
    */
   heartbeat(cluster: Pick<Cluster, "announceNode" | "heartbeat">): Promise<PendingRequests> {
     return this.#sendHeartbeat(cluster).catch((error) => {

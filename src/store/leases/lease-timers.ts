@@ -10,7 +10,7 @@ import type { Lease } from "../store.ts"
 /** Leases that expire together share one command, up to this number. */
 const LEASES_PER_EXPIRY_MAX = 1_024
 /** A lease expires a quarter of its TTL after the TTL, but at most this much later. */
-const LEASE_GRACE_MAX_MS = 2_000
+export const LEASE_GRACE_MAX_MS = 2_000
 /** A check reads all leases, so checks are a millisecond apart for every so many. */
 const LEASES_CHECKED_PER_MS = 500
 
