@@ -173,7 +173,7 @@ describeAsRoot("reserved addresses", () => {
     const addresses = await start(two, "late")
     await stop(two, "late")
     one.ovl("network create lost --subnet 10.65.30.0/24")
-    await until(() => two.ovl("network ls -q").length > 0 && two.try("network inspect lost").status === 0, "n2 has it")
+    await two.untilHasNetwork("lost")
     await start(two, "running", "lost")
     await holds(two, 4)
     await one.stop("SIGKILL")

@@ -78,7 +78,8 @@ class Node {
   }
 
   async runWorkload(): Promise<void> {
-    await this.ovl(`run -d --network red --name w${this.n} --ip ${this.workload} -- busybox httpd -f -h /root/www`)
+    const options = `--network red --ip ${this.workload} -- busybox httpd -f -h /root/www`
+    await this.machine.untilStarted(`w${this.n}`, options, this.enter)
   }
 
   /** Waits until packets above the MTU pass on this kind of path, and the node is healthy. */

@@ -15,8 +15,8 @@ END
 chmod +x /root/modprobe
 echo /root/modprobe > /proc/sys/kernel/modprobe`
 
-/** A request whose only callers are networkd and udev, which ask for the driver of a port that may be gone by then. */
-const BY_SYSTEMD = "netdev-[^ ]+( 0::/system.slice/systemd-(networkd|udevd)[^ ]+)+$"
+/** A request whose only caller is networkd, which asks for the driver of a port that may be gone by then. */
+const BY_SYSTEMD = "netdev-[^ ]+( 0::/system.slice/systemd-networkd[^ ]+)+$"
 
 export const modules: Scenario = {
   name: "modules",

@@ -61,7 +61,7 @@ export async function withoutLoss(
   const answered = new Set([...output.matchAll(/icmp_seq=(\d+) ttl/g)].map(([, sequence]) => Number(sequence)))
   const sent = Math.max(...answered)
   const lost = Array.from({ length: sent }, (_, at) => at + 1).filter((sequence) => !answered.has(sequence))
-  assert.equal(answered.size, sent, `${lost.length} of ${sent} pings were lost: ${lost.join(" ")}`)
+  assert.ok(lost.length === 0, `${lost.length} of ${sent} pings were lost: ${lost.join(" ")}`)
 }
 
 export async function noFailedUnit(host: Guest): Promise<void> {
