@@ -8,13 +8,14 @@ import type { CommandResult, TestHost } from "../support/host.ts"
 /** Not below /run, which each host of a lab covers with one of its own. */
 const BIN = "/var/lib/bin"
 
-/** Prints everything that a lab could leave behind, one line each. */
+/** Prints everything that a lab could leave behind, one line each. In a pipeline, `ps` would list the other commands. */
 const INVENTORY = `
   ip -o link | cut -d: -f2; ip -o addr | tr -s ' ' | cut -d' ' -f2-4; ip route show table all; ip rule; ip neigh
   iptables-save | grep -v '^#' | sed 's/\\[.*//'; cat /proc/sys/net/ipv4/conf/*/forwarding
   cut -d' ' -f4- /proc/self/mountinfo | grep -v /ovl-test-
   find /run /var/lib -xdev
-  ps -eo stat,args --no-headers | grep -v '^Z' | grep -vE '(nsenter|ps -eo|grep|sh -c)'
+  processes=$(ps -eo stat=,args=)
+  echo "$processes" | grep -vE '^Z|nsenter|ps -eo|sh -c' | sed 's/^[^ ]* *//'
 `
 
 /** "done" for exit status 0, else status and output. */
