@@ -32,6 +32,7 @@ const VERSION_ON_ETCD = 128
 /** The write-ahead file is not in use: data format 1. */
 export const NO_CYCLE = 0
 const CHECKSUM_BYTES = 4
+const NO_CHECKSUM = new Uint8Array(CHECKSUM_BYTES)
 /** By number; 1 is not used. */
 const ENTRY_TYPES = ["command", undefined, "memberChange"] as const
 
@@ -183,13 +184,12 @@ function withChecksum(to: ByteWriter, seed: number): Uint8Array {
  * wrong place fails the check.
  */
 function checksum(row: Uint8Array, seed: number): number {
-  return Bun.hash.crc32(row, seed % 2 ** 32)
+  return Bun.hash.crc32(row.subarray(CHECKSUM_BYTES), Bun.hash.crc32(NO_CHECKSUM, seed % 2 ** 32))
 }
 
 function verifyRow(row: Uint8Array, seed: number, what: string, version = VERSION): ByteReader {
   const from = new ByteReader(row, () => dataCorrupt(what))
-  const unchecked = Uint8Array.from(row).fill(0, 0, CHECKSUM_BYTES)
-  if (from.uint32() !== checksum(unchecked, seed)) throw dataCorrupt(what)
+  if (from.uint32() !== checksum(row, seed)) throw dataCorrupt(what)
   if (from.uint8() !== version) throw tooNew(what)
   return from
 }

@@ -1,10 +1,11 @@
-/** `make test SUITE=limits`: forwarded requests and their answers that exceed a connection's queue or frame. */
+/** `make test SUITE=limits`: requests, answers and log entries that exceed a connection's queue or frame. */
 import { expect, setDefaultTimeout, test } from "bun:test"
 import { KV_VALUE_MAX_BYTES } from "../../../src/base/limits.ts"
+import { RAFT_LOG_KEPT_BYTES } from "../../../src/store/limits.ts"
 import { type TestNode, withCluster } from "../../support/cluster.ts"
 import { HttpConnection, type HttpResponse } from "../../support/http-connection.ts"
 import { describeAsRoot } from "../../support/needs.ts"
-import { startServers } from "../../support/servers.ts"
+import { leaderOf, raftOf, startServers } from "../../support/servers.ts"
 import { eventually } from "../../support/wait.ts"
 
 setDefaultTimeout(300_000)
@@ -107,4 +108,27 @@ describeAsRoot("forwarded transactions that write, and read large values", () =>
       const { status, body } = await writeAndRead(client!, "written", 33)
       expect(status === 200 ? JSON.parse(body).Results.length : body).toBe(34)
     }))
+})
+
+describeAsRoot("large values that a follower has missed", () => {
+  test("the leader sends them from its disk, and stays the leader", async () => {
+    const cluster = await startServers(["s1", "s2", "s3"])
+    try {
+      const leader = await leaderOf(cluster.nodes)
+      const follower = cluster.nodes.find((node) => node !== leader)!
+      await follower.stop()
+      for (let bytes = 0; bytes < RAFT_LOG_KEPT_BYTES; bytes += VALUE.length)
+        expect((await ask(leader, "PUT", "/v1/kv/large", VALUE)).body).toBe("true")
+      const { term } = raftOf(leader)
+      await follower.resume()
+      await eventually(
+        "a current read",
+        async () => (await ask(follower, "GET", "/v1/kv/large")).status === 200,
+        PATIENCE_MS,
+      )
+      expect(raftOf(leader).term).toBe(term)
+    } finally {
+      await cluster.close()
+    }
+  })
 })
