@@ -5,28 +5,38 @@
 
 const ESCAPE = 0xdc00
 
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
+
 export function textFromBytes(bytes: Uint8Array): string {
-  const text = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes)
+  const text = decoder.decode(bytes)
   if (!text.includes("\ufffd")) return text
   let result = ""
+  let start = 0
   for (let at = 0; at < bytes.length; ) {
-    const character = characterAt(bytes, at)
-    result += character?.text ?? String.fromCharCode(ESCAPE + bytes[at]!)
-    at += character?.length ?? 1
+    const length = characterLength(bytes, at)
+    if (length > 0) at += length
+    else {
+      if (at > start) result += decoder.decode(bytes.subarray(start, at))
+      result += String.fromCharCode(ESCAPE + bytes[at]!)
+      start = ++at
+    }
   }
-  return result
+  return result + decoder.decode(bytes.subarray(start))
 }
 
-const strict = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
-
-function characterAt(bytes: Uint8Array, at: number): { text: string; length: number } | null {
+/** 0 if no character begins at `at` (RFC 3629, section 4). A strict decoder would throw, which is slow for a long key. */
+function characterLength(bytes: Uint8Array, at: number): number {
   const first = bytes[at]!
-  const length = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4
-  try {
-    return { text: strict.decode(bytes.subarray(at, at + length)), length }
-  } catch {
-    return null
-  }
+  if (first < 0x80) return 1
+  if (first < 0xc2 || first > 0xf4) return 0
+  const second = bytes[at + 1] ?? 0
+  const isOverlong = (first === 0xe0 && second < 0xa0) || (first === 0xf0 && second < 0x90)
+  const isSurrogate = first === 0xed && second > 0x9f
+  const isAboveUnicode = first === 0xf4 && second > 0x8f
+  if (isOverlong || isSurrogate || isAboveUnicode) return 0
+  const length = first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4
+  for (let next = at + 1; next < at + length; next++) if (((bytes[next] ?? 0) & 0xc0) !== 0x80) return 0
+  return length
 }
 
 export function bytesFromText(text: string): Uint8Array {

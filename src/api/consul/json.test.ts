@@ -34,6 +34,11 @@ test("indents like JSON.stringify", () => {
   )
 })
 
+test("strings with quotes, backslashes and brackets stay as they are", () => {
+  const value = { 'a"': ["\\", '\\",[]', "\\\\", ""], "": '":{' }
+  expect(indentJson(JSON.stringify(value))).toBe(JSON.stringify(value, null, 4))
+})
+
 test("indents from a given level", () => {
   expect(indentJson('{"a":[]}', 1)).toBe('{\n        "a": []\n    }')
 })

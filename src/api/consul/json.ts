@@ -51,8 +51,7 @@ export function field(object: JsonObject, name: string): unknown {
 export function indentJson(json: string, depth = 0): string {
   const line = (level: number) => `\n${"    ".repeat(level)}`
   let level = depth
-  // Matches whole strings, which stay unchanged, empty brackets, and single structural characters.
-  return json.replace(/"(?:[^"\\]|\\.)*"|\[\]|\{\}|[[{\]},:]/g, (token) => {
+  const indented = (token: string) => {
     switch (token) {
       case "[":
       case "{":
@@ -67,7 +66,26 @@ export function indentJson(json: string, depth = 0): string {
       default:
         return token
     }
-  })
+  }
+  let result = ""
+  for (let at = 0; at < json.length; ) {
+    const open = json.indexOf('"', at)
+    const start = open < 0 ? json.length : open
+    const end = endOfString(json, start)
+    result += json.slice(at, start).replace(/\[\]|\{\}|[[{\]},:]/g, indented) + json.slice(start, end)
+    at = end
+  }
+  return result
+}
+
+/** A pattern for a whole string needs a repeated group, which takes half a second for one large value. */
+function endOfString(json: string, start: number): number {
+  for (let quote = json.indexOf('"', start + 1); quote >= 0; quote = json.indexOf('"', quote + 1)) {
+    let backslashes = 0
+    while (json[quote - backslashes - 1] === "\\") backslashes++
+    if (backslashes % 2 === 0) return quote + 1
+  }
+  return json.length
 }
 
 /** A string field; "" if it is missing. Throws SyntaxError for another type. */
