@@ -41,6 +41,6 @@ test("a byte is escaped exactly if no valid character begins with it", () => {
         const bytes = Uint8Array.of(first, second, ...rest, 0xff)
         const text = textFromBytes(bytes)
         const isValid = [2, 3, 4].some((length) => isCharacter(bytes.subarray(0, length)))
-        expect([bytes, text.charCodeAt(0) !== 0xdc00 + first]).toEqual([bytesFromText(text), isValid])
+        expect([bytesFromText(text), text.charCodeAt(0) !== 0xdc00 + first]).toEqual([bytes, isValid])
       }
 })

@@ -13,7 +13,9 @@ import type { Tables } from "../tables/tables.ts"
 import { decodeCommand } from "../state/command-codec.ts"
 import type { DurableRaft, WriteBatch, Members, RaftDisk } from "./raft-disk.ts"
 import { decodeMemberChange, membersAfter } from "./member-changes.ts"
+import { sliceCounter } from "../state/slices.ts"
 import type { StateReader } from "../state/state-reader.ts"
+import type { Entry as StoreEntry } from "../store.ts"
 
 export interface AppliedEntry {
   entry: EntryId
@@ -207,13 +209,13 @@ function sessionIds(reader: StateReader, node: string): string[] {
 function holdFewKeys(reader: StateReader, leases: string[]): boolean {
   return isFew(
     (function* () {
-      for (const lease of leases) yield* reader.heldBy(lease)
+      for (const lease of leases) for (const key of reader.heldBy(lease)) yield reader.entry(key)
     })(),
   )
 }
 
-function isFew(rows: Iterable<unknown>): boolean {
-  let count = 0
-  for (const _ of rows) if (++count >= DELETE_SLICE_KEYS) return false
+function isFew(entries: Iterable<StoreEntry | undefined>): boolean {
+  const endsSlice = sliceCounter()
+  for (const entry of entries) if (entry && endsSlice(entry)) return false
   return true
 }

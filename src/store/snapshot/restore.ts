@@ -3,13 +3,10 @@
  * their revision. Different ones get the revision of the restore, so that no client mistakes a restored entry for one
  * that it read before. In an area that never had a key, entries keep their revisions.
  */
-import { DELETE_SLICE_KEYS } from "../limits.ts"
 import type { Entry, Session, SnapshotScope } from "../store.ts"
+import { sliceCounter } from "../state/slices.ts"
 import type { StateReader } from "../state/state-reader.ts"
 import { sameBytes } from "../state/verbs.ts"
-
-/** For slicing the work, this many bytes of a value count as one additional key. */
-const VALUE_BYTES_PER_KEY = 8_192
 
 /** A validated snapshot. */
 export interface RestoreSource {
@@ -41,14 +38,7 @@ export function* restoreSteps(
   yield* restoreSessions(reader, source, actions)
   const wanted = source.entries()[Symbol.iterator]()
   let next = nextIn(wanted, source.scope)
-  // A large value counts like many keys.
-  let weight = 0
-  const isSlice = (entry: Entry): boolean => {
-    weight += 1 + Math.floor(entry.value.length / VALUE_BYTES_PER_KEY)
-    if (weight < DELETE_SLICE_KEYS) return false
-    weight = 0
-    return true
-  }
+  const endsSlice = sliceCounter()
   const revised = (entry: Entry, before: Entry | undefined): Entry => {
     const isFresh = [...fresh].some((area) => entry.key.startsWith(area))
     const createRevision = before?.createRevision ?? entry.createRevision
@@ -57,18 +47,18 @@ export function* restoreSteps(
   for (const before of reader.entries("", "", source.scope)) {
     for (; next && next.key < before.key; next = nextIn(wanted, source.scope)) {
       actions.write(revised(next, undefined), undefined)
-      if (isSlice(next)) yield
+      if (endsSlice(next)) yield
     }
     if (next?.key !== before.key) actions.remove(before)
     else {
       if (!same(next, before)) actions.write(revised(next, before), before)
       next = nextIn(wanted, source.scope)
     }
-    if (isSlice(before)) yield
+    if (endsSlice(before)) yield
   }
   for (; next; next = nextIn(wanted, source.scope)) {
     actions.write(revised(next, undefined), undefined)
-    if (isSlice(next)) yield
+    if (endsSlice(next)) yield
   }
 }
 

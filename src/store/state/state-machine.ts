@@ -8,6 +8,7 @@ import { SERF_HEALTH } from "../../model/registry/records.ts"
 import { DELETE_SLICE_KEYS, WATCH_HISTORY_MAX_EVENTS } from "../limits.ts"
 import type { AppliedCommand, LeaseChange, Outcome } from "./applied-command.ts"
 import { encodeEntry, encodeHeader, encodeLease, encodeRevision, encodeSession, type Header } from "./rows.ts"
+import { sliceCounter } from "./slices.ts"
 import type { Command } from "./commands.ts"
 import { countEntry, tenantOfKey } from "./key-sizes.ts"
 import { LongKeyTable } from "../tables/long-keys.ts"
@@ -75,7 +76,7 @@ export class StateMachine extends StateReader {
     }
   }
 
-  /** Like `apply`, but yields after every DELETE_SLICE_KEYS operations, or deleted or restored keys. */
+  /** Like `apply`, but yields after every DELETE_SLICE_KEYS operations, and after every slice of deleted or restored keys. */
   *steps(command: Command): Generator<void, AppliedCommand> {
     const revision = this.#begin(command)
     return this.#end(command, revision, yield* this.#run(command, revision))
@@ -273,10 +274,12 @@ export class StateMachine extends StateReader {
   }
 
   *#removePrefix(prefix: string, except: string[], revision: number): Generator<void, number> {
+    const endsSlice = sliceCounter()
     let count = 0
     for (const entry of this.entries(prefix, prefix, { areas: [prefix], except })) {
       this.#remove(entry, revision)
-      if (++count % DELETE_SLICE_KEYS === 0) yield
+      count++
+      if (endsSlice(entry)) yield
     }
     return count
   }
@@ -328,11 +331,12 @@ export class StateMachine extends StateReader {
   }
 
   *#releaseKeys(id: string, release: (entry: Entry) => void): Generator<void, void> {
-    let count = 0
+    const endsSlice = sliceCounter()
     for (const key of this.heldBy(id)) {
       const entry = this.entry(key)
-      if (entry) release(entry)
-      if (++count % DELETE_SLICE_KEYS === 0) yield
+      if (!entry) continue
+      release(entry)
+      if (endsSlice(entry)) yield
     }
   }
 

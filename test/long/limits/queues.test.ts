@@ -1,22 +1,14 @@
-/** `make test SUITE=limits`: requests, answers and log entries that exceed a connection's queue or frame. */
+/** `make test SUITE=limits`: forwarded requests and their answers that exceed a connection's queue or frame. */
 import { expect, setDefaultTimeout, test } from "bun:test"
-import { KV_VALUE_MAX_BYTES } from "../../../src/base/limits.ts"
-import { RAFT_LOG_KEPT_BYTES } from "../../../src/store/limits.ts"
 import { type TestNode, withCluster } from "../../support/cluster.ts"
-import { HttpConnection, type HttpResponse } from "../../support/http-connection.ts"
+import type { HttpResponse } from "../../support/http-connection.ts"
 import { describeAsRoot } from "../../support/needs.ts"
-import { leaderOf, raftOf, startServers } from "../../support/servers.ts"
+import { startServers } from "../../support/servers.ts"
 import { eventually } from "../../support/wait.ts"
+import { ask, PATIENCE_MS, VALUE } from "./large-requests.ts"
 
 setDefaultTimeout(300_000)
-const PATIENCE_MS = 60_000
-const VALUE = "v".repeat(KV_VALUE_MAX_BYTES)
 const REFUSED = "refused"
-
-async function ask({ machine }: TestNode, method: string, target: string, body = "") {
-  const connection = new HttpConnection({ namespace: machine.netns, port: 8500 })
-  return connection.request({ method, target, body }, PATIENCE_MS).finally(() => connection.close())
-}
 
 /** Returns the different answers that the watchers get when the keys below one prefix are created. */
 function watch({ watchers, keys }: { watchers: number; keys: number }): Promise<string[]> {
@@ -108,27 +100,4 @@ describeAsRoot("forwarded transactions that write, and read large values", () =>
       const { status, body } = await writeAndRead(client!, "written", 33)
       expect(status === 200 ? JSON.parse(body).Results.length : body).toBe(34)
     }))
-})
-
-describeAsRoot("large values that a follower has missed", () => {
-  test("the leader sends them from its disk, and stays the leader", async () => {
-    const cluster = await startServers(["s1", "s2", "s3"])
-    try {
-      const leader = await leaderOf(cluster.nodes)
-      const follower = cluster.nodes.find((node) => node !== leader)!
-      await follower.stop()
-      for (let bytes = 0; bytes < RAFT_LOG_KEPT_BYTES; bytes += VALUE.length)
-        expect((await ask(leader, "PUT", "/v1/kv/large", VALUE)).body).toBe("true")
-      const { term } = raftOf(leader)
-      await follower.resume()
-      await eventually(
-        "a current read",
-        async () => (await ask(follower, "GET", "/v1/kv/large")).status === 200,
-        PATIENCE_MS,
-      )
-      expect(raftOf(leader).term).toBe(term)
-    } finally {
-      await cluster.close()
-    }
-  })
 })
