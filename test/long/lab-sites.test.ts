@@ -18,7 +18,7 @@ describeAsRoot("changes of a lab with sites", () => {
   test(
     "verify finds frames of the tunnel that also leave a node in plain",
     async () => {
-      expect(await lab.machine.failures()).toEqual([])
+      await lab.verify()
       const mirror = "tc filter add dev ovl-wg egress u32 match u32 0 0 action mirred egress mirror dev eth0"
       expect(done(await lab.machine.on("nas", `tc qdisc add dev ovl-wg clsact; ${mirror}`))).toBe("done")
       const failures = await lab.machine.failures()
@@ -33,7 +33,7 @@ describeAsRoot("changes of a lab with sites", () => {
     const run = async () => {
       const { endpoints } = await lab.processes()
       await lab.up(...replacements, [/^expect:.*/ms, `expect: [${expectations}]\n`])
-      expect(await lab.machine.failures()).toEqual([])
+      await lab.verify()
       expect((await lab.processes()).endpoints).toEqual(expect.arrayContaining(endpoints))
       expect(await lab.plan()).toContain("nothing to do")
     }

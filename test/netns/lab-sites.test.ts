@@ -28,7 +28,7 @@ describeAsRoot("a lab with sites", () => {
       ["  - laptop reaches hub by wireguard\n  - laptop reaches nas by wireguard\n", "  - laptop reaches nas by tls\n"],
       ["  - laptop reaches desk by tls\n", "  - outside reaches 198.51.100.21 tcp 8080\n"],
     )
-    expect(await lab.machine.failures()).toEqual([])
+    await lab.verify()
     expect(await lab.processes()).toEqual(before)
   })
 

@@ -31,6 +31,12 @@ export class SitesLab {
     expect(done(await this.machine.ovl("lab", "up", "-q", SITES_FILE))).toBe("done")
   }
 
+  /** Expects that all checks pass. A failure shows the daemons' logs, which tell of changed paths and closed links. */
+  async verify(): Promise<void> {
+    const failures = await this.machine.failures()
+    expect(failures, this.machine.host.sh("tail -n 25 /var/lib/ovl-lab/*/*.log")).toEqual([])
+  }
+
   /** The whole output of `--dry-run`. */
   async plan(): Promise<string> {
     const { stdout, stderr } = await this.machine.ovl("lab", "up", "--dry-run", SITES_FILE)
