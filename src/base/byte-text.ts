@@ -24,7 +24,7 @@ export function textFromBytes(bytes: Uint8Array): string {
   return result + decoder.decode(bytes.subarray(start))
 }
 
-/** 0 if no character begins at `at` (RFC 3629, section 4). A strict decoder would throw, which is slow for a long key. */
+/** 0 if no character begins at `at` (RFC 3629, section 4). A strict decoder would throw, which is slow. */
 function characterLength(bytes: Uint8Array, at: number): number {
   const first = bytes[at]!
   if (first < 0x80) return 1

@@ -1,6 +1,6 @@
 /** Limits that several parts of the store share. Those of a single file are in that file. */
 
-/** Keys that a command deletes or restores before the event loop gets a turn. */
+/** Keys that a command deletes or restores before the event loop gets a turn. A large value counts as several. */
 export const DELETE_SLICE_KEYS = 1_024
 /** Size of all log entries and commands in one disk commit. */
 export const COMMIT_BATCH_MAX_BYTES = 8_388_608

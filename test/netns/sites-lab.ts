@@ -31,10 +31,11 @@ export class SitesLab {
     expect(done(await this.machine.ovl("lab", "up", "-q", SITES_FILE))).toBe("done")
   }
 
-  /** Expects that all checks pass. A failure shows the daemons' logs, which tell of changed paths and closed links. */
+  /** Expects that all checks pass. A failure shows the daemons' logs, which record changed paths and closed links. */
   async verify(): Promise<void> {
     const failures = await this.machine.failures()
-    expect(failures, this.machine.host.sh("tail -n 25 /var/lib/ovl-lab/*/*.log")).toEqual([])
+    const logs = failures.length > 0 ? this.machine.host.sh("tail -n 25 /var/lib/ovl-lab/*/*.log; true") : ""
+    expect(failures, logs).toEqual([])
   }
 
   /** The whole output of `--dry-run`. */

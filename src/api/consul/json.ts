@@ -78,7 +78,7 @@ export function indentJson(json: string, depth = 0): string {
   return result
 }
 
-/** A pattern for a whole string needs a repeated group, which takes half a second for one large value. */
+/** The index after the closing quote. A pattern for a whole string needs a repeated group, which is slow. */
 function endOfString(json: string, start: number): number {
   for (let quote = json.indexOf('"', start + 1); quote >= 0; quote = json.indexOf('"', quote + 1)) {
     let backslashes = 0

@@ -165,20 +165,22 @@ export class AppliedState {
 
 /**
  * Distinguishes commands that change few rows, which are applied at once in memory, from those that may change very
- * many, which the disk applies in slices. Servers may decide differently: the result is the same.
+ * many or large ones, which the disk applies in slices. Servers may decide differently: the result is the same.
  */
 function fitsInMemory(command: Command, reader: StateReader): boolean {
+  const endsSlice = sliceCounter()
+  const fit = (entries: Generator<StoreEntry>) => !entries.some(endsSlice)
+  const fitHeldBy = (leases: string[]) => fit(heldEntries(reader, leases))
   switch (command.type) {
     case "transaction":
       if (command.operations.length > DELETE_SLICE_KEYS) return false
       for (const operation of command.operations) {
-        if (operation.op === "deletePrefix" && !isFew(reader.entries(operation.prefix))) return false
-        if (operation.op === "endSessions" && !holdFewKeys(reader, sessionIds(reader, operation.node))) return false
+        if (operation.op === "deletePrefix" && !fit(reader.entries(operation.prefix))) return false
+        if (operation.op === "endSessions" && !fitHeldBy(sessionIds(reader, operation.node))) return false
       }
       return true
     case "kv":
-      for (const verb of command.verbs)
-        if (verb.verb === "delete-tree" && !isFew(reader.entries(verb.key))) return false
+      for (const verb of command.verbs) if (verb.verb === "delete-tree" && !fit(reader.entries(verb.key))) return false
       return true
     case "grant":
     case "open":
@@ -186,16 +188,13 @@ function fitsInMemory(command: Command, reader: StateReader): boolean {
     case "discard":
       return true
     case "revoke":
-      return holdFewKeys(reader, [command.lease])
+      return fitHeldBy([command.lease])
     case "end":
-      return holdFewKeys(reader, [command.session])
+      return fitHeldBy([command.session])
     case "expire":
-      return holdFewKeys(
-        reader,
-        command.leases.map(({ id }) => id),
-      )
+      return fitHeldBy(command.leases.map(({ id }) => id))
     case "invalidate":
-      return holdFewKeys(reader, sessionIds(reader, command.node))
+      return fitHeldBy(sessionIds(reader, command.node))
     case "restore":
       return false
   }
@@ -205,17 +204,10 @@ function sessionIds(reader: StateReader, node: string): string[] {
   return reader.sessionsOf(node).map(({ id }) => id)
 }
 
-/** Whether these leases and sessions hold few keys together. */
-function holdFewKeys(reader: StateReader, leases: string[]): boolean {
-  return isFew(
-    (function* () {
-      for (const lease of leases) for (const key of reader.heldBy(lease)) yield reader.entry(key)
-    })(),
-  )
-}
-
-function isFew(entries: Iterable<StoreEntry | undefined>): boolean {
-  const endsSlice = sliceCounter()
-  for (const entry of entries) if (entry && endsSlice(entry)) return false
-  return true
+function* heldEntries(reader: StateReader, leases: string[]): Generator<StoreEntry> {
+  for (const lease of leases)
+    for (const key of reader.heldBy(lease)) {
+      const entry = reader.entry(key)
+      if (entry) yield entry
+    }
 }

@@ -5,7 +5,7 @@ import type { Entry } from "../store.ts"
 /** This many bytes of a value count as one additional key. */
 const VALUE_BYTES_PER_KEY = 8_192
 
-/** Returns a function to call with each entry, which says whether that one ends a slice. */
+/** Returns a function that counts an entry, and returns true at the end of a slice. */
 export function sliceCounter(): (entry: Entry) => boolean {
   let weight = 0
   return ({ value }) => {

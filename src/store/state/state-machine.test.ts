@@ -242,3 +242,32 @@ test("the last change of a prefix that is no folder is read again only after a c
   put("jobs/a-2")
   expect(machine.lastChange("jobs/a-")).toBe(3)
 })
+
+const IDS = Array.from({ length: 40 }, (_, at) => `id${at}`)
+
+test.each<[string, Command]>([
+  ["a tree", { type: "transaction", at: 3, compare: [], operations: [{ op: "deletePrefix", prefix: "" }] }],
+  [
+    "many trees",
+    {
+      type: "transaction",
+      at: 3,
+      compare: [],
+      operations: IDS.map((id) => ({ op: "deletePrefix", prefix: `${id}/` })),
+    },
+  ],
+  ["many leases", { type: "expire", at: 3, leases: IDS.map((id, at) => ({ id, grantRevision: at + 1 })) }],
+])("the large values of %s are deleted in slices", (_name, command) => {
+  const machine = new StateMachine(memoryTables())
+  const value = new Uint8Array(500_000)
+  for (const lease of IDS) machine.apply({ type: "grant", at: 1, lease, ttlMs: 10_000 })
+  for (const lease of IDS)
+    machine.apply({
+      type: "transaction",
+      at: 2,
+      compare: [],
+      operations: [{ op: "put", key: `${lease}/k`, value, lease }],
+    })
+  expect([...machine.steps(command)]).toHaveLength(2)
+  expect([...machine.entries("")]).toEqual([])
+})

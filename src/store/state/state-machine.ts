@@ -46,6 +46,7 @@ export class StateMachine extends StateReader {
   #headerChanged = false
   #events = new Map<string, Entry | null>()
   #isBulk = false
+  #endsSlice = sliceCounter()
   #growth: AppliedCommand["growth"] = null
   #leaseChanges: LeaseChange[] = []
   #released: { key: string; lockDelayMs: number }[] = []
@@ -76,7 +77,7 @@ export class StateMachine extends StateReader {
     }
   }
 
-  /** Like `apply`, but yields after every DELETE_SLICE_KEYS operations, and after every slice of deleted or restored keys. */
+  /** Like `apply`, but yields after every DELETE_SLICE_KEYS operations and every slice of deleted or restored keys. */
   *steps(command: Command): Generator<void, AppliedCommand> {
     const revision = this.#begin(command)
     return this.#end(command, revision, yield* this.#run(command, revision))
@@ -86,6 +87,7 @@ export class StateMachine extends StateReader {
   #begin(command: Command): number {
     this.#events = new Map()
     this.#isBulk = false
+    this.#endsSlice = sliceCounter()
     this.#growth = null
     this.#leaseChanges = []
     this.#released = []
@@ -274,12 +276,11 @@ export class StateMachine extends StateReader {
   }
 
   *#removePrefix(prefix: string, except: string[], revision: number): Generator<void, number> {
-    const endsSlice = sliceCounter()
     let count = 0
     for (const entry of this.entries(prefix, prefix, { areas: [prefix], except })) {
       this.#remove(entry, revision)
       count++
-      if (endsSlice(entry)) yield
+      if (this.#endsSlice(entry)) yield
     }
     return count
   }
@@ -331,12 +332,11 @@ export class StateMachine extends StateReader {
   }
 
   *#releaseKeys(id: string, release: (entry: Entry) => void): Generator<void, void> {
-    const endsSlice = sliceCounter()
     for (const key of this.heldBy(id)) {
       const entry = this.entry(key)
       if (!entry) continue
       release(entry)
-      if (endsSlice(entry)) yield
+      if (this.#endsSlice(entry)) yield
     }
   }
 

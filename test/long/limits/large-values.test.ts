@@ -24,7 +24,7 @@ describeAsRoot("the leader stays", () => {
     const { term } = raftOf(leader)
     await work(leader)
     // A write needs a majority, from which a deposed leader learns the new term.
-    await ask(leader, "PUT", "/v1/kv/last")
+    expect((await ask(leader, "PUT", "/v1/kv/last")).body).toBe("true")
     expect(raftOf(leader).term).toBe(term)
   }
 
