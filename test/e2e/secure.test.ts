@@ -45,6 +45,14 @@ describeAsRoot("a secure network", () => {
       "{ ip link; ip route; ip rule; nft list tables; iptables-save; ls /run; } | grep -E 'ovl-wg|247\\.11|wireguard' || true",
     )
 
+  /** Shows where a packet was lost: before the tunnel, in it, or in a session that has ended. */
+  const evidence = (node: TestNode) =>
+    [
+      `${node.name} at ${new Date().toISOString()}: ${JSON.stringify(tunnelOf(node))}`,
+      node.machine.sh(`ip -s link show ovl-wg; ip -s -n ${node.hidden("vault")} link; nft list table inet ovl-wg`),
+      node.daemon!.stderr.slice(-2_000),
+    ].join("\n")
+
   beforeAll(async () => {
     cluster = await TestCluster.start({ nodes: ["n1", "n2"] })
     ;[one, two] = cluster.nodes as [TestNode, TestNode]
@@ -104,7 +112,8 @@ describeAsRoot("a secure network", () => {
         })
     three.machine.run(`umount ${program}`)
     three.ovl("run -d --network vault --name c")
-    expect([pings(three, "c", "a"), pings(two, "b", "c")]).toEqual([true, true])
+    const replies = [pings(three, "c", "a"), pings(two, "b", "c")]
+    expect(replies, replies.includes(false) ? [one, two, three].map(evidence).join("\n") : "").toEqual([true, true])
   })
 
   test("changes all keys without a lost packet, and leaves no old one (pain 34)", async () => {
