@@ -42,7 +42,7 @@ async function startsOf(codes: (ErrorCode | null)[], takesMs: number, heartbeats
   return starts
 }
 
-test("a heartbeat that has waited for a leader in vain is repeated without a pause", async () => {
+test("a heartbeat that finds no leader is repeated without a pause", async () => {
   expect(await startsOf(["no_leader", "outcome_unknown", "no_server"], 2_500)).toEqual([0, 2_500, 5_000, 7_500])
 })
 
