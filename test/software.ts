@@ -51,14 +51,14 @@ export const SOFTWARE: readonly Software[] = [
     name: "Docker",
     version: "20.10",
     origin: "Debian 12",
-    runs: ["quick", "ci", "containers", "old-docker"],
+    runs: ["quick", "ci", "containers", "old-docker", "chores"],
     probe: "dockerd --version",
   },
   {
     name: "Docker",
     version: "28.5",
     origin: "Debian unstable",
-    runs: ["ci", "rare", "services", "edges"],
+    runs: ["ci", "rare", "services", "edges", "soak"],
     probe: ".cache/current/usr/sbin/dockerd --version",
   },
   {
@@ -113,7 +113,7 @@ export const SOFTWARE: readonly Software[] = [
     name: "QEMU",
     version: "7.2",
     origin: "Debian 12",
-    runs: ["everything", "arm64"],
+    runs: ["everything", "arm64", "vm"],
     probe: "qemu-system-x86_64 --version",
   },
   {

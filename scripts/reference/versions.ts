@@ -9,9 +9,16 @@ function byName(): Map<string, Software[]> {
 }
 
 export function versionsPage(): string {
-  const rows = [...byName().values()]
-    .flat()
-    .map(({ name, version, origin, runs }) => [name, version, origin, runs.map(code).join(", ")])
+  // Two copies of a program have a probe each, and share a row.
+  const copies = Map.groupBy(
+    [...byName().values()].flat(),
+    ({ name, version, origin }) => `${name} ${version} ${origin}`,
+  )
+  const rows = [...copies.values()].map((same) => {
+    const { name, version, origin } = same[0]!
+    const runs = same.flatMap((each) => each.runs)
+    return [name, version, origin, runs.map(code).join(", ")]
+  })
   const untested = UNTESTED.map(({ name, instead }) => [name, prose(instead)])
   return page(
     "# Tested versions",

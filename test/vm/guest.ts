@@ -25,6 +25,13 @@ ovl() {
 }`
 const UNAVAILABLE = "ended-as-unavailable"
 const SNAPSHOT = "saved"
+const FAKETIME = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
+
+/** A prefix for QEMU's command. libfaketime leaves files in /dev/shm when its process is killed. */
+function withSlowClock(slowdown: number): string[] {
+  const environment = `LD_PRELOAD=${FAKETIME} FAKETIME='+0 x${1 / slowdown}'`
+  return ["unshare", "--mount", "sh", "-ec", `mount -t tmpfs shm /dev/shm; ${environment} exec "$@"`, "sh"]
+}
 
 export interface Hardware {
   image: Image
@@ -47,6 +54,7 @@ export class Guest {
   readonly #hardware: Hardware
   #qemu: Bun.Subprocess | null = null
   #agent: Qmp | null = null
+  #slowdown = 1
 
   constructor(name: string, address: string, hardware: Hardware) {
     this.name = name
@@ -59,7 +67,7 @@ export class Guest {
     const arg = ["-ec", `${PROLOGUE}\n${script}`]
     const request = { path: "/bin/bash", arg, env: ENVIRONMENT, "capture-output": true }
     const started = await this.#ask<object>("guest-exec", request)
-    const end = performance.now() + COMMAND_TIMEOUT_MS
+    const end = performance.now() + COMMAND_TIMEOUT_MS * this.#slowdown
     for (let pause = 50; performance.now() < end; pause = Math.min(pause * 2, POLL_MS)) {
       await Bun.sleep(pause)
       const { exited, exitcode, "out-data": data = "" } = await this.#ask<ExecStatus>("guest-exec-status", started)
@@ -94,9 +102,10 @@ export class Guest {
     }, CONDITION_TIMEOUT_MS)
   }
 
-  /** Boots with a new disk. */
-  async create(): Promise<void> {
+  /** Boots with a new disk. One second of the machine's clocks, and of the waits for it, lasts `slowdown` seconds. */
+  async create(slowdown = 1): Promise<void> {
     await this.cutPower()
+    this.#slowdown = slowdown
     run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", this.#hardware.image.disk, this.#file("qcow2")])
     await this.boot()
   }
@@ -141,6 +150,7 @@ export class Guest {
   /** Continues from the state that `suspend` saved, with the present time. */
   async resume(directory: string): Promise<void> {
     await this.cutPower()
+    this.#slowdown = 1
     copyFileSync(join(directory, this.name), this.#file("qcow2"))
     // The saved disk names its image by an absolute path, and the checkout may have moved since.
     run(["qemu-img", "rebase", "-u", "-F", "raw", "-b", this.#hardware.image.disk, this.#file("qcow2")])
@@ -149,8 +159,9 @@ export class Guest {
   }
 
   async #start(extra: string[]): Promise<void> {
+    const clock = this.#slowdown === 1 ? [] : withSlowClock(this.#slowdown)
     // The machine ends with this process, however that ends.
-    const command = ["setpriv", "--pdeathsig", "KILL", "qemu-system-x86_64", ...this.#options(), ...extra]
+    const command = ["setpriv", "--pdeathsig", "KILL", ...clock, "qemu-system-x86_64", ...this.#options(), ...extra]
     this.#qemu = Bun.spawn(command, { stdout: "ignore", stderr: Bun.file(this.#file("errors")) })
     try {
       const agent = await this.#retry(() => Qmp.connect(this.#file("agent")), CONDITION_TIMEOUT_MS)
@@ -188,7 +199,7 @@ export class Guest {
 
   /** Gives up at once when the machine is off. */
   async #retry<T>(attempt: () => Promise<T>, timeoutMs: number): Promise<T> {
-    const end = performance.now() + timeoutMs
+    const end = performance.now() + timeoutMs * this.#slowdown
     for (; ; await Bun.sleep(POLL_MS)) {
       try {
         return await attempt()

@@ -50,11 +50,11 @@ export class Site {
     renameSync(partial, this.directoryOf(state))
   }
 
-  /** Null boots new machines. */
-  async start(state: SavedState | null): Promise<void> {
+  /** Null boots new machines, whose clocks run `slowdown` times slower. */
+  async start(state: SavedState | null, slowdown = 1): Promise<void> {
     // All first: a machine of the former scenario must not talk to one of this.
     await this.#onAll((guest) => guest.cutPower())
-    await this.#onAll((guest) => (state === null ? guest.create() : guest.resume(this.directoryOf(state))))
+    await this.#onAll((guest) => (state === null ? guest.create(slowdown) : guest.resume(this.directoryOf(state))))
   }
 
   async close(): Promise<void> {

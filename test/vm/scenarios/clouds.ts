@@ -117,9 +117,11 @@ function allDirect(nodes: readonly Node[]): Promise<unknown> {
   return onAll(nodes, (node) => node.reaches(nodes[node.n % nodes.length]!, "wireguard"))
 }
 
+/** In real time, three emulated servers use up two cores and lose their leader. */
 export const clouds: Scenario = {
   name: "clouds",
-  from: "booted",
+  from: null,
+  slowdown: 4,
   checks: (site, nodes = nodesOf(site), [n1, n2, n3] = nodes) => ({
     "three servers behind 1:1 NAT, two with one private address, form a cluster": async () => {
       await onAll(nodes, (node) => node.create())
