@@ -51,7 +51,7 @@ export const SOFTWARE: readonly Software[] = [
     name: "Docker",
     version: "20.10",
     origin: "Debian 12",
-    runs: ["quick", "ci", "containers", "old-docker", "chores"],
+    runs: ["quick", "ci", "containers", "old-docker", "chores", "chores-etcd"],
     probe: "dockerd --version",
   },
   {
@@ -81,7 +81,13 @@ export const SOFTWARE: readonly Software[] = [
     runs: ["containers", "everything"],
     probe: "containerd --version",
   },
-  { name: "etcd", version: "3.4", origin: "Debian 12", runs: ["ci", "etcd"], probe: "etcd --version" },
+  {
+    name: "etcd",
+    version: "3.4",
+    origin: "Debian 12",
+    runs: ["ci", "etcd", "chaos-etcd", "chores-etcd"],
+    probe: "etcd --version",
+  },
   {
     name: "etcd",
     version: "3.5",
@@ -113,7 +119,7 @@ export const SOFTWARE: readonly Software[] = [
     name: "QEMU",
     version: "7.2",
     origin: "Debian 12",
-    runs: ["everything", "arm64", "vm"],
+    runs: ["everything", "arm64", "vm", "soak"],
     probe: "qemu-system-x86_64 --version",
   },
   {

@@ -1,5 +1,5 @@
 /** One virtual machine under QEMU's software emulation, controlled through its guest agent. */
-import { copyFileSync, readFileSync } from "node:fs"
+import { copyFileSync, existsSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { messageOf } from "../../src/base/errors.ts"
 import { run } from "../support/host.ts"
@@ -27,8 +27,9 @@ const UNAVAILABLE = "ended-as-unavailable"
 const SNAPSHOT = "saved"
 const FAKETIME = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
 
-/** A prefix for QEMU's command. libfaketime leaves files in /dev/shm when its process is killed. */
+/** A prefix for QEMU's command. It gets its own /dev/shm, where libfaketime leaves files when it is killed. */
 function withSlowClock(slowdown: number): string[] {
+  if (!existsSync(FAKETIME)) throw new Error(`${FAKETIME} is missing: install the package faketime`)
   const environment = `LD_PRELOAD=${FAKETIME} FAKETIME='+0 x${1 / slowdown}'`
   return ["unshare", "--mount", "sh", "-ec", `mount -t tmpfs shm /dev/shm; ${environment} exec "$@"`, "sh"]
 }
@@ -119,7 +120,7 @@ export class Guest {
   async shutDown(): Promise<void> {
     await this.sh("systemd-run --quiet --on-active=2 --timer-property=AccuracySec=1 systemctl poweroff")
     const qemu = this.#qemu!
-    const timer = setTimeout(() => qemu.kill("SIGKILL"), COMMAND_TIMEOUT_MS)
+    const timer = setTimeout(() => qemu.kill("SIGKILL"), COMMAND_TIMEOUT_MS * this.#slowdown)
     const status = await qemu.exited.finally(() => clearTimeout(timer))
     if (status !== 0) throw new Error(`${this.name} does not shut down`)
   }
@@ -194,7 +195,7 @@ export class Guest {
 
   #ask<T>(command: string, args: object): Promise<T> {
     if (this.#agent === null) throw new Error(`${this.name} has not started`)
-    return this.#agent.call<T>(command, args, CONDITION_TIMEOUT_MS)
+    return this.#agent.call<T>(command, args, CONDITION_TIMEOUT_MS * this.#slowdown)
   }
 
   /** Gives up at once when the machine is off. */

@@ -4,7 +4,7 @@ export interface Scenario {
   name: string
   /** Null: new machines. */
   from: SavedState | null
-  /** How many times slower their clocks run, so that more work fits into their second. Only for new machines. */
+  /** Factor by which the machines' clocks run slower, so that more work fits into a second. Only if `from` is null. */
   slowdown?: number
   /** The state that the machines are saved as when all checks have passed. */
   leaves?: SavedState
