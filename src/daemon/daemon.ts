@@ -15,6 +15,7 @@ import { bunRuntime } from "../linux/runtime.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { probeFaults, withWorkaround } from "../model/diagnostics/probe.ts"
 import { creatorField } from "../model/tokens.ts"
+import { formatAddress } from "../transport/address.ts"
 import { assembleDaemon } from "./assemble-daemon.ts"
 import { cleanUpAfterLeave } from "./cleanup.ts"
 import { openMembership } from "./cluster-access.ts"
@@ -40,10 +41,11 @@ export async function startDaemon(options: DaemonOptions): Promise<Daemon> {
   }
   try {
     const started = await start({ options, components, stop, stopped })
-    const { identity, address, node } = started
+    const { identity, address, bind, node } = started
     manager.ready(`${identity.role} ${identity.name} at ${address}`)
     components.add({ watchdog: { close: manager.watch(systemClock) } })
-    options.out(await readyLine(identity, node, process.stdout.isTTY === true))
+    const peerAddress = formatAddress({ host: address, port: bind.port })
+    options.out(await readyLine(identity, peerAddress, node, process.stdout.isTTY === true))
     if (options.mode === "join") void warnBlockedPaths(started, log)
   } catch (error) {
     // After a stop request, errors of the interrupted start are expected.
@@ -93,14 +95,19 @@ async function start(startup: Startup) {
  * On a server the line contains the complete join command if it goes to a terminal. Otherwise it names the command that
  * creates a token, because tokens must not be written to logs.
  */
-async function readyLine(identity: Identity, node: LocalNode, toTerminal: boolean): Promise<string> {
+async function readyLine(
+  identity: Identity,
+  peerAddress: string,
+  node: LocalNode,
+  toTerminal: boolean,
+): Promise<string> {
   const self = `node ${identity.name} (${identity.role}) is ready`
   if (identity.role !== "server") return self
   const creator = creatorField(node.catalog.nodes, { nodeId: node.id, node: node.name })
   // A server that fails to start for want of a token could cost the quorum, or hold up a rotation.
   const { token } = (toTerminal && (await node.cluster.createToken(creator).catch(() => null))) || {}
-  if (!token) return `${self}; \`ovl token create\` creates a token for \`ovl join ${identity.servers[0]}\``
-  return `${self}; on another host: ovl join ${identity.servers[0]} --token ${token}`
+  if (!token) return `${self}; \`ovl token create\` creates a token for \`ovl join ${peerAddress}\``
+  return `${self}; on another host: ovl join ${peerAddress} --token ${token}`
 }
 
 /** Blocked paths that are logged individually after a join. */

@@ -107,4 +107,12 @@ describeAsRoot("a rolling restart of three servers", () => {
     await allVote(servers)
     expect(follower.ovl("kv get moved")).toBe("1")
   })
+
+  test("a server that has moved while the others are down prints a join command with its new address", async () => {
+    for (const node of servers) await node.stop()
+    const moved = servers[0]!
+    moved.machine.sh(`ip addr del ${moved.address}/24 dev eth0; ip addr add 192.168.1.71/24 dev eth0`)
+    await moved.launch(["join", "--advertise", "192.168.1.71"])
+    expect(moved.daemon!.stdout).toContain("ovl join 192.168.1.71:8300")
+  })
 })
