@@ -4,7 +4,7 @@
  */
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { dirname } from "node:path"
-import type { Page } from "playwright-core"
+import type { Page, Request, Route } from "playwright-core"
 import { screenshot, startBrowser, type TestBrowser, WIDE } from "../support/browser.ts"
 import { ovlCommand } from "../support/cluster.ts"
 import { MARKUP, mockLargeCluster } from "../support/large-cluster.ts"
@@ -32,6 +32,22 @@ describeUnless(
   const see = (text: string | RegExp) => page.getByText(text).first().waitFor()
   const go = (screen: string) => user.go(screen)
   const commandsIn = (selector: string) => page.locator(`${selector} .command code`).allTextContents()
+
+  /** Holds the next request for `url`. The result lets it go on, and waits for its answer. */
+  const holdNext = async (url: RegExp) => {
+    const [held, released] = [Promise.withResolvers<Request>(), Promise.withResolvers<void>()]
+    const hold = async (route: Route) => {
+      held.resolve(route.request())
+      await released.promise
+      await route.continue()
+    }
+    await page.route(url, hold, { times: 1 })
+    const request = await held.promise
+    return async () => {
+      released.resolve()
+      await (await request.response())!.finished()
+    }
+  }
 
   beforeAll(async () => {
     machine = await TestHost.start("laptop")
@@ -304,6 +320,32 @@ describeUnless(
     on(1, "ovl network rm --force red --tenant acme")
     on(1, "ovl tenant rm acme")
     await button(/^namespace_04/).waitFor()
+  })
+
+  test("answers that arrive after a change of the tenant do not bring the former page back", async () => {
+    const late = await Promise.all([holdNext(/ui\/activity/), holdNext(/api\/v1\/status/)])
+    const changeTenant = async (hash: string) => {
+      const former = await page.locator("#screens").elementHandle()
+      await page.evaluate(`location.hash = "${hash}"`)
+      await former!.waitForElementState("hidden")
+      await button(/^namespace_04/).waitFor()
+    }
+    await changeTenant("map?tenant=default")
+    await Promise.all(late.map((release) => release()))
+    await page.waitForResponse(/api\/v1\/status/)
+    expect(await page.locator("#screens").count()).toBe(1)
+    await changeTenant("map")
+  })
+
+  test("a folder of keys that arrives after its screen was left does not change the address", async () => {
+    await go("Keys")
+    await button("swarm/").waitFor()
+    const [release] = await Promise.all([holdNext(/swarm.*\?keys/), button("swarm/").click()])
+    await go("Map")
+    await button(/^namespace_04/).waitFor()
+    await release()
+    await page.waitForResponse(/api\/v1\/status/)
+    expect(new URL(page.url()).hash).toBe("#map")
   })
 
   test("reconnects after a restart of the daemon, and a packet fits a phone", async () => {

@@ -2,7 +2,8 @@
  * The state of the page that can be shared: `#SCREEN?NAME=VALUE&...`. Every screen reads and writes its parameters here, so
  * a reload, a link, and the browser's back and forward show the same view.
  */
-import { useLayoutEffect, useState } from "hono/jsx/dom"
+import { useLayoutEffect } from "hono/jsx/dom"
+import { useState } from "./hooks.ts"
 
 /** Empty and null values are left out of the address. */
 export type Params = Record<string, string | null>

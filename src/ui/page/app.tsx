@@ -1,6 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The frame of the page: login, navigation, the chosen screen, and the details beside it. */
-import { useLayoutEffect, useMemo, useState } from "hono/jsx/dom"
+import { useLayoutEffect, useMemo } from "hono/jsx/dom"
 import type { ClusterActivity } from "./activity.ts"
 import { formatAddress, navigate, useAddress } from "./address.ts"
 import { hasToken, logOut as revokeToken, setToken } from "./api.ts"
@@ -8,6 +8,7 @@ import { type Cluster, ClusterFollower, type View } from "./cluster.ts"
 import { ActionDialog } from "./confirm.tsx"
 import { Details, hostOf } from "./details.tsx"
 import { forgetDrafts } from "./form.tsx"
+import { useState } from "./hooks.ts"
 import { Login } from "./login.tsx"
 import { Navigation, TopBar } from "./navigation.tsx"
 import { classes, type Failure, Session, timeOf } from "./parts.tsx"

@@ -4,9 +4,10 @@
  * gesture makes at most one change, and never both asks and confirms.
  */
 import type { Child } from "hono/jsx"
-import { useContext, useLayoutEffect, useRef, useState } from "hono/jsx/dom"
+import { useContext, useLayoutEffect, useRef } from "hono/jsx/dom"
 import type { Problem } from "../../model/node.ts"
 import { type FieldSpec, FormField, type RequestState, useAction, useDraft } from "./form.tsx"
+import { useState } from "./hooks.ts"
 import { classes, Command, ErrorNote, Hint, Notes, Session } from "./parts.tsx"
 import { may, type Need } from "./rights.ts"
 

@@ -1,7 +1,8 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Fields, their drafts, and the state of a request that a form or a button makes. */
-import { useId, useRef, useState } from "hono/jsx/dom"
+import { useId, useRef } from "hono/jsx/dom"
 import { param } from "./address.ts"
+import { useState } from "./hooks.ts"
 import { type Failure, failureOf } from "./parts.tsx"
 
 export interface RequestState {

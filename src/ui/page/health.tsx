@@ -1,10 +1,10 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The problems of all nodes, one entry for each cause, and their events, newest first. */
-import { useState } from "hono/jsx/dom"
 import type { EventView } from "../../model/event.ts"
 import { EVENTS_MAX } from "./activity.ts"
 import type { Cause } from "./causes.ts"
 import type { View } from "./cluster.ts"
+import { useState } from "./hooks.ts"
 import { Command, DetailsLink, Hint, ScreenHeader, Status, timeOf } from "./parts.tsx"
 import { type Column, Table } from "./table.tsx"
 import { unknownsOf, verdictOf } from "./verdict.ts"

@@ -1,12 +1,11 @@
 /** @jsxImportSource hono/jsx/dom */
 /** What a node's kernel has of a network, below the `ip` or `bridge` command that shows the same. */
-import { useState } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import type { RequestResult } from "../../model/diagnostics/requests.ts"
 import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { request } from "./api.ts"
-import { useFrameEffect } from "./effect.ts"
+import { useFrameEffect, useState } from "./hooks.ts"
 import { Command, failureOf } from "./parts.tsx"
 
 /** Rows of one command before they fold. */

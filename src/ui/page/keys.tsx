@@ -1,11 +1,11 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Browses and changes the key-value store, a folder at a time. */
-import { useContext, useMemo, useRef, useState } from "hono/jsx/dom"
+import { useContext, useMemo, useRef } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import { linkWith, navigate, param, useParam } from "./address.ts"
 import { refusal } from "./api.ts"
 import { Action, type Plan } from "./confirm.tsx"
-import { useFrameEffect } from "./effect.ts"
+import { useFrameEffect, useIsShown, useState } from "./hooks.ts"
 import { Field, TextArea, useAction, useDraft } from "./form.tsx"
 import {
   draftOf,
@@ -82,9 +82,11 @@ function useKeys() {
   const state = useKeysState()
   const { drafts, changeDrafts, changeForm, setListing, run } = state
   const { form } = drafts
+  const isShown = useIsShown()
   const list = (folder: string, change: (all: KeyDrafts) => KeyDrafts) =>
     run(kvLine("ls", folder), async () => {
       setListing(await listKeys(folder))
+      if (!isShown()) return
       changeDrafts(change)
       if (param("folder") !== folder.toWellFormed()) navigate(linkWith({ folder, q: null, page: null }))
     })

@@ -1,6 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** A step of the lesson beside the live picture and the kernel's rows. The page only watches; the reader runs the commands. */
-import { useState } from "hono/jsx/dom"
+import { useState } from "./hooks.ts"
 import { KernelRows } from "./kernel-rows.tsx"
 import { LESSON_NETWORKS, type LessonStep, lessonSteps } from "./lesson-steps.ts"
 import { Legend } from "./map.tsx"

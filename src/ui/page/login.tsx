@@ -1,6 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Shown without a valid token. */
-import { useState } from "hono/jsx/dom"
+import { useState } from "./hooks.ts"
 import { Command, ErrorNote, type Failure } from "./parts.tsx"
 
 export function Login({ failure, logIn }: { failure: Failure | null; logIn(token: string): void }) {

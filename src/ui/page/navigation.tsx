@@ -1,10 +1,10 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The top bar, with the tenant and the health of the cluster, and the list of screens. */
-import { useState } from "hono/jsx/dom"
 import { DEFAULT_TENANT } from "../../model/name-rule.ts"
 import { linkTo, navigate, parseAddress } from "./address.ts"
 import { isFault } from "./causes.ts"
 import type { Cluster, View } from "./cluster.ts"
+import { useState } from "./hooks.ts"
 import { verdictOf } from "./verdict.ts"
 import { classes, Status } from "./parts.tsx"
 import type { Screen } from "./screens.tsx"

@@ -1,6 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Small parts that all screens use. */
-import { createContext, useContext, useState } from "hono/jsx/dom"
+import { createContext, useContext } from "hono/jsx/dom"
 import type { Child } from "hono/jsx"
 import { shellWord } from "../../base/shell-word.ts"
 import { DEFAULT_TENANT } from "../../model/name-rule.ts"
@@ -8,6 +8,7 @@ import type { Problem } from "../../model/node.ts"
 import { withTenant } from "../../model/tenant-hints.ts"
 import { ApiError } from "./api.ts"
 import { lineForTenant } from "./command-line.ts"
+import { useState } from "./hooks.ts"
 import { linkToDetails, type Selection } from "./selection.ts"
 
 /** Where commands run, and what the caller may do: `own` is the page's host, the others are as in `Cluster`. */

@@ -1,10 +1,9 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Hosts as cards with their workloads. Beside them each network is a line, to which the hosts' VXLAN devices connect. */
-import { useState } from "hono/jsx/dom"
 import type { EndpointView } from "../../model/endpoint.ts"
 import type { NodeView } from "../../model/node.ts"
 import { type HostActivity, rateKey, rateText } from "./activity.ts"
-import { useFrameEffect } from "./effect.ts"
+import { useFrameEffect, useState } from "./hooks.ts"
 import { statusOfEndpoint } from "./endpoint-rows.ts"
 import type { HostModel, Lane, Rail } from "./map-model.ts"
 import { pathLabel, pathsOf, type ShownPath, usualKind, wireLabel } from "./pair-paths.ts"

@@ -1,7 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Moves through the hops or the steps of a trace. */
-import { useState } from "hono/jsx/dom"
-import { useFrameEffect } from "./effect.ts"
+import { useFrameEffect, useState } from "./hooks.ts"
 
 /** Time at each place while the packet moves by itself. */
 const PAUSE_MS = 1_400

@@ -1,6 +1,5 @@
 /** Data that changes without a revision of the catalog. */
-import { useState } from "hono/jsx/dom"
-import { useFrameEffect } from "./effect.ts"
+import { useFrameEffect, useState } from "./hooks.ts"
 import { type Failure, failureOf } from "./parts.tsx"
 
 const PAUSE_MS = 2_000

@@ -1,12 +1,13 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Chooses two workloads and sends a packet between them, as `ovl trace` does. The choice is in the address. */
-import { useLayoutEffect, useMemo, useState } from "hono/jsx/dom"
+import { useLayoutEffect, useMemo } from "hono/jsx/dom"
 import { shellWord } from "../../base/shell-word.ts"
 import type { TraceView } from "../../model/diagnostics/trace.ts"
 import type { NetworkView } from "../../model/network.ts"
 import { linkWith, navigate, param } from "./address.ts"
 import { request } from "./api.ts"
 import { Field, useAction } from "./form.tsx"
+import { useState } from "./hooks.ts"
 import { compareNames } from "./map-model.ts"
 import { Command, ErrorNote, type Failure, Hint, timeOf } from "./parts.tsx"
 import { isCommandLine, isLabCommand } from "./trace-hints.ts"

@@ -1,6 +1,5 @@
 /** @jsxImportSource hono/jsx/dom */
 /** In a lab: its faults, which can be set and ended, and the expectations of its file. */
-import { useState } from "hono/jsx/dom"
 import { shellWord } from "../../../base/shell-word.ts"
 import type { LabVerify } from "../../../lab/verify/check.ts"
 import type { NetworkView } from "../../../model/network.ts"
@@ -10,6 +9,7 @@ import { request } from "../api.ts"
 import type { Cluster, View } from "../cluster.ts"
 import { Action, type Plan } from "../confirm.tsx"
 import { useAction, wordsOf } from "../form.tsx"
+import { useState } from "../hooks.ts"
 import { Command, ErrorNote, timeOf } from "../parts.tsx"
 import { may } from "../rights.ts"
 import type { Ends } from "../trace-form.tsx"

@@ -1,6 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The view by workloads and links, on which a trace plays. */
-import { useLayoutEffect, useMemo, useRef, useState } from "hono/jsx/dom"
+import { useLayoutEffect, useMemo, useRef } from "hono/jsx/dom"
 import type { Inside } from "../../../model/diagnostics/trace.ts"
 import type { FlowReport, FlowView } from "../../../model/flows/flow.ts"
 import type { NetworkView } from "../../../model/network.ts"
@@ -12,6 +12,7 @@ import { request } from "../api.ts"
 import type { View } from "../cluster.ts"
 import { statusOfWorkload } from "../endpoint-rows.ts"
 import { Search } from "../form.tsx"
+import { useState } from "../hooks.ts"
 import { recordsFlows } from "../network-access.tsx"
 import { classes, countOf, DetailsLink, ErrorNote, Notes, Status } from "../parts.tsx"
 import { PlaybackButtons, usePlayback } from "../playback.tsx"
