@@ -4,7 +4,10 @@ export interface Scenario {
   name: string
   /** Null: new machines. */
   from: SavedState | null
-  /** Factor by which the machines' clocks run slower, so that more work fits into a second. Only if `from` is null. */
+  /**
+   * Factor by which the machines' clocks run slower, so that more work fits into a second. Only if `from` is null:
+   * a saved machine has calibrated its clock in real time, and only its timers would be late.
+   */
   slowdown?: number
   /** The state that the machines are saved as when all checks have passed. */
   leaves?: SavedState

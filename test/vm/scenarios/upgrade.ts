@@ -23,7 +23,9 @@ async function changeTo(wanted: "this" | "released", site: Site, host: Guest, ch
 
 export const upgrade: Scenario = {
   name: "upgrade",
-  from: "booted",
+  from: null,
+  // In real time on a slow host, the released client loses its lease while it starts a workload.
+  slowdown: 4,
   checks: (site, { server, client } = site) => ({
     "the released build runs: the server from a package, the client by ovl install": async () => {
       await installPackage(server, "released")
