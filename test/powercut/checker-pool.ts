@@ -76,10 +76,16 @@ export class CheckerPool {
   }
 }
 
-async function ask({ process, lines }: Checker, question: CheckerQuestion): Promise<Finding> {
+/** An image can damage the memory of a checker, which then crashes later: that counts against the next image. */
+export async function ask({ process, lines }: Checker, question: CheckerQuestion): Promise<Finding> {
   const watchdog = setTimeout(() => process.kill("SIGKILL"), ANSWER_TIMEOUT_MS)
-  process.stdin.write(`${JSON.stringify(question)}\n`)
-  await process.stdin.flush()
+  try {
+    await process.stdin.write(`${JSON.stringify(question)}\n`)
+    await process.stdin.flush()
+  } catch (error) {
+    // The checker is dead, so its output ends too.
+    if ((error as NodeJS.ErrnoException).code !== "EPIPE") throw error
+  }
   const line = await lines.next()
   clearTimeout(watchdog)
   if (!line.done) return JSON.parse(line.value) as CheckerAnswer
