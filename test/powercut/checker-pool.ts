@@ -83,7 +83,7 @@ export async function ask({ process, lines }: Checker, question: CheckerQuestion
     await process.stdin.write(`${JSON.stringify(question)}\n`)
     await process.stdin.flush()
   } catch (error) {
-    // The checker is dead, so its output ends too.
+    // After EPIPE the output ends too, and the death is reported below.
     if ((error as NodeJS.ErrnoException).code !== "EPIPE") throw error
   }
   const line = await lines.next()

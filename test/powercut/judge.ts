@@ -17,8 +17,8 @@ import type { Recording } from "./recording.ts"
 /**
  * `sound`: all guarantees hold. `unborn`: the first flush of the file had not ended, nothing was acknowledged, and the store
  * does not open. `lost`: an acknowledged or visible change is missing. `foreign`: a client finds a state that never existed.
- * `inconsistent`: log and state contradict each other. `refused`: the store does not open. `deadly`: the process that opened
- * it crashed.
+ * `inconsistent`: log and state contradict each other. `refused`: the store does not open. `deadly`: the checker
+ * crashed, at this image or because of an earlier one.
  */
 export type Verdict = "sound" | "unborn" | "lost" | "foreign" | "inconsistent" | "refused" | "deadly"
 

@@ -22,7 +22,7 @@ const RUNS: Readonly<Record<string, RunOptions>> = {
   alone: { servers: 1, restart: true, flush: "honest", expected: [], share: 1 },
   pair: { servers: 2, restart: true, flush: "honest", expected: [], share: 1 },
   late: { servers: 1, restart: false, flush: "late", expected: ["lost"], share: 0.25 },
-  never: { servers: 1, restart: false, flush: "never", expected: ["lost", "refused", "deadly"], share: 0.25 },
+  never: { servers: 1, restart: false, flush: "never", expected: ["lost", "refused"], share: 0.25 },
   missing: { servers: 1, restart: false, flush: "missing", expected: ["lost"], share: 0.25 },
 }
 const TOLERATED: readonly Verdict[] = ["sound", "unborn"]
