@@ -11,12 +11,18 @@ const typed = (start: string) => pageCommand("docs/operate/upgrade.md", start)
 
 const WRITER = `for ((n = 0; ; n++)); do ${API}/v1/kv/w/$n -X PUT && echo w/$n >> acknowledged; sleep 2; done`
 
-/** Changes the version on `host` under traffic, and checks which daemon runs afterwards. */
+async function acknowledgedKeys({ client }: Site): Promise<Set<string>> {
+  return new Set((await client.sh("cat acknowledged")).split("\n").filter((key) => key !== ""))
+}
+
+/** Changes the version on `host` under traffic and writes, and checks which daemon runs afterwards. */
 async function changeTo(wanted: "this" | "released", site: Site, host: Guest, change: () => Promise<unknown>) {
+  const before = await acknowledgedKeys(site)
   await withoutLoss(site, async () => {
     await change()
     await healthy(site)
   })
+  assert((await acknowledgedKeys(site)).size > before.size, "no write was acknowledged")
   const running = /^ovl_info.*version="(.*?)"/m.exec(await host.sh(`${API}/metrics`))![1]
   assert.equal(running === version ? "this" : "released", wanted)
 }
@@ -24,7 +30,7 @@ async function changeTo(wanted: "this" | "released", site: Site, host: Guest, ch
 export const upgrade: Scenario = {
   name: "upgrade",
   from: null,
-  // In real time on a slow host, the released client loses its lease while it starts a workload.
+  // In real time on a slow host, the released client loses its node lease while it starts a workload.
   slowdown: 4,
   checks: (site, { server, client } = site) => ({
     "the released build runs: the server from a package, the client by ovl install": async () => {
@@ -33,7 +39,7 @@ export const upgrade: Scenario = {
         ovl network create red --subnet 10.65.10.0/24; ovl run -d --network red --name web --ip ${WEB}`)
       await copyFile("token", server, client)
       await client.sh(`${IN_MEDIA}/released; ./ovl install join ${server.address} --token-file ~/token`)
-      await client.sh(`ovl run -d --network red --name app; (${WRITER}) > /dev/null 2>&1 &`)
+      await client.sh(`ovl run -d --network red --name app; touch acknowledged; (${WRITER}) > /dev/null 2>&1 &`)
     },
     "apt install upgrades the server, and no packet is lost": () =>
       changeTo("this", site, server, () => apt(server, "docs/operate/upgrade.md", "apt install ./")),
@@ -59,7 +65,7 @@ export const upgrade: Scenario = {
         await apt(server, "docs/operate/upgrade.md", "apt install ./")
       }),
     "every key that was acknowledged meanwhile is there": async () => {
-      const acknowledged = new Set((await client.sh("cat acknowledged")).split("\n"))
+      const acknowledged = await acknowledgedKeys(site)
       const stored = new Set(JSON.parse(await server.sh(`${API}/v1/kv/w/?keys`)))
       assert.deepEqual([...acknowledged.difference(stored)], [])
     },
