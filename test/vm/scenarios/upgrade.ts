@@ -11,18 +11,19 @@ const typed = (start: string) => pageCommand("docs/operate/upgrade.md", start)
 
 const WRITER = `for ((n = 0; ; n++)); do ${API}/v1/kv/w/$n -X PUT && echo w/$n >> acknowledged; sleep 2; done`
 
-async function acknowledgedKeys({ client }: Site): Promise<Set<string>> {
-  return new Set((await client.sh("cat acknowledged")).split("\n").filter((key) => key !== ""))
+async function untilNextWrite({ client }: Site): Promise<void> {
+  const count = "wc -l < acknowledged"
+  const before = await client.sh(count)
+  await client.until(`[ $(${count}) -gt ${before} ] || { echo no write was acknowledged; false; }`)
 }
 
 /** Changes the version on `host` under traffic and writes, and checks which daemon runs afterwards. */
 async function changeTo(wanted: "this" | "released", site: Site, host: Guest, change: () => Promise<unknown>) {
-  const before = await acknowledgedKeys(site)
   await withoutLoss(site, async () => {
     await change()
     await healthy(site)
   })
-  assert((await acknowledgedKeys(site)).size > before.size, "no write was acknowledged")
+  await untilNextWrite(site)
   const running = /^ovl_info.*version="(.*?)"/m.exec(await host.sh(`${API}/metrics`))![1]
   assert.equal(running === version ? "this" : "released", wanted)
 }
@@ -65,7 +66,7 @@ export const upgrade: Scenario = {
         await apt(server, "docs/operate/upgrade.md", "apt install ./")
       }),
     "every key that was acknowledged meanwhile is there": async () => {
-      const acknowledged = await acknowledgedKeys(site)
+      const acknowledged = new Set((await client.sh("cat acknowledged")).split("\n"))
       const stored = new Set(JSON.parse(await server.sh(`${API}/v1/kv/w/?keys`)))
       assert.deepEqual([...acknowledged.difference(stored)], [])
     },
