@@ -7,6 +7,9 @@ import { describeAsRoot } from "../support/needs.ts"
 import { healthBecomes, serviceOf, warningsOf } from "../support/service-health.ts"
 import { until } from "../support/wait.ts"
 
+/** The kernel chooses the port from the range of the probes' own: a fixed one may be held by a closed probe. */
+const LISTENER = "import socket; s = socket.create_server(('', 0)); print(s.getsockname()[1]); input()"
+
 describeAsRoot("health checks", () => {
   let cluster: TestCluster
   let one: TestNode
@@ -58,8 +61,8 @@ describeAsRoot("health checks", () => {
   })
 
   test("a member cannot connect to a port of the gateway that replies may reach", async () => {
-    const listener = two.machine.start(`ip netns exec ${two.hidden("red")} busybox httpd -f -p 40000`)
-    await until(() => two.machine.run(`ss -N ${two.hidden("red")} -Hlnt`).includes(":40000"), "it listens")
+    const listener = two.machine.start(["ip", "netns", "exec", two.hidden("red"), "python3", "-uSc", LISTENER])
+    await listener.waitForOutput("\n")
     const connects = (port: number) =>
       two.machine.try([
         "ip",
@@ -72,7 +75,7 @@ describeAsRoot("health checks", () => {
         "-c",
         `: </dev/tcp/10.65.10.1/${port}`,
       ])
-    expect(connects(40_000).status).toBe(124)
+    expect(connects(Number(listener.stdout)).status).toBe(124)
     await until(() => connects(53).status === 0, "the name server is reached")
     listener.signal("SIGKILL")
   })

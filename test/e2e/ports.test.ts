@@ -22,7 +22,7 @@ const [address, port] = process.argv.slice(-2)
 const udp = require("dgram").createSocket("udp4")
 udp.on("message", (answer) => console.log(String(answer)))
 udp.on("error", () => {})
-udp.bind(45000)
+udp.bind(25000)
 setInterval(() => udp.send("?", Number(port), address), 20)
 `
 

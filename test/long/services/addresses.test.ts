@@ -21,7 +21,7 @@ const DUAL = "--subnet 10.65.10.0/24 --subnet fd00:65::/64"
 const PORTS = "--port 80:8080 --port 80:8080/udp"
 const REFUSED = "ECONNREFUSED"
 const CONNECT_AND_RESET = `import socket, struct
-with socket.create_connection(("10.65.10.254", 80), 5, ("", 40000)) as flow:
+with socket.create_connection(("10.65.10.254", 80), 5, ("", 20000)) as flow:
     flow.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))`
 const isUdp = ([, , protocol]: Target) => protocol === "udp"
 const names = (answers: string[]) => answers.map((answer) => answer.split(" ")[0])
@@ -259,7 +259,7 @@ describeAsRoot("the address of a service", () => {
     const isStale = ({ originalPort }: TrackedConnection) => originalPort === 80 && connect() === ""
     const netns = one.machine.file(`/run/netns/${one.hidden("reused")}`)
     expect(runBlocking(deleteConnections(allConnections([4]), isStale, netns))).toBe(0)
-    expect(inside("grep -c sport=40000 /proc/net/nf_conntrack")).toBe("1\n")
+    expect(inside("grep -c sport=20000 /proc/net/nf_conntrack")).toBe("1\n")
   })
 
   describe("drift", () => {

@@ -76,7 +76,7 @@ describeUnless(NOT_ROOT, notInstalled("python3", "conntrack", "nft"))("ports of 
   test("one source port has separate connections by each node", async () => {
     await member(two, "a")
     create(`--network red ${PORTS}`)
-    const flows = cluster.nodes.map(({ address }) => new Flow({ ...outside, sourcePort: 40_000 }, address, 8080))
+    const flows = cluster.nodes.map(({ address }) => new Flow({ ...outside, sourcePort: 20_000 }, address, 8080))
     for (const flow of [...flows, ...flows]) expect(await flow.ask()).toBe(`a ${OUTSIDE} 1`)
     for (const flow of flows) flow[Symbol.dispose]()
   })
@@ -270,10 +270,10 @@ describeUnless(NOT_ROOT, notInstalled("python3", "conntrack", "nft"))("ports of 
   test("a segment outside of the window does not reset its connection", async () => {
     await member(two, "a")
     create(`--network red ${PORTS}`)
-    using tcp = new Flow({ ...outside, sourcePort: 40_001 }, empty.address, 8080)
+    using tcp = new Flow({ ...outside, sourcePort: 20_001 }, empty.address, 8080)
     await tcp.ask()
     // Newer kernels count only a segment ahead of the window as invalid, and one of these two is.
-    const once = "tcp sport 40001 tcp flags & psh != 0 limit rate 1/day burst 1 packets"
+    const once = "tcp sport 20001 tcp flags & psh != 0 limit rate 1/day burst 1 packets"
     const rules = [1, 2 ** 31].map((sequence) => `${once} tcp sequence set ${sequence} counter accept;`).join(" ")
     cluster.outside.run(["nft", `table ip late { chain out { type filter hook output priority 0; ${rules} }; }`])
     expect(nameIn(await tcp.ask())).toBe("a")
