@@ -10,7 +10,23 @@ import { PingStream, pings, putBehindNat, untilPath, wgShow } from "../support/t
 
 const WAIT_MS = 60_000
 const ROTATIONS = 10
+/** With the 3 s of an attach, this ends before WireGuard itself replaces a silent session, after 15 s. */
+const BEFORE_OWN_HANDSHAKE_MS = 8_000
 setDefaultTimeout(300_000)
+
+/**
+ * The node begins every handshake, and gets no data in its first session: as if the peer sent with another key.
+ * A message's first byte is its type, and data name their session in the second word (the WireGuard paper, 5.4).
+ */
+const FIRST_SESSION_IS_ONE_WAY = `table ip one-way {
+  set first { typeof @th,96,32; size 1; flags dynamic; }
+  chain in {
+    type filter hook prerouting priority raw;
+    udp dport 4794 @th,64,8 1 drop
+    udp dport 4794 @th,64,8 4 add @first { @th,96,32 } counter drop
+  }
+}
+`
 
 describeAsRoot("the tunnel", () => {
   let cluster: TestCluster
@@ -57,6 +73,17 @@ describeAsRoot("the tunnel", () => {
     await rotate(a, "b")
     await stream.stop()
     expect(b.daemon!.stderr).toContain("key rotation continues without a handshake")
+  })
+
+  test.each(["a", "b"])("replaces a first session in which %s receives no data", async (name) => {
+    const [a, b] = await hosts(["a", "b"])
+    const { machine } = cluster.node(name)
+    machine.run("nft -f -", { input: FIRST_SESSION_IS_ONE_WAY })
+    connect([a, b])
+    const passes = () => pings(b, "b", "a", { waitSeconds: 1 })
+    expect(passes() || b.ovl("events --type nodes_lagging").includes("has no tunnel yet to a")).toBe(true)
+    await until(passes, "the next session carries packets", BEFORE_OWN_HANDSHAKE_MS)
+    expect(machine.run("nft list chain ip one-way in")).toMatch(/counter packets [1-9]/)
   })
 
   test("returns after a restore from a backup that is older than the network and its keys", async () => {

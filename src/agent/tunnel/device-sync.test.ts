@@ -5,6 +5,7 @@ import { type LinkSettings, newObservedPeer } from "../../model/tunnel/wireguard
 import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
 import { DeviceSync, type DeviceSyncOptions } from "./device-sync.ts"
 import { HOLDS_MAX } from "./endpoint-hold.ts"
+import { HANDSHAKE_BYTES, ONE_WAY_AFTER_MS } from "./handshake-turns.ts"
 
 const [RELAYED, DIRECT] = ["247.111.0.2:4794", "203.0.113.2:4794"]
 const CONFIG = { publicKey: "peer", allowedIps: ["247.110.0.2/32"], keepaliveSeconds: 25 }
@@ -61,6 +62,25 @@ test("a peer that keeps to another path costs one write in a pass in the end", a
   const passes = busyDevice(() => RELAYED)
   await passes(HOLDS_MAX + 1)
   expect((await passes(3)).writes).toBe(3)
+})
+
+test("a session counts as ended while the device is still being written", async () => {
+  const clock = new ManualClock()
+  const session = { lastHandshake: 1, receivedBytes: HANDSHAKE_BYTES.response }
+  const peer = { ...newObservedPeer("peer"), ...CONFIG, ...session, endpoint: DIRECT }
+  const sync = new DeviceSync({ port: 4794, clock } as Partial<DeviceSyncOptions> as DeviceSyncOptions)
+  const duringWrites: boolean[] = []
+  sync.device = {
+    ...{ name: "ovl-wg", index: 1, implementation: "kernel", mergesPackets: false, ensureSettings: () => [] },
+    read: async () => ({ privateKey: "key", port: 4794, peers: [peer] }),
+    configure: async () => void duringWrites.push(sync.hasSession("peer")),
+  }
+  for (const ms of [0, ONE_WAY_AFTER_MS]) {
+    clock.advance(ms)
+    await sync.read()
+    await sync.syncPeers("key", [{ ...DESIRED, awaitsFirstHello: true }])
+  }
+  expect(duringWrites).toEqual([false])
 })
 
 test("new MTUs reach the device and its routes at once, and are no repair", async () => {

@@ -100,9 +100,17 @@ export class DeviceSync {
     }
     this.#hold.update(desired, this.peers)
     if (change.peers.length === 0 && !change.port && !change.privateKey && !this.isHolding) return
+    if (restart.size > 0) this.#forgetSessions(restart)
     await explainPortInUse(this.#o, () => this.device!.configure(change))
     await this.#hold.write(this.device!)
     await this.read()
+  }
+
+  /** Call before the peers are created again: a hello that arrives during the write must not confirm their sessions. */
+  #forgetSessions(publicKeys: ReadonlySet<string>): void {
+    const peers = [...this.peers.values()]
+    const forget = (peer: ObservedPeer) => (publicKeys.has(peer.publicKey) ? { ...peer, lastHandshake: 0 } : peer)
+    this.peers = new Map(peers.map((peer) => [peer.publicKey, forget(peer)]))
   }
 
   /** Uses the device that exists, and creates none. */

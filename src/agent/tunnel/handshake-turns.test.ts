@@ -1,7 +1,14 @@
 import { expect, test } from "bun:test"
 import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
 import type { DesiredPeer } from "../../overlay/tunnel/desired.ts"
-import { HandshakeTurns, RESTARTS_AFTER_MS, SECOND_TURN_MS, SILENCE_MARGIN_MS } from "./handshake-turns.ts"
+import {
+  HANDSHAKE_BYTES,
+  HandshakeTurns,
+  ONE_WAY_AFTER_MS,
+  RESTARTS_AFTER_MS,
+  SECOND_TURN_MS,
+  SILENCE_MARGIN_MS,
+} from "./handshake-turns.ts"
 
 const PEER: DesiredPeer = {
   publicKey: "k",
@@ -37,6 +44,33 @@ test("from behind NAT a peer at another endpoint is created again: once with a s
     })
   expect(restarts(1)).toEqual([0])
   expect(restarts(0)).toEqual([0, 100, 300])
+})
+
+test("a session in which only handshake messages have arrived is replaced once", () => {
+  const restarts = (change: Partial<DesiredPeer>, moreBytesAt = (_now: number) => 0, turns = new HandshakeTurns()) =>
+    TIMES.filter((now) => {
+      const peer = { ...PEER, turn: "first" as const, awaitsFirstHello: now >= 1_000, ...change }
+      const receivedBytes = HANDSHAKE_BYTES.response + moreBytesAt(now)
+      const present = { ...newObservedPeer("k"), lastHandshake: 1, receivedBytes }
+      return turns.apply([peer], new Map([["k", present]]), now).restart.has("k")
+    })
+  expect(restarts({})).toEqual([1_000 + ONE_WAY_AFTER_MS])
+  expect(restarts({}, (now) => (now < 1_500 ? 0 : 32))).toEqual([])
+  expect(restarts({}, () => HANDSHAKE_BYTES.initiation)).toEqual([1_000 + ONE_WAY_AFTER_MS])
+  // After a start of the daemon, the counter of an old session may have any value.
+  expect(restarts({}, () => 100 * HANDSHAKE_BYTES.initiation)).toEqual([])
+  expect(restarts({ awaitsFirstHello: false })).toEqual([])
+})
+
+test("a restart whose time has passed during a session does not cancel the handshake that replaces it", () => {
+  const turns = new HandshakeTurns()
+  const peer = { ...PEER, turn: "first" as const, isVerified: true, awaitsFirstHello: true }
+  const session = { ...newObservedPeer("k"), lastHandshake: 1, receivedBytes: HANDSHAKE_BYTES.response }
+  const restarts = TIMES.filter((now) => {
+    const present = now <= ONE_WAY_AFTER_MS ? session : newObservedPeer("k")
+    return turns.apply([peer], new Map([["k", present]]), now).restart.has("k")
+  })
+  expect(restarts).toEqual([ONE_WAY_AFTER_MS, RESTARTS_AFTER_MS.at(-1)!])
 })
 
 test.each([0, 25])("a peer behind NAT is created again once if its new device is silent (own keepalive %d)", (own) => {

@@ -10,6 +10,12 @@ export const SECOND_TURN_MS = 400
 export const RESTARTS_AFTER_MS = [400, 1_200, 3_000]
 /** The same after a probe has verified an endpoint. The ends take turns. */
 export const RESTARTS_WHEN_VERIFIED_MS = { first: [0, ...RESTARTS_AFTER_MS], second: [800, 2_000, 4_000] }
+/** A session in which only handshake messages have arrived is replaced after this time: before the third hello. */
+export const ONE_WAY_AFTER_MS = 1_600
+/** The WireGuard paper, 5.4.2 and 5.4.3. */
+export const HANDSHAKE_BYTES = { initiation: 148, response: 92 }
+/** A peer's first attempt and its restarts. */
+const INITIATIONS_MAX = 1 + RESTARTS_WHEN_VERIFIED_MS.first.length
 
 interface Attempt {
   since: number
@@ -18,6 +24,7 @@ interface Attempt {
   /** The endpoint for which the peer was created again. */
   redirectedTo?: string | null
   verified?: { endpoint: string | null; since: number; restarts: number }
+  oneWay?: { since: number; isReplaced: boolean }
 }
 
 export class HandshakeTurns {
@@ -38,6 +45,7 @@ export class HandshakeTurns {
       // A peer whose device was recreated has lost the session and this node's endpoint.
       const hasNewDevice = peer.turn === "only" && known && known !== attempt
       if (hasNewDevice || (present && takeAnyRestart(attempt, peer, present, now))) restart.add(peer.publicKey)
+      if (present && takeOneWay(attempt, peer, present, now)) restart.add(peer.publicKey)
       const waits = peer.turn === "second" && !present?.keepaliveSeconds && now - attempt.since < SECOND_TURN_MS
       return waits ? { ...peer, keepaliveSeconds: 0 } : peer
     })
@@ -62,9 +70,10 @@ type Series = Pick<Attempt, "since" | "restarts">
 
 function takeRestart(series: Series, times: readonly number[], present: ObservedPeer, now: number): boolean {
   const due = times.filter((after) => now - series.since >= after).length
-  if (present.lastHandshake > 0 || due === series.restarts) return false
+  const isDue = due > series.restarts
+  // A time that passes during a session is used up too. Otherwise it would cancel a replacement's handshake.
   series.restarts = due
-  return true
+  return isDue && present.lastHandshake === 0
 }
 
 /**
@@ -76,6 +85,26 @@ function takeRedirect(attempt: Attempt, { endpoint }: DesiredPeer, present: Obse
   if (present.endpoint === endpoint || (present.lastHandshake > 0 && attempt.redirectedTo === endpoint)) return false
   attempt.redirectedTo = endpoint
   return true
+}
+
+/**
+ * Whether to replace a session in which no data has arrived; once for an attempt.
+ * wireguard-go may complete both a response and an initiation that arrive together (`ConsumeMessageResponse` does not check
+ * the state again under its write lock), and then sends with keys that the other end lacks. They arrive together when that end
+ * answers an initiation and then creates the peer again. WireGuard itself would notice after 15 s.
+ */
+function takeOneWay(attempt: Attempt, peer: DesiredPeer, present: ObservedPeer, now: number): boolean {
+  if (attempt.oneWay?.isReplaced) return false
+  const isOneWay = peer.awaitsFirstHello && isOnlyHandshakes(present.receivedBytes)
+  const since = attempt.oneWay?.since ?? now
+  attempt.oneWay = isOneWay ? { since, isReplaced: now - since >= ONE_WAY_AFTER_MS } : undefined
+  return attempt.oneWay?.isReplaced ?? false
+}
+
+/** Whether the bytes are one response and a few initiations. A device has no counter for data alone. */
+function isOnlyHandshakes(receivedBytes: number): boolean {
+  const initiations = (receivedBytes - HANDSHAKE_BYTES.response) / HANDSHAKE_BYTES.initiation
+  return Number.isInteger(initiations) && initiations >= 0 && initiations <= INITIATIONS_MAX
 }
 
 // Finds peers behind NAT whose new device stays silent. WireGuard drops an initiation unless its timestamp is later than the

@@ -81,7 +81,34 @@ test("a peer that has ended the session by a restart does not confirm it, and co
   second.handshake = 2
   second.pass()
   await first.receiveFrom(second)
-  expect(first.isSettling).toBe(false)
+  await second.receiveFrom(first)
+  await first.receiveFrom(second)
+  expect([first.isSettling, second.isSettling]).toEqual([false, false])
+  await second.receiveFrom(first)
+  expect([first.sent, second.sent]).toEqual([[], []])
+})
+
+test("a session that works in one direction is confirmed at neither end, and one end gets no hello", async () => {
+  const [first, second] = newPair()
+  second.pass()
+  await second.receiveFrom(first)
+  expect([first.isSettling, second.isSettling]).toEqual([true, true])
+  expect([first.hellos.awaitsFirstHello(NODE_2), second.hellos.awaitsFirstHello(NODE_1)]).toEqual([true, false])
+})
+
+test("a hello that arrives before the session is read keeps it from being replaced", async () => {
+  const [first, second] = newPair()
+  first.sent.splice(1)
+  await second.receiveFrom(first)
+  expect(second.hellos.awaitsFirstHello(NODE_1)).toBe(false)
+})
+
+test("an answer does not confirm a session that this node has ended meanwhile", async () => {
+  const [first, second] = newPair()
+  await second.receiveFrom(first)
+  first.hasSameKey = false
+  await first.receiveFrom(second)
+  expect(first.isSettling).toBe(true)
 })
 
 test("a peer with a new device must confirm again", async () => {

@@ -4,6 +4,7 @@
  *
  * They also confirm a new session. A node that has read no session may create its peer again (`HandshakeTurns`), and so
  * end one that began just after the reading. Therefore it sends no hello, and no answer, until it has read a session.
+ * Only an answer confirms: a session can work in one direction alone.
  */
 import type { Clock } from "../../base/clock.ts"
 import type { Topology, TunnelPeer } from "../../overlay/tunnel/topology.ts"
@@ -41,6 +42,8 @@ interface Exchange {
   instance: string
   small: Series
   full: Series
+  /** Whether any hello has arrived, and whether an answer has. */
+  hasReceived: boolean
   isConfirmed: boolean
 }
 
@@ -69,7 +72,12 @@ export class HelloExchange {
     return full !== undefined && full.lost === 0 && Number.isFinite(full.sentAt)
   }
 
-  /** Whether the peer has shown that it keeps the session. */
+  /** Whether the peer was asked, and no hello of it has arrived. */
+  awaitsFirstHello(nodeId: string): boolean {
+    return this.#exchanges.get(nodeId)?.hasReceived === false
+  }
+
+  /** Whether the peer has shown that it keeps the session. During a change of keys, the standby device may carry its answer. */
   isConfirmed(nodeId: string): boolean {
     return this.#exchanges.get(nodeId)?.isConfirmed ?? false
   }
@@ -116,17 +124,27 @@ export class HelloExchange {
     if (!peer || !hello) return
     this.#o.finder.takeHello(peer.id, hello, bytes.length)
     const exchange = this.#exchanges.get(peer.id)
-    if (exchange) exchange.isConfirmed = true
+    if (exchange) exchange.hasReceived = true
     if (hello.kind === "ask") void this.#answer(peer, hello.full, bytes.length)
-    else if (exchange) exchange[hello.full ? "full" : "small"].lost = 0
+    else if (exchange && this.#o.main.hasSession(peer.tunnel.publicKey)) {
+      exchange.isConfirmed = true
+      exchange[hello.full ? "full" : "small"].lost = 0
+    }
   }
 
   async #answer(peer: TunnelPeer, full: boolean, askedBytes: number): Promise<void> {
     const { main, wake } = this.#o
     // Not `hasSession`: during a change of this node's key, the peer's hellos come by the standby device.
     const hasReadNone = () => main.peers.get(peer.tunnel.publicKey)?.lastHandshake === 0
+    const isAskDue = !full && this.#exchanges.get(peer.id)?.isConfirmed === false
     if (hasReadNone()) await wake()
-    if (!hasReadNone()) this.#send(peer, { kind: "answer", full }, full ? askedBytes : 0)
+    if (hasReadNone()) return
+    // The pass may have begun the exchange. A session in which this node has answered must not be replaced.
+    const exchange = this.#exchanges.get(peer.id)
+    if (exchange) exchange.hasReceived = true
+    this.#send(peer, { kind: "answer", full }, full ? askedBytes : 0)
+    // This node's own hello may have come before the peer was ready, and an attach waits for the answer.
+    if (isAskDue) this.#send(peer, { kind: "ask", full: false })
   }
 
   #send(peer: TunnelPeer, hello: Hello, bytes = 0): void {
@@ -142,5 +160,12 @@ export class HelloExchange {
 
 function newExchange({ mtu, tunnel }: TunnelPeer): Exchange {
   const newSeries = () => ({ sentAt: Number.NEGATIVE_INFINITY, lost: 0 })
-  return { mtu, instance: tunnel.instance, small: newSeries(), full: newSeries(), isConfirmed: false }
+  return {
+    mtu,
+    instance: tunnel.instance,
+    small: newSeries(),
+    full: newSeries(),
+    hasReceived: false,
+    isConfirmed: false,
+  }
 }

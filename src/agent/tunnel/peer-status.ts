@@ -17,7 +17,7 @@ export interface PeerStatus {
   observed: ObservedPeer
   /** How long the active peer has been without a session; null: it has one. */
   waitedMs: number | null
-  /** Whether a hello of the peer has shown that it keeps the session. */
+  /** Whether an answer of the peer has shown that it keeps the session. */
   isConfirmed: boolean
   loss: "all" | "full-size" | null
   passesFullSize: boolean

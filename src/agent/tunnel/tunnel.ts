@@ -14,11 +14,11 @@ import { HelloExchange } from "./hello-exchange.ts"
 import { KeyFile, ProbeKey } from "./key-file.ts"
 import { KeyRotation } from "./key-rotation.ts"
 import { PathFinder } from "./path-finder.ts"
-import { pathOf, type PeerStatus, peerView } from "./peer-status.ts"
+import { isSettling, pathOf, type PeerStatus, peerView } from "./peer-status.ts"
 import { TunnelSockets } from "./sockets.ts"
 import type { TlsLinks } from "./tls-links.ts"
 
-/** WireGuard reports no events. Time between two passes during a handshake, while paths are watched, and otherwise. */
+/** WireGuard reports no events. Time between two passes while a peer is connecting, while paths are watched, and otherwise. */
 const PASS_INTERVAL_MS = { handshake: 100, watch: 1_000, idle: 5_000 }
 /** REJECT_AFTER_TIME of the protocol: a session that was not renewed ends. */
 const SESSION_MAX_MS = 180_000
@@ -154,7 +154,8 @@ export class Tunnel {
     const isRelayUp = relay !== undefined && this.#main.hasSession(relay.tunnel.publicKey)
     return topology.peers.map((peer) => {
       const path = { verified: this.#finder.endpoint(peer), isProbed: this.#finder.isProbed(peer.id) }
-      return mainPeer(topology, peer, { ...path, present: this.#present(peer), isRelayUp })
+      const desired = mainPeer(topology, peer, { ...path, present: this.#present(peer), isRelayUp })
+      return { ...desired, awaitsFirstHello: this.#hellos.awaitsFirstHello(peer.id) }
     })
   }
 
@@ -191,8 +192,8 @@ export class Tunnel {
     if (this.#main.isHolding) return 0
     const { self, peers, relays } = topology
     const isRotating = self.tunnel?.rotating || standbyPeers(topology).some(({ alive }) => alive)
-    if (isRotating || this.statuses(topology).some((status) => pathOf(status) === "connecting"))
-      return PASS_INTERVAL_MS.handshake
+    const isConnecting = this.statuses(topology).some((status) => pathOf(status) === "connecting" || isSettling(status))
+    if (isRotating || isConnecting) return PASS_INTERVAL_MS.handshake
     const isRelaying = relays.some(({ id }) => id === self.id) && peers.some(({ active }) => active)
     const isWatching = this.#finder.hasPairs || this.#hellos.isRetrying || isRelaying
     return isWatching ? PASS_INTERVAL_MS.watch : PASS_INTERVAL_MS.idle

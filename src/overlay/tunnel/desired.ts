@@ -37,6 +37,8 @@ export interface DesiredPeer extends PeerConfig {
   keepalivesFromPeerSeconds?: number
   /** For a pair that finds its path: whether the peer answers probes at `endpoint`. */
   isVerified?: boolean
+  /** This node has sent hellos in a session, and none has come from the peer. */
+  awaitsFirstHello?: boolean
 }
 
 /** What this node knows of the path to a peer, beside the catalog. */
