@@ -1,5 +1,6 @@
 /** HTTP bodies. The size limit of a request is checked before reading if Content-Length is given, else while reading. */
 import { OvlError } from "../base/errors.ts"
+import { repeatedMember } from "./repeated-member.ts"
 
 /** Size limit of request bodies, except where Consul's limits apply. */
 export const API_BODY_MAX_BYTES = 1_048_576
@@ -51,7 +52,8 @@ async function readStream(stream: ReadableStream<Uint8Array>, maxBytes: number):
 }
 
 /**
- * The body as JSON; an empty body is `{}`. Errors: body_too_large; json_malformed (usage) for invalid UTF-8 or JSON.
+ * The body as JSON; an empty body is `{}`. Errors: body_too_large; json_malformed (usage) for invalid UTF-8 or JSON, and
+ * for a member that would be dropped.
  */
 export async function readJson(request: Request, maxBytes: number): Promise<unknown> {
   const bytes = await readBody(request, maxBytes)
@@ -59,15 +61,28 @@ export async function readJson(request: Request, maxBytes: number): Promise<unkn
     throw new OvlError("body_too_large", `request refused: its body is longer than ${maxBytes} bytes`)
   }
   if (bytes.length === 0) return {}
+  const refuse = (problem: string) => new OvlError("json_malformed", `request refused: ${problem}`)
+  let parsed: ReturnType<typeof parseJson>
   try {
-    const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes)
-    const value: unknown = JSON.parse(text)
-    // The schema library drops members with this name silently.
-    if (!text.includes("__proto__") || !hasMember(value, "__proto__")) return value
+    parsed = parseJson(bytes)
   } catch {
-    throw new OvlError("json_malformed", "request refused: its body is not JSON")
+    throw refuse("its body is not JSON")
   }
-  throw new OvlError("json_malformed", "request refused: __proto__ is not allowed as a name")
+  if (parsed.hasProto) throw refuse("__proto__ is not allowed as a name")
+  if (parsed.repeated !== null)
+    throw refuse(`its body has ${JSON.stringify(parsed.repeated)} twice with different values`)
+  return parsed.value
+}
+
+/** Throws for invalid UTF-8 or JSON, and for nesting that is too deep for the stack. */
+function parseJson(bytes: Uint8Array) {
+  const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes)
+  const value: unknown = JSON.parse(text)
+  // The schema library drops members with this name silently.
+  const hasProto = text.includes("__proto__") && hasMember(value, "__proto__")
+  // The comparison spares the bodies of most programs the slower search.
+  const repeated = JSON.stringify(value) === text ? null : repeatedMember(text)
+  return { value, hasProto, repeated }
 }
 
 function hasMember(value: unknown, name: string): boolean {

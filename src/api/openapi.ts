@@ -14,7 +14,7 @@ import {
   txnResultSchema,
 } from "./consul/openapi.ts"
 import { CONSUL_ENDPOINTS } from "./consul/table.ts"
-import { type Route, route } from "./route.ts"
+import { type Route, route, type Tenancy, tenancyOf } from "./route.ts"
 import { eventSchema } from "../model/event.ts"
 import { ROUTES } from "./routes/table.ts"
 import { plurals, resourceOf } from "../model/resources.ts"
@@ -48,6 +48,12 @@ named.add(errorSchema, { id: "Error" })
 
 type Json = Record<string, unknown>
 
+const DESCRIPTION = [
+  "Overlay networks between Linux hosts.",
+  "Below /api/v1, a request other than GET is refused if it has an unknown parameter or field, repeats one with another value,",
+  "names different tenants in query, header and body, or has a body where the operation takes none.",
+].join(" ")
+
 const ACCESS = {
   public: "No token is required.",
   open: "Over TCP on a loopback address no token is required.",
@@ -80,7 +86,7 @@ export function describe(version: string): Json {
   }
   return {
     openapi: "3.1.0",
-    info: { title: "ovl", version, description: "Overlay networks between Linux hosts." },
+    info: { title: "ovl", version, description: DESCRIPTION },
     servers: [{ url: "/" }],
     security: [{ token: [] }, {}],
     paths,
@@ -96,7 +102,7 @@ function describeRoute(row: Route): Json {
     summary: row.summary,
     description: ACCESS[row.requirement],
     tags: ["ovl"],
-    parameters: [...pathParameters(row.path), ...queryParameters(row.query), TENANT_PARAMETER],
+    parameters: [...pathParameters(row.path), ...queryParameters(row.query), tenantParameter(row)],
     ...(row.body ? { requestBody: requestBody(row.body) } : {}),
     responses: {
       [status]: { description: status === 204 ? "Done" : "OK", ...(content ? { content } : {}) },
@@ -106,11 +112,16 @@ function describeRoute(row: Route): Json {
   }
 }
 
-const TENANT_PARAMETER = {
-  name: "tenant",
-  in: "query",
-  description: "The tenant that the request is about, or * for all. Default: the caller's only one, else default.",
-  schema: { type: "string" },
+const TENANT_MEANS: Record<Tenancy, string> = {
+  scoped:
+    "The tenant that the request is about, or * for all. Default: the caller's only one, else default; all for tokens, tenants, status, events and metrics.",
+  cluster:
+    "The operation acts on all tenants. Any value but * is refused; default is accepted while no other tenant exists.",
+  unrelated: "The operation does not depend on a tenant. The tenant must exist.",
+}
+
+function tenantParameter(row: Route): Json {
+  return { name: "tenant", in: "query", description: TENANT_MEANS[tenancyOf(row)], schema: { type: "string" } }
 }
 
 const warningsSchema = z.object({ problems: z.array(problemSchema) })

@@ -7,12 +7,13 @@ import type { NodeApi } from "../agent/node-api.ts"
 import type { Log } from "../base/log.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
 import type { Caller, Requirement } from "./access.ts"
-import { readJson, API_BODY_MAX_BYTES } from "./body.ts"
+import { API_BODY_MAX_BYTES } from "./body.ts"
 import { withCurrentCatalog } from "./current-catalog.ts"
-import { type Bindings, queryOf } from "./request-context.ts"
-import { schemaError, unansweredChange } from "./errors.ts"
+import type { Bindings } from "./request-context.ts"
+import { unansweredChange } from "./errors.ts"
 import { fairTurn, type Requester, shareOf, type TenantQueues } from "./fair-use.ts"
-import { chooseTenant, memberOf } from "./tenant-scope.ts"
+import { readInput } from "./route-input.ts"
+import { chooseTenant, isWholeCluster, memberOf, requireWholeCluster } from "./tenant-scope.ts"
 
 /** A boolean query parameter: `?force`, `?force=true`, `?force=false`; default false. */
 export const flagSchema = z
@@ -31,6 +32,8 @@ export interface RouteCall<Body, Query> extends NodeApi {
   share: string
   /** A tenant's name, or ALL_TENANTS. */
   tenant: string
+  /** `tenant` is ALL_TENANTS, or the only tenant of the cluster. */
+  isWholeCluster: boolean
   params: Record<string, string>
   body: Body
   query: Query
@@ -44,6 +47,12 @@ export interface RouteCall<Body, Query> extends NodeApi {
 }
 
 export type RouteMethod = "GET" | "POST" | "DELETE"
+
+/**
+ * What the tenant of a request means to a route. `scoped`: the route keeps to that tenant. `cluster`: it acts on all
+ * tenants, so a request that names one is refused. `unrelated`: it gives and takes nothing that a tenant has.
+ */
+export type Tenancy = "scoped" | "cluster" | "unrelated"
 
 export interface Route {
   method: RouteMethod
@@ -62,9 +71,17 @@ export interface Route {
   answer: { status: 200 | 201 | 204; schema?: z.ZodType; type?: string; mayWarn?: true }
   /** Noun and verb of the change for the audit: `network create`. Routes without it change nothing. */
   change?: string
+  /** Default: see `tenancyOf`. */
+  tenancy?: Tenancy
   /** Clients forward the request to a server, which answers it for them. */
   servedToClients?: boolean
   handle(request: RouteRequest): Promise<Response>
+}
+
+/** A change that only administrators may make counts as one of the whole cluster, until its route says otherwise. */
+export function tenancyOf({ tenancy, path, change, requirement }: Omit<Route, "handle">): Tenancy {
+  const isForAdministrators = requirement === "full" || requirement === "socket"
+  return tenancy ?? (change && isForAdministrators && path.startsWith("/api/") ? "cluster" : "scoped")
 }
 
 /** The input of a route's handler. */
@@ -97,8 +114,8 @@ interface Definition<Body extends z.ZodType, Query extends z.ZodObject>
   spansTenants?: true
   /** The answer is computed in slices, so a tenant gets only a few at a time. */
   isCostly?: true
-  /** The tenant, if the body can name one. */
-  tenantIn?(body: z.infer<Body>, node: NodeApi["node"]): string | undefined
+  /** The leader refuses this to every limited node. Such a node does not look the tenant up, since it knows only its own. */
+  isRefusedIfLimited?: true
   /**
    * The changed object for the audit; default: the first path parameter. Called before the change with `result` null, and
    * after it. Returns null when the request changes nothing.
@@ -114,7 +131,8 @@ interface Definition<Body extends z.ZodType, Query extends z.ZodObject>
 export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.ZodObject = z.ZodObject>(
   definition: Definition<Body, Query>,
 ): Route {
-  const { body: bodySchema, query: querySchema, answer, method, bodyMaxBytes = API_BODY_MAX_BYTES } = definition
+  const { answer, method, change, bodyMaxBytes = API_BODY_MAX_BYTES } = definition
+  const rules = { ...definition, bodyMaxBytes, mayChange: method !== "GET" || change !== undefined }
   const unnamedTenant = definition.spansTenants ? ALL_TENANTS : DEFAULT_TENANT
   return {
     ...definition,
@@ -122,9 +140,8 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
       const nameIt = (result: unknown) => {
         if (definition.object) record.object = definition.object({ params, body, query, result })
       }
-      const { tenant: inQuery, ...parameters } = parametersOf(bindings.target)
-      const query = checkQuery(parameters, querySchema) as z.infer<Query>
-      const body = (bodySchema ? await checkBody(request, bodySchema, bodyMaxBytes) : undefined) as z.infer<Body>
+      const input = await readInput(rules, request, bindings.target)
+      const [query, body] = [input.query as z.infer<Query>, input.body as z.infer<Body>]
       // Kernel changes and waiting for other nodes may exceed the idle timeout.
       if (method !== "GET") bindings.disableIdleTimeout()
       const { signal } = request
@@ -134,8 +151,10 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
         return nodeApi.node.waitForRevision(revision)
       }
       nameIt(null)
-      const requested =
-        definition.tenantIn?.(body, nodeApi.node) ?? inQuery ?? request.headers.get("x-ovl-tenant") ?? undefined
+      const { catalog, id } = nodeApi.node
+      if (tenancyOf(definition) === "cluster")
+        requireWholeCluster(nodeApi.node, input.tenant, change ?? definition.path)
+      const requested = definition.isRefusedIfLimited && catalog.nodes.get(id)?.tenants ? ALL_TENANTS : input.tenant
       const user = () => bindings.user?.()
       const share = shareOf(caller)
       const call = { ...nodeApi, log, caller, share, params, body, query, signal, disableIdleTimeout, user, waitFor }
@@ -143,10 +162,11 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
         withCurrentCatalog(nodeApi.node, () => {
           const tenant = chooseTenant(nodeApi.node, caller, requested, unnamedTenant)
           if (tenant !== ALL_TENANTS) record.tenant = tenant
-          return definition.handle({ ...call, tenant, node: memberOf(nodeApi.node, tenant) })
+          const scope = { tenant, isWholeCluster: isWholeCluster(nodeApi.node, tenant) }
+          return definition.handle({ ...call, ...scope, node: memberOf(nodeApi.node, tenant) })
         })
       const result = await inTurn(definition, queues, call, handle).catch((error) => {
-        throw definition.change && !answer.type ? unansweredChange(error) : error
+        throw change && !answer.type ? unansweredChange(error) : error
       })
       nameIt(result)
       if (result instanceof Response) return result
@@ -167,24 +187,4 @@ async function inTurn(
   if (isCostly) return queues.compute(requester, handle)
   await fairTurn(requester)
   return handle()
-}
-
-async function checkBody(request: Request, schema: z.ZodType, maxBytes: number): Promise<unknown> {
-  const parsed = schema.safeParse(await readJson(request, maxBytes))
-  if (!parsed.success) throw schemaError(parsed.error, "request", "request_invalid", "invalid")
-  return parsed.data
-}
-
-const NO_PARAMETERS = z.strictObject({})
-
-/** Every route accepts the parameter `token`, which the access rules have handled. */
-function parametersOf(target: string): Record<string, string> {
-  const raw = queryOf(target)
-  return raw === "" ? {} : Object.fromEntries([...new URLSearchParams(raw)].filter(([name]) => name !== "token"))
-}
-
-function checkQuery(parameters: object, schema: z.ZodObject = NO_PARAMETERS): Record<string, unknown> {
-  const parsed = schema.safeParse(parameters)
-  if (!parsed.success) throw schemaError(parsed.error, "query", "query_invalid", "usage")
-  return parsed.data
 }

@@ -26,6 +26,21 @@ export function chooseTenant(
   throw tenantNotFound({ catalog, id }, { tenants }, wanted, tenants ?? catalog.namesOf("tenants"))
 }
 
+/** Whether a request that names this tenant is about everything. `default` is, while no other tenant exists. */
+export function isWholeCluster({ catalog }: Pick<LocalNode, "catalog">, tenant: string | undefined): boolean {
+  if (tenant === undefined || tenant === ALL_TENANTS) return true
+  return foldName(tenant) === DEFAULT_TENANT && catalog.records("tenants").size === 0
+}
+
+/** For a request that cannot keep to one tenant. Errors: query_invalid (usage). */
+export function requireWholeCluster(node: Pick<LocalNode, "catalog">, tenant: string | undefined, what: string): void {
+  if (isWholeCluster(node, tenant)) return
+  const why = `${what} acts on all tenants, and cannot keep to ${JSON.stringify(tenant)}`
+  throw new OvlError("query_invalid", `query refused: tenant: ${why}`, {
+    hint: "leave ?tenant= and the header X-Ovl-Tenant out",
+  })
+}
+
 /** A limited node knows only its own tenants, and says so. */
 export function tenantNotFound(
   { catalog, id }: Pick<LocalNode, "catalog" | "id">,

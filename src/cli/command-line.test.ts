@@ -163,7 +163,22 @@ describe("--tenant", () => {
       (await ovl(`token create ${options}`.split(" "), { daemon, env: { OVL_TENANT: "blue" } })).stderr
     expect(await warningOf("--access write")).toContain("for all tenants: only --tenant applies, not OVL_TENANT")
     expect(await warningOf("--limited")).toContain("for the tenant default")
-    expect([await warningOf("--limited --tenant acme"), await warningOf("--uses 1")]).toEqual(["", ""])
+    expect(await warningOf("--access write --quiet")).toContain("for all tenants")
+    expect(await warningOf("--uses 1")).toContain("for all tenants")
+    expect(await warningOf("--limited --tenant acme")).toBe("")
+  })
+
+  test("node update says that the variable does not limit the node", async () => {
+    const daemon = { updateNode: async () => ({ name: "n2" }) } as unknown as Client
+    const { stderr } = await ovl("node update n2 --access admin -q".split(" "), { daemon, env: { OVL_TENANT: "blue" } })
+    expect(stderr).toContain("n2 serves all tenants: only --tenant applies, not OVL_TENANT")
+  })
+
+  test("before token create, it restricts the token", async () => {
+    const specs: unknown[] = []
+    const daemon = { createToken: (spec: unknown) => ({ token: String(specs.push(spec)) }) } as unknown as Client
+    await ovl("--tenant acme token create --access write".split(" "), { daemon })
+    expect(specs).toMatchObject([{ access: "write", tenant: "acme" }])
   })
 })
 

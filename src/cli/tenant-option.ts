@@ -1,6 +1,7 @@
 /** The global option `--tenant`, and `--all-tenants` of the commands that list. */
 import { ALL_TENANTS, checkTenantName } from "../model/name-rule.ts"
 import { takesTenant } from "../model/tenant-hints.ts"
+import type { Context } from "./context.ts"
 import type { FlagOption } from "./option.ts"
 import type { ResolvedOptions } from "./parse/resolve-options.ts"
 import { usageError } from "./usage-error.ts"
@@ -30,4 +31,19 @@ export function tenantOfCommand(
   if (globals.origins.tenant !== "line" || "tenant" in own.values) return undefined
   const hint = "it is for the commands about networks, workloads and services"
   throw usageError("unknown_option", `${path.join(" ")}: --tenant does not apply`, hint)
+}
+
+/**
+ * For a command that grants access to the tenants of its own `--tenant`. OVL_TENANT and the key `tenant` do not apply to
+ * it, so it says what it has granted instead, also with `--quiet`.
+ */
+export function warnOfUnusedTenant(
+  context: Pick<Context, "sources" | "warnOf"> & { options: { tenant: readonly string[] } },
+  granted: string,
+  hint: string,
+): void {
+  // Without the command's own option, this is the source of the global one.
+  const unused = context.options.tenant.length === 0 && context.sources.tenant
+  if (!unused) return
+  context.warnOf([{ message: `${granted}: only --tenant applies, not ${unused}`, hint }], { evenIfQuiet: true })
 }

@@ -12,10 +12,12 @@ import { readRecord } from "../../cluster/records.ts"
 import type { Store } from "../../store/store.ts"
 import { bodyOnDemand } from "../body.ts"
 import { forward } from "../forward.ts"
-import { queryOf } from "../request-context.ts"
 import { flagSchema, type Route, type RouteRequest } from "../route.ts"
+import { readInput } from "../route-input.ts"
+import { requireWholeCluster } from "../tenant-scope.ts"
 
-const querySchema = z.object({ stale: flagSchema })
+/** Other parameters and other values are ignored: a backup without `stale` is the safe one. */
+const querySchema = z.object({ stale: flagSchema.catch(false) })
 
 export const backupRoutes: Route[] = [
   {
@@ -24,13 +26,15 @@ export const backupRoutes: Route[] = [
     operationId: "saveBackup",
     summary: "The whole cluster at one revision, with its private key: encrypt it before it is stored",
     requirement: "full",
-    query: querySchema,
+    query: z.object({ stale: flagSchema }),
     answer: { status: 200, type: "application/octet-stream" },
     change: "backup save",
     servedToClients: true,
     async handle({ nodeApi: { node, staleBackupNeedsSocket }, request, bindings, caller, audit }) {
-      const query = querySchema.safeParse(Object.fromEntries(new URLSearchParams(queryOf(bindings.target))))
-      const isStale = query.data?.stale === true
+      const rules = { query: querySchema, bodyMaxBytes: 0, mayChange: true }
+      const { query, tenant } = await readInput(rules, request, bindings.target)
+      requireWholeCluster(node, tenant, "backup save")
+      const isStale = query.stale === true
       if (isStale) audit.object = "--stale"
       // Also for a request that a client forwards: this server may not know that the client was removed.
       if (isStale && staleBackupNeedsSocket && bindings.listener.kind !== "unix") throw staleRefused(node)

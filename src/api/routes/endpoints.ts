@@ -39,6 +39,7 @@ export const endpointRoutes: Route[] = [
     requirement: "full",
     body: attachSpecSchema,
     change: "attach",
+    tenancy: "scoped",
     object: ({ body, result }) => (result as EndpointView | null)?.name ?? body.name ?? "",
     async handle({ node, endpoints, body, requests, share }) {
       const network = node.catalog.get("networks", body.network).id

@@ -37,7 +37,6 @@ export const networkRoutes: Route[] = [
     ...create,
     summary: "Create a network; omitted fields get defaults",
     object: ({ body }) => body.name,
-    tenantIn: ({ tenant }) => tenant,
     async handle({ node, caller, dataplane, tunnel, body, waitFor }) {
       admitVni({ node, caller }, body.vni)
       // The leader checks the features too, but an older one would not name the nodes.

@@ -11,7 +11,7 @@ import {
   type Problem,
 } from "../../model/node.ts"
 import { serviceView } from "../../model/services/members.ts"
-import { DEFAULT_TENANT, withTenantsAmong } from "../../model/tenant.ts"
+import { ALL_TENANTS, DEFAULT_TENANT, withTenantsAmong } from "../../model/tenant.ts"
 import { nodeView } from "../../model/views.ts"
 import { reachableClusterInfo } from "../cluster-info.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
@@ -38,6 +38,7 @@ const keyRotationRoute: Route = route({
   requirement: "full",
   answer: { status: 200, schema: keyRotationViewSchema },
   change: "node rotate-key",
+  tenancy: "unrelated",
   async handle({ node, params, waitFor }) {
     const { catalog } = node
     const target = node.catalog.get("nodes", params.ref!)
@@ -76,13 +77,17 @@ const updateRoute: Route = route({
   body: nodeUpdateSchema,
   answer: { status: 200, schema: nodeUpdatedSchema },
   change: "node update",
+  tenancy: "scoped",
+  spansTenants: true,
   object: ({ params, body }) => [params.ref, body.access, ...(body.tenants ?? [])].join(" "),
   async handle({ body, ...call }) {
     const { node, params } = call
     // The leader checks too, but an older one does not know the call.
     requireFeature(node.catalog, "tenants", "node update")
     const { id, name, tenants: former } = node.catalog.get("nodes", params.ref!)
-    const tenants = body.access === "limited" ? (body.tenants ?? [DEFAULT_TENANT]) : null
+    const named = call.tenant === ALL_TENANTS ? undefined : call.tenant
+    if (body.access === "admin" && named !== undefined) throw administratorOfTenant(named)
+    const tenants = body.access === "limited" ? (body.tenants ?? [named ?? DEFAULT_TENANT]) : null
     // Once limited, it could not wait for the other nodes. One that is limited already is refused by the server.
     if (tenants && !former && id === node.id && node.role === "client") throw nodeIsSelf(name, "limit")
     const { revision, removedEndpoints } = await node.cluster.setNodeAccess({ id, tenants, by: node.id })
@@ -93,6 +98,12 @@ const updateRoute: Route = route({
     return withProblems({ ...view!, removedEndpoints }, problems)
   },
 })
+
+function administratorOfTenant(tenant: string): OvlError {
+  return new OvlError("query_invalid", `query refused: tenant: an administrator has all tenants, not only ${tenant}`, {
+    hint: 'leave the tenant out, or send "access": "limited"',
+  })
+}
 
 /** Returns a warning if the node is down, or cut off from its own tenants too. Errors: records_not_erased (unavailable). */
 async function awaitErasure(

@@ -30,6 +30,7 @@ export const raftRoutes: Route[] = [
     body: z.strictObject({ node: z.string().optional() }),
     answer: { status: 200, schema: z.object({ leader: z.string() }) },
     change: "raft transfer",
+    tenancy: "unrelated",
     object: ({ body, result }) => body.node ?? (result as { leader: string } | null)?.leader ?? "",
     async handle({ node, body }) {
       const wanted = body.node === undefined ? null : node.catalog.get("nodes", body.node).id

@@ -40,6 +40,7 @@ export const tenantRoutes: Route[] = [
   route({
     ...create,
     summary: "Create a tenant",
+    tenancy: "unrelated",
     object: ({ body }) => body.name,
     async handle({ node, body, waitFor }) {
       // The leader checks too, but an older one does not know the call.
@@ -66,6 +67,7 @@ export const tenantRoutes: Route[] = [
     body: quotasSchema,
     answer: get.answer,
     change: "tenant update",
+    tenancy: "scoped",
     async handle(call) {
       refuseOnLimitedNode(call, "update tenant")
       const { name } = tenantNamed(call, call.params.ref!)
@@ -79,6 +81,7 @@ export const tenantRoutes: Route[] = [
     summary: "Remove a tenant that owns nothing, and revoke its tokens; with force, remove all that it has too",
     query: z.strictObject({ force: flagSchema }),
     answer: { status: 204, mayWarn: true },
+    tenancy: "scoped",
     spansTenants: true,
     object: ({ params, query }) => `${params.ref}${query.force ? " --force" : ""}`,
     async handle({ query: { force }, ...call }) {

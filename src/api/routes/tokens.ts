@@ -1,9 +1,10 @@
 /** `/api/v1/tokens`: tokens for joining nodes and for API access over TCP. The secret is returned only at creation. */
+import { OvlError } from "../../base/errors.ts"
 import { requireFeature } from "../../model/features.ts"
-import { type TokenCreated, tokenCreatedSchema } from "../../model/node.ts"
+import { type TokenCreated, tokenCreatedSchema, type TokenSpec, type TokenView } from "../../model/node.ts"
 import { ALL_TENANTS } from "../../model/tenant.ts"
 import { creatorField, tokenIdOf, tokenViews } from "../../model/tokens.ts"
-import { type Route, route } from "../route.ts"
+import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settleRemoval } from "./settle.ts"
 
@@ -12,36 +13,43 @@ const { list, create, remove } = standardRoutes("tokens")
 export const tokenRoutes: Route[] = [
   route({
     ...list,
-    summary: "List all tokens, without their secrets",
-    handle: async ({ node }) => tokenViews(await node.cluster.listTokens(), node.catalog.nodes),
+    summary: "List all tokens, or with tenant those that reach only that tenant, without their secrets",
+    spansTenants: true,
+    handle: async (call) => tokenViews(await tokensOf(call), call.node.catalog.nodes),
   }),
   route({
     ...create,
-    summary: "Create a token; by default for role client, 24 hours and any number of uses",
+    summary:
+      "Create a token; by default for role client, 24 hours and any number of uses. With tenant, it reaches only that tenant",
     answer: { status: 201, schema: tokenCreatedSchema },
     object: ({ result }) => (result as TokenCreated | null)?.id ?? "",
-    // A limited node does not know all tenants, and the leader refuses it any token.
-    tenantIn: ({ tenant }, { catalog, id }) => (catalog.nodes.get(id)?.tenants ? ALL_TENANTS : tenant),
-    handle({ node, body, caller, user }) {
+    tenancy: "scoped",
+    spansTenants: true,
+    isRefusedIfLimited: true,
+    handle({ node, body, tenant, caller, user }) {
       // The leader checks too, but an older one would not name the nodes.
       if (body.access || body.tenants)
         requireFeature(node.catalog, "tenants", "token create with --access or --limited")
       if (body.name !== undefined) requireFeature(node.catalog, "token_tracking", "token create --name")
       const token = caller.grant ? tokenIdOf(caller.grant.token) : undefined
       const creator = { nodeId: node.id, node: node.name, token, user: user() }
-      return node.cluster.createToken({ ...body, ...creatorField(node.catalog.nodes, creator) })
+      return node.cluster.createToken({ ...specFor(tenant, body), ...creatorField(node.catalog.nodes, creator) })
     },
   }),
   route({
     ...remove,
     path: "/api/v1/tokens/:id",
     operationId: "revokeToken",
-    summary: "Revoke a token by its id, or by the token itself",
+    summary: "Revoke a token by its id, or by the token itself; with tenant, only one that reaches only that tenant",
+    tenancy: "scoped",
+    spansTenants: true,
     answer: { status: 204, mayWarn: true },
     object: ({ params }) => tokenIdOf(params.id!),
     async handle(call) {
       const { cluster, catalog } = call.node
       const id = tokenIdOf(call.params.id!)
+      if (!call.isWholeCluster && !(await tokensOf(call)).some((token) => token.id === id))
+        throw tokenOfOthers(id, call.tenant)
       await cluster.removeToken({ id })
       // The call has no revision in its answer, but the leader goes on to wait for its own latest one.
       const risk = "a server among them that runs without a leader, and its clients, still accept the token"
@@ -49,3 +57,21 @@ export const tokenRoutes: Route[] = [
     },
   }),
 ]
+
+/** The leader refuses a tenant for a token that joins an administrator. */
+function specFor(tenant: string, body: TokenSpec): TokenSpec {
+  return tenant === ALL_TENANTS || body.tenants ? body : { ...body, tenant }
+}
+
+async function tokensOf({ node, tenant, isWholeCluster }: RouteCall<unknown, unknown>): Promise<TokenView[]> {
+  const tokens = await node.cluster.listTokens()
+  if (isWholeCluster) return tokens
+  return tokens.filter((token) => (token.tenants ?? [token.tenant]).every((each) => each === tenant))
+}
+
+function tokenOfOthers(id: string, tenant: string): OvlError {
+  return new OvlError("token_unknown", `token ${id}: not found among those of the tenant ${tenant}`, {
+    kind: "not_found",
+    hint: "see ovl token ls",
+  })
+}

@@ -36,13 +36,13 @@ export const API_CODES = {
   request_invalid: {
     kinds: ["usage", "invalid"],
     means: "The body of the request does not match its schema.",
-    causes: "A missing or unknown field, or a value of the wrong type; the message names it.",
+    causes: "A missing or unknown field, a value of the wrong type, or a body for a route that takes none.",
     remedy: "`/openapi.json` has the schema.",
   },
   query_invalid: {
     kinds: ["usage"],
     means: "The query parameters do not match their schema.",
-    causes: "An unknown parameter, or a value of the wrong type; the message names it.",
+    causes: "An unknown or repeated parameter, a value of the wrong type, or a tenant that the request cannot keep to.",
     remedy: "`/openapi.json` has the schema.",
   },
   json_malformed: {

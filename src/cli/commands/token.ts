@@ -7,6 +7,7 @@ import { tokenIdOf, tokenKind } from "../../model/tokens.ts"
 import { forEachName } from "../for-each-name.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 import { accessOfTokens } from "../remaining-access.ts"
+import { warnOfUnusedTenant } from "../tenant-option.ts"
 import { usageError } from "../usage-error.ts"
 import { defineCommand } from "../command.ts"
 import { relativeTime } from "../render/text.ts"
@@ -89,12 +90,9 @@ export const tokenCreate = defineCommand({
       access: access as TokenSpec["access"],
       ...(limited ? { tenants: tenant.length > 0 ? tenant : [DEFAULT_TENANT] } : { tenant: tenant[0] }),
     })
-    // Without the command's own option, this is the source of the global one.
-    const ignored = tenant.length === 0 && context.sources.tenant
-    if (ignored && (access || limited))
-      context.warn(
-        `the token is for ${limited ? "the tenant default" : "all tenants"}: only --tenant applies, not ${ignored}`,
-      )
+    const scope = limited ? "the tenant default" : "all tenants"
+    const remedy = `if that is not meant: \`ovl token rm ${created.id}\`, and give --tenant with --access or --limited`
+    warnOfUnusedTenant(context, `the token is for ${scope}`, remedy)
     context.writeResult(created, () => `${created.token}\n`)
   },
 })

@@ -84,8 +84,7 @@ export async function send(method: string, target: string, body?: unknown, signa
   const token = sessionStorage.getItem(TOKEN_KEY)
   if (token !== null) headers.Authorization = `Bearer ${token}`
   const tenant = param("tenant")
-  // The routes of tenants are about all of them.
-  if (tenant !== "" && !target.startsWith("/api/v1/tenants")) headers["X-Ovl-Tenant"] = tenant
+  if (tenant !== "" && !isAboutAllTenants(method, target)) headers["X-Ovl-Tenant"] = tenant
   const isText = typeof body === "string"
   if (body !== undefined && !isText) headers["Content-Type"] = "application/json"
   const options = { method, headers, body: isText ? body : JSON.stringify(body), signal }
@@ -95,6 +94,11 @@ export async function send(method: string, target: string, body?: unknown, signa
   if (response.ok) return response
   const text = await response.text()
   throw errorOf(response.status, text)
+}
+
+/** These requests do not depend on the tenant that the page shows. The daemon would keep to it, or refuse them. */
+function isAboutAllTenants(method: string, target: string): boolean {
+  return /^\/api\/v1\/(tenants|tokens)/.test(target) || (method !== "GET" && target.startsWith("/api/v1/nodes"))
 }
 
 /** The target is taken relative to `/ui/`, since a proxy may serve the daemon below a path. */

@@ -3,6 +3,7 @@ import { defineCommand } from "../../command.ts"
 import { accessOfNodes } from "../../remaining-access.ts"
 import { withProgress } from "../../render/progress.ts"
 import { plural } from "../../render/text.ts"
+import { warnOfUnusedTenant } from "../../tenant-option.ts"
 import { optionMissing, usageError } from "../../usage-error.ts"
 
 export const nodeUpdate = defineCommand({
@@ -41,6 +42,9 @@ export const nodeUpdate = defineCommand({
     const client = await context.client()
     const update = client.updateNode(name, { access, ...(tenant.length > 0 && { tenants: tenant }) })
     const updated = await withProgress(context, update, "waiting for the nodes")
+    const scope = access === "admin" ? "all tenants" : "the tenant default"
+    const remedy = `if that is not meant: \`ovl node update ${updated.name} --access limited --tenant NAME\``
+    warnOfUnusedTenant(context, `${updated.name} serves ${scope}`, remedy)
     if (access === "admin") return context.writeChanged(updated, updated.name)
     const tokens = await accessOfNodes(client, [updated])
     const problems = [...(updated.problems ?? []), ...tokens]
