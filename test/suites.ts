@@ -90,7 +90,8 @@ export const SUITES: readonly Suite[] = [
       "test/sim/sim",
       ...named(
         "test/compat",
-        "closed-networks containers data data-format firewall mixed-cluster mixed-tenants option-forms secure segments",
+        `closed-networks containers data data-format earlier-tenant-data edge-data firewall mixed-cluster mixed-edges
+        mixed-tenants option-forms secure segments`,
       ),
       ...named(
         "test/netns",

@@ -1,6 +1,7 @@
 /** A cluster with one of everything that its store can hold, and all that its nodes say of it. */
 import { http } from "../support/servers.ts"
 import type { TestCluster, TestNode } from "../support/cluster.ts"
+import type { Release } from "./released.ts"
 
 /** The cluster of the fixture: the last client is removed by `node rm`, the others are there when it stops. */
 export const SERVERS = ["s1", "s2", "s3"]
@@ -33,16 +34,28 @@ type Row = Record<string, unknown>
 
 /** What says how a node is doing, not what the store holds. */
 const CONDITION = new Set(["state", "leader", "version", "local", "path", "relay"])
-/** By route: fields that no release has, so that its answer cannot agree in them with that of this build. */
-const UNRELEASED: Record<string, string[]> = {
-  "/api/v1/tokens": ["createdBy", "lastUsed", "nodes", "nodesIncomplete"],
-  "/api/v1/nodes": ["joinToken"],
-  "/api/v1/tenants": ["maxServices", "maxKvBytes", "services", "rules", "keys", "kvBytes", "sessions"],
+/** By version and route: the fields that the version has added. An older node's answer lacks them. */
+const ADDED_FIELDS: Record<string, Record<string, string[]>> = {
+  "0.4.0": {
+    "/api/v1/endpoints": ["workload"],
+    "/api/v1/networks": ["workload"],
+    "/api/v1/nodes": ["joinToken"],
+    "/api/v1/tenants": ["maxServices", "maxKvBytes", "services", "rules", "routes", "keys", "kvBytes", "sessions"],
+    "/api/v1/tokens": ["createdBy", "lastUsed", "nodes", "nodesIncomplete"],
+  },
+  "0.5.0": {},
 }
 
-/** Everything that the cluster keeps, as this node says it by itself. */
-export async function readCluster(node: TestNode): Promise<ClusterData> {
-  const ask = (target: string) => readStored(node, target)
+function fieldsAddedAfter(release: Release, target: string): string[] {
+  const route = target.split(/[/?]/, 4).join("/")
+  return Object.entries(ADDED_FIELDS)
+    .filter(([version]) => Bun.semver.order(version, release) > 0)
+    .flatMap(([, routes]) => routes[route] ?? [])
+}
+
+/** Everything that the cluster keeps, as this node says it by itself. `release` is that of `readStored`. */
+export async function readCluster(node: TestNode, release?: Release): Promise<ClusterData> {
+  const ask = (target: string) => readStored(node, target, { release })
   const rows = async (target: string) => (await ask(target)) as Row[]
   const [status, raft] = (await Promise.all([ask("/api/v1/status"), ask("/api/v1/raft")])) as [
     { cluster: { id: string } },
@@ -60,13 +73,20 @@ export async function readCluster(node: TestNode): Promise<ClusterData> {
   }
 }
 
-/** The response to a GET, without the fields of CONDITION and UNRELEASED, and those that are `ignored`. */
-export async function readStored(node: TestNode, target: string, ignored: readonly string[] = []): Promise<unknown> {
+interface ReadOptions {
+  /** Leaves out the fields that came after this release, so that its nodes can be compared with those of this build. */
+  release?: Release
+  ignored?: readonly string[]
+}
+
+/** The response to a GET, without the fields of CONDITION and those that are `ignored`. */
+export async function readStored(node: TestNode, target: string, options: ReadOptions): Promise<unknown> {
+  const { release, ignored = [] } = options
   const text = await http(node, "GET", target)
   if (text === null) throw new Error(`${node.name}: GET ${target} failed`)
-  const unreleased = UNRELEASED[target.split("/", 4).join("/")]
+  const newer = release ? fieldsAddedAfter(release, target) : []
   const withoutCondition = (name: string, field: unknown) =>
-    CONDITION.has(name) || ignored.includes(name) || unreleased?.includes(name) ? undefined : field
+    CONDITION.has(name) || ignored.includes(name) || newer.includes(name) ? undefined : field
   // Flags have 64 bits, more than a number holds.
   return JSON.parse(text.replace(/"Flags":(\d+)/g, '"Flags":"$1"'), withoutCondition)
 }

@@ -1,6 +1,6 @@
 /** Makes the data of a whole cluster by a given build, and gives it to the nodes of a test. */
 import { spawnSync } from "node:child_process"
-import { copyFileSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs"
+import { copyFileSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
@@ -89,7 +89,7 @@ export async function restoreBackup(cluster: TestCluster, folder: string): Promi
 export function archiveCluster(cluster: TestCluster, description: object, folder: string): void {
   writeFileSync(join(folder, DESCRIPTION), `${JSON.stringify(description, null, 1)}\n`)
   const archive = join(folder, ARCHIVE)
-  const directories = cluster.nodes.map(({ name }) => `${name}/data`)
+  const directories = cluster.nodes.filter(({ dataDir }) => existsSync(dataDir)).map(({ name }) => `${name}/data`)
   tar(["-c", "--sparse", "-I", "gzip -9", "-f", archive, "-C", cluster.scratch, ...directories])
   console.log(`${ARCHIVE}: ${Math.round(statSync(archive).size / 1024)} kB`)
 }

@@ -1,9 +1,19 @@
 /** What the command line of a build offers, as facts: commands, arguments, options, config keys and codes. */
 import { rmSync, writeFileSync } from "node:fs"
+import { completionProgram } from "../../src/cli/completion/answer.ts"
+import { fakeRuntime, ovl } from "../../src/cli/testing.ts"
 import { REQUIRED } from "./facts.ts"
 
 /** Runs a build to its end and returns what it wrote to stdout. */
-export type Run = (...args: string[]) => string
+export type Run = (...args: string[]) => Promise<string>
+
+/** Runs the command line of this tree in this process. The facts take hundreds of calls, and none needs a daemon. */
+export const runSources: Run = async (...args) => {
+  if (args[0] !== "__complete") return (await ovl(args)).stdout
+  let text = ""
+  await completionProgram(args.slice(1), fakeRuntime({}, { stdout: (chunk) => (text += chunk) }))
+  return text
+}
 
 interface Code {
   code: string
@@ -12,24 +22,28 @@ interface Code {
 }
 
 /** Of every command that tab completion offers. */
-export function commandFacts(run: Run, path: readonly string[] = []): string[] {
+export async function commandFacts(run: Run, path: readonly string[] = []): Promise<string[]> {
   const command = path.join(" ")
-  const help = path.length === 0 ? "" : run(...path, "--help")
+  const help = path.length === 0 ? "" : await run(...path, "--help")
   const usage = /^Usage: ovl (.*)$/m.exec(help)?.[1] ?? "COMMAND"
   if (!/\bCOMMAND\b/.test(usage))
-    return [...helpFacts(command, usage.slice(command.length), help), ...aliasFacts(run, path, help)]
-  const words = completions(run, ...path).filter((word) => /^[a-z]/.test(word))
-  return words.flatMap((word) => commandFacts(run, [...path, word]))
+    return [...helpFacts(command, usage.slice(command.length), help), ...(await aliasFacts(run, path, help))]
+  const words = (await completions(run, ...path)).filter((word) => /^[a-z]/.test(word))
+  const facts: string[] = []
+  for (const word of words) facts.push(...(await commandFacts(run, [...path, word])))
+  return facts
 }
 
 /** The other words that releases have for a verb. */
 const ALIASES: Record<string, string[]> = { ls: ["list"], rm: ["delete", "remove"], del: ["delete"] }
 
-function aliasFacts(run: Run, path: readonly string[], help: string): string[] {
-  return (ALIASES[path.at(-1)!] ?? [])
-    .map((verb) => [...path.slice(0, -1), verb])
-    .filter((alias) => run(...alias, "--help") === help)
-    .map((alias) => `ovl ${path.join(" ")}: also ovl ${alias.join(" ")}`)
+async function aliasFacts(run: Run, path: readonly string[], help: string): Promise<string[]> {
+  const facts: string[] = []
+  for (const verb of ALIASES[path.at(-1)!] ?? []) {
+    const alias = [...path.slice(0, -1), verb]
+    if ((await run(...alias, "--help")) === help) facts.push(`ovl ${path.join(" ")}: also ovl ${alias.join(" ")}`)
+  }
+  return facts
 }
 
 function helpFacts(command: string, usage: string, help: string): string[] {
@@ -87,21 +101,21 @@ function optionFacts(command: string, { common, text }: OptionBlock): string[] {
  * The keys of the configuration file: those that `config show` lists, and those of `others` that a file may have.
  * `file` is written for that.
  */
-export function configFacts(run: Run, others: readonly string[], file: string): string[] {
-  const shown = JSON.parse(run("config", "show", "--all", "--origin", "--json")) as { key: string; variable: string }[]
+export async function configFacts(run: Run, others: readonly string[], file: string): Promise<string[]> {
+  const shown = JSON.parse(await run("config", "show", "--all", "--origin", "--json")) as { key: string }[]
   const listed = new Set(shown.map(({ key }) => key))
-  const accepted = others.filter((key) => {
-    if (listed.has(key)) return false
+  const accepted: string[] = []
+  for (const key of others.filter((each) => !listed.has(each))) {
     const path = key.split(".")
     writeFileSync(file, `${path.map((name, depth) => `${"  ".repeat(depth)}${name}:`).join("\n")} "1"\n`)
-    return run("version", "--config", file) !== ""
-  })
+    if ((await run("version", "--config", file)) !== "") accepted.push(key)
+  }
   rmSync(file, { force: true })
   return [...listed, ...accepted].map((key) => `config key ${key}`)
 }
 
-export function codeFacts(run: Run): string[] {
-  const codes = JSON.parse(run("explain", "--json")) as Code[]
+export async function codeFacts(run: Run): Promise<string[]> {
+  const codes = JSON.parse(await run("explain", "--json")) as Code[]
   return codes.flatMap(({ code, problem, kinds }) => [
     `code ${code}`,
     ...(problem === null ? [] : [`code ${code}: problem, ${problem}`]),
@@ -119,16 +133,16 @@ const CHOICES = [
   "completion",
 ]
 
-export function choiceFacts(run: Run): string[] {
-  return CHOICES.flatMap((place) =>
-    completions(run, ...place.split(" ")).map((word) => `ovl ${place.replace(" --", ": --")} takes ${word}`),
-  )
+export async function choiceFacts(run: Run): Promise<string[]> {
+  const facts: string[] = []
+  for (const place of CHOICES)
+    for (const word of await completions(run, ...place.split(" ")))
+      facts.push(`ovl ${place.replace(" --", ": --")} takes ${word}`)
+  return facts
 }
 
 /** What tab completion offers after these words. */
-function completions(run: Run, ...words: string[]): string[] {
-  const lines = run("__complete", ...words, "")
-    .split("\n")
-    .slice(1)
+async function completions(run: Run, ...words: string[]): Promise<string[]> {
+  const lines = (await run("__complete", ...words, "")).split("\n").slice(1)
   return lines.map((line) => line.split("\t")[0]!).filter((word) => word !== "")
 }

@@ -73,6 +73,12 @@ flows | blue
 rule suggest | blue --refused
 export
 apply | ${FILE}-applied.yaml
+route add | green --to 10.99.0.0/24 --via b
+route ls
+attach | --network green --wireguard phone
+node drain | n1
+tenant rm | acme --dry-run
+authority rotate | --dry-run
 `
 
 /** The same of a lab, on a machine without a daemon. */

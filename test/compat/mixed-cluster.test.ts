@@ -72,9 +72,7 @@ function mixedCluster(release: Release, before: readonly string[]): void {
   /** Waits until all nodes report the same records and keys, and returns them. */
   const allAgree = async () => {
     const records = async (node: TestNode) => {
-      const { keys, ...all } = await readCluster(node)
-      // Releases store the workload of an endpoint too, but do not print it.
-      const rest: typeof all = JSON.parse(JSON.stringify(all, (key, value) => (key === "workload" ? undefined : value)))
+      const { keys, ...rest } = await readCluster(node, release)
       return { ...rest, keys: keys.filter(({ Key }) => !String(Key).startsWith("load/")) }
     }
     let found: Awaited<ReturnType<typeof records>>[] = []

@@ -1,19 +1,21 @@
 /** Tenants, services, rules and Consul's registry in a cluster of a release and this build, in use on both sides. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
+import { knowsFeature } from "../../src/model/features.ts"
+import type { TenantView } from "../../src/model/tenant.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { allVote, http, joinServer, leaderOf } from "../support/servers.ts"
 import { becomesTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { keepDataInMemory, withPriority } from "./busy-host.ts"
 import { lostFrom } from "./json-fields.ts"
-import { releasedProgram } from "./released.ts"
+import { type Release, releasedProgram } from "./released.ts"
 import { callService, expectTenantWorks, put, readTenant, type TenantSite, writeTenant } from "./tenant-data.ts"
 import { RELEASES_WITH_TENANTS } from "./tenant-fixture.ts"
 
 for (const release of RELEASES_WITH_TENANTS) {
   const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
   describeUnless("missing" in released ? released.missing : null)(`tenants on ${release} and this build`, () =>
-    mixedTenants("path" in released ? withPriority(released.path) : []),
+    mixedTenants(release, "path" in released ? withPriority(released.path) : []),
   )
 }
 
@@ -24,7 +26,7 @@ interface Written {
   token: string
 }
 
-function mixedTenants(before: readonly string[]): void {
+function mixedTenants(release: Release, before: readonly string[]): void {
   const now = ovlCommand()
   const tenants: Written[] = []
   let cluster: TestCluster
@@ -49,9 +51,7 @@ function mixedTenants(before: readonly string[]): void {
   }
 
   const expectRecords = async (node: TestNode, tenant: string, records: Record<string, unknown>) => {
-    // A release does not count routes.
-    const newer = node.program === before ? `./api/v1/tenants/${tenant}.routes is missing` : null
-    const lost = async () => lostFrom(records, await readTenant(node, tenant)).filter((each) => each !== newer)
+    const lost = async () => lostFrom(records, await readTenant(node, tenant, release))
     // Changes made on one node reach the others a moment later.
     await becomesTrue(async () => (await lost()).length === 0, WAIT_TIMEOUT_MS)
     expect(await lost(), node.name).toEqual([])
@@ -65,12 +65,12 @@ function mixedTenants(before: readonly string[]): void {
       const token = await writeTenant(site)
       tenants.push({ site, token })
       await expectTenantWorks(site, token)
-      await expectRecords(writer, site.tenant, await readTenant(other, site.tenant))
+      await expectRecords(writer, site.tenant, await readTenant(other, site.tenant, release))
     }
   }, 180_000)
 
   test("every node is killed, and goes on with the other build", async () => {
-    const records = await Promise.all(tenants.map(({ site }) => readTenant(current, site.tenant)))
+    const records = await Promise.all(tenants.map(({ site }) => readTenant(current, site.tenant, release)))
     for (const node of cluster.nodes) {
       await node.stop("SIGKILL")
       node.program = node.program === before ? now : before
@@ -93,8 +93,16 @@ function mixedTenants(before: readonly string[]): void {
       await lead(leader)
       newer.ovl("tenant create brief --max-networks 1")
       for (const node of cluster.nodes) expect(node.try("tenant ls").status, node.name).toBe(0)
-      for (const line of ["tenant update brief --max-kv-bytes 1m", "tenant rm brief --force"])
-        expect(newer.try(line)).toMatchObject({ status: 4, stderr: expect.stringContaining(`${older.name} (0.3`) })
+      const [limit, removeByForce] = ["tenant update brief --max-kv-bytes 1m", "tenant rm brief --force"]
+      if (knowsFeature(release, "tenant_limits")) {
+        newer.ovl(limit)
+        const quota = () => older.get<TenantView>("tenants/brief").maxKvBytes
+        await until(() => quota() === 1 << 20, "the older node has the quota")
+        newer.ovl(removeByForce)
+        continue
+      }
+      const refusal = { status: 4, stderr: expect.stringContaining(`${older.name} (${release})`) }
+      for (const line of [limit, removeByForce]) expect(newer.try(line)).toMatchObject(refusal)
       expect(newer.try("tenant rm brief")).toMatchObject({ status: 0, stderr: "" })
     }
   }, 180_000)

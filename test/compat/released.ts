@@ -5,6 +5,7 @@
 import { spawnSync } from "node:child_process"
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs"
 import { join } from "node:path"
+import { type Feature, knowsFeature } from "../../src/model/features.ts"
 import { ROOT } from "../support/environment.ts"
 
 /** Oldest first. */
@@ -12,12 +13,18 @@ const COMMITS = {
   "0.1.0": "cf1b6838c90cdbb671b087dfcbddfec322a4d98c",
   "0.2.0": "ce68d0a1776aa162040e32e3bc875157883eb4a1",
   "0.3.0": "03170701ac84a069fa7237367d01046bad7649f7",
+  "0.4.0": "79e94c24d9b4111c3f41795bbbdc0ffcbcc007ec",
 } as const
 
 export type Release = keyof typeof COMMITS
 
 export const RELEASES = Object.keys(COMMITS) as Release[]
+/** A test that needs a release without some feature names that release, since this one changes. */
 export const LAST_RELEASE = RELEASES.at(-1)!
+
+export function releasesWith(feature: Feature): Release[] {
+  return RELEASES.filter((release) => knowsFeature(release, feature))
+}
 
 /** The folder with the surface of a release and the data of a cluster that it made. */
 export function fixturesOf(release: Release): string {

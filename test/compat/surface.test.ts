@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { ovlCommand } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { runSources } from "./command-line.ts"
 import { brokenPromises, REQUIRED } from "./facts.ts"
 import { routeFacts } from "./http-api.ts"
 import { surfaceOf } from "./surface.ts"
@@ -35,7 +36,7 @@ describeAsRoot("commands, options, configuration, codes, events, metrics, routes
   beforeAll(async () => {
     const facts = RELEASES.flatMap(releasedSurface).filter((fact) => fact.startsWith(CONFIG_KEY))
     const configKeys = new Set(facts.map((fact) => fact.slice(CONFIG_KEY.length)))
-    current = await surfaceOf(ovlCommand()[0]!, [...configKeys])
+    current = await surfaceOf(ovlCommand()[0]!, [...configKeys], runSources)
   }, 300_000)
 
   for (const release of RELEASES)

@@ -5,20 +5,23 @@ import { codeFacts, commandFacts, configFacts, choiceFacts, type Run } from "./c
 import { labFacts, outputFacts } from "./command-output.ts"
 import { type Ask, consulFacts, metricFacts, type OpenApi, routeFacts } from "./http-api.ts"
 
-/** Sorted, each once. `configKeys` are tried in a configuration file beside those that the build lists itself. */
-export async function surfaceOf(program: string, configKeys: readonly string[]): Promise<string[]> {
+/**
+ * Sorted, each once. `configKeys` are tried in a configuration file beside those that the build lists itself.
+ * `runOffline` gives help and completions, and tries those keys. Without it, the program does.
+ */
+export async function surfaceOf(program: string, configKeys: readonly string[], runOffline?: Run): Promise<string[]> {
   const cluster = await TestCluster.start({ nodes: ["n1", "laptop"], start: false })
   try {
     for (const node of cluster.nodes) node.program = [program]
     const lab = labFacts(cluster.node("laptop"))
     const node = cluster.node("n1")
     await node.serve()
-    const run: Run = (...args) => node.try(args).stdout
+    const run: Run = async (...args) => node.try(args).stdout
     const facts = [
-      ...commandFacts(run),
-      ...configFacts(run, configKeys, join(cluster.scratch, "config.yaml")),
-      ...codeFacts(run),
-      ...choiceFacts(run),
+      ...(await commandFacts(runOffline ?? run)),
+      ...(await configFacts(runOffline ?? run, configKeys, join(cluster.scratch, "config.yaml"))),
+      ...(await codeFacts(run)),
+      ...(await choiceFacts(runOffline ?? run)),
       ...outputFacts(node),
       ...(await apiFacts(node)),
       ...(await lab),

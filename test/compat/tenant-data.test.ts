@@ -1,51 +1,5 @@
-/** This build opens the tenants, services, rules and registry of a release whose nodes were killed. */
-import { afterAll, beforeAll, expect, test } from "bun:test"
-import { TestCluster } from "../support/cluster.ts"
-import { describeAsRoot } from "../support/needs.ts"
-import { openFixture, restoreBackup } from "./cluster-fixture.ts"
-import { lostFrom } from "./json-fields.ts"
-import type { Release } from "./released.ts"
-import { expectTenantWorks, readTenant, type TenantSite } from "./tenant-data.ts"
-import {
-  LAST_KEY,
-  NODES,
-  RELEASES_WITH_TENANTS,
-  siteOf,
-  type TenantFixture,
-  tenantFixtureOf,
-} from "./tenant-fixture.ts"
+/** This build opens the tenant of the last release. */
+import { LAST_RELEASE } from "./released.ts"
+import { describeStoredTenant } from "./stored-tenant.ts"
 
-for (const release of RELEASES_WITH_TENANTS) describeAsRoot(`a tenant of ${release}`, () => tenantOf(release))
-
-function tenantOf(release: Release): void {
-  const folder = tenantFixtureOf(release)
-  let cluster: TestCluster
-  let fixture: TenantFixture
-  let site: TenantSite
-  beforeAll(async () => {
-    cluster = await TestCluster.start({ nodes: NODES, start: false })
-    fixture = openFixture<TenantFixture>(folder, cluster)
-    site = siteOf(cluster)
-    for (const node of cluster.nodes) await node.resume()
-  }, 180_000)
-  afterAll(() => cluster.close())
-
-  test("the store is in data format 2, and has the last acknowledged write", () => {
-    const server = cluster.node("s1")
-    expect(server.daemon?.stderr).toMatch(/write-ahead file recovered.* entries=[1-9]/)
-    expect(server.ovl(`kv get ${LAST_KEY}`)).toBe("acknowledged")
-  })
-
-  test("server and client have every record", async () => {
-    for (const node of [site.other, site.writer])
-      expect(lostFrom(fixture.records, await readTenant(node, site.tenant)), node.name).toEqual([])
-  })
-
-  test("service, rules, token, limited node and registry work", () => expectTenantWorks(site, fixture.token))
-
-  test("the release's backup is restored whole on a new machine", async () => {
-    for (const node of cluster.nodes) await node.stop("SIGKILL")
-    const fresh = await restoreBackup(cluster, folder)
-    expect(lostFrom(fixture.records, await readTenant(fresh, site.tenant))).toEqual([])
-  })
-}
+describeStoredTenant(LAST_RELEASE)

@@ -4,6 +4,7 @@ import type { TestNode } from "../support/cluster.ts"
 import { http } from "../support/servers.ts"
 import { until } from "../support/wait.ts"
 import { readStored } from "./cluster-data.ts"
+import type { Release } from "./released.ts"
 
 export interface TenantSite {
   tenant: string
@@ -69,8 +70,8 @@ export async function put(node: TestNode, target: string, body?: object): Promis
 /** What depends on which workloads run and where, and the index that a restore raises. */
 const LIVE = ["endpoints", "members", "mtu", "ModifyIndex"]
 
-/** The records of the tenant as this node reports them, by route. */
-export async function readTenant(node: TestNode, tenant: string): Promise<Record<string, unknown>> {
+/** The records of the tenant as this node reports them, by route. `release` is that of `readStored`. */
+export async function readTenant(node: TestNode, tenant: string, release?: Release): Promise<Record<string, unknown>> {
   const targets = [
     `/api/v1/tenants/${tenant}`,
     ...["networks", "services", "rules"].map((plural) => `/api/v1/${plural}?tenant=${tenant}`),
@@ -80,7 +81,8 @@ export async function readTenant(node: TestNode, tenant: string): Promise<Record
     `/v1/health/checks/billing-${tenant}`,
     `/v1/catalog/service/printer-${tenant}`,
   ]
-  return Object.fromEntries(await Promise.all(targets.map(async (each) => [each, await readStored(node, each, LIVE)])))
+  const read = async (target: string) => [target, await readStored(node, target, { release, ignored: LIVE })]
+  return Object.fromEntries(await Promise.all(targets.map(read)))
 }
 
 /** The exit status of curl for the service, from a workload of the node. */

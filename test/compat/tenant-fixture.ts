@@ -1,13 +1,12 @@
 /** The data of a cluster with a tenant, made by a given build. Its nodes are killed, so the store is in data format 2. */
 import { mkdirSync } from "node:fs"
 import { join } from "node:path"
-import { knowsFeature } from "../../src/model/features.ts"
 import { type TestCluster, withCluster } from "../support/cluster.ts"
 import { archiveCluster, saveBackup } from "./cluster-fixture.ts"
-import { fixturesOf, type Release, RELEASES } from "./released.ts"
+import { fixturesOf, type Release, releasesWith } from "./released.ts"
 import { expectTenantWorks, readTenant, type TenantSite, writeTenant } from "./tenant-data.ts"
 
-export const RELEASES_WITH_TENANTS = RELEASES.filter((release) => knowsFeature(release, "tenants"))
+export const RELEASES_WITH_TENANTS = releasesWith("tenants")
 
 export const NODES = ["s1", "c1", "laptop"]
 /** Written just before the kill, so that only the write-ahead file has it. */

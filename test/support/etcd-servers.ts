@@ -48,14 +48,18 @@ export function reports(node: TestNode, code: string, timeoutMs?: number): Promi
   return until(() => problemsOf(node).includes(code), what, timeoutMs)
 }
 
-/** Pings from a workload until `stop`, which returns the number of requests without an answer. */
-export function keepTalking(node: TestNode, workload: string, address: string): { stop(): Promise<number> } {
-  const ping = node.machine.start(`ip netns exec ovl-${workload} ping -i 0.05 ${address}`)
+/** Pings from a workload, or without one from the machine, until `stop`, which returns the number of lost requests. */
+export function keepTalking(
+  { machine }: Pick<TestNode, "machine">,
+  workload: string | null,
+  address: string,
+): { stop(): Promise<number> } {
+  const ping = machine.start(`${workload === null ? "" : `ip netns exec ovl-${workload} `}ping -i 0.05 ${address}`)
   const answers = () => new Set(Array.from(ping.stdout.matchAll(/bytes from .* icmp_seq=(\d+)/g), ([, n]) => Number(n)))
   return {
     async stop() {
       const before = answers().size
-      await until(() => answers().size > before, `${workload} still reaches ${address}`)
+      await until(() => answers().size > before, `${workload ?? machine.name} still reaches ${address}`)
       ping.signal("SIGINT")
       await ping.ended
       return Math.max(...answers()) - answers().size

@@ -10,9 +10,9 @@ import { requireRelease } from "../support/harness.ts"
 /** Constant, because a saved machine does not notice another size. */
 const DISK_SIZE = "1G"
 
-/** `id` changes with the executable. */
+/** `id` changes with the executable and with the last release. */
 export function packageMedia(program: string): { id: string; disk: string } {
-  const id = Bun.hash(readFileSync(program)).toString(16)
+  const id = Bun.hash(readFileSync(program), Bun.hash(LAST_RELEASE)).toString(16)
   dropOutdated("media", id)
   const directory = cachedDirectory(`media-${id}`, (into) => {
     const released = requireRelease(LAST_RELEASE)

@@ -1,8 +1,8 @@
-/** A service that the last release installed, with Podman, CNI and a workload, is taken over by each kind of package. */
+/** A service that a release installed, with Podman, CNI and a workload, is taken over by each kind of package. */
 import { expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { version } from "../../../package.json"
-import { LAST_RELEASE } from "../../compat/released.ts"
+import { LAST_RELEASE, type Release } from "../../compat/released.ts"
 import { ovlCommand, type TestCluster, withCluster } from "../../support/cluster.ts"
 import { addDebian13, DEB, IMAGE, RPM, STEP_TIMEOUT_MS, shell } from "../../support/debian-13.ts"
 import { ROOT } from "../../support/environment.ts"
@@ -17,6 +17,8 @@ setDefaultTimeout(STEP_TIMEOUT_MS)
 const LINKS = "/usr/local/libexec/netavark/ovl /opt/cni/bin/ovl"
 /** Debian's rpm has none of the system's packages in its database. */
 const RPM_INSTALL = "rpm -U --nodeps"
+/** The last release whose unit does not start before libvirt and Podman. */
+const WITHOUT_BOOT_ORDER = "0.3.0"
 const PACKAGES = [
   ["deb", `dpkg -i ${DEB}`],
   ["rpm", `${RPM_INSTALL} ${RPM}`],
@@ -59,10 +61,13 @@ function packRelease(cluster: TestCluster): string {
   return to
 }
 
-describeAsRoot("over `ovl install` of the last release", () => {
+for (const release of [WITHOUT_BOOT_ORDER, LAST_RELEASE] as const)
+  describeAsRoot(`a package over \`ovl install\` of ${release}`, () => packagesOver(release))
+
+function packagesOver(release: Release): void {
   test.each(PACKAGES)("the %s takes over by its hint, and all that named the copy keeps working", (_kind, install) =>
     withHost(async (node, cluster) => {
-      startService(node, requireRelease(LAST_RELEASE))
+      startService(node, requireRelease(release))
       expect(shell(node, `${install} 2>&1`)).toContain("hint: /usr/bin/ovl install switches")
       // The unit is still the release's.
       expect(unitsAfterDaemon(node)).toContain("libvirtd.service")
@@ -80,10 +85,12 @@ describeAsRoot("over `ovl install` of the last release", () => {
       expect(node.status().health).toBe("ok")
     }),
   )
+}
 
+describeAsRoot(`this program over \`ovl install\` of ${WITHOUT_BOOT_ORDER}`, () => {
   test("doctor asks for `ovl install` after only the program was replaced; a dangling link is reported and repaired", () =>
     withHost(async (node) => {
-      startService(node, requireRelease(LAST_RELEASE))
+      startService(node, requireRelease(WITHOUT_BOOT_ORDER))
       shell(node, `install ${ovlCommand()[0]} /usr/local/bin; systemctl restart ovl`)
       expect(node.try("doctor").stdout).toMatch(/^warning +boot order.*\n.*ovl install/m)
       node.ovl("install")

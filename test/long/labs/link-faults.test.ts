@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs"
 import { faultText } from "../../../src/lab/faults/fault.ts"
 import type { LabView } from "../../../src/lab/list.ts"
 import type { StatusView } from "../../../src/model/node.ts"
-import { LAST_RELEASE, releasedProgram } from "../../compat/released.ts"
+import { releasedProgram } from "../../compat/released.ts"
 import { done, LabCommands } from "../../netns/lab-commands.ts"
 import { ROOT } from "../../support/environment.ts"
 import { TestHost } from "../../support/host.ts"
@@ -301,20 +301,20 @@ while True:
     await lab("down")
   })
 
-  test(`a lab of ${LAST_RELEASE} takes the faults that its daemons know, and refuses the others`, async () => {
-    const released = releasedProgram(LAST_RELEASE)
+  test("a lab of 0.3.0 takes the faults that its daemons know, and refuses the others", async () => {
+    const released = releasedProgram("0.3.0")
     if ("missing" in released) throw new Error(released.missing)
     writeFileSync(machine.host.file(FILE), LAB)
     expect(done(await machine.run([released.path, "lab", "up", "-q", FILE]))).toBe("done")
     await lab("link set a b --delay 1ms")
     const { status, stderr } = await tryLab("link down a red")
-    expect([status, stderr]).toEqual([4, expect.stringContaining(`n1 (${LAST_RELEASE})`)])
+    expect([status, stderr]).toEqual([4, expect.stringContaining("n1 (0.3.0)")])
     expect((await machine.run([released.path, "lab", "ls"])).stdout).toMatch(/delay 1ms +command +in force/)
     await lab("down")
   })
 
-  test(`a workload with exec that a lab of ${LAST_RELEASE} has started is not restarted into a stopped shell`, async () => {
-    const released = releasedProgram(LAST_RELEASE)
+  test("a workload with exec that a lab of 0.3.0 has started is not restarted into a stopped shell", async () => {
+    const released = releasedProgram("0.3.0")
     if ("missing" in released) throw new Error(released.missing)
     writeFileSync(
       machine.host.file(FILE),

@@ -1,7 +1,7 @@
 /** `start`, `restart`, `kill`, `pause` and `unpause` on real daemons, here and from another node. */
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import type { WorkloadView } from "../../../src/model/workload.ts"
-import { LAST_RELEASE, releasedProgram } from "../../compat/released.ts"
+import { releasedProgram } from "../../compat/released.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { describeAsRoot } from "../../support/needs.ts"
 import { reboot } from "../../support/reboot.ts"
@@ -368,8 +368,8 @@ describeAsRoot("the life of a workload", () => {
     one.ovl("tenant rm --force acme")
   })
 
-  test(`workloads that ${LAST_RELEASE} has started`, async () => {
-    const released = releasedProgram(LAST_RELEASE)
+  test("workloads that 0.3.0 has started", async () => {
+    const released = releasedProgram("0.3.0")
     if ("missing" in released) throw new Error(released.missing)
     const old = await cluster.addNode("n3")
     const current = old.program
@@ -381,7 +381,7 @@ describeAsRoot("the life of a workload", () => {
     const addresses = () => names.map((name) => old.endpoint(name).ip)
     const before = addresses()
     old.ovl("stop c")
-    expect(one.try("kill --node n3 a").stderr).toContain(`older: n3 (${LAST_RELEASE})`)
+    expect(one.try("kill --node n3 a").stderr).toContain("older: n3 (0.3.0)")
     await old.stop()
     old.program = current
     await old.resume()

@@ -12,7 +12,7 @@ import { until } from "../../support/wait.ts"
 
 const VIP = ["10.65.10.254", 80, "tcp"] as const
 const release = releasedProgram("0.2.0")
-const lastRelease = releasedProgram("0.3.0")
+const thirdRelease = releasedProgram("0.3.0")
 
 describeAsRoot("services in operation", () => {
   let cluster: TestCluster
@@ -103,10 +103,10 @@ describeAsRoot("services in operation", () => {
     expect(await exchange()).toEqual(before)
   })
 
-  testUnless("missing" in lastRelease ? lastRelease.missing : null)(
+  testUnless("missing" in thirdRelease ? thirdRelease.missing : null)(
     "0.3.0 does not start on a server's directory while a service or a node has what it lacks",
     async () => {
-      const [current, old] = [server.program, ["path" in lastRelease ? lastRelease.path : ""]]
+      const [current, old] = [server.program, ["path" in thirdRelease ? thirdRelease.path : ""]]
       for (const [change, undo] of [
         ["service update web --affinity client", "service update web --affinity none"],
         ["node drain far", "node drain far --undo"],
