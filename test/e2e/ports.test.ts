@@ -147,15 +147,16 @@ describeAsRoot("published ports", () => {
     expect(asks(inside, "eth1", "172.18.0.1")).toBe("")
     // Without any other protection the first rule blocks it; without that rule it is reachable.
     one.machine.run("iptables -A OVL-USER -i ovl_gwbridge -j ACCEPT")
-    const again = () => one.machine.try([...inside, "bash", "-c", ask("127.0.0.1", 8500)]).stdout
-    expect(again()).toBe("")
-    // The daemon restores its rule at once, sometimes before the request.
-    const withoutRule = () => {
-      one.machine.run("iptables -t raw -I OVL-PREROUTING -j RETURN")
-      return again().includes("400")
-    }
-    expect([1, 2, 3, 4, 5].some(withoutRule)).toBe(true)
-    one.machine.try("iptables -t raw -D OVL-PREROUTING -j RETURN")
+    const connects = () =>
+      one.machine.try([...inside, "timeout", "2", "bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/8500"]).status === 0
+    // A running daemon would restore its rule before the connection. The kernel accepts connections for a stopped one.
+    one.daemon!.signal("SIGSTOP")
+    const withRule = connects()
+    one.machine.run("iptables -t raw -I OVL-PREROUTING -j RETURN")
+    const withoutRule = connects()
+    one.machine.run("iptables -t raw -D OVL-PREROUTING -j RETURN")
+    one.daemon!.signal("SIGCONT")
+    expect({ withRule, withoutRule }).toEqual({ withRule: false, withoutRule: true })
     one.machine.run("iptables -F OVL-USER")
     const out = cluster.outside
     out.run("sysctl -qw net.ipv4.conf.eth0.route_localnet=1")
