@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test test-all bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference docs build install dist clean install-deps
+.PHONY: help lab test ci test-all test-results bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference docs build install dist clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -19,7 +19,9 @@ endef
 help:
 	@echo "make lab            start and verify a lab: two hosts, two networks with the same subnet (root)"
 	@echo "make test           run the checks and the quick tests; kernel tests need root; SUITE=NAME runs another suite"
-	@echo "make test-all       run every suite and proof, for hours; continues after an interruption (root); ARGS='services vm'"
+	@echo "make ci             run what each change must pass: make test, then the suite ci"
+	@echo "make test-all       run every suite and proof, for hours; continues after an interruption (root); SHARD=2/6, ARGS='services sim'"
+	@echo "make test-results   list each step of test-all with the commit and date of its last pass"
 	@echo "make bench          run the benchmarks of docs/benchmarks.md (root)"
 	@echo "make chaos          apply faults to a real cluster and check its guarantees (root); ARGS='--servers 5 --seconds 300'"
 	@echo "make chores         walk through an operator's life at random and check every step (root); ARGS='--seeds 30'"
@@ -68,10 +70,17 @@ test:
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/test.ts $(if $(SUITE),--suite '$(SUITE)') $(ARGS)
 
+ci:
+	@bash .ci/run
+
 test-all:
 	$(call need-root,network namespaces and virtual machines)
 	@$(INSTALL) build
-	@$(BUN) scripts/test-all.ts $(ARGS)
+	@$(BUN) scripts/test-all.ts $(if $(SHARD),--shard '$(SHARD)') $(ARGS)
+
+test-results:
+	@$(INSTALL) build
+	@$(BUN) scripts/test-all.ts --list $(if $(SHARD),--shard '$(SHARD)') $(ARGS)
 
 bench:
 	$(call need-root,network namespaces and links)
@@ -119,11 +128,10 @@ vm:
 
 soak:
 	$(call need-root,network namespaces for the daemons)
-	@$(INSTALL) vm
+	@$(INSTALL) test
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/current-programs.ts
 	@$(BUN) scripts/soak.ts $(ARGS)
-	@$(BUN) scripts/vm.ts clock certificate full-disk log-rotation
 
 check:
 	@$(INSTALL) build

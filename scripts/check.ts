@@ -9,6 +9,7 @@ import { SUITES } from "../test/suites.ts"
 import { ROOT } from "./compile.ts"
 import { contentsProblems } from "./doc-contents.ts"
 import { docProblems } from "./doc-links.ts"
+import { featureProblems } from "./feature-coverage.ts"
 import { checkTree } from "./layering.ts"
 import { lockfileProblems, readLockfile } from "./lockfile.ts"
 import { projectFiles } from "./project-files.ts"
@@ -56,6 +57,7 @@ const CHECKS: Check[] = [
   { name: "types", findings: () => tool("typescript/bin/tsc", "--checkers", "1", "--project", ".") },
   { name: "layering", findings: () => checkTree(ROOT).join("\n") },
   { name: "suites", findings: () => suiteProblems(SUITES, allTestFiles(ROOT)).join("\n") },
+  { name: "features in CI", findings: () => featureProblems(ROOT).join("\n") },
   { name: "lockfile", findings: () => lockfileProblems(readLockfile(ROOT)).join("\n") },
   { name: "reference", findings: () => [...staleReference(ROOT), ...staleKinds(ROOT)].join("\n") },
   { name: "documentation", findings: () => [...docProblems(ROOT), ...contentsProblems(ROOT)].join("\n") },

@@ -18,7 +18,7 @@ export interface Part {
 const INDEX = "docs/README.md"
 const LINK = /\]\(([\w./-]+\.md)[#)]/g
 /** The pages that are meant to be read through; the reference may have any length. */
-const MANUAL = "docs/{start,tasks,labs,topics,operate,integrations}/*.md"
+export const MANUAL = "docs/{start,tasks,labs,topics,operate,integrations}/*.md"
 const MANUAL_MAX_WORDS = 30_000
 const README_MAX_LINES = 90
 

@@ -1,107 +1,113 @@
 /**
- * Runs long commands one after another, each with a log, and keeps their results on disk. A later run on the same sources
- * continues with those that have no result. A failed command is repeated only when it is named, and its line says so.
+ * Runs long commands one after another, each with a log, and saves their results. A result is valid while the inputs of
+ * its step are unchanged, and a later run continues with the steps that have no valid result. A failed step is repeated
+ * only when it is named or its inputs change.
  */
-import { closeSync, existsSync, mkdirSync, openSync, readFileSync, renameSync, writeFileSync } from "node:fs"
-import { join } from "node:path"
+import { closeSync, mkdirSync, openSync, readFileSync } from "node:fs"
+import type { Inputs } from "./step-inputs.ts"
+import { changedInputs, type Result, type Run, type StepResults, summaryOf } from "./step-results.ts"
 
 export interface Step {
   name: string
   command: string[]
 }
 
-export interface ResumableRun {
-  steps: readonly Step[]
-  /** These steps run, with or without a result. Empty: all that have none. */
-  names: readonly string[]
-  cwd: string
-  /** For results and logs. */
-  directory: string
-  /** Identifies what is tested. Results of other sources do not count. */
-  sources: () => string
-  /** Ends the running step, which then has no result. */
-  signal: AbortSignal
+/** The steps of a run or of a listing. */
+export interface Plan<S extends Step> {
+  steps: readonly S[]
+  results: StepResults
+  /** Returns a function that gives the inputs of a step as they are at the time of this call. */
+  snapshot: () => (step: S) => Inputs
   print: (line: string) => void
 }
 
-interface Result {
-  ok: boolean
-  seconds: number
-  /** RFC 3339. */
-  ended: string
-  lastLine: string
-  /** Earlier runs on the same sources that failed. */
-  failedBefore: number
+export interface ResumableRun<S extends Step> extends Plan<S> {
+  /** The steps to run, with or without a result. An empty list means all that have no valid result. */
+  names: readonly string[]
+  cwd: string
+  /** The commit to record for a run with these inputs. */
+  commitOf: (inputs: Inputs) => string
+  /** Ends the running step, which then has no result. */
+  signal: AbortSignal
 }
 
-interface Saved {
-  sources: string
-  results: Record<string, Result>
-}
-
-export const RESULTS_FILE = "results.json"
-
-/** Resolves to true if each step that was asked for has passed. The last line counts all steps. */
-export async function runResumably(run: ResumableRun): Promise<boolean> {
-  const { steps, names, signal, print } = run
-  mkdirSync(run.directory, { recursive: true })
-  const saved = load(run)
-  const { results } = saved
+/** Resolves to true if each step that was asked for has passed with its present inputs. The last line counts all steps. */
+export async function runResumably<S extends Step>(run: ResumableRun<S>): Promise<boolean> {
+  const { steps, names, results, signal, print } = run
   const asked = steps.filter(({ name }) => names.length === 0 || names.includes(name))
+  let inputsOf = run.snapshot()
   for (const step of asked) {
-    const earlier = results[step.name]
+    const inputs = inputsOf(step)
+    const earlier = validResult(results, step, inputs)
     if (earlier && names.length === 0) {
-      print(`${lineOf(run, step, earlier)} (ran ${earlier.ended})`)
+      print(`${lineOf(results, step, earlier)} (ran ${earlier.last.ended} on ${earlier.last.commit})`)
       continue
     }
+    const commit = run.commitOf(inputs)
     const outcome = await runStep(run, step)
-    if (signal.aborted || run.sources() !== saved.sources) {
-      print(`${step.name}: no result: ${signal.aborted ? "interrupted" : "the sources have changed meanwhile"}`)
+    inputsOf = run.snapshot()
+    if (signal.aborted) {
+      print(`${step.name}: no result: interrupted`)
       break
     }
-    const result = { ...outcome, failedBefore: earlier ? earlier.failedBefore + Number(!earlier.ok) : 0 }
-    results[step.name] = result
-    save(run, saved)
-    print(lineOf(run, step, result))
+    const changed = changedInputs(inputs, inputsOf(step))
+    if (changed.length > 0) print(`${step.name}: no result: changed while it ran: ${summaryOf(changed)}`)
+    else print(lineOf(results, step, results.record(step.name, inputs, { ...outcome, commit })))
   }
 
-  const open = steps.filter(({ name }) => !results[name]).map(({ name }) => name)
-  const passed = steps.filter(({ name }) => results[name]?.ok).length
-  if (open.length > 0) print(`not run yet: ${open.join(", ")}`)
-  print(`${passed} passed, ${steps.length - open.length - passed} failed, ${open.length} skipped`)
-  return !signal.aborted && run.sources() === saved.sources && asked.every(({ name }) => results[name]?.ok)
+  const valid = new Map(steps.map((step) => [step.name, validResult(results, step, inputsOf(step))]))
+  const open = steps.map(({ name }) => name).filter((name) => valid.get(name) === null)
+  if (open.length > 0) print(`no valid result: ${open.join(", ")}`)
+  print(totalsOf([...valid.values()]))
+  return !signal.aborted && asked.every(({ name }) => valid.get(name)?.last.ok)
 }
 
-function load({ directory, sources, print }: ResumableRun): Saved {
-  const [file, fresh] = [join(directory, RESULTS_FILE), { sources: sources(), results: {} }]
-  if (!existsSync(file)) return fresh
-  const saved = JSON.parse(readFileSync(file, "utf8")) as Saved
-  if (saved.sources === fresh.sources) return saved
-  print("the saved results are of other sources, and do not count")
-  return fresh
+/** Prints a row for each step, with its last pass and whether that still counts. Runs nothing. */
+export function listResults<S extends Step>({ steps, results, snapshot, print }: Plan<S>): void {
+  const inputsOf = snapshot()
+  const row = (name: string, commit: string, date: string, time: string, state: string) =>
+    print(`${name.padEnd(16)}${commit.padEnd(11)}${date.padEnd(22)}${time.padStart(7)}   ${state}`)
+  row("STEP", "LAST PASS", "DATE", "TIME", "NOW")
+  for (const step of steps) {
+    const result = results.of(step.name)
+    const pass = result?.lastPass
+    const state = result ? stateOf(result, inputsOf(step)) : "not run"
+    row(step.name, pass?.commit ?? "-", pass?.ended ?? "-", pass ? `${pass.seconds} s` : "-", state)
+  }
+  print(totalsOf(steps.map((step) => validResult(results, step, inputsOf(step)))))
 }
 
-function save({ directory }: ResumableRun, saved: Saved): void {
-  const file = join(directory, RESULTS_FILE)
-  writeFileSync(`${file}.new`, `${JSON.stringify(saved, null, 2)}\n`, { flush: true })
-  renameSync(`${file}.new`, file)
+function stateOf({ inputs, last, failedBefore }: Result, now: Inputs): string {
+  const changed = changedInputs(inputs, now)
+  const failure = `failed ${last.ended} on ${last.commit}`
+  if (changed.length > 0) return `outdated by ${summaryOf(changed)}${last.ok ? "" : `; ${failure}`}`
+  return `${last.ok ? "valid" : failure}${failedBeforeNote(failedBefore)}`
 }
 
-function logOf({ directory }: ResumableRun, { name }: Step): string {
-  return join(directory, `${name}.log`)
+function validResult(results: StepResults, { name }: Step, inputs: Inputs): Result | null {
+  const result = results.of(name)
+  return result && changedInputs(result.inputs, inputs).length === 0 ? result : null
 }
 
-async function runStep(run: ResumableRun, step: Step): Promise<Omit<Result, "failedBefore">> {
+/** A step without a valid result counts as skipped. */
+function totalsOf(results: readonly (Result | null)[]): string {
+  const count = (ok: boolean | undefined) => results.filter((result) => result?.last.ok === ok).length
+  return `${count(true)} passed, ${count(false)} failed, ${count(undefined)} skipped`
+}
+
+async function runStep<S extends Step>(run: ResumableRun<S>, step: S): Promise<Omit<Run, "commit">> {
   const started = performance.now()
-  const log = openSync(logOf(run, step), "w")
-  // In a process group of its own, so that an interruption reaches all its processes.
+  const logFile = run.results.logOf(step.name)
+  mkdirSync(run.results.directory, { recursive: true })
+  const log = openSync(logFile, "w")
+  // The step has a process group of its own, so that an interruption reaches all its processes.
   const child = Bun.spawn(step.command, { cwd: run.cwd, stdio: ["ignore", log, log], detached: true })
   const interrupt = () => process.kill(-child.pid, "SIGTERM")
   run.signal.addEventListener("abort", interrupt)
   const status = await child.exited
   run.signal.removeEventListener("abort", interrupt)
   closeSync(log)
-  const lines = readFileSync(logOf(run, step), "utf8").split("\n")
+  const lines = readFileSync(logFile, "utf8").split("\n")
   return {
     ok: status === 0,
     seconds: Math.round((performance.now() - started) / 1000),
@@ -110,10 +116,11 @@ async function runStep(run: ResumableRun, step: Step): Promise<Omit<Result, "fai
   }
 }
 
-function lineOf(run: ResumableRun, step: Step, { ok, seconds, lastLine, failedBefore }: Result): string {
-  const notes = [
-    ...(failedBefore > 0 ? [`; failed before on these sources: ${failedBefore}`] : []),
-    ...(ok ? [] : [`; see ${logOf(run, step)}`]),
-  ]
-  return `${ok ? "ok    " : "FAILED"} ${`${seconds} s`.padStart(7)}  ${step.name}: ${lastLine}${notes.join("")}`
+function failedBeforeNote(failedBefore: number): string {
+  return failedBefore > 0 ? `; failed before with these inputs: ${failedBefore}` : ""
+}
+
+function lineOf(results: StepResults, { name }: Step, { last, failedBefore }: Result): string {
+  const notes = `${failedBeforeNote(failedBefore)}${last.ok ? "" : `; see ${results.logOf(name)}`}`
+  return `${last.ok ? "ok    " : "FAILED"} ${`${last.seconds} s`.padStart(7)}  ${name}: ${last.lastLine}${notes}`
 }

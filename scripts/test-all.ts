@@ -1,40 +1,71 @@
-/** `make test-all`: every suite and proof of test/suites.ts, a line for each (docs/development/tests.md). */
-import { readFileSync, rmSync } from "node:fs"
-import { join } from "node:path"
-import { PROOFS, SUITES } from "../test/suites.ts"
+/** `make test-all` and `make test-results`: every suite and proof, a line for each (docs/development/proofs.md). */
+import { spawnSync } from "node:child_process"
+import { existsSync } from "node:fs"
+import { join, resolve } from "node:path"
 import { ROOT } from "../test/support/environment.ts"
-import { flag, oneOf, runHarness } from "../test/support/harness.ts"
-import { projectFiles } from "./project-files.ts"
-import { RESULTS_FILE, runResumably, type Step } from "./resumable-run.ts"
+import { flag, oneOf, runHarness, text, UsageError } from "../test/support/harness.ts"
+import { listResults, runResumably } from "./resumable-run.ts"
+import type { Inputs } from "./step-inputs.ts"
+import { StepResults } from "./step-results.ts"
+import { type ProjectStep, STEPS, shardOf, snapshotOf } from "./steps.ts"
 
-const DIRECTORY = join(ROOT, ".cache/test-all")
-/** Without the variables of the `make` that started this process, which would reach every step. */
-const MAKE = ["env", "-u", "MAKEFLAGS", "-u", "ARGS", "-u", "SUITE", "make", "--no-print-directory"]
+const RESULTS = ".cache/test-all"
 
-const STEPS: Step[] = [
-  ...SUITES.map(({ name }) => ({ name, command: [...MAKE, "test", `SUITE=${name}`] })),
-  ...PROOFS.map(({ name, make }) => ({ name, command: [...MAKE, ...make] })),
-]
-const NAMES = STEPS.map(({ name }) => name)
+/** The short hash of HEAD, followed by `+` if one of the inputs differs from it. */
+function commitOf(inputs: Inputs): string {
+  const git = (...args: string[]) =>
+    spawnSync("git", ["-c", "safe.directory=*", `--git-dir=${join(ROOT, ".git")}`, ...args], {
+      cwd: ROOT,
+      encoding: "utf8",
+    })
+  const head = existsSync(join(ROOT, ".git")) ? git("rev-parse", "--short=8", "HEAD") : null
+  if (head?.status !== 0) return "unknown"
+  const entries = git("status", "--porcelain", "-z", "--no-renames", "--untracked-files=all").stdout.split("\0")
+  // Each entry is two letters of status, a space and the path. A removed file is no longer among the inputs.
+  const isChanged = entries.some((entry) => entry.slice(3) in inputs || entry.slice(0, 2).includes("D"))
+  return `${head.stdout.trim()}${isChanged ? "+" : ""}`
+}
 
-/** A hash of the project's files and the seed. */
-function sources(): string {
-  const hash = new Bun.CryptoHasher("sha256").update(process.env.SEED ?? "")
-  for (const path of projectFiles(ROOT)) hash.update(`\0${path}\0`).update(readFileSync(join(ROOT, path)))
-  return hash.digest("hex")
+function stepsOf(shard: string | undefined): readonly ProjectStep[] {
+  if (shard === undefined) return STEPS
+  const [number, count] = /^(\d+)\/(\d+)$/.exec(shard)?.slice(1).map(Number) ?? []
+  if (!number || !count || number > count || count > STEPS.length)
+    throw new UsageError(`SHARD must be K/N with 1 <= K <= N <= ${STEPS.length}, such as 2/6, not ${shard}`)
+  const steps = shardOf(STEPS, number, count)
+  const minutes = steps.reduce((sum, step) => sum + step.minutes, 0)
+  console.log(`shard ${shard}, about ${minutes} minutes: ${steps.map(({ name }) => name).join(", ")}`)
+  return steps
 }
 
 await runHarness({
   name: "test-all",
-  options: { restart: flag("discard the saved results") },
-  positionals: { placeholder: "[NAME...]", help: `only these, also if they have a result: ${NAMES.join(" ")}` },
-  run({ restart }, words) {
-    const names = words.map((word) => oneOf(NAMES, word, "suite or proof"))
-    if (restart) rmSync(join(DIRECTORY, RESULTS_FILE), { force: true })
+  options: {
+    list: flag("run nothing; list each step with its last pass"),
+    shard: text("K/N", "only part K of N parts of about equal length"),
+    restart: flag("first discard the saved results of the steps that are asked for"),
+    results: text("DIR", `where results and logs are kept (${RESULTS})`),
+  },
+  positionals: {
+    placeholder: "[NAME...]",
+    help: `only these, also if they have a result: ${STEPS.map(({ name }) => name).join(" ")}`,
+  },
+  run({ list, shard, restart, results: directory = RESULTS }, words) {
+    if (list && restart) throw new UsageError("--restart discards results, and --list only reads them")
+    const steps = stepsOf(shard)
+    const known = steps.map(({ name }) => name)
+    const names = words.map((word) => oneOf(known, word, "step"))
+    const asked = steps.filter(({ name }) => names.length === 0 || names.includes(name))
+    const results = new StepResults(resolve(ROOT, directory))
+    const plan = { results, snapshot: () => snapshotOf(ROOT), print: console.log }
+    if (list) {
+      listResults({ ...plan, steps: asked })
+      return true
+    }
+
+    if (restart) for (const { name } of asked) results.discard(name)
     const interruption = new AbortController()
     for (const name of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(name, () => interruption.abort())
-    console.log(`logs: ${DIRECTORY}; after an interruption, make test-all continues`)
-    const { signal } = interruption
-    return runResumably({ steps: STEPS, names, cwd: ROOT, directory: DIRECTORY, sources, signal, print: console.log })
+    console.log(`logs: ${results.directory}; after an interruption, the same command continues`)
+    return runResumably({ ...plan, steps, names, cwd: ROOT, commitOf, signal: interruption.signal })
   },
 })

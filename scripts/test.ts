@@ -2,8 +2,8 @@
  * `make test`: runs a suite of test/suites.ts, by default `quick`, which includes the checks. The last line is
  * `N passed, N failed, N skipped`, where each check counts as a test.
  *
- * Unit tests share one process. So do those of the API, which load the same modules. Any other file below `test/` has
- * one of its own, so that several run at a time. As root, each process is in a sandbox.
+ * Files that need no real kernel share a few processes, because loading the sources takes longer than most of their tests.
+ * Any other file has a process of its own, so that several run at a time. As root, each process is in a sandbox.
  * A file with a line `// Runs alone: REASON` has the machine to itself: it measures load.
  * Every test runs once.
  *
@@ -37,7 +37,14 @@ const JOBS = Number(process.env.OVL_TEST_JOBS ?? Math.min(availableParallelism()
 const EXPENSIVE_SHOWN = 10
 /** Files whose daemons have the runtime's settings of a real host. */
 const LONG = "test/long/"
-const API = "test/contract/api-"
+/** The first pattern that matches a file chooses its process. */
+const SHARED_PROCESSES = [
+  { title: "unit tests", pattern: /^(src|bench|scripts)\// },
+  { title: "contracts of the API", pattern: /^test\/contract\/api-/ },
+  { title: "contracts of the store", pattern: /^test\/contract\/(store|raft|transport)/ },
+  { title: "other contracts", pattern: /^test\/contract\/(?!kernel-linux)/ },
+  { title: "tests of the project and its tools", pattern: /^test\/((linearize|soak|support)\/)?[^/]+$/ },
+]
 const RUNS_ALONE = /^\/\/ Runs alone: \S/m
 /** The longest first, so that no processor waits for the last one. */
 const ORDER = [
@@ -50,8 +57,7 @@ const ORDER = [
     "test/e2e/page",
     "test/chores/",
   ],
-  ...["test/e2e/servers", "test/e2e/secure", "test/e2e/", "test/netns/", "test/contract/kernel-linux"],
-  ...["test/contract/store", "test/contract/cluster", "test/contract/"],
+  ...["test/e2e/servers", "test/e2e/secure", "test/e2e/", "test/contract/kernel-linux", "test/netns/"],
 ]
 const WRITABLE = Object.values(SAVED_RUNS)
 /** USER_HZ, the unit of times in /proc (proc(5)). */
@@ -136,14 +142,13 @@ interface Group {
 }
 
 function groupsOf(files: readonly string[]): Group[] {
-  const unit = files.filter((file) => !file.startsWith("test/"))
-  const api = files.filter((file) => file.startsWith(API))
-  const single = files.filter((file) => !unit.includes(file) && !api.includes(file)).sort((a, b) => rank(a) - rank(b))
-  return [
-    { title: `unit tests, ${unit.length} files`, files: unit },
-    { title: `${API}*, ${api.length} files`, files: api },
-    ...single.map((file) => ({ title: file, files: [file] })),
-  ].filter((group) => group.files.length > 0)
+  const processOf = (file: string) => SHARED_PROCESSES.find(({ pattern }) => pattern.test(file))
+  const shared = SHARED_PROCESSES.map((each) => {
+    const members = files.filter((file) => processOf(file) === each)
+    return { title: members.length === 1 ? members[0]! : `${each.title}, ${members.length} files`, files: members }
+  })
+  const single = files.filter((file) => !processOf(file)).sort((a, b) => rank(a) - rank(b))
+  return [...shared, ...single.map((file) => ({ title: file, files: [file] }))].filter(({ files }) => files.length > 0)
 }
 
 /** Loaded only here: the checks import much of the sources, and a single test must run while those are being changed. */

@@ -1,8 +1,8 @@
-/** The sources obey the rules of scripts/layering.ts, and small samples that break one are reported. */
+/** Small samples that break a rule of scripts/layering.ts are reported. `make check` applies the rules to the sources. */
 import { describe, expect, test } from "bun:test"
 import { existsSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
-import { AGENT_ORDER, checkLayering, checkTree, importCycles, LAYERS, describe as line } from "../scripts/layering.ts"
+import { AGENT_ORDER, checkLayering, importCycles, LAYERS, describe as line } from "../scripts/layering.ts"
 import { codeOnly, importsOf } from "../scripts/source-text.ts"
 
 /** The violations found in one sample file. */
@@ -43,10 +43,6 @@ describe("docs/development/adding.md", () => {
     expect(layers).not.toContain(-1)
     expect(layers).toEqual(layers.toSorted((a, b) => a - b))
   })
-})
-
-test("the sources obey all rules", () => {
-  expect(checkTree(resolve(import.meta.dir, ".."))).toEqual([])
 })
 
 describe("layers", () => {

@@ -119,7 +119,7 @@ export const SOFTWARE: readonly Software[] = [
     name: "QEMU",
     version: "7.2",
     origin: "Debian 12",
-    runs: ["everything", "arm64", "vm", "soak"],
+    runs: ["everything", "arm64", "vm-install", "vm-system", "vm-tunnel", "vm-services"],
     probe: "qemu-system-x86_64 --version",
   },
   {

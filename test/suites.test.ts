@@ -1,15 +1,15 @@
-/** Every test file runs in one suite, and `make test-all` reports no more than has run. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test"
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
-import { tmpdir } from "node:os"
+/** Every test file runs in one suite, and every feature has its tests in `.ci/run`. */
+import { describe, expect, test } from "bun:test"
+import { readFileSync } from "node:fs"
 import { join } from "node:path"
-import { runResumably } from "../scripts/resumable-run.ts"
+import { coverageProblems } from "../scripts/feature-coverage.ts"
 import { findSoftware } from "../scripts/software-versions.ts"
 import { suiteProblems } from "../scripts/suite-files.ts"
+import type { Feature } from "./features.ts"
 import { SOFTWARE, type Software } from "./software.ts"
 import { PROOFS, SUITES } from "./suites.ts"
 import { ROOT } from "./support/environment.ts"
-import { until } from "./support/wait.ts"
+import { SCENARIOS } from "./vm/scenario-table.ts"
 
 const read = (path: string) => readFileSync(join(ROOT, path), "utf8")
 
@@ -35,6 +35,11 @@ test("every harness is among the proofs, and each name is used once", () => {
   expect(new Set(PROOFS.map(({ make }) => make[0]))).toEqual(new Set([...harnesses, "test"]))
   const names = [...SUITES, ...PROOFS].map(({ name }) => name)
   expect([...new Set(names)]).toEqual(names)
+})
+
+test("each scenario of make vm is in one proof", () => {
+  const words = PROOFS.flatMap(({ make: [target, args = ""] }) => (target === "vm" ? args.split(/[= ]/).slice(1) : []))
+  expect(words.sort()).toEqual(SCENARIOS.map(({ name }) => name).sort())
 })
 
 test("the page on tests names every suite, and .ci/run those of its levels", () => {
@@ -63,75 +68,44 @@ test("a fetched program of another version than its row's is a problem", () => {
   expect(problemsOf("Debian 12", "28.0.1")).toEqual([])
 })
 
-describe("a resumable run", () => {
-  let directory = ""
-  beforeEach(() => {
-    directory = mkdtempSync(join(tmpdir(), "resumable-"))
-    writeFileSync(join(directory, "sources"), "one")
-  })
-  afterEach(() => rmSync(directory, { recursive: true }))
+describe("the coverage of features", () => {
+  const ROUTES: Feature = { name: "routes", tests: ["test/e2e/routes"], commands: ["route"], pages: ["topics/routes"] }
+  const RUNS_BOTH = 'one.ovl("route add red")\none.ovl(["route", "ls"])'
 
-  /** Whether it passed, and its lines without durations and dates. Each step adds its name to the file `ran`. */
-  async function run(scripts: Record<string, string>, names: string[] = [], signal = new AbortController().signal) {
-    const lines: string[] = []
-    const ok = await runResumably({
-      steps: Object.entries(scripts).map(([name, script]) => ({
-        name,
-        command: ["sh", "-c", `printf ${name} >>ran; ${script}`],
-      })),
-      names,
-      cwd: directory,
-      directory,
-      sources: () => readFileSync(join(directory, "sources"), "utf8"),
-      signal,
-      print: (line) => lines.push(line.replace(/ +\d+ s /, "").replace(/\(ran .*\)/, "(earlier)")),
+  function problemsOf(feature: Partial<Feature>, { inCi = RUNS_BOTH as string | null, more = [] as string[] } = {}) {
+    return coverageProblems([{ ...ROUTES, ...feature }], {
+      commands: ["route add", "route ls", ...more],
+      pages: ["topics/routes"],
+      readTestOfCi: () => inCi,
     })
-    return [ok, ...lines.map((line) => line.replace(`${directory}/`, ""))]
   }
 
-  const ran = () => readFileSync(join(directory, "ran"), "utf8")
-
-  test("goes on after a failure, and repeats it only when it is named", async () => {
-    const failing = { a: "echo broken; echo 'make: *** Error 1'; exit 2", b: "echo fine" }
-    const totals = "1 passed, 1 failed, 0 skipped"
-    expect(await run(failing)).toEqual([false, "FAILED a: broken; see a.log", "ok b: fine", totals])
-    const mended = { ...failing, a: "echo fine" }
-    expect(await run(mended)).toEqual([false, "FAILED a: broken; see a.log (earlier)", "ok b: fine (earlier)", totals])
-    expect(await run(mended, ["a"])).toEqual([
-      true,
-      "ok a: fine; failed before on these sources: 1",
-      "2 passed, 0 failed, 0 skipped",
-    ])
-    expect(ran()).toBe("aba")
+  test("is complete if CI has the file, and the file runs the commands", () => {
+    expect(problemsOf({})).toEqual([])
   })
 
-  test("continues with the step that was interrupted, whose processes have ended", async () => {
-    const interruption = new AbortController()
-    const waits = `sh -c 'trap "touch ended" TERM; touch began; sleep 600 & wait'; true`
-    const first = run({ a: "echo fine", b: waits, c: "echo fine" }, [], interruption.signal)
-    await until(() => existsSync(join(directory, "began")))
-    interruption.abort()
-    expect(await first).toEqual([
-      false,
-      "ok a: fine",
-      "b: no result: interrupted",
-      "not run yet: b, c",
-      "1 passed, 0 failed, 2 skipped",
-    ])
-    await until(() => existsSync(join(directory, "ended")))
-    expect((await run({ a: "exit 1", b: "true", c: "true" }))[0]).toBe(true)
-    expect(ran()).toBe("abbc")
+  test("lacks a feature whose file has left CI", () => {
+    expect(problemsOf({}, { inCi: null })).toContain("feature routes: .ci/run does not run test/e2e/routes.test.ts")
   })
 
-  test("counts no result of other sources", async () => {
-    expect(await run({ a: "echo fine", b: "echo two >sources" })).toEqual([
-      false,
-      "ok a: fine",
-      "b: no result: the sources have changed meanwhile",
-      "not run yet: b",
-      "1 passed, 0 failed, 1 skipped",
+  test("lacks a feature that has only unit tests", () => {
+    expect(problemsOf({ tests: ["src/model/route"] })).toEqual([
+      "feature routes: its first test is not an end-to-end test",
     ])
-    expect((await run({ a: "true", b: "true" }))[1]).toBe("the saved results are of other sources, and do not count")
-    expect(ran()).toBe("abab")
+  })
+
+  test("lacks a command that only a title or a comment names", () => {
+    const inCi = `${RUNS_BOTH}\n  test("route rm works", () => {\n  // \`ovl route rm\` is next.`
+    expect(problemsOf({}, { inCi, more: ["route rm"] })).toEqual([
+      "feature routes: none of its tests in .ci/run runs ovl route rm",
+    ])
+  })
+
+  test("lacks a new command and a page of no feature", () => {
+    expect(problemsOf({ pages: ["topics/gone"] }, { more: ["router"] })).toEqual([
+      "ovl router: in no feature: add it to test/features.ts",
+      "docs/topics/routes.md: in no feature: add it to test/features.ts",
+      "feature routes: topics/gone does not exist",
+    ])
   })
 })

@@ -2,6 +2,8 @@
  * The suites of tests, and the proofs that have a harness of their own. Every test file is in exactly one suite;
  * `make check` fails otherwise. docs/development/tests.md says how to choose.
  */
+import { readPages } from "./support/console-page.ts"
+import { ROOT } from "./support/environment.ts"
 
 export interface Suite {
   /** For `make test SUITE=NAME`. */
@@ -9,6 +11,8 @@ export interface Suite {
   about: string
   /** `.ci/run` runs the levels `quick` and `ci`. Only `make test-all` runs all. */
   level: "quick" | "ci" | "long"
+  /** The approximate time on two slow cores. `make test-all SHARD=K/N` divides the steps by it. */
+  minutes: number
   /** Glob patterns of its files, without `.test.ts`. */
   files: string[]
   /** Patterns of those among them that are in another suite. */
@@ -21,12 +25,16 @@ export interface Suite {
   prepare?: string[]
   /** Variables of its tests. Those of the caller win. */
   env?: Record<string, string>
+  /** Pages that its tests find by a search. Pages that a test names by their path need no entry. */
+  pages?: () => string[]
 }
 
 export interface Proof {
   name: string
   /** Arguments of `make`. */
   make: string[]
+  /** The approximate time on two slow cores. */
+  minutes: number
 }
 
 /** Debian 12 has neither Compose 2 nor a Podman with network plugins. */
@@ -45,10 +53,17 @@ function named(folder: string, names: string): string[] {
   return names.split(/\s+/).map((name) => `${folder}/${name}`)
 }
 
-/** In folders of `quick`, but too expensive for it. */
+/**
+ * These files are in folders of `quick`, and run in `ci` to save its time. They test the harnesses, or a further
+ * implementation, random sequences or the cost of something that `quick` tests.
+ */
 const EXPENSIVE = [
-  "test/packages",
-  ...named("test/contract", "cluster-embedded cluster-follower store-kill store-stage-kill store-verbs-property"),
+  ...named("test", "packages test-all workflows linearize/* soak/*"),
+  ...named(
+    "test/contract",
+    `cluster-embedded cluster-follower cluster-work linearize linearize-property openapi-client store-forwarding
+    store-kill store-members-* store-property store-stage-kill store-verbs-property`,
+  ),
 ]
 
 export const SUITES: readonly Suite[] = [
@@ -56,18 +71,18 @@ export const SUITES: readonly Suite[] = [
     name: "quick",
     about: "checks, unit and contract tests, the real kernel, the surface of releases, the main features end to end",
     level: "quick",
+    minutes: 4,
     needsRoot: false,
     files: [
       "{src,bench}/**/*",
       "test/*",
-      "test/{contract,linearize,soak,support}/*",
-      ...named("test/compat", "surface tenant-data"),
+      "test/{contract,support}/*",
+      "test/compat/surface",
       ...named(
         "test/netns",
-        `anti-spoof attach-anything attach-together crash-reboot delete-links dns-listener dns-resolvers egress
-        egress-uplinks firewall host lab-routers lab-test-listeners linux mounts netlink network-ipv6
-        network-multicast overlapping-requests overlay owned-table port-map shortcut-sweep source-filter
-        tracking-rules tunnel-filter`,
+        `anti-spoof attach-anything crash-reboot delete-links dns-listener dns-resolvers egress firewall host lab-routers
+        lab-test-listeners linux mounts netlink network-ipv6 network-multicast overlay owned-table port-map
+        shortcut-sweep source-filter tracking-rules tunnel-filter`,
       ),
       ...named(
         "test/e2e",
@@ -79,53 +94,55 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: "ci",
-    about: "most other end-to-end tests, container runtimes, mixed clusters, labs, short simulations and chaos",
+    about: "the main end-to-end file of every feature, mixed clusters, short simulations, chaos, chores and power cuts",
     level: "ci",
-    prepare: [CURRENT_PROGRAMS],
+    minutes: 25,
+    prepare: [CURRENT_PROGRAMS, "sh scripts/install-conda.sh --if-possible .cache/actionlint actionlint"],
     env: { OVL_TEST_DOCKER: "current" },
     needsRoot: false,
     files: [
       ...EXPENSIVE,
-      "test/chaos/*",
+      "test/{chaos,chores,powercut}/*",
       "test/sim/sim",
       ...named(
         "test/compat",
         `closed-networks containers data data-format earlier-tenant-data edge-data firewall mixed-cluster mixed-edges
-        mixed-tenants option-forms secure segments`,
+        mixed-tenants option-forms secure segments tenant-data`,
       ),
       ...named(
         "test/netns",
-        `attack attack-node dns full-bridge idle-daemon inside-changes kernel-notifications lab large-tables
-        node-address repair-kernel rules-table sysctls`,
+        `attach-together attack attack-node dns egress-uplinks full-bridge idle-daemon inside-changes
+        kernel-notifications lab lab-changes lab-faults large-tables node-address overlapping-requests repair-kernel
+        rules-table sysctls`,
       ),
       ...named(
         "test/e2e",
-        `access authority backup bad-input client cni docker doctor down egress etcd first-day health-checks
-        membership nat overlay page paths ping podman probe restart secure segments servers servers-recover service
-        shortcut stale subnets takeover trace underlay wireguard workload-files`,
+        `access apply authority backup bad-input capture client client-failover cni docker docker-life doctor down egress
+        egress-ipv6 etcd families first-day health-checks json-output kv limited-nodes link-faults membership nat
+        node-routes outside-rules overlay page page-errands paths ping podman probe remote-workloads restart routers routes
+        secure segments servers servers-recover servers-snapshot service service-changes service-health shortcut stale
+        subnets takeover tenant-removal trace underlay vtep6 wireguard without-iptables workload-files workload-life
+        workload-limits workload-restarts`,
       ),
     ],
   },
   {
     name: "rare",
-    about:
-      "rarer situations of the features in `ci`: replaced servers, crashes, routers, Docker's containers; short chores and power cuts",
+    about: "rarer situations of the features in `ci`: replaced servers, crashes, odd hosts, options of Docker and CNI",
     level: "long",
+    minutes: 6,
     prepare: [CURRENT_PROGRAMS],
     env: { OVL_TEST_DOCKER: "current" },
     needsRoot: true,
     files: [
-      "test/{chores,powercut}/*",
       "test/sim/big-cluster",
-      ...named("test/netns", "crash-steps first-packet lab-changes lab-faults"),
+      ...named("test/netns", "crash-steps first-packet"),
       ...named(
         "test/e2e",
-        `bad-start capture client-failover cni-chains cni-default cni-runtimes docker-engines docker-images
-        docker-life docker-names docker-networks docker-options egress-ipv6 failing-programs families guest-appliances
-        jumbo-frames neighbours node-routes odd-hosts outside-rules reservations routers routes secure-replaced
-        servers-apart servers-move servers-replace servers-restart servers-snapshot service-changes service-health
-        slow-disk spare-supervisor trace-routers untracked vtep6 vxlan-taken without-iptables workload-limits
-        workload-restarts`,
+        `bad-start cni-chains cni-default cni-runtimes docker-engines docker-images docker-names docker-networks
+        docker-options failing-programs guest-appliances jumbo-frames neighbours odd-hosts reservations secure-replaced
+        servers-apart servers-move servers-replace servers-restart slow-disk spare-supervisor trace-routers untracked
+        vxlan-taken`,
       ),
     ],
   },
@@ -133,6 +150,7 @@ export const SUITES: readonly Suite[] = [
     name: "samples",
     about: "the sample labs; run it after a change of labs/ or src/lab",
     level: "long",
+    minutes: 1,
     needsRoot: true,
     files: named("test/netns", "lab-files lab-sites"),
   },
@@ -140,13 +158,16 @@ export const SUITES: readonly Suite[] = [
     name: "manual",
     about: "the commands of the manual; run it after a change of a page with commands",
     level: "long",
+    minutes: 5,
     needsRoot: true,
     files: ["test/e2e/manual"],
+    pages: () => [...readPages(ROOT).keys()],
   },
   {
     name: "everything",
     about: "labs/everything.yaml with Docker, Podman, containerd and QEMU; the manual's virtual machine",
     level: "long",
+    minutes: 1,
     needsRoot: true,
     files: named("test/e2e", "everything guest-page"),
     prepare: [`node_modules/.bin/bun -e 'import { guestKernel } from "./test/vm/kernel.ts"; guestKernel()'`],
@@ -155,6 +176,7 @@ export const SUITES: readonly Suite[] = [
     name: "services",
     about: "services through rolling updates, with Docker, NAT and secure networks",
     level: "long",
+    minutes: 6,
     needsRoot: true,
     files: ["test/long/services/*"],
     prepare: [CURRENT_PROGRAMS, `sh scripts/install-conda.sh --if-possible ${CURRENT_ENGINES}`],
@@ -163,6 +185,7 @@ export const SUITES: readonly Suite[] = [
     name: "rules",
     about: "closed networks, flows and apply with random rules, Docker, restores and at their limits",
     level: "long",
+    minutes: 14,
     needsRoot: true,
     files: ["test/long/rules/*"],
   },
@@ -170,22 +193,25 @@ export const SUITES: readonly Suite[] = [
     name: "edges",
     about: "routes and WireGuard clients with containers, guests, reboots and failed nodes",
     level: "long",
+    minutes: 6,
     needsRoot: true,
     files: ["test/long/edges/*"],
     prepare: [CURRENT_PROGRAMS],
   },
   {
     name: "labs",
-    about: "labs as they are used: edits, faults, and the life of workloads",
+    about: "labs as they are used: edits, images, FRR, and what `lab verify` says of a broken one",
     level: "long",
+    minutes: 3,
     needsRoot: true,
     files: ["test/long/labs/*"],
     prepare: ["sh scripts/unpack-packages.sh .cache/frr frr"],
   },
   {
     name: "page",
-    about: "errands on the web page in Chromium, with small and large clusters",
+    about: "every screen of the web page in Chromium, with small and large clusters",
     level: "long",
+    minutes: 2,
     needsRoot: true,
     files: ["test/long/page/*", "test/e2e/page-changes"],
   },
@@ -193,6 +219,7 @@ export const SUITES: readonly Suite[] = [
     name: "limits",
     about: "the stated limits on real daemons, while a client asks for names",
     level: "long",
+    minutes: 10,
     needsRoot: true,
     files: ["test/long/limits/*"],
   },
@@ -200,6 +227,7 @@ export const SUITES: readonly Suite[] = [
     name: "tenants",
     about: "tenants and limited nodes with every kind of caller",
     level: "long",
+    minutes: 6,
     needsRoot: true,
     files: ["test/long/tenants/*"],
     prepare: [CURRENT_PROGRAMS, `sh scripts/install-conda.sh --if-possible ${CURRENT_ENGINES}`],
@@ -208,6 +236,7 @@ export const SUITES: readonly Suite[] = [
     name: "secure",
     about: "the tunnel, its paths and servers at several sites in rarer situations",
     level: "long",
+    minutes: 4,
     needsRoot: true,
     files: named("test/long", "secure server-sites tls-links paths"),
   },
@@ -215,6 +244,7 @@ export const SUITES: readonly Suite[] = [
     name: "absent",
     about: "takeovers and key rotation beside failed nodes, over IPv6, NAT and reboots",
     level: "long",
+    minutes: 4,
     needsRoot: true,
     files: ["test/long/absent-hosts"],
   },
@@ -222,6 +252,7 @@ export const SUITES: readonly Suite[] = [
     name: "lab-sites",
     about: "labs/sites.yaml through changes of NAT, firewalls, addresses and servers",
     level: "long",
+    minutes: 2,
     needsRoot: true,
     files: ["test/long/lab-sites"],
   },
@@ -229,6 +260,7 @@ export const SUITES: readonly Suite[] = [
     name: "etcd",
     about: "the store on real etcd members, with their faults; OVL_TEST_ETCD names another etcd",
     level: "long",
+    minutes: 3,
     needsRoot: true,
     files: ["test/long/etcd/*"],
   },
@@ -236,6 +268,7 @@ export const SUITES: readonly Suite[] = [
     name: "etcd-current",
     about: "the same on Debian's newest etcd",
     level: "long",
+    minutes: 3,
     needsRoot: true,
     files: ["test/long/etcd/*"],
     isRepetition: true,
@@ -246,6 +279,7 @@ export const SUITES: readonly Suite[] = [
     name: "registry",
     about: "Consul's clients against ovl, and ovl compared with Consul (micromamba)",
     level: "long",
+    minutes: 2,
     needsRoot: true,
     files: ["test/long/registry/*", "test/long/nomad"],
     prepare: [
@@ -257,6 +291,7 @@ export const SUITES: readonly Suite[] = [
     name: "firewalls",
     about: "ovl beside iptables, native nf_tables rules, ufw, firewalld and dockerd",
     level: "long",
+    minutes: 4,
     needsRoot: true,
     files: ["test/long/firewalls"],
     prepare: ["sh scripts/unpack-packages.sh .cache/firewalls ufw firewalld dbus-daemon"],
@@ -265,6 +300,7 @@ export const SUITES: readonly Suite[] = [
     name: "containers",
     about: "Docker through boots, a current Compose and Podman, killed CNI calls, LXC and machinectl (micromamba)",
     level: "long",
+    minutes: 14,
     needsRoot: true,
     files: ["test/long/containers/*", "test/long/killed-adds"],
     prepare: [
@@ -277,6 +313,7 @@ export const SUITES: readonly Suite[] = [
     name: "current",
     about: "Docker, Compose and Podman of Debian unstable, on hosts with systemd",
     level: "long",
+    minutes: 3,
     needsRoot: true,
     files: ["test/long/current/*"],
     prepare: [DEBIAN_SID, "sh scripts/unpack-packages.sh .cache/images nginx redis-server"],
@@ -285,6 +322,7 @@ export const SUITES: readonly Suite[] = [
     name: "kubernetes",
     about: "two Kubernetes nodes with containerd (micromamba)",
     level: "long",
+    minutes: 2,
     needsRoot: true,
     files: ["test/long/kubernetes"],
     prepare: [
@@ -297,6 +335,7 @@ export const SUITES: readonly Suite[] = [
     name: "dist",
     about: "the packages, installed, upgraded and removed in a Debian system of their own",
     level: "long",
+    minutes: 4,
     needsRoot: true,
     files: named("test/long", "debian-package installations"),
     prepare: [PACKAGES],
@@ -305,6 +344,7 @@ export const SUITES: readonly Suite[] = [
     name: "debian-13",
     about: "Debian 13 with systemd: make lab, the deb and the rpm, Docker, Podman and libvirt through reboots",
     level: "long",
+    minutes: 7,
     needsRoot: true,
     files: ["test/long/debian-13/*"],
     prepare: [
@@ -317,6 +357,7 @@ export const SUITES: readonly Suite[] = [
     name: "arm64",
     about: "the deb for arm64 under QEMU: two nodes and a packet between them",
     level: "long",
+    minutes: 2,
     needsRoot: true,
     files: ["test/long/arm64"],
     prepare: [
@@ -327,20 +368,37 @@ export const SUITES: readonly Suite[] = [
   },
 ]
 
+/** These files compare pages and tables with the whole tree, or name pages only as examples. */
+export const TREE_TESTS = [
+  ...named("test", "check layering pains reference suites test-all test-process"),
+  "bench/report",
+].map((name) => `${name}.test.ts`)
+
+/** The first step of `make test-all`, and the only one that depends on every file. */
+export const TREE_CHECK: Proof = { name: "check", minutes: 1, make: ["check", "test", `ARGS=${TREE_TESTS.join(" ")}`] }
+
+/** All scenarios take two hours, so each part of them is a step. */
+function virtualMachines(name: string, scenarios: string): Proof {
+  return { name, minutes: 33, make: ["vm", `ARGS=${scenarios}`] }
+}
+
 /** What `make test-all` runs after the suites, the shorter ones first. */
 export const PROOFS: readonly Proof[] = [
-  { name: "old-docker", make: ["test", "ARGS=e2e/docker e2e/neighbours", "OVL_TEST_DOCKER=installed"] },
-  { name: "chaos", make: ["chaos"] },
-  { name: "chaos-five", make: ["chaos", "ARGS=--servers 5"] },
-  { name: "chaos-mixed", make: ["chaos", "ARGS=--mixed"] },
-  { name: "chaos-etcd", make: ["chaos", "ARGS=--etcd"] },
-  { name: "chaos-busy", make: ["chaos", "ARGS=--busy 8 --calm 600"] },
-  { name: "powercut", make: ["powercut", "ARGS=--images 1000"] },
-  { name: "chores", make: ["chores", "ARGS=--seeds 3"] },
-  { name: "chores-etcd", make: ["chores", "ARGS=--etcd"] },
-  { name: "sim-mutants", make: ["sim-mutants"] },
-  { name: "sim", make: ["sim"] },
-  { name: "big-cluster", make: ["big-cluster"] },
-  { name: "vm", make: ["vm"] },
-  { name: "soak", make: ["soak"] },
+  { name: "old-docker", minutes: 2, make: ["test", "ARGS=e2e/docker e2e/neighbours", "OVL_TEST_DOCKER=installed"] },
+  { name: "chaos", minutes: 2, make: ["chaos"] },
+  { name: "chaos-five", minutes: 2, make: ["chaos", "ARGS=--servers 5"] },
+  { name: "chaos-mixed", minutes: 1, make: ["chaos", "ARGS=--mixed"] },
+  { name: "chaos-etcd", minutes: 2, make: ["chaos", "ARGS=--etcd"] },
+  { name: "chaos-busy", minutes: 14, make: ["chaos", "ARGS=--busy 8 --calm 600"] },
+  { name: "powercut", minutes: 11, make: ["powercut", "ARGS=--images 1000"] },
+  { name: "chores", minutes: 15, make: ["chores", "ARGS=--seeds 3"] },
+  { name: "chores-etcd", minutes: 5, make: ["chores", "ARGS=--etcd"] },
+  { name: "sim-mutants", minutes: 5, make: ["sim-mutants"] },
+  { name: "sim", minutes: 7, make: ["sim"] },
+  { name: "big-cluster", minutes: 5, make: ["big-cluster"] },
+  virtualMachines("vm-install", "boot install reboot power-cut dhcp firewalls restore remove"),
+  virtualMachines("vm-system", "upgrade without-iptables nspawn systemd faults sysctls modules"),
+  virtualMachines("vm-tunnel", "secure nat paths clouds limited wireguard"),
+  virtualMachines("vm-services", "services rules clock certificate full-disk log-rotation"),
+  { name: "soak", minutes: 80, make: ["soak"] },
 ]

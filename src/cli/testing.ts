@@ -134,7 +134,7 @@ export function callsOf(text: string): string[][] {
     )
 }
 
-/** Its examples read or write the machine's files, or wait. test/long/labs/json-output.test.ts runs these commands. */
+/** Its examples read or write the machine's files, or wait. test/e2e/json-output.test.ts runs these commands. */
 export function needsRealHost({ path }: Command): boolean {
   return ["lab", "install", "uninstall", "doctor", "wait", "snapshot", "backup", "leave", "ui"].includes(path[0]!)
 }

@@ -50,6 +50,13 @@ describeAsRoot("three servers", () => {
     }
   })
 
+  test("raft ls on a client names the leader and the followers", async () => {
+    const leader = await leaderOf(servers)
+    const rows = client.ovl("raft ls").split("\n").slice(1)
+    const roles = rows.map((row) => row.split(/\s+/)).map(([name, , role]) => `${name} ${role}`)
+    expect(roles).toEqual(servers.map((node) => `${node.name} ${node === leader ? "leader" : "voter"}`))
+  })
+
   test("a write on any node is visible on all others at once", async () => {
     const nodes = [...servers, client, other]
     for (const [i, writer] of nodes.entries()) {

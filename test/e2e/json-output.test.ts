@@ -1,12 +1,12 @@
 /** `--json` of the commands that src/cli/forms/forms.test.ts cannot run against a fake daemon. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { writeFileSync } from "node:fs"
-import { COMMANDS } from "../../../src/cli/all-commands.ts"
-import { nameOf } from "../../../src/cli/command.ts"
-import { needsRealHost } from "../../../src/cli/testing.ts"
-import { done, LabCommands } from "../../netns/lab-commands.ts"
-import { TestHost } from "../../support/host.ts"
-import { describeAsRoot } from "../../support/needs.ts"
+import { COMMANDS } from "../../src/cli/all-commands.ts"
+import { nameOf } from "../../src/cli/command.ts"
+import { needsRealHost } from "../../src/cli/testing.ts"
+import { done, LabCommands } from "../netns/lab-commands.ts"
+import { TestHost } from "../support/host.ts"
+import { describeAsRoot } from "../support/needs.ts"
 
 const FILE = "/var/lib/lab.yaml"
 const SEALED = "/var/lib/backup --passphrase-file /var/lib/passphrase"

@@ -2,12 +2,12 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
-import type { TenantView } from "../../../src/model/tenant.ts"
-import { WATCH_HISTORY_MAX_EVENTS } from "../../../src/store/limits.ts"
-import { TestCluster, type TestNode } from "../../support/cluster.ts"
-import { describeAsRoot } from "../../support/needs.ts"
-import { untilFailed } from "../../support/takeover.ts"
-import { until } from "../../support/wait.ts"
+import type { TenantView } from "../../src/model/tenant.ts"
+import { WATCH_HISTORY_MAX_EVENTS } from "../../src/store/limits.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { untilFailed } from "../support/takeover.ts"
+import { until } from "../support/wait.ts"
 
 setDefaultTimeout(120_000)
 

@@ -1,11 +1,11 @@
 /** `start`, `restart`, `kill`, `pause` and `unpause` on real daemons, here and from another node. */
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
-import type { WorkloadView } from "../../../src/model/workload.ts"
-import { releasedProgram } from "../../compat/released.ts"
-import { TestCluster, type TestNode } from "../../support/cluster.ts"
-import { describeAsRoot } from "../../support/needs.ts"
-import { reboot } from "../../support/reboot.ts"
-import { until } from "../../support/wait.ts"
+import type { WorkloadView } from "../../src/model/workload.ts"
+import { releasedProgram } from "../compat/released.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { reboot } from "../support/reboot.ts"
+import { until } from "../support/wait.ts"
 
 setDefaultTimeout(120_000)
 

@@ -1,15 +1,15 @@
 /** Faults on single links, without a carrier, and with a duration. */
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { writeFileSync } from "node:fs"
-import { faultText } from "../../../src/lab/faults/fault.ts"
-import type { LabView } from "../../../src/lab/list.ts"
-import type { StatusView } from "../../../src/model/node.ts"
-import { releasedProgram } from "../../compat/released.ts"
-import { done, LabCommands } from "../../netns/lab-commands.ts"
-import { ROOT } from "../../support/environment.ts"
-import { TestHost } from "../../support/host.ts"
-import { describeAsRoot } from "../../support/needs.ts"
-import { becomesTrue, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
+import { faultText } from "../../src/lab/faults/fault.ts"
+import type { LabView } from "../../src/lab/list.ts"
+import type { StatusView } from "../../src/model/node.ts"
+import { releasedProgram } from "../compat/released.ts"
+import { done, LabCommands } from "../netns/lab-commands.ts"
+import { ROOT } from "../support/environment.ts"
+import { TestHost } from "../support/host.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { becomesTrue, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 setDefaultTimeout(180_000)
 

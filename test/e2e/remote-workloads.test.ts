@@ -1,12 +1,12 @@
 /** A tenant lists, reads, stops and removes its workloads on every node, from a machine without a daemon. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
-import type { WorkloadView } from "../../../src/model/workload.ts"
-import { releasedProgram } from "../../compat/released.ts"
-import { ovlCommand, type TestCluster, type TestNode } from "../../support/cluster.ts"
-import { words } from "../../support/host.ts"
-import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
-import { startServers } from "../../support/servers.ts"
-import { until } from "../../support/wait.ts"
+import type { WorkloadView } from "../../src/model/workload.ts"
+import { releasedProgram } from "../compat/released.ts"
+import { ovlCommand, type TestCluster, type TestNode } from "../support/cluster.ts"
+import { words } from "../support/host.ts"
+import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
+import { startServers } from "../support/servers.ts"
+import { until } from "../support/wait.ts"
 
 setDefaultTimeout(120_000)
 

@@ -1,0 +1,109 @@
+/**
+ * The features of ovl, each with the tests that `.ci/run` runs for it. `make check` fails if a command or a page of the
+ * manual belongs to no feature, or if a feature lacks its tests there (scripts/feature-coverage.ts).
+ */
+
+export interface Feature {
+  name: string
+  /** Test files without `.test.ts`. The first one is the main end-to-end test, which runs real daemons. */
+  tests: string[]
+  /** Commands, or groups of commands. One of the tests must run each of them. */
+  commands: string[]
+  /** Pages of the manual, below `docs` and without `.md`. */
+  pages: string[]
+}
+
+/** The lists are separated by commas. A test that is not in `src` is in `test`. */
+function feature(name: string, tests: string, { commands = "", pages = "" } = {}): Feature {
+  const split = (list: string) => (list === "" ? [] : list.split(/,\s+/))
+  const paths = split(tests).map((test) => (test.startsWith("src/") ? test : `test/${test}`))
+  return { name, tests: paths, commands: split(commands), pages: split(pages) }
+}
+
+export const FEATURES: readonly Feature[] = [
+  feature("networks", "e2e/overlay, e2e/bad-input, e2e/closed-networks, e2e/ping, e2e/segments, e2e/takeover", {
+    commands: "network, endpoint",
+    pages: "topics/networks, start/concepts",
+  }),
+  feature("IPv6, multicast and MTU", "e2e/families, e2e/egress-ipv6, e2e/vtep6, e2e/underlay"),
+  feature("several subnets, or none", "e2e/subnets, e2e/segments"),
+  feature("egress", "e2e/egress"),
+  feature("published ports", "e2e/ports"),
+  feature("names", "netns/dns, e2e/container-names", { pages: "topics/names" }),
+  feature("workloads", "e2e/workloads", {
+    commands: "run, exec, ps, logs, stop, rm, attach, detach",
+    pages: "topics/workloads",
+  }),
+  feature("the life of a workload", "e2e/workload-life", { commands: "start, restart, kill, pause, unpause" }),
+  feature("restart policies", "e2e/workload-restarts"),
+  feature("limits of workloads", "e2e/workload-limits"),
+  feature("workloads of other nodes", "e2e/remote-workloads"),
+  feature("virtual machines", "e2e/guests", { pages: "tasks/virtual-machines" }),
+  feature("hosts as members", "e2e/host-member"),
+  feature("services", "e2e/services, e2e/service-changes, e2e/service-health, e2e/health-checks, e2e/apply", {
+    commands: "service, node drain",
+    pages: "topics/services, tasks/application",
+  }),
+  feature("ports of services", "e2e/service-ports"),
+  feature("rules and flows", "e2e/closed-networks, e2e/flows, e2e/outside-rules", {
+    commands: "rule, flows",
+    pages: "topics/rules",
+  }),
+  feature("files", "e2e/apply", { commands: "apply, export", pages: "topics/apply" }),
+  feature("routes", "e2e/routes, e2e/node-routes", { commands: "route", pages: "topics/routes" }),
+  feature("workloads that route", "e2e/routers"),
+  feature("WireGuard clients", "e2e/wireguard", { pages: "tasks/phone" }),
+  feature("secure networks", "e2e/secure", { commands: "node rotate-key", pages: "topics/encryption" }),
+  feature("NAT and paths between nodes", "e2e/nat, e2e/paths", { pages: "tasks/home-and-cloud, labs/sites" }),
+  feature("trace and capture", "e2e/trace, e2e/capture", { commands: "trace, capture", pages: "topics/trace" }),
+  feature("status and diagnostics", "e2e/ping, e2e/doctor, e2e/restart, e2e/probe", {
+    commands: "status, doctor, ping, events, wait, graph, metrics",
+    pages: "operate/troubleshooting, operate/metrics",
+  }),
+  feature("the web page", "e2e/page, e2e/page-errands", { commands: "ui", pages: "topics/page" }),
+  feature("joining and leaving", "e2e/membership, e2e/down, e2e/bad-input, e2e/client-failover", {
+    commands: "serve, join, leave, down, token, node ls, node inspect, node rm",
+  }),
+  feature("replicated servers", "e2e/servers, e2e/servers-recover, chaos/cluster, powercut/power-cuts", {
+    commands: "raft",
+    pages: "operate/servers",
+  }),
+  feature("the store in etcd", "e2e/etcd", { pages: "operate/etcd" }),
+  feature("keys and snapshots", "e2e/kv, e2e/servers-snapshot", {
+    commands: "kv, snapshot",
+    pages: "integrations/consul",
+  }),
+  feature("Consul's service registry", "e2e/registry-dns, contract/api-registry"),
+  feature("backups", "e2e/backup", { commands: "backup", pages: "operate/backup" }),
+  feature("a new authority", "e2e/authority", { commands: "authority", pages: "operate/lost-access" }),
+  feature("access to the API", "e2e/access, e2e/tenant-routes, netns/attack", {
+    pages: "integrations/api, operate/security",
+  }),
+  feature("tenants and limited nodes", "e2e/limited-nodes, e2e/tenant-removal", {
+    commands: "tenant, node update",
+    pages: "tasks/teams",
+  }),
+  feature("Docker", "e2e/docker, e2e/docker-life", {
+    commands: "reservation",
+    pages: "integrations/docker, tasks/compose",
+  }),
+  feature("Podman", "e2e/podman", { pages: "integrations/podman" }),
+  feature("CNI", "e2e/cni", { pages: "integrations/cni" }),
+  feature("hosts without iptables", "e2e/without-iptables"),
+  feature("installation", "e2e/service, packages", { commands: "install, uninstall", pages: "start/install" }),
+  feature("upgrades", "compat/mixed-cluster, compat/data", { pages: "operate/upgrade" }),
+  feature("labs", "netns/lab, netns/lab-changes, netns/lab-routers, e2e/first-day, e2e/json-output", {
+    commands: "lab up, lab verify, lab exec, lab ls, lab down, lab validate",
+    pages: "start/first-day, start/what-is-ovl, labs/routed-lab",
+  }),
+  feature("faults in labs", "netns/lab-faults, e2e/link-faults", {
+    commands: "lab link, lab partition, lab heal",
+    pages: "labs/failures",
+  }),
+  feature(
+    "help and settings",
+    "e2e/bad-input, src/cli/commands/explain, src/cli/commands/completion, src/cli/commands/config",
+    { commands: "version, explain, completion, config", pages: "operate/configuration" },
+  ),
+  feature("all of them in random order", "chores/walk"),
+]
