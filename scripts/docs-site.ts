@@ -38,7 +38,7 @@ function summary(): string {
 const book = mkdtempSync(join(tmpdir(), "ovl-docs-"))
 try {
   mkdirSync(join(book, "src"))
-  for (const path of ["README.md", "CHANGELOG.md", "docs", "labs", "schemas"])
+  for (const path of ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs", "labs", "schemas"])
     cpSync(join(ROOT, path), join(book, "src", path), { recursive: true })
   writeFileSync(join(book, "src/SUMMARY.md"), summary())
   writeFileSync(join(book, "book.toml"), BOOK)

@@ -34,7 +34,15 @@ export const CHECK_CPU = join(ROOT, "scripts/check-cpu.sh")
 
 /** The manual, the sample labs and their schema, laid out as in the repository so that links between them hold. */
 export function writeManual(staging: Staging, directory: string): void {
-  for (const pattern of ["README.md", "CHANGELOG.md", "docs/**", "labs/**", "schemas/*"])
+  for (const pattern of [
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "SECURITY.md",
+    "docs/**",
+    "labs/**",
+    "schemas/*",
+  ])
     for (const path of new Bun.Glob(pattern).scanSync({ cwd: ROOT }))
       staging.write(join(directory, path), readFileSync(join(ROOT, path)))
 }
