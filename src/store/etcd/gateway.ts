@@ -195,7 +195,8 @@ export class Gateway {
       ...(body && { method: "POST", body: JSON.stringify(body) }),
       // With `hasleader`, a member without a leader says so instead of letting the request wait.
       headers: { "Grpc-Metadata-hasleader": "true", ...(this.#token && { Authorization: this.#token }) },
-      tls: this.#credentials.tls,
+      // Neither NODE_TLS_REJECT_UNAUTHORIZED nor HTTP_PROXY may lead the cluster's keys elsewhere.
+      tls: { ...this.#credentials.tls, rejectUnauthorized: true },
       proxy: false,
       redirect: "error",
       signal: AbortSignal.any([this.#closed.signal, AbortSignal.timeout(timeoutMs)]),
