@@ -141,9 +141,16 @@ interface Ending extends Pick<TestRun, "output" | "processorSeconds"> {
   ending: string | null
 }
 
+/** The variables that tests read. Any other of the caller's, such as OVL_JSON or http_proxy, would change their results. */
+const TEST_VARIABLES = /^(OVL_TEST_\w+|OVL_CONFORMANCE|OVL_WRITE_DOCS|SEED|CI)$/
+
+function inheritedVariables(): NodeJS.ProcessEnv {
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => TEST_VARIABLES.test(name)))
+}
+
 function sandbox({ root, writable = [] }: TestProcess, scratch: string): string[] {
   // Each may be below /tmp. Variables such as OVL_CONFORMANCE name data and programs.
-  const named = Object.entries(process.env).flatMap(([name, value = ""]) =>
+  const named = Object.entries(inheritedVariables()).flatMap(([name, value = ""]) =>
     name.startsWith("OVL_") && isAbsolute(value) && existsSync(value) ? value : [],
   )
   const readable = [ROOT, root, ...named.map((path) => (statSync(path).isDirectory() ? path : dirname(path)))]
@@ -169,7 +176,10 @@ async function spawnTests(options: TestProcess, temporary: string, report: strin
     {
       cwd: options.root,
       env: {
-        ...process.env,
+        ...inheritedVariables(),
+        LANG: "C.UTF-8",
+        // Without root there is no sandbox that hides /etc/ovl.
+        ...(process.getuid?.() !== 0 && { OVL_CONFIG: "/dev/null" }),
         ...options.env,
         TMPDIR: temporary,
         HOME: `${temporary}.home`,

@@ -28,6 +28,11 @@ const FILES: Record<string, string> = {
       expect(() => mkdirSync(dir + "/ovl-test")).toThrow("EROFS")
     for (const dir of ["/run", "/tmp", "/dev/shm", "/var/tmp", process.env.TMPDIR, process.env.HOME, "saved"]) mkdirSync(dir + "/ovl-test")
   })`,
+  "inherited.test.ts": `test("a", () => {
+    const { OVL_JSON, http_proxy, GIT_DIR, LC_ALL, OVL_TEST_AGENT } = process.env
+    expect({ OVL_JSON, http_proxy, GIT_DIR, LC_ALL, OVL_TEST_AGENT }).toEqual({ OVL_TEST_AGENT: "consul" })
+  })`,
+  "umask.test.ts": `import "${join(ROOT, "test/support/preload.ts")}"; test("a", () => expect(process.umask()).toBe(0o022))`,
   "mounts.test.ts": `test("a", () => void Bun.spawnSync(["sh", "-c", "mkdir $TMPDIR/m && mount -t tmpfs t $TMPDIR/m"]))`,
 }
 
@@ -143,4 +148,17 @@ testUnless(NOT_ROOT)("a plain `bun test` is refused as root", () => {
 
 test("a property that names no seed gets the fixed one", () => {
   expect(fc.check(fc.property(fc.nat(), () => true)).seed).toBe(SEED)
+})
+
+test("tests get the caller's variables for tests, but neither its other variables nor its umask", async () => {
+  const variables = { OVL_JSON: "1", http_proxy: "x", GIT_DIR: "/x", LC_ALL: "de_DE", OVL_TEST_AGENT: "consul" }
+  const [before, umask] = [{ ...process.env }, process.umask(0o077)]
+  Object.assign(process.env, variables)
+  try {
+    expect(await outcome("inherited.test.ts", "umask.test.ts")).toEqual(["2 passed, 0 failed, 0 skipped"])
+  } finally {
+    for (const name of Object.keys(variables)) delete process.env[name]
+    Object.assign(process.env, before)
+    process.umask(umask)
+  }
 })

@@ -10,4 +10,6 @@ if (isRoot && process.env[SANDBOX_VARIABLE] === undefined) {
   process.exit(1)
 }
 
+// The caller's umask must not decide the modes of the tests' files.
+process.umask(0o022)
 fc.configureGlobal({ seed: SEED })

@@ -1,6 +1,6 @@
 /**
  * `make test SUITE=limits`: the most services on one network, each with two members. A hundred of them have the most ports,
- * and the last ones all published ports. SERVICES_WITH_ALL_PORTS changes that number.
+ * and the last ones all published ports. OVL_TEST_SERVICES_WITH_ALL_PORTS changes that number.
  */
 // Runs alone: it prints how long names take
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
@@ -19,7 +19,7 @@ import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(1_800_000)
 const PATIENCE_MS = 900_000
-const WITH_ALL_PORTS = Number(process.env.SERVICES_WITH_ALL_PORTS ?? 100)
+const WITH_ALL_PORTS = Number(process.env.OVL_TEST_SERVICES_WITH_ALL_PORTS ?? 100)
 const PUBLISHED = PUBLISHED_PORTS_MAX / SERVICE_PORTS_MAX
 const FIRST_HOST_PORT = 20_000
 const LAST = `s${SERVICES_MAX - 1}`

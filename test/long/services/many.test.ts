@@ -1,4 +1,4 @@
-/** `make test SUITE=services`: a thousand services, and a service with a thousand members. SERVICES changes the first number. */
+/** `make test SUITE=services`: a thousand services, and a service with a thousand members. OVL_TEST_SERVICES changes the first number. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { type Client, createClient } from "../../../src/client/client.ts"
 import type { KernelView } from "../../../src/model/kernel/kernel-view.ts"
@@ -9,7 +9,7 @@ import { describeAsRoot } from "../../support/needs.ts"
 import { ServicePeer } from "../../support/service-peer.ts"
 
 setDefaultTimeout(800_000)
-const SERVICES = Number(process.env.SERVICES ?? 1_000)
+const SERVICES = Number(process.env.OVL_TEST_SERVICES ?? 1_000)
 const MEMBERS = 1_000
 
 function times(count: number, task: (at: number) => Promise<unknown>): Promise<void> {
