@@ -3,7 +3,7 @@
 # stays. Processes are found by the very file they run, and ended by their numbers.
 set -eu
 
-cd "$(dirname "$0")/.."
+CDPATH= cd "$(dirname "$0")/.."
 root=$(pwd -P)
 program="$root/dist/ovl"
 

@@ -6,6 +6,8 @@
 #   --for-lab   also runs the part of `make lab` that needs a network, in /root/ovl of the system
 #   --arch      only unpacks the packages, as their scripts could not run here
 set -eu
+# Tests use these files as users other than their owner.
+umask 022
 
 project=$(realpath "$(dirname "$0")/..")
 lab_inputs="package.json package-lock.json scripts/install.sh scripts/check-cpu.sh"

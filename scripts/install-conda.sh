@@ -5,6 +5,8 @@
 #
 # With --if-possible, a machine without micromamba is no error: what needs the programs is skipped, with that reason.
 set -eu
+# Tests use these files as users other than their owner.
+umask 022
 
 optional=false
 if [ "$1" = --if-possible ]; then

@@ -11,7 +11,7 @@
 #   vm      test, and what builds the disks of virtual machines
 set -eu
 
-cd "$(dirname "$0")/.."
+CDPATH= cd "$(dirname "$0")/.."
 PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 export PATH
 
@@ -27,22 +27,37 @@ refuse() {
   exit 1
 }
 
-# A table of command and Debian package: a command that is there needs no package, wherever it came from.
+# A table of command and Debian package: a command that is there needs no package, unless it is one of busybox's.
 build_tools="node:nodejs npm:npm"
 dist_tools="rpmbuild:rpm"
 lab_tools="ip:iproute2 iptables:iptables ping:iputils-ping"
 test_tools="tcpdump:tcpdump tshark:tshark strace:strace iperf3:iperf3 curl:curl dig:bind9-dnsutils python3:python3 ps:procps etcd:etcd-server etcdctl:etcd-client openssl:openssl tcc:tcc chromium-headless-shell:chromium-headless-shell podman:podman runc:runc crun:crun busybox:busybox-static dockerd:docker.io docker-compose:docker-compose podman-compose:podman-compose catatonit:catatonit nft:nftables bird:bird2 wireguard-go:wireguard-go wg:wireguard-tools zbarimg:zbar-tools qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils depmod:kmod dhclient:isc-dhcp-client zsh:zsh fish:fish age:age groff:groff-base ctr:containerd haproxy:haproxy conntrack:conntrack socat:socat /usr/lib/podman/aardvark-dns:aardvark-dns /usr/lib/cni/bridge:containernetworking-plugins"
 vm_tools="mmdebstrap:mmdebstrap mkfs.ext4:e2fsprogs faketime:faketime"
 
+is_debian() { command -v apt-get >/dev/null 2>&1; }
+
+# Busybox's ip, ping and ps lack options that ovl's tests use, so a link to it does not count where a package can be had.
+has_command() {
+  case "$1" in /*) [ -x "$1" ] && return 0 || return 1 ;; esac
+  busybox=$(is_debian && [ "$1" != busybox ] && command -v busybox) || busybox=
+  (
+    IFS=:
+    for directory in $PATH; do
+      if [ -f "$directory/$1" ] && [ -x "$directory/$1" ] && ! [ "$directory/$1" -ef "$busybox" ]; then exit 0; fi
+    done
+    exit 1
+  )
+}
+
 missing_packages() {
   for pair in $1; do
-    command -v "${pair%%:*}" >/dev/null 2>&1 || printf ' %s' "${pair#*:}"
+    has_command "${pair%%:*}" || printf ' %s' "${pair#*:}"
   done
 }
 
-# npm speaks https, and nodejs only recommends the certificates.
+# npm speaks https, and Debian's nodejs only recommends the certificates. Other systems have them in other files.
 missing_certificates() {
-  [ -e /etc/ssl/certs/ca-certificates.crt ] || printf ' ca-certificates'
+  ! is_debian || [ -e "${DPKG_ROOT:-}/etc/ssl/certs/ca-certificates.crt" ] || printf ' ca-certificates'
 }
 
 # Packages such as docker.io start a service, which a test must not leave behind (invoke-rc.d(8)). The policy of the
@@ -66,7 +81,7 @@ forbid_services() {
 }
 
 install_packages() {
-  command -v apt-get >/dev/null 2>&1 ||
+  is_debian ||
     refuse "missing:$1, and this is no Debian: there is no apt-get" "install these with your own package manager"
   say "Debian packages:$1"
   export DEBIAN_FRONTEND=noninteractive
@@ -117,7 +132,9 @@ install_modules() {
   node -e 'process.exit(Number.parseInt(process.versions.node) >= 18 ? 0 : 1)' ||
     refuse "node $(node --version) is too old: 18 or later is wanted" "install a newer nodejs"
   say "npm packages: $(grep -c '"node_modules/' package-lock.json) in package-lock.json, those of this platform"
-  npm ci --include=dev --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error >&2 ||
+  # The options of the first line overrule the caller's .npmrc and npm_config_*. Bun and LMDB are optional packages.
+  npm ci --include=dev --include=optional --bin-links --no-dry-run --no-global --location=project \
+    --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error >&2 ||
     refuse "npm ci failed" "the reason stands above; npm needs a network or a filled cache"
   node "$modules/bun/install.js" >&2 && "$bun" --version >/dev/null ||
     refuse "the runtime that npm's bun package brings does not run here" "x86-64 and arm64 Linux are supported"

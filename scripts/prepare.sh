@@ -5,12 +5,12 @@
 # installs no packages into its clone, but a link to the clone, and runs this script twice.
 set -eu
 
-cd "$(dirname "$0")/.."
+CDPATH= cd "$(dirname "$0")/.."
 installed="${npm_config_global_prefix:-}/lib/node_modules/ovl"
 is_second_run=$([ ! -e dist/ovl ] || echo yes)
 
 unset npm_config_global npm_config_location npm_config_prefix npm_config_local_prefix npm_config_omit npm_config_only \
-  npm_config_production npm_config_package_lock_only npm_config_dry_run npm_config_force
+  npm_config_production npm_config_package_lock_only npm_config_dry_run npm_config_force BUN_OPTIONS
 sh scripts/install.sh build
 node_modules/.bin/bun scripts/build.ts
 

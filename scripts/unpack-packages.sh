@@ -7,6 +7,8 @@
 # With --from, the packages are those of another release, such as trixie or sid, without their dependencies: its
 # libraries would not fit this machine's. That serves programs written in Go; scripts/debian-system.sh serves the others.
 set -eu
+# Tests use these files as users other than their owner.
+umask 022
 
 suite=
 if [ "$1" = --from ]; then

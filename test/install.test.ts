@@ -1,7 +1,8 @@
-/** `scripts/install.sh` with made-up commands in its PATH: what it installs, and what it refuses. */
+/** `scripts/install.sh` and `clean.sh` in a made-up project, with made-up commands in their PATH. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import {
   chmodSync,
+  cpSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
@@ -13,6 +14,7 @@ import {
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { ROOT } from "./support/environment.ts"
+import { notInstalled, testUnless } from "./support/needs.ts"
 
 let bin = ""
 /** Below `DPKG_ROOT`, on a machine that has none. */
@@ -34,6 +36,24 @@ function command(name: string, body: string): void {
   chmodSync(join(bin, name), 0o755)
 }
 
+/** A project with the scripts, and with the files given by path and text. */
+function projectWith(files: Record<string, string>): string {
+  const project = join(bin, "project")
+  for (const name of ["install.sh", "check-cpu.sh", "clean.sh"])
+    cpSync(join(ROOT, "scripts", name), join(project, "scripts", name))
+  for (const [path, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(project, path)), { recursive: true })
+    writeFileSync(join(project, path), text, { mode: 0o755 })
+  }
+  return project
+}
+
+/** A project whose npm packages are installed. */
+function installedProject(): string {
+  const stamp = new Bun.CryptoHasher("sha256").update("{}").digest("hex")
+  return projectWith({ "package-lock.json": "{}", "node_modules/.ovl-stamp": stamp, "node_modules/.bin/bun": "" })
+}
+
 /** Runs the script as the user `id`. Returns its result and its apt-get calls, each of which runs `during`. */
 function install(
   group: string,
@@ -44,9 +64,8 @@ function install(
   command("id", `echo ${id}`)
   command("apt-get", `echo "$*" >>${log}\n${during}`)
   const env = { PATH: bin, TMPDIR: bin, DPKG_ROOT: bin }
-  const { exitCode, stdout, stderr } = Bun.spawnSync([join(bin, "sh"), join(ROOT, "scripts/install.sh"), group], {
-    env,
-  })
+  const script = join(installedProject(), "scripts/install.sh")
+  const { exitCode, stdout, stderr } = Bun.spawnSync([join(bin, "sh"), script, group], { env })
   const asked = existsSync(log) ? readFileSync(log, "utf8").trim().split("\n") : []
   return { status: exitCode, out: stdout.toString(), err: stderr.toString(), asked }
 }
@@ -117,3 +136,51 @@ test("an unknown group is refused", () => {
     err: expect.stringContaining("no such group: everything"),
   })
 })
+
+test("a command of busybox does not stand in for its package", () => {
+  for (const name of ["node", "npm", "ip", "iptables", "busybox"]) command(name, "")
+  symlinkSync("busybox", join(bin, "ping"))
+  expect(install("lab", 0).out).toBe("install: Debian packages: iputils-ping\n")
+  expect(install("test", 1000).out).not.toContain("busybox-static")
+})
+
+test("CDPATH does not lead `make clean` to another directory that has `scripts`", () => {
+  const project = projectWith({ "dist/file": "" })
+  const home = join(bin, "home")
+  for (const name of ["scripts", ".cache"]) mkdirSync(join(home, name), { recursive: true })
+  command("id", "echo 1000")
+  const { exitCode } = Bun.spawnSync(["sh", "scripts/clean.sh"], { cwd: project, env: { PATH: bin, CDPATH: home } })
+  const left = { dist: existsSync(join(project, "dist")), otherCache: existsSync(join(home, ".cache")) }
+  expect({ exitCode, ...left }).toEqual({ exitCode: 0, dist: false, otherCache: true })
+})
+
+testUnless(notInstalled("node", "npm"))(
+  "the locked packages are installed whatever npm's settings and CDPATH are, also without Debian's certificate file",
+  () => {
+    const wanted = { devDependencies: { bun: "file:bun" }, optionalDependencies: { addon: "file:addon" } }
+    const bun = { version: "1.0.0", bin: { bun: "bun.sh" } }
+    const packages = {
+      "": wanted,
+      bun: { ...bun, dev: true },
+      addon: { version: "1.0.0", optional: true },
+      "node_modules/bun": { resolved: "bun", link: true },
+      "node_modules/addon": { resolved: "addon", link: true },
+    }
+    const project = projectWith({
+      "package.json": JSON.stringify(wanted),
+      "package-lock.json": JSON.stringify({ lockfileVersion: 3, packages }),
+      "bun/package.json": JSON.stringify({ name: "bun", ...bun }),
+      "bun/bun.sh": "#!/bin/sh\n",
+      "bun/install.js": "",
+      "addon/package.json": JSON.stringify({ name: "addon", version: "1.0.0" }),
+      ".npmrc": "omit=optional\nbin-links=false\ndry-run=true\nglobal=true\noffline=true\n",
+    })
+    for (const name of ["node", "npm", "grep"]) symlinkSync(Bun.which(name)!, join(bin, name))
+    mkdirSync(join(bin, "scripts"))
+    command("id", "echo 1000")
+    const env = { PATH: bin, HOME: bin, DPKG_ROOT: bin, CDPATH: bin, npm_config_global: "true" }
+    const { exitCode, stderr } = Bun.spawnSync(["sh", "scripts/install.sh", "build"], { cwd: project, env })
+    expect(exitCode, stderr.toString()).toBe(0)
+    expect([".bin/bun", "addon"].filter((path) => !existsSync(join(project, "node_modules", path)))).toEqual([])
+  },
+)
