@@ -1,13 +1,14 @@
 /**
  * Builds `dist/ovl` if its inputs have changed. A hash of the sources, locked packages, runtime and commit is stored
- * next to it.
+ * next to it, once the new executable has opened a store.
  */
-import { spawnSync } from "node:child_process"
 import { chmodSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { noticesText } from "../src/cli/notices.ts"
+import { checkProgram } from "./check-program.ts"
 import { compile, ROOT } from "./compile.ts"
 import { programConstants } from "./constants.ts"
+import { currentCommit } from "./git.ts"
 import { allNotices, NOTICES_FILE } from "./notices/notices.ts"
 import { giveToTreeOwner } from "./tree-owner.ts"
 
@@ -15,13 +16,6 @@ const OUTFILE = join(ROOT, "dist/ovl")
 /** For the package that npm makes from a clone. */
 const NOTICES = join(ROOT, "dist", NOTICES_FILE)
 const STAMP = join(ROOT, "dist/.ovl-inputs")
-
-/** The short hash of HEAD, or "" without git or without a commit. */
-function currentCommit(): string {
-  if (!existsSync(join(ROOT, ".git"))) return ""
-  const git = spawnSync("git", ["-C", ROOT, "rev-parse", "--short=12", "HEAD"], { encoding: "utf8" })
-  return git.status === 0 ? git.stdout.trim() : ""
-}
 
 function isInput(path: string): boolean {
   return !path.endsWith(".test.ts") && !path.includes("/testdata/")
@@ -39,10 +33,12 @@ function inputsHash(commit: string): string {
     "package-lock.json",
     "tsconfig.json",
     "scripts/build.ts",
+    "scripts/check-program.ts",
     "scripts/compile.ts",
     "scripts/constants.ts",
+    "scripts/elf.ts",
     "scripts/page.ts",
-    "scripts/strip-elf.ts",
+    "scripts/runtime-variables.ts",
   )
   const hash = new Bun.CryptoHasher("sha256")
   hash.update(`${Bun.version} ${process.arch} ${commit}\n`)
@@ -55,7 +51,7 @@ function inputsHash(commit: string): string {
 }
 
 async function main(): Promise<void> {
-  const commit = currentCommit()
+  const commit = currentCommit(ROOT)
   const inputs = inputsHash(commit)
   if ([OUTFILE, NOTICES, STAMP].every(existsSync) && readFileSync(STAMP, "utf8") === inputs) {
     console.log("build: dist/ovl is up to date")
@@ -63,10 +59,11 @@ async function main(): Promise<void> {
   }
   const started = performance.now()
   mkdirSync(join(ROOT, "dist"), { recursive: true })
+  rmSync(STAMP, { force: true })
   const { version } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as { version: string }
   const notices = await allNotices(version)
-  // Build under a temporary name and rename: a daemon running from dist/ovl keeps its file, and an interrupted build
-  // leaves the old one.
+  // Build under a temporary name and rename: a daemon running from dist/ovl keeps its file, and an interrupted or
+  // failed build leaves the old one.
   const fresh = `${OUTFILE}.${process.pid}`
   try {
     await compile({
@@ -75,6 +72,7 @@ async function main(): Promise<void> {
       constants: await programConstants(version, commit, notices),
     })
     chmodSync(fresh, 0o755)
+    checkProgram(fresh)
     renameSync(fresh, OUTFILE)
   } finally {
     rmSync(fresh, { force: true })

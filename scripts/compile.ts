@@ -6,17 +6,16 @@ import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSyn
 import { dirname, join, resolve } from "node:path"
 import type { BunPlugin } from "bun"
 import { HTTP_HEAD_MAX_BYTES, JIT_THRESHOLD_FACTOR } from "../src/base/limits.ts"
-import { stripElf } from "./strip-elf.ts"
+import { cLibraryOf, stripElf } from "./elf.ts"
+import { hideVariables } from "./runtime-variables.ts"
 
 export const ROOT = resolve(import.meta.dir, "..")
 
 const MODULES = { target: "bun", format: "esm", splitting: true, throw: false } as const
 
-/** The prebuilt LMDB addon of this machine's architecture and C library. */
-function lmdbAddonPath(root: string): string {
-  const packageName = `@lmdb/lmdb-linux-${process.arch}`
-  const musl = existsSync(`/lib/ld-musl-${process.arch === "arm64" ? "aarch64" : "x86_64"}.so.1`)
-  const path = join(root, "node_modules", packageName, `node.napi.${musl ? "musl" : "glibc"}.node`)
+/** The prebuilt addon in `lmdbPackage` for the C library of `runtime`, the bytes of the Bun that will load it. */
+export function lmdbAddonPath(lmdbPackage: string, runtime: Uint8Array): string {
+  const path = join(lmdbPackage, `node.napi.${cLibraryOf(runtime)}.node`)
   if (!existsSync(path)) throw new Error(`no LMDB addon for this platform: ${path} is missing`)
   return path
 }
@@ -30,7 +29,7 @@ function lmdbAddonPath(root: string): string {
  *
  * It also gives age the runtime's scrypt, which has the same results as the one in JavaScript and takes less time.
  */
-function embedPlugin(addon: string): BunPlugin {
+function embedPlugin(addon: Uint8Array): BunPlugin {
   const modules: Record<string, string> = {
     "lmdb-addon": ADDON_LOADER,
     "no-msgpackr-addon": `throw new Error("msgpackr-extract is not part of this executable")`,
@@ -45,7 +44,7 @@ function embedPlugin(addon: string): BunPlugin {
       }))
       // A name of its own, not the path: the executable has the same bytes wherever it is built.
       build.onResolve({ filter: /^lmdb-addon-file$/ }, () => ({ path: "lmdb.node", namespace: "addon" }))
-      build.onLoad({ filter: /.*/, namespace: "addon" }, () => ({ loader: "file", contents: readFileSync(addon) }))
+      build.onLoad({ filter: /.*/, namespace: "addon" }, () => ({ loader: "file", contents: addon }))
       build.onResolve({ filter: /^msgpackr-extract$/ }, () => ({ path: "no-msgpackr-addon", namespace: "ovl" }))
       build.onResolve({ filter: /^@noble\/hashes\/scrypt\.js$/ }, () => ({ path: "native-scrypt", namespace: "ovl" }))
       build.onResolve({ filter: /^ordered-binary$/ }, () => ({
@@ -90,19 +89,25 @@ const ADDON_LOADER = `
       }
     }`
 
-/** A cross-compilation target, with the files that go into its executable. */
+/** The files that go into the executable of one platform. */
 export interface Platform {
-  target: "bun-linux-x64" | "bun-linux-arm64"
+  /** Only for a cross-compilation. */
+  target?: "bun-linux-x64" | "bun-linux-arm64"
   /** Path of Bun's executable. */
   runtime: string
-  /** Path of the LMDB addon. */
-  addon: string
+  /** Directory of the npm package with LMDB's addons for that processor. */
+  lmdbPackage: string
+}
+
+const THIS_PLATFORM: Platform = {
+  runtime: process.execPath,
+  lmdbPackage: join(ROOT, `node_modules/@lmdb/lmdb-linux-${process.arch}`),
 }
 
 export interface CompileOptions {
   entry: string
   outfile: string
-  /** Default: this machine's. */
+  /** Default: that of the Bun that runs the build. */
   platform?: Platform
   /** Identifiers that become constants, for example `OVL_VERSION`. */
   constants?: Record<string, string>
@@ -114,16 +119,19 @@ export interface CompileOptions {
  * Byte code and splitting make the start fast: a command loads only the chunks that it needs, 60 kB of 5 MB for `ovl version`,
  * and their code is not parsed. Names are kept, for stack traces and for `ordered-binary`; the source map is inside.
  * A daemon run by root must not take settings from the directory it happens to be started in, so nothing is loaded
- * from there: no `.env`, no `bunfig.toml`.
+ * from there: no `.env`, no `bunfig.toml`. `runtime-variables.ts` does the same for Bun's variables.
  */
 export async function compile(options: CompileOptions): Promise<void> {
   // The bundler writes a source map for each chunk beside the executable, in addition to those inside.
   const directory = mkdtempSync(join(dirname(options.outfile), ".compile-"))
   try {
-    const outfile = join(directory, "program")
-    const addon = join(directory, "lmdb.node")
-    writeFileSync(addon, stripElf(readFileSync(options.platform?.addon ?? lmdbAddonPath(ROOT))))
-    await bundle({ ...options, outfile }, addon)
+    const platform = options.platform ?? THIS_PLATFORM
+    const [outfile, runtime] = [join(directory, "program"), join(directory, "runtime")]
+    const bytes = readFileSync(platform.runtime)
+    const addon = stripElf(readFileSync(lmdbAddonPath(platform.lmdbPackage, bytes)))
+    hideVariables(bytes)
+    writeFileSync(runtime, bytes, { mode: 0o755 })
+    await bundle({ constants: {}, ...options, outfile, platform: { ...platform, runtime } }, addon)
     renameSync(outfile, options.outfile)
   } finally {
     rmSync(directory, { recursive: true, force: true })
@@ -132,7 +140,7 @@ export async function compile(options: CompileOptions): Promise<void> {
 
 /** Absolute paths of the files that the bundler reads for `entry`. */
 export async function bundledFiles(entry: string): Promise<string[]> {
-  const plugins = [embedPlugin(lmdbAddonPath(ROOT))]
+  const plugins = [embedPlugin(new Uint8Array())]
   return inputsOf(await Bun.build({ ...MODULES, entrypoints: [entry], plugins, metafile: true }))
 }
 
@@ -146,7 +154,10 @@ function requireSuccess({ success, logs }: Bun.BuildOutput): void {
   if (!success) throw new Error(logs.map(String).join("\n"))
 }
 
-async function bundle({ entry, outfile, platform, constants = {} }: CompileOptions, addon: string): Promise<void> {
+async function bundle(
+  { entry, outfile, platform, constants }: Required<CompileOptions>,
+  addon: Uint8Array,
+): Promise<void> {
   const define = Object.entries(constants).map(([name, value]) => [name, JSON.stringify(value)])
   const result = await Bun.build({
     entrypoints: [entry],
@@ -158,7 +169,8 @@ async function bundle({ entry, outfile, platform, constants = {} }: CompileOptio
     plugins: [embedPlugin(addon)],
     compile: {
       outfile,
-      ...(platform && { target: platform.target, executablePath: platform.runtime }),
+      ...(platform.target && { target: platform.target }),
+      executablePath: platform.runtime,
       execArgv: [`--max-http-header-size=${HTTP_HEAD_MAX_BYTES}`],
       jitPolicy: JIT_THRESHOLD_FACTOR,
       autoloadDotenv: false,

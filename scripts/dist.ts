@@ -12,10 +12,11 @@ import { join, relative, resolve } from "node:path"
 import { parseArgs } from "node:util"
 import { ROOT } from "./compile.ts"
 import { programConstants } from "./constants.ts"
+import { commitTime, currentCommit } from "./git.ts"
 import { allNotices } from "./notices/notices.ts"
 import { npmPackage, tarball } from "./packaging/archives.ts"
 import { debianPackage } from "./packaging/debian-package.ts"
-import { crossCompile, type PlatformName, PLATFORMS, run } from "./packaging/platforms.ts"
+import { crossCompile, type PlatformName, PLATFORMS } from "./packaging/platforms.ts"
 import type { Release } from "./packaging/release.ts"
 import { rpmPackage } from "./packaging/rpm-package.ts"
 import { giveToTreeOwner } from "./tree-owner.ts"
@@ -23,15 +24,11 @@ import { giveToTreeOwner } from "./tree-owner.ts"
 const PACKAGE = /^ovl[-_].*\.(deb|rpm|tar\.gz|tgz)$/
 const HOST_PLATFORM = process.arch as PlatformName
 
-/** SOURCE_DATE_EPOCH, or the time of the commit; where there is no git, that of package.json. */
+/** SOURCE_DATE_EPOCH, or the time of the commit; without a repository, that of package.json. */
 function sourceEpoch(): number {
   const fromEnvironment = process.env.SOURCE_DATE_EPOCH
   if (fromEnvironment !== undefined) return Number(fromEnvironment)
-  try {
-    return Number(run("git", ["-c", "safe.directory=*", "log", "-1", "--format=%ct"]))
-  } catch {
-    return Math.floor(statSync(join(ROOT, "package.json")).mtimeMs / 1000)
-  }
+  return commitTime(ROOT) ?? Math.floor(statSync(join(ROOT, "package.json")).mtimeMs / 1000)
 }
 
 /** Packs one platform and returns the paths of its files. */
@@ -66,6 +63,8 @@ const wanted = (Object.keys(PLATFORMS) as PlatformName[]).filter(
 )
 if (wanted.length === 0) throw new Error(`--only: "${values.only}" is not one of: ${Object.keys(PLATFORMS).join(", ")}`)
 
+// The directories of a package keep the modes that they are created with.
+process.umask(0o022)
 const notices = await allNotices(version)
 const written: string[] = []
 for (const platform of wanted) {
@@ -73,9 +72,8 @@ for (const platform of wanted) {
   const program = values.program ?? join(platform === HOST_PLATFORM ? join(ROOT, "dist") : directory, "ovl")
   if (platform !== HOST_PLATFORM) {
     mkdirSync(directory, { recursive: true })
-    const commit = run(join(ROOT, "dist/ovl"), ["version", "--json"])
-    const constants = await programConstants(version, JSON.parse(commit).commit, notices)
-    await crossCompile(platform, program, constants)
+    await crossCompile(platform, program, await programConstants(version, currentCommit(ROOT), notices))
+    console.log(`${relative(ROOT, program)} is cross-compiled, and has not been run here`)
   }
   written.push(...packages({ version, platform, program, epoch, notices }, directory))
 }

@@ -34,10 +34,11 @@ function run(words: string[], options: { cwd?: string; env?: Record<string, stri
   return stdout.toString()
 }
 
-function pack(name: string): string {
+function pack(name: string, env: Record<string, string> = {}, umask = "022"): string {
   const directory = join(scratch, name)
   const options = ["--program", join(scratch, "program"), "--version", VERSION, "--to", directory]
-  run([process.execPath, join(ROOT, "scripts/dist.ts"), ...options], { env: { SOURCE_DATE_EPOCH: "1700000000" } })
+  const words = ["sh", "-c", `umask ${umask} && exec "$@"`, "sh", process.execPath, join(ROOT, "scripts/dist.ts")]
+  run([...words, ...options], { env: { ...env, SOURCE_DATE_EPOCH: "1700000000" } })
   return directory
 }
 
@@ -52,8 +53,11 @@ testUnless(notInstalled("rpmbuild"))("a deb, an rpm, a tarball and an npm packag
   expect(run(["sha256sum", "-c", "SHA256SUMS"], { cwd: made }).match(/: OK/g)).toHaveLength(4)
 })
 
-test("the same sources give the same packages", () => {
-  expect(readFileSync(join(pack("again"), "SHA256SUMS"), "utf8")).toBe(readFileSync(join(made, "SHA256SUMS"), "utf8"))
+test("the same sources give the same packages, whatever the caller's umask and settings of the packers", () => {
+  writeFileSync(join(scratch, ".rpmmacros"), "%vendor another\n")
+  const settings = { TAR_OPTIONS: "--exclude=*.md", GZIP: "-1", DPKG_DEB_COMPRESSOR_LEVEL: "1", HOME: scratch }
+  const again = pack("again", { ...settings, npm_config_json: "true", npm_config_dry_run: "true" }, "077")
+  expect(readFileSync(join(again, "SHA256SUMS"), "utf8")).toBe(readFileSync(join(made, "SHA256SUMS"), "utf8"))
 })
 
 describeUnless(notInstalled("dpkg-deb"))("the Debian package", () => {

@@ -58,7 +58,7 @@ function named(folder: string, names: string): string[] {
  * implementation, random sequences or the cost of something that `quick` tests.
  */
 const EXPENSIVE = [
-  ...named("test", "packages test-all workflows linearize/* soak/*"),
+  ...named("test", "packages test-all workflows wrong-addon linearize/* soak/*"),
   ...named(
     "test/contract",
     `cluster-embedded cluster-follower cluster-work linearize linearize-property openapi-client store-forwarding

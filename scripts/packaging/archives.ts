@@ -7,7 +7,7 @@ import { ROOT } from "../compile.ts"
 import { NOTICES_FILE } from "../notices/notices.ts"
 import { writeManual } from "./contents.ts"
 import { manPages } from "./man-pages.ts"
-import { run } from "./platforms.ts"
+import { npmPack, run } from "./platforms.ts"
 import type { Release } from "./release.ts"
 import { Staging } from "./staging.ts"
 
@@ -59,7 +59,8 @@ export function npmPackage({ version, platform, program, epoch, notices }: Relea
     staging.copyProgram(CHECK_CPU, join(ROOT, "scripts", CHECK_CPU))
     staging.copyProgram(bin.ovl, program)
     writeManual(staging, ".")
-    return run("npm", ["pack", "--silent", "--pack-destination", directory, staging.root]).trim()
+    npmPack(staging.root, directory)
+    return `${name}-${version}.tgz`
   } finally {
     staging.remove()
   }

@@ -27,7 +27,7 @@ export async function crossCompile(
     platform: {
       target: `bun-linux-${name}`,
       runtime: join(fetchPackage(runtime), "bin/bun"),
-      addon: join(fetchPackage(addon), "node.napi.glibc.node"),
+      lmdbPackage: fetchPackage(addon),
     },
   })
 }
@@ -41,7 +41,7 @@ function fetchPackage(name: string): string {
   const unpacking = `${folder}.${process.pid}`
   mkdirSync(unpacking, { recursive: true })
   try {
-    run("npm", ["pack", "--silent", "--pack-destination", unpacking, `${name}@${version}`])
+    npmPack(`${name}@${version}`, unpacking)
     const [archive] = new Bun.Glob("*.tgz").scanSync({ cwd: unpacking, absolute: true })
     const digest = createHash("sha512").update(readFileSync(archive!)).digest("base64")
     if (`sha512-${digest}` !== integrity)
@@ -55,9 +55,18 @@ function fetchPackage(name: string): string {
   return join(folder, "package")
 }
 
-/** Runs a program and returns its output. Throws with what it printed if it fails. */
-export function run(program: string, args: readonly string[], env: Record<string, string> = {}): string {
-  const done = spawnSync(program, args, { cwd: ROOT, encoding: "utf8", env: { ...process.env, ...env } })
+/** Writes the archive of `spec` into `directory`. npm keeps the caller's settings, which name its registry and proxy. */
+export function npmPack(spec: string, directory: string): void {
+  run("npm", ["pack", "--silent", "--no-dry-run", "--pack-destination", directory, spec], process.env)
+}
+
+/**
+ * Runs a program and returns its output. Throws with what it printed if it fails. The program gets PATH and `env` alone,
+ * because TAR_OPTIONS, GZIP, DPKG_DEB_* and ~/.rpmmacros would change the packages.
+ */
+export function run(program: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): string {
+  const options = { cwd: ROOT, env: { PATH: process.env.PATH, HOME: "/nonexistent", ...env } }
+  const done = spawnSync(program, args, { ...options, encoding: "utf8" })
   if (done.status === 0) return done.stdout
   throw new Error(`${program} ${args[0]}: ${done.error?.message ?? `${done.stdout}${done.stderr}`.trim()}`)
 }

@@ -1,7 +1,7 @@
 /**
  * Commands for ovl's own use, not listed in help: ovl starts itself with them in a workload, as its supervisor and on a
- * lab host, shells call one for completion, and container runtimes one as a hook. They are resolved before the command
- * table is loaded, for a fast start.
+ * lab host, shells call one for completion, container runtimes one as a hook, and the build one to check its result.
+ * They are resolved before the command table is loaded, for a fast start.
  */
 import { asOvlError } from "../base/errors.ts"
 import { basename, dirname } from "node:path"
@@ -18,6 +18,13 @@ const HIDDEN: Record<string, InternalCommand> = {
   "oci-hook": async () => {
     const { ociHookProgram } = await import("../plugins/oci/program.ts")
     return ociHookProgram(Bun.stdin.stream(), process.env.OVL_SOCKET, (text) => process.stderr.write(text))
+  },
+  "__check-store": async ([dir]) => {
+    if (dir === undefined) throw new Error("__check-store: a directory is required")
+    const { importStore } = await import("./daemon/unpack-directory.ts")
+    const { checkStore } = await importStore(dir, dir, () => import("../daemon/check-store.ts"))
+    await checkStore(dir)
+    return 0
   },
   __complete: async (words) => {
     const { completionProgram } = await import("./completion/answer.ts")

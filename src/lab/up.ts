@@ -1,5 +1,6 @@
 /** `ovl lab up`: creates a lab, repairs it, or applies a changed file to it. */
 import { tryOr } from "../base/errors.ts"
+import { setStandardUmask } from "../linux/umask.ts"
 import { checkName } from "../model/names.ts"
 import type { Problem } from "../model/node.ts"
 import { applyCluster, removeNode } from "./cluster/apply.ts"
@@ -67,6 +68,7 @@ export async function labUp(topology: Topology, progress: UpProgress): Promise<L
   if (topology.sites && availableImplementation() === null) throw wireguardMissing(`lab ${paths.lab} has sites`)
   const secure = topology.networks.find((network) => network.secure)
   if (secure && availableImplementation() === null) throw wireguardMissing(`network ${secure.name} is secure`)
+  setStandardUmask()
   using _lock = lockLab(paths)
   const { saved: before, cluster: live } = await readCurrentState(paths)
   const nodes = planNodes(before, topology)

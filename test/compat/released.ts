@@ -3,9 +3,20 @@
  * from the history once, and kept in `.cache`.
  */
 import { spawnSync } from "node:child_process"
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from "node:fs"
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs"
 import { join } from "node:path"
 import { type Feature, knowsFeature } from "../../src/model/features.ts"
+import { cLibraryOf } from "../../scripts/elf.ts"
+import { git } from "../../scripts/git.ts"
 import { ROOT } from "../support/environment.ts"
 
 /** Oldest first. */
@@ -42,7 +53,11 @@ export function releasedProgram(release: Release): { path: string } | { missing:
   mkdirSync(cached, { recursive: true })
   const tree = mkdtempSync(join(cached, "tree-"))
   try {
-    run(["sh", "-c", `git -c safe.directory='*' -C "$0" archive ${commit} | tar -x -C "$1"`, ROOT, tree], tree)
+    if (git(ROOT, "archive", `--output=${join(tree, "sources.tar")}`, commit) === null)
+      throw new Error(`released build: git archive ${commit} has failed`)
+    run(["tar", "-xf", "sources.tar"], tree)
+    const script = join(tree, "scripts/compile.ts")
+    writeFileSync(script, withCLibrary(readFileSync(script, "utf8"), cLibraryOf(readFileSync(process.execPath))))
     installPackages(tree)
     run([process.execPath, "scripts/build.ts"], tree)
     // Moved there whole: another process may be building it too.
@@ -53,12 +68,16 @@ export function releasedProgram(release: Release): { path: string } | { missing:
   return { path }
 }
 
+/** The text of a release's compile.ts with that C library. Up to 0.4.0 it chose musl wherever musl was installed. */
+export function withCLibrary(script: string, library: "glibc" | "musl"): string {
+  return script.replace(/const musl = existsSync\(.*/, `const musl = ${library === "musl"}`)
+}
+
 /** Null when the history has the commit, which a shallow clone fetches first. */
 function missingCommit(commit: string): string | null {
-  const git = (...args: string[]) => spawnSync("git", ["-c", "safe.directory=*", "-C", ROOT, ...args])
-  const isThere = () => git("cat-file", "-e", `${commit}^{commit}`).status === 0
+  const isThere = () => git(ROOT, "cat-file", "-e", `${commit}^{commit}`) !== null
   if (isThere()) return null
-  git("fetch", "--quiet", "--depth=1", "origin", commit)
+  git(ROOT, "fetch", "--quiet", "--depth=1", "origin", commit)
   return isThere() ? null : `the released commit ${commit.slice(0, 7)} is not in this history`
 }
 
@@ -67,7 +86,20 @@ function installPackages(tree: string): void {
   const here = lockedPackages(ROOT)
   const hasAll = [...lockedPackages(tree)].every(([path, version]) => here.get(path) === version)
   if (hasAll) symlinkSync(join(ROOT, "node_modules"), join(tree, "node_modules"))
-  else run(["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"], tree)
+  else
+    run(
+      [
+        "npm",
+        "ci",
+        "--include=dev",
+        "--include=optional",
+        "--ignore-scripts",
+        "--no-audit",
+        "--no-fund",
+        "--loglevel=error",
+      ],
+      tree,
+    )
 }
 
 /** Path and version of each package. The entry without a path is the project itself. */

@@ -1,4 +1,4 @@
-/** Output and directories of workloads, on a node with a small, relative run directory and a log that cannot be written. */
+/** Output and directories of workloads, on a node with a small, relative run directory, a strict umask and a log that cannot be written. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { existsSync } from "node:fs"
 import type { WorkloadView } from "../../src/model/workload.ts"
@@ -14,7 +14,7 @@ describeAsRoot("files of workloads", () => {
     node = cluster.node("n1")
     node.machine.sh("mkdir -p /run/ovl && mount -t tmpfs -o size=32m,mode=700 none /run/ovl")
     const serve = [...node.program, "serve", "--advertise", node.address, "--run-dir", "ovl"]
-    node.daemon = node.machine.start(["sh", "-c", 'cd /run && exec "$@" 2>/dev/full', "sh", ...serve])
+    node.daemon = node.machine.start(["sh", "-c", 'cd /run && umask 077 && exec "$@" 2>/dev/full', "sh", ...serve])
     await node.daemon.waitForOutput("is ready")
     node.ovl("network create red")
   })
@@ -33,6 +33,20 @@ describeAsRoot("files of workloads", () => {
   test("any user can open /dev/stdout and /dev/stderr", async () => {
     node.ovl(runWords("--name web --user 1234", "echo one >/dev/stdout; echo two >/dev/stderr; echo three"))
     await logs("web", "one\ntwo\nthree")
+  })
+
+  test("the daemon's umask neither hides /etc/hosts and /etc/resolv.conf from a user nor reaches the workload", async () => {
+    node.ovl(runWords("--name reader --user 1234", "cat /etc/hosts /etc/resolv.conf >/dev/null; echo $? $(umask) end"))
+    await logs("reader", "end")
+    expect(node.ovl("logs reader").trim()).toBe("0 0022 end")
+  })
+
+  test("ovl ignores BUN_OPTIONS, and passes it to a workload on request", () => {
+    const env = { BUN_OPTIONS: "--preload=./x.ts" }
+    const done = node.try("run --network red -e BUN_OPTIONS -e BUN_BE_BUN=1 -- printenv BUN_OPTIONS BUN_BE_BUN", {
+      env,
+    })
+    expect(done).toMatchObject({ status: 0, stdout: "--preload=./x.ts\n1\n" })
   })
 
   test("--user drops the supplementary groups of root", () => {

@@ -154,6 +154,13 @@ export const API_CODES = {
     causes: "`--http 0.0.0.0:8500`.",
     remedy: "Keep --http on 127.0.0.1; every node has its own daemon.",
   },
+  library_unloadable: {
+    kinds: ["failed"],
+    means: "The store's library, which is part of the executable, cannot be loaded.",
+    causes:
+      "libstdc++ is missing or too old, a security policy forbids the file, or the executable has a library for another C library.",
+    remedy: "The message has the dynamic loader's reason, and the hint has the remedy for it.",
+  },
   tmp_noexec: {
     kinds: ["failed"],
     means: "There is no directory from which a library can be loaded.",

@@ -1,5 +1,6 @@
 /** Starts the daemon for `serve` and `join`. Everything large is imported after the options have been checked. */
 import { resolve } from "node:path"
+import { setStandardUmask } from "../../linux/umask.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import { journalLog, jsonLog, lineLog, type Log } from "../../base/log.ts"
 import type { Context } from "../context.ts"
@@ -35,6 +36,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   const { mode, options } = request
   checkDaemonOptions(context, options)
   requireRoot(context.io, mode, "to create namespaces and interfaces")
+  setStandardUmask()
   const { loadIdentity } = await import("../../agent/host/identity.ts")
   const isFirstJoin = mode === "join" && loadIdentity(options["data-dir"]) === null
   if (isFirstJoin) {
@@ -46,9 +48,12 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   const store = storeChoice(context.io, options)
   // A missing file is reported before anything is changed.
   if (role === "server") store.credentials?.()
-  const { ensureUnpackDirectory } = await import("./unpack-directory.ts")
-  await ensureUnpackDirectory(context.settings.runDir, options["data-dir"])
-  const { startDaemon } = await importDaemon()
+  const { importStore } = await import("./unpack-directory.ts")
+  const { startDaemon } = await importStore(
+    context.settings.runDir,
+    options["data-dir"],
+    () => import("../../daemon/daemon.ts"),
+  )
   const { log, output } = await openLog(context, options)
   const auditLog = options["audit-log"] ?? "off"
   if (options["audit-log"] === "off") log.info("--audit-log is off: audit lines go to this log only")
@@ -131,19 +136,6 @@ function logLevel({ settings }: DaemonContext): "debug" | "info" | "warn" {
 async function checkToken(text: string): Promise<void> {
   const { parseToken } = await import("../../transport/tls/join-token.ts")
   parseToken(text)
-}
-
-/** The import unpacks the store's native library, so a full or broken disk fails here. */
-async function importDaemon(): Promise<typeof import("../../daemon/daemon.ts")> {
-  try {
-    return await import("../../daemon/daemon.ts")
-  } catch (cause) {
-    if (cause instanceof OvlError) throw cause
-    throw new OvlError("tmp_unusable", `cannot start: ${cause instanceof Error ? cause.message : cause}`, {
-      hint: "a library could not be unpacked: check free space below --run-dir, and that it is not mounted noexec",
-      cause,
-    })
-  }
 }
 
 /**

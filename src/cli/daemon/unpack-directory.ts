@@ -4,7 +4,7 @@
  */
 import { existsSync, mkdirSync, readdirSync, rmSync, statfsSync } from "node:fs"
 import { join } from "node:path"
-import { OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import { UNPACK_MIN_BYTES } from "../../base/limits.ts"
 
 const ST_RDONLY = 1
@@ -14,16 +14,44 @@ const ST_NOEXEC = 8
 const UNPACK_DIRECTORY = Symbol.for("ovl.unpack-directory")
 
 /**
- * Call it before the store is imported. The directory is below the run directory or, if that is unsuitable, below the data
- * directory. Errors: tmp_noexec, tmp_unusable.
+ * Runs `load`, which imports the store and so unpacks and loads the addon. The directory is below the run directory or, if
+ * that is unsuitable, below the data directory. Errors: tmp_noexec, tmp_unusable, library_unloadable.
  */
-export async function ensureUnpackDirectory(runDir: string, dataDir: string): Promise<void> {
+export async function importStore<T>(runDir: string, dataDir: string, load: () => Promise<T>): Promise<T> {
   const { statfs } = await import("../../linux/libc.ts")
   const directory = firstUsable([join(runDir, "tmp"), join(dataDir, "tmp")], (path) => {
     const { bavail, bsize } = statfsSync(path)
     return { flags: statfs(path).flags, freeBytes: bavail * bsize }
   })
   Object.assign(globalThis, { [UNPACK_DIRECTORY]: directory })
+  return load().catch((cause) => {
+    throw explainImportError(cause, directory)
+  })
+}
+
+/** An error that is neither the dynamic loader's nor that of a file in `directory` stays as it is. */
+function explainImportError(cause: unknown, directory: string): unknown {
+  const { code, syscall, path = directory } = cause as NodeJS.ErrnoException
+  const why = messageOf(cause)
+  if (code === "ERR_DLOPEN_FAILED")
+    return new OvlError("library_unloadable", `cannot start: the store's library cannot be loaded: ${why}`, {
+      hint: loaderHint(why, directory),
+      cause,
+    })
+  if (syscall === undefined || !path.startsWith(directory)) return cause
+  return new OvlError("tmp_unusable", `cannot start: the store's library cannot be unpacked: ${why}`, {
+    hint: `check the free space and the permissions of ${directory}, or choose another --run-dir`,
+    cause,
+  })
+}
+
+/** `message` is that of dlopen(3). An addon for musl asks for `libc.so` or `libc.musl-*`, which is no library of glibc. */
+function loaderHint(message: string, directory: string): string {
+  if (/failed to map segment|Permission denied|Operation not permitted/.test(message))
+    return `allow ovl to execute files in ${directory} (SELinux, AppArmor, fapolicyd), or choose another --run-dir`
+  if (/(lib(stdc\+\+|gcc_s)\.so[.\d]*: |version .\w+_[\d.]+' not found)/.test(message))
+    return "install glibc 2.34 and libstdc++ 11 or later (Debian: libstdc++6), and unset LD_LIBRARY_PATH if it names other ones"
+  return "this executable has a library for another C library or processor: install a package of ovl, or build it again"
 }
 
 /** Mount flags (ST_*) and free space of a file system. */

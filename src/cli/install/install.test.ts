@@ -277,3 +277,10 @@ test("the package counts as installed if dpkg lists its program and the program 
   writeFileSync(at("/usr/bin/ovl"), "")
   expect(isPackageInstalled(root)).toBe(true)
 })
+
+test("directories are readable for systemd-networkd and other users, whatever the caller's umask", async () => {
+  const umask = process.umask(0o077)
+  await put().finally(() => process.umask(umask))
+  const modes = ["/etc/systemd/network", "/etc/ovl", "/usr/local/bin"].map((path) => statSync(at(path)).mode & 0o777)
+  expect(modes).toEqual([0o755, 0o755, 0o755])
+})

@@ -1,5 +1,6 @@
 /** `ovl install`: writes the program, its unit and its configuration files, then starts the service. */
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { setStandardUmask } from "../../linux/umask.ts"
 import { join } from "node:path"
 import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
 import { UNIT_NAME } from "../../agent/host/unit-names.ts"
@@ -73,6 +74,7 @@ export interface Installed {
 /** Idempotent. Errors: install_record_corrupt, service_failed, and those of the files. */
 export async function install(options: InstallOptions): Promise<Installed> {
   const { root, force, dryRun, systemd } = options
+  setStandardUmask()
   const known = readManifest(root)
   const program = options.program === null ? PACKAGED_PROGRAM : programPath(options.prefix)
   const files = [...filesOf(options), ...(await linksFromFormerPaths(options, program, known))]

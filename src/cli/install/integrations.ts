@@ -1,5 +1,6 @@
 /** `ovl install cni|podman` and its reversal: the link by which a runtime finds ovl, and a file for each network. */
 import { lstatSync, mkdirSync, readlinkSync, rmSync } from "node:fs"
+import { setStandardUmask } from "../../linux/umask.ts"
 import { dirname, join } from "node:path"
 import { writeLinkAtomic } from "../../agent/host/atomic-files.ts"
 import { OvlError } from "../../base/errors.ts"
@@ -33,6 +34,7 @@ export function installIntegration(
   networks: readonly DescribedNetwork[] | null,
   { root, dryRun, socket, given }: IntegrationOptions,
 ): ChangedFile[] {
+  setStandardUmask()
   const changes = linkTo(files, program, { root, dryRun })
   if (networks === null && given.size === 0) return changes
   return writing(join(root, files.directory), () => {

@@ -55,9 +55,12 @@ async function requestRecovery(context: RecoverContext, confirm: boolean): Promi
   }
   requireRoot(context.io, "raft recover", "to open the data directory without a daemon")
   const dataDir = context.options["data-dir"]
-  const { ensureUnpackDirectory } = await import("../../daemon/unpack-directory.ts")
-  await ensureUnpackDirectory(context.settings.runDir, dataDir)
-  const { recoverOffline } = await import("../../../daemon/recovery/recover-offline.ts")
+  const { importStore } = await import("../../daemon/unpack-directory.ts")
+  const { recoverOffline } = await importStore(
+    context.settings.runDir,
+    dataDir,
+    () => import("../../../daemon/recovery/recover-offline.ts"),
+  )
   return recoverOffline({ dataDir, confirm })
 }
 
