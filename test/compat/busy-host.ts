@@ -4,9 +4,11 @@
  */
 import { dirname } from "node:path"
 import type { TestNode } from "../support/cluster.ts"
+import type { Release } from "./released.ts"
 
-/** The command line of a released program. */
-export function withPriority(path: string): string[] {
+/** The command line of a released program. A later server raises its own priority, but only if it is started without one. */
+export function withPriority(release: Release, path: string): string[] {
+  if (Bun.semver.order(release, "0.3.0") > 0) return [path]
   return ["chrt", "--reset-on-fork", "--other", "0", "nice", "-n", "-15", path]
 }
 

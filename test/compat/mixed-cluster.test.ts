@@ -21,7 +21,7 @@ const SETTLE_TIMEOUT_MS = 20_000
 for (const release of RELEASES) {
   const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
   describeUnless("missing" in released ? released.missing : null)(`a cluster of ${release} and this build`, () =>
-    mixedCluster(release, "path" in released ? withPriority(released.path) : []),
+    mixedCluster(release, "path" in released ? withPriority(release, released.path) : []),
   )
 }
 

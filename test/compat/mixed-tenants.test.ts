@@ -15,7 +15,7 @@ import { RELEASES_WITH_TENANTS } from "./tenant-fixture.ts"
 for (const release of RELEASES_WITH_TENANTS) {
   const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
   describeUnless("missing" in released ? released.missing : null)(`tenants on ${release} and this build`, () =>
-    mixedTenants(release, "path" in released ? withPriority(released.path) : []),
+    mixedTenants(release, "path" in released ? withPriority(release, released.path) : []),
   )
 }
 
