@@ -5,7 +5,7 @@
 import { expect } from "bun:test"
 import type { RouteView } from "../../src/model/routing/route.ts"
 import { OUTSIDE, type TestCluster, type TestNode } from "../support/cluster.ts"
-import { ask, type Client, MEMBER_PROGRAM, serveIn } from "../support/service-ports.ts"
+import { type Client, MEMBER_PROGRAM, serveIn } from "../support/service-ports.ts"
 import { until } from "../support/wait.ts"
 import type { WireguardDevice } from "../support/wireguard-device.ts"
 import { readStored } from "./cluster-data.ts"
@@ -94,7 +94,16 @@ export function webOf({ tenant, inner }: EdgeSite): Client {
   return { machine: inner.machine, netns: `/run/netns/ovl-web@${tenant}` }
 }
 
-/** Call with the phone's tunnel up. Each answer names who gave it, and the source address that arrived there. */
+export const NO_ANSWER = "nc: timed out"
+
+/** The answer of `MEMBER_PROGRAM` at the address, or the error. Unlike `ask`, this starts no interpreter. */
+export function answerOf({ machine, netns }: Client, address: string): string {
+  const command = `${netns ? `nsenter --net=${netns}` : ""} busybox nc -w 1 ${address} 80`
+  const { stdout, stderr } = machine.try(command, { input: "?\n" })
+  return (stdout + stderr).trim()
+}
+
+/** Call with the phone's tunnel up. Each answer has the name of its sender, and the source address that arrived there. */
 export async function expectEdgesWork(site: EdgeSite): Promise<void> {
   const { tenant, gateway, inner } = site
   const { web, phone, host, service, far } = addressesOf(site)
@@ -106,16 +115,15 @@ export async function expectEdgesWork(site: EdgeSite): Promise<void> {
     [webOf(site), far, `router ${web} 1`],
     [webOf(site), OUTSIDE, `outside ${gateway.address} 1`],
   ]
-  await until(() => inner.machine.try(["test", "-e", webOf(site).netns!]).status === 0, "web has started")
-  for (const [{ machine, netns }, to, expected] of paths) {
+  for (const [from, to, expected] of paths) {
     let answer = ""
     const isAnswered = () => {
-      answer = ask({ machine, netns }, to, 80, { waitSeconds: 1 })
+      answer = answerOf(from, to)
       return answer === expected
     }
-    await until(isAnswered, () => `${machine.name} gets "${expected}" from ${to}, not "${answer}"`)
+    await until(isAnswered, () => `${from.machine.name} gets "${expected}" from ${to}, not "${answer}"`)
   }
-  expect(ask(webOf(site), phone, 80, { waitSeconds: 0.2 }), "no rule leads to the phone").toBe("timeout")
+  expect(answerOf(webOf(site), phone), "no rule leads to the phone").toBe(NO_ANSWER)
   for (const node of [gateway, inner]) {
     const routes = () => node.get<RouteView[]>(`routes?tenant=${tenant}`).map((route) => `${route.state} ${route.node}`)
     await until(

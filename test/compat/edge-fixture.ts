@@ -4,11 +4,12 @@ import { mkdirSync } from "node:fs"
 import { join } from "node:path"
 import { authorityOf, identityOf } from "../support/authority.ts"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
+import { WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { WireguardDevice } from "../support/wireguard-device.ts"
 import { readStored } from "./cluster-data.ts"
 import { archiveCluster, saveBackup } from "./cluster-fixture.ts"
 import { type EdgeSite, expectEdgesWork, readEdges, serveOutside, writeEdges } from "./edge-data.ts"
-import { expectRotated, killInRotation, type RotationStep, stepOf } from "./interrupted-rotation.ts"
+import { expectRotated, type RotationStep, stepOf } from "./interrupted-rotation.ts"
 import { fixturesOf, type Release, releasesWith } from "./released.ts"
 
 export const RELEASES_WITH_EDGES = releasesWith("wireguard_clients")
@@ -85,6 +86,17 @@ export function writeEdgeFixture(release: Release, program: string): Promise<voi
     for (const node of nodes) await node.stop("SIGKILL")
     archiveCluster(cluster, fixture, folder)
   })
+}
+
+/** Starts a rotation, and kills all daemons as soon as the leader has saved the step. A busy host may miss that moment. */
+async function killInRotation(leader: TestNode, nodes: readonly TestNode[], step: RotationStep): Promise<void> {
+  const command = leader.machine.start([...leader.program, "authority", "rotate"])
+  // A step lasts little more than the 50 ms for which the leader gathers confirmations.
+  for (const end = performance.now() + WAIT_TIMEOUT_MS; stepOf(identityOf(leader)) !== step; Bun.sleepSync(1))
+    if (performance.now() > end) throw new Error(`${leader.name} did not save the step ${step}: ${command.stderr}`)
+  await Promise.all([leader, ...nodes].map((node) => node.stop("SIGKILL")))
+  command.signal("SIGKILL")
+  await command.ended
 }
 
 export function writeRotationFixture(release: Release, program: string, step: RotationStep): Promise<void> {

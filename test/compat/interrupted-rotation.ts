@@ -1,10 +1,11 @@
 /** Kills a cluster in the middle of `ovl authority rotate`, and checks that the rotation ends later. */
 import { expect } from "bun:test"
+import { join } from "node:path"
 import type { Identity } from "../../src/agent/host/identity.ts"
-import { authorityOf, identityOf } from "../support/authority.ts"
+import { authorityOf, identityOf, makeReadOnly, peerCommand } from "../support/authority.ts"
 import type { TestNode } from "../support/cluster.ts"
 import { healthy } from "../support/etcd-servers.ts"
-import { until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { until } from "../support/wait.ts"
 
 export const ROTATION_STEPS = ["pin", "trust", "use"] as const
 export type RotationStep = (typeof ROTATION_STEPS)[number]
@@ -16,15 +17,24 @@ export function stepOf({ rotation, caPem }: Identity): RotationStep | null {
   return rotation.next ? "trust" : "pin"
 }
 
-/** Starts a rotation, and kills all daemons when the leader has saved the step. */
-export async function killInRotation(leader: TestNode, nodes: readonly TestNode[], step: RotationStep): Promise<void> {
-  const command = leader.machine.start([...leader.program, "authority", "rotate"])
-  // A step lasts little more than the 50 ms for which the leader gathers confirmations.
-  for (const end = performance.now() + WAIT_TIMEOUT_MS; stepOf(identityOf(leader)) !== step; Bun.sleepSync(1))
-    if (performance.now() > end) throw new Error(`${leader.name} did not save the step ${step}: ${command.stderr}`)
-  await Promise.all([leader, ...nodes].map((node) => node.stop("SIGKILL")))
+/**
+ * Starts a rotation, and kills all daemons while the servers are in the step `trust`. The client node keeps them there,
+ * however busy the host is: it cannot save a step, and the test confirms the first one in its name.
+ */
+export async function killInStepTrust(servers: readonly TestNode[], client: TestNode): Promise<void> {
+  const server = servers[0]!
+  const allAreIn = (step: RotationStep) =>
+    until(() => servers.every((each) => stepOf(identityOf(each)) === step), `the servers are in the step ${step}`)
+  const makeWritable = makeReadOnly(client)
+  const command = server.machine.start([...server.program, "authority", "rotate"])
+  await allAreIn("pin")
+  await client.stop("SIGKILL")
+  makeWritable()
+  const confirm = peerCommand(server, join(client.dataDir, "node.json"), "confirm")
+  expect(client.machine.run(confirm).trim()).toBe("pin")
+  await allAreIn("trust")
   command.signal("SIGKILL")
-  await command.ended
+  await Promise.all(servers.map((each) => each.stop("SIGKILL")))
 }
 
 /** Waits until all nodes are healthy, and trust only one authority, which is not `before`. */

@@ -4,21 +4,31 @@
  */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import type { RotationView } from "../../src/model/authority.ts"
-import { authorityOf, identityOf } from "../support/authority.ts"
+import { authorityOf } from "../support/authority.ts"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { healthy, keepTalking } from "../support/etcd-servers.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { allVote, joinServer, leaderOf } from "../support/servers.ts"
-import { ask } from "../support/service-ports.ts"
 import { becomesTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { NO_WG_QUICK, WireguardDevice } from "../support/wireguard-device.ts"
-import { addressesOf, type EdgeSite, expectEdgesWork, readEdges, serveOutside, webOf, writeEdges } from "./edge-data.ts"
+import {
+  addressesOf,
+  answerOf,
+  type EdgeSite,
+  expectEdgesWork,
+  NO_ANSWER,
+  readEdges,
+  serveOutside,
+  writeEdges,
+} from "./edge-data.ts"
 import { RELEASES_WITH_EDGES } from "./edge-fixture.ts"
-import { expectRotated, killInRotation, stepOf } from "./interrupted-rotation.ts"
+import { expectRotated, killInStepTrust } from "./interrupted-rotation.ts"
 import { lostFrom } from "./json-fields.ts"
 import { type Release, releasedProgram } from "./released.ts"
 
 setDefaultTimeout(180_000)
+
+const ROUTE_TABLE = "table 4790"
 
 for (const release of RELEASES_WITH_EDGES) {
   const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
@@ -38,7 +48,7 @@ function mixedEdges(release: Release, before: readonly string[]): void {
   /** A client node, which only takes part in the rotations. */
   let client: TestNode
   let sites: EdgeSite[]
-  /** By tenant: what its network's writer reported first. */
+  /** The records of each site, by tenant, as its gateway reported them first. */
   const records = new Map<string, unknown>()
 
   beforeAll(async () => {
@@ -123,46 +133,44 @@ function mixedEdges(release: Release, before: readonly string[]): void {
     await expectSitesWork()
   })
 
-  test("every node is taken back, the client after a rotation by the release, and no packet is lost", async () => {
+  test("a server is taken back and leads a rotation, then the client is taken back, and no packet is lost", async () => {
     await withoutLoss(async () => {
-      for (const server of [old, current]) await replace(server, before)
-      await rotateUnder(old)
+      await replace(current, before)
+      await rotateUnder(current)
       await replace(client, before)
     })
     await expectSitesWork()
   })
 
-  test("the release ends a rotation in which this build was killed", async () => {
-    await replace(current, now)
-    await lead(current)
-    const authority = authorityOf(current)
-    await killInRotation(current, nodes, "trust")
-    expect(stepOf(identityOf(current))).not.toBeNull()
-    current.program = before
-    await Promise.all(nodes.map((node) => node.resume()))
-    await expectRotated(nodes, authority)
-  })
-
   test("each build removes the routes and the client that the other one made", async () => {
-    await replace(old, now)
+    // By now each server runs the other build.
+    expect([old.program, current.program]).toEqual([now, before])
     for (const site of sites) {
       const { tenant, gateway, inner, phone } = site
       const { web, far } = addressesOf(site)
-      expect([phone.ask(web), ask(webOf(site), far, 80)]).toEqual([
-        expect.stringMatching(/^web /),
-        expect.stringMatching(/^router /),
-      ])
+      const routeToFar = () => inner.machine.run(`ip -n ovl-web@${tenant} route get ${far}`)
+      const relays = () => gateway.machine.run("ip netns ls").match(/ovl_(route|wireguard)-\S+/g) ?? []
+      expect(relays()).toHaveLength(2)
+      expect(routeToFar()).toContain(ROUTE_TABLE)
       gateway.ovl(`detach phone --tenant ${tenant}`)
-      expect(phone.ask(web, { waitSeconds: 0.2 })).toBe("timeout")
+      expect(answerOf(phone, web)).toBe(NO_ANSWER)
       const ids = gateway.ovl(`route ls -q --tenant ${tenant}`).split("\n")
       gateway.ovl(["route", "rm", ...ids, "--tenant", tenant])
       expect(inner.get(`routes?tenant=${tenant}`)).toEqual([])
-      expect(inner.ovl(`exec --tenant ${tenant} web ip route get ${far}`)).not.toContain("table 4790")
-      const left = () => gateway.machine.run("ip netns ls").match(/ovl_(route|wireguard)-\S+/g) ?? []
+      expect(routeToFar()).not.toContain(ROUTE_TABLE)
       await until(
-        () => left().length === 0,
-        () => `the relays of ${gateway.name} are gone: ${left()}`,
+        () => relays().length === 0,
+        () => `the relays of ${gateway.name} are gone: ${relays()}`,
       )
     }
+  })
+
+  test("the release ends a rotation that this build led when all nodes were killed", async () => {
+    await lead(old)
+    const authority = authorityOf(old)
+    await killInStepTrust([old, current], client)
+    old.program = before
+    await Promise.all(nodes.map((node) => node.resume()))
+    await expectRotated(nodes, authority)
   })
 }
