@@ -76,7 +76,7 @@ export const FEATURES: readonly Feature[] = [
   feature("Consul's service registry", "e2e/registry-dns, contract/api-registry"),
   feature("backups", "e2e/backup", { commands: "backup", pages: "operate/backup" }),
   feature("a new authority", "e2e/authority", { commands: "authority", pages: "operate/lost-access" }),
-  feature("access to the API", "e2e/access, e2e/tenant-routes, netns/attack", {
+  feature("access to the API", "e2e/access, e2e/listeners, e2e/tenant-routes, netns/attack", {
     pages: "integrations/api, operate/security",
   }),
   feature("tenants and limited nodes", "e2e/limited-nodes, e2e/tenant-removal", {

@@ -106,8 +106,8 @@ export const SUITES: readonly Suite[] = [
       "test/sim/sim",
       ...named(
         "test/compat",
-        `closed-networks containers data data-format earlier-tenant-data edge-data firewall mixed-cluster mixed-edges
-        mixed-tenants option-forms secure segments tenant-data`,
+        `closed-networks containers data data-format earlier-tenant-data edge-data firewall join-only mixed-cluster
+        mixed-edges mixed-tenants option-forms secure segments tenant-data`,
       ),
       ...named(
         "test/netns",
@@ -118,7 +118,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/e2e",
         `access apply authority backup bad-input capture client client-failover cni docker docker-life doctor down egress
-        egress-ipv6 etcd families first-day health-checks json-output kv limited-nodes link-faults membership nat
+        egress-ipv6 etcd families first-day health-checks json-output kv limited-nodes link-faults listeners membership nat
         node-routes outside-rules overlay page page-errands paths ping podman probe remote-workloads restart routers routes
         secure segments servers servers-recover servers-snapshot service service-changes service-health shortcut stale
         subnets takeover tenant-removal trace underlay vtep6 wireguard without-iptables workload-files workload-life

@@ -42,6 +42,8 @@ export interface TcpOptions {
   requiresToken?: boolean
   /** See `Listener`. Default: as `requiresToken`. */
   mayBeProxied?: boolean
+  /** The option that has set the address, for hints. Default: `--http`. */
+  option?: string
 }
 
 /** Practically unlimited, because Bun would close the connection without a response: the application checks the size. */
@@ -84,7 +86,7 @@ export async function listenUnix(app: Application, path: string): Promise<ApiLis
 export function listenTcp(
   app: Application,
   address: HttpAddress,
-  { tls, requiresToken, mayBeProxied = requiresToken }: TcpOptions = {},
+  { tls, requiresToken, mayBeProxied = requiresToken, option = "--http" }: TcpOptions = {},
 ): ApiListener {
   const { hostname, port, loopback } = address
   if (!loopback && !tls) {
@@ -104,7 +106,7 @@ export function listenTcp(
     const server = Bun.serve({ hostname, port, ...(tls ? { tls } : {}), ...shared })
     return { address: formatAddress({ host: hostname, port: server.port ?? port }), close: () => closeServer(server) }
   } catch (error) {
-    throw listenError(formatAddress({ host: hostname, port }), error)
+    throw listenError(formatAddress({ host: hostname, port }), error, option)
   }
 }
 
@@ -184,17 +186,18 @@ function giveToGroup(path: string): void {
   if (group !== null) chownSync(path, 0, group)
 }
 
-function listenError(address: string, error: unknown): OvlError {
+function listenError(address: string, error: unknown, option: string): OvlError {
+  const hint = `choose another one with ${option} ADDR:PORT, or \`${option} off\` for none`
   const code = (error as NodeJS.ErrnoException).code
   if (code === "EADDRINUSE") {
     return new OvlError("port_in_use", `cannot listen on ${address}: the port is in use`, {
-      hint: "choose another one with --http ADDR:PORT, or `--http off` for none",
+      hint,
       cause: error,
     })
   }
   const why = code === "EADDRNOTAVAIL" ? "this host has no such address" : messageOf(error)
   return new OvlError("address_unavailable", `cannot listen on ${address}: ${why}`, {
-    hint: "choose another one with --http ADDR:PORT, or `--http off` for none",
+    hint,
     cause: error,
   })
 }

@@ -185,7 +185,7 @@ const REASONS: Record<string, string> = {
   ENOTDIR: "no such file",
   ECONNREFUSED: "connection refused",
   ENAMETOOLONG: "the path is too long for a socket",
-  Malformed_HTTP_Response: "its answer is not HTTP; the API has the port of --http, not that of `ovl join`",
+  Malformed_HTTP_Response: "its answer is not HTTP; the API has the port of --http or --https, not that of `ovl join`",
 }
 
 function connectionError(address: DaemonAddress, thrown: unknown): OvlError {

@@ -81,7 +81,7 @@ export function assembleDaemon(opened: Opened): NodeApi {
 }
 
 function addComponents(parts: Parts): NodeApi {
-  const { options, components, agent, node, kernel, server, http, isLabHost } = parts
+  const { options, components, agent, node, kernel, server, isLabHost } = parts
   const { log, docker = null, secureByDefault } = options
   const socket = socketPath(options.runDir)
   const plugins = { ...agent, node, kernel, log, usable: agent.replica.usable }
@@ -94,7 +94,8 @@ function addComponents(parts: Parts): NodeApi {
   const { app, audit, labPage, optionWarnings } = createApi(parts, nodeApi)
   const observed = server?.observed ?? null
   const facts = new NodeFactsReporter({ ...options, ...parts, peerPort: parts.bind.port, observed, clock })
-  const tcpListener = http && apiListener(parts, app, http)
+  const httpListener = parts.http && apiListener(parts, app, parts.http, "--http")
+  const httpsListener = parts.https && apiListener(parts, app, parts.https, "--https")
   components.add({
     audit,
     auditedTakeovers: auditTakeovers(audit, node),
@@ -118,9 +119,10 @@ function addComponents(parts: Parts): NodeApi {
     secureDefault: secureByDefault === undefined ? null : secureDefault(secureByDefault, node, clock, log),
     egressSubnet: { start: () => warnAboutEgressSubnet(options, parts) },
     registryDns: parts.dns && listening(() => listenForRegistryNames(app, node.name, parts.dns!)),
-    // The TCP listener first: once the socket accepts requests, the daemon is ready.
-    tcpListener,
-    rotation: rotationFollower(parts, tcpListener),
+    // The TCP listeners first: once the socket accepts requests, the daemon is ready.
+    httpListener,
+    httpsListener,
+    rotation: rotationFollower(parts, [httpListener, httpsListener]),
     socketListener: listening(() => listenUnix(app, socket)),
     backups,
     // Closed first, while all that it needs still runs.
@@ -194,11 +196,11 @@ function nodeApiOf(
 }
 
 /** A server answers forwarded requests from here on. */
-function createApi({ options, agent, kernel, node, server, http, auditOutputs }: Parts, nodeApi: NodeApi) {
+function createApi({ options, agent, kernel, node, server, http, https, auditOutputs }: Parts, nodeApi: NodeApi) {
   const { log, consul, docker } = options
   const audit = new Audit({ ...auditOutputs, node: node.name })
   const labPage: LabListener = new LabListener({ fetch: (request, bindings) => app.fetch(request, bindings) })
-  const page = pageRoutes({ http, lab: labPage, requests: agent.requests, now: () => clock.now() })
+  const page = pageRoutes({ http, https, lab: labPage, requests: agent.requests, now: () => clock.now() })
   const hasRuntime = (name: string) => (name === "podman" ? isInstalled(PODMAN_FILES) : existsSync(docker ?? ""))
   const optionWarnings = new OptionWarnings({
     nodeId: node.id,
@@ -232,24 +234,30 @@ function listening(listen: () => Listener | Promise<Listener>): Component {
 }
 
 /** `useCertificate` opens a TLS listener again if the node's certificate has changed: Bun cannot replace it. */
-function apiListener({ identity, options }: Parts, app: Application, http: HttpAddress) {
+function apiListener(
+  { identity, options }: Parts,
+  app: Application,
+  address: HttpAddress,
+  option: "--http" | "--https",
+) {
+  const usesTls = option === "--https" || !address.loopback
   let certPem: string | null = null
   const listener = listening(() => {
     // The chain has the authority, which a remote command finds by the fingerprint in its token.
-    const tls = http.loopback ? undefined : { cert: identity.certPem + identity.caPem, key: identity.keyPem }
-    const opened = listenTcp(app, http, { tls, requiresToken: options.httpRequiresToken })
+    const tls = usesTls ? { cert: identity.certPem + identity.caPem, key: identity.keyPem } : undefined
+    const opened = listenTcp(app, address, { tls, requiresToken: usesTls || options.httpRequiresToken, option })
     certPem = identity.certPem
     return opened
   })
   const useCertificate = async () => {
-    if (http.loopback || certPem === identity.certPem) return
+    if (!usesTls || certPem === identity.certPem) return
     await listener.close?.()
     await listener.start?.()
   }
   return { ...listener, useCertificate }
 }
 
-function rotationFollower(parts: Parts, api: { useCertificate(): Promise<void> } | null): RotationFollower {
+function rotationFollower(parts: Parts, apis: ({ useCertificate(): Promise<void> } | null)[]): RotationFollower {
   const { options, identity, node, server, dialled } = parts
   return new RotationFollower({
     identity,
@@ -258,7 +266,7 @@ function rotationFollower(parts: Parts, api: { useCertificate(): Promise<void> }
     cluster: node.cluster,
     useCredentials: async () => {
       server?.useCredentials()
-      await api?.useCertificate()
+      for (const api of apis) await api?.useCertificate()
     },
     recheckConnections: () => {
       dialled.recheck()

@@ -27,6 +27,7 @@ export async function prepareHost({ options, components, stop }: Startup) {
   requireCapabilities()
   const bind = parseAddress(options.bind)
   const http = parseHttpAddress(options.http ?? "off")
+  const https = parseHttpAddress(options.https ?? "off")
   const dns = parseHttpAddress(options.dns ?? "off")
   prepareRunDir(runDir)
   const lock = acquireDaemonLock(runDir)
@@ -46,12 +47,13 @@ export async function prepareHost({ options, components, stop }: Startup) {
   await checkListenAddresses([
     ...(isServer ? [{ option: "--bind", ...bind } as const] : []),
     ...(http ? [{ option: "--http", host: http.hostname, port: http.port } as const] : []),
+    ...(https ? [{ option: "--https", host: https.hostname, port: https.port } as const] : []),
     ...(dns ? [{ option: "--dns", host: dns.hostname, port: dns.port } as const] : []),
   ])
   const isLabHost = existsSync(HOST_MARKER_FILE)
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir), setsDefaultSysctls: isLabHost })
   components.add({ kernelSockets: kernel })
-  return { kernel, isLabHost, bind, http, dns, auditOutputs, openFiles }
+  return { kernel, isLabHost, bind, http, https, dns, auditOutputs, openFiles }
 }
 
 export function warnAboutHost({ dataDir, log }: DaemonOptions, { openFiles }: Host): void {
@@ -75,7 +77,7 @@ export function warnAboutEgressSubnet({ egressSubnet, log }: DaemonOptions, { ke
 
 /** An address to listen on, and the option that sets it. */
 export interface ListenAddress {
-  option: "--bind" | "--http" | "--dns"
+  option: "--bind" | "--http" | "--https" | "--dns"
   host: string
   port: number
 }

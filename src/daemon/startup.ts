@@ -19,6 +19,8 @@ export interface DaemonOptions {
   runDir: string
   /** `ADDR:PORT`, or null for none. */
   http: string | null
+  /** `ADDR:PORT` of a further listener of the API, with TLS and a token at any address. */
+  https?: string | undefined
   /** `ADDR:PORT` of the name server for `consul.`. */
   dns?: string
   /** A loopback address of `http` is treated like any other. */

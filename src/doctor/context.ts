@@ -29,6 +29,8 @@ export interface DoctorContextOptions {
   dataDir: string
   /** `ADDR:PORT`; null if the HTTP listener is off. */
   http: string | null
+  /** `ADDR:PORT` of `--https`; null if that listener is off. */
+  https: string | null
   bind: string
   advertise: string | null
   /** Milliseconds since the epoch. */

@@ -61,6 +61,8 @@ export const FEATURES = {
   tenants: "0.3.0",
   /** Tokens with a name, a creator and a last use, and nodes that name the token of their join. */
   token_tracking: "0.4.0",
+  /** `token create --join-only`. */
+  join_only_tokens: "0.5.0",
   /** `apply --adopt`. */
   adoption: "0.4.0",
   /** Services with affinity, preference or further checks; health by address family; changes in stages; drained nodes. */

@@ -232,7 +232,7 @@ export type NodeUpdated = z.infer<typeof nodeUpdatedSchema>
 export const nodeDrainedSchema = nodeViewSchema.extend({ problems: z.array(problemSchema).optional() })
 export type NodeDrained = z.infer<typeof nodeDrainedSchema>
 
-/** What makes a token other than one that joins an administrator. Needs the feature `tenants`. */
+/** What makes a token other than one that joins an administrator and opens the API. Needs the feature `tenants`. */
 const tokenLimitsSchema = z
   .object({
     /** Present on a token for the API, with which no node joins. */
@@ -241,6 +241,8 @@ const tokenLimitsSchema = z
     tenant: z.string().max(NAME_MAX_CHARS),
     /** Present on a token that only joins limited nodes, with these tenants. */
     tenants: z.array(z.string().max(NAME_MAX_CHARS)).min(1).max(NODE_TENANTS_MAX),
+    /** True on a token that the API refuses. Needs the feature `join_only_tokens`. */
+    joinOnly: z.boolean(),
   })
   .partial()
 

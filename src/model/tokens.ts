@@ -1,7 +1,7 @@
 /** Where tokens come from, and the access that outlasts the removal of a node or a token. */
 import { messageOf } from "../base/errors.ts"
 import { LISTED_MAX, listOf } from "../base/name-list.ts"
-import { serversKnow } from "./features.ts"
+import { requireFeature, serversKnow } from "./features.ts"
 import type { NodeRecord, NodeView, Problem, TokenCreator, TokenView } from "./node.ts"
 
 /** Of the tokens that the logins of the page create. */
@@ -26,6 +26,12 @@ export function creatorField(nodes: ReadonlyMap<string, NodeRecord>, creator: To
   return serversKnow(nodes.values(), "token_tracking") ? { createdBy: creator } : {}
 }
 
+/** Errors: nodes_too_old (conflict). */
+export function requireJoinOnly(nodes: ReadonlyMap<string, NodeRecord>): void {
+  const hint = "upgrade these nodes first, or leave --join-only out: the token then opens the API too"
+  requireFeature({ nodes }, "join_only_tokens", "token create --join-only", hint)
+}
+
 /** Adds the nodes that joined with each token, and leaves out what an older server may not have recorded. */
 export function tokenViews(tokens: readonly TokenView[], nodes: ReadonlyMap<string, NodeRecord>): TokenView[] {
   const byToken = Map.groupBy(nodes.values(), ({ joinToken }) => joinToken)
@@ -42,9 +48,11 @@ export function tokenViews(tokens: readonly TokenView[], nodes: ReadonlyMap<stri
   })
 }
 
-/** What the token is for: `client`, `server`, `limited`, `api read` or `api write`. */
-export function tokenKind({ role, access, tenants }: TokenView): string {
-  return access ? `api ${access}` : tenants ? "limited" : role
+/** What the token is for: `client`, `server`, `client join-only`, `server join-only`, `limited`, `api read` or `api write`. */
+export function tokenKind({ role, access, tenants, joinOnly }: TokenView): string {
+  if (access) return `api ${access}`
+  if (tenants) return "limited"
+  return joinOnly ? `${role} join-only` : role
 }
 
 /** `3f9c2a7e01bd ("ci", api write)`. */

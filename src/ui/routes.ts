@@ -49,6 +49,8 @@ const HEADERS = {
 export interface PageOptions {
   /** The TCP listener; null without one. */
   http: HttpAddress | null
+  /** The listener of `--https`. Logins name it only if there is no other. */
+  https?: HttpAddress | null
   lab: LabListener
   requests: Pick<NodeRequests, "call">
   now: () => number
@@ -86,7 +88,8 @@ export function pageRoutes(options: PageOptions): Route[] {
   ]
 }
 
-function loginRoutes({ http, lab, now }: PageOptions): Route[] {
+function loginRoutes({ http, https = null, lab, now }: PageOptions): Route[] {
+  const url = http ? urlOf(http, !http.loopback) : https && urlOf(https, true)
   const logins = new Logins(now)
   return [
     route({
@@ -98,7 +101,7 @@ function loginRoutes({ http, lab, now }: PageOptions): Route[] {
       answer: { status: 201 },
       change: "ui login",
       object: () => "",
-      handle: async ({ body }) => ({ ...logins.create(), http: body.lab ? lab.open(body.lab) : http && urlOf(http) }),
+      handle: async ({ body }) => ({ ...logins.create(), http: body.lab ? lab.open(body.lab) : url }),
     }),
     route({
       method: "POST",
@@ -119,8 +122,8 @@ function loginRoutes({ http, lab, now }: PageOptions): Route[] {
   ]
 }
 
-function urlOf({ hostname, port, loopback }: HttpAddress): string {
-  return `${loopback ? "http" : "https"}://${formatAddress({ host: hostname, port })}`
+function urlOf({ hostname, port }: HttpAddress, usesTls: boolean): string {
+  return `${usesTls ? "https" : "http"}://${formatAddress({ host: hostname, port })}`
 }
 
 function fileRoute({ name, type, text }: PageFile): Route {

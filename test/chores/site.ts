@@ -15,6 +15,9 @@ import { installService, journalOf, runningServices } from "./service.ts"
 import type { Step } from "./step.ts"
 import { argumentsOf } from "./tenancy.ts"
 
+/** Every daemon of this tree also serves the API here, with TLS. */
+export const HTTPS_PORT = 8501
+
 export interface Programs {
   /** The program under test. */
   new: readonly string[]
@@ -47,6 +50,8 @@ export class Site {
   readonly #powered = new Set<string>()
   /** The time of the last `network rm`. */
   #removedAt = 0
+  /** The token of the latest join with `--join-only`. */
+  joinOnlyToken: string | null = null
   #moves = 0
   #etcd: TestEtcd | null = null
 
@@ -66,6 +71,7 @@ export class Site {
       if (STORE.isEtcd) await site.#startEtcd()
       for (const host of hosts) {
         site.install(host, "new")
+        site.node(host).machine.env.OVL_DAEMON_HTTPS = `0.0.0.0:${HTTPS_PORT}`
         installService(site.#directory(host))
         site.#boot(host)
       }

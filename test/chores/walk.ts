@@ -7,6 +7,7 @@ import { health, leader, warnings } from "./checks/health.ts"
 import { hostMembers } from "./checks/host-members.ts"
 import { inside } from "./checks/inside.ts"
 import { inventories, leftovers } from "./checks/leftovers.ts"
+import { listeners } from "./checks/listeners.ts"
 import { listings } from "./checks/listings.ts"
 import { names } from "./checks/names.ts"
 import { packets } from "./checks/packets.ts"
@@ -29,6 +30,7 @@ const CHECKS: Check[] = [
   terminations,
   listings,
   tenants,
+  listeners,
   docker,
   processes,
   leader,

@@ -213,7 +213,7 @@ describeUnless(NOT_ROOT, ...["chromium-headless-shell", "busybox", "wg", "zbarim
       expect(await user.confirm()).toContain("--server --token ovl")
       await paste("Create a token", { ...fields, Name: "by hand" })
       const made = n1.json<TokenView[]>("token ls").filter(({ name }) => name?.startsWith("by "))
-      expect(made).toMatchObject([0, 1].map(() => ({ role: "server", usesLeft: 2 })))
+      expect(made).toMatchObject([0, 1].map(() => ({ role: "server", usesLeft: 2, joinOnly: true })))
       await user.act(`Revoke token ${made[0]!.id}`)
       await user.row(made[0]!.id).waitFor({ state: "detached" })
 

@@ -237,6 +237,7 @@ describeUnless(
     expect(await user.act("Create a token")).toMatch(
       /^It joins a client that administers all tenants\..*ovl join 192.168.1.51\S* --token \S+/,
     )
+    expect(on(1, "ovl token ls")).toContain("client join-only")
     expect(on(1, "ovl network ls")).not.toContain("made")
   })
 

@@ -3,7 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import { requireFeature } from "../../model/features.ts"
 import { type TokenCreated, tokenCreatedSchema, type TokenSpec, type TokenView } from "../../model/node.ts"
 import { ALL_TENANTS } from "../../model/tenant.ts"
-import { creatorField, tokenIdOf, tokenViews } from "../../model/tokens.ts"
+import { creatorField, requireJoinOnly, tokenIdOf, tokenViews } from "../../model/tokens.ts"
 import { type Route, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settleRemoval } from "./settle.ts"
@@ -20,20 +20,23 @@ export const tokenRoutes: Route[] = [
   route({
     ...create,
     summary:
-      "Create a token; by default for role client, 24 hours and any number of uses. With tenant, it reaches only that tenant",
+      "Create a token; by default for role client, 24 hours and any number of uses. With tenant, it reaches only that tenant; with joinOnly, the API refuses it",
     answer: { status: 201, schema: tokenCreatedSchema },
     object: ({ result }) => (result as TokenCreated | null)?.id ?? "",
     tenancy: "scoped",
     spansTenants: true,
     isRefusedIfLimited: true,
-    handle({ node, body, tenant, caller, user }) {
+    handle({ node, body: { joinOnly, ...body }, tenant, caller, user }) {
       // The leader checks too, but an older one would not name the nodes.
       if (body.access || body.tenants)
         requireFeature(node.catalog, "tenants", "token create with --access or --limited")
       if (body.name !== undefined) requireFeature(node.catalog, "token_tracking", "token create --name")
+      if (joinOnly) requireJoinOnly(node.catalog.nodes)
+      // An older leader refuses the field, also if it is false.
+      const spec = { ...specFor(tenant, body), ...(joinOnly && { joinOnly }) }
       const token = caller.grant ? tokenIdOf(caller.grant.token) : undefined
       const creator = { nodeId: node.id, node: node.name, token, user: user() }
-      return node.cluster.createToken({ ...specFor(tenant, body), ...creatorField(node.catalog.nodes, creator) })
+      return node.cluster.createToken({ ...spec, ...creatorField(node.catalog.nodes, creator) })
     },
   }),
   route({

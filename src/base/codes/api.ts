@@ -92,7 +92,7 @@ export const API_CODES = {
     kinds: ["conflict"],
     means: "The daemon's port is in use.",
     causes: "Another daemon, or Consul on port 8500.",
-    remedy: "`ss -tlnp` shows the program; choose another port with --http, --dns or --bind.",
+    remedy: "`ss -tlnp` shows the program; choose another port with --http, --https, --dns or --bind.",
   },
   port_forbidden: {
     kinds: ["forbidden"],

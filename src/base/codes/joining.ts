@@ -76,7 +76,7 @@ export const JOINING_CODES = {
     kinds: ["forbidden"],
     means: "The token is malformed.",
     causes: "It was truncated when it was copied.",
-    remedy: "Copy the whole output of `ovl token create`, which begins with `ovl1.`.",
+    remedy: "Copy the whole output of `ovl token create`, which begins with `ovl1.` or `ovl2.`.",
   },
   token_unknown: {
     kinds: ["not_found", "forbidden"],

@@ -1,7 +1,7 @@
 import type { DoctorView } from "../../model/diagnostics/doctor.ts"
 import { defineCommand, DEGRADED } from "../command.ts"
 import type { Context } from "../context.ts"
-import { DAEMON_OPTIONS, DATA_DIR_OPTION } from "../daemon/options.ts"
+import { checkHttps, DAEMON_OPTIONS, DATA_DIR_OPTION } from "../daemon/options.ts"
 import { progressOf } from "../render/progress.ts"
 import type { Style } from "../render/style.ts"
 import { plural, truncate, escapeControls } from "../render/text.ts"
@@ -26,10 +26,12 @@ export const doctor = defineCommand({
     "data-dir": DATA_DIR_OPTION,
     advertise: DAEMON_OPTIONS.advertise,
     http: DAEMON_OPTIONS.http,
+    https: DAEMON_OPTIONS.https,
     bind: DAEMON_OPTIONS.bind,
   },
   async run(context) {
     const { options, settings, io } = context
+    checkHttps(context.sources, options)
     if (options.fix) requireRoot(io, "doctor --fix", "to remove namespaces and interfaces")
     const { runDoctor: examine } = await import("../../doctor/doctor.ts")
     const progress = progressOf(context)
@@ -38,6 +40,7 @@ export const doctor = defineCommand({
       runDir: settings.runDir,
       dataDir: options["data-dir"],
       http: options.http === "off" ? null : options.http,
+      https: options.https === "off" ? null : options.https,
       bind: options.bind,
       advertise: options.advertise ?? null,
       now: context.now(),

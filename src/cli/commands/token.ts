@@ -23,10 +23,13 @@ export const tokenCreate = defineCommand({
   task: "Nodes",
   summary: "Create a token and print it",
   details:
-    "It joins nodes, or with --access opens the API. It cannot be shown again, since the cluster stores only its hash.",
+    "It joins nodes and opens the API; with --join-only it does only the first, with --access only the second. It cannot be shown again, since the cluster stores only its hash.",
   examples: [
-    { what: "Join a second host", line: 'ovl join 192.168.1.51 --token "$(ssh swarm-01 ovl token create)"' },
-    { what: "For one node, within ten minutes", line: "ovl token create --ttl 10m --uses 1" },
+    {
+      what: "Join a second host",
+      line: 'ovl join 192.168.1.51 --token "$(ssh swarm-01 ovl token create --join-only)"',
+    },
+    { what: "For one node, within ten minutes", line: "ovl token create --join-only --ttl 10m --uses 1" },
     {
       what: "For a team that manages its own networks",
       line: "ovl token create --access write --tenant acme --name alice",
@@ -57,6 +60,11 @@ export const tokenCreate = defineCommand({
       description: "Period of validity",
     },
     uses: { kind: "integer", value: "N", min: 1, description: "Number of nodes that can join with it (default: any)" },
+    "join-only": {
+      kind: "flag",
+      variable: "OVL_TOKEN_CREATE_JOIN_ONLY",
+      description: "For a join only; the API refuses it",
+    },
     access: {
       kind: "text",
       value: "ACCESS",
@@ -81,6 +89,8 @@ export const tokenCreate = defineCommand({
     const { name, role, ttl, uses, access, limited, tenant } = context.options
     if (tenant.length > 1 && !limited)
       throw usageError("token_spec_invalid", "token create: several tenants need --limited", "give --tenant once")
+    // A variable or the file may set --join-only for all join tokens of a host.
+    const isForJoin = access === undefined || context.origins["join-only"] === "line"
     const client = await context.client()
     const created = await client.createToken({
       name,
@@ -88,6 +98,7 @@ export const tokenCreate = defineCommand({
       ttlMs: ttl,
       uses: uses ?? null,
       access: access as TokenSpec["access"],
+      joinOnly: (isForJoin && context.options["join-only"]) || undefined,
       ...(limited ? { tenants: tenant.length > 0 ? tenant : [DEFAULT_TENANT] } : { tenant: tenant[0] }),
     })
     const scope = limited ? "the tenant default" : "all tenants"

@@ -63,7 +63,7 @@ export function ignoredOptions({ mode, options, origins }: GivenOptions, node: N
 
 function noLoopbackListener(http: string): string {
   const lost = "local clients of Consul's API, /metrics and /healthz now need TLS and a token, or the Unix socket"
-  return `--http ${http} replaces the loopback listener http://127.0.0.1:8500: ${lost}`
+  return `--http ${http} replaces the loopback listener http://127.0.0.1:8500: ${lost}; --https serves other machines and keeps that listener`
 }
 
 /** The same for options that depend on the host or on each other. */

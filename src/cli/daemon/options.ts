@@ -70,6 +70,15 @@ export const DAEMON_OPTIONS = {
     choices: ["optional", "required"],
     description: "Whether a loopback address of --http requires a token for everything, as other addresses do",
   },
+  https: {
+    kind: "text",
+    value: "ADDR:PORT",
+    config: "https",
+    variable: "OVL_DAEMON_HTTPS",
+    default: "off",
+    canBeOff: true,
+    description: "Further address of the API, with TLS and a token, for other machines; such as 0.0.0.0:8501",
+  },
   dns: {
     kind: "text",
     value: "ADDR:PORT",
@@ -222,6 +231,7 @@ export function checkDaemonOptions(
       "choose the directory with --run-dir",
     )
   if (options.http !== "off") checkListener(sources.http ?? "--http", options.http, 0, "127.0.0.1:8500 or [::1]:8500")
+  checkHttps(sources, options)
   if (options.dns !== "off") checkListener(sources.dns ?? "--dns", options.dns, 1, "127.0.0.1:8600 or [::1]:8600")
   checkListener(sources.bind ?? "--bind", options.bind, 1, "0.0.0.0:8300 or [::]:8300")
   if (options.advertise !== undefined && isIP(options.advertise) === 0)
@@ -237,6 +247,34 @@ export function checkDaemonOptions(
   checkStoreOptions(sources.store ?? "--store", options)
   const subnet = options["egress-subnet"]
   if (subnet !== undefined) checkEgressSubnet(sources["egress-subnet"] ?? "--egress-subnet", subnet)
+}
+
+/** The check of free ports tries one address at a time, so it would not find a clash of these two. */
+export function checkHttps(
+  sources: Readonly<Record<string, string>>,
+  { http, https }: Pick<DaemonValues, "http" | "https">,
+): void {
+  if (https === "off") return
+  const source = sources.https ?? "--https"
+  checkListener(source, https, 1, "0.0.0.0:8501 or [::]:8501")
+  if (http === "off") return
+  const [plain, secure] = [addressAndPort(sources.http ?? "--http", http, 0), addressAndPort(source, https, 1)]
+  if (plain.port !== secure.port || !addressesOverlap(plain.address, secure.address)) return
+  throw usageError(
+    "option_value_invalid",
+    `${source}: ${https} overlaps ${http}, the address of --http`,
+    "choose another port, such as 0.0.0.0:8501, or one address of this host, such as 192.168.1.51:8500",
+  )
+}
+
+/** Whether sockets at these addresses cannot share a port. A socket at `::` also receives IPv4 (ipv6(7)). */
+function addressesOverlap(...addresses: [string, string]): boolean {
+  const hosts = addresses.map((address) => {
+    if (address === "localhost") return "127.0.0.1"
+    return URL.parse(`http://[${address}]/`)?.hostname ?? address
+  })
+  if (hosts[0] === hosts[1] || hosts.includes("[::]")) return true
+  return hosts.includes("0.0.0.0") && hosts.every((host) => isIP(host) === 4)
 }
 
 /** A node that is stored under a name such as `$STATE` resumes, but no new one is created there. */

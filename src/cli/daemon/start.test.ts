@@ -9,6 +9,8 @@ import { ovl } from "../testing.ts"
 
 test.each([
   ["serve --http 8500", 'ovl: --http: "8500" is not ADDR:PORT'],
+  ["serve --https 8501", 'ovl: --https: "8501" is not ADDR:PORT'],
+  ["serve --https 0.0.0.0:8500", "ovl: --https: 0.0.0.0:8500 overlaps 127.0.0.1:8500, the address of --http"],
   ["serve --bind 0.0.0.0:x", 'ovl: --bind: "0.0.0.0:x" is not ADDR:PORT'],
   ["serve --advertise eth0", 'ovl: --advertise: "eth0" is not an IP address'],
   ["serve --advertise 192.168.1.51/24", 'ovl: --advertise: "192.168.1.51/24" is not an IP address'],

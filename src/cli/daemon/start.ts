@@ -66,6 +66,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     // Supervisors and callers of `exec` receive paths below it, and have other working directories.
     runDir: resolve(context.settings.runDir),
     http: options.http === "off" ? null : options.http,
+    https: options.https === "off" ? undefined : options.https,
     httpRequiresToken: options["http-auth"] === "required",
     dns: options.dns === "off" ? undefined : options.dns,
     bind: options.bind,

@@ -66,10 +66,10 @@ test("the page of a command", async () => {
   const [before, after] = stdout.split("Options of every command:")
   const examples = `Examples:
   # Join a second host
-  ovl join 192.168.1.51 --token "$(ssh swarm-01 ovl token create)"
+  ovl join 192.168.1.51 --token "$(ssh swarm-01 ovl token create --join-only)"
 
   # For one node, within ten minutes
-  ovl token create --ttl 10m --uses 1
+  ovl token create --join-only --ttl 10m --uses 1
 
   # For a team that manages its own networks
   ovl token create --access write --tenant acme --name alice
@@ -82,8 +82,9 @@ test("the page of a command", async () => {
 
 Usage: ovl token create [options]
 
-It joins nodes, or with --access opens the API. It cannot be shown again, since
-the cluster stores only its hash.
+It joins nodes and opens the API; with --join-only it does only the first, with
+--access only the second. It cannot be shown again, since the cluster stores
+only its hash.
 
 Options:
       --name TEXT       Whose it is or what it is for, as \`ovl token ls\` shows
@@ -93,6 +94,8 @@ Options:
       --ttl DURATION    Period of validity [default 24h; OVL_TTL]
       --uses N          Number of nodes that can join with it (default: any)
                         [OVL_USES]
+      --join-only       For a join only; the API refuses it
+                        [OVL_TOKEN_CREATE_JOIN_ONLY]
       --access ACCESS   For the API only, to read or to write; no node joins
                         with it [OVL_TOKEN_CREATE_ACCESS]
       --limited         For a join only; the node runs workloads of its tenants

@@ -38,6 +38,12 @@ test("options from the line and the environment go into the unit, those from the
   )
 })
 
+test("both listeners of the API go into the unit", () => {
+  expect(start("serve", { line: { http: "127.0.0.1:8600" }, variable: { https: "0.0.0.0:8501" } })).toBe(
+    "serve --http=127.0.0.1:8600 --https=0.0.0.0:8501",
+  )
+})
+
 test("only a first join has servers and a token file", () => {
   const token = { token: "ovl1.secret", "token-file": "t", server: true }
   const file = "--token-file=/etc/ovl/join-token"

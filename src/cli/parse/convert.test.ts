@@ -89,7 +89,12 @@ test("addresses with a port", () => {
     expect(() => addressAndPort("--http", wrong, 0)).toThrow(`--http: "${wrong}" is not ADDR:PORT`)
   expect(() => addressAndPort("--bind", "0.0.0.0:0", 1)).toThrow('--bind: "0.0.0.0:0" is not ADDR:PORT')
   expect(() =>
-    checkDaemonOptions({ origins: {}, sources: {} }, { http: "off", dns: "off", bind: "8300" } as DaemonValues),
+    checkDaemonOptions({ origins: {}, sources: {} }, {
+      http: "off",
+      https: "off",
+      dns: "off",
+      bind: "8300",
+    } as DaemonValues),
   ).toThrow(expect.objectContaining({ hint: "write it as 0.0.0.0:8300 or [::]:8300" }))
 })
 

@@ -11,10 +11,10 @@ import {
   type TokenSpec,
   type TokenView,
 } from "../../model/node.ts"
-import { containsToken } from "../../model/tokens.ts"
+import { containsToken, requireJoinOnly } from "../../model/tokens.ts"
 import type { Store } from "../../store/store.ts"
 import type { Authority } from "../../transport/tls/certificates.ts"
-import { makeToken, parseToken, secretMatches } from "../../transport/tls/join-token.ts"
+import { hashSecret, joinOnlySecret, makeToken, parseToken, secretMatches } from "../../transport/tls/join-token.ts"
 import {
   absent,
   allRecords,
@@ -65,8 +65,9 @@ export async function createToken(context: ClusterContext, spec: Params<"createT
   const named = name === undefined ? {} : { name }
   // Without a creator, an older server may come to lead, and would not record a use.
   const tracking = { ...named, ...(createdBy && { createdBy, lastUsed: null }) }
-  const isRestricted = spec.access !== undefined || spec.tenants !== undefined
-  const { id, hash, token } = makeToken(clusterAuthority(context.store).certPem, context.random, isRestricted)
+  const isRestricted = spec.access !== undefined || spec.tenants !== undefined || spec.joinOnly === true
+  const { id, secret, token } = makeToken(clusterAuthority(context.store).certPem, context.random, isRestricted)
+  const hash = hashSecret(hashedSecret(spec, secret))
   const record = { id, hash, role, expires: new Date(expires).toISOString(), usesLeft: uses }
   const { result: limits } = await context.transactions.run([TOKENS_LOCK], () => {
     const { compare, ...result } = isRestricted ? limitsOf(context.store, spec) : { compare: [] }
@@ -74,6 +75,10 @@ export async function createToken(context: ClusterContext, spec: Params<"createT
     return { ...decision, compare: [...decision.compare, ...compare], result }
   })
   return { id, token, ...named, role, expires: record.expires, ...limits }
+}
+
+function hashedSecret({ joinOnly }: Pick<TokenSpec, "joinOnly">, secret: string): string {
+  return joinOnly ? joinOnlySecret(secret) : secret
 }
 
 /** Names are listed and logged. Errors: token_spec_invalid (usage). */
@@ -86,21 +91,29 @@ function checkTokenName(name: string): void {
 }
 
 /** Errors: token_spec_invalid (usage). */
-function checkKind({ role, uses, access, tenant, tenants }: TokenSpec): void {
+function checkKind({ role, uses, access, tenant, tenants, joinOnly }: TokenSpec): void {
   const refuse = (why: string) => {
     const hint = "for example: --access write --tenant acme, or --limited --tenant acme"
     return new OvlError("token_spec_invalid", `token: ${why}`, { hint })
   }
-  if (access && (tenants || role === "server" || uses)) throw refuse("no node joins with a token for the API")
+  if (access && (tenants || role === "server" || uses || joinOnly))
+    throw refuse("no node joins with a token for the API")
   if (tenants && role === "server") throw refuse("a server is never limited")
   if (tenant !== undefined && !access) throw refuse("a tenant needs --access or --limited")
 }
 
 /** With the names of the tenants as their records have them. Errors: nodes_too_old, tenant_not_found. */
-function limitsOf(store: Store, { access, tenant, tenants }: TokenSpec) {
+function limitsOf(store: Store, { access, tenant, tenants, joinOnly }: TokenSpec) {
+  if (joinOnly) requireJoinOnly(nodeRecords(store))
   requireFeature({ nodes: nodeRecords(store) }, "tenants", `token create ${access ? "--access" : "--limited"}`)
   const { names, compare } = storedTenants(store, tenants ?? (tenant === undefined ? [] : [tenant]))
-  return { compare, ...(tenants ? { tenants: names } : { access, ...(tenant !== undefined && { tenant: names[0]! }) }) }
+  return {
+    compare,
+    ...(access && { access }),
+    ...(tenant !== undefined && { tenant: names[0]! }),
+    ...(tenants && { tenants: names }),
+    ...(joinOnly && { joinOnly }),
+  }
 }
 
 /** Used-up tokens whose records are kept until they expire, so that a further use is refused with the reason. */
@@ -158,8 +171,10 @@ export function checkApiToken(
   params: Params<"checkToken">,
 ): Answer<"checkToken"> {
   const { token } = validToken(context, params.token)
-  const { id, role, expires, access, tenant, tenants } = token
-  if (tenants) throw wrongKind(id, "only joins limited nodes", "create one for the API: ovl token create --access read")
+  const { id, role, expires, access, tenant, tenants, joinOnly } = token
+  const forApi = "create one for the API: ovl token create --access read"
+  if (tenants) throw wrongKind(id, "only joins limited nodes", forApi)
+  if (joinOnly) throw wrongKind(id, "only joins nodes", forApi)
   if (access && !params.knowsAccess) throw wrongKind(id, "this node is too old for it", "upgrade this node")
   uses.record(token)
   return { role, expires, ...(access && { access }), ...(tenant && { tenant }) }
@@ -183,7 +198,7 @@ function wrongKind(id: string, why: string, hint: string): OvlError {
 function validToken({ store, clock }: ClusterContext, text: string): { token: TokenRecord; modRevision: number } {
   const { id, secret } = parseToken(text)
   const { value: token, modRevision } = versionedRecord(store, "tokens", id)
-  if (!token || !secretMatches(secret, token.hash)) {
+  if (!token || !secretMatches(hashedSecret(token, secret), token.hash)) {
     const hint = "it was removed or belongs to another cluster; create one with ovl token create"
     throw new OvlError("token_unknown", "token: unknown to this cluster", { kind: "forbidden", hint })
   }

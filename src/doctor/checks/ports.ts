@@ -18,7 +18,7 @@ import { type Check, type Finding, failed, ok, warning } from "../check.ts"
 export const ports: Check = {
   name: "ports",
   run(context): Finding[] {
-    const { http, bind } = context.options
+    const { http, https, bind } = context.options
     const pid = context.daemonPid()
     const check = (protocol: "tcp" | "udp", port: number, what: string, alternative: string) =>
       portFinding({ protocol, port, what }, listeningProcesses(protocol, port), pid, alternative)
@@ -26,9 +26,11 @@ export const ports: Check = {
       check("tcp", port, what, `or choose another with ${option} ADDR:PORT`)
     // Clients do not listen for other nodes. An unreadable identity is treated as a server's.
     const isClient = context.readableIdentity()?.role === "client"
+    const [httpPort, httpsPort] = [http, https].map((text) => parseHttpAddress(text ?? "off")?.port)
     return [
       ...(isClient ? [] : [tcp(parseAddress(bind).port, "other nodes", "--bind")]),
-      ...(http === null ? [] : [tcp(parseHttpAddress(http)?.port ?? 0, "the API", "--http")]),
+      ...(httpPort === undefined ? [] : [tcp(httpPort, "the API", "--http")]),
+      ...(httpsPort === undefined || httpsPort === httpPort ? [] : [tcp(httpsPort, "the API with TLS", "--https")]),
       check("udp", VXLAN_PORT, "VXLAN", "the port of VXLAN cannot be changed"),
       ...tunnelPorts(pid),
     ]

@@ -46,7 +46,7 @@ async function fetchAuthority(url: string, authority: string): Promise<string> {
     return findAuthority(chain, authority)
   }).catch((cause) => {
     throw new OvlError("no_daemon", `cannot reach the daemon: ${asOvlError(cause).message}`, {
-      hint: "check the address and the firewall; a server listens there only with an option such as --http 0.0.0.0:8500",
+      hint: "check the address and the firewall; a server listens there only with an option such as --https 0.0.0.0:8501",
       cause,
     })
   })

@@ -2,8 +2,8 @@
  * Join tokens: `ovl1.<authority>.<id>.<secret>`. `authority` is the SHA-256 of the authority's certificate in base64url,
  * by which a joining node verifies the cluster before it sends the token. `id` is the token's key in the store, which
  * keeps only a hash of `secret`. Secrets are long and random, so that a plain hash is sufficient.
- * Tokens for the API and for limited nodes begin with `ovl2`, which is part of their hash: an older server, which would
- * go by their role alone, accepts them in neither form.
+ * Tokens for the API, for limited nodes and for joins alone begin with `ovl2`, which is part of their hash: a server
+ * before 0.3.0, which would go by their role alone, accepts them in neither form.
  */
 import { createHash, timingSafeEqual } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
@@ -52,7 +52,15 @@ export function parseToken(text: string): Token {
   return { authority: Buffer.from(authority, "base64url").toString("hex"), id, secret: hashed }
 }
 
-/** Whether the text begins like a token for the API or for limited nodes. */
+/**
+ * What is hashed for a join-only token. A server before 0.5.0 would open the API for it; with this hash it does not
+ * recognise the token, also after a downgrade or a restore.
+ */
+export function joinOnlySecret(secret: string): string {
+  return `join-only.${secret}`
+}
+
+/** Whether the text begins like a token for the API, for limited nodes or for joins alone. */
 export function isRestrictedToken(text: string): boolean {
   return text.trimStart().startsWith("ovl2.")
 }

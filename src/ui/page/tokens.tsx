@@ -9,6 +9,7 @@ import type { View } from "./cluster.ts"
 import { commandLine } from "./command-line.ts"
 import { Action, type Outcome } from "./confirm.tsx"
 import { optionsOf } from "./form.tsx"
+import { forJoinsAlone } from "./join-token.ts"
 import { Command, countOf, dateOf, ScreenHeader } from "./parts.tsx"
 import { usePolled } from "./polled.ts"
 import { type Column, Table } from "./table.tsx"
@@ -26,10 +27,11 @@ function purposeOf({ role = "client", access, tenant, tenants }: TokenSpec): str
   return `joins a ${role} that administers all tenants`
 }
 
-function kindOf({ id, name, role, access }: TokenView): string {
+function kindOf({ id, name, role, access, tenants, joinOnly }: TokenView): string {
   if (id === ownTokenId()) return "this login"
   if (access) return "API"
-  return name === LOGIN_TOKEN_NAME && role === "server" ? "login" : "join"
+  if (joinOnly || tenants) return "join"
+  return name === LOGIN_TOKEN_NAME && role === "server" ? "login" : "join and API"
 }
 
 const grantOf = (token: TokenView) =>
@@ -81,7 +83,7 @@ export function Tokens({ view: { cluster, changes } }: { view: View }) {
   return (
     <div class="screen">
       <ScreenHeader title="Tokens" about="They join nodes, open the API, and are the logins of this page.">
-        <CreateToken tenant={cluster.tenant} />
+        <CreateToken tenant={cluster.tenant} nodes={cluster.nodes} />
       </ScreenHeader>
       <Table
         noun="token"
@@ -104,7 +106,7 @@ async function remove(id: string, nodes: readonly NodeView[]): Promise<Outcome> 
   return { problems: [...(answer?.problems ?? []), ...remaining] }
 }
 
-function CreateToken({ tenant }: { tenant: string }) {
+function CreateToken({ tenant, nodes }: { tenant: string; nodes: readonly NodeView[] }) {
   const specs = new Map(specsFor(tenant).map((spec) => [purposeOf(spec), spec]))
   return (
     <Action
@@ -120,10 +122,11 @@ function CreateToken({ tenant }: { tenant: string }) {
         uses: { label: "Nodes that can join", placeholder: "any number", pattern: "[1-9][0-9]*" },
       }}
       plan={({ purpose, name, ttl, uses: typed }) => {
-        const spec = specs.get(purpose)!
+        const { spec, caveat } = forJoinsAlone(specs.get(purpose)!, nodes)
         const { role, access, tenants } = spec
         const uses = access ? "" : typed
         const options = {
+          "join-only": spec.joinOnly,
           role,
           access,
           limited: tenants !== undefined,
@@ -134,7 +137,7 @@ function CreateToken({ tenant }: { tenant: string }) {
         }
         const times = access ? "" : `, ${uses ? countOf(Number(uses), "time") : "any number of times"}`
         return {
-          effect: `It ${purpose}${times}, for ${ttl}.`,
+          effect: `It ${purpose}${times}, for ${ttl}.${caveat}`,
           commands: [commandLine("ovl token create", [], options)],
           run: () => create({ ...spec, name: name || undefined, uses: Number(uses) || undefined }, ttl),
         }

@@ -59,7 +59,10 @@ const join: Chore = {
     const server = site.node(servers(model).find(isRunning)!.name)
     const role = step.has("server") ? ["--server"] : []
     const limits = step.value("tenant") === null ? [] : ["--limited", ...step.words.slice(1)]
-    const token = server.ovl(["token", "create", "--role", role.length > 0 ? "server" : "client", ...limits])
+    const isJoinOnly = !host.isOld && !hasOldMember(model)
+    const kind = ["--role", role.length > 0 ? "server" : "client", ...(isJoinOnly ? ["--join-only"] : [])]
+    const token = server.ovl(["token", "create", ...kind, ...limits])
+    if (isJoinOnly) site.joinOnlyToken = token
     const node = site.node(host.name)
     const words = ["join", ...role, server.address, "--token", token, "--advertise", node.address]
     try {

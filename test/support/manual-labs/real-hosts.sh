@@ -32,7 +32,7 @@ start_daemon() { on "$1" "setsid -f ovl ${*:2} > /run/daemon.log 2>&1; ovl wait 
 stop_daemon() { on "$1" 'pid=$(cat /run/ovl/ovl.pid); kill $pid; tail --pid $pid -s 0.1 -f /dev/null'; }
 
 # open_api HOST: restarts the lab's first server with the API on all its addresses.
-open_api() { stop_daemon "$1" && start_daemon "$1" serve --http 0.0.0.0:8500; }
+open_api() { stop_daemon "$1" && start_daemon "$1" serve --https 0.0.0.0:8501; }
 
 # keep_exports: the variables OVL_API_* of a host outlast its command, as in a shell that stays open.
 keep_exports() {

@@ -1,0 +1,29 @@
+/** Every daemon serves the loopback API without a token and the remote one with TLS, and refuses a join-only token. */
+import type { TestNode } from "../../support/cluster.ts"
+import { hasQuorum, isRunning } from "../model.ts"
+import { HTTPS_PORT } from "../site.ts"
+import { type Check, differences } from "./check.ts"
+
+/** The status is 000 if nothing answers. */
+function statusOf({ machine }: TestNode, url: string, token: string | null = null): string {
+  const header = token === null ? [] : ["-H", `Authorization: Bearer ${token}`]
+  return machine.try(["curl", "-sk", "-m", "5", "-o", "/dev/null", "-w", "%{http_code}", ...header, url]).stdout
+}
+
+export const listeners: Check = (site, model) =>
+  model.hosts
+    .filter((host) => isRunning(host) && !host.isOld)
+    .flatMap((host) => {
+      const node = site.node(host.name)
+      const [local, remote] = ["http://127.0.0.1:8500", `https://${node.address}:${HTTPS_PORT}`]
+      const wanted = ["loopback 200", "remote 401"]
+      const found = [
+        `loopback ${statusOf(node, `${local}/openapi.json`)}`,
+        `remote ${statusOf(node, `${remote}/api/v1/nodes`)}`,
+      ]
+      if (site.joinOnlyToken !== null && hasQuorum(model)) {
+        wanted.push("join-only token 403")
+        found.push(`join-only token ${statusOf(node, `${remote}/api/v1/nodes`, site.joinOnlyToken)}`)
+      }
+      return differences("listeners", host.name, wanted, found)
+    })
