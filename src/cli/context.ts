@@ -8,8 +8,8 @@ import { errorText } from "./render/error.ts"
 import { escapeLines } from "./render/text.ts"
 import { withTenant } from "../model/tenant-hints.ts"
 
-/** Warnings that the command has taken a service from its clients. `-q` does not hide them. */
-const OUTAGES = ["service_unavailable", "service_cut_off"]
+/** Warnings that the command takes services or rules from their clients. `-q` does not hide them. */
+const OUTAGES = ["service_unavailable", "service_cut_off", "apply_emptied"]
 
 /** The values of the global options. */
 export interface Settings {

@@ -179,6 +179,49 @@ export function applyContract(harness: () => Harness): void {
     expect(await cluster.applyFile({ networks: { red: RED } })).toMatchObject({ unlisted, problems: [] })
   })
 
+  test("a file that only adds to a network gets no advice about the rest of it", async () => {
+    const { cluster } = await madeByOthers()
+    const suggested = { name: "suggested", networks: { RED: { rules: [{ from: "c", to: "d" }] } }, dryRun: true }
+    const { unlisted = [], problems } = await cluster.applyFile(suggested)
+    expect({ problems, isNamed: unlisted.some(({ name }) => name === "web") }).toEqual({ problems: [], isNamed: true })
+  })
+
+  test.each([
+    ["after its name", {}, "everything"],
+    ["after its first network", { red: { subnet: RED.subnet, closed: true } }, "every rule, route and service"],
+  ])("a file that is cut off %s is warned of before and after a prune", async (_, networks, what) => {
+    const { cluster, apply } = await upgraded(harness())
+    await apply({ red: RED })
+    const warningOf = async (more: ApplyRequest) => {
+      const { problems = [] } = await cluster.applyFile({ name: "shop", networks, ...more })
+      return problems.find(({ code }) => code === "apply_emptied")?.message
+    }
+    expect({
+      plain: await warningOf({}),
+      dryRun: await warningOf({ prune: true, dryRun: true }),
+      pruned: await warningOf({ prune: true }),
+      again: await warningOf({ prune: true }),
+    }).toEqual({
+      plain: `--prune would remove ${what} of the file shop`,
+      dryRun: `--prune would remove ${what} of the file shop`,
+      pruned: `--prune has removed ${what} of the file shop`,
+      again: undefined,
+    })
+  })
+
+  test("--prune is advised outright for an edited rule, but not for a service that the file has lost", async () => {
+    const { cluster, apply } = await upgraded(harness())
+    await apply({ red: RED })
+    const hintsFor = async (red: NetworkEntry) => {
+      const { problems = [] } = await cluster.applyFile({ name: "shop", networks: { red }, dryRun: true })
+      return problems.map(({ hint }) => hint)
+    }
+    expect({
+      edited: await hintsFor({ ...RED, rules: [{ ...WEB_TO_DB, port: 5433 }] }),
+      lost: await hintsFor({ ...RED, services: {} }),
+    }).toEqual({ edited: ["apply it with --prune"], lost: [expect.stringMatching(/^if the file is whole, /)] })
+  })
+
   test("--adopt takes over a file's networks with all that is on them, and then --prune removes what it lacks", async () => {
     const { store, apply, exported } = await madeByOthers()
     const [before, red] = [exported(), { ...RED, flows: true, services: { web: { port: 81 } } }]

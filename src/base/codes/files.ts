@@ -49,7 +49,15 @@ export const FILE_CODES = {
     problem: "warning",
     means: "Something that the file has created and no longer has is still in force. Such a rule still allows traffic.",
     causes: "An entry was deleted, or a rule was edited, and `ovl apply` ran without --prune.",
-    remedy: "`ovl apply FILE --prune`.",
+    remedy: "Put it back as `ovl export` shows it. If it is meant to go, `ovl apply FILE --prune`.",
+  },
+  apply_emptied: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "The file has none of the rules, routes and services left that it has created, or none of its objects at all.",
+    causes: "The file was cut off or overwritten; or its objects are meant to be removed.",
+    remedy: "Apply a whole copy of the file. Before a prune, `ovl export` still shows the objects.",
   },
   apply_unlisted: {
     kinds: [],
@@ -57,7 +65,8 @@ export const FILE_CODES = {
     means:
       "A rule or service is in force on a network of the file, and is not in the file. Such a rule allows traffic.",
     causes: "A command made it; or it was deleted from an exported file that has not adopted it.",
-    remedy: "Add it to the file, or remove it: `ovl apply FILE --adopt --prune`.",
+    remedy:
+      "Add it to the file. `ovl apply FILE --dry-run --prune --adopt` shows what the file would otherwise remove.",
   },
   origin_missing: {
     kinds: ["usage"],

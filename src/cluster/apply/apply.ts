@@ -19,8 +19,8 @@ import { type Decision, networkLock, NETWORKS_LOCK, NODES_LOCK, RULES_LOCK, SERV
 import {
   changesOf,
   concernedBy,
+  droppedWarnings,
   expectedLosses,
-  keptWarning,
   openedWarnings,
   unlistedOf,
   unlistedWarning,
@@ -61,8 +61,8 @@ export async function applyFile(context: ClusterContext, request: Params<"applyF
   const sorted = sortedBy(unlisted, ({ network, kind, name }) => `${network} ${kind} ${name}`)
   const problems = [
     ...openedWarnings(request, steps),
-    ...keptWarning(answer.changes),
-    ...unlistedWarning(request, sorted),
+    ...droppedWarnings(request, steps),
+    ...unlistedWarning(request, steps, sorted),
     ...(await (request.dryRun ? expectedLosses(current(), request, steps) : warningsOf(current(), steps))),
   ]
   return { ...answer, ...(sorted.length > 0 && { unlisted: sorted }), problems }

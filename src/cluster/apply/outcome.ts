@@ -1,11 +1,12 @@
 /** What the answer to `ovl apply` says about its steps. */
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { Catalog } from "../../model/catalog.ts"
-import { type FileChange, titleOf, type Unlisted } from "../../model/file/apply.ts"
+import { type ApplyRequest, type FileChange, titleOf, type Unlisted } from "../../model/file/apply.ts"
 import type { ClusterFile } from "../../model/file/schema.ts"
 import { differenceText, settingTexts } from "../../model/file/differences.ts"
 import { entryOfRoute } from "../../model/file/entries.ts"
 import type { Step } from "../../model/file/plan.ts"
+import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/node.ts"
 import { describeRoute } from "../../model/routing/settings.ts"
 import { routeWarnings } from "../../model/routing/view.ts"
@@ -23,6 +24,8 @@ import { newService } from "../services/services.ts"
 
 /** Selectors without a match that one answer names. */
 const SELECTOR_WARNINGS_MAX = 10
+/** The keys of a network's entry that are no settings of the network. */
+const PART_KEYS = new Set(["rules", "routes", "services"])
 
 /** One change at most, but two for an object that is adopted and then not removed. */
 export function changesOf(file: ClusterFile, step: Step): FileChange[] {
@@ -51,22 +54,55 @@ function firstOf(objects: readonly Pick<FileChange, "kind" | "name" | "network">
   return `${titleOf(first)}${objects.length > 1 ? `, and ${objects.length - 1} more` : ""}`
 }
 
-/** About what no file and no label defines. An input without a name only adds, and can adopt nothing. Also for a dry run. */
-export function unlistedWarning(file: ClusterFile, unlisted: readonly Unlisted[]): Problem[] {
-  const unmanaged = unlisted.filter(({ origin, fromLabels }) => origin === undefined && !fromLabels)
+/**
+ * Warns of objects that no file and no label defines, on the networks that the file describes. An input without a name
+ * only adds, and so does an entry that only names a network of another origin, as a file of suggested rules does.
+ */
+export function unlistedWarning(file: ClusterFile, steps: readonly Step[], unlisted: readonly Unlisted[]): Problem[] {
+  const onlyAdds = ({ kind, action, name }: Step) =>
+    kind === "network" && action === "foreign" && Object.keys(file.networks![name]!).every((key) => PART_KEYS.has(key))
+  const addedTo = new Set(steps.filter(onlyAdds).map(({ name }) => foldName(name)))
+  const unmanaged = unlisted.filter(
+    ({ origin, fromLabels, network }) => origin === undefined && !fromLabels && !addedTo.has(foldName(network)),
+  )
   if (unmanaged.length === 0 || file.name === undefined) return []
   const message = `in force, though not in the file: ${firstOf(unmanaged)}`
   const hint =
-    "add it to the file; or apply the file with --adopt --prune, which also removes what other files have put on its networks"
+    "add it to the file as `ovl export` shows it; --dry-run --prune --adopt shows what the file alone would remove"
   return [{ code: "apply_unlisted", message, hint, level: "warning" }]
 }
 
-/** Also for a dry run. */
-export function keptWarning(changes: readonly FileChange[]): Problem[] {
-  const kept = changes.filter(({ action }) => action === "keep")
-  if (kept.length === 0) return []
-  const message = `still in force, though no longer in the file: ${firstOf(kept)}`
-  return [{ code: "apply_not_pruned", message, hint: "apply it with --prune", level: "warning" }]
+/** Warns of what the file has created and no longer has. Only the hint for a replaced rule advises --prune outright. */
+export function droppedWarnings(request: ApplyRequest, steps: readonly Step[]): Problem[] {
+  const dropped = steps.filter(({ action }) => action === "keep" || action === "remove")
+  if (dropped.length === 0) return []
+  const warnings: Problem[] = []
+  if (!request.prune) {
+    const message = `still in force, though no longer in the file: ${firstOf(dropped)}`
+    const hint = areRulesReplaced(steps, dropped)
+      ? "apply it with --prune"
+      : "if the file is whole, --prune removes the lines with `!`; otherwise `ovl export` shows what the file has lost"
+    warnings.push({ code: "apply_not_pruned", message, hint, level: "warning" })
+  }
+  return [...warnings, ...emptiedWarning(request, steps, dropped)]
+}
+
+/** True if only rules were dropped, and the file creates as many, as after an edit of each. */
+function areRulesReplaced(steps: readonly Step[], dropped: readonly Step[]): boolean {
+  const created = steps.filter(({ kind, action }) => kind === "rule" && action === "create")
+  return dropped.every(({ kind }) => kind === "rule") && created.length >= dropped.length
+}
+
+/** A file that was cut off may still have its first network, so the warning also comes if only all parts are gone. */
+function emptiedWarning({ name, prune, dryRun }: ApplyRequest, steps: readonly Step[], dropped: Step[]): Problem[] {
+  const left = steps.filter(({ wanted }) => wanted !== undefined)
+  const isPart = ({ kind }: Step) => kind !== "network"
+  if (left.some(isPart) || (left.length > 0 && !dropped.some(isPart))) return []
+  const what = left.length === 0 ? "everything" : "every rule, route and service"
+  const isDone = prune && !dryRun
+  const message = `--prune ${isDone ? "has removed" : "would remove"} ${what} of the file ${name}`
+  const hint = `if the file was cut off, ${isDone ? "apply a whole copy of it" : "restore it before you prune"}`
+  return [{ code: "apply_emptied", message, hint, level: "warning" }]
 }
 
 /** Also for a dry run. A file of suggested rules does this if it is saved under the name of the network's own file. */
