@@ -16,7 +16,7 @@ export interface ProjectStep extends Step {
 /** The variables of the `make` that started this process would otherwise reach every step. */
 const MAKE = ["env", "-u", "MAKEFLAGS", "-u", "ARGS", "-u", "SUITE", "-u", "SHARD", "make", "--no-print-directory"]
 /** These variables change what tests do. */
-const SETTINGS = /^(SEED|STEPS|SCALE|SERVICES\w*|OVL_CONFORMANCE|OVL_TEST_(?!JOBS$)\w+)$/
+const SETTINGS = /^(SEED|OVL_CONFORMANCE|OVL_TEST_(?!JOBS$)\w+)$/
 /** Every process of `bun test` loads this file (bunfig.toml). */
 const PRELOAD = "test/support/preload.ts"
 

@@ -1,9 +1,9 @@
 /** `make test-all` and `make test-results`: every suite and proof, a line for each (docs/development/proofs.md). */
-import { spawnSync } from "node:child_process"
 import { existsSync } from "node:fs"
 import { join, resolve } from "node:path"
 import { ROOT } from "../test/support/environment.ts"
 import { flag, oneOf, runHarness, text, UsageError } from "../test/support/harness.ts"
+import { git } from "./git.ts"
 import { listResults, runResumably } from "./resumable-run.ts"
 import type { Inputs } from "./step-inputs.ts"
 import { StepResults } from "./step-results.ts"
@@ -13,17 +13,15 @@ const RESULTS = ".cache/test-all"
 
 /** The short hash of HEAD, followed by `+` if one of the inputs differs from it. */
 function commitOf(inputs: Inputs): string {
-  const git = (...args: string[]) =>
-    spawnSync("git", ["-c", "safe.directory=*", `--git-dir=${join(ROOT, ".git")}`, ...args], {
-      cwd: ROOT,
-      encoding: "utf8",
-    })
-  const head = existsSync(join(ROOT, ".git")) ? git("rev-parse", "--short=8", "HEAD") : null
-  if (head?.status !== 0) return "unknown"
-  const entries = git("status", "--porcelain", "-z", "--no-renames", "--untracked-files=all").stdout.split("\0")
-  // Each entry is two letters of status, a space and the path. A removed file is no longer among the inputs.
-  const isChanged = entries.some((entry) => entry.slice(3) in inputs || entry.slice(0, 2).includes("D"))
-  return `${head.stdout.trim()}${isChanged ? "+" : ""}`
+  const head = git(ROOT, "rev-parse", "--short=8", "HEAD")
+  if (head === null) return "unknown"
+  const paths = (...args: string[]) => (git(ROOT, ...args, "-z") ?? "").split("\0")
+  const changed = [
+    ...paths("diff", "--name-only", "--no-renames", "HEAD"),
+    ...paths("ls-files", "-o", "--exclude-standard"),
+  ]
+  // A removed file is no longer among the inputs.
+  return changed.some((path) => path in inputs || !existsSync(join(ROOT, path))) ? `${head}+` : head
 }
 
 function stepsOf(shard: string | undefined): readonly ProjectStep[] {

@@ -205,11 +205,13 @@ describe("the steps of this project", () => {
       secure: stepsWith("test/long/secure.test.ts"),
       docker: stepsWith("test/e2e/docker-names.test.ts"),
       soak: stepsWith("test/soak/main.ts"),
+      data: stepsWith("test/compat/testdata/0.4.0/surface.txt"),
       page: stepsWith("docs/topics/rules.md"),
     }).toEqual({
       secure: ["check", "secure"],
       docker: ["check", "rare", "old-docker"],
       soak: ["check", "soak"],
+      data: ["check", "quick", "ci"],
       page: ["check", "manual"],
     })
   })

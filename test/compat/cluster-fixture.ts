@@ -18,7 +18,8 @@ import {
   writeLastingWorkload,
   writeNetworks,
 } from "./cluster-data.ts"
-import { fixturesOf, type Release } from "./released.ts"
+import { fixturesOf } from "./fixtures.ts"
+import type { Release } from "./released.ts"
 
 const ARCHIVE = "cluster.tar.gz"
 const DESCRIPTION = "cluster.json"

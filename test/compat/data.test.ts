@@ -19,7 +19,8 @@ import {
 } from "./cluster-data.ts"
 import { openFixture, restoreBackup, saveBackup, SNAPSHOT } from "./cluster-fixture.ts"
 import { lostFrom } from "./json-fields.ts"
-import { fixturesOf, type Release, RELEASES } from "./released.ts"
+import { fixturesOf } from "./fixtures.ts"
+import { type Release, RELEASES } from "./released.ts"
 
 const NEW = "new"
 

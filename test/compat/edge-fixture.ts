@@ -10,7 +10,8 @@ import { readStored } from "./cluster-data.ts"
 import { archiveCluster, saveBackup } from "./cluster-fixture.ts"
 import { type EdgeSite, expectEdgesWork, readEdges, serveOutside, writeEdges } from "./edge-data.ts"
 import { expectRotated, type RotationStep, stepOf } from "./interrupted-rotation.ts"
-import { fixturesOf, type Release, releasesWith } from "./released.ts"
+import { fixturesOf } from "./fixtures.ts"
+import { type Release, releasesWith } from "./released.ts"
 
 export const RELEASES_WITH_EDGES = releasesWith("wireguard_clients")
 

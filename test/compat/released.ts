@@ -37,11 +37,6 @@ export function releasesWith(feature: Feature): Release[] {
   return RELEASES.filter((release) => knowsFeature(release, feature))
 }
 
-/** The folder with the surface of a release and the data of a cluster that it made. */
-export function fixturesOf(release: Release): string {
-  return join(import.meta.dir, "testdata", release)
-}
-
 /** The path of the executable, or why there is none. Throws when the sources are there and cannot be built. */
 export function releasedProgram(release: Release): { path: string } | { missing: string } {
   const commit = COMMITS[release]

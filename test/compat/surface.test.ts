@@ -8,7 +8,8 @@ import { runSources } from "./command-line.ts"
 import { brokenPromises, REQUIRED } from "./facts.ts"
 import { routeFacts } from "./http-api.ts"
 import { surfaceOf } from "./surface.ts"
-import { fixturesOf, type Release, RELEASES } from "./released.ts"
+import { fixturesOf } from "./fixtures.ts"
+import { type Release, RELEASES } from "./released.ts"
 
 const CONFIG_KEY = "config key "
 

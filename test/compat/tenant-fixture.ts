@@ -3,7 +3,8 @@ import { mkdirSync } from "node:fs"
 import { join } from "node:path"
 import { type TestCluster, withCluster } from "../support/cluster.ts"
 import { archiveCluster, saveBackup } from "./cluster-fixture.ts"
-import { fixturesOf, type Release, releasesWith } from "./released.ts"
+import { fixturesOf } from "./fixtures.ts"
+import { type Release, releasesWith } from "./released.ts"
 import { expectTenantWorks, readTenant, type TenantSite, writeTenant } from "./tenant-data.ts"
 
 export const RELEASES_WITH_TENANTS = releasesWith("tenants")
