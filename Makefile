@@ -7,6 +7,8 @@ PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
 INSTALL := sh scripts/install.sh
 comma := ,
+# The Bun that runs the scripts would obey these variables, which a user sets for other programs.
+unexport BUN_OPTIONS BUN_INSPECT BUN_INSPECT_CONNECT_TO BUN_INSPECT_PRELOAD
 
 define need-root
 	@if [ "$$(id -u)" != 0 ]; then \

@@ -211,7 +211,7 @@ describe("the steps of this project", () => {
       secure: ["check", "secure"],
       docker: ["check", "rare", "old-docker"],
       soak: ["check", "soak"],
-      data: ["check", "quick", "ci"],
+      data: ["check", "quick", "ci", "tenants"],
       page: ["check", "manual"],
     })
   })
