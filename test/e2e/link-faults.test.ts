@@ -304,6 +304,8 @@ while True:
   test("a lab of 0.3.0 takes the faults that its daemons know, and refuses the others", async () => {
     const released = releasedProgram("0.3.0")
     if ("missing" in released) throw new Error(released.missing)
+    // A running lab would keep the daemons of this build.
+    await tryLab("down")
     writeFileSync(machine.host.file(FILE), LAB)
     expect(done(await machine.run([released.path, "lab", "up", "-q", FILE]))).toBe("done")
     await lab("link set a b --delay 1ms")
@@ -316,6 +318,8 @@ while True:
   test("a workload with exec that a lab of 0.3.0 has started is not restarted into a stopped shell", async () => {
     const released = releasedProgram("0.3.0")
     if ("missing" in released) throw new Error(released.missing)
+    // A running lab would keep the daemons of this build.
+    await tryLab("down")
     writeFileSync(
       machine.host.file(FILE),
       `${LAB}  d: { node: n1, network: red, exec: [ip link], command: sleep 1000 }\n`,
