@@ -53,7 +53,7 @@ const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
   { matches: /^bun:ffi$/, only: ["linux/ffi.ts"], reason: "foreign functions are called in one place" },
   {
     matches: /^lmdb(\/|$)/,
-    only: ["store/tables/lmdb-backend.ts"],
+    only: ["store/tables/lmdb-file.ts"],
     reason: "commands that do not touch the store must not load the addon",
   },
   { matches: /^netlink$/, only: [], reason: "its root aborts the process; import netlink/dist/*" },

@@ -117,12 +117,12 @@ export const SUITES: readonly Suite[] = [
       ),
       ...named(
         "test/e2e",
-        `access apply authority backup bad-input capture client client-failover cni docker docker-life doctor down egress
-        egress-ipv6 etcd families first-day health-checks json-output kv limited-nodes link-faults listeners membership nat
-        node-routes outside-rules overlay page page-errands paths ping podman probe remote-workloads restart routers routes
-        secure segments servers servers-recover servers-snapshot service service-changes service-health shortcut stale
-        subnets takeover tenant-removal trace underlay vtep6 wireguard without-iptables workload-files workload-life
-        workload-limits workload-restarts`,
+        `access apply authority backup bad-input capture client client-failover cni disk-reserve docker docker-life
+        doctor down egress egress-ipv6 etcd families first-day health-checks json-output kv limited-nodes link-faults
+        listeners membership nat node-routes outside-rules overlay page page-errands paths ping podman probe
+        remote-workloads restart routers routes secure segments servers servers-recover servers-snapshot service
+        service-changes service-health shortcut stale subnets takeover tenant-removal trace underlay vtep6 wireguard
+        without-iptables workload-files workload-life workload-limits workload-restarts`,
       ),
     ],
   },

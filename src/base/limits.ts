@@ -118,7 +118,7 @@ export const STORE_VALUE_MAX_BYTES = 1_048_576
 export const LEASE_RETRY_MS = 1_000
 /** Longest lock-delay of a session, as in Consul. */
 export const SESSION_LOCK_DELAY_MAX_MS = 60_000
-/** Disk space that is reserved for deletions when the disk is full. */
+/** Size of the file that the store empties when a commit has found no space. */
 export const STORE_RESERVE_BYTES = 2_097_152
 
 /** Free space required where the LMDB addon (3.5 MB) is unpacked. */

@@ -51,6 +51,7 @@ const SYMBOLS = {
   signal: { args: ["i32", "ptr"], returns: "ptr" },
   sigemptyset: { args: ["ptr"], returns: "i32" },
   sigprocmask: { args: ["i32", "ptr", "ptr"], returns: "i32" },
+  fallocate: { args: ["i32", "i32", "i64", "i64"], returns: "i32" },
   flock: { args: ["i32", "i32"], returns: "i32" },
   ppoll: { args: ["ptr", "u64", "ptr", "ptr"], returns: "i32" },
   read: { args: ["i32", "ptr", "u64"], returns: "i32" },

@@ -78,6 +78,13 @@ export function writeAt(fd: number, bytes: Uint8Array, offset: number): void {
   }
 }
 
+const FALLOC_FL_KEEP_SIZE = 1
+
+/** Allocates disk space for a range of a file, also after its end. The size and the content stay as they are. */
+export function preallocate(fd: number, offset: number, length: number): void {
+  check(libc().calls.fallocate(fd, FALLOC_FL_KEEP_SIZE, offset, length), `fallocate descriptor ${fd}`)
+}
+
 /** Both ends are closed by `execve`. */
 export function pipe(): { reader: number; writer: number } {
   const ends = new Int32Array(2)

@@ -25,6 +25,12 @@ const raftServerViewSchema = z.object({
   progress: z.enum(["probe", "replicate", "snapshot"]).nullable(),
   /** Milliseconds since it last answered the leader; 0 for the leader itself. */
   lastContactMs: z.number().nullable(),
+  /** What its disk has no room for: users' keys, or the cluster's own records too. Only in the leader's view. */
+  noRoomFor: z.enum(["keys", "records"]).optional(),
+  /** What the cluster refuses because of its disk. */
+  refuses: z.enum(["keys", "records"]).optional(),
+  /** Only when it answers the leader but no longer stores changes: for how many milliseconds. */
+  stalledMs: z.number().optional(),
   version: z.string(),
 })
 export type RaftServerView = z.infer<typeof raftServerViewSchema>

@@ -23,7 +23,12 @@ export type MessageBody =
       /** The term of the entry at `leaderCommit`, if known. Only drivers set and read it. */
       readonly commitTerm?: number
     }
-  | { readonly type: "heartbeatResponse"; readonly round: number }
+  | {
+      readonly type: "heartbeatResponse"
+      readonly round: number
+      /** Only drivers set and read it. */
+      readonly room?: DiskRoom
+    }
   | { readonly type: "timeoutNow" }
   | { readonly type: "readIndex"; readonly id: number }
   | { readonly type: "readIndexResponse"; readonly id: number; readonly index: number }
@@ -32,6 +37,16 @@ export type MessageBody =
 export interface Acknowledgement {
   readonly server: NodeId
   readonly index: number
+}
+
+/** How much more a server's disk can store. */
+export interface DiskRoom {
+  /** For users' keys, which leave a reserve. */
+  readonly keyBytes: number
+  /** For the cluster's own records. */
+  readonly recordBytes: number
+  /** Other files than the store's have filled the disk. */
+  readonly isCrowded: boolean
 }
 
 export type Message = MessageBody & {

@@ -51,6 +51,15 @@ export function storeClosed(): OvlError {
   return new OvlError("store_closed", "store is closed")
 }
 
+/** A command is refused before it is written. `isHere`: the disk is the leader's, not another voter's. */
+export function noRoom(use: "keys" | "records", isHere: boolean): OvlError {
+  const what = use === "keys" ? "keys and sessions" : "changes"
+  const disk = isHere ? "the leader's disk" : "the disk of a server"
+  return new OvlError("store_full", `cannot ${WRITE}: ${disk} has no space left for ${what}`, {
+    hint: "delete keys, or free space on the server that `ovl status` names; writes then continue by themselves",
+  })
+}
+
 export function storeBusy(why: string): OvlError {
   return new OvlError("store_busy", `store is busy: ${why}`, { hint: "try again in a moment" })
 }

@@ -10,6 +10,8 @@ export const APPLY_MAX_BYTES = 16_777_216
 export const COMMIT_BATCH_MAX_COMMANDS = 256
 /** Size of the write-ahead file, which is part of the data format. STORE_RESERVE_BYTES has room for its content. */
 export const WRITE_AHEAD_BYTES = 1_048_576
+/** Users' keys are refused when there is less room than their largest value takes in the log and in the state. */
+export const KEY_ROOM_MIN_BYTES = 1_114_112
 /** Events that the history of watches keeps. A command that changes more keys ends all watches with `compacted`. */
 export const WATCH_HISTORY_MAX_EVENTS = 16_384
 /** Watches, and waits: more than the blocking queries of all tenants need together. */
@@ -20,6 +22,8 @@ export const LEASE_ID_MAX_BYTES = 128
 export const SESSIONS_MAX = 100_000
 /** Interval of `RaftDriver.tick`. */
 export const RAFT_TICK_MS = 50
+/** Interval between writes while the disk is full. */
+export const DISK_FULL_RETRY_TICKS = 10
 /**
  * Unflushed changes in memtables: more rows are written with the next commit, and any after so many ticks without a
  * command.

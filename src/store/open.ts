@@ -57,6 +57,7 @@ export async function openEmbeddedStore(
   const below = (bound: number): number => randomBelow(random, bound)
   let opened: Consensus | undefined
   try {
+    await backend.shrink()
     const consensus = openMember({ backend, clock, log, random: below, nodeId: self, machine }, joined)
     opened = consensus
     const transport = new DriverTransport(consensus, backend, log)

@@ -22,6 +22,17 @@ export interface MemberProgress {
   state: "probe" | "replicate" | "snapshot"
   /** Milliseconds since its last message; 0 for the leader itself, null if there was none. */
   lastContactMs: number | null
+  /** Left out with etcd. */
+  disk?: MemberDisk
+}
+
+export interface MemberDisk {
+  /** What the server's disk has no room for. No room for the cluster's records means none for users' keys either. */
+  noRoomFor: "keys" | "records" | null
+  /** What the leader refuses because of this server. */
+  refuses: "keys" | "records" | null
+  /** For how long the server has answered without storing the entries that it lacks; null unless that is too long. */
+  stalledMs: number | null
 }
 
 export interface ReplicationStatus {

@@ -3,7 +3,7 @@
  * store, one line each.
  */
 import { writeSync } from "node:fs"
-import { rmSync, statfsSync, statSync, unlinkSync, writeFileSync } from "node:fs"
+import { rmSync, statfsSync, statSync, truncateSync, unlinkSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError } from "../../src/base/errors.ts"
 import { silentLog } from "../../src/base/log.ts"
@@ -29,11 +29,24 @@ async function outcome(action: Promise<unknown>): Promise<string> {
   }
 }
 
-async function fillStore(store: Store): Promise<number> {
+const set = (store: Store, key: string, bytes: number) =>
+  store.kv([{ verb: "set", key, value: new Uint8Array(bytes).fill(7), flags: 0n }])
+
+/** Room comes back when the store has written what it has applied, so a refusal is final only after some time. */
+async function lasting(write: () => Promise<unknown>): Promise<string> {
+  for (let attempts = 1; ; attempts++) {
+    const code = await outcome(write())
+    if (code === "ok" || attempts === 20) return code
+    await Bun.sleep(50)
+  }
+}
+
+/** Returns the number of the writes that succeeded. */
+async function fill(what: string, write: (number: number) => Promise<unknown>): Promise<number> {
   for (let i = 0; ; i++) {
-    const code = await outcome(store.transact({ operations: [put(`big/${i}`, 262_144)] }))
+    const code = await lasting(() => write(i))
     if (code === "ok") continue
-    print("a write to the full disk", code)
+    print(what, code)
     return i
   }
 }
@@ -58,31 +71,31 @@ const locking = { key: "lock", value: new Uint8Array(10), flags: 0n, session: "s
 await store.kv([{ verb: "lock", ...locking }])
 const pieces: Uint8Array[] = []
 for await (const piece of store.exportSnapshot({ areas: [""] }).chunks) pieces.push(piece)
-const count = await fillStore(store)
+const count = await fill("a key on the full disk", (i) => set(store, `big/${i}`, 262_144))
 print("reads", store.range("big/").entries.length === count && store.get("small") !== undefined)
 print("the reserve", statSync(join(dir, "store", "reserve")).size)
-print("a small write", await outcome(store.transact({ operations: [put("x", 1)] })))
+print("a record", await outcome(store.transact({ operations: [put("x", 1)] })))
 print("a lease", await outcome(store.grantLease("l", 10_000)))
 print("a set", await outcome(store.kv([{ verb: "set", key: "x", value: new Uint8Array(1), flags: 0n }])))
 print("a session", await outcome(store.createSession({ ...session, id: "t" })))
 print("a restore", await outcome(store.importSnapshot(flowing(pieces), { areas: [""] })))
+await fill("a record beyond the reserve", (i) => store.transact({ operations: [put(`record/${i}`, 262_144)] }))
 print("the end of a session", await outcome(store.destroySession("s")))
 print("its key", store.get("lock")?.lease)
-const mixed = [put("x", 200_000), put("y", 200_000)].map((operation) =>
-  outcome(store.transact({ operations: [operation] })),
-)
-const deleted = outcome(store.transact({ operations: [{ op: "delete", key: "big/0" }] }))
-print("writes beside a deletion", (await Promise.all(mixed)).join(" "))
-print("the deletion", await deleted)
+print("a deletion", await outcome(store.transact({ operations: [{ op: "delete", key: "big/0" }] })))
 for (let i = 1; i < 12; i++) await outcome(store.transact({ operations: [{ op: "delete", key: `big/${i}` }] }))
 print("deleted", 12 - store.range("big/", { limit: 12 }).entries.filter(({ key }) => Number(key.slice(4)) < 12).length)
-print("a write in the room of what was deleted", await outcome(store.transact({ operations: [put("x", 262_144)] })))
+await store.transact({ operations: [{ op: "deletePrefix", prefix: "record/" }] })
+print("a key in the room of what was deleted", await lasting(() => set(store, "x", 262_144)))
 
 await store.transact({ operations: [{ op: "deletePrefix", prefix: "" }] })
 await store.close()
 rmSync(dir, { recursive: true })
 store = await open()
 await store.transact({ operations: [put("k", 1)] })
+// Without the space after the end of the file, as on a file system that cannot preallocate, the commit itself fails.
+const dataFile = join(dir, "store", "data.mdb")
+truncateSync(dataFile, statSync(dataFile).size)
 fillDisk()
 const burst = [put("x", 1_000_000), { op: "delete" as const, key: "k" }, put("y", 1_000_000)]
 const outcomes = burst.map((operation) => outcome(store.transact({ operations: [operation] })))
@@ -92,7 +105,7 @@ store = await open()
 print("opened on the full disk, reads", store.lastChange("k") === store.revision)
 print("opened on the full disk, writes", await outcome(store.transact({ operations: [put("large", 1_000_000)] })))
 unlinkSync(junk)
-print("with room again", await outcome(store.transact({ operations: [put("large", 1_000_000)] })))
+print("with room again", await lasting(() => store.transact({ operations: [put("large", 1_000_000)] })))
 print("the reserve", statSync(join(dir, "store", "reserve")).size)
 await store.close()
 

@@ -13,21 +13,20 @@ testUnless(NOT_ROOT)("a full disk is reported, reads and deletions continue, and
     const command = ["unshare", "-m", "--propagation", "private", "sh", "-c", script, disk, process.execPath, child]
     const ran = Bun.spawnSync(command, { stdout: "pipe", stderr: "pipe" })
     expect(`${ran.stdout}`.split("\n").slice(0, -1)).toEqual([
-      "a write to the full disk: store_full",
+      "a key on the full disk: store_full",
       "reads: true",
-      "the reserve: 0",
-      "a small write: store_full",
-      "a lease: store_full",
+      "the reserve: 2097152",
+      "a record: ok",
+      "a lease: ok",
       "a set: store_full",
       "a session: store_full",
       "a restore: store_full",
+      "a record beyond the reserve: store_full",
       "the end of a session: ok",
       "its key: null",
-      // The log, which kept a copy of every value, was cut when the disk was full: there is room again.
-      "writes beside a deletion: ok ok",
-      "the deletion: ok",
+      "a deletion: ok",
       "deleted: 12",
-      "a write in the room of what was deleted: ok",
+      "a key in the room of what was deleted: ok",
       "writes and a deletion in one commit: store_full ok store_full",
       "opened on the full disk, reads: true",
       "opened on the full disk, writes: store_full",

@@ -1,5 +1,6 @@
 /** What the driver sends and acknowledges before, after and without a disk write. */
 import { expect, test } from "bun:test"
+import { memoryTables } from "../../src/store/tables/tables.ts"
 import { bench, lead, leadThree, put } from "./store-driver.ts"
 import { OvlError } from "../../src/base/errors.ts"
 import { append, command, requestVote } from "../support/raft-messages.ts"
@@ -111,6 +112,33 @@ test("on a full disk a single server refuses writes and retries deletions", asyn
   at.propose(put("d"))
   while (at.disk.held) await at.disk.release()
   expect(at.keys()).toBe("d")
+})
+
+test("applied changes that do not fit on the disk cost no further election, and their deletion ends the failures", async () => {
+  const at = await bench([1])
+  await lead(at)
+  at.propose({ op: "put", key: "large", value: new Uint8Array(100_000) })
+  await at.disk.release()
+  const run = async (ticks: number) => {
+    for (let i = 0; i < ticks; i++) {
+      at.driver.tick()
+      at.driver.process()
+      while (at.disk.held) {
+        const tables = memoryTables()
+        at.disk.held.round.flush?.(tables)
+        if (tables.entries.get("large")) at.disk.fail(new OvlError("store_full", "write: the disk is full"))
+        else await at.disk.release()
+      }
+    }
+  }
+  await run(20)
+  const { term } = at.driver.role
+  await run(100)
+  at.propose(put("small"))
+  at.propose({ op: "delete", key: "large" })
+  await run(20)
+  expect(at.driver.role).toMatchObject({ isLeader: true, term })
+  expect(at.disk.tables.entries.pageKeys("", null, 10)).toEqual(["small"])
 })
 
 test("a single server whose files are replaced during its election refuses writes and changes", async () => {

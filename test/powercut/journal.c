@@ -278,7 +278,8 @@ MAP(mmap64)
 static int (*real_fallocate)(int, int, i64, i64);
 int fallocate(int fd, int mode, i64 offset, i64 length) {
   REAL(fallocate);
-  strange("fallocate", fd);
+  /* FALLOC_FL_KEEP_SIZE alone changes neither the content nor the size of a file. */
+  if (mode != 1) strange("fallocate", fd);
   return real_fallocate(fd, mode, offset, length);
 }
 

@@ -30,6 +30,9 @@ import { WriteAheadMirror } from "./write-ahead.ts"
 const BASE = { term: 1, index: 1 }
 const ELECTION_MS = 600
 
+/** The room for records on a disk that has none for keys. */
+const RESERVE_BYTES = 2_097_152
+
 export class SimCluster implements ClusterView, ServerHost {
   readonly events = new EventQueue()
   readonly random: SeededRandom
@@ -285,10 +288,16 @@ export class SimCluster implements ClusterView, ServerHost {
   }
 
   private fillDisk(server: SimServer): void {
-    server.disk.isFull = true
-    this.situations.add("disk full")
+    if (this.random.happens(0.3)) {
+      server.disk.shortage = { keyBytes: 0, recordBytes: RESERVE_BYTES, isCrowded: this.random.happens(0.5) }
+      this.situations.add("no room for keys")
+    } else {
+      server.disk.isFull = true
+      this.situations.add("disk full")
+    }
     this.events.schedule(this.random.exponential(2_000), () => {
       server.disk.isFull = false
+      server.disk.shortage = null
     })
   }
 
@@ -299,6 +308,7 @@ export class SimCluster implements ClusterView, ServerHost {
     this.disks.stopFaults()
     for (const server of this.servers) {
       server.disk.isFull = false
+      server.disk.shortage = null
       if (server.paused) server.resume()
       if (server.failed) this.crash(server)
       this.restart(server)

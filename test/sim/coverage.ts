@@ -26,6 +26,7 @@ export const SITUATIONS = [
   "disk slower than an election",
   "disk failed",
   "disk full",
+  "no room for keys",
   "write refused by a full disk",
   "fail-stop",
   "entries recovered from the write-ahead file",

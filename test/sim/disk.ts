@@ -4,6 +4,8 @@
  */
 import { assert } from "../../src/base/assert.ts"
 import { OvlError } from "../../src/base/errors.ts"
+import type { DiskRoom } from "../../src/raft/messages.ts"
+import { UNLIMITED_ROOM } from "../../src/store/tables/disk-room.ts"
 import type { Entry, EntryId, PersistentState } from "../../src/raft/types.ts"
 import type { PinnedTables, Stage } from "../../src/store/tables/backend.ts"
 import type {
@@ -104,7 +106,10 @@ export class SimDisk implements RaftDisk {
   /** The entry before the first one that is kept. */
   base: EntryId
   log: Entry[] = []
+  /** Most writes that add rows fail. */
   isFull = false
+  /** The room of a disk that is nearly full, on which all writes still succeed. */
+  shortage: DiskRoom | null = null
   /** The write in progress. */
   private writing: { batch: WriteBatch; done: Done } | null = null
   host: DiskHost | null = null
@@ -164,6 +169,14 @@ export class SimDisk implements RaftDisk {
 
   fullDiskError(): OvlError | null {
     return this.isFull ? new OvlError("store_full", "write to the store: the disk is full") : null
+  }
+
+  room(): DiskRoom {
+    return this.shortage ?? (this.isFull ? { keyBytes: 0, recordBytes: 0, isCrowded: true } : UNLIMITED_ROOM)
+  }
+
+  cannotStore(entries: readonly Entry[]): boolean {
+    return this.isFull && entries.length > 1
   }
 
   entry(index: number): Entry {

@@ -170,8 +170,8 @@ const DRIVER: readonly Mutant[] = [
   mutant(
     "a member change is lost when a write is repeated",
     "store/replicated/applied-state.ts",
-    "    if (this.#flush !== null) return this.#flush\n",
-    "    if (this.#flush !== null) {\n      this.#membersChanged = false\n      return this.#flush\n    }\n",
+    "    if (this.#flush.members) this.#membersChanged = true\n",
+    "",
   ),
   mutant(
     "the configuration is not stored with the state",
@@ -182,8 +182,8 @@ const DRIVER: readonly Mutant[] = [
   mutant(
     "the server continues after a failed write",
     "store/replicated/driver.ts",
-    `else if (error.code === "store_full") this.#diskFull(error)\n      else this.#fail(error)`,
-    `else if (error.code === "store_full") this.#diskFull(error)\n      else this.#batchWritten(batch)`,
+    `else if (error.code === "store_full") this.#diskFull(batch, error)\n      else this.#fail(error)`,
+    `else if (error.code === "store_full") this.#diskFull(batch, error)\n      else this.#batchWritten(batch)`,
   ),
   mutant(
     "a write of unknown outcome is reported as not done",

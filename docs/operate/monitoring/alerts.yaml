@@ -22,6 +22,20 @@ groups:
         annotations:
           summary: "The store at {{ $labels.instance }} has stopped after a failed write"
           description: Check the disk of its data directory. See ovl status.
+      - alert: OvlDiskFillsUp
+        expr: ovl_problems{code=~"disk_low|disk_full"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports a disk that is full or nearly full: {{ $labels.code }}"
+          description: ovl status names the disk. On a server, ovl_store_room_bytes is the space that is left for keys.
+      - alert: OvlStoreFull
+        expr: max by (job, code) (ovl_problems{code=~"store_full|voter_stalled"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster refuses writes, or a server no longer stores them: {{ $labels.code }}"
+          description: ovl status names the server. Free space on its disk, or delete keys.
       - alert: OvlEtcdFillsUp
         expr: ovl_problems{code=~"etcd_not_compacted|etcd_space_low"} > 0
         for: 10m

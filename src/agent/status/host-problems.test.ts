@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { createAuthority } from "../../transport/tls/certificates.ts"
-import { hostProblems } from "./host-problems.ts"
+import { hostProblems, spaceProblems } from "./host-problems.ts"
 
 const { certPem } = await createAuthority()
 
@@ -19,4 +19,15 @@ test("warns in the last year of the certificates, and after it", () => {
 
 test("a missing directory and a file system without a size are not full", () => {
   for (const directory of ["/nonexistent", "/proc"]) expect(messagesAfter(0, directory)).toBe("")
+})
+
+test.each<[number, number, string[]]>([
+  [100, 21, []],
+  [100, 19, ["disk_low"]],
+  [100, 3, ["disk_full"]],
+  [100_000, 1_100, []],
+  [100_000, 1_000, ["disk_low"]],
+  [0, 0, []],
+])("a disk of %d MiB with %d MiB free has the problems %j", (disk, free, codes) => {
+  expect(spaceProblems("/data", disk * 2 ** 20, free * 2 ** 20).map(({ code }): string => code)).toEqual(codes)
 })

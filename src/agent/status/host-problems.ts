@@ -5,8 +5,10 @@ import type { Clock } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
 
-/** Above the free space from which a full store accepts writes again. */
 const DISK_FULL_BYTES = 4_194_304
+/** A disk is nearly full when less than both of these is free. The store refuses keys only far below them. */
+const DISK_LOW_BYTES = 2 ** 30
+const DISK_LOW_SHARE = 0.2
 const CERTIFICATE_WARNING_MS = 365 * 86_400_000
 
 /** The returned function lists the present problems. No certificate of a node ends before that of the authority. */
@@ -18,17 +20,24 @@ export function hostProblems(dataDir: string, identity: { caPem: string }, clock
   }
 }
 
+/** Reports nothing if the space is unknown: `status` must answer also without the directory. */
 function diskProblems(dataDir: string): Problem[] {
-  if (!isFull(dataDir)) return []
-  const message = `the disk of ${dataDir} is full: changes that need space are refused`
-  return [{ code: "disk_full", message, hint: "free some space; no restart is needed", level: "warning" }]
+  const space = tryOr(null, () => statfsSync(dataDir))
+  return space ? spaceProblems(dataDir, space.blocks * space.bsize, space.bavail * space.bsize) : []
 }
 
-/** False if unknown: `status` must answer also without the directory. */
-function isFull(directory: string): boolean {
-  const space = tryOr(null, () => statfsSync(directory))
+export function spaceProblems(dataDir: string, diskBytes: number, freeBytes: number): Problem[] {
+  const hint = "free some space; no restart is needed"
   // File systems without a limit, such as ramfs, report no blocks at all.
-  return space !== null && space.blocks > 0 && space.bavail * space.bsize < DISK_FULL_BYTES
+  if (diskBytes === 0) return []
+  if (freeBytes < DISK_FULL_BYTES) {
+    const message = `the disk of ${dataDir} is full: changes that need space are refused`
+    return [{ code: "disk_full", message, hint, level: "warning" }]
+  }
+  if (freeBytes >= Math.min(DISK_LOW_BYTES, diskBytes * DISK_LOW_SHARE)) return []
+  const mib = (bytes: number) => Math.floor(bytes / 2 ** 20)
+  const message = `the disk of ${dataDir} is nearly full: ${mib(freeBytes)} of ${mib(diskBytes)} MiB are free`
+  return [{ code: "disk_low", message, hint, level: "warning" }]
 }
 
 function certificateProblems(end: Date, now: number): Problem[] {

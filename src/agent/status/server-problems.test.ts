@@ -57,6 +57,32 @@ describe("a lost voter", () => {
   })
 })
 
+describe("a full disk", () => {
+  const linesWith = (changes: Partial<RaftServerView>, text = "s1* s2 s3") => {
+    const servers = view(text)
+    Object.assign(servers.servers.at(-1)!, changes)
+    return problemLines({ servers }).filter((line) => !line.startsWith("hint"))
+  }
+
+  test("is an error when the cluster refuses something because of it", () => {
+    expect(linesWith({ noRoomFor: "records", refuses: "records" })).toEqual([
+      "error store_full: the disk of server s3 is full: the cluster refuses all changes except deletions",
+    ])
+  })
+
+  test("is a warning while the server still stores changes", () => {
+    expect(linesWith({ noRoomFor: "keys" })).toEqual([
+      "warning disk_low: the disk of server s3 is full: it stops storing changes when its reserve is used up",
+    ])
+  })
+
+  test("counts like a lost voter when the server stores nothing", () => {
+    expect(linesWith({ noRoomFor: "records", stalledMs: 6_000 }, "s1* s2! s3").at(-1)).toBe(
+      "error voter_stalled: server s3 (10.0.0.3:8300) has stored no change for 6 s: its disk is full; the cluster cannot store changes",
+    )
+  })
+})
+
 describe("warnings", () => {
   test("a single server", () => {
     expect(problemLines({ servers: view("s1*") })[0]).toBe(

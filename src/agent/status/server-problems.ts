@@ -1,4 +1,4 @@
-/** Problems of the servers for `status`: no leader, lost or lagging servers, and how many more may be lost. Pure. */
+/** Problems of the servers for `status`: no leader, lost, full or lagging servers, and how many more may be lost. Pure. */
 import { MEMBER_LAG_MAX_ENTRIES } from "../../base/limits.ts"
 import { isOfOtherAuthority } from "../../base/matched-texts.ts"
 import type { Problem } from "../../model/node.ts"
@@ -20,9 +20,13 @@ function memberProblems(facts: ServerFacts): Problem[] {
   if (!servers) return lost.map((voter) => ({ ...voterProblem(voter, null), level: "error" }))
   const voters = votersOf(servers)
   const isEmbedded = servers.store === undefined
-  const spare = voters.length - lost.length - (isEmbedded ? majority(voters.length) : 1)
+  const running = voters.filter(({ state }) => state !== "failed")
+  const stalled = running.filter(({ stalledMs }) => stalledMs !== undefined)
+  const spare = voters.length - lost.length - stalled.length - (isEmbedded ? majority(voters.length) : 1)
   return [
     ...lost.map((voter): Problem => ({ ...voterProblem(voter, spare, servers.store), level: "error" })),
+    ...stalled.map((voter) => stalledProblem(voter, spare)),
+    ...running.flatMap(roomProblems),
     ...servers.servers.filter((server) => server.role === "learner" && lags(server)).map(learnerProblem),
     ...(isEmbedded ? countProblems(voters, servers) : []),
   ]
@@ -78,17 +82,41 @@ function voterProblem(
   const [since, remedy] = etcdUrl
     ? ["has no lease in etcd", "start its daemon, or see `ovl status` there"]
     : [silence, isOfOtherAuthority(unreachable ?? "") ? joinAgain(name) : "start its daemon"]
-  const left =
-    spare === null
-      ? ""
-      : spare > 0
-        ? `; the cluster tolerates the loss of ${spare} more`
-        : "; the cluster stops if another one fails"
   return {
     code: "voter_lost",
-    message: `server ${name} (${address}) ${since}${left}${tried([unreachable])}`,
+    message: `server ${name} (${address}) ${since}${tolerance(spare)}${tried([unreachable])}`,
     hint: `${remedy}; if it is permanently lost, \`ovl raft rm ${name}\` and add another with \`ovl join --server\``,
   }
+}
+
+/** `spare`: how many more voters may fail; null if unknown. */
+function tolerance(spare: number | null): string {
+  if (spare === null) return ""
+  if (spare < 0) return "; the cluster cannot store changes"
+  return spare > 0 ? `; the cluster tolerates the loss of ${spare} more` : "; the cluster stops if another one fails"
+}
+
+function stalledProblem({ name, address, stalledMs = 0, noRoomFor }: RaftServerView, spare: number): Problem {
+  const cause = noRoomFor ? ": its disk is full" : ""
+  return {
+    code: "voter_stalled",
+    message: `server ${name} (${address}) has stored no change for ${duration(stalledMs)}${cause}${tolerance(spare)}`,
+    hint: `${noRoomFor ? "free space on" : "check"} the disk of its data directory; it then catches up by itself`,
+    level: "error",
+  }
+}
+
+function roomProblems({ name, noRoomFor, refuses, stalledMs }: RaftServerView): Problem[] {
+  const full = `the disk of server ${name} is full`
+  const free = `free space on the disk of its data directory`
+  if (refuses) {
+    const refused = refuses === "keys" ? "writes of keys and new sessions" : "all changes except deletions"
+    const hint = `delete keys, or ${free}; no restart is needed`
+    return [{ code: "store_full", message: `${full}: the cluster refuses ${refused}`, hint, level: "error" }]
+  }
+  if (!noRoomFor || stalledMs !== undefined) return []
+  const message = `${full}: it stops storing changes when its reserve is used up`
+  return [{ code: "disk_low", message, hint: free, level: "warning" }]
 }
 
 function joinAgain(node: string): string {
@@ -100,11 +128,11 @@ function tried(failures: readonly (string | undefined)[]): string {
   return known.length > 0 ? ` (${known.join("; ")})` : ""
 }
 
-function lags({ state, lag }: RaftServerView): boolean {
-  return state === "failed" || (lag ?? 0) >= MEMBER_LAG_MAX_ENTRIES
+function lags({ state, lag, stalledMs }: RaftServerView): boolean {
+  return state === "failed" || stalledMs !== undefined || (lag ?? 0) >= MEMBER_LAG_MAX_ENTRIES
 }
 
-function learnerProblem({ name, lag, state, progress }: RaftServerView): Problem {
+function learnerProblem({ name, lag, state, progress, noRoomFor }: RaftServerView): Problem {
   const where = state === "failed" ? "does not respond" : `is ${lag} entries behind`
   return {
     code: "learner_lagging",
@@ -112,7 +140,7 @@ function learnerProblem({ name, lag, state, progress }: RaftServerView): Problem
     hint:
       state === "failed"
         ? `start its daemon, or remove it: \`ovl raft rm ${name}\``
-        : "it becomes a voter automatically when it has caught up",
+        : `${noRoomFor ? "free space on its disk; " : ""}it becomes a voter automatically when it has caught up`,
     level: "warning",
   }
 }

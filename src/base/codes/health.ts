@@ -53,6 +53,13 @@ export const HEALTH_CODES = {
     remedy:
       "Start it. If it is permanently lost, remove it with `ovl raft rm NAME` and add another with `ovl join --server`.",
   },
+  voter_stalled: {
+    kinds: [],
+    problem: "error",
+    means: "A voting server answers, but no longer stores changes, so it does not count for a majority.",
+    causes: "The disk of its data directory is full or hangs.",
+    remedy: "Free space there, or check the disk. The server then catches up by itself.",
+  },
   server_unreachable: {
     kinds: [],
     problem: "warning",

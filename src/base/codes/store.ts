@@ -162,9 +162,11 @@ export const STORE_CODES = {
   },
   store_full: {
     kinds: ["failed"],
-    means: "The disk of the data directory is full. Reads and deletions still work.",
+    problem: "error",
+    means:
+      "A server's disk is full, so users' keys are refused. The cluster's own changes work until its reserve is used up, and reads and deletions after that too.",
     causes: "Other files on the same disk, or very many keys.",
-    remedy: "Free some space; writes continue automatically.",
+    remedy: "Delete keys, or free space on the server that `ovl status` names; writes continue automatically.",
   },
   store_invalid: {
     kinds: ["invalid"],
@@ -235,6 +237,13 @@ export const STORE_CODES = {
     means: "There is no space for the daemon's files; nothing was lost.",
     causes: "A full disk.",
     remedy: "Free some space.",
+  },
+  disk_low: {
+    kinds: [],
+    problem: "warning",
+    means: "The disk of a data directory is nearly full, or a server has only its reserve left.",
+    causes: "Other files on the same disk, or very many keys.",
+    remedy: "Free some space, or delete keys.",
   },
   log_too_new: {
     kinds: ["failed"],

@@ -16,7 +16,7 @@ import { notFound } from "../../model/lookup.ts"
 import { MEMBER_LOST_MS } from "../../base/limits.ts"
 import { isMajority, quorumLostError } from "./membership-plan.ts"
 import type { NodeRecord } from "../../model/node.ts"
-import type { ReplicationMember, ReplicationStatus } from "../../store/replication.ts"
+import type { MemberDisk, ReplicationMember, ReplicationStatus } from "../../store/replication.ts"
 
 /** As `raft` of `Cluster`; on a follower, fields that only the leader knows are null. */
 export function localRaftView({ store, replication, reachOf, etcd }: ClusterContext): RaftView {
@@ -125,8 +125,13 @@ function memberView(
     lag: progress?.lag ?? null,
     progress: progress?.state ?? null,
     lastContactMs: progress?.lastContactMs == null ? null : Math.round(progress.lastContactMs),
+    ...(progress?.disk && diskView(progress.disk)),
     version: node?.version ?? "",
   }
+}
+
+function diskView({ noRoomFor, refuses, stalledMs }: MemberDisk): Partial<RaftServerView> {
+  return { ...(noRoomFor && { noRoomFor }), ...(refuses && { refuses }), ...(stalledMs !== null && { stalledMs }) }
 }
 
 /** A server that has joined but is not in the Raft configuration yet. */

@@ -116,11 +116,13 @@ export function peerMetrics(peers: readonly RaftPeerState[]): Measure[] {
 /** `dataDir` is the daemon's data directory. */
 export function storeMetrics(counters: StoreCounters, dataDir: string): Measure[] {
   const { commits, commitMs, proposals, electionsWon, leaderChanges, snapshotsSent, snapshotsInstalled } = counters
+  const room = counters.keyRoomBytes
   const bytes = statSync(join(dataDir, "store/data.mdb"), { throwIfNoEntry: false })?.size
   return [
     counter("ovl_store_commits_total", "Commits to this server's disk", commits),
     counter("ovl_store_commit_seconds_total", "Total duration of these commits", commitMs / 1_000),
     ...(bytes === undefined ? [] : [gauge("ovl_store_bytes", "Size of the store's file, free pages included", bytes)]),
+    ...(room === undefined ? [] : [gauge("ovl_store_room_bytes", "Disk space that is left for users' keys", room)]),
     gauge("ovl_raft_log_bytes", "Approximate size of the entries in this server's log", counters.logBytes),
     counter("ovl_raft_proposals_total", "Commands proposed by this server as leader", proposals),
     counter("ovl_raft_elections_won_total", "Elections won by this server", electionsWon),

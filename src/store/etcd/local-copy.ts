@@ -136,19 +136,23 @@ export class LocalCopy {
   async #flush(): Promise<void> {
     const { state } = this
     if (!state.hasUnflushed && !state.largeEntry && !this.#backend.hasStaleRows) return this.#apply()
-    // A flush that failed is repeated unchanged, before anything else is applied on disk.
-    const entry = state.isFlushing ? null : state.largeEntry
+    const entry = state.largeEntry
     const { flush, applied } = state.beginFlush()
     const done: AppliedEntry[] = []
     const largeCommand = entry && state.largeCommand(entry, (result) => done.push({ entry, result }))
     const isLater = ({ index }: Entry) => index > (entry ?? applied!).index
     const row = encodeRow(this.position, this.#entries.filter(isLater))
     const startedAt = this.#clock.monotonic()
-    await this.#backend.commit((tables, pause) => {
-      flush?.(tables)
-      tables.raft.put(NUMBERS_KEY, row)
-      return largeCommand ? runInSlices(largeCommand(tables), pause) : undefined
-    })
+    try {
+      await this.#backend.commit((tables, pause) => {
+        flush?.(tables)
+        tables.raft.put(NUMBERS_KEY, row)
+        return largeCommand ? runInSlices(largeCommand(tables), pause) : undefined
+      })
+    } catch (thrown) {
+      state.flushFailed()
+      throw thrown
+    }
     this.counters.commits++
     this.counters.commitMs += this.#clock.monotonic() - startedAt
     state.flushed(entry ? { index: entry.index, term: entry.term } : undefined)

@@ -60,6 +60,7 @@ export async function openEtcdStore(options: EtcdStoreOptions): Promise<EtcdStor
     onRepaired: (damage) => health.repaired(damage),
   }
   const backend = openLmdbBackend(dir, log)
+  await backend.shrink()
   let consensus: EtcdConsensus
   try {
     consensus = new EtcdConsensus(context, { backend, machine, isMember: () => isMember?.(store) ?? true })

@@ -43,7 +43,7 @@ export class AppliedState {
   /** The last entry whose effects are on disk. */
   #flushedEntry: EntryId
   #membersChanged = false
-  /** The flush that is being written. A failed one is repeated unchanged. */
+  /** The flush that is being written. */
   #flush: StateFlush | null = null
 
   constructor(disk: AppliedDisk, options: StateMachineOptions) {
@@ -72,7 +72,7 @@ export class AppliedState {
     return rows >= MEMTABLE_MAX_ROWS || bytes >= MEMTABLE_MAX_BYTES || entries >= MEMTABLE_MAX_ENTRIES
   }
 
-  /** Whether a flush is being written, or failed and must be repeated. */
+  /** Whether a flush is being written. */
   get isFlushing(): boolean {
     return this.#flush !== null
   }
@@ -119,13 +119,9 @@ export class AppliedState {
     }
   }
 
-  /**
-   * Starts a flush: returns what to write to bring the disk up to `applied`. Until `flushed` is called, it returns the
-   * same.
-   */
+  /** Starts a flush: returns what to write to bring the disk up to `applied`. End it with `flushed` or `flushFailed`. */
   beginFlush(): StateFlush {
-    // A failed flush is repeated unchanged. A change of members that was applied since then is for the next flush.
-    if (this.#flush !== null) return this.#flush
+    assert(this.#flush === null, "a flush is already being written")
     this.#flush = {
       flush: this.memtables.hasUnflushed ? this.memtables.freeze() : null,
       applied: this.applied,
@@ -133,6 +129,17 @@ export class AppliedState {
     }
     this.#membersChanged = false
     return this.#flush
+  }
+
+  /**
+   * Nothing of the flush is on disk. The next flush includes later changes, so that a deletion cancels the value for which
+   * the disk had no space. Does nothing without a flush.
+   */
+  flushFailed(): void {
+    if (this.#flush === null) return
+    if (this.#flush.members) this.#membersChanged = true
+    this.#flush = null
+    this.memtables.thaw()
   }
 
   /** The flush is on disk, and so is `largeEntry`, if the batch had one. */

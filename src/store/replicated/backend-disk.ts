@@ -7,6 +7,7 @@ import { assert } from "../../base/assert.ts"
 import type { Clock } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import type { DiskRoom } from "../../raft/messages.ts"
 import type { Entry, EntryId } from "../../raft/types.ts"
 import { WRITE_AHEAD_BYTES } from "../limits.ts"
 import type { Backend, FileCheck, PinnedTables } from "../tables/backend.ts"
@@ -29,6 +30,7 @@ import {
   type Numbers,
   NUMBERS_KEY,
 } from "./raft-rows.ts"
+import { RoomEstimate } from "./room-estimate.ts"
 import { WriteAheadLog } from "./write-ahead-log.ts"
 import { writeBatch } from "./write-batches.ts"
 
@@ -54,6 +56,7 @@ export class BackendDisk implements RaftDisk {
   readonly #clock: Clock
   readonly #tail = new LogTail()
   readonly #writeAhead: WriteAheadLog
+  readonly #room: RoomEstimate
   /** False if the disk had no space for the write-ahead file at the start, and from `close` on. */
   #usesWriteAhead: boolean
   /** The error of a write that may be on disk or not. */
@@ -89,6 +92,7 @@ export class BackendDisk implements RaftDisk {
     // Fails at once if the last entry is missing or damaged; others are verified when they are read.
     if (this.logEntries > 0) this.entry(this.lastIndex())
     this.#usesWriteAhead = this.#numbers.cycle !== NO_CYCLE || backend.writeAhead.allocate(WRITE_AHEAD_BYTES)
+    this.#room = new RoomEstimate(backend, clock)
   }
 
   /** Call once before the first write. After a crash, copies the write-ahead log into the tables. Throws `store_failed`. */
@@ -132,6 +136,14 @@ export class BackendDisk implements RaftDisk {
 
   fullDiskError(): OvlError | null {
     return this.#backend.fullDiskError()
+  }
+
+  room(): DiskRoom {
+    return this.#room.get()
+  }
+
+  cannotStore(entries: readonly Entry[]): boolean {
+    return this.#room.cannotStore(entries)
   }
 
   replacedError(check?: FileCheck): OvlError | null {
@@ -193,7 +205,11 @@ export class BackendDisk implements RaftDisk {
       this.afterWrite()
       if (!this.#isWriting) for (const resolve of this.#whenIdle.splice(0)) resolve()
     }
-    const fail = (thrown: unknown): void => end(asOvlError(thrown, "cannot write to the store"))
+    const fail = (thrown: unknown): void => {
+      const error = asOvlError(thrown, "cannot write to the store")
+      if (error.code === "store_full") this.#room.failed(batch)
+      end(error)
+    }
     if (!isSync) return void this.#writeAsync(batch, numbers).then(() => end(null), fail)
     try {
       this.#writeSync(batch, numbers)
@@ -322,6 +338,7 @@ export class BackendDisk implements RaftDisk {
     this.#numbers = numbers
     if (batch.resetLogTo) this.#tail.clear()
     this.#tail.append(batch.entries)
+    this.#room.written(batch)
     if (batch.members) this.#members = batch.members
     if (batch.acknowledged) this.#acknowledged = batch.acknowledged
   }

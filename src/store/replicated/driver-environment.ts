@@ -72,10 +72,12 @@ export interface StoreCounters {
   snapshotsInstalled: number
   /** Approximate size of the data in the log. */
   logBytes: number
+  /** The room for users' keys on this server's disk. Left out with etcd. */
+  keyRoomBytes?: number
 }
 
 /** The counters that the driver keeps. */
-export type DriverCounters = Omit<StoreCounters, "commits" | "commitMs" | "logBytes">
+export type DriverCounters = Omit<StoreCounters, "commits" | "commitMs" | "logBytes" | "keyRoomBytes">
 
 /** Counters of a server since its start, for `/metrics`. */
 export function newDriverCounters(): DriverCounters {

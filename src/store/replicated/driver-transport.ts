@@ -6,6 +6,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Message } from "../../raft/messages.ts"
 import type { NodeId } from "../../raft/types.ts"
+import { KEY_ROOM_MIN_BYTES } from "../limits.ts"
 import type { Backend, Stage } from "../tables/backend.ts"
 import type { ReadTables } from "../tables/tables.ts"
 import { exportStateChunkInSlices, importStateChunk, type StateChunk } from "./state-chunks.ts"
@@ -16,6 +17,9 @@ import type { SnapshotOffer } from "./driver-environment.ts"
 /** Attempts to fetch a chunk before the whole fetch fails. */
 const RAFT_SNAPSHOT_PIECE_ATTEMPTS_MAX = 20
 
+/** A leader repeats an offer that is not fetched every two seconds. */
+const SKIPPED_OFFERS_MAX = 15
+
 type Fetch = (from: NodeId, index: number, cursor: string) => Promise<StateChunk>
 
 /** Ids in messages are Raft ids (`raftIdOf`). Every method may be called at any time, also after the store was closed. */
@@ -25,6 +29,8 @@ export class DriverTransport {
   readonly #backend: Backend
   readonly #log: Log
   #fetch: Fetch = () => Promise.reject(new Error("no transport is set"))
+  /** The room in which the last fetched state did not fit, and the number of offers that were skipped since. */
+  #tooSmall: { roomBytes: number; skipped: number } | null = null
 
   constructor(consensus: RaftConsensus, backend: Backend, log: Log) {
     this.#consensus = consensus
@@ -83,16 +89,31 @@ export class DriverTransport {
 
   async #fetchState(offer: SnapshotOffer): Promise<void> {
     let stage: Stage | null = null
+    let roomBytes = 0
     try {
       stage = await this.#backend.stage()
-      await this.#loadState(offer, stage)
+      roomBytes = this.#backend.measureRoom().recordBytes
+      if (this.#hasChance(roomBytes)) await this.#loadState(offer, stage)
+      else {
+        stage.discard()
+        stage = null
+      }
     } catch (thrown) {
+      if (thrown instanceof OvlError && thrown.code === "store_full") this.#tooSmall = { roomBytes, skipped: 0 }
       this.#log.warn("cannot fetch the store's state from another server", { error: String(thrown) })
       stage?.discard()
       stage = null
     }
     this.#driver.snapshotFetched(stage)
     this.#consensus.scheduleProcess()
+  }
+
+  /** A state that did not fit is fetched again when there is more room, or after some offers: it may have shrunk. */
+  #hasChance(roomBytes: number): boolean {
+    const last = this.#tooSmall
+    if (last && roomBytes <= last.roomBytes + KEY_ROOM_MIN_BYTES && last.skipped++ < SKIPPED_OFFERS_MAX) return false
+    this.#tooSmall = null
+    return true
   }
 
   async #loadState({ from, index }: SnapshotOffer, stage: Stage): Promise<void> {

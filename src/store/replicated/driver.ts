@@ -12,7 +12,7 @@ import { raftIdOf } from "../../model/node.ts"
 import type { Message } from "../../raft/messages.ts"
 import { Raft } from "../../raft/raft.ts"
 import type { EntryId, NodeId } from "../../raft/types.ts"
-import { COMMIT_BATCH_MAX_COMMANDS } from "../limits.ts"
+import { COMMIT_BATCH_MAX_COMMANDS, DISK_FULL_RETRY_TICKS } from "../limits.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
 import type { FileCheck, Stage } from "../tables/backend.ts"
@@ -30,17 +30,21 @@ import {
 import { IncomingSnapshot, SnapshotPins } from "./snapshots.ts"
 import { LastContacts } from "./last-contacts.ts"
 import { encodeMemberChange, type MemberChange, memberChangeBusy, membersAfter } from "./member-changes.ts"
-import { notLeader, outcomeUnknown, perhapsWritten } from "../errors.ts"
+import { MemberDisks } from "./member-disks.ts"
+import { noRoom, notLeader, outcomeUnknown, perhapsWritten } from "../errors.ts"
 import { ProposalTracker } from "./proposals.ts"
 import type { Members, RaftDisk } from "./raft-disk.ts"
 import { ReadIndexRequests } from "./read-index.ts"
+import { spaceOf } from "./room-estimate.ts"
 import { RoleTracker } from "./role-tracker.ts"
 import { type BatchInProgress, BatchPlanner } from "./write-batches.ts"
 
 /** How long a server that lost the lead waits for the results of its proposals. */
 const PROPOSAL_TIMEOUT_TICKS = 60
-/** Interval between writes while the disk is full. */
-const DISK_FULL_RETRY_TICKS = 10
+/** Interval between a leader's attempts to hand over to a server that has room on its disk. */
+const HAND_OVER_TICKS = 20
+/** Shortest time between two log lines about refused commands. */
+const REFUSAL_LOG_MS = 60_000
 /** A leader whose write takes this long transfers leadership: its heartbeats would keep a cluster that cannot write. */
 const WRITE_STALL_TICKS = 100
 
@@ -48,6 +52,7 @@ export class RaftDriver {
   readonly self: NodeId
   /** Since the start, for `/metrics`. */
   readonly counters = newDriverCounters()
+  readonly disks: MemberDisks
   readonly #environment: DriverEnvironment
   readonly #disk: RaftDisk
   readonly #state: AppliedState
@@ -67,6 +72,7 @@ export class RaftDriver {
   #tick = 0
   #diskFullFailures = 0
   #writeNotBefore = 0
+  #refusalLoggedAt = Number.NEGATIVE_INFINITY
   #onRecovered: ((error: OvlError | null) => void) | null = null
   #failure: OvlError | null = null
   /** Set while the files of the store are not in their place: nothing is written. */
@@ -83,6 +89,7 @@ export class RaftDriver {
     this.#planner = new BatchPlanner(this.#disk, this.#state, this.#acknowledged)
     this.#incomingSnapshot = new IncomingSnapshot((offer) => environment.fetch(offer))
     this.#contacts = new LastContacts(() => environment.monotonic())
+    this.disks = new MemberDisks(this.#disk, (id) => this.isReachable(id))
     this.#raft = this.#createCore()
     // A late answer to a read of an earlier run of this process must not match a new read.
     const firstRead = (1 + environment.random(2 ** 30)) * 2 ** 20
@@ -130,8 +137,13 @@ export class RaftDriver {
   get needsTicks(): boolean {
     if (this.#failure || this.#isClosed) return false
     if (!this.isOnlyMember) return true
-    const hasWork = !this.role.isLeader || !this.isIdle || this.#state.hasUnflushed || this.#disk.hasStaleRows
-    return hasWork && this.#batch === null
+    const hasUpkeep = this.#state.hasUnflushed || this.#disk.hasStaleRows || this.waitsForSpace
+    return (!this.role.isLeader || !this.isIdle || hasUpkeep) && this.#batch === null
+  }
+
+  /** Whether a write has found no space, and is tried again at a later tick. */
+  get waitsForSpace(): boolean {
+    return this.#planner.isRetrying
   }
 
   start(): void {
@@ -147,6 +159,8 @@ export class RaftDriver {
     if (role === "leader" && this.#raft.role !== role)
       this.#environment.log.warn("leader steps down: no answers from a majority", { term })
     this.#transferIfDiskStalls()
+    this.disks.tick(this.#raft)
+    this.#transferIfDiskIsFull()
     this.#acknowledged.tick(this.#raft)
     this.#reads.tick()
     if (!this.role.isLeader) this.#proposals.pending.expire(this.#tick - PROPOSAL_TIMEOUT_TICKS)
@@ -161,19 +175,40 @@ export class RaftDriver {
     this.#contacts.record(message, this.#raft.term)
     const outdated = outdatedLogError(this.#raft, message)
     if (outdated) return this.#fail(outdated)
+    // The append counts as lost, and the leader repeats it. Each failed write would restart the core.
+    if (message.type === "appendEntries" && this.#disk.cannotStore(message.entries)) return
     if (message.type === "installSnapshot" && this.#raft.needsState(message)) this.#incomingSnapshot.begin(message)
     else this.#raft.receive(message)
     if (message.acknowledged) this.#acknowledged.record(this.#raft, message.acknowledged)
+    this.disks.record(this.#raft, message)
   }
 
   /** Returns an error if the command is refused at once. Otherwise calls `settle` once, later. */
   propose(command: ValidatedCommand, settle: (result: ProposalResult) => void): OvlError | null {
     if (this.#failure) return this.#failure
-    const diskFull = command.needsSpace ? this.#disk.fullDiskError() : null
-    if (diskFull) return diskFull
     // A single server is leader again as soon as its disk allows.
     if (this.#raft.role !== "leader" && !this.isOnlyMember) return notLeader()
-    return this.#proposals.add(command, settle)
+    if (command.space === "none") return this.#proposals.add(command, settle)
+    const bytes = spaceOf(command)
+    const refusal =
+      this.#refuseForSpace(command.space, bytes) ??
+      this.#proposals.add(command, (result) => {
+        this.disks.settled(bytes)
+        settle(result)
+      })
+    if (!refusal) this.disks.admitted(bytes)
+    return refusal
+  }
+
+  #refuseForSpace(use: "keys" | "records", bytes: number): OvlError | null {
+    const id = this.disks.refusedBy(this.#raft, use, bytes)
+    if (id === null) return this.#disk.fullDiskError()
+    const now = this.#environment.monotonic()
+    if (now - this.#refusalLoggedAt >= REFUSAL_LOG_MS) {
+      this.#refusalLoggedAt = now
+      this.#environment.log.warn("disk full, writes refused", { refused: use, server: this.members.nodes.get(id) })
+    }
+    return noRoom(use, id === this.self)
   }
 
   /** Like `propose`. */
@@ -331,6 +366,14 @@ export class RaftDriver {
     if (successor !== null) this.#raft.transfer(successor)
   }
 
+  #transferIfDiskIsFull(): void {
+    if (this.#raft.role !== "leader" || this.#tick % HAND_OVER_TICKS !== 0) return
+    const successor = this.disks.betterLeader(this.#raft)
+    if (successor === null) return
+    this.#environment.log.warn("disk full: transferring leadership")
+    this.#raft.transfer(successor)
+  }
+
   #send(messages: readonly Message[]): void {
     for (const message of messages) {
       if (message.type !== "installSnapshot") continue
@@ -338,7 +381,7 @@ export class RaftDriver {
       this.counters.snapshotsSent++
     }
     if (messages.length > 0)
-      this.#environment.send(messages.map((each) => this.#acknowledged.annotate(this.#raft, each)))
+      this.#environment.send(messages.map((each) => this.disks.annotate(this.#acknowledged.annotate(this.#raft, each))))
   }
 
   /** Reports results to the store first, so that reads show them when their proposers are answered. */
@@ -366,7 +409,8 @@ export class RaftDriver {
   }
 
   #nextBatch(): BatchInProgress | null {
-    const next = this.#planner.next(this.#raft, this.#incomingSnapshot.stage, this.#tick)
+    const replicatedIndex = this.disks.replicatedIndex(this.#raft)
+    const next = this.#planner.next(this.#raft, this.#incomingSnapshot.stage, this.#tick, replicatedIndex)
     const replacing = next?.batch.entries.find(({ term }) => term === this.#raft.term)
     if (replacing) this.#proposals.pending.overwritten(replacing.index, replacing.term)
     return next
@@ -376,7 +420,7 @@ export class RaftDriver {
     this.#batch = null
     try {
       if (error === null) this.#batchWritten(batch)
-      else if (error.code === "store_full") this.#diskFull(error)
+      else if (error.code === "store_full") this.#diskFull(batch, error)
       else this.#fail(error)
     } catch (thrown) {
       this.#fail(asOvlError(thrown, "cannot run the store"))
@@ -384,8 +428,10 @@ export class RaftDriver {
     this.process()
   }
 
-  #batchWritten({ batch, hasCoreWrite, largeCommand, isRecovery }: BatchInProgress): void {
-    this.#diskFullFailures = 0
+  #batchWritten(written: BatchInProgress): void {
+    const { batch, hasCoreWrite, largeCommand, isRecovery, isUpkeep } = written
+    if (!isUpkeep) this.#diskFullFailures = 0
+    this.#planner.written(written)
     // Before anything is confirmed: the files may have been replaced during the write.
     this.#checkFiles("path")
     if (isRecovery) return this.#failure ? undefined : this.#recovered()
@@ -409,7 +455,9 @@ export class RaftDriver {
    * disk, as after a crash. A single server then withdraws its last proposals, which no other server has seen: those
    * that need space fail, deletions are tried again.
    */
-  #diskFull(error: OvlError): void {
+  #diskFull(batch: BatchInProgress, error: OvlError): void {
+    this.#planner.failed(batch, this.#tick)
+    if (batch.isUpkeep) return
     if (this.#diskFullFailures++ > 0) this.#writeNotBefore = this.#tick + DISK_FULL_RETRY_TICKS
     if (this.isOnlyMember) this.#proposals.withdrawAbove(this.#disk.lastIndex(), error)
     this.#restartCore()

@@ -134,7 +134,8 @@ export class Membership implements Replication {
     const progress = role.isLeader ? raft.progress(id) : undefined
     if (progress === undefined) return null
     const lastContactMs = id === self ? 0 : this.#contactMs(id)
-    return { match: progress.matchIndex, lag: this.#lag(id), state: progress.mode, lastContactMs }
+    const disk = this.#driver.disks.describe(raft, id)
+    return { match: progress.matchIndex, lag: this.#lag(id), state: progress.mode, lastContactMs, disk }
   }
 
   #contactMs(id: NodeId): number | null {

@@ -39,13 +39,10 @@ export class ProposalTracker {
   }
 
   /** Returns `store_busy` if the queue is full. */
-  add(
-    { command, bytes, needsSpace: growing }: ValidatedCommand,
-    settle: (result: ProposalResult) => void,
-  ): OvlError | null {
+  add({ command, bytes, space }: ValidatedCommand, settle: (result: ProposalResult) => void): OvlError | null {
     if (this.#waiting.length >= COMMIT_QUEUE_MAX_COMMANDS || this.#bytes + bytes > COMMIT_QUEUE_MAX_BYTES)
       return storeBusy("too many writes are waiting for the disk")
-    this.#enqueue({ data: encodeCommand(command, bytes), growing, settle })
+    this.#enqueue({ data: encodeCommand(command, bytes), growing: space !== "none", settle })
     return null
   }
 

@@ -106,7 +106,7 @@ export class RaftConsensus implements Consensus {
   async ready(): Promise<void> {
     const { driver } = this
     while (driver.isOnlyMember && driver.failure === null && driver.applied.index < driver.raft.commitIndex)
-      await this.#disk.idle()
+      await (driver.waitsForSpace ? this.waitOneTick() : this.#disk.idle())
     if (driver.failure) throw driver.failure
   }
 
@@ -118,7 +118,7 @@ export class RaftConsensus implements Consensus {
 
   counters(): StoreCounters {
     const { commits, totalCommitMs: commitMs, logBytes } = this.#disk
-    return { ...this.driver.counters, commits, commitMs, logBytes }
+    return { ...this.driver.counters, commits, commitMs, logBytes, keyRoomBytes: this.#disk.room().keyBytes }
   }
 
   /** Milliseconds since the last message of the leader: 0 on the leader, null if there was none. */

@@ -1,5 +1,6 @@
 /** Persistent storage of one server: Raft log, term and vote, and the state that committed commands produced. */
 import type { OvlError } from "../../base/errors.ts"
+import type { DiskRoom } from "../../raft/messages.ts"
 import type { Configuration, Entry, EntryId, NodeId, PersistentState, StoredLog } from "../../raft/types.ts"
 import type { FileCheck, PinnableTables, Stage } from "../tables/backend.ts"
 import type { Tables } from "../tables/tables.ts"
@@ -64,8 +65,12 @@ export interface RaftDisk extends StoredLog, PinnableTables {
    * any error except `store_full` the disk must not be used again.
    */
   write(batch: WriteBatch, done: (error: OvlError | null) => void): void
-  /** `store_full` while the disk has no space for commands that need more; null otherwise. */
+  /** `store_full` from a write that has found no space until there is some again; null otherwise. */
   fullDiskError(): OvlError | null
+  /** What is left when all entries of the log are applied. It may be a second old, and is cheap to call. */
+  room(): DiskRoom
+  /** Whether writes of entries have failed for lack of space, and a write of these would too. */
+  cannotStore(entries: readonly Entry[]): boolean
   /** `store_replaced` while the next start would not find what is written now; null otherwise. */
   replacedError(check?: FileCheck): OvlError | null
   /** Whether rows of a replaced state are left. Each batch deletes some of them, an empty batch too. */

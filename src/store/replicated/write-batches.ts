@@ -9,6 +9,8 @@ import type { AppliedEntry, AppliedState } from "./applied-state.ts"
 import type { Members, RaftDisk, WriteBatch } from "./raft-disk.ts"
 import { membersOfText } from "./raft-rows.ts"
 import {
+  DISK_FULL_RETRY_TICKS,
+  KEY_ROOM_MIN_BYTES,
   MEMTABLE_FLUSH_TICKS,
   RAFT_COMPACT_SLICE_ENTRIES,
   RAFT_LOG_KEPT_BYTES,
@@ -70,7 +72,24 @@ export interface BatchInProgress {
   readonly largeCommand?: LargeCommand
   /** The batch makes this server the only member. */
   readonly isRecovery?: boolean
+  /** The core does not wait for the batch, and goes on if the disk has no space for it. */
+  readonly isUpkeep?: boolean
 }
+
+/** The attempts to write applied changes after a batch has found no space. */
+interface Retry {
+  /** The tick of the last failure, and the longest wait after it. */
+  readonly failedAt: number
+  readonly waitTicks: number
+  /** What the last attempt was to write. */
+  readonly memtableBytes: number
+  readonly largeEntry: Entry | null
+  /** The attempt has made its first commit, and the flush follows. */
+  isCompacted: boolean
+}
+
+/** LMDB prints a message for each failed write, so attempts without a better chance become rare. */
+const RETRY_MAX_TICKS = 1_200
 
 /** A committed command that the batch applies. `result` is set when the disk has done so. */
 interface LargeCommand {
@@ -86,6 +105,7 @@ export class BatchPlanner {
   isFlushWanted = false
   /** Tick at which a command was last applied. */
   lastAppliedAt = 0
+  #retry: Retry | null = null
 
   constructor(disk: RaftDisk, state: AppliedState, acknowledged: AcknowledgedIndexes) {
     this.#disk = disk
@@ -93,21 +113,65 @@ export class BatchPlanner {
     this.#acknowledged = acknowledged
   }
 
-  /** The next batch; null if nothing has to be written. `stage`: the state of a snapshot that the core has accepted. */
-  next(raft: Raft, stage: Stage | null, tick: number): BatchInProgress | null {
+  /**
+   * The next batch; null if nothing has to be written. `stage`: the state of a snapshot that the core has accepted.
+   * `replicatedIndex`: the log after it is not deleted for lack of space.
+   */
+  next(raft: Raft, stage: Stage | null, tick: number, replicatedIndex: number): BatchInProgress | null {
     if (stage) return this.#state.hasUnflushed ? this.flush(null) : this.#install(raft, stage)
     const { largeEntry } = this.#state
+    const compactTo = compactionIndex(this.#disk, this.#state.flushedEntry.index, replicatedIndex)
+    if (this.#retry) return this.#nextAfterFullDisk(raft, this.#retry, tick, compactTo)
     const flushes = largeEntry !== null || this.#isFlushDue(tick)
-    const compactTo = compactionIndex(this.#disk, this.#state.flushedEntry.index)
     const acknowledged = this.#acknowledged.takeUnsaved(flushes || this.isFlushWanted)
     if (!raft.needsWrite && !flushes && !acknowledged && compactTo === 0 && !this.#disk.hasStaleRows) return null
     const { entries, state: persistent } = raft.beginWrite()
     const batch = writeBatch({ entries, persistent, acknowledged, compactTo })
     if (!flushes) return { batch, hasCoreWrite: true }
-    // A flush that failed is repeated unchanged, before anything else is applied on disk.
-    const isRepeated = this.#state.isFlushing
-    if (!isRepeated) this.isFlushWanted = false
-    return { ...this.flush(isRepeated ? null : largeEntry, batch), hasCoreWrite: true }
+    this.isFlushWanted = false
+    return { ...this.flush(largeEntry, batch), hasCoreWrite: true }
+  }
+
+  /** Whether a batch has found no space, and the applied changes have not been written since. */
+  get isRetrying(): boolean {
+    return this.#retry !== null
+  }
+
+  /** Call when a batch has found no space. */
+  failed({ isUpkeep }: BatchInProgress, tick: number): void {
+    this.#state.flushFailed()
+    if (this.#retry && !isUpkeep) return
+    const waitTicks = this.#retry ? Math.min(RETRY_MAX_TICKS, 2 * this.#retry.waitTicks || DISK_FULL_RETRY_TICKS) : 0
+    const { memtables, largeEntry } = this.#state
+    this.#retry = { failedAt: tick, waitTicks, memtableBytes: memtables.bytes, largeEntry, isCompacted: false }
+  }
+
+  /** Call when a batch is durable. */
+  written({ isUpkeep }: BatchInProgress): void {
+    if (!isUpkeep || !this.#retry) return
+    if (this.#retry.isCompacted) this.#retry = null
+    else this.#retry.isCompacted = true
+  }
+
+  /**
+   * Votes and new entries go in batches of their own, so that applied changes that do not fit hold up neither an election
+   * nor the deletion that makes room. A commit precedes each flush: LMDB reuses a page only two commits after freeing it.
+   */
+  #nextAfterFullDisk(raft: Raft, retry: Retry, tick: number, compactTo: number): BatchInProgress | null {
+    if (retry.isCompacted) return { ...this.flush(this.#state.largeEntry), isUpkeep: true }
+    if (this.#isRetryDue(retry, tick)) return { batch: writeBatch({ compactTo }), isUpkeep: true }
+    if (!raft.needsWrite) return null
+    const { entries, state: persistent } = raft.beginWrite()
+    return { batch: writeBatch({ entries, persistent }), hasCoreWrite: true }
+  }
+
+  #isRetryDue(retry: Retry, tick: number): boolean {
+    const waited = tick - retry.failedAt
+    if (waited >= retry.waitTicks) return true
+    if (waited < DISK_FULL_RETRY_TICKS) return false
+    const { memtables, largeEntry } = this.#state
+    const mayDelete = memtables.bytes < retry.memtableBytes || largeEntry?.index !== retry.largeEntry?.index
+    return mayDelete || this.#disk.room().keyBytes > 0
   }
 
   /** Applies the rest of the log, except its changes of the members, then writes the new configuration. */
@@ -115,7 +179,6 @@ export class BatchPlanner {
     const state = this.#state
     while (!state.largeEntry && state.applied.index < this.#disk.lastIndex())
       onApplied(state.apply(this.#disk.lastIndex(), "skip"))
-    if (state.isFlushing) return this.flush(null)
     if (state.largeEntry) return this.flush(state.largeEntry)
     return { batch: recoveryBatch(self, term, this.#disk, state), isRecovery: true }
   }
@@ -138,6 +201,8 @@ export class BatchPlanner {
    */
   #isFlushDue(tick: number): boolean {
     if (!this.#state.hasUnflushed) return false
+    // Only the flush of a deletion makes room.
+    if (this.#disk.room().keyBytes < KEY_ROOM_MIN_BYTES) return true
     return this.#state.hasMuchUnflushed || this.isFlushWanted || tick - this.lastAppliedAt >= MEMTABLE_FLUSH_TICKS
   }
 
@@ -157,14 +222,19 @@ export class BatchPlanner {
 
 /**
  * The index up to which the next batch deletes log entries; 0 if it should not. `flushedIndex`: the last entry whose
- * effects are on disk. On a full disk the log keeps no applied entry; servers that lag then fetch the whole state.
+ * effects are on disk. The log also takes no more space than is left for keys; servers that lag then fetch the whole state.
  */
-function compactionIndex(disk: RaftDisk, flushedIndex: number): number {
+function compactionIndex(disk: RaftDisk, flushedIndex: number, replicatedIndex: number): number {
   const { logEntries, logBytes } = disk
   const before = disk.firstIndex() - 1
-  const full = disk.fullDiskError() !== null
-  if (!full && logEntries <= RAFT_LOG_MAX_ENTRIES && logBytes <= RAFT_LOG_MAX_BYTES) return 0
-  const kept = full ? 0 : Math.min(RAFT_LOG_KEPT_ENTRIES, Math.floor((RAFT_LOG_KEPT_BYTES / logBytes) * logEntries))
-  const to = Math.min(flushedIndex, disk.lastIndex() - kept, before + RAFT_COMPACT_SLICE_ENTRIES)
+  const keeping = (bytes: number): number => {
+    const kept = bytes === 0 ? 0 : Math.min(RAFT_LOG_KEPT_ENTRIES, Math.floor((bytes / logBytes) * logEntries))
+    return Math.min(flushedIndex, disk.lastIndex() - kept, before + RAFT_COMPACT_SLICE_ENTRIES)
+  }
+  const { keyBytes } = disk.room()
+  const forLength =
+    logEntries > RAFT_LOG_MAX_ENTRIES || logBytes > RAFT_LOG_MAX_BYTES ? keeping(RAFT_LOG_KEPT_BYTES) : 0
+  const forSpace = logBytes >= keyBytes ? Math.min(keeping(keyBytes / 2), replicatedIndex) : 0
+  const to = Math.max(forLength, forSpace)
   return to > before ? to : 0
 }

@@ -48,9 +48,14 @@ const COMMAND_BYTES = 64
 export interface ValidatedCommand {
   command: Command
   bytes: number
-  /** False for deletions, which are also tried when the disk is full. */
-  needsSpace: boolean
+  space: SpaceUse
 }
+
+/**
+ * What a command needs disk space for. Users' `keys` and sessions are refused first, then the cluster's own `records`.
+ * Deletions have `none`, and are always tried.
+ */
+export type SpaceUse = "keys" | "records" | "none"
 
 /**
  * Validates a transaction. Throws `store_invalid` (invalid) and `transaction_too_large`, `value_too_large` (too_large).
@@ -67,17 +72,24 @@ export function transactionCommand(transaction: Transaction, at: number): Valida
     throw tooLarge("transaction_too_large", `${bytes} bytes of keys and values, ${TRANSACTION_MAX_BYTES} are allowed`)
   // Removing an endpoint or a network also updates a counter, and must work on a full disk.
   const puts = operations.filter((operation) => operation.op === "put").length
-  const needsSpace = puts > 0 && puts >= operations.length - puts
-  return { command: { type: "transaction", at, compare, operations }, bytes, needsSpace }
+  const space = puts > 0 && puts >= operations.length - puts ? "records" : "none"
+  return { command: { type: "transaction", at, compare, operations }, bytes, space }
 }
 
-const WRITING_VERBS: ReadonlySet<KvVerb["verb"]> = new Set<KvVerb["verb"]>(["set", "cas", "lock", "unlock"])
+const ADDING_VERBS: ReadonlySet<KvVerb["verb"]> = new Set<KvVerb["verb"]>(["set", "cas", "lock"])
+/** An unlock writes a value too. Up to this size it may use the reserve, so that a lock can be released. */
+const SMALL_UNLOCK_BYTES = 4_096
 
 /** Validates Consul's verbs. Throws like `transactionCommand`. */
 export function kvCommand(verbs: KvVerb[], at: number): ValidatedCommand {
   const bytes = verbsBytes(verbs)
-  const needsSpace = verbs.some(({ verb }) => WRITING_VERBS.has(verb))
-  return { command: { type: "kv", at, verbs }, bytes, needsSpace }
+  return { command: { type: "kv", at, verbs }, bytes, space: spaceOfVerbs(verbs, bytes) }
+}
+
+function spaceOfVerbs(verbs: KvVerb[], bytes: number): SpaceUse {
+  if (verbs.some(({ verb }) => ADDING_VERBS.has(verb))) return "keys"
+  if (!verbs.some(({ verb }) => verb === "unlock")) return "none"
+  return bytes > SMALL_UNLOCK_BYTES ? "keys" : "records"
 }
 
 /** Validates verbs that are answered without a command. Throws like `transactionCommand`, also for verbs that write. */
@@ -104,7 +116,7 @@ export function grantCommand(lease: string, ttlMs: number, at: number): Validate
       `cannot grant lease: the TTL of ${ttlMs} ms is not between ${LEASE_TTL_MIN_MS} and ${LEASE_TTL_MAX_MS} ms`,
     )
   const bytes = COMMAND_BYTES + lease.length
-  return { command: { type: "grant", at, lease, ttlMs }, bytes, needsSpace: true }
+  return { command: { type: "grant", at, lease, ttlMs }, bytes, space: "records" }
 }
 
 export function revokeCommand(lease: string, at: number): ValidatedCommand {
@@ -135,7 +147,7 @@ export function openCommand(spec: SessionSpec, at: number): ValidatedCommand {
   if (spec.tenant !== undefined) session.tenant = spec.tenant
   if (spec.serviceChecks) session.serviceChecks = spec.serviceChecks.filter((check) => checks.includes(check))
   const bytes = COMMAND_BYTES + id.length + texts.reduce((sum, text) => sum + text.length, 0)
-  return { command: { type: "open", at, session }, bytes, needsSpace: true }
+  return { command: { type: "open", at, session }, bytes, space: "keys" }
 }
 
 export function endCommand(session: string, at: number): ValidatedCommand {
@@ -149,13 +161,13 @@ export function invalidateCommand(node: string, at: number): ValidatedCommand {
 /** At most RESTORE_PIECE_MAX_BYTES. */
 export function pieceCommand(id: string, offset: number, bytes: Uint8Array, at: number): ValidatedCommand {
   const weight = COMMAND_BYTES + id.length + bytes.length
-  return { command: { type: "piece", at, id, offset, bytes }, bytes: weight, needsSpace: true }
+  return { command: { type: "piece", at, id, offset, bytes }, bytes: weight, space: "keys" }
 }
 
 /** Counts as a full batch, so that it is committed alone. */
 export function restoreCommand(id: string, info: SnapshotInfo, scope: SnapshotScope, at: number): ValidatedCommand {
   const command: Command = { type: "restore", at, id, info, scope }
-  return { command, bytes: COMMIT_BATCH_MAX_BYTES, needsSpace: true }
+  return { command, bytes: COMMIT_BATCH_MAX_BYTES, space: "keys" }
 }
 
 export function discardCommand(id: string, at: number): ValidatedCommand {
@@ -163,7 +175,7 @@ export function discardCommand(id: string, at: number): ValidatedCommand {
 }
 
 function deletionCommand(command: Command): ValidatedCommand {
-  return { command, bytes: COMMAND_BYTES + LEASE_ID_MAX_BYTES, needsSpace: false }
+  return { command, bytes: COMMAND_BYTES + LEASE_ID_MAX_BYTES, space: "none" }
 }
 
 function compareBytes(condition: Compare): number {

@@ -1,5 +1,6 @@
 /** A backend stores the tables, on disk or in memory, and changes them by atomic commits. */
 import { OvlError } from "../../base/errors.ts"
+import type { DiskRoom } from "../../raft/messages.ts"
 import type { CommitTables, DurableTables, ReadTables, Tables } from "./tables.ts"
 
 /** `path` leaves out the content of the file, which a commit has just written. Default: `all`. */
@@ -39,13 +40,20 @@ export interface Backend extends PinnableTables {
   readonly hasStaleRows: boolean
   /** Whether all the disk space is set aside that commits get when the disk is full. */
   readonly hasReserve: boolean
-  /** `store_full` while the disk has no space for commands that need more; null otherwise. */
+  /** `store_full` from a commit that has found no space until there is some again; null otherwise. */
   fullDiskError(): OvlError | null
+  /** Measures the room on the disk, and allocates the reserve again. Takes some system calls. */
+  measureRoom(): DiskRoom
   /**
    * `store_replaced` while the next start would not find what is committed; null otherwise. A commit also succeeds in
    * a file that has lost its path, so call this before acknowledging it.
    */
   replacedError(check?: FileCheck): OvlError | null
+  /**
+   * Replaces a data file that is mostly free pages by a smaller one, however long that takes. Commits wait meanwhile.
+   * Never rejects. The backend also does this by itself, if it is quick.
+   */
+  shrink(): Promise<void>
   /** Completes pending commits; refuses later ones with `store_closed`. */
   close(): Promise<void>
 }

@@ -17,7 +17,7 @@ const HEAD_BYTES = PAGE_HEADER_BYTES + META_BYTES
 export class DataFileGuard {
   readonly #path: string
   readonly #log: Log
-  readonly #fd: number
+  #fd: number
   readonly #opened: { path: string; identity: string }[]
   /** Both meta pages, as the last transaction left them and as the last check found them. */
   readonly #expected: Buffer
@@ -61,6 +61,15 @@ export class DataFileGuard {
   afterTransaction(): void {
     this.#readInto(this.#expected)
     this.#isInTransaction = false
+  }
+
+  /** Call when the store itself has replaced its data file. */
+  reopen(): void {
+    const before = this.#fd
+    this.#fd = openSync(this.#path, "r")
+    closeSync(before)
+    this.#opened.find(({ path }) => path === this.#path)!.identity = fileIdentity(this.#path)
+    this.#readInto(this.#expected)
   }
 
   close(): void {

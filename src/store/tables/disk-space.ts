@@ -1,13 +1,19 @@
 /**
- * Handles a full disk. LMDB copies pages when it writes, so it needs free pages even to delete. A reserve file keeps
- * some space: when the disk is full, the file is emptied, commands that need space are refused, and deletions use its
- * space. When there is enough space again, the reserve is refilled and writes continue.
+ * Keeps disk space for the store. LMDB copies pages when it writes, so it needs space even to delete.
+ *
+ * The reserve is allocated after the end of the data file, and disk-room.ts says which commands may use it. A commit can
+ * find no space nevertheless, as on a copy-on-write file system. Then the file `reserve` is emptied, and only deletions
+ * are accepted until there is space again.
  */
 import { statfsSync, statSync, truncateSync, unlinkSync } from "node:fs"
 import { join } from "node:path"
-import { isDiskFull, type OvlError } from "../../base/errors.ts"
+import { isDiskFull, type OvlError, tryOr } from "../../base/errors.ts"
 import { STORE_RESERVE_BYTES } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
+import { isErrno } from "../../linux/errno.ts"
+import { closeAfter, O_RDWR, open, preallocate } from "../../linux/libc.ts"
+import type { DiskRoom } from "../../raft/messages.ts"
+import { type DiskUse, marginOf, reserveOf, roomOf, UNLIMITED_ROOM } from "./disk-room.ts"
 import { storeFull, writeZeros } from "./store-directory.ts"
 
 /** A commit that fails with less free space than this failed for lack of space. */
@@ -19,19 +25,35 @@ const PROBE_BYTES = 262_144
 /** The most commits for which the reserve stays released while the disk has no other space. */
 const RELEASED_COMMITS_MAX = 16
 
+/** The reserve is allocated again when this share of it is used. */
+const RESERVE_REFILL_SHARE = 1 / 8
+
+/** The unit of `st_blocks` in stat(2). */
+const STAT_BLOCK_BYTES = 512
+
+export interface PageUse {
+  /** The data file up to its last page. */
+  fileBytes: number
+  /** The pages in it that no table uses. */
+  unusedBytes: number
+}
+
 export class DiskSpace {
   readonly #directory: string
+  readonly #dataFile: string
   readonly #reserve: string
   readonly #log: Log
   #full = false
+  #hasCommittedSinceFailure = false
   /** Commits for which the reserve stays released: now, and after the next failure. */
   #releasedCommits = 0
   #nextReleasedCommits = 1
-  /** Whether the reserve has its whole size. */
+  /** Whether the file `reserve` has its whole size. */
   hasReserve = false
 
   constructor(directory: string, log: Log) {
     this.#directory = directory
+    this.#dataFile = join(directory, "data.mdb")
     this.#reserve = join(directory, "reserve")
     this.#log = log
     if (!this.#fillReserve()) this.#setFull()
@@ -42,6 +64,46 @@ export class DiskSpace {
     if (!this.#full) return null
     if (this.#hasRoomForReserve()) this.#checkRecovered()
     return this.#full ? storeFull(this.#directory) : null
+  }
+
+  /** Allocates what the reserve lacks, and returns the room that is left. */
+  measure(pages: PageUse): DiskRoom {
+    // A directory that was moved away is reported as `store_replaced`.
+    const use = tryOr(null, () => this.#withReserve(this.use(pages)))
+    // File systems without a limit, such as ramfs, report no blocks at all.
+    if (use === null || use.diskBytes === 0) return UNLIMITED_ROOM
+    // The space of the emptied file `reserve` is for deletions.
+    const freeBytes = Math.max(0, use.freeBytes - (this.hasReserve ? 0 : STORE_RESERVE_BYTES))
+    const room = roomOf({ ...use, freeBytes })
+    // Deletions free pages in the data file, which the file system never sees.
+    if (this.#hasCommittedSinceFailure && room.recordBytes >= reserveOf(use.diskBytes) / 4) this.#setAvailable()
+    return this.fullDiskError() ? { ...room, keyBytes: 0, recordBytes: 0 } : room
+  }
+
+  use({ fileBytes, unusedBytes }: PageUse): DiskUse {
+    const { blocks, bavail, bsize } = statfsSync(this.#directory)
+    const allocatedBytes = statSync(this.#dataFile).blocks * STAT_BLOCK_BYTES
+    const tailBytes = Math.max(0, allocatedBytes - fileBytes)
+    return { diskBytes: blocks * bsize, freeBytes: bavail * bsize, fileBytes, reusableBytes: unusedBytes, tailBytes }
+  }
+
+  /** Gives the space after the end of the data file back to the file system, until the next measurement. */
+  releaseTail(): void {
+    truncateSync(this.#dataFile, statSync(this.#dataFile).size)
+  }
+
+  #withReserve(use: DiskUse): DiskUse {
+    const { diskBytes, freeBytes, fileBytes, tailBytes } = use
+    const reserve = reserveOf(diskBytes)
+    const added = Math.min(reserve - tailBytes, freeBytes - marginOf(diskBytes))
+    if (added < reserve * RESERVE_REFILL_SHARE) return use
+    try {
+      closeAfter(open(this.#dataFile, O_RDWR), (fd) => preallocate(fd, fileBytes, tailBytes + added))
+      return { ...use, freeBytes: freeBytes - added, tailBytes: tailBytes + added }
+    } catch (thrown) {
+      // A quota does not show in the free blocks. A file system that cannot preallocate leaves the reserve free space.
+      return isErrno(thrown, "ENOSPC", "EDQUOT") ? { ...use, freeBytes: 0 } : use
+    }
   }
 
   /** Returns whether a failed commit lacked space. If so, releases the reserve. */
@@ -56,13 +118,18 @@ export class DiskSpace {
    * election that follows a failure takes several commits, and would otherwise fail forever at one that needs space.
    */
   afterCommit(): void {
+    this.#hasCommittedSinceFailure = true
     if (!this.#full || --this.#releasedCommits <= 0 || this.#hasRoomForReserve()) this.#checkRecovered()
   }
 
   /** Returns to normal operation if the reserve can be refilled, and completes a reserve that is too small. */
   #checkRecovered(): void {
     if (!this.#full && !this.hasReserve && this.#hasRoomForReserve() && !this.#fillReserve()) return this.#setFull()
-    if (!this.#full || !this.#fillReserve()) return
+    if (this.#full && this.#fillReserve()) this.#setAvailable()
+  }
+
+  #setAvailable(): void {
+    if (!this.#full) return
     this.#full = false
     if (this.#freeBytes() >= STORE_FREE_MIN_BYTES) this.#nextReleasedCommits = 1
     this.#log.info("disk space available, writes accepted again", { directory: this.#directory })
@@ -71,6 +138,7 @@ export class DiskSpace {
   #setFull(): void {
     if (!this.#full) this.#log.error("disk full, only reads and deletions accepted", { directory: this.#directory })
     this.#full = true
+    this.#hasCommittedSinceFailure = false
     this.hasReserve = false
     this.#releasedCommits = this.#nextReleasedCommits
     this.#nextReleasedCommits = Math.min(2 * this.#releasedCommits, RELEASED_COMMITS_MAX)

@@ -4,9 +4,8 @@
  * use. Rows of the other generation, if no stage is open, are stale and deleted in slices. The server's own tables
  * exist once.
  */
-import type { StoreDirectory } from "./store-directory.ts"
 import { dataForeign } from "./lmdb-file-check.ts"
-import { BINARY, type Database, FIRST_KEY, LmdbTable } from "./lmdb-tables.ts"
+import { BINARY, type Database, type DatabasesByTable, FIRST_KEY, LmdbTable } from "./lmdb-tables.ts"
 import { type CommitTables, eachTable, MEMBER_TABLE_NAMES, type MemberTableName, TABLE_NAMES } from "./tables.ts"
 import type { TableName } from "./tables.ts"
 
@@ -36,12 +35,15 @@ export class Generations {
   readonly #databases: Databases
   /** The tables with the state of each generation, for use within a write transaction. */
   readonly tables: readonly CommitTables[]
+  /** The databases of each generation, for reads. */
+  readonly databases: readonly DatabasesByTable[]
 
   /** Throws `data_foreign` (conflict) for a file of another program, which is not changed. */
-  constructor(root: RootDatabase, directory: StoreDirectory, existing: boolean) {
-    checkFormat(root, directory, existing)
+  constructor(root: RootDatabase, dataFile: string, existing: boolean) {
+    checkFormat(root, dataFile, existing)
     this.#databases = namesIn(root).includes("store") ? openAll(root) : root.transactionSync(() => makeCurrent(root))
     const { state, member } = this.#databases
+    this.databases = GENERATIONS.map((generation) => ({ ...eachTable((name) => state[name][generation]!), ...member }))
     this.tables = GENERATIONS.map((generation) => ({
       ...eachTable((name) => new LmdbTable(state[name][generation]!)),
       raft: new LmdbTable(member.raft),
@@ -49,10 +51,10 @@ export class Generations {
     }))
   }
 
-  /** One database for each generation. */
-  databasesOf(name: TableName | MemberTableName): readonly Database[] {
-    const { state, member } = this.#databases
-    return name in state ? state[name as TableName] : GENERATIONS.map(() => member[name as MemberTableName])
+  /** All databases, in the same order for every file. */
+  all(): Database[] {
+    const { control, member, state } = this.#databases
+    return [control, ...Object.values(member), ...Object.values(state).flat()]
   }
 
   /** The generation in use. */
@@ -84,7 +86,7 @@ export class Generations {
   }
 }
 
-function checkFormat(root: RootDatabase, { dataFile }: StoreDirectory, existing: boolean): void {
+function checkFormat(root: RootDatabase, dataFile: string, existing: boolean): void {
   const found = namesIn(root)
   if (!existing || found.length === 0) return
   const former = found.includes("store") ? undefined : "meta"

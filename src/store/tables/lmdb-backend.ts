@@ -3,21 +3,26 @@
  * is acknowledged (`overlappingSync` off). Reads use one pinned read transaction, which is replaced after each commit,
  * so they only see durable data of a single commit.
  */
-import { open } from "lmdb"
 import { assert } from "../../base/assert.ts"
-import { OvlError } from "../../base/errors.ts"
+import { Timer } from "../../base/clock.ts"
+import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
+import type { DiskRoom } from "../../raft/messages.ts"
+import { systemClock } from "../../linux/system-clock.ts"
 import { rmSync } from "node:fs"
+import { open } from "node:fs/promises"
 import { join } from "node:path"
 import { type Backend, type FileCheck, type PinnedTables, type Scratch, type Stage, storeFailed } from "./backend.ts"
 import { storeClosed } from "../errors.ts"
 import { explainFileError, lockStoreDirectory, storeFull, type StoreDirectory } from "./store-directory.ts"
-import { Generations, type RootDatabase } from "./generations.ts"
+import type { Generations } from "./generations.ts"
+import { LmdbFile, type Root, withoutStackTrace } from "./lmdb-file.ts"
 import { checkLmdbFile } from "./lmdb-file-check.ts"
-import { BINARY, LmdbReadTable, type Pinned, type Snapshot } from "./lmdb-tables.ts"
+import { LmdbReadTable, type Snapshot } from "./lmdb-tables.ts"
 import { ScratchFile } from "./scratch-file.ts"
+import { isWorthShrinking, removeCopy, replaceByCopy, spaceForCopy } from "./shrinking.ts"
 import { DataFileGuard } from "./data-file-guard.ts"
-import { DiskSpace } from "./disk-space.ts"
+import { DiskSpace, type PageUse } from "./disk-space.ts"
 import { type CommitTables, type DurableTables, eachTable, type Tables } from "./tables.ts"
 import { DiskWriteAheadFile } from "./write-ahead-file.ts"
 
@@ -25,15 +30,11 @@ import { DiskWriteAheadFile } from "./write-ahead-file.ts"
 export const GENERATION_DROP_ROWS = 1_024
 const GENERATION_DROP_INLINE_ROWS = 128
 
-/** The API of lmdb-js as it is used here; its own types lack some of it. */
-interface Root extends RootDatabase {
-  env: { writeTxn: unknown }
-  childTransaction<T>(work: () => T): Promise<Awaited<T>>
-  useReadTransaction(): Pinned
-  resetReadTxn(): void
-  getStats(): { pageSize: number }
-  close(): Promise<void>
-}
+/** How long after a commit the backend checks whether its file should be shrunk. */
+const SHRINK_DELAY_MS = 2_000
+/** Commits wait for the copy, so a running store gives up after this time, and does not begin with more data. */
+const SHRINK_MAX_MS = 3_000
+const SHRINK_MAX_BYTES = 268_435_456
 
 /**
  * Opens or creates `<dataDir>/store`. Throws like `lockStoreDirectory`, `data_foreign` (conflict) for a file of another
@@ -43,6 +44,7 @@ export function openLmdbBackend(dataDir: string, log: Log): Backend {
   const directory = lockStoreDirectory(dataDir)
   try {
     const existing = checkLmdbFile(directory.dataFile)
+    removeCopy(directory.path)
     const space = new DiskSpace(directory.path, log)
     return new LmdbBackend(directory, space, existing, log)
   } catch (thrown) {
@@ -56,10 +58,24 @@ class LmdbBackend implements Backend {
   readonly writeAhead: DiskWriteAheadFile
   readonly #directory: StoreDirectory
   readonly #space: DiskSpace
-  readonly #root: Root
+  readonly #log: Log
   readonly #guard: DataFileGuard
-  readonly #generations: Generations
+  readonly #shrinkTimer = new Timer(systemClock, () => this.#shrinkIfQuick())
+  #file: LmdbFile
+  /** A copy is begun only with less data than this, which falls when one has failed. */
+  #shrinkMaxBytes = SHRINK_MAX_BYTES
+  /** Files that were replaced by a smaller one, and stay open for their readers. */
+  readonly #replacedFiles = new Set<LmdbFile>()
+  /** The room before the copy that is being written; null without one. */
+  #roomBeforeCopy: DiskRoom | null = null
+  /** Set if a crash could bring back a replaced file, which would lack later commits. */
+  #failure: OvlError | null = null
   #snapshot: Snapshot
+  /** The snapshots that readers have pinned, with the number of these readers. */
+  readonly #readers = new Map<Snapshot, number>()
+  #pages: PageUse
+  #arePagesCounted = true
+  #isInTransaction = false
   /** The last requested transaction, and the number of unfinished ones. */
   #lastTransaction: Promise<unknown> = Promise.resolve()
   #unfinished = 0
@@ -70,24 +86,20 @@ class LmdbBackend implements Backend {
   constructor(directory: StoreDirectory, space: DiskSpace, existing: boolean, log: Log) {
     this.#directory = directory
     this.#space = space
-    this.#root = open({
-      path: directory.path,
-      noSubdir: false,
-      overlappingSync: false,
-      maxDbs: 64,
-      // With it lmdb-js creates a promise that nobody can catch when the commit fails.
-      eventTurnBatching: false,
-      ...BINARY,
-    }) as unknown as Root
+    this.#log = log
+    try {
+      this.#file = new LmdbFile(directory.dataFile, existing)
+    } catch (thrown) {
+      throw space.fullDiskError() ?? thrown
+    }
     try {
       rmSync(join(directory.path, "scratch"), { force: true })
-      this.#generations = new Generations(this.#root, directory, existing)
       const generation = this.#generations.read()
       this.#hasLeftovers = !this.#generations.isEmpty(1 - generation)
-      const { pageSize } = this.#root.getStats()
-      this.#snapshot = { pinned: this.#pin(), generation }
+      this.#snapshot = this.#file.pin(generation)
+      this.#pages = this.#file.pageUse()
       this.tables = this.#read(() => this.#snapshot)
-      this.#guard = new DataFileGuard(directory, pageSize, log)
+      this.#guard = new DataFileGuard(directory, this.#file.pageBytes, log)
       this.writeAhead = new DiskWriteAheadFile(directory.writeAheadFile, this.#guard, () => {
         space.checkFullAfterFailure()
         return storeFull(directory.path)
@@ -96,6 +108,14 @@ class LmdbBackend implements Backend {
       void this.#root.close()
       throw space.fullDiskError() ?? thrown
     }
+  }
+
+  get #root(): Root {
+    return this.#file.root
+  }
+
+  get #generations(): Generations {
+    return this.#file.generations
   }
 
   get isBusy(): boolean {
@@ -112,6 +132,22 @@ class LmdbBackend implements Backend {
 
   fullDiskError(): OvlError | null {
     return this.#space.fullDiskError()
+  }
+
+  measureRoom(): DiskRoom {
+    if (this.#roomBeforeCopy) return this.#roomBeforeCopy
+    const pages = this.#pageUse()
+    // No page that was freed after the oldest reader began is used again before that reader ends.
+    const hasOldReader = this.#readers.keys().some((snapshot) => snapshot !== this.#snapshot)
+    return this.#space.measure(hasOldReader ? { ...pages, unusedBytes: 0 } : pages)
+  }
+
+  /** During a transaction, the result is that of the last count. */
+  #pageUse(): PageUse {
+    if (this.#arePagesCounted || this.#isInTransaction || this.#isClosed) return this.#pages
+    this.#pages = this.#file.pageUse()
+    this.#arePagesCounted = true
+    return this.#pages
   }
 
   replacedError(check?: FileCheck): OvlError | null {
@@ -144,6 +180,7 @@ class LmdbBackend implements Backend {
     const { generation } = this.#snapshot
     let isSwept = false
     let result: T
+    if (this.#failure) throw this.#failure
     this.#guard.beforeTransaction()
     try {
       result = this.#root.transactionSync(() => {
@@ -167,7 +204,16 @@ class LmdbBackend implements Backend {
   pin(): PinnedTables {
     const snapshot = this.#snapshot
     snapshot.pinned.use()
-    return { tables: this.#read(() => snapshot), release: () => snapshot.pinned.done() }
+    this.#readers.set(snapshot, (this.#readers.get(snapshot) ?? 0) + 1)
+    return { tables: this.#read(() => snapshot), release: () => this.#release(snapshot) }
+  }
+
+  #release(snapshot: Snapshot): void {
+    snapshot.pinned.done()
+    const left = (this.#readers.get(snapshot) ?? 0) - 1
+    if (left > 0) this.#readers.set(snapshot, left)
+    else this.#readers.delete(snapshot)
+    if (this.#replacedFiles.size > 0) void this.#closeReplacedFiles()
   }
 
   scratch(): Scratch {
@@ -218,23 +264,92 @@ class LmdbBackend implements Backend {
   }
 
   async #transact<T>(work: () => T | Promise<T>): Promise<T> {
+    if (this.#failure) throw this.#failure
     this.#guard.beforeTransaction()
+    this.#isInTransaction = true
     try {
       // A plain transaction would keep what was written before an error was thrown in it.
-      return await this.#root.childTransaction(work as () => T)
+      return await withoutStackTrace(() => this.#root.childTransaction(work as () => T))
     } catch (thrown) {
       throw this.#explain(thrown)
     } finally {
+      this.#isInTransaction = false
       this.#guard.afterTransaction()
     }
   }
 
   #committed(generation: number, isSwept: boolean): void {
     const before = this.#snapshot.pinned
-    this.#snapshot = { pinned: this.#pin(), generation }
+    this.#snapshot = this.#file.pin(generation)
+    this.#arePagesCounted = false
     before.done()
     if (isSwept) this.#hasLeftovers = false
     this.#space.afterCommit()
+    this.#shrinkTimer.setUnlessPending(SHRINK_DELAY_MS)
+  }
+
+  shrink(): Promise<void> {
+    return this.#enqueue(() => this.#shrink(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)).catch(() => {})
+  }
+
+  #shrinkIfQuick(): void {
+    void this.#enqueue(() => this.#shrink(this.#shrinkMaxBytes, SHRINK_MAX_MS)).catch(() => {})
+  }
+
+  async #shrink(maxBytes: number, maxMs: number): Promise<void> {
+    const use = tryOr(null, () => this.#space.use(this.#pageUse()))
+    if (!use || !isWorthShrinking(use) || this.#stage || this.#guard.error()) return
+    const usedBytes = use.fileBytes - use.reusableBytes
+    const lacking = use.diskBytes === 0 ? 0 : spaceForCopy(use) - use.freeBytes
+    if (usedBytes > maxBytes || lacking > use.tailBytes) return
+    const deadline = systemClock.monotonic() + maxMs
+    const check = (): void => {
+      const error = this.#guard.error()
+      if (error || this.#isClosed) throw error ?? storeClosed()
+      if (systemClock.monotonic() > deadline) throw new Error("the copy takes too long; the next start makes it")
+    }
+    const source = { file: this.#file, pinned: this.#snapshot.pinned }
+    this.#roomBeforeCopy = this.measureRoom()
+    try {
+      if (lacking > 0) this.#space.releaseTail()
+      await replaceByCopy(this.#directory.path, source, check, (copy) => this.#use(copy))
+      this.#log.info("store file shrunk", { fromBytes: use.fileBytes, toBytes: this.#pageUse().fileBytes })
+    } catch (thrown) {
+      this.#shrinkMaxBytes = usedBytes / 2
+      if (!this.#isClosed) this.#log.warn("cannot shrink the store file", { why: messageOf(thrown) })
+    }
+    if (this.#file !== source.file) await this.#syncDirectory()
+    await this.#closeReplacedFiles()
+    this.#roomBeforeCopy = null
+    this.measureRoom()
+  }
+
+  /** Continues with the copy that has just been renamed to the data file. */
+  #use(copy: LmdbFile): void {
+    const { pinned, generation } = this.#snapshot
+    this.#snapshot = copy.pin(generation)
+    this.#replacedFiles.add(this.#file)
+    this.#file = copy
+    this.#arePagesCounted = false
+    pinned.done()
+    this.#guard.reopen()
+  }
+
+  async #syncDirectory(): Promise<void> {
+    try {
+      await using directory = await open(this.#directory.path)
+      await directory.sync()
+    } catch (thrown) {
+      this.#failure = storeFailed(thrown)
+    }
+  }
+
+  /** The file system frees the space of a replaced file when it is closed. */
+  async #closeReplacedFiles(): Promise<void> {
+    for (const file of this.#replacedFiles) {
+      const isRead = this.#readers.keys().some(({ databases }) => file.generations.databases.includes(databases))
+      if ((!isRead || this.#isClosed) && this.#replacedFiles.delete(file)) await file.root.close()
+    }
   }
 
   /**
@@ -250,14 +365,15 @@ class LmdbBackend implements Backend {
   }
 
   #explain(thrown: unknown): OvlError {
-    silenceCommitError(thrown)
     if (thrown instanceof OvlError) return thrown
     return this.#space.checkFullAfterFailure() ? storeFull(this.#directory.path) : storeFailed(thrown)
   }
 
   async close(): Promise<void> {
     this.#isClosed = true
+    this.#shrinkTimer.close()
     await this.#lastTransaction
+    await this.#closeReplacedFiles()
     this.#snapshot.pinned.done()
     await this.#root.close()
     this.writeAhead.close()
@@ -266,26 +382,7 @@ class LmdbBackend implements Backend {
   }
 
   #read(snapshot: () => Snapshot): DurableTables {
-    const table = (name: keyof DurableTables): LmdbReadTable =>
-      new LmdbReadTable(this.#generations.databasesOf(name), snapshot)
+    const table = (name: keyof DurableTables): LmdbReadTable => new LmdbReadTable(name, snapshot)
     return { ...eachTable(table), raft: table("raft"), log: table("log") }
   }
-
-  /**
-   * Pins a read transaction of the latest commit. The shared one of lmdb-js cannot be used, because lmdb-js renews it
-   * at any time.
-   */
-  #pin(): Pinned {
-    this.#root.resetReadTxn()
-    const pinned = this.#root.useReadTransaction()
-    this.#root.resetReadTxn()
-    return pinned
-  }
-}
-
-/**
- * lmdb-js attaches the cause of a failed commit as a rejected promise, which would otherwise be reported as unhandled.
- */
-function silenceCommitError(thrown: unknown): void {
-  if (thrown instanceof Error && "commitError" in thrown) Promise.resolve(thrown.commitError).catch(() => {})
 }

@@ -1,5 +1,5 @@
 /** Tables over LMDB databases. lmdb-backend.ts decides which transaction they use. */
-import type { ReadTable, Row, Table } from "./tables.ts"
+import type { MemberTableName, ReadTable, Row, Table, TableName } from "./tables.ts"
 
 /** Sorts before every key, as no key is empty. */
 export const FIRST_KEY = "\0"
@@ -32,6 +32,14 @@ export interface Database {
   remove(key: string): unknown
   getRange(options: object): Iterable<{ key: string; value: Uint8Array }>
   getKeys(options: object): Iterable<string>
+  getStats(): TreeStats
+}
+
+export interface TreeStats {
+  treeBranchPageCount: number
+  treeLeafPageCount: number
+  overflowPages: number
+  entryCount: number
 }
 
 /** lmdb-js writes the bytes from `start` to `end`, and caches the address of the buffer. */
@@ -52,35 +60,37 @@ export interface Pinned {
   done(): void
 }
 
-/** What reads see: a transaction, and the generation of the tables that is in use there. */
+export type DatabasesByTable = Readonly<Record<TableName | MemberTableName, Database>>
+
+/** What reads see: a transaction, and the generation of the tables that is in use there, with its databases. */
 export interface Snapshot {
   pinned: Pinned
   generation: number
+  databases: DatabasesByTable
 }
 
 export class LmdbReadTable implements ReadTable {
-  readonly #databases: readonly Database[]
+  readonly #name: keyof DatabasesByTable
   readonly #snapshot: () => Snapshot
 
-  /** `databases`: one for each generation. */
-  constructor(databases: readonly Database[], snapshot: () => Snapshot) {
-    this.#databases = databases
+  constructor(name: keyof DatabasesByTable, snapshot: () => Snapshot) {
+    this.#name = name
     this.#snapshot = snapshot
   }
 
   get(key: string): Uint8Array | undefined {
-    const { pinned, generation } = this.#snapshot()
-    return this.#databases[generation]!.get(key, { transaction: pinned })
+    const { pinned, databases } = this.#snapshot()
+    return databases[this.#name].get(key, { transaction: pinned })
   }
 
   page(from: string, to: string | null, limit: number): Row[] {
-    const { pinned, generation } = this.#snapshot()
-    return page(this.#databases[generation]!, from, to, limit, { transaction: pinned })
+    const { pinned, databases } = this.#snapshot()
+    return page(databases[this.#name], from, to, limit, { transaction: pinned })
   }
 
   pageKeys(from: string, to: string | null, limit: number): string[] {
-    const { pinned, generation } = this.#snapshot()
-    return pageKeys(this.#databases[generation]!, from, to, limit, { transaction: pinned })
+    const { pinned, databases } = this.#snapshot()
+    return pageKeys(databases[this.#name], from, to, limit, { transaction: pinned })
   }
 }
 

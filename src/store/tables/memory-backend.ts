@@ -1,6 +1,7 @@
 /** A backend in memory, for tests. */
 import { assert } from "../../base/assert.ts"
 import type { Backend, Scratch, Stage, WriteAheadFile } from "./backend.ts"
+import { UNLIMITED_ROOM } from "./disk-room.ts"
 import { copyOf, MemoryTable, memoryTables, TABLE_NAMES } from "./tables.ts"
 
 /** Cannot be allocated, so that every batch is a commit. */
@@ -54,7 +55,9 @@ export function memoryBackend(writeAhead = NO_WRITE_AHEAD_FILE): Backend {
     hasReserve: true,
     isBusy: false,
     fullDiskError: () => null,
+    measureRoom: () => UNLIMITED_ROOM,
     replacedError: () => null,
+    shrink: () => Promise.resolve(),
     close: () => Promise.resolve(),
   }
 }

@@ -249,6 +249,12 @@ export class Memtable extends LayeredReadTable implements Table {
     return this.frozen.entries()
   }
 
+  /** Ends a flush that has failed: its changes count as new again, unless later ones have replaced them. */
+  thaw(): void {
+    for (const [key, change] of this.frozen.entries()) if (this.fresh.get(key) === undefined) this.#set(key, change)
+    this.frozen = new MemtableLayer()
+  }
+
   flushed(): void {
     if (this.frozen.size > 0) this.frozen = new MemtableLayer()
     // The table below may have been written directly, and its rows may be in the gap.

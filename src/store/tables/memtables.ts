@@ -41,8 +41,8 @@ export class Memtables implements PinnableTables {
   }
 
   /**
-   * Starts a flush: returns a function that writes all present changes to the tables of a commit. `flushed` must be
-   * called before the next flush.
+   * Starts a flush: returns a function that writes all present changes to the tables of a commit. `flushed` or `thaw`
+   * must be called before the next flush.
    */
   freeze(): (into: Tables) => void {
     assert(!this.#isFrozen, "a flush is already in progress")
@@ -58,6 +58,13 @@ export class Memtables implements PinnableTables {
           else table.delete(key)
       }
     }
+  }
+
+  /** Call when the flush has failed. The next one writes its changes too. */
+  thaw(): void {
+    this.#isFrozen = false
+    this.#frozen = { rows: 0, bytes: 0 }
+    for (const name in this.#tables) this.#tables[name as TableName].thaw()
   }
 
   /** Call when the flush is durable, and after any other write to the tables below. */

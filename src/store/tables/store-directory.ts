@@ -46,8 +46,7 @@ export function lockStoreDirectory(dataDir: string): StoreDirectory {
     writeFileSync(owner, `${process.pid}\n`)
     const dataFile = join(path, "data.mdb")
     const writeAheadFile = join(path, "wal")
-    createFile(join(path, "lock.mdb"), LOCK_FILE_BYTES)
-    createFile(dataFile, 0)
+    createLmdbFiles(path)
     createFile(writeAheadFile, 0)
     withFile(path, "r", fsyncSync)
     withFile(dataDir, "r", fsyncSync)
@@ -57,6 +56,13 @@ export function lockStoreDirectory(dataDir: string): StoreDirectory {
     if (lock !== undefined) close(lock)
     throw explainFileError(dataDir, thrown)
   }
+}
+
+export const LMDB_FILES = ["lock.mdb", "data.mdb"] as const
+
+/** Creates the files of LMDB, which would give them another mode. */
+export function createLmdbFiles(directory: string): void {
+  for (const name of LMDB_FILES) createFile(join(directory, name), name === "lock.mdb" ? LOCK_FILE_BYTES : 0)
 }
 
 /** Creates a file of zeros. An existing file keeps its content. */

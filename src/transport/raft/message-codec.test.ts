@@ -47,6 +47,11 @@ const messages = fc.oneof(
   fc.record({ ...ofType("installSnapshot"), snapshot }),
   fc.record({ ...ofType("heartbeat"), acknowledged, commitTerm, leaderCommit: number, round: number }),
   fc.record({ ...ofType("heartbeatResponse"), round: number }),
+  fc.record({
+    ...ofType("heartbeatResponse"),
+    round: number,
+    room: fc.record({ keyBytes: number, recordBytes: number, isCrowded: fc.boolean() }),
+  }),
   fc.record({ ...ofType("timeoutNow") }),
   fc.record({ ...ofType("readIndex"), id: number }),
   fc.record({ ...ofType("readIndexResponse"), id: number, index: number }),

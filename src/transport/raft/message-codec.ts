@@ -2,7 +2,7 @@
 import { unreachable } from "../../base/assert.ts"
 import { ByteReader, ByteWriter, COPY_MAX_BYTES } from "../../base/bytes.ts"
 import { OvlError } from "../../base/errors.ts"
-import type { Message } from "../../raft/messages.ts"
+import type { DiskRoom, Message } from "../../raft/messages.ts"
 import { type Entry, type NodeId, NONE, type Snapshot } from "../../raft/types.ts"
 
 /** Incremented when the encoding changes, together with the protocol version of the greeting. */
@@ -103,7 +103,7 @@ function slotsOf(message: Message): Partial<Slots> {
         index: message.acknowledged?.index,
       }
     case "heartbeatResponse":
-      return { context: message.round }
+      return { context: message.round, ...(message.room && roomSlots(message.room)) }
     case "timeoutNow":
       return {}
     case "readIndex":
@@ -122,6 +122,18 @@ function electionSlots({ acknowledged }: Message): Partial<Slots> {
 /** Servers of 0.3.0 and before leave these slots 0, and ignore them. */
 function acknowledgedIn(server: NodeId, index: number): Pick<Message, "acknowledged"> {
   return server === NONE ? {} : { acknowledged: { server, index } }
+}
+
+/** The values of the slot `hint` in an answer to a heartbeat. Servers of 0.4.0 and before leave it 0, and ignore it. */
+const ROOM = 1
+const CROWDED_ROOM = 2
+
+function roomSlots({ keyBytes, recordBytes, isCrowded }: DiskRoom): Partial<Slots> {
+  return { hint: isCrowded ? CROWDED_ROOM : ROOM, index: keyBytes, commit: recordBytes }
+}
+
+function roomIn(hint: number, keyBytes: number, recordBytes: number): { room?: DiskRoom } {
+  return hint === 0 ? {} : { room: { keyBytes, recordBytes, isCrowded: hint === CROWDED_ROOM } }
 }
 
 /** Decodes a message; the data of entries are copied. Throws only `raft_message_malformed` (kind invalid). */
@@ -175,7 +187,7 @@ function readMessage(reader: ByteReader): Message {
       return { type: "heartbeat", from, to, term, leaderCommit: commit, round: context, ...forDriver }
     }
     case NUMBERS.heartbeatResponse:
-      return { type: "heartbeatResponse", from, to, term, round: context }
+      return { type: "heartbeatResponse", from, to, term, round: context, ...roomIn(hint, index, commit) }
     case NUMBERS.timeoutNow:
       return { type: "timeoutNow", from, to, term }
     case NUMBERS.readIndex:

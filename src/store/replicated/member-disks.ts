@@ -1,0 +1,163 @@
+/**
+ * What a leader knows of the disks of all members, and which commands it therefore refuses. A committed command cannot be
+ * refused any more, so it is admitted only if there is room to apply it. Followers report their room with each answer to
+ * a heartbeat; those of 0.4.0 and before do not, and count as having room.
+ */
+import { hasMajority } from "../../raft/configuration.ts"
+import type { DiskRoom, Message } from "../../raft/messages.ts"
+import type { Raft } from "../../raft/raft.ts"
+import type { NodeId } from "../../raft/types.ts"
+import { KEY_ROOM_MIN_BYTES, RAFT_TICK_MS } from "../limits.ts"
+import type { MemberDisk } from "../replication.ts"
+import type { SpaceUse } from "../state/commands.ts"
+import type { RaftDisk } from "./raft-disk.ts"
+
+/** A member that answers has stalled when it lacks entries and stores none for so long. */
+const STALL_TICKS = 100
+/** The same for a member that has room and loads a snapshot. */
+const SNAPSHOT_STALL_TICKS = 2_400
+/** The cluster's records count as refused when there is no room for one of this size. */
+const RECORD_ROOM_MIN_BYTES = 16_384
+
+type Growth = Exclude<SpaceUse, "none">
+
+interface Follower {
+  /** Undefined for a server that does not report it. */
+  room: DiskRoom | undefined
+  /** The part of the admitted bytes that `room` accounts for. */
+  coveredBytes: number
+  /** A report accounts for `settledBytes` once the follower has the log up to `index`. */
+  mark: { index: number; settledBytes: number }
+  matchIndex: number
+  stalledTicks: number
+}
+
+export class MemberDisks {
+  readonly #disk: Pick<RaftDisk, "room">
+  readonly #isReachable: (id: NodeId) => boolean
+  /** The members that have answered a heartbeat of this leader. */
+  readonly #followers = new Map<NodeId, Follower>()
+  /** The space for all commands that were admitted, and for those of them that have a result. */
+  #admittedBytes = 0
+  #settledBytes = 0
+
+  constructor(disk: Pick<RaftDisk, "room">, isReachable: (id: NodeId) => boolean) {
+    this.#disk = disk
+    this.#isReachable = isReachable
+  }
+
+  /** Adds this server's room to its answer to a heartbeat. */
+  annotate(message: Message): Message {
+    return message.type === "heartbeatResponse" ? { ...message, room: this.#disk.room() } : message
+  }
+
+  /** Call after the core has received the message. */
+  record(raft: Raft, message: Message): void {
+    if (message.type !== "heartbeatResponse" || message.term !== raft.term) return
+    const progress = raft.progress(message.from)
+    if (!progress) return
+    const { matchIndex } = progress
+    const mark = { index: raft.log.lastIndex(), settledBytes: this.#settledBytes }
+    const follower = this.#followers.get(message.from)
+    const { room } = message
+    if (!follower) {
+      this.#followers.set(message.from, { room, coveredBytes: mark.settledBytes, mark, matchIndex, stalledTicks: 0 })
+      return
+    }
+    follower.room = room
+    if (matchIndex < follower.mark.index) return
+    follower.coveredBytes = follower.mark.settledBytes
+    follower.mark = mark
+  }
+
+  tick(raft: Raft): void {
+    for (const [id, follower] of this.#followers) {
+      const matchIndex = raft.progress(id)?.matchIndex
+      if (matchIndex === undefined || !this.#isReachable(id)) {
+        this.#followers.delete(id)
+        continue
+      }
+      const isWaiting = matchIndex === follower.matchIndex && matchIndex < raft.log.lastIndex()
+      follower.stalledTicks = isWaiting ? follower.stalledTicks + 1 : 0
+      follower.matchIndex = matchIndex
+    }
+  }
+
+  /** Counts the space for a command until `settled` is called with the same number. */
+  admitted(bytes: number): void {
+    this.#admittedBytes += bytes
+  }
+
+  settled(bytes: number): void {
+    this.#settledBytes += bytes
+  }
+
+  /**
+   * The server because of which a command that takes so much space is refused; null if it is admitted. The leader and a
+   * majority must have room. Users' keys must also fit on every other voter, so that they stop none, unless that voter
+   * has stalled already or other files have filled its disk: one server's fault must not stop the keys of the cluster.
+   */
+  refusedBy(raft: Raft, use: Growth, bytes: number): NodeId | null {
+    return this.#lacks(raft, raft.id, use, bytes) ? raft.id : this.#refusedByFollower(raft, use, bytes)
+  }
+
+  /** A voter that could admit the keys that this leader refuses because of other files on its disk; else null. */
+  betterLeader(raft: Raft): NodeId | null {
+    if (!this.#disk.room().isCrowded || !this.#lacks(raft, raft.id, "keys", 0)) return null
+    if (this.#refusedByFollower(raft, "keys", 0) !== null) return null
+    const able = raft.configuration.voters.filter((id) => this.#isAble(raft, id, "keys", 0))
+    if (!hasMajority(raft.configuration, (id) => able.includes(id))) return null
+    return able.find((id) => raft.progress(id)!.matchIndex >= raft.commitIndex) ?? null
+  }
+
+  /** The index up to which all members that keep up have the log. */
+  replicatedIndex(raft: Raft): number {
+    let index = Number.POSITIVE_INFINITY
+    for (const [id, { matchIndex, stalledTicks }] of this.#followers)
+      if (stalledTicks < STALL_TICKS && raft.progress(id)?.mode === "replicate") index = Math.min(index, matchIndex)
+    return index
+  }
+
+  describe(raft: Raft, id: NodeId): MemberDisk {
+    const uses = ["records", "keys"] as const
+    const stalledTicks = this.#hasStalled(raft, id) ? this.#followers.get(id)!.stalledTicks : null
+    return {
+      noRoomFor: uses.find((use) => this.#lacks(raft, id, use, 0)) ?? null,
+      refuses: uses.find((use) => this.refusedBy(raft, use, 0) === id) ?? null,
+      stalledMs: stalledTicks === null ? null : stalledTicks * RAFT_TICK_MS,
+    }
+  }
+
+  #refusedByFollower(raft: Raft, use: Growth, bytes: number): NodeId | null {
+    const { id: self, configuration } = raft
+    let lacking: NodeId | null = null
+    for (const id of configuration.voters) {
+      if (id === self || !this.#lacks(raft, id, use, bytes)) continue
+      if (use === "keys" && !this.#followers.get(id)!.room!.isCrowded && !this.#hasStalled(raft, id)) return id
+      lacking ??= id
+    }
+    if (lacking === null) return null
+    return hasMajority(configuration, (id) => id === self || this.#isAble(raft, id, use, bytes)) ? null : lacking
+  }
+
+  #isAble(raft: Raft, id: NodeId, use: Growth, bytes: number): boolean {
+    return this.#followers.has(id) && !this.#hasStalled(raft, id) && !this.#lacks(raft, id, use, bytes)
+  }
+
+  #lacks(raft: Raft, id: NodeId, use: Growth, bytes: number): boolean {
+    const follower = this.#followers.get(id)
+    const room = id === raft.id ? this.#disk.room() : follower?.room
+    if (!room) return false
+    // What a stalled member has not stored says nothing about its room.
+    const coveredBytes = follower && !this.#hasStalled(raft, id) ? follower.coveredBytes : this.#settledBytes
+    const left = (use === "keys" ? room.keyBytes : room.recordBytes) - (this.#admittedBytes - coveredBytes)
+    return left < Math.max(bytes, use === "keys" ? KEY_ROOM_MIN_BYTES : RECORD_ROOM_MIN_BYTES)
+  }
+
+  #hasStalled(raft: Raft, id: NodeId): boolean {
+    const follower = this.#followers.get(id)
+    if (!follower || follower.stalledTicks < STALL_TICKS) return false
+    const hasRoom = (follower.room?.keyBytes ?? KEY_ROOM_MIN_BYTES) >= KEY_ROOM_MIN_BYTES
+    return !hasRoom || raft.progress(id)?.mode !== "snapshot" || follower.stalledTicks >= SNAPSHOT_STALL_TICKS
+  }
+}

@@ -1,0 +1,33 @@
+import { expect, test } from "bun:test"
+import { roomOf } from "./disk-room.ts"
+
+const MIB = 1_048_576
+
+/** All sizes are in MiB. The disk has 1,024, so the reserve is 16 and the margin 64. */
+function room(use: { free: number; file: number; reusable: number; tail: number }) {
+  const { keyBytes, recordBytes, isCrowded } = roomOf({
+    diskBytes: 1_024 * MIB,
+    freeBytes: use.free * MIB,
+    fileBytes: use.file * MIB,
+    reusableBytes: use.reusable * MIB,
+    tailBytes: use.tail * MIB,
+  })
+  return { keys: keyBytes / MIB, records: recordBytes / MIB, isCrowded }
+}
+
+test("keys leave the reserve and the margin to the cluster's records", () => {
+  expect(room({ free: 64, file: 944, reusable: 0, tail: 16 })).toEqual({ keys: 0, records: 76, isCrowded: false })
+})
+
+test("records leave a quarter of the reserve on a disk that other files have filled", () => {
+  expect(room({ free: 0, file: 10, reusable: 0, tail: 16 })).toEqual({ keys: 0, records: 12, isCrowded: true })
+})
+
+test("the pages of deleted keys are room, although the file system has no more space", () => {
+  expect(room({ free: 0, file: 500, reusable: 10, tail: 16 }).keys).toBe(10)
+})
+
+test("free pages that may be scattered count for keys only in a file that is mostly free", () => {
+  expect(room({ free: 32, file: 988, reusable: 400, tail: 4 }).keys).toBe(0)
+  expect(room({ free: 32, file: 988, reusable: 600, tail: 4 }).keys).toBeGreaterThan(2)
+})

@@ -1,0 +1,54 @@
+/**
+ * Divides the space that the store can still use. Users' keys leave the reserve to the cluster's own records, and these
+ * leave its last quarter to deletions and elections. Pure.
+ */
+import type { DiskRoom } from "../../raft/messages.ts"
+import { KEY_ROOM_MIN_BYTES } from "../limits.ts"
+
+const MIB = 1_048_576
+/** The reserve and the margin are each this share of the disk, within their limits. */
+const DISK_SHARE = 1 / 16
+
+/** The room on a file system without a limit. */
+export const UNLIMITED_ROOM: DiskRoom = { keyBytes: 2 ** 48, recordBytes: 2 ** 48, isCrowded: false }
+
+export interface DiskUse {
+  diskBytes: number
+  /** The space that the file system has left. */
+  freeBytes: number
+  /** The data file up to its last page. */
+  fileBytes: number
+  /** The free pages in the data file that the next commits can use. */
+  reusableBytes: number
+  /** The space that is allocated to the data file after its last page. */
+  tailBytes: number
+}
+
+/** The space that stays allocated after the last page of the data file, where no other program can take it. */
+export function reserveOf(diskBytes: number): number {
+  return shareOf(diskBytes, 2 * MIB, 16 * MIB)
+}
+
+/** The space that users' keys leave on the file system, for the other files of the daemon. */
+export function marginOf(diskBytes: number): number {
+  return shareOf(diskBytes, MIB, 64 * MIB)
+}
+
+export function roomOf({ diskBytes, freeBytes, fileBytes, reusableBytes, tailBytes }: DiskUse): DiskRoom {
+  const reserve = reserveOf(diskBytes)
+  const margin = marginOf(diskBytes)
+  const forKeys = reusableBytes + tailBytes + Math.max(0, freeBytes - margin) - reserve
+  // A large value needs adjacent pages. Only new pages are certain to be adjacent, but a half empty file has some too.
+  // Half of the margin is kept even then, so that a smaller copy of the file can be written after a deletion.
+  const newBytes = tailBytes + Math.max(0, freeBytes - margin / 2) - reserve / 4
+  const adjacent = 2 * reusableBytes > fileBytes ? Math.max(newBytes, 2 * KEY_ROOM_MIN_BYTES) : newBytes
+  return {
+    keyBytes: Math.max(0, Math.min(forKeys, adjacent)),
+    recordBytes: Math.max(0, reusableBytes + tailBytes + freeBytes - reserve / 4),
+    isCrowded: freeBytes < margin / 4 && 2 * (fileBytes + tailBytes) < diskBytes,
+  }
+}
+
+function shareOf(diskBytes: number, min: number, max: number): number {
+  return Math.min(max, Math.max(min, MIB * Math.floor((diskBytes * DISK_SHARE) / MIB)))
+}

@@ -1,0 +1,40 @@
+/** Small file systems in the mount namespace of a test host, and another program that fills them. */
+import { existsSync } from "node:fs"
+import type { TestHost } from "./host.ts"
+import { notInstalled, type Obstacle } from "./needs.ts"
+
+export const NO_EXT4: Obstacle =
+  notInstalled("mkfs.ext4") ?? (existsSync("/dev/loop-control") ? null : "no loop devices")
+
+/** The kernel frees the loop device of ext4 when the host ends. Its image is beside the mount point. */
+export function mountSmallDisk(host: TestHost, path: string, type: "tmpfs" | "ext4", megabytes: number): void {
+  const image = `${path}.img`
+  if (type === "tmpfs") host.sh(`mount --mkdir -t tmpfs -o size=${megabytes}m,mode=700 small ${path}`)
+  else host.sh(`mkdir -p ${path} && mkfs.ext4 -q -b 4096 ${image} ${megabytes}M && mount -o loop ${image} ${path}`)
+}
+
+/** Moves a directory that no program uses to a tmpfs at the same path, which then has so much free space. */
+export function moveToSmallDisk(host: TestHost, path: string, freeMegabytes: number): void {
+  const usedMegabytes = Number.parseInt(host.sh(`du -sm --apparent-size ${path}`), 10)
+  host.sh(`mv ${path} ${path}.moved`)
+  mountSmallDisk(host, path, "tmpfs", usedMegabytes + freeMegabytes)
+  host.sh(`cp -a ${path}.moved/. ${path} && rm -r ${path}.moved`)
+}
+
+export function isOnSmallDisk(host: TestHost, path: string): boolean {
+  return host.try(["mountpoint", "-q", path]).status === 0
+}
+
+/** Reverses `moveToSmallDisk`. */
+export function moveFromSmallDisk(host: TestHost, path: string): void {
+  host.sh(`cp -a ${path} ${path}.moved && umount ${path} && rmdir ${path} && mv ${path}.moved ${path}`)
+}
+
+/** Takes all the space that is left, also that which ext4 keeps for root. */
+export function fillDisk(host: TestHost, path: string): void {
+  host.sh(`! cat /dev/zero >> ${path}/filler 2> /dev/null`)
+}
+
+export function freeDisk(host: TestHost, path: string): void {
+  host.sh(`rm -f ${path}/filler`)
+}
