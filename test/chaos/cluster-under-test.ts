@@ -37,7 +37,7 @@ export interface Member extends HttpNode {
 export interface ClusterUnderTest {
   readonly api: StoreApi
   readonly members: readonly Member[]
-  /** Members of an external store. Faults hit them too, except `replace` and `flood`. */
+  /** Members of an external store. Faults hit them too, except `replace`, `flood` and `fill`. */
   readonly storeMembers?: readonly Member[]
   readonly httpNodes: readonly HttpNode[]
   /** The leader according to the members that answer, or null. */
@@ -46,6 +46,8 @@ export interface ClusterUnderTest {
   transfer(to: Member): Promise<void>
   /** Removes the member and adds a new one with an empty disk. */
   replace(member: Member): Promise<void>
+  /** Fills the disk of the member's store, as another program would. Resolves with the function that frees it again. */
+  fillDisk?(member: Member): Promise<() => void>
   /** Resolves when all members vote and agree on a leader. Throws when that takes too long. */
   settled(): Promise<void>
   /** The content of this member's own state. */

@@ -80,6 +80,8 @@ function decodeTransaction(request: StoreRequest, answer: HttpResponse): Outcome
 /** `No cluster leader` is answered only if the write was not sent to any leader: it did not happen. */
 function refused(request: StoreRequest, answer: HttpResponse): Outcome {
   if (answer.status === 500 && answer.body === "No cluster leader") return { type: "fail", note: "No cluster leader" }
+  // The leader refuses such a write before it appends it.
+  if (answer.status === 500 && answer.body.includes("has no space left for")) return { type: "fail", note: "disk full" }
   return unexpected(request, answer)
 }
 

@@ -5,7 +5,18 @@
 import type { SeededRandom } from "../support/seeded-random.ts"
 import type { Direction } from "./cluster-under-test.ts"
 
-export const FAULTS = ["kill", "kill-all", "pause", "cut", "isolate", "split", "transfer", "replace", "flood"] as const
+export const FAULTS = [
+  "kill",
+  "kill-all",
+  "pause",
+  "cut",
+  "isolate",
+  "split",
+  "transfer",
+  "replace",
+  "flood",
+  "fill",
+] as const
 export type FaultKind = (typeof FAULTS)[number]
 
 /** The leader at that moment, or a member by its number modulo their count. */
@@ -24,6 +35,8 @@ export type Fault =
   | { kind: "replace"; target: Target }
   /** Kills the target until the others have compacted the log beyond its last entry. */
   | { kind: "flood"; target: Target }
+  /** Another program fills the target's disk, and writes use up its reserve. */
+  | { kind: "fill"; target: Target }
 
 export interface Round {
   /** One fault, or two at the same time. */
@@ -44,9 +57,10 @@ const WEIGHTS: Record<FaultKind, number> = {
   transfer: 3,
   replace: 1.5,
   flood: 1,
+  fill: 1.5,
 }
 /** Never together with a second fault: these need a majority, or affect all members. */
-const EXCLUSIVE_FAULTS: ReadonlySet<FaultKind> = new Set(["kill-all", "replace", "flood"])
+const EXCLUSIVE_FAULTS: ReadonlySet<FaultKind> = new Set(["kill-all", "replace", "flood", "fill"])
 const SECOND_SHARE = 0.25
 /** Longer than an election timeout (300 to 600 ms). */
 const HOLD_MIN_MS = 800
@@ -123,6 +137,7 @@ function planFault(random: SeededRandom, kind: FaultKind, members: number): Faul
       return { kind, target: anyMember() }
     case "replace":
     case "flood":
+    case "fill":
       return { kind, target: target() }
   }
 }
@@ -154,5 +169,7 @@ function faultText(fault: Fault): string {
       return `replace ${name(fault.target)}`
     case "flood":
       return `kill ${name(fault.target)} and write until the log is compacted`
+    case "fill":
+      return `fill the disk of ${name(fault.target)}`
   }
 }

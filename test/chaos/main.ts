@@ -46,8 +46,8 @@ const OPTIONS = {
 type Settings = Values<typeof OPTIONS> & { store: "ovl" | "etcd"; servers: number; faults: FaultKind[] }
 
 function faultsFor(store: "ovl" | "etcd", servers: number): FaultKind[] {
-  if (servers === 1) return ["kill", "pause"]
-  return FAULTS.filter((fault) => store === "ovl" || (fault !== "replace" && fault !== "flood"))
+  if (servers === 1) return store === "ovl" ? ["kill", "pause", "fill"] : ["kill", "pause"]
+  return FAULTS.filter((fault) => store === "ovl" || !["replace", "flood", "fill"].includes(fault))
 }
 
 function planOf({ servers, seconds, faults, etcd }: Settings, seed: number) {
@@ -113,6 +113,7 @@ async function main(values: Values<typeof OPTIONS>): Promise<boolean> {
   if (values.mixed && (store !== "ovl" || servers < 2))
     throw new UsageError("--mixed requires --store ovl and at least 2 servers")
   if (values.calm > 0 && store !== "ovl") throw new UsageError("--calm requires --store ovl")
+  if (store !== "ovl" && values.faults?.includes("fill")) throw new UsageError("the fault fill requires --store ovl")
   const settings = { ...values, store, servers, faults: values.faults ?? faultsFor(store, servers) }
   if (settings.plan) {
     for (const round of planOf(settings, settings.seed)) console.log(roundText(round))

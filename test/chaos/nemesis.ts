@@ -1,6 +1,7 @@
 /** Executes a fault plan on a cluster and ends each fault after its time. */
 import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
 import { HttpConnection } from "../support/http-connection.ts"
+import { eventually } from "../support/wait.ts"
 import { type Fault, type Round, roundText, type Target } from "./fault-plan.ts"
 import type { Member, ClusterUnderTest } from "./cluster-under-test.ts"
 
@@ -9,6 +10,8 @@ const ALL_ADDRESSES = "0.0.0.0/0"
 const FLOOD_BYTES = 72_000_000
 const FLOOD_VALUE_BYTES = 500_000
 const FLOOD_KEYS = 4
+/** More than the reserve of a member, in as many keys as it takes. */
+const FILL_BYTES = 16_000_000
 const FLOOD_TIMEOUT_MS = 30_000
 const FLOOD_PAUSE_MS = 100
 
@@ -78,7 +81,7 @@ async function applyFault(
   holdMs: number,
   leader: Member | null,
 ): Promise<void> {
-  const isForServers = fault.kind === "replace" || fault.kind === "flood"
+  const isForServers = ["replace", "flood", "fill"].includes(fault.kind)
   const members = [...cluster.members, ...(isForServers ? [] : (cluster.storeMembers ?? []))]
   const resolve = (target: Target): Member =>
     target === "leader" ? (leader ?? members[0]!) : members[target % members.length]!
@@ -132,21 +135,45 @@ async function applyFault(
       return cluster.replace(resolve(fault.target))
     case "flood": {
       const victim = resolve(fault.target)
-      const flood = () => writeFlood(cluster, victim)
+      const flood = () => writeFlood(cluster, victim, FLOOD_BYTES, FLOOD_KEYS)
       await victim.kill()
       return flood().finally(() => victim.start())
+    }
+    case "fill": {
+      const victim = resolve(fault.target)
+      const free = await cluster.fillDisk!(victim)
+      try {
+        // Without the victim there must be a majority, or the cluster refuses these keys.
+        if (cluster.members.length > 2) await writeFlood(cluster, victim, FILL_BYTES, FILL_BYTES / FLOOD_VALUE_BYTES)
+        return await Bun.sleep(holdMs)
+      } finally {
+        free()
+        await deleteFlood(cluster)
+      }
     }
   }
 }
 
+/** The final comparison of the members would otherwise read all these values. */
+async function deleteFlood({ members }: ClusterUnderTest): Promise<void> {
+  const connection = new HttpConnection(members[0]!.http)
+  const isDeleted = () => connection.ask("DELETE", "/v1/kv/flood/?recurse").then(Boolean, () => false)
+  await eventually("the values are deleted", isDeleted, FLOOD_TIMEOUT_MS).finally(() => connection.close())
+}
+
 /** Writes through the other members. Throws if the volume is not reached in time. */
-async function writeFlood({ api: dialect, members }: ClusterUnderTest, dead: Member): Promise<void> {
+async function writeFlood(
+  { api: dialect, members }: ClusterUnderTest,
+  dead: Member,
+  bytes: number,
+  keys: number,
+): Promise<void> {
   const connections = members.filter((member) => member !== dead).map((member) => new HttpConnection(member.http))
   const end = performance.now() + FLOOD_TIMEOUT_MS
   let written = 0
-  for (let number = 0; written < FLOOD_BYTES && performance.now() < end; number++) {
+  for (let number = 0; written < bytes && performance.now() < end; number++) {
     const value = String(number).padStart(FLOOD_VALUE_BYTES, "flood ")
-    const call = { op: "put", key: `flood/${number % FLOOD_KEYS}`, value } as const
+    const call = { op: "put", key: `flood/${number % keys}`, value } as const
     const request = { call, form: "plain", consistency: "default" } as const
     const connection = connections[number % connections.length]!
     const answer = await connection.request(dialect.encode(request), REQUEST_TIMEOUT_MS).catch(() => null)
@@ -154,5 +181,5 @@ async function writeFlood({ api: dialect, members }: ClusterUnderTest, dead: Mem
     else await Bun.sleep(FLOOD_PAUSE_MS)
   }
   for (const connection of connections) connection.close()
-  if (written < FLOOD_BYTES) throw new Error(`only ${written} of ${FLOOD_BYTES} bytes were written in time`)
+  if (written < bytes) throw new Error(`only ${written} of ${bytes} bytes were written in time`)
 }

@@ -6,6 +6,7 @@ import { consulApi } from "./consul-api.ts"
 import { EtcdCluster } from "./etcd-cluster.ts"
 import { eventually } from "../support/wait.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
+import { fillDisk, freeDisk, isOnSmallDisk, moveToSmallDisk } from "../support/small-disk.ts"
 import { MachineMember } from "./machine-member.ts"
 import type { StoreApi } from "./store-api.ts"
 import type { Member, ClusterUnderTest } from "./cluster-under-test.ts"
@@ -19,6 +20,8 @@ const COMMAND_TIMEOUT_MS = 10_000
 /** A learner beyond the third voter is promoted only after it has kept up for ten seconds. */
 const SETTLE_TIMEOUT_MS = 90_000
 const DUMP_TIMEOUT_MS = 10_000
+/** Room for the longest log, and for the free pages that a flood leaves. */
+const SMALL_DISK_FREE_MEGABYTES = 200
 
 export interface OvlClusterOptions {
   servers: number
@@ -200,6 +203,22 @@ export class OvlCluster implements ClusterUnderTest {
       },
       SETTLE_TIMEOUT_MS,
     )
+  }
+
+  /** The first time, the member is restarted with its store on a small disk. A leader then gets its position back. */
+  async fillDisk(member: Member): Promise<() => void> {
+    const { machine, node } = this.members.find((one) => one === member)!
+    const store = join(node.dataDir, "store")
+    if (!isOnSmallDisk(machine, store)) {
+      const wasLeader = (await this.leader()) === member
+      await member.kill()
+      moveToSmallDisk(machine, store, SMALL_DISK_FREE_MEGABYTES)
+      await member.start()
+      await this.settled()
+      if (wasLeader) await this.transfer(member)
+    }
+    fillDisk(machine, store)
+    return () => freeDisk(machine, store)
   }
 
   /** Removes the node from the cluster unless that was done before. */

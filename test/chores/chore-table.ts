@@ -9,6 +9,7 @@ import { CONTAINER_CHORES } from "./steps/containers.ts"
 import { DAMAGE_CHORES } from "./steps/damaged-files.ts"
 import { DOCKER_NETWORK_CHORES } from "./steps/docker-networks.ts"
 import { FAULT_CHORES } from "./steps/faults.ts"
+import { FULL_DISK_CHORES } from "./steps/full-disk.ts"
 import { HOST_MEMBER_CHORES } from "./steps/host-members.ts"
 import { HOST_CHORES } from "./steps/hosts.ts"
 import { INSIDE_CHORES } from "./steps/inside.ts"
@@ -51,6 +52,7 @@ export const CHORES: readonly Chore[] = [
   ...AUTHORITY_CHORES,
   ...FAULT_CHORES,
   ...DAMAGE_CHORES,
+  ...FULL_DISK_CHORES,
   ...LISTING_CHORES,
   ...CONTAINER_CHORES,
   ...DOCKER_NETWORK_CHORES,

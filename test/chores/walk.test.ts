@@ -26,6 +26,7 @@ const LISTED_STEPS = [
   "-instance",
   "update-check",
   "damage-file",
+  "fill-disk",
 ]
 /** `make test SUITE=services` has a list of these. */
 const SERVICE_STEPS = ["node drain", "choose-members"]
@@ -127,6 +128,20 @@ test("a node continues after the damage of a state file", () =>
       h2: damage-file wireguard.json --how=zeroed
       h2: damage-file workloads/w2.json --how=directory
       h2: reboot`),
+  ))
+
+test("a server's disk is filled by keys and by another program, alone and as one of three", () =>
+  expectToPass(
+    "full-disk",
+    parseSteps(`
+      h1: ovl serve
+      h1: ovl network create red --subnet=10.65.1.0/24
+      h1: ovl run -d --name=w1 --network=red --restart=always -- chores-service w1
+      h1: fill-disk --keys
+      h2: ovl join --server
+      h3: ovl join --server
+      h2: fill-disk --keys
+      h1: fill-disk`),
   ))
 
 test("rules and a registration hold over a stopped daemon, a reboot, a file and a restore", () =>

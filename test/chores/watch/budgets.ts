@@ -32,7 +32,7 @@ export const OUTAGE_MS = 5_000
 const UNWATCHED = ["move-hosts", "restore-backup"]
 const ENDS_ALL_WORKLOADS = ["reboot", "power-off", "ovl down", "ovl down --all", "ovl leave"]
 const WITHDRAWS = ["ovl down", "ovl down --all", "ovl leave"]
-const ENDS_DAEMON = ["restart-daemon", "upgrade", "damage-file"]
+const ENDS_DAEMON = ["restart-daemon", "upgrade", "damage-file", "fill-disk"]
 
 export interface Client {
   /** Null: the outside. */
