@@ -4,6 +4,8 @@ import { repeatedMember } from "./repeated-member.ts"
 
 /** Size limit of request bodies, except where Consul's limits apply. */
 export const API_BODY_MAX_BYTES = 1_048_576
+/** Tab, line feed, carriage return and space (RFC 8259). */
+const WHITE_SPACE = [0x09, 0x0a, 0x0d, 0x20]
 
 /** The length in Content-Length, or null. */
 export function declaredLength(headers: Headers): number | null {
@@ -52,7 +54,7 @@ async function readStream(stream: ReadableStream<Uint8Array>, maxBytes: number):
 }
 
 /**
- * The body as JSON; an empty body is `{}`. Errors: body_too_large; json_malformed (usage) for invalid UTF-8 or JSON, and
+ * The body as JSON; a blank body is `{}`. Errors: body_too_large; json_malformed (usage) for invalid UTF-8 or JSON, and
  * for a member that would be dropped.
  */
 export async function readJson(request: Request, maxBytes: number): Promise<unknown> {
@@ -60,7 +62,7 @@ export async function readJson(request: Request, maxBytes: number): Promise<unkn
   if (bytes === null) {
     throw new OvlError("body_too_large", `request refused: its body is longer than ${maxBytes} bytes`)
   }
-  if (bytes.length === 0) return {}
+  if (bytes.every((byte) => WHITE_SPACE.includes(byte))) return {}
   const refuse = (problem: string) => new OvlError("json_malformed", `request refused: ${problem}`)
   let parsed: ReturnType<typeof parseJson>
   try {

@@ -51,7 +51,7 @@ type Json = Record<string, unknown>
 const DESCRIPTION = [
   "Overlay networks between Linux hosts.",
   "Below /api/v1, a request other than GET is refused if it has an unknown parameter or field, repeats one with another value,",
-  "names different tenants in query, header and body, or has a body where the operation takes none.",
+  "or has a tenant, a dry run or a parameter in the body of an operation that takes none.",
 ].join(" ")
 
 const ACCESS = {

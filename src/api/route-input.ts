@@ -1,17 +1,19 @@
 /**
  * The query, the body and the tenant of a request, checked against its route. A request that may change something is
- * refused if a part of it would be dropped, because that part may have been a restriction.
+ * refused if a part of it that may be a restriction would be dropped.
  */
 import * as z from "zod"
 import { OvlError } from "../base/errors.ts"
 import { foldName } from "../model/names.ts"
-import { ALL_TENANTS } from "../model/tenant.ts"
+import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenant.ts"
 import { readJson } from "./body.ts"
 import { schemaError } from "./errors.ts"
 import { queryOf } from "./request-context.ts"
 
 const TENANT_HEADER = "X-Ovl-Tenant"
 const NO_PARAMETERS = z.strictObject({})
+/** A caller may expect these fields to restrict any change. */
+const RESTRICTIONS = ["tenant", "tenants", "dryRun"]
 
 export interface InputRules {
   body?: z.ZodType | undefined
@@ -19,6 +21,8 @@ export interface InputRules {
   query?: z.ZodObject | undefined
   /** False for a plain read, in which the last of several values counts. */
   mayChange: boolean
+  /** The route acts on all tenants unless one is named, as those that grant access do. */
+  spansTenants?: true | undefined
 }
 
 export interface RouteInput {
@@ -38,9 +42,12 @@ export async function readInput(rules: InputRules, request: Request, target: str
   if (!rules.mayChange) return { query, body: undefined, tenant: inQuery ?? inHeader }
   refuseRepeated(pairs, parameters, rules.query)
   const json = request.method === "GET" ? {} : await readJson(request, rules.bodyMaxBytes)
-  if (!rules.body) refuseBody(json, { ...query, tenant: inQuery ?? inHeader })
+  if (!rules.body) {
+    const tenant = inQuery ?? inHeader ?? (rules.spansTenants ? ALL_TENANTS : DEFAULT_TENANT)
+    refuseRestrictions(json, { ...query, tenant }, Object.keys(rules.query?.shape ?? {}))
+  }
   const body = rules.body && checkBody(json, rules.body)
-  return { query, body, tenant: agreedTenant(body, inQuery, inHeader) }
+  return { query, body, tenant: namedTenant(body, inQuery, inHeader, rules.spansTenants === true) }
 }
 
 function checkQuery(parameters: object, schema: z.ZodObject = NO_PARAMETERS): Record<string, unknown> {
@@ -69,23 +76,42 @@ function refuseRepeated(pairs: [string, string][], last: object, schema: z.ZodOb
   }
 }
 
-/** The body of a route that reads none may only repeat values of the query. */
-function refuseBody(json: unknown, query: Record<string, unknown>): void {
-  const refuse = (why: string) =>
-    new OvlError("request_invalid", `request refused: ${why}`, {
+/**
+ * A route that reads no body ignores it, unless a field of it could be meant to restrict the change: a tenant, a dry run,
+ * or one of the route's `parameters` with another value than in `query`. An ignored `force: true` only removes less.
+ */
+function refuseRestrictions(json: unknown, query: Record<string, unknown>, parameters: readonly string[]): void {
+  const spelling = (name: string) => name.toLowerCase().replaceAll(/[-_]/g, "")
+  const restrictions = new Map([...RESTRICTIONS, ...parameters].map((name) => [spelling(name), name]))
+  for (const [field, value] of Object.entries(json ?? {})) {
+    const name = restrictions.get(spelling(field))
+    if (name === undefined || value === (query[name] ?? false) || (name === "force" && value === true)) continue
+    throw new OvlError("request_invalid", `request refused: ${field}: this route takes no body`, {
       kind: "invalid",
       hint: "leave the body out; /openapi.json has the parameters of the query",
     })
-  if (typeof json !== "object") throw refuse("this route takes no body")
-  for (const [name, value] of Object.entries(json ?? {}))
-    if (value !== query[name]) throw refuse(`${name}: this route takes no body`)
+  }
 }
 
 /** The fields with which the body of any route names tenants. */
 const tenantFieldsSchema = z.object({ tenant: z.string().optional(), tenants: z.array(z.string()).optional() })
 
-/** The body may narrow a `*` of the query or the header, and the query one of the header. */
-function agreedTenant(body: unknown, inQuery: string | undefined, inHeader: string | undefined): string | undefined {
+/**
+ * The body wins over the query, and the query over the header, but never by widening a tenant to `*`. If `mustAgree`,
+ * they may only narrow a `*`.
+ */
+function namedTenant(
+  body: unknown,
+  inQuery: string | undefined,
+  inHeader: string | undefined,
+  mustAgree: boolean,
+): string | undefined {
+  const requireWithin = (tenant: string, place: string, outer: string | undefined, outerPlace: string) => {
+    if (outer === undefined || outer === ALL_TENANTS || foldName(outer) === foldName(tenant)) return
+    if (!mustAgree && tenant !== ALL_TENANTS) return
+    const why = `${outerPlace} names ${JSON.stringify(outer)}, but ${place} ${JSON.stringify(tenant)}`
+    throw new OvlError("query_invalid", `query refused: tenant: ${why}`, { hint: "name the tenant in one place" })
+  }
   const { tenant: inBody, tenants = [] } = tenantFieldsSchema.safeParse(body).data ?? {}
   for (const name of inBody === undefined ? tenants : [inBody]) {
     requireWithin(name, "the body", inQuery, "the query")
@@ -93,10 +119,4 @@ function agreedTenant(body: unknown, inQuery: string | undefined, inHeader: stri
   }
   if (inQuery !== undefined) requireWithin(inQuery, "the query", inHeader, TENANT_HEADER)
   return inBody ?? inQuery ?? inHeader
-}
-
-function requireWithin(tenant: string, place: string, outer: string | undefined, outerPlace: string): void {
-  if (outer === undefined || outer === ALL_TENANTS || foldName(outer) === foldName(tenant)) return
-  const why = `${outerPlace} names ${JSON.stringify(outer)}, but ${place} ${JSON.stringify(tenant)}`
-  throw new OvlError("query_invalid", `query refused: tenant: ${why}`, { hint: "name the tenant in one place" })
 }

@@ -82,9 +82,11 @@ describe.each(cases(CHANGES))("%s", (_, route) => {
 
   test("refuses fields that it does not have, at any depth, and its parameters in the body", async () => {
     expect(looseObjects(route.body && z.toJSONSchema(route.body, { io: "input" }))).toEqual([])
-    for (const name of [...RESTRICTIONS, "tenant", ...parameters]) {
+    // A route without a body ignores the fields that mean nothing to it.
+    const restrictions = RESTRICTIONS.filter((name) => route.body || !["network", "node", "force"].includes(name))
+    for (const name of [...restrictions, "tenant", ...parameters]) {
       if (fieldsOf(route.body).includes(name)) continue
-      const outcome = await outcomeOf(route, { body: { [name]: true } })
+      const outcome = await outcomeOf(route, { body: { [name]: "other" } })
       expect({ name, outcome }).toEqual({ name, outcome: "422 request_invalid" })
     }
   })
@@ -129,8 +131,9 @@ describe("a change of the whole cluster", () => {
     const alone = await openFixture({ version: "0.5.0" })
     try {
       expect((await send("GET", "/api/v1/backup", { query: "tenant=*" })).outcome).toBe("200")
+      expect((await send("POST", "/api/v1/tokens", { query: "tenant=default" }, alone)).outcome).toBe("201")
       expect((await send("POST", "/api/v1/leave", { query: "tenant=default" }, alone)).outcome).toBe("204")
-      expect((await send("GET", "/api/v1/tokens", { header: "default" }, alone)).json).toHaveLength(2)
+      expect((await send("GET", "/api/v1/tokens", { header: "default" }, alone)).json).toHaveLength(3)
     } finally {
       await alone.close()
     }
@@ -217,9 +220,12 @@ test("node update limits a node to the tenant of the query, and makes it no admi
   }
 })
 
-test("a network is not created for another tenant than the query's", async () => {
-  const sent = { query: "tenant=acme", body: { name: "red", tenant: "beta" } }
-  expect((await send("POST", "/api/v1/networks", sent)).outcome).toBe("400 query_invalid")
+test("a removal is refused if its query widens the header's tenant, or its body takes back the force", async () => {
+  const outcome = async (sent: Sent) => (await send("DELETE", "/api/v1/networks/red", sent)).outcome
+  expect({
+    widened: await outcome({ query: "tenant=*", header: "acme" }),
+    unforced: await outcome({ query: "force", body: { force: false } }),
+  }).toEqual({ widened: "400 query_invalid", unforced: "422 request_invalid" })
 })
 
 test("an empty name does not stand for any node, network or tenant", async () => {
@@ -235,12 +241,22 @@ describe("what drops nothing goes on working", () => {
   test.each<Sent>([
     { body: {} },
     { body: "null" },
+    { body: " \n" },
     { body: { force: false } },
+    { body: { force: true } },
+    { body: { name: "green", tenant: "default", dryRun: false } },
     { query: "force&tenant=default", body: { force: true, tenant: "default" } },
     { query: "force=1&force=true" },
   ])("a removal with %j", async (sent) => {
     await fixture.client.create("networks", { name: "green" })
     expect((await send("DELETE", "/api/v1/networks/green", sent)).outcome).toBe("204")
+  })
+
+  test.each<[string, Sent]>([
+    ["query", { query: "tenant=acme", header: "default", body: { name: "by-query" } }],
+    ["body", { query: "tenant=default", body: { name: "by-body", tenant: "acme" } }],
+  ])("the tenant of a new network is that of the %s", async (_, sent) => {
+    expect((await send("POST", "/api/v1/networks", sent)).json.tenant).toBe("acme")
   })
 
   test.each<[string, Sent]>([

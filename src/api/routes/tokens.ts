@@ -26,14 +26,14 @@ export const tokenRoutes: Route[] = [
     tenancy: "scoped",
     spansTenants: true,
     isRefusedIfLimited: true,
-    handle({ node, body: { joinOnly, ...body }, tenant, caller, user }) {
+    handle({ node, body: { joinOnly, ...body }, tenant, isWholeCluster, caller, user }) {
       // The leader checks too, but an older one would not name the nodes.
       if (body.access || body.tenants)
         requireFeature(node.catalog, "tenants", "token create with --access or --limited")
       if (body.name !== undefined) requireFeature(node.catalog, "token_tracking", "token create --name")
       if (joinOnly) requireJoinOnly(node.catalog.nodes)
       // An older leader refuses the field, also if it is false.
-      const spec = { ...specFor(tenant, body), ...(joinOnly && { joinOnly }) }
+      const spec = { ...specFor(tenant, isWholeCluster, body), ...(joinOnly && { joinOnly }) }
       const token = caller.grant ? tokenIdOf(caller.grant.token) : undefined
       const creator = { nodeId: node.id, node: node.name, token, user: user() }
       return node.cluster.createToken({ ...spec, ...creatorField(node.catalog.nodes, creator) })
@@ -61,9 +61,10 @@ export const tokenRoutes: Route[] = [
   }),
 ]
 
-/** The leader refuses a tenant for a token that joins an administrator. */
-function specFor(tenant: string, body: TokenSpec): TokenSpec {
-  return tenant === ALL_TENANTS || body.tenants ? body : { ...body, tenant }
+/** The leader refuses a tenant for a token that joins an administrator, so such a token names none in a cluster of one. */
+function specFor(tenant: string, isWholeCluster: boolean, body: TokenSpec): TokenSpec {
+  const staysAsItIs = tenant === ALL_TENANTS || body.tenants || (isWholeCluster && !body.access)
+  return staysAsItIs ? body : { ...body, tenant }
 }
 
 async function tokensOf({ node, tenant, isWholeCluster }: RouteCall<unknown, unknown>): Promise<TokenView[]> {

@@ -36,7 +36,8 @@ export const API_CODES = {
   request_invalid: {
     kinds: ["usage", "invalid"],
     means: "The body of the request does not match its schema.",
-    causes: "A missing or unknown field, a value of the wrong type, or a body for a route that takes none.",
+    causes:
+      "A missing or unknown field, a value of the wrong type, or a parameter in the body of a route that takes none.",
     remedy: "`/openapi.json` has the schema.",
   },
   query_invalid: {
