@@ -81,7 +81,8 @@ function stateOf({ inputs, last, failedBefore }: Result, now: Inputs): string {
   const changed = changedInputs(inputs, now)
   const failure = `failed ${last.ended} on ${last.commit}`
   if (changed.length > 0) return `outdated by ${summaryOf(changed)}${last.ok ? "" : `; ${failure}`}`
-  return `${last.ok ? "valid" : failure}${failedBeforeNote(failedBefore)}`
+  const skipped = /, ([1-9]\d*) skipped$/.exec(last.lastLine)?.[1]
+  return `${last.ok ? "valid" : failure}${skipped ? `; tests skipped: ${skipped}` : ""}${failedBeforeNote(failedBefore)}`
 }
 
 function validResult(results: StepResults, { name }: Step, inputs: Inputs): Result | null {

@@ -1,8 +1,8 @@
 /**
  * Finds the files on which the result of a step of `make test-all` depends (docs/development/proofs.md).
  *
- * The program, and every file that no rule below assigns, is an input of each step. Tests, scripts, sample labs and
- * pages are inputs only of the steps that reach them: by an import, or by a path that a reached file names.
+ * The program and the settings of its build are inputs of each step. Any other file is an input only of the steps that
+ * reach it: by an import, or by a path that a reached file names.
  */
 import { existsSync, readFileSync } from "node:fs"
 import { join, posix } from "node:path"
@@ -11,8 +11,11 @@ import { projectFiles } from "./project-files.ts"
 /** The hash of each input, by its path or another name. */
 export type Inputs = Record<string, string>
 
-const ONLY_WHERE_REACHED =
-  /^(test|bench|scripts|labs|docs|\.ci|\.github)\/|\.test\.tsx?$|\.md$|^biome\.json$|^\.gitignore$/
+const SOURCE = /^src\//
+const TEST_OF_A_SOURCE = /\.test\.tsx?$|\/testdata\/|\.md$/
+/** Tools read these files without being told to. npm runs the script `prepare` of package.json. */
+const SETTINGS_OF_THE_BUILD =
+  /^(Makefile|LICENSE|licenses\/.*|package(-lock)?\.json|\.npmrc|bunfig\.toml|tsconfig\.json|scripts\/prepare\.sh)$/
 /** The tables of all steps, of which a step has its own rows as inputs, and the checks, which are a step of their own. */
 const NOT_FOLLOWED = ["test/suites.ts", "test/software.ts", "test/features.ts", "scripts/check.ts"]
 /** These words name a folder of the project only by chance. */
@@ -22,8 +25,8 @@ const TEST_OR_PAGE = /\.test\.tsx?$|\.md$/
 /** A path, or the constant end of a path in a template. */
 const PATH_WORD = /[\w.@-]+(?:\/[\w.@-]+)*/g
 const STRING_LITERAL = /"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`(?:[^`\\]|\\.)*`/gs
-/** Code blocks, comments, rows of tables and inline code: what tests run or compare. */
-const TESTED_PARTS_OF_A_PAGE = /^ *```.*?^ *```|<!--.*?-->|^\|[^\n]*|`[^`\n]+`/gms
+/** Code blocks, comments, headings, rows of tables and inline code: what tests run or compare. */
+const TESTED_PARTS_OF_A_PAGE = /^ *```.*?^ *```|<!--.*?-->|^[|#][^\n]*|`[^`\n]+`/gms
 const HASH_DIGITS = 16
 
 export function hashOf(content: string | Uint8Array): string {
@@ -58,7 +61,7 @@ export class ProjectSnapshot {
     const reached = new Set([...entries, ...this.#filesNamedIn(commands, ".")])
     // The loop also visits the paths that it adds.
     for (const path of reached) for (const next of this.#referencesOf(path)) reached.add(next)
-    const inputs = [...this.#files].filter((path) => reached.has(path) || !ONLY_WHERE_REACHED.test(path))
+    const inputs = [...this.#files].filter((path) => reached.has(path) || isInputOfAll(path))
     return Object.fromEntries(inputs.map((path) => [path, this.#hash(path)]))
   }
 
@@ -77,7 +80,7 @@ export class ProjectSnapshot {
 
   #referencesOf(path: string): string[] {
     return this.#references.getOrInsertComputed(path, () =>
-      ONLY_WHERE_REACHED.test(path) ? this.#findReferences(path).filter((each) => !NOT_FOLLOWED.includes(each)) : [],
+      isInputOfAll(path) ? [] : this.#findReferences(path).filter((each) => !NOT_FOLLOWED.includes(each)),
     )
   }
 
@@ -119,12 +122,17 @@ export class ProjectSnapshot {
   }
 }
 
+function isInputOfAll(path: string): boolean {
+  return SETTINGS_OF_THE_BUILD.test(path) || (SOURCE.test(path) && !TEST_OF_A_SOURCE.test(path))
+}
+
 function testedPartsOf(page: string): string {
   return page.match(TESTED_PARTS_OF_A_PAGE)?.join("\n") ?? ""
 }
 
+/** The name of a shell variable is no part of the path that follows it, as in `$root/scripts`. */
 function wordsOf(text: string): string[] {
-  return [...new Set(text.match(PATH_WORD))]
+  return [...new Set(text.replaceAll(/\$\w+/g, " ").match(PATH_WORD))]
 }
 
 /** The paths that `word` may mean. After `${import.meta.dir}` a path starts at the folder, after `${ROOT}` at the root. */

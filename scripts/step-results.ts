@@ -29,7 +29,11 @@ export class StepResults {
   /** Null if the step has not run. */
   of(step: string): Result | null {
     const file = this.#fileOf(step)
-    return existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Result) : null
+    try {
+      return existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as Result) : null
+    } catch (cause) {
+      throw new Error(`${file} cannot be read: ${(cause as Error).message}\nhint: remove it`, { cause })
+    }
   }
 
   record(step: string, inputs: Inputs, run: Run): Result {

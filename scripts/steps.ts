@@ -28,7 +28,7 @@ export const STEPS: readonly ProjectStep[] = [TREE_CHECK, ...SUITES, ...PROOFS].
 }))
 
 function makeArguments(row: Suite | Proof): string[] {
-  return "make" in row ? row.make : ["test", `SUITE=${row.name}`]
+  return "make" in row ? row.make : ["test", `SUITE=${row.name}`, "ARGS=--without-tree-checks"]
 }
 
 /** Returns a function that gives the inputs of a step, as the files below `root` are now. */

@@ -1,6 +1,6 @@
 /** `make test-all` and `make test-results`: every suite and proof, a line for each (docs/development/proofs.md). */
 import { existsSync } from "node:fs"
-import { join, resolve } from "node:path"
+import { join, relative, resolve } from "node:path"
 import { ROOT } from "../test/support/environment.ts"
 import { flag, oneOf, runHarness, text, UsageError } from "../test/support/harness.ts"
 import { git } from "./git.ts"
@@ -54,6 +54,8 @@ await runHarness({
     const names = words.map((word) => oneOf(known, word, "step"))
     const asked = steps.filter(({ name }) => names.length === 0 || names.includes(name))
     const results = new StepResults(resolve(ROOT, directory))
+    if (!/^(\.\.|\.cache|dist)(\/|$)/.test(relative(ROOT, results.directory)))
+      throw new UsageError("--results: inside the project, the folder must be below .cache or dist")
     const plan = { results, snapshot: () => snapshotOf(ROOT), print: console.log }
     if (list) {
       listResults({ ...plan, steps: asked })

@@ -7,10 +7,11 @@
  * A file with a line `// Runs alone: REASON` has the machine to itself: it measures load.
  * Every test runs once.
  *
- *   bun scripts/test.ts [--suite NAME] [TEXT...] [-t PATTERN]
+ *   bun scripts/test.ts [--suite NAME] [--without-tree-checks] [TEXT...] [-t PATTERN]
  *
  * With texts, only the files whose path contains one, of any suite unless one is named. With a pattern, only the tests
  * whose title matches. Both leave out the checks.
+ * --without-tree-checks leaves out the checks and TREE_TESTS, which are a step of their own in `make test-all`.
  * SEED chooses other input for the property tests.
  * OVL_TEST_JOBS is how many processes run at a time at most: by default three for each processor, since they mostly wait.
  * Beyond one for each processor, a further one starts only while a processor is idle.
@@ -21,7 +22,7 @@ import { join } from "node:path"
 import { parseArgs } from "node:util"
 import { RELEASES, releasedProgram } from "../test/compat/released.ts"
 import { SOFTWARE } from "../test/software.ts"
-import { SUITES, type Suite } from "../test/suites.ts"
+import { SUITES, type Suite, TREE_TESTS } from "../test/suites.ts"
 import { ROOT, SAVED_RUNS, SHARED_MACHINE } from "../test/support/environment.ts"
 import { findSoftware } from "./software-versions.ts"
 import { allTestFiles, filesOf } from "./suite-files.ts"
@@ -78,12 +79,17 @@ interface Selection {
   pattern: string | undefined
   /** One suite with all its tests. */
   isWhole: boolean
+  checksTree: boolean
 }
 
 function select(): Selection {
   const { positionals: texts, values } = parseArgs({
     allowPositionals: true,
-    options: { suite: { type: "string" }, pattern: { type: "string", short: "t" } },
+    options: {
+      suite: { type: "string" },
+      pattern: { type: "string", short: "t" },
+      "without-tree-checks": { type: "boolean" },
+    },
   })
   const name = values.suite ?? (texts.length === 0 ? "quick" : undefined)
   const candidates = SUITES.filter((suite) => (name === undefined ? !suite.isRepetition : suite.name === name))
@@ -94,12 +100,21 @@ function select(): Selection {
   if (!isRoot && candidates.every((suite) => suite.needsRoot))
     throw new Refusal(`not permitted: root is required for network namespaces\nhint: sudo make test SUITE=${name}`)
 
-  const wanted = allTestFiles(ROOT).filter((file) => texts.length === 0 || texts.some((text) => file.includes(text)))
+  const checksTree = !values["without-tree-checks"]
+  const wanted = allTestFiles(ROOT)
+    .filter((file) => checksTree || !TREE_TESTS.includes(file))
+    .filter((file) => texts.length === 0 || texts.some((text) => file.includes(text)))
   const files = name === undefined ? wanted : filesOf(candidates[0]!, wanted)
   const unknown = texts.find((text) => !files.some((file) => file.includes(text)))
   if (unknown !== undefined) throw new Refusal(`no test file${name ? ` of suite ${name}` : ""} matches ${unknown}`)
   const suites = candidates.filter((suite) => filesOf(suite, files).length > 0)
-  return { suites, files, pattern: values.pattern, isWhole: texts.length === 0 && values.pattern === undefined }
+  return {
+    suites,
+    files,
+    pattern: values.pattern,
+    isWhole: texts.length === 0 && values.pattern === undefined,
+    checksTree,
+  }
 }
 
 /** Does what the sandbox cannot: it has no network, and cannot write to the project. */
@@ -228,7 +243,7 @@ async function main(): Promise<Tally> {
   const { alone = [], shared = [] } = Object.groupBy(selection.files, (file) => (runsAlone(file) ? "alone" : "shared"))
   const tasks = groupsOf(shared).map(task)
   const whole = selection.isWhole ? selection.suites[0] : undefined
-  if (whole?.level === "quick") tasks.unshift(await checksTask(total))
+  if (whole?.level === "quick" && selection.checksTree) tasks.unshift(await checksTask(total))
   // After the import: a handler runs only when that has ended, and the checks' tools would start after the signal.
   for (const name of ["SIGINT", "SIGTERM", "SIGHUP"])
     process.on(name, () => {

@@ -77,7 +77,7 @@ export const SUITES: readonly Suite[] = [
       "{src,bench}/**/*",
       "test/*",
       "test/{contract,support}/*",
-      "test/compat/surface",
+      ...named("test/compat", "surface tenant-data"),
       ...named(
         "test/netns",
         `anti-spoof attach-anything crash-reboot delete-links dns-listener dns-resolvers egress firewall host lab-routers
@@ -107,7 +107,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/compat",
         `closed-networks containers data data-format earlier-tenant-data edge-data firewall join-only mixed-cluster
-        mixed-edges mixed-tenants option-forms secure segments tenant-data`,
+        mixed-edges mixed-tenants option-forms secure segments`,
       ),
       ...named(
         "test/netns",

@@ -112,11 +112,11 @@ describe("a resumable run", () => {
   })
 
   test("the list has each step's last pass, also after a change or a failure", async () => {
-    await run({ a: "true", b: "true", c: "true" })
+    await run({ a: "echo 5 passed, 0 failed, 2 skipped", b: "true", c: "true" })
     write({ "b.in": "changed", "c.in": "changed", "d.in": "", commit: "c2" })
     await run({ c: "false" })
     expect(list("a", "b", "c", "d")).toEqual([
-      "a c1 DATE valid",
+      "a c1 DATE valid; tests skipped: 2",
       "b c1 DATE outdated by b.in",
       "c c1 DATE failed DATE on c2",
       "d - - - not run",
@@ -137,7 +137,7 @@ describe("the inputs of a step", () => {
     "labs/one.yaml": "files: {conf: one/bird.conf}",
     "labs/one/bird.conf": "",
     "labs/two.yaml": "",
-    "scripts/prepare.sh": "# Unlike unused.sh:\nsh scripts/inner.sh",
+    "scripts/outer.sh": '# Unlike unused.sh:\nsh "$root/scripts/inner.sh"',
     "scripts/inner.sh": "",
     "scripts/unused.sh": "",
     "test/e2e/one.test.ts": `// two.test.ts has more, and so has docs/topics/names.md.
@@ -149,7 +149,7 @@ describe("the inputs of a step", () => {
     "test/support/program.py": "",
     "test/support/other.ts": "",
   }
-  const inputs = () => new ProjectSnapshot(directory).inputsOf(["test/e2e/one.test.ts"], "sh scripts/prepare.sh")
+  const inputs = () => new ProjectSnapshot(directory).inputsOf(["test/e2e/one.test.ts"], "sh scripts/outer.sh")
   beforeEach(() => write(TREE))
 
   function outdatedBy(files: Record<string, string>): string[] {
@@ -165,7 +165,7 @@ describe("the inputs of a step", () => {
       "labs/one/bird.conf",
       "package.json",
       "scripts/inner.sh",
-      "scripts/prepare.sh",
+      "scripts/outer.sh",
       "src/main.ts",
       "test/e2e/one.test.ts",
       "test/e2e/testdata/a/b.json",
@@ -174,15 +174,18 @@ describe("the inputs of a step", () => {
     ])
   })
 
-  test("include the commands of a page that it runs, but not the prose", () => {
+  test("include the headings and commands of a page that it runs, but not the prose", () => {
     expect(outdatedBy({ "docs/topics/rules.md": PAGE.replace("Some prose", "Other words") })).toEqual([])
+    expect(outdatedBy({ "docs/topics/rules.md": PAGE.replace("Title", "Other") })).toEqual(["docs/topics/rules.md"])
+    write({ "docs/topics/rules.md": PAGE })
     expect(outdatedBy({ "docs/topics/rules.md": PAGE.replace("lab up", "lab verify") })).toEqual([
       "docs/topics/rules.md",
     ])
   })
 
-  test("include a new file of the program, and one of an unknown kind", () => {
-    expect(outdatedBy({ "src/new.ts": "", ".npmrc": "", "test/e2e/new.test.ts": "" })).toEqual([".npmrc", "src/new.ts"])
+  test("include a new file of the program and new settings of npm, but no notes and no other test", () => {
+    const added = { "src/new.ts": "", ".npmrc": "", "notes.txt": "", "src/testdata/a": "", "test/e2e/new.test.ts": "" }
+    expect(outdatedBy(added)).toEqual([".npmrc", "src/new.ts"])
   })
 })
 
@@ -214,6 +217,13 @@ describe("the steps of this project", () => {
       data: ["check", "quick", "ci", "tenants"],
       page: ["check", "manual"],
     })
+  })
+
+  test("a script that another one starts, and data beside a source, count for their steps", () => {
+    expect(stepsWith("scripts/everything-guest.ts")).toContain("everything")
+    expect(stepsWith("scripts/debian-suite.sh")).toContain("debian-13")
+    expect(stepsWith("src/netlink/testdata/iproute2.json")).toContain("quick")
+    expect(stepsWith("src/netlink/testdata/iproute2.json")).not.toContain("soak")
   })
 
   test("another seed outdates a step, and another number of jobs does not", () => {

@@ -1,6 +1,6 @@
 /**
  * `scripts/linearize.ts` as people run it: verdicts, exit status, and agreement with those of the histories that Jepsen
- * recorded of a real etcd, where they are at hand: OVL_CONFORMANCE, else ../shared/conformance.
+ * recorded of a real etcd, if OVL_CONFORMANCE names their folder.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
@@ -9,7 +9,7 @@ import { join, resolve } from "node:path"
 import { describeUnless } from "../support/needs.ts"
 
 const ROOT = resolve(import.meta.dir, "../..")
-const HISTORIES = join(process.env.OVL_CONFORMANCE ?? resolve(ROOT, "../shared/conformance"), "linearizability")
+const HISTORIES = join(process.env.OVL_CONFORMANCE ?? "/nonexistent", "linearizability")
 const VERDICTS = join(HISTORIES, "VERDICTS.txt")
 
 let folder = ""
