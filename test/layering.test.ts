@@ -179,7 +179,7 @@ test("files that import each other are reported, type imports included", () => {
 describe("packages", () => {
   const places: [specifier: string, allowed: string, forbidden: string][] = [
     ["bun:ffi", "linux/ffi.ts", "linux/namespaces.ts"],
-    ["lmdb", "store/tables/lmdb-backend.ts", "store/engine.ts"],
+    ["lmdb", "store/tables/lmdb-file.ts", "store/engine.ts"],
     ["netlink/dist/structs", "netlink/link.ts", "kernel/linux.ts"],
     ["hono", "api/app.ts", "agent/loop.ts"],
     ["hono/streaming", "ui/page.ts", "cli/render.ts"],

@@ -1,10 +1,11 @@
-/** Servers whose disk is filled by keys or by another program: docs/reference/failures.md. */
+/** Servers whose disk is filled by keys or by another program: docs/reference/full-disk.md. */
 import { expect } from "bun:test"
 import { statSync } from "node:fs"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { FILL_PREFIX, fillKeys } from "../support/fill-keys.ts"
 import { NOT_ROOT, testUnless } from "../support/needs.ts"
-import { fillDisk, freeDisk, mountSmallDisk, NO_EXT4 } from "../support/small-disk.ts"
+import { allVote, joinServer, leaderOf } from "../support/servers.ts"
+import { fillDisk, freeDisk, mountDiskFullForUsers, mountSmallDisk, NO_EXT4 } from "../support/small-disk.ts"
 import { until } from "../support/wait.ts"
 
 const VALUE_BYTES = 450_000
@@ -82,26 +83,50 @@ for (const type of ["tmpfs", "ext4"] as const) {
     }))
 }
 
+testUnless(NOT_ROOT, NO_EXT4)("a server uses the blocks that ext4 reserves for root", () =>
+  withCluster({ nodes: ["s1"], start: false }, async (cluster) => {
+    const server = cluster.node("s1")
+    mountDiskFullForUsers(server.machine, server.dataDir, 120)
+    await server.serve()
+    const { written } = await fillKeys(server, VALUE_BYTES, 5)
+    expect({ written, full: problem(server, "disk_full") }).toEqual({ written: 5, full: undefined })
+  }),
+)
+
+testUnless(NOT_ROOT)("servers whose disks keys have filled restart in turn, and need no snapshot to catch up", () =>
+  withCluster({ nodes: ["s1", "s2", "s3"], start: false }, async ({ nodes }) => {
+    const [first, ...others] = nodes as [TestNode, ...TestNode[]]
+    for (const node of nodes) mountSmallDisk(node.machine, node.dataDir, "tmpfs", 32)
+    await first.serve()
+    for (const node of others) await joinServer(node, first)
+    await allVote(nodes)
+    await fillKeys(first, VALUE_BYTES, 200)
+    // Another program takes what the keys have left, so that the servers have only their reserves.
+    for (const node of nodes) node.machine.sh(`head -c 2500000 /dev/zero > ${node.dataDir}/other || true`)
+    const leader = await leaderOf(nodes)
+    const snapshotsSent = () => /^ovl_raft_snapshots_sent_total (\d+)$/m.exec(leader.ovl("metrics"))![1]
+    const sentForJoins = snapshotsSent()
+    for (const away of nodes.filter((node) => node !== leader)) {
+      await away.stop()
+      await until(() => leader.status().problems.some(({ code }) => code === "voter_lost"), `${away.name} is missed`)
+      for (const suffix of ["a", "b", "c"]) leader.ovl(`token create --name ${away.name}-${suffix}`)
+      leader.ovl(`network create ${away.name}`)
+      await away.resume()
+      await until(() => away.try(`network inspect ${away.name}`).status === 0, `${away.name} has caught up`)
+    }
+    expect(snapshotsSent()).toBe(sentForJoins)
+    leader.ovl(DELETE_ALL)
+    await untilKeysWork(leader)
+  }),
+)
+
 /** s1 leads, s3 has a small disk, and c1 is a client. */
 function withSmallFollower(use: (s1: TestNode, s3: TestNode, c1: TestNode) => Promise<void>): Promise<void> {
   return withCluster({ nodes: ["s1", "s2", "s3", "c1"], start: false }, async (cluster) => {
     const [s1, s2, s3, c1] = cluster.nodes as [TestNode, TestNode, TestNode, TestNode]
     mountSmallDisk(s3.machine, s3.dataDir, "tmpfs", 40)
     await s1.serve()
-    for (const node of [s2, s3]) {
-      const token = s1.ovl("token create --role server")
-      await node.launch([
-        "join",
-        s1.address,
-        "--server",
-        "--token",
-        token,
-        "--name",
-        node.name,
-        "--advertise",
-        node.address,
-      ])
-    }
+    for (const node of [s2, s3]) await joinServer(node, s1)
     await c1.join(s1)
     await until(() => s1.nodes().filter(({ voter }) => voter).length === 3, "three servers vote")
     s1.ovl("raft transfer s1")

@@ -13,6 +13,14 @@ export function mountSmallDisk(host: TestHost, path: string, type: "tmpfs" | "ex
   else host.sh(`mkdir -p ${path} && mkfs.ext4 -q -b 4096 ${image} ${megabytes}M && mount -o loop ${image} ${path}`)
 }
 
+/** Mounts an ext4 that reserves a third of its blocks for root, and fills all the others. */
+export function mountDiskFullForUsers(host: TestHost, path: string, megabytes: number): void {
+  host.sh(
+    `mkdir -p ${path} && mkfs.ext4 -q -b 4096 -m 33 ${path}.img ${megabytes}M && mount -o loop ${path}.img ${path}`,
+  )
+  host.sh(`fallocate -l $(df -B1 --output=avail ${path} | tail -n 1) ${path}/filler`)
+}
+
 /** Moves a directory that no program uses to a tmpfs at the same path, which then has so much free space. */
 export function moveToSmallDisk(host: TestHost, path: string, freeMegabytes: number): void {
   const usedMegabytes = Number.parseInt(host.sh(`du -sm --apparent-size ${path}`), 10)

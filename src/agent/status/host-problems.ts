@@ -1,6 +1,6 @@
 /** Warnings about a full disk and expiring certificates. */
 import { X509Certificate } from "node:crypto"
-import { statfsSync } from "node:fs"
+import { freeSpaceOf } from "../../linux/free-space.ts"
 import type { Clock } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { Problem } from "../../model/node.ts"
@@ -22,8 +22,8 @@ export function hostProblems(dataDir: string, identity: { caPem: string }, clock
 
 /** Reports nothing if the space is unknown: `status` must answer also without the directory. */
 function diskProblems(dataDir: string): Problem[] {
-  const space = tryOr(null, () => statfsSync(dataDir))
-  return space ? spaceProblems(dataDir, space.blocks * space.bsize, space.bavail * space.bsize) : []
+  const space = tryOr(null, () => freeSpaceOf(dataDir))
+  return space ? spaceProblems(dataDir, space.diskBytes, space.freeBytes) : []
 }
 
 export function spaceProblems(dataDir: string, diskBytes: number, freeBytes: number): Problem[] {

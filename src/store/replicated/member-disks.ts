@@ -110,11 +110,11 @@ export class MemberDisks {
     return able.find((id) => raft.progress(id)!.matchIndex >= raft.commitIndex) ?? null
   }
 
-  /** The index up to which all members that keep up have the log. */
+  /** The index up to which all members that answer and have not stalled have the log. */
   replicatedIndex(raft: Raft): number {
     let index = Number.POSITIVE_INFINITY
-    for (const [id, { matchIndex, stalledTicks }] of this.#followers)
-      if (stalledTicks < STALL_TICKS && raft.progress(id)?.mode === "replicate") index = Math.min(index, matchIndex)
+    for (const [id, { matchIndex }] of this.#followers)
+      if (!this.#hasStalled(raft, id)) index = Math.min(index, matchIndex)
     return index
   }
 

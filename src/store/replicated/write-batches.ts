@@ -220,6 +220,9 @@ export class BatchPlanner {
 // Decides when to compact the log: it stays long enough for briefly offline servers to catch up, but bounded if one
 // never returns.
 
+/** The log may take this much on a full disk too. A restarted server needs it, since a snapshot would not fit there. */
+const LOG_ON_FULL_DISK_BYTES = 1_048_576
+
 /**
  * The index up to which the next batch deletes log entries; 0 if it should not. `flushedIndex`: the last entry whose
  * effects are on disk. The log also takes no more space than is left for keys; servers that lag then fetch the whole state.
@@ -231,10 +234,10 @@ function compactionIndex(disk: RaftDisk, flushedIndex: number, replicatedIndex: 
     const kept = bytes === 0 ? 0 : Math.min(RAFT_LOG_KEPT_ENTRIES, Math.floor((bytes / logBytes) * logEntries))
     return Math.min(flushedIndex, disk.lastIndex() - kept, before + RAFT_COMPACT_SLICE_ENTRIES)
   }
-  const { keyBytes } = disk.room()
+  const allowedBytes = Math.max(disk.room().keyBytes, LOG_ON_FULL_DISK_BYTES)
   const forLength =
     logEntries > RAFT_LOG_MAX_ENTRIES || logBytes > RAFT_LOG_MAX_BYTES ? keeping(RAFT_LOG_KEPT_BYTES) : 0
-  const forSpace = logBytes >= keyBytes ? Math.min(keeping(keyBytes / 2), replicatedIndex) : 0
+  const forSpace = logBytes >= allowedBytes ? Math.min(keeping(allowedBytes / 2), replicatedIndex) : 0
   const to = Math.max(forLength, forSpace)
   return to > before ? to : 0
 }

@@ -23,6 +23,20 @@ test("records leave a quarter of the reserve on a disk that other files have fil
   expect(room({ free: 0, file: 10, reusable: 0, tail: 16 })).toEqual({ keys: 0, records: 12, isCrowded: true })
 })
 
+test.each([
+  { file: 10, free: 64, isCrowded: true },
+  { file: 10, free: 30, isCrowded: true },
+  { file: 200, free: 40, isCrowded: true },
+  { file: 200, free: 64, isCrowded: false },
+])("other files are the cause unless the store is large and has left the margin: %j", ({ isCrowded, ...use }) => {
+  expect(room({ ...use, reusable: 0, tail: 16 })).toMatchObject({ keys: 0, isCrowded })
+})
+
+test("the room on a file system of 8 EiB fits into a message", () => {
+  const { keys, records } = room({ free: 2 ** 43, file: 1, reusable: 0, tail: 16 })
+  expect([keys * MIB, records * MIB].filter((bytes) => !Number.isSafeInteger(bytes))).toEqual([])
+})
+
 test("the pages of deleted keys are room, although the file system has no more space", () => {
   expect(room({ free: 0, file: 500, reusable: 10, tail: 16 }).keys).toBe(10)
 })

@@ -9,8 +9,11 @@ const MIB = 1_048_576
 /** The reserve and the margin are each this share of the disk, within their limits. */
 const DISK_SHARE = 1 / 16
 
+/** No room is reported as larger. Amazon's EFS claims 8 EiB, which a message cannot carry. */
+const ROOM_MAX_BYTES = 2 ** 48
+
 /** The room on a file system without a limit. */
-export const UNLIMITED_ROOM: DiskRoom = { keyBytes: 2 ** 48, recordBytes: 2 ** 48, isCrowded: false }
+export const UNLIMITED_ROOM: DiskRoom = { keyBytes: ROOM_MAX_BYTES, recordBytes: ROOM_MAX_BYTES, isCrowded: false }
 
 export interface DiskUse {
   diskBytes: number
@@ -42,10 +45,12 @@ export function roomOf({ diskBytes, freeBytes, fileBytes, reusableBytes, tailByt
   // Half of the margin is kept even then, so that a smaller copy of the file can be written after a deletion.
   const newBytes = tailBytes + Math.max(0, freeBytes - margin / 2) - reserve / 4
   const adjacent = 2 * reusableBytes > fileBytes ? Math.max(newBytes, 2 * KEY_ROOM_MIN_BYTES) : newBytes
+  // Keys never take the margin, and a store that is smaller than the margin has not filled the disk.
+  const crowdedBelow = fileBytes < margin ? margin + reserve : (3 * margin) / 4
   return {
-    keyBytes: Math.max(0, Math.min(forKeys, adjacent)),
-    recordBytes: Math.max(0, reusableBytes + tailBytes + freeBytes - reserve / 4),
-    isCrowded: freeBytes < margin / 4 && 2 * (fileBytes + tailBytes) < diskBytes,
+    keyBytes: Math.max(0, Math.min(forKeys, adjacent, ROOM_MAX_BYTES)),
+    recordBytes: Math.max(0, Math.min(reusableBytes + tailBytes + freeBytes - reserve / 4, ROOM_MAX_BYTES)),
+    isCrowded: freeBytes < crowdedBelow && 2 * (fileBytes + tailBytes) < diskBytes,
   }
 }
 

@@ -5,12 +5,13 @@
  * find no space nevertheless, as on a copy-on-write file system. Then the file `reserve` is emptied, and only deletions
  * are accepted until there is space again.
  */
-import { statfsSync, statSync, truncateSync, unlinkSync } from "node:fs"
+import { statSync, truncateSync, unlinkSync } from "node:fs"
 import { join } from "node:path"
 import { isDiskFull, type OvlError, tryOr } from "../../base/errors.ts"
 import { STORE_RESERVE_BYTES } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import { isErrno } from "../../linux/errno.ts"
+import { freeSpaceOf } from "../../linux/free-space.ts"
 import { closeAfter, O_RDWR, open, preallocate } from "../../linux/libc.ts"
 import type { DiskRoom } from "../../raft/messages.ts"
 import { type DiskUse, marginOf, reserveOf, roomOf, UNLIMITED_ROOM } from "./disk-room.ts"
@@ -81,15 +82,19 @@ export class DiskSpace {
   }
 
   use({ fileBytes, unusedBytes }: PageUse): DiskUse {
-    const { blocks, bavail, bsize } = statfsSync(this.#directory)
     const allocatedBytes = statSync(this.#dataFile).blocks * STAT_BLOCK_BYTES
     const tailBytes = Math.max(0, allocatedBytes - fileBytes)
-    return { diskBytes: blocks * bsize, freeBytes: bavail * bsize, fileBytes, reusableBytes: unusedBytes, tailBytes }
+    return { ...freeSpaceOf(this.#directory), fileBytes, reusableBytes: unusedBytes, tailBytes }
   }
 
   /** Gives the space after the end of the data file back to the file system, until the next measurement. */
   releaseTail(): void {
     truncateSync(this.#dataFile, statSync(this.#dataFile).size)
+  }
+
+  /** Takes back the space that `releaseTail` gave away, unless another program has taken it. `use` is from before. */
+  restoreTail({ fileBytes, tailBytes }: DiskUse): void {
+    tryOr(undefined, () => closeAfter(open(this.#dataFile, O_RDWR), (fd) => preallocate(fd, fileBytes, tailBytes)))
   }
 
   #withReserve(use: DiskUse): DiskUse {
@@ -185,7 +190,6 @@ export class DiskSpace {
   }
 
   #freeBytes(): number {
-    const { bavail, bsize } = statfsSync(this.#directory)
-    return bavail * bsize
+    return freeSpaceOf(this.#directory).freeBytes
   }
 }

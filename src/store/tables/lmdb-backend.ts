@@ -316,6 +316,7 @@ class LmdbBackend implements Backend {
       this.#log.info("store file shrunk", { fromBytes: use.fileBytes, toBytes: this.#pageUse().fileBytes })
     } catch (thrown) {
       this.#shrinkMaxBytes = usedBytes / 2
+      if (lacking > 0 && this.#file === source.file) this.#space.restoreTail(use)
       if (!this.#isClosed) this.#log.warn("cannot shrink the store file", { why: messageOf(thrown) })
     }
     if (this.#file !== source.file) await this.#syncDirectory()
