@@ -49,16 +49,9 @@ const SHARED_PROCESSES = [
 const RUNS_ALONE = /^\/\/ Runs alone: \S/m
 /** The longest first, so that no processor waits for the last one. */
 const ORDER = [
-  ...[
-    "test/sim/",
-    "test/powercut/",
-    "test/compat/",
-    "test/netns/lab",
-    "test/e2e/docker",
-    "test/e2e/page",
-    "test/chores/",
-  ],
-  ...["test/e2e/servers", "test/e2e/secure", "test/e2e/", "test/contract/kernel-linux", "test/netns/"],
+  ...["test/sim/", "test/chores/", "test/compat/", "test/netns/lab", "test/e2e/docker", "test/e2e/page"],
+  ...["test/e2e/servers", "test/e2e/secure", "test/e2e/disk", "test/e2e/workload", "test/e2e/guests"],
+  ...["test/netns/egress", "test/netns/overlay", "test/contract/kernel-linux", "test/e2e/", "test/powercut/"],
 ]
 const WRITABLE = Object.values(SAVED_RUNS)
 /** USER_HZ, the unit of times in /proc (proc(5)). */
