@@ -68,6 +68,7 @@ export const FEATURES: readonly Feature[] = [
     commands: "raft",
     pages: "operate/servers",
   }),
+  feature("a full disk", "e2e/disk-reserve, e2e/full-disk"),
   feature("the store in etcd", "e2e/etcd", { pages: "operate/etcd" }),
   feature("keys and snapshots", "e2e/kv, e2e/servers-snapshot", {
     commands: "kv, snapshot",
@@ -96,7 +97,7 @@ export const FEATURES: readonly Feature[] = [
     commands: "lab up, lab verify, lab exec, lab ls, lab down, lab validate",
     pages: "start/first-day, start/what-is-ovl, labs/routed-lab",
   }),
-  feature("faults in labs", "netns/lab-faults, e2e/link-faults", {
+  feature("faults in labs", "netns/lab-faults, e2e/json-output", {
     commands: "lab link, lab partition, lab heal",
     pages: "labs/failures",
   }),

@@ -118,7 +118,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/e2e",
         `access apply authority backup bad-input capture client client-failover cni disk-reserve docker docker-life
-        doctor down egress egress-ipv6 etcd families first-day health-checks json-output kv limited-nodes link-faults
+        doctor down egress egress-ipv6 etcd families first-day health-checks json-output kv limited-nodes
         listeners membership nat node-routes outside-rules overlay page page-errands paths ping podman probe
         remote-workloads restart routers routes secure segments servers servers-recover servers-snapshot service
         service-changes service-health shortcut stale subnets takeover tenant-removal trace underlay vtep6 wireguard
@@ -140,9 +140,9 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/e2e",
         `bad-start cni-chains cni-default cni-runtimes docker-engines docker-images docker-names docker-networks
-        docker-options failing-programs guest-appliances jumbo-frames neighbours odd-hosts reservations secure-replaced
-        servers-apart servers-move servers-replace servers-restart slow-disk spare-supervisor trace-routers untracked
-        vxlan-taken`,
+        docker-options failing-programs guest-appliances jumbo-frames link-faults neighbours odd-hosts reservations
+        secure-replaced servers-apart servers-move servers-replace servers-restart slow-disk spare-supervisor
+        trace-routers untracked vxlan-taken`,
       ),
     ],
   },
