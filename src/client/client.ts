@@ -164,7 +164,7 @@ export class Client {
   }
 
   /** Returns the flows that all nodes have recorded on a network. */
-  flows(network: string, query: { refused?: boolean; since?: string } = {}): Promise<FlowReport> {
+  flows(network: string, query: { refused?: boolean; since?: string; egress?: boolean } = {}): Promise<FlowReport> {
     return this.#get(`/api/v1/networks/${encode(network)}/flows${queryText(query)}`)
   }
 
@@ -173,7 +173,7 @@ export class Client {
    */
   suggestRules(
     network: string,
-    query: { refused?: boolean; since?: string; widen?: boolean } = {},
+    query: { refused?: boolean; since?: string; widen?: boolean; egress?: boolean } = {},
   ): Promise<Suggestion> {
     return this.#get(`/api/v1/networks/${encode(network)}/suggested-rules${queryText(query)}`)
   }

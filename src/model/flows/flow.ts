@@ -14,9 +14,12 @@ export const VERDICTS = ["allowed", "refused"] as const
 const verdictSchema = z.enum(VERDICTS)
 export type Verdict = z.infer<typeof verdictSchema>
 
-const flowEndKindSchema = z.enum(["workload", "service", "address"])
+const flowEndKindSchema = z.enum(["workload", "service", "address", "name"])
 type FlowEndKind = z.infer<typeof flowEndKindSchema>
-/** One end of a flow. It is an address only if that address belonged to neither a workload nor a service. */
+/**
+ * One end of a flow. It is an address only if that address belonged to neither a workload nor a service. Only the
+ * server of an egress flow can be a name, such as `name dns:example.com`.
+ */
 const flowEndSchema = z.templateLiteral([flowEndKindSchema, " ", z.string()])
 export type FlowEnd = z.infer<typeof flowEndSchema>
 
@@ -43,7 +46,7 @@ export const flowRowSchema = z.object({
   from: flowEndSchema,
   to: flowEndSchema,
   family: z.literal([4, 6]),
-  /** The protocol: `tcp`, `udp`, `icmp`, or the number of another protocol. */
+  /** The protocol: `tcp`, `udp`, `icmp`, the number of another protocol, or `dns` for the lookups of a name. */
   protocol: z.string(),
   /** The port that the client has connected to; null unless the protocol is TCP or UDP. */
   port: z.int().nullable(),
@@ -51,14 +54,20 @@ export const flowRowSchema = z.object({
   /** The number of connections. It is 0 if all of them began before the recording. */
   connections: z.number(),
   last: z.number(),
+  /** The address of the last connection to a name. */
+  address: z.string().optional(),
+  /** Set if `net:outside` leaves out the address of an egress flow, so that only a rule by address allows the flow. */
+  isPrivate: z.literal(true).optional(),
 })
 export type FlowRow = z.infer<typeof flowRowSchema>
 
 /** The sum of the rows that differ only in node and family. */
 export type SeenFlow = Omit<FlowRow, "family"> & { families: Set<FlowRow["family"]> }
 
-export function flowKey({ from, to, protocol, port, verdict }: Omit<FlowRow, "family">): string {
-  return `${from} ${to} ${protocol} ${port} ${verdict}`
+/** Identifies a flow. A name has one flow for each of its private addresses, since each needs a rule. */
+export function flowKey({ from, to, protocol, port, verdict, address, isPrivate }: Omit<FlowRow, "family">): string {
+  const key = `${from} ${to} ${protocol} ${port} ${verdict}`
+  return isPrivate && address ? `${key} ${address}` : key
 }
 
 /**
@@ -101,6 +110,8 @@ export interface FlowQuery {
   verdict?: Verdict | undefined
   /** A time in ISO 8601. Only flows with a packet since then are wanted. */
   since?: string | undefined
+  /** Whether the flows that leave the network are wanted, instead of the flows within it. */
+  egress?: boolean | undefined
 }
 
 export interface SuggestionQuery extends FlowQuery {
@@ -110,7 +121,7 @@ export interface SuggestionQuery extends FlowQuery {
 
 const ruleSettingsSchema = ruleRecordSchema.pick({ from: true, to: true, ports: true })
 
-export const flowViewSchema = flowRowSchema.omit({ family: true }).extend({
+export const flowViewSchema = flowRowSchema.omit({ family: true, isPrivate: true }).extend({
   from: z.string(),
   fromKind: flowEndKindSchema,
   to: z.string(),
