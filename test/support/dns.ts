@@ -85,6 +85,9 @@ function sendByTcp(netns: string, server: string, message: Uint8Array, onRespons
   return () => void connecting.then((socket) => socket.terminate()).catch(() => {})
 }
 
+/** Each name has a list of addresses, or another name as its CNAME. */
+export type Zone = Readonly<Record<string, readonly string[] | string>>
+
 export interface TestResolver {
   /** `NAME TYPE PROTOCOL` of each query so far. */
   queries(): string[]
@@ -93,16 +96,16 @@ export interface TestResolver {
 
 const RESOLVER_PROGRAM = join(import.meta.dir, "dns-resolver.ts")
 
-/** Starts a resolver on a machine (dns-resolver.ts describes `rcode`). Its log is in `directory`. */
+/** Starts a resolver on a machine (dns-resolver.ts describes `answers`). Its log is in `directory`. */
 export async function startResolver(
   machine: TestHost,
   directory: string,
   address: string,
-  rcode = 0,
+  answers: number | Zone = 0,
 ): Promise<TestResolver> {
   const log = join(directory, `asked-${machine.name}-${address}`)
   writeFileSync(log, "")
-  const program = machine.start([process.execPath, RESOLVER_PROGRAM, address, String(rcode), log])
+  const program = machine.start([process.execPath, RESOLVER_PROGRAM, address, JSON.stringify(answers), log])
   await program.waitForOutput("listening")
   return {
     queries: () => readFileSync(log, "utf8").split("\n").filter(Boolean),
