@@ -16,6 +16,7 @@ import { pathsAmong } from "./tunnel/paths.ts"
 import { mayServe } from "./tenants/tenant.ts"
 import { isTransitId } from "./services/transit.ts"
 import { consulPrefixOf } from "./networks/consul-access.ts"
+import { egressSettings } from "./networks/egress-settings.ts"
 
 const VLAN_TAG_BYTES = 4
 /** The smallest MTU that IPv6 allows (RFC 8200, section 5), and the smallest that DHCP needs (RFC 2131, section 2). */
@@ -165,6 +166,7 @@ export function networkView(
     allowSpoof: network.allowSpoof ?? false,
     ...(network.closed && { closed: true }),
     ...(network.flows && { flows: true }),
+    ...egressSettings(network),
     ...(network.consul && { consul: network.consul }),
     ...((network.consul || network.consulPrefix) && { consulPrefix: consulPrefixOf(network) }),
     ...(network.noDhcp && { noDhcp: true }),

@@ -203,7 +203,7 @@ export class NetworkRules {
 
   #resolve(record: RuleRecord, added: Part): TaggedRule[] {
     const tagged = (side: RuleSide): TaggedSide => {
-      assert(side.kind !== "consul", "a rule to net:consul has no form in the kernel")
+      assert(side.kind !== "consul" && side.kind !== "name", "a network's table has no rule to net:consul or dns:")
       if (side.kind === "outside") return { kind: "outside", except: side.except, tag: this.#outsideTag }
       if (side.kind !== "endpoints") return side
       const { text, tag } = this.#useSet(side.selector, added)

@@ -23,6 +23,7 @@ import { settle, withProblems } from "./settle.ts"
 import { validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
 import { featureOfNetwork, networkSettings } from "../../model/networks/network-settings.ts"
 import { featureOfConsul } from "../../model/networks/consul-access.ts"
+import { featureOfEgress } from "../../model/networks/egress-settings.ts"
 
 const { list, create, get } = standardRoutes("networks")
 
@@ -79,7 +80,7 @@ export const networkRoutes: ApiRoute[] = [
     path: "/api/v1/networks/:ref/update",
     operationId: "updateNetwork",
     summary:
-      "Close or open a network, record its flows, or change its labels or its access to Consul's API; omitted fields keep their values",
+      "Close or open a network or its egress, record its flows, or change its labels or its access to Consul's API; omitted fields keep their values",
     requirement: "write",
     body: networkUpdateSchema,
     answer: get.answer,
@@ -90,11 +91,10 @@ export const networkRoutes: ApiRoute[] = [
       // The leader checks the feature too, but an older leader does not know this call.
       requireFeature(node.clusterState, "rules", "network update")
       const { id, name, labels } = node.clusterState.get("networks", params.ref!)
-      const use = featureOfConsul(body)
+      const use = featureOfEgress(body) ?? featureOfConsul(body)
       if (use) requireFeature(node.clusterState, use.feature, `network ${name} with ${use.what}`)
       const { network, revision } = await node.cluster.updateNetwork({ id, ...body, author: call.author() })
-      const hint = "it may still be open between workloads there; see `ovl status` there, then repeat the command"
-      const ifUnconfirmed = body.closed ? hint : undefined
+      const ifUnconfirmed = hintIfUnconfirmed(body)
       const problems = await settle(call, { what: `network ${name}`, revision, networkIds: [id], ifUnconfirmed })
       const absent = (body.removeLabels ?? []).filter((key) => !Object.hasOwn(labels, key))
       problems.push(...absent.map((key) => labelAbsent(name, key)))
@@ -157,10 +157,19 @@ function labelAbsent(network: string, key: string): Problem {
   return { code: "label_absent", message: `network ${network} had no label ${key}`, hint, level: "warning" }
 }
 
+/** Returns the hint for an update that stops traffic and that a node has not confirmed; undefined for other updates. */
+function hintIfUnconfirmed({ closed, closedEgress }: NetworkUpdate): string | undefined {
+  const action = "see `ovl status` there, then repeat the command"
+  if (closedEgress) return `its egress may still be open there; ${action}`
+  return closed ? `it may still be open between workloads there; ${action}` : undefined
+}
+
 /** Returns the words by which the audit names the changes of access in an update. */
-function accessChanges({ closed, consul, consulPrefix }: NetworkUpdate): string[] {
+function accessChanges({ closed, closedEgress, labelRules, consul, consulPrefix }: NetworkUpdate): string[] {
   const words: string[] = []
   if (closed !== undefined) words.push(closed ? "closed" : "open")
+  if (closedEgress !== undefined) words.push(closedEgress ? "closed-egress" : "open-egress")
+  if (labelRules !== undefined) words.push(labelRules ? "label-rules" : "no-label-rules")
   if (consul) words.push(`consul=${consul}`)
   if (consulPrefix) words.push(`consul-prefix=${consulPrefix}`)
   return words

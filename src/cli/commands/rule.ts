@@ -18,19 +18,20 @@ const SELECTORS = "a workload's name or alias, a service, label:KEY=VALUE, an ad
 export const ruleAdd = defineCommand({
   path: ["rule", "add"],
   task: "Networks",
-  summary: "Allow connections in a closed network and print the rule's id",
+  summary: "Allow connections in or out of a network and print the rule's id",
   details:
-    "Replies pass with their connection. A name need not exist yet. Returns when all live nodes of the network have the rule, and warns of those that do not. Adding a rule again changes nothing.",
+    "A rule takes effect on a network with --closed or --closed-egress. Replies pass with their connection. A name need not exist yet. Returns when all live nodes of the network have the rule, and warns of those that do not. Adding a rule again changes nothing.",
   examples: [
     { what: "From the web servers to the database", line: "ovl rule add red --from web --to db --port 5432" },
     { what: "Ping between all workloads", line: "ovl rule add red --from any --to any --port icmp" },
-    { what: "Only the internet, by a route", line: "ovl rule add red --from app --to net:outside" },
+    { what: "The internet, but not the LAN", line: "ovl rule add red --from app --to net:outside" },
+    { what: "One site outside", line: "ovl rule add red --from app --to dns:api.example.com --port 443" },
     { what: "Everything, from the workloads with a label", line: "ovl rule add red --from label:role=admin --to any" },
   ],
   arguments: { network: { name: "NET", description: "The network's name or id", format: "network" } },
   options: {
     from: { ...SELECTOR, description: `The clients: ${SELECTORS}` },
-    to: { ...SELECTOR, description: "The servers, in the same forms, or net:consul" },
+    to: { ...SELECTOR, description: "The servers, in the same forms, or dns:NAME, dns:*.SUFFIX or net:consul" },
     port: {
       kind: "list",
       value: "N[-M][/tcp|udp]",

@@ -5,6 +5,7 @@ import type { FeatureUse } from "../versions/features.ts"
 import { hasGateway, hasNoSubnet, type NetworkRecord, type NetworkSpec, type NetworkUpdate } from "./network.ts"
 import { parseRouters } from "../routing/router-routes.ts"
 import { consulSettings, featureOfConsul } from "./consul-access.ts"
+import { egressSettings, featureOfEgress } from "./egress-settings.ts"
 
 type NetworkSettings = Omit<NetworkRecord, "id" | "name" | "tenant" | "vni" | "secure" | "created">
 
@@ -24,6 +25,7 @@ export function networkSettings(spec: NetworkSpec, addresses: SubnetSettings): N
     ...(spec.routers?.length ? { routers: parseRouters(spec.routers, addresses.subnets) } : {}),
     ...(spec.closed && { closed: true }),
     ...(spec.flows && { flows: true }),
+    ...egressSettings(spec),
     ...consulSettings({ name: spec.name, ...addresses }, spec),
     labels: spec.labels ?? {},
   })
@@ -31,21 +33,23 @@ export function networkSettings(spec: NetworkSpec, addresses: SubnetSettings): N
 
 /** Returns the network with the update applied. Errors: network_not_closable, consul_access_invalid (usage). */
 export function updatedNetwork(before: NetworkRecord, update: NetworkUpdate): NetworkRecord {
-  const { closed, flows, consul, consulPrefix, ...network } = before
+  const { closed, flows, closedEgress, egressFlows, labelRules, consul, consulPrefix, ...network } = before
   const kept = Object.entries(network.labels).filter(([key]) => !update.removeLabels?.includes(key))
   return checkClosable<NetworkRecord>(network.name, {
     ...network,
     ...((update.closed ?? closed) && { closed: true }),
     ...((update.flows ?? flows) && { flows: true }),
+    ...egressSettings(update, { closedEgress, egressFlows, labelRules }),
     ...consulSettings(network, { consul: update.consul ?? consul, consulPrefix: update.consulPrefix ?? consulPrefix }),
     labels: { ...Object.fromEntries(kept), ...update.labels },
   })
 }
 
 function checkClosable<Settings extends NetworkSettings>(name: string, network: Settings): Settings {
-  if (!network.closed || !network.allowSpoof) return network
+  if (!(network.closed || network.closedEgress) || !network.allowSpoof) return network
+  const closing = network.closed ? "--closed" : "--closed-egress"
   const option = hasNoSubnet(network) ? "--subnet none" : "--allow-spoof"
-  throw new SubjectError("network_not_closable", `network ${name}`, `--closed and ${option} exclude each other`, {
+  throw new SubjectError("network_not_closable", `network ${name}`, `${closing} and ${option} exclude each other`, {
     hint: `rules identify workloads by their addresses: create a network without ${option}`,
   })
 }
@@ -55,6 +59,8 @@ function checkClosable<Settings extends NetworkSettings>(name: string, network: 
  * the newest feature first.
  */
 export function featureOfNetwork(network: NetworkSettings): FeatureUse | undefined {
+  const egress = featureOfEgress(network)
+  if (egress) return egress
   if (network.consul || network.consulPrefix) return featureOfConsul(network)
   if (network.closed) return { feature: "rules", what: "--closed" }
   if (network.flows) return { feature: "rules", what: "--flows" }

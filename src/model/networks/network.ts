@@ -35,6 +35,9 @@ export const networkSpecSchema = z.strictObject({
   routers: z.array(z.string()).optional(),
   closed: z.boolean().optional(),
   flows: z.boolean().optional(),
+  closedEgress: z.boolean().optional(),
+  egressFlows: z.boolean().optional(),
+  labelRules: z.boolean().optional(),
   consul: z.enum(CONSUL_MODES).optional(),
   consulPrefix: z.string().optional(),
   tenant: z.string().optional(),
@@ -45,7 +48,16 @@ export type NetworkSpec = z.infer<typeof networkSpecSchema>
 
 /** The body of `POST /api/v1/networks/{ref}/update`. What is left out keeps its value, and so do other labels. */
 export const networkUpdateSchema = networkSpecSchema
-  .pick({ closed: true, flows: true, consul: true, consulPrefix: true, labels: true })
+  .pick({
+    closed: true,
+    flows: true,
+    closedEgress: true,
+    egressFlows: true,
+    labelRules: true,
+    consul: true,
+    consulPrefix: true,
+    labels: true,
+  })
   .extend({ removeLabels: z.array(z.string()).optional() })
 export type NetworkUpdate = z.infer<typeof networkUpdateSchema>
 
@@ -75,6 +87,12 @@ export const networkRecordSchema = z.object({
   closed: z.literal(true).optional(),
   /** Set if flows are recorded even while the network is open. Read this field through `recordsFlows`. */
   flows: z.literal(true).optional(),
+  /** Set if the workloads open a connection by the egress of their nodes only when a rule allows it. */
+  closedEgress: z.literal(true).optional(),
+  /** Set if egress flows are recorded even while egress is open. Read this field through `recordsEgress`. */
+  egressFlows: z.literal(true).optional(),
+  /** Set if the labels of Docker containers may add rules to the network. */
+  labelRules: z.literal(true).optional(),
   /** Set if the workloads may use Consul's API at the gateway addresses. */
   consul: z.enum(["read", "write"]).optional(),
   /** The value of `--consul-prefix`, unless it is the default. Read this field through `consulPrefixOf`. */
@@ -94,6 +112,10 @@ export function hasNoSubnet({ subnets }: Pick<NetworkRecord, "subnets">): boolea
 
 export function recordsFlows({ closed, flows }: Pick<NetworkRecord, "closed" | "flows">): boolean {
   return Boolean(closed || flows)
+}
+
+export function recordsEgress(network: Pick<NetworkSpec, "closedEgress" | "egressFlows">): boolean {
+  return Boolean(network.closedEgress || network.egressFlows)
 }
 
 /** Whether the network has a gateway. Without one, it has neither DNS nor egress. */
@@ -145,6 +167,11 @@ export const networkViewSchema = z.object({
   /** Whether `--flows` is set. A closed network records flows without that option. */
   flows: z.boolean().optional(),
   noDhcp: z.boolean().optional(),
+  /** `closedEgress`, `egressFlows` and `labelRules` are absent unless they are true. */
+  closedEgress: z.boolean().optional(),
+  /** Whether `--egress-flows` is set. Closed egress is recorded without that option. */
+  egressFlows: z.boolean().optional(),
+  labelRules: z.boolean().optional(),
   /** The value of `--consul`. Absent for `off`. */
   consul: networkRecordSchema.shape.consul,
   /** The whole prefix of the workloads' keys. Absent without `--consul` and `--consul-prefix`. */

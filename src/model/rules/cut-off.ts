@@ -115,7 +115,7 @@ function clientOf(clusterState: ClusterState, networkId: string, side: RuleSide)
   // The client for `any` has no endpoint, so that only another rule from `any` can replace such a rule.
   if (side.kind === "any") return { address: "0.0.0.0" }
   if (side.kind === "outside") return { address: OUTSIDE_CLIENT }
-  if (side.kind === "consul") return undefined
+  if (side.kind === "consul" || side.kind === "name") return undefined
   const [endpoint] = selectEndpoints(clusterState, networkId, side.kind === "endpoints" ? side.selector : side)
   return endpoint && endOf(endpoint)
 }

@@ -3,8 +3,24 @@ import { canonicalIp, parseSubnet } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { candidateAddresses, isPrivateAddress, isReachableAddress, NOT_PUBLIC } from "../nodes/node-addresses.ts"
 import { DEFAULT_DESTINATION, isWithin } from "../routing/settings.ts"
+import { containsAny } from "../services/selector.ts"
 
 const NOT_PUBLIC_SUBNETS = NOT_PUBLIC.map((each) => parseSubnet(each))
+
+/** What `net:outside` leaves out: the subnets `except`, and the addresses `nodes`. */
+export interface Outside {
+  except: readonly string[]
+  nodes: ReadonlySet<string>
+}
+
+export function outsideOf(clusterState: ClusterState, networkId: string): Outside {
+  return { except: subnetsNotOutside(clusterState, networkId), nodes: publicNodeAddresses(clusterState) }
+}
+
+/** Whether `net:outside` selects the address, which must be canonical text. */
+export function isOutside({ except, nodes }: Outside, address: string): boolean {
+  return !nodes.has(address) && !except.some((subnet) => containsAny(parseSubnet(subnet), [address]))
+}
 
 /**
  * Returns the subnets that `net:outside` excludes: private, link-local and multicast ranges, the network's subnets, and

@@ -1,12 +1,13 @@
 /** What a rule allows at present, as a function of the cluster state. */
 import { compareTexts } from "../../base/sort.ts"
-import { parseSubnet, type Subnet } from "../addresses/ip.ts"
+import type { Subnet } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { keptSelectors, type Selectable, selectorOf, selects } from "../services/members.ts"
 import {
   CONSUL_SELECTOR,
   containsAny,
   formatSelector,
+  isDnsSelector,
   OUTSIDE_SELECTOR,
   parseSelector,
   type Selector,
@@ -14,7 +15,7 @@ import {
 import type { MemberSettings, ServiceRecord } from "../services/service.ts"
 import { lastPort, portsWithin, targetRange } from "../services/settings.ts"
 import { REQUESTED, type Stage, STAGES } from "../services/stages.ts"
-import { publicNodeAddresses, subnetsNotOutside } from "./outside.ts"
+import { isOutside, outsideOf } from "./outside.ts"
 import type { RuleRecord } from "./rule.ts"
 import { hasPort, mergePorts, parseRulePort, type RulePort, type RuleSettings } from "./settings.ts"
 
@@ -26,6 +27,8 @@ export type RuleSide =
   | { kind: "outside"; except: readonly string[]; nodes: ReadonlySet<string> }
   /** Selects Consul's API at the gateway addresses, which no other side selects. */
   | { kind: "consul" }
+  /** Selects destinations of egress by a `dns:` selector, and nothing on the network. */
+  | { kind: "name"; selector: string }
   /** All addresses of the endpoints that `selectEndpoints` returns, whatever their health. */
   | { kind: "endpoints"; selector: Selector }
 
@@ -71,6 +74,8 @@ export function resolveRule(clusterState: ClusterState, rule: NetworkRule, stage
 export function resolveForKernel(clusterState: ClusterState, rule: NetworkRule): ResolvedRule[] {
   // The daemon applies the rules to `net:consul` itself, because their connections do not cross the bridge.
   if (rule.to === CONSUL_SELECTOR) return []
+  // A rule to a domain name allows only egress, which does not cross the bridge either.
+  if (isDnsSelector(rule.to)) return []
   if (
     !servicesTextOf(clusterState, rule.networkId, rule.from) &&
     !servicesTextOf(clusterState, rule.networkId, rule.to)
@@ -122,16 +127,15 @@ function resolvedText({ from, to, ports, isForOpen }: ResolvedRule): string {
 export function sideText(side: RuleSide): string {
   if (side.kind === "outside") return OUTSIDE_SELECTOR
   if (side.kind === "consul") return CONSUL_SELECTOR
+  if (side.kind === "name") return side.selector
   return formatSelector(side.kind === "endpoints" ? side.selector : side)
 }
 
 /** Resolves `from` or `to`. A service's name or address stands for its members, and wins over a workload's name. */
 function resolveSide(clusterState: ClusterState, networkId: string, text: string, stage: Stage): Side {
   if (text === CONSUL_SELECTOR) return { side: { kind: "consul" } }
-  if (text === OUTSIDE_SELECTOR) {
-    const except = subnetsNotOutside(clusterState, networkId)
-    return { side: { kind: "outside", except, nodes: publicNodeAddresses(clusterState) } }
-  }
+  if (text === OUTSIDE_SELECTOR) return { side: { kind: "outside", ...outsideOf(clusterState, networkId) } }
+  if (isDnsSelector(text)) return { side: { kind: "name", selector: text } }
   const selector = parseSelector(text)
   if (selector.kind === "any") return { side: selector }
   const service =
@@ -183,10 +187,9 @@ export function allows(rule: ResolvedRule, { from, to, protocol, port = 0 }: Con
 
 function includes(side: RuleSide, { address, endpoint }: ConnectionEnd): boolean {
   if (side.kind === "consul") return address === CONSUL_END.address
-  if (address === CONSUL_END.address) return false
+  if (side.kind === "name" || address === CONSUL_END.address) return false
   if (side.kind === "endpoints") return endpoint !== undefined && selects(side.selector, endpoint)
-  if (side.kind === "outside")
-    return !side.nodes.has(address) && !side.except.some((subnet) => containsAny(parseSubnet(subnet), [address]))
+  if (side.kind === "outside") return isOutside(side, address)
   return side.kind === "any" || containsAny(side.subnet, [address])
 }
 

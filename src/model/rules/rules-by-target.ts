@@ -60,7 +60,7 @@ export class RulesByTarget {
 }
 
 function keyOfSide(side: RuleSide): string {
-  if (side.kind === "outside" || side.kind === "consul") return side.kind
+  if (side.kind === "outside" || side.kind === "consul" || side.kind === "name") return side.kind
   const selector = side.kind === "endpoints" ? side.selector : side
   const text = formatSelector(selector)
   return selector.kind === "addresses" && subnetSize(selector.subnet) === 1n ? text : keyOf(text)

@@ -7,12 +7,14 @@ import { foldName } from "../name-rule.ts"
 import {
   CONSUL_SELECTOR,
   formatSelector,
+  isDnsSelector,
   OUTSIDE_SELECTOR,
   parseSelector,
   RULE_ONLY_SELECTORS,
 } from "../services/selector.ts"
 import type { RuleRecord, RuleSpec } from "./rule.ts"
 import { CONSUL_PORT } from "../networks/consul-mode.ts"
+import { canonicalDnsSelector, refuseUrl } from "./dns-selector.ts"
 
 /** The most rules in a cluster. */
 export const RULES_MAX = 10_000
@@ -38,6 +40,7 @@ export function ruleSettings({ from, to, ports = [] }: Omit<RuleSpec, "network">
   if (sides.from === OUTSIDE_SELECTOR && sides.to === OUTSIDE_SELECTOR)
     throw ruleInvalid(`a rule cannot have ${OUTSIDE_SELECTOR} on both sides`, "name workloads on one of them")
   checkConsulRule(sides, merged)
+  checkDnsRule(sides)
   return { ...sides, ports: merged.map(formatRulePort) }
 }
 
@@ -52,6 +55,14 @@ function checkConsulRule({ from, to }: Pick<RuleSettings, "from" | "to">, ports:
     throw ruleInvalid(`${CONSUL_SELECTOR} has only the port ${CONSUL_PORT}/tcp`, "leave --port out")
 }
 
+/** Refuses a rule with `dns:` that could never allow a connection. */
+function checkDnsRule({ from, to }: Pick<RuleSettings, "from" | "to">): void {
+  if (isDnsSelector(from))
+    throw ruleInvalid(`${from} can only be a destination`, `write --from WORKLOAD --to ${shellWord(from)}`)
+  if (isDnsSelector(to) && from === OUTSIDE_SELECTOR)
+    throw ruleInvalid(`${to} applies only to the egress of workloads`, "name workloads in --from")
+}
+
 export function hasPort(ports: readonly RulePort[], protocol: RulePort["protocol"], port: number): boolean {
   return ports.some(
     (each) => each.protocol === protocol && (each.protocol === "icmp" || (each.first <= port && port <= each.last)),
@@ -60,12 +71,15 @@ export function hasPort(ports: readonly RulePort[], protocol: RulePort["protocol
 
 /** Returns the canonical text of a rule's `from` or `to`. Errors: selector_invalid, subnet_invalid (usage). */
 export function canonicalSide(text: string): string {
+  if (isDnsSelector(text)) return canonicalDnsSelector(text)
+  if (/^\w+:\/\//.test(text) && !text.startsWith("label:")) refuseUrl(text)
   return RULE_ONLY_SELECTORS.includes(foldName(text)) ? foldName(text) : formatSelector(parseSelector(text))
 }
 
 /** Returns the feature that the rule needs and that an older node would get wrong, if there is one. */
 export function featureOfRule({ from, to }: Pick<RuleSettings, "from" | "to">): FeatureUse | undefined {
   if (foldName(to) === CONSUL_SELECTOR) return { feature: "workload_consul", what: `a rule to ${CONSUL_SELECTOR}` }
+  if (isDnsSelector(to)) return { feature: "egress_rules", what: "a rule to a dns: name" }
   const hasOutside = [from, to].some((side) => foldName(side) === OUTSIDE_SELECTOR)
   return hasOutside ? { feature: "outside_selector", what: `a rule with ${OUTSIDE_SELECTOR}` } : undefined
 }

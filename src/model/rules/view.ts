@@ -8,7 +8,7 @@ import type { NetworkRecord } from "../networks/network.ts"
 import type { Problem } from "../nodes/node.ts"
 import { DEFAULT_DESTINATION, destinationsOf } from "../routing/settings.ts"
 import { selectEndpoints } from "../services/members.ts"
-import { CONSUL_SELECTOR, OUTSIDE_SELECTOR, parseSelector } from "../services/selector.ts"
+import { CONSUL_SELECTOR, isDnsSelector, OUTSIDE_SELECTOR, parseSelector } from "../services/selector.ts"
 import { tenantField } from "../tenants/tenant.ts"
 import { type ResolvedRule, resolveRule } from "./resolve.ts"
 import type { RuleRecord, RuleView } from "./rule.ts"
@@ -58,6 +58,7 @@ function selectsNothing(
   text: string,
 ): boolean {
   if (text === CONSUL_SELECTOR) return !consul
+  if (isDnsSelector(text)) return false
   if (text === OUTSIDE_SELECTOR)
     return !routers && ![...clusterState.routesOf(id)].some(({ to }) => to === DEFAULT_DESTINATION)
   const selector = parseSelector(text)

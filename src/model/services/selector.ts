@@ -29,6 +29,9 @@ export const OUTSIDE_SELECTOR = "net:outside"
 export const CONSUL_SELECTOR = "net:consul"
 export const RULE_ONLY_SELECTORS: readonly string[] = [OUTSIDE_SELECTOR, CONSUL_SELECTOR]
 
+/** The beginning of a selector of egress by name. Only the `to` of a rule can have such a selector. */
+export const DNS_PREFIX = "dns:"
+
 const LABEL_PREFIX = "label:"
 /** A workload's name, or a container's alias, which may be a domain name. */
 const NAME_PATTERN = /^\w[\w.-]{0,252}$/
@@ -41,7 +44,7 @@ const ADDRESS_PATTERN = /^\d+(\.\d+)+\.?$|[:/]/
 export function parseSelector(text: string): Selector {
   if (foldName(text) === "any") return { kind: "any" }
   if (text.startsWith(LABEL_PREFIX)) return labelSelector(text)
-  if (RULE_ONLY_SELECTORS.includes(foldName(text)))
+  if (RULE_ONLY_SELECTORS.includes(foldName(text)) || isDnsSelector(text))
     throw invalid(text, "selects no workload, so only a rule can have it")
   if (foldName(text).startsWith("net:"))
     throw invalid(text, `unknown; a rule can have ${RULE_ONLY_SELECTORS.join(" or ")}`)
@@ -62,6 +65,10 @@ export function formatSelector(selector: Selector): string {
 /** Returns whether a name can be a selector; false if it would be read as `any` or as an address. */
 export function isNameSelector(name: string): boolean {
   return foldName(name) !== "any" && !ADDRESS_PATTERN.test(name)
+}
+
+export function isDnsSelector(text: string): boolean {
+  return foldName(text).startsWith(DNS_PREFIX)
 }
 
 function labelSelector(text: string): Selector {

@@ -115,6 +115,8 @@ export const FEATURES = {
   outside_selector: "0.4.0",
   /** Networks with `--consul` or `--consul-prefix`, and rules with the selector `net:consul`. */
   workload_consul: "0.5.0",
+  /** Networks with `--closed-egress`, `--egress-flows` or `--label-rules`, and rules with a `dns:` selector. */
+  egress_rules: "0.5.0",
   /** Ranges and `all` in `attach --host --expose`. */
   exposed_ranges: "0.4.0",
   /** Link faults in a lab that are limited to one network or to a duration. */

@@ -7,6 +7,7 @@ import { labelsOf } from "../../labels.ts"
 import { withProgress } from "../../render/progress.ts"
 import { CONSUL_OPTION, CONSUL_PREFIX_OPTION } from "./consul-options.ts"
 import type { ConsulMode } from "../../../model/networks/consul-mode.ts"
+import { CLOSED_EGRESS_OPTION, EGRESS_FLOWS_OPTION, LABEL_RULES_OPTION } from "./egress-options.ts"
 
 export const networkCreate = defineCommand({
   path: ["network", "create"],
@@ -108,6 +109,9 @@ export const networkCreate = defineCommand({
       description: "Record who connects to whom; a closed network always does",
       variable: "OVL_NETWORK_CREATE_FLOWS",
     },
+    "closed-egress": { ...CLOSED_EGRESS_OPTION, variable: "OVL_NETWORK_CREATE_CLOSED_EGRESS" },
+    "egress-flows": { ...EGRESS_FLOWS_OPTION, variable: "OVL_NETWORK_CREATE_EGRESS_FLOWS" },
+    "label-rules": { ...LABEL_RULES_OPTION, variable: "OVL_NETWORK_CREATE_LABEL_RULES" },
     consul: { ...CONSUL_OPTION, variable: "OVL_NETWORK_CREATE_CONSUL" },
     "consul-prefix": { ...CONSUL_PREFIX_OPTION, variable: "OVL_NETWORK_CREATE_CONSUL_PREFIX" },
   },
@@ -127,6 +131,9 @@ export const networkCreate = defineCommand({
       noDhcp: options["no-dhcp"] || undefined,
       closed: options.closed || undefined,
       flows: options.flows || undefined,
+      closedEgress: options["closed-egress"] || undefined,
+      egressFlows: options["egress-flows"] || undefined,
+      labelRules: options["label-rules"] || undefined,
       consul: options.consul === "off" ? undefined : (options.consul as ConsulMode | undefined),
       consulPrefix: options["consul-prefix"],
       driver: options.driver,

@@ -20,6 +20,13 @@ const COLUMNS: readonly Column<NetworkView>[] = [
 ]
 
 const CLOSED: Column<NetworkView> = { title: "CLOSED", text: (network) => (network.closed ? "yes" : "no") }
+const EGRESS: Column<NetworkView> = { title: "EGRESS", text: egressText }
+
+function egressText({ closedEgress, egressFlows, internal }: NetworkView): string {
+  if (closedEgress) return "closed"
+  if (egressFlows) return "recorded"
+  return internal ? "none" : "open"
+}
 
 export const networkLs = listCommand(NETWORKS, {
   summary: "List the cluster's networks",
@@ -28,7 +35,11 @@ export const networkLs = listCommand(NETWORKS, {
     { what: "All networks", line: "ovl network ls" },
     { what: "Only the names, for a script", line: "ovl network ls --json | jq -r '.[].name'" },
   ],
-  columns: (networks) => (networks.some(({ closed }) => closed) ? [...COLUMNS, CLOSED] : COLUMNS),
+  columns: (networks) => [
+    ...COLUMNS,
+    ...(networks.some(({ closed }) => closed) ? [CLOSED] : []),
+    ...(networks.some(({ closedEgress, egressFlows }) => closedEgress || egressFlows) ? [EGRESS] : []),
+  ],
   word: ({ id }) => id,
 })
 

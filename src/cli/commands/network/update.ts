@@ -4,22 +4,25 @@ import { withProgress } from "../../render/progress.ts"
 import { optionMissing, usageError } from "../../usage-error.ts"
 import { CONSUL_OPTION, CONSUL_PREFIX_OPTION } from "./consul-options.ts"
 import type { ConsulMode } from "../../../model/networks/consul-mode.ts"
+import { CLOSED_EGRESS_OPTION, LABEL_RULES_OPTION } from "./egress-options.ts"
 
 /**
  * These flags count only on the command line: a variable or the configuration file must not open every network that a
  * script relabels.
  */
 const SWITCH = { kind: "flag", commandLineOnly: true } as const
+type Switch = "closed" | "open" | "flows" | "closed-egress" | "open-egress" | "egress-flows" | "label-rules"
 
 export const networkUpdate = defineCommand({
   path: ["network", "update"],
   task: "Networks",
-  summary: "Close or open a network, or change its flows, store access or labels",
+  summary: "Close or open a network or its egress, or change other settings",
   details:
     "Settings that are not given keep their values. Closing ends the connections that no rule allows. It fails if a live node of the network does not confirm that, and warns of failed nodes.",
   examples: [
     { what: "Record who connects to whom", line: "ovl network update red --flows" },
     { what: "Pass only what the rules allow", line: "ovl network update red --closed" },
+    { what: "Limit where its workloads connect outside", line: "ovl network update red --closed-egress" },
     { what: "Let its workloads use keys and sessions", line: "ovl network update red --consul write" },
   ],
   arguments: { name: { name: "NAME", description: "The network's name or id", format: "network" } },
@@ -27,6 +30,10 @@ export const networkUpdate = defineCommand({
     closed: { ...SWITCH, description: "Pass only the connections between workloads that a rule allows" },
     open: { ...SWITCH, description: "Pass everything between workloads; the rules stay stored" },
     flows: { ...SWITCH, description: "Record flows also while the network is open; --no-flows ends that" },
+    "closed-egress": { ...SWITCH, ...CLOSED_EGRESS_OPTION },
+    "open-egress": { ...SWITCH, description: "Let its workloads connect anywhere outside; the rules stay stored" },
+    "egress-flows": { ...SWITCH, description: "Record egress also while it is open; --no-egress-flows ends that" },
+    "label-rules": { ...SWITCH, description: `${LABEL_RULES_OPTION.description}; --no-label-rules ends that` },
     consul: { ...CONSUL_OPTION, commandLineOnly: true },
     "consul-prefix": { ...CONSUL_PREFIX_OPTION, commandLineOnly: true },
     label: { kind: "pair", value: "KEY=VALUE", description: "Add or change a label", commandLineOnly: true },
@@ -34,13 +41,19 @@ export const networkUpdate = defineCommand({
   },
   async run(context) {
     const [{ name }, { options, origins }] = [context.arguments, context]
-    const given = (flag: "closed" | "open" | "flows") => (origins[flag] === "line" ? options[flag] : undefined)
-    const [closed, open] = [given("closed"), given("open")]
-    if (closed !== undefined && closed === open)
-      throw usageError("options_conflict", "--closed and --open exclude each other", "leave one out")
+    const given = (flag: Switch) => (origins[flag] === "line" ? options[flag] : undefined)
+    const isClosed = (closing: Switch, opening: Switch) => {
+      const [closed, open] = [given(closing), given(opening)]
+      if (closed !== undefined && closed === open)
+        throw usageError("options_conflict", `--${closing} and --${opening} exclude each other`, "leave one out")
+      return open === undefined ? closed : !open
+    }
     const update = {
-      closed: open === undefined ? closed : !open,
+      closed: isClosed("closed", "open"),
       flows: given("flows"),
+      closedEgress: isClosed("closed-egress", "open-egress"),
+      egressFlows: given("egress-flows"),
+      labelRules: given("label-rules"),
       consul: options.consul as ConsulMode | undefined,
       consulPrefix: options["consul-prefix"],
       labels: labelsOf(`network ${name}`, options.label),
@@ -50,7 +63,7 @@ export const networkUpdate = defineCommand({
       throw optionMissing(
         "network update",
         "an option",
-        "give --closed, --open, --flows, --no-flows, --consul or --label",
+        "give --closed, --open, --flows, --no-flows, --closed-egress, --open-egress, --egress-flows, --consul or --label",
       )
     const updated = (await context.client()).updateNetwork(name, update)
     context.writeChanged(await withProgress(context, updated, "waiting for the nodes"), name)
