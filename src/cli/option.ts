@@ -84,6 +84,8 @@ export interface NumberOption extends OptionCommon {
 export interface ListOption extends OptionCommon {
   kind: "list"
   value: string
+  /** An item may contain commas, as a path does. Only the option's variable is split at them. */
+  keepsCommas?: boolean
 }
 
 /** A repeatable option that takes `KEY=VALUE`. */

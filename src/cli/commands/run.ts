@@ -100,6 +100,7 @@ const OPTIONS = {
   "env-file": {
     kind: "list",
     value: "FILE",
+    keepsCommas: true,
     description: "File with a KEY=VALUE on each line; later files and -e override it",
     variable: "OVL_RUN_ENV_FILE",
   },

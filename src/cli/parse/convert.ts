@@ -31,7 +31,7 @@ export function convert(
     case "duration":
       return checkBounds(option, given, duration(given, texts.at(-1)!))
     case "list":
-      return texts.flatMap((text) => items(given, text))
+      return option.keepsCommas ? texts : texts.flatMap((text) => items(given, text))
     case "pair":
       return texts.flatMap((text) => pair(given, text, option.inherit === true, env))
   }

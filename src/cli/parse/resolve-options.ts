@@ -60,6 +60,7 @@ export function resolveOptions(
  */
 function fromVariable(variable: string, text: string | undefined, option: Option): GivenTexts | undefined {
   if (text === undefined || text === "") return undefined
+  if (option.kind === "list" && option.keepsCommas) return { given: variable, texts: text.split(",") }
   if (option.kind !== "pair") return { given: variable, texts: [text] }
   const separator = option.inherit || text.includes("\n") ? "\n" : COMMA_BEFORE_PAIR
   return { given: variable, texts: text.split(separator).filter((each) => each !== "") }

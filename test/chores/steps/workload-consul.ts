@@ -12,13 +12,14 @@ const CLIENT = "consul-client"
 
 async function use(site: Site, { model, host, operands: [network = ""] }: Situation): Promise<void> {
   const node = site.node(host.name)
-  const keys = `http://${node.network(network).subnets[0]!.gateway}:8500/v1/kv`
+  const address = `http://${node.network(network).subnets[0]!.gateway}:8500/v1/kv`
   const own = `networks/${network}/chore`
   const answers = (method: string, key: string, status: string) => {
     const curl = `exec ${CLIENT} -- curl -s -m 2 -o /dev/null -w %{http_code} -X ${method} ${keys}/${key}`
     return until(() => node.try(curl).stdout === status, `${method} of ${key} has the status ${status}`)
   }
-  node.ovl(`run -d --network ${network} --name ${CLIENT}`)
+  node.ovl(`run -d --network ${network} --name ${CLIENT} --env-file -`, { input: `KEYS=${address}\n` })
+  const keys = node.exec(CLIENT, "printenv KEYS")
   node.ovl(`network update ${network} --consul write`)
   await answers("GET", own, model.closed.includes(network) ? "403" : "404")
   const rule = node.ovl(`rule add ${network} --from ${CLIENT} --to net:consul`)
