@@ -130,7 +130,7 @@ export class WorkloadManager {
     // Until this node first has the cluster state, a saved workload is not in the table of workloads.
     if (this.#table.get(record) || this.lifecycle.namespaces.has(record) || this.#table.saved.find(record))
       throw new OvlError("name_taken", `cannot run ${record.name}: this node has a workload of that name`, {
-        hint: `choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
+        hint: `add --replace, choose another --name, or remove that one: \`ovl rm --force ${record.name}\``,
       })
     await this.lifecycle.create(record)
     return []

@@ -111,7 +111,7 @@ type Invalid = (why: string, hint: string) => Error
 function durationOfLabel(labels: Labels, setting: string, invalid: Invalid): number | undefined {
   const given = labels[PREFIX + setting]
   const ms = given === undefined ? undefined : durationMs(given)
-  if (ms === null) throw invalid(`the ${setting} ${JSON.stringify(given)} is no duration`, "write 2s or 500ms")
+  if (ms === null) throw invalid(`the ${setting} ${JSON.stringify(given)} is not a duration`, "write 2s or 500ms")
   return ms
 }
 
@@ -126,7 +126,7 @@ function optionsOfLabels(labels: Labels, invalid: Invalid): ServiceUpdate {
     const given = labels[PREFIX + setting]
     if (given === undefined) return undefined
     if (!/^\d+$/.test(given))
-      throw invalid(`${what} ${JSON.stringify(given)} is no number`, `write one such as ${example}`)
+      throw invalid(`${what} ${JSON.stringify(given)} is not a number`, `write one such as ${example}`)
     return Number(given)
   }
   return {
