@@ -13,7 +13,7 @@ const STORE = storeAt("/ovl")
 describeUnless(
   NOT_ROOT,
   NO_ETCD,
-  notInstalled("wireguard-go"),
+  notInstalled("wireguard-go", "curl"),
 )("tenants on etcd", () => {
   let site: EtcdSite
   let s1: TestNode
@@ -45,6 +45,15 @@ describeUnless(
     laptop.ovl("run -d --tenant acme --network red --name web")
     await expectLimited()
     expect(refusal(s1.try("tenant rm globex --json"))).toStartWith("4 ")
+  })
+
+  test("a workload on a follower locks a key of its network through the gateway", () => {
+    s2.ovl("network update --tenant globex red --consul write")
+    const put = (path: string) => s2.ovl(`exec --tenant globex db -- curl -s -X PUT http://10.0.0.1:8500/v1/${path}`)
+    const lock = () => put(`kv/tenants/globex/networks/red/leader?acquire=${JSON.parse(put("session/create")).ID}`)
+    expect({ first: lock(), second: lock() }).toEqual({ first: "true", second: "false" })
+    expect(JSON.parse(s2.ovl("exec --tenant globex db -- curl -s 10.0.0.1:8500/v1/session/list"))).toHaveLength(2)
+    s1.ovl("kv delete tenants/globex/networks/red/leader")
   })
 
   test("it stays limited under a server that has loaded its store from etcd", async () => {
