@@ -2,6 +2,7 @@
 import type { Steps } from "../base/steps.ts"
 import type { ServicesState, CalledPorts, ObservedServices, VirtualAddress } from "../model/services/tables.ts"
 import type { LinkName, NamespacePath } from "../model/kernel/dataplane.ts"
+import type { EdgeChange, EdgeState, LearntAddress, LearntOf } from "../model/kernel/edge.ts"
 import type { FixedTable, RulesChange, RulesState } from "../model/rules/tables.ts"
 import type { KernelFlow, KernelFlows } from "../model/flows/flow.ts"
 import type { GuestState } from "../model/endpoints/guest.ts"
@@ -297,6 +298,7 @@ export interface FastPathDriver {
 
 /**
  * Reads and deletes the flows that the fixed table `flows` and the fast path have recorded in a network's namespace.
+ * The host's namespace has the egress flows of all networks.
  */
 export interface FlowDriver {
   /** Returns the recorded flows, or null if the namespace or the table is missing. Errors: rules_refused. */
@@ -305,4 +307,32 @@ export interface FlowDriver {
   delete(ns: NamespacePath, flows: readonly KernelFlow[]): void
   /** This callback runs before a namespace, or only its fast path table, is deleted. It must not throw. */
   beforeRemoval?: (ns: NamespacePath, what: "namespace" | "fastPath") => void
+}
+
+/**
+ * Manages the table that filters and records egress in the host's namespace. The driver remembers the state of its last
+ * successful write; the first one must be `ensure`. Errors: rules_refused.
+ */
+export interface EdgeDriver {
+  /**
+   * Compares the table with the whole state, and corrects it. Flows stay, and so do the learnt addresses whose source and
+   * selector stay. If `keepsClients` is true and an installed table has other workloads or rules, those stay as well,
+   * and the result is false.
+   */
+  ensure(state: EdgeState, learntOf: LearntOf, keepsClients: boolean): boolean
+  /** Writes a change in one transaction, without reading the table. */
+  change(change: EdgeChange, learntOf: LearntOf): void
+  /**
+   * Returns the parts that differ from the last write, or null if the table is missing. The table is read only if
+   * something else has changed the host's rules.
+   */
+  difference(): string[] | null
+  /** Reads the addresses on the egress bridge that the installed table filters or records. */
+  installedAddresses(): string[]
+  /** Adds or renews the addresses for which the workload has a selector, and a source of the same family. */
+  learn(id: string, addresses: readonly LearntAddress[]): void
+  /** Deletes learnt addresses, which may have expired. */
+  forget(id: string, addresses: readonly LearntAddress[]): void
+  /** Reads the remaining lifetime of a learnt address. Returns 0 if the kernel lacks the address. */
+  leftMs(id: string, address: LearntAddress): number
 }

@@ -38,6 +38,7 @@ import type {
   ServicesDriver,
   RulesDriver,
   FastPathDriver,
+  EdgeDriver,
   FlowDriver,
 } from "./drivers.ts"
 import type { BridgeProber, Diagnostics, ForwardingObserver, PacketSockets } from "./probes.ts"
@@ -119,6 +120,7 @@ export interface Kernel {
   readonly rules: RulesDriver
   readonly fastPath: FastPathDriver
   readonly flows: FlowDriver
+  readonly edge: EdgeDriver
   readonly diagnostics: Diagnostics
   readonly forwarding: ForwardingObserver
   readonly bridgeProber: BridgeProber

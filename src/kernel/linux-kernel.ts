@@ -76,6 +76,7 @@ import { NamespaceSockets } from "./namespace-sockets.ts"
 import { linuxRules } from "./rules/linux-rules.ts"
 import { LinuxFastPath } from "./fast-path/linux-fast-path.ts"
 import { LinuxRoutes } from "./routing/linux-routes.ts"
+import { LinuxEdge } from "./edge/linux-edge.ts"
 import { linuxFlows } from "./flows/linux-flows.ts"
 import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
 import type {
@@ -150,6 +151,7 @@ export class LinuxKernel implements Kernel {
   readonly rules: RulesDriver
   readonly fastPath: LinuxFastPath
   readonly flows: FlowDriver
+  readonly edge: LinuxEdge
   readonly routes: LinuxRoutes
   readonly diagnostics = linuxDiagnostics
   readonly forwarding = linuxForwarding
@@ -192,6 +194,7 @@ export class LinuxKernel implements Kernel {
     this.rules = linuxRules(this.tables)
     this.fastPath = new LinuxFastPath(this.tables, (ns) => this.flows.beforeRemoval?.(ns, "fastPath"))
     this.flows = linuxFlows(this.tables, this.fastPath)
+    this.edge = new LinuxEdge(this.tables, () => this.flows.beforeRemoval?.(HOST_NAMESPACE, "namespace"))
     this.workloads = new WorkloadInterfaces(this.namespaces)
     this.saved = new SavedHostState(options.stateFile)
     this.routes = new LinuxRoutes(this.saved)

@@ -16,6 +16,7 @@ import type { LinuxFirewall } from "./firewall/linux-firewall.ts"
 import { removeMemberGuard } from "./firewall/member-guard.ts"
 import { removeAntiSpoofTable } from "./anti-spoof/table.ts"
 import { deleteMarkedLinks } from "./apply/delete-links.ts"
+import { removeEdgeTable } from "./edge/linux-edge.ts"
 import { removeGuests } from "./guests/guest-devices.ts"
 import type { NamespaceSockets } from "./namespace-sockets.ts"
 import type { HiddenNamespace, Inventory } from "./kernel.ts"
@@ -73,7 +74,7 @@ export class OwnedObjects {
     removed.push(...removeMemberGuard(), ...removeTunnel())
     const links = this.hostLinks().map((one) => one.name)
     apply(links.map((name) => ({ op: "link-del", ns: HOST_NAMESPACE, name })))
-    removed.push(...links.map((name) => `link ${name}`), ...this.firewall.removeRules())
+    removed.push(...links.map((name) => `link ${name}`), ...this.firewall.removeRules(), ...removeEdgeTable())
     removed.push(...restoreSysctls(this.sockets.host, this.saved))
     if (this.saved.read().netnsDirectory) {
       if (releaseNamespaceDirectory(NETNS_DIRECTORY)) removed.push(`mount ${NETNS_DIRECTORY}`)

@@ -170,6 +170,13 @@ export function attributesOf(payload: Buffer): Map<number, Buffer> {
   return new Map(attributeList(payload))
 }
 
+/** An attribute with a number of 64 bits, in network byte order. */
+export function wideNumber(type: number, value: number): Attribute {
+  const field = Buffer.alloc(8)
+  field.writeBigUInt64BE(BigInt(value))
+  return bytes(type, field)
+}
+
 export function attributeList(payload: Buffer): [number, Buffer][] {
   const found: [number, Buffer][] = []
   for (let at = 0; at + 4 <= payload.length; ) {
@@ -298,9 +305,9 @@ export class NetfilterSocket {
     return errnos.find((errno) => errno !== 0) ?? (isOverrun ? ENOBUFS : null)
   }
 
-  /** The attributes of the answer to an nf_tables request without attributes; null if the kernel refuses it. */
-  get(type: number): Buffer | null {
-    this.#send({ type: nftType(type), flags: 0, family: 0, attributes: [] })
+  /** The attributes of the answer to an nf_tables request; null if the kernel refuses it. */
+  get(type: number, attributes: readonly Attribute[] = [], family = 0): Buffer | null {
+    this.#send({ type: nftType(type), flags: 0, family, attributes })
     const answer = this.#receive()?.[0]
     return answer === undefined || answer.type === NLMSG_ERROR ? null : answer.body.subarray(NFGENMSG_BYTES)
   }

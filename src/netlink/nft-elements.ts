@@ -15,6 +15,7 @@ import {
   nftType,
   number,
   text,
+  wideNumber,
 } from "./nfnetlink.ts"
 import { hostOrder, LIST_ELEMENT, NFT_JUMP } from "./nft-rules.ts"
 import { ANONYMOUS_MAP, newPortMap } from "./nft-sets.ts"
@@ -55,13 +56,14 @@ export function changeMapElements(
   type: number,
   table: string,
   map: string,
-  elements: readonly (readonly [key: string, value: string])[],
+  elements: readonly (readonly [key: string, value: string, expiresInMs?: number])[],
   hasVerdicts = false,
 ): NftChange[] {
   const data = (hex: string) => bytes(1, Buffer.from(hex, "hex"))
   const encodeValue = (hex: string) => (hasVerdicts ? nested(2, [Buffer.from(hex, "hex")]) : data(hex))
-  const encoded = elements.map(([key, value]) => {
+  const encoded = elements.map(([key, value, expiresInMs]) => {
     const values = type === NEW_ELEMENT && value !== "" ? [nested(ELEMENT.value, [encodeValue(value)])] : []
+    if (expiresInMs !== undefined) values.push(wideNumber(ELEMENT.expiration, expiresInMs))
     return nested(LIST_ELEMENT, [nested(ELEMENT.key, [data(key)]), ...values])
   })
   const parts = Map.groupBy(encoded, (_, at) => Math.floor(at / ELEMENTS_PER_CHANGE_MAX))
@@ -88,6 +90,14 @@ export function readElements(socket: NetfilterSocket, family: number, table: str
   const found = new Map<string, string>()
   for (const list of dumpElements(socket, family, table, map)) addElements(list, found)
   return found
+}
+
+/** Reads the milliseconds until one element of a set expires. Returns 0 if the set lacks the element. */
+export function readExpiry(socket: NetfilterSocket, family: number, table: string, set: string, key: string): number {
+  const [request] = changeMapElements(GET_ELEMENT, table, set, [[key, ""]])
+  const answer = socket.get(GET_ELEMENT, request!.attributes, family)
+  const [element] = timedElements([attributesOf(answer ?? NOTHING).get(ELEMENT.list) ?? NOTHING])
+  return element?.expiresInMs ?? 0
 }
 
 /** Calls `visit` for each element of a large set or map, in steps. Nothing else may use the socket meanwhile. */

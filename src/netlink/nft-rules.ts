@@ -13,6 +13,7 @@ import {
   type NftChange,
   number,
   text,
+  wideNumber,
 } from "./nfnetlink.ts"
 import { ANONYMOUS_MAP } from "./nft-sets.ts"
 
@@ -31,6 +32,11 @@ export type Field =
    */
   | { ct: `${"saddr" | "daddr"}${4 | 6}` | "sport" | "dport"; isReply?: true }
   | { base: "link" | "network" | "transport"; offset: number; bytes: number }
+  /**
+   * A constant part of a key. The rule loads the field `as` and replaces all its bits, because nft(8) can neither print
+   * nor load a key with an immediate value.
+   */
+  | { constant: Uint8Array; as: Field }
 
 /** A base chain with the policy `accept`. */
 export interface BaseChain {
@@ -184,16 +190,9 @@ function notInRange(first: Iterable<number>, last: Iterable<number>): Attribute 
   return expression("range", [number(1, REGISTER_0), number(2, RANGE_NOT_EQUAL), data(3, first), data(4, last)])
 }
 
-/**
- * Matches if the set has the key `tag . field`, where the tag has the type `mark`. The rule loads the packet's mark and
- * replaces all its bits by the tag, because nft(8) can neither print nor load a key with an immediate value.
- */
-export function inTaggedSet(tag: number, field: Field, set: string): Attribute[] {
-  return [...loadTagged(tag, field, REGISTER_0), expression("lookup", [text(1, set), number(2, REGISTER_0)])]
-}
-
-function loadTagged(tag: number, field: Field, register: number): Attribute[] {
-  return [load({ meta: "mark" }, register), bitwise(NO_MARK_BITS, hostOrder(tag), register), load(field, register + 1)]
+/** Returns a tag as a part of a key, of the type `mark`. */
+export function tagField(tag: number): Field {
+  return { constant: hostOrder(tag), as: { meta: "mark" } }
 }
 
 /** Matches if the set has the key that the concatenated fields form. */
@@ -228,7 +227,7 @@ export function dnatByChoice(choice: Turns | Hash, map: string, family: 4 | 6, p
   steps.push(...lookUp({ map, key: [] }, REGISTER_0))
   const register = PORT_REGISTER[family]
   if (typeof port === "object")
-    steps.push(...loadTagged(port.tag, port.field, register), ...lookUp({ map: port.map, key: [] }, register))
+    steps.push(...lookUp({ map: port.map, key: [tagField(port.tag), port.field] }, register))
   return [...steps, nat(NFT_NAT_DNAT, family, port !== "unchanged")]
 }
 
@@ -293,6 +292,7 @@ function loadKey(fields: readonly Field[], first = REGISTER_0): Attribute[] {
   let register = first
   for (const field of fields) {
     loads.push(load(field, register))
+    if ("as" in field) loads.push(bitwise(new Uint8Array(field.constant.length), field.constant, register))
     register += Math.ceil(widthOf(field) / 4)
   }
   return loads
@@ -425,13 +425,8 @@ export function notrack(): Attribute[] {
 }
 
 export function limit(perSecond: number): Attribute[] {
-  const wide = (type: number, value: number) => {
-    const field = Buffer.alloc(8)
-    field.writeBigUInt64BE(BigInt(value))
-    return bytes(type, field)
-  }
   // The attributes are the rate, its unit in seconds, and the burst (enum nft_limit_attributes).
-  return [expression("limit", [wide(1, perSecond), wide(2, 1), number(3, perSecond)])]
+  return [expression("limit", [wideNumber(1, perSecond), wideNumber(2, 1), number(3, perSecond)])]
 }
 
 export function setTrace(): Attribute[] {
@@ -476,12 +471,14 @@ function compare(operator: number, value: Iterable<number>): Attribute {
 }
 
 function widthOf(field: Field): number {
+  if ("as" in field) return widthOf(field.as)
   if ("base" in field) return field.bytes
   if ("ct" in field) return field.ct.endsWith("addr6") ? 16 : 4
   return field.meta === "iifname" || field.meta === "oifname" ? IFNAME_BYTES : 4
 }
 
 function load(field: Field, register: number): Attribute {
+  if ("as" in field) return load(field.as, register)
   if ("meta" in field) return expression("meta", [number(1, register), number(2, META_KEYS[field.meta])])
   if ("ct" in field) {
     const direction = field.ct in CT_TUPLE_KEYS ? [bytes(3, Uint8Array.of("isReply" in field ? 1 : 0))] : []

@@ -1,5 +1,5 @@
 /** Encodes the steps of an nf_tables transaction that create sets and maps. */
-import { bytes, nested, NEW_SET, type NftChange, number, text } from "./nfnetlink.ts"
+import { bytes, nested, NEW_SET, type NftChange, number, text, wideNumber } from "./nfnetlink.ts"
 
 const NFT_SET_ANONYMOUS_CONSTANT = 0x3
 const NFT_SET_MAP = 0x8
@@ -105,11 +105,9 @@ export interface ExpiringSet {
 }
 
 export function newExpiringSet(table: string, name: string, set: ExpiringSet, id: number): NftChange {
-  const timeout = Buffer.alloc(8)
-  timeout.writeBigUInt64BE(BigInt(set.timeoutMs))
   const { type, length } = concatenation(set.key)
   const key = [number(4, type), number(5, length), ...(set.size ? [nested(9, [number(1, set.size)])] : [])]
   const interval = number(12, set.gcIntervalMs ?? GC_INTERVAL_MS)
-  const expiry = [number(3, NFT_SET_TIMEOUT | NFT_SET_EVAL), bytes(11, timeout), interval]
+  const expiry = [number(3, NFT_SET_TIMEOUT | NFT_SET_EVAL), wideNumber(11, set.timeoutMs), interval]
   return { type: NEW_SET, attributes: [text(1, table), text(2, name), ...key, number(10, id), ...expiry] }
 }

@@ -3,6 +3,7 @@ import { fnv1a } from "../base/hash.ts"
 import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
 import type { ClusterState, Change, ChangeBatch } from "../model/cluster-state.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
+import type { NetworkRecord } from "../model/networks/network.ts"
 import type { RulesChange, RulesState, SelectedAddress, TaggedRule, TaggedSide } from "../model/rules/tables.ts"
 import { publicNodeAddresses, subnetsNotOutside } from "../model/rules/outside.ts"
 import { type RuleSide, resolveForKernel, servicesTextOf } from "../model/rules/resolve.ts"
@@ -270,7 +271,7 @@ export class NetworkRules {
 }
 
 /**
- * True if the batch may have closed one of the networks, removed one of its rules, or narrowed `net:outside` by a
+ * True if the batch may have closed one of the networks or its egress, removed one of its rules, or narrowed `net:outside` by a
  * route.
  */
 export function narrowsRules(
@@ -278,10 +279,11 @@ export function narrowsRules(
   clusterState: ClusterState,
   networkIds: Iterable<string>,
 ): boolean {
+  const isClosed = (network?: NetworkRecord | null) => network?.closed || network?.closedEgress
   const mayNarrow = ({ type, value }: Change) =>
-    (type === "network" && value?.closed) || (type === "rule" && !value) || (type === "route" && value)
+    (type === "network" && isClosed(value)) || (type === "rule" && !value) || (type === "route" && value)
   if (!changes.some(mayNarrow)) return false
-  return [...networkIds].some((id) => clusterState.networks.get(id)?.closed)
+  return [...networkIds].some((id) => isClosed(clusterState.networks.get(id)))
 }
 
 /**

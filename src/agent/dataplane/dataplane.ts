@@ -27,6 +27,7 @@ import { planNewIpv6, withoutTakenDefaults } from "../../overlay/plan-interface.
 import type { AgentContext, BatchSource } from "../components.ts"
 import type { Repair } from "../events/repair.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
+import type { Edge } from "./edge/edge.ts"
 import { EndpointPresence } from "./endpoint-presence.ts"
 import { turnForSlice } from "./jobs.ts"
 import { describe, type KernelHealth } from "./kernel-health.ts"
@@ -58,6 +59,7 @@ export interface DataPlaneOptions
 
 export class DataPlane {
   readonly egress: Parts["egress"]
+  readonly edge: Edge
   readonly presence: EndpointPresence
   readonly routing: Pick<Parts["routing"], "setStarting">
   readonly segments: Pick<Parts["segments"], "follow" | "failure">
@@ -104,6 +106,7 @@ export class DataPlane {
     this.#timer = timer
     this.#reconciler = reconciler
     this.egress = parts.egress
+    this.edge = parts.edge
     this.presence = this.#deps.presence
     this.routing = parts.routing
     this.segments = parts.segments
@@ -203,7 +206,7 @@ export class DataPlane {
 
   /** False while the kernel lacks a change of the rules of a network. */
   get hasCurrentRules(): boolean {
-    return this.#parts.rules.isCurrent
+    return this.#parts.rules.isCurrent && this.#parts.edge.isCurrent
   }
 
   /** Runs a removal that awaits `settled`. Throws what `remove` throws, or `port_not_closed` if a port stays published. */

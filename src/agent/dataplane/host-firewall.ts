@@ -12,6 +12,7 @@ import { formatPortMapping } from "../../model/ports/port-mapping-text.ts"
 import { ownVxlan } from "../../overlay/desired-rules.ts"
 import { loopbackPorts } from "../../overlay/services/ports.ts"
 import type { Repair } from "../events/repair.ts"
+import type { EdgeFilter } from "./edge/edge-filter.ts"
 import {
   FirewallInputs,
   type FirewallInputsOptions,
@@ -30,6 +31,7 @@ export const VNI_WRITE_DELAY_MS = 1_000
 const IPV6_EGRESS: FirewallNeeds = { networks: false, egress: true, ipv6Egress: true }
 
 export interface HostFirewallOptions extends PartContext, FirewallInputsOptions {
+  edge: Pick<EdgeFilter, "check">
   /** Returns which links are in the kernel, or are about to be created by a full reconcile. */
   needs: () => FirewallNeeds
   /** Called with all published ports each time the rules have been written. */
@@ -252,6 +254,7 @@ export class HostFirewall implements Part {
     if (rules === null) {
       if (!this.#suffices(inputs)) this.#written = null
       rules = this.#inputs.rulesFor(inputs)
+      this.deps.edge.check()
       yield* this.deps.kernel.applyFirewall(rules)
     }
     this.#recordWritten(inputs, rules, false)
@@ -280,6 +283,7 @@ export class HostFirewall implements Part {
       if (before)
         byOthers = Bun.deepEquals(before.rules, wanted) ? difference : yield* kernel.firewallDifference(before.rules)
       if (byOthers.length > 0) this.#written = null
+      this.deps.edge.check()
       yield* kernel.applyFirewall(wanted)
     }
     this.#recordWritten(inputs, wanted, difference.length > 0)

@@ -24,6 +24,7 @@ import { planEgress } from "../../overlay/plan-egress.ts"
 import { yieldDefaultRoutes } from "../../overlay/plan-interface.ts"
 import { isPairOutdated, type ObservedInterfaces, type PortBridge, planPorts } from "../../overlay/plan-links.ts"
 import { planNetwork } from "../../overlay/plan-network.ts"
+import type { EdgeFilter } from "./edge/edge-filter.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import type { FirewallNeeds } from "./firewall-inputs.ts"
 import type { Part, PartContext, Pass, PassRequest } from "./part.ts"
@@ -41,6 +42,7 @@ const EGRESS = { part: "egress bridge" }
 
 export interface LinkRepairOptions extends PartContext {
   egress: EgressBridge
+  edge: Pick<EdgeFilter, "unfiltered" | "egressRepaired">
   ports: Pick<ServicePorts, "transitIds">
   rules: Pick<RuleTables, "admitsPorts">
   services: Pick<ServiceAddresses, "clear">
@@ -170,10 +172,12 @@ export class LinkRepair implements Part {
 
   /** If the desired egress bridge cannot be computed, the result leaves it out, and the kernel keeps what it has. */
   #desired(view: NodeView, networkIds: ReadonlySet<string>, withEgress: boolean): Bridges {
-    const { clusterState, scheduler, egress } = this.deps
+    const { clusterState, scheduler, egress, edge } = this.deps
+    const desiredEgress = () =>
+      egress.desired({ ...view, absent: new Set([...(view.absent ?? []), ...edge.unfiltered()]) })
     return {
       networks: new Map(networkIds.values().map((id) => [id, desiredNetwork(clusterState, view, id)])),
-      egress: withEgress ? scheduler.attempt({ part: "egress" }, () => egress.desired(view)) : undefined,
+      egress: withEgress ? scheduler.attempt({ part: "egress" }, desiredEgress) : undefined,
     }
   }
 
@@ -225,6 +229,7 @@ export class LinkRepair implements Part {
     else scheduler.apply(operations, observed)
     this.#wakePorts(HOST_NAMESPACE, EGRESS_BRIDGE_NAME, ports, operations)
     programmed.recordEgress(desired)
+    this.deps.edge.egressRepaired()
   }
 
   /**

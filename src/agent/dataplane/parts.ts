@@ -1,5 +1,6 @@
 /** Creates the parts of the data plane, and lists them in the order in which their hooks are called. */
 import { AntiSpoofing } from "./anti-spoof.ts"
+import { EdgeFilter } from "./edge/edge-filter.ts"
 import { EgressBridge, type EgressBridgeOptions } from "./egress-bridge.ts"
 import { HostFirewall, type HostFirewallOptions } from "./host-firewall.ts"
 import { HostGuard } from "./host-guard.ts"
@@ -31,6 +32,7 @@ export function createParts(context: PartContext & PartsOptions) {
   const guard = new HostGuard(context)
   const ports = new ServicePorts(context)
   const egress = new EgressBridge({ ...context, forwardsIpv6: () => ports.hasIpv6 })
+  const edge = new EdgeFilter({ ...context, egress })
   const fastPaths: FastPaths = new FastPaths({
     ...context,
     servicesOf: (id) => services.written(id),
@@ -43,17 +45,18 @@ export function createParts(context: PartContext & PartsOptions) {
   const antiSpoofing = new AntiSpoofing(context)
   const linkChanges = new LinkChanges({ ...context, egress, antiSpoofing, fastPaths })
   const unusable = new UnusableInterfaces({ ...context, egress })
-  const links = new LinkRepair({ ...context, egress, ports, rules, services, fastPaths, unusable })
+  const links = new LinkRepair({ ...context, egress, edge, ports, rules, services, fastPaths, unusable })
   const secure = new SecureSubnets(context)
   const routing = new WorkloadRouting({ ...context, antiSpoofing })
-  const firewall = new HostFirewall({ ...context, egress, ports, needs: () => links.firewallNeeds })
+  const firewall = new HostFirewall({ ...context, egress, edge, ports, needs: () => links.firewallNeeds })
   const transits = new Transits({ ...context, ports, firewall })
   const segments = new SegmentLimits({ ...context, ports })
 
   // This order keeps closed networks closed. `order.test.ts` has a test for each dependency.
   const inOrder: readonly Part[] = [
-    // The filter of traffic to the host and the rules of closed networks protect the links, so they exist first.
+    // The filters of the host and of egress, and the rules of closed networks, protect the links, so they exist first.
     guard,
+    edge,
     rules,
     released,
     ports,
@@ -77,6 +80,7 @@ export function createParts(context: PartContext & PartsOptions) {
     inOrder,
     ports,
     egress,
+    edge,
     rules,
     links,
     unusable,

@@ -4,7 +4,7 @@
  */
 import { type Clock, sleep } from "../../base/clock.ts"
 import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
-import { answerKey } from "../../model/diagnostics/forwarding.ts"
+import { answerKey, OUTSIDE_ADDRESSES } from "../../model/diagnostics/forwarding.ts"
 import type { SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { PROTOCOL, sameBytes } from "../../packets/fields.ts"
@@ -13,8 +13,6 @@ import { notObserved, inconclusive } from "../observations/monitor.ts"
 import type { ProbeTarget } from "./probe-peers.ts"
 import { Evidence, failing, type ProbeIds, type ProbeKernel, type Verdict, working } from "./probe-tools.ts"
 
-/** These documentation addresses (RFC 5737, RFC 3849) stand for the outside. A probe to them never leaves the host. */
-export const OUTSIDE_ADDRESSES = { 4: "198.51.100.111", 6: "2001:db8:6f76:6c00::1" } as const
 export const OUTSIDE_PORT = 443
 /** The waits after each sending of a probe. A probe is sent again until its outcome is certain. */
 const WAITS_MS = [10, 90, 300, 600]

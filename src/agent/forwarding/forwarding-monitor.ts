@@ -6,7 +6,7 @@ import { Timer, waitAtMost } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { conntrackFull } from "../../model/diagnostics/drop-causes.ts"
-import type { ForwardingRecord } from "../../model/diagnostics/forwarding.ts"
+import { type ForwardingRecord, OUTSIDE_ADDRESSES } from "../../model/diagnostics/forwarding.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
@@ -15,7 +15,7 @@ import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { CauseSearch } from "../observations/cause-search.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { notObserved, inconclusive } from "../observations/monitor.ts"
-import { type EgressInterface, EgressProbe, egressAddress, OUTSIDE_ADDRESSES } from "./egress-probe.ts"
+import { type EgressInterface, EgressProbe, egressAddress } from "./egress-probe.ts"
 import { ForwardedPath, type ForwardedPathOptions } from "./forwarded-path.ts"
 import { egressProblem, portProblems } from "./forwarding-problems.ts"
 import { type ObservedPort, observedPorts } from "./observed-ports.ts"
@@ -30,11 +30,12 @@ export const READING_MS = 5_000
 const SETTLE_MAX_MS = 2_000
 /** The most endpoints that one probe looks at for a usable egress interface. */
 const INTERFACES_TRIED_MAX = 8
+const ALL_CLOSED = "all workloads have closed egress, so no probe leaves this host"
 const FAMILIES = [4, 6] as const
 
 export interface ForwardingMonitorOptions
   extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel" | "clock" | "log"> {
-  dataplane: Pick<DataPlane, "egress" | "servicePorts" | "settled">
+  dataplane: Pick<DataPlane, "edge" | "egress" | "servicePorts" | "settled">
   requests: Pick<NodeRequests, "call" | "handle">
   causes: CauseSearch
   probeIds: ProbeIds
@@ -281,6 +282,13 @@ export class ForwardingMonitor implements Component {
     const turns = this.#turns[family]
     const source = this.#egressInterface(family, turns)
     if (!source) return notObserved("no workload has a usable egress interface")
+    // The filter cannot tell a probe from a workload's imitation, so it passes only the probe that stays in the host.
+    if (source.isClosed) {
+      const verdict = outside ? null : await this.#egressProbes[family].run(source, undefined)
+      if (verdict?.state === "failing") return verdict
+      turns.source++
+      return { ...(verdict ?? notObserved(ALL_CLOSED)), detail: ALL_CLOSED }
+    }
     if (outside) return this.#egressProbes[family].runTo(source, outside)
     const targets = egressTargets(clusterState, nodeId, family)
     const target = targets[turns.target % targets.length]
@@ -303,10 +311,16 @@ export class ForwardingMonitor implements Component {
     return clusterState.endpointsOfNode(nodeId).filter(hasEgress)
   }
 
-  /** Returns an egress interface that is as ovl has set it up. A workload that has changed its own shows nothing. */
-  #egressInterface(family: Family, turns: { source: number }): EgressInterface | null {
+  /**
+   * Returns an egress interface that is as ovl has set it up. A workload that has changed its own shows nothing. The
+   * interface has closed egress only if all have.
+   */
+  #egressInterface(family: Family, turns: { source: number }): (EgressInterface & { isClosed: boolean }) | null {
     const { dataplane, kernel } = this.deps
-    const endpoints = this.#endpointsWithEgress(family)
+    const all = this.#endpointsWithEgress(family)
+    const open = all.filter(({ id }) => !dataplane.edge.workloadOf(id)?.policy.isClosed)
+    const isClosed = open.length === 0
+    const endpoints = isClosed ? all : open
     const bridgeMac = kernel.observeEgress("without-ports")?.bridge.mac
     for (let tried = 0; bridgeMac && tried < Math.min(endpoints.length, INTERFACES_TRIED_MAX); tried++) {
       const endpoint = endpoints[turns.source % endpoints.length]
@@ -314,7 +328,7 @@ export class ForwardingMonitor implements Component {
       const address = wanted && egressAddress(wanted.addresses, family)
       const observed = wanted?.netns ? kernel.observeInterface(wanted.netns, wanted.ifname) : null
       if (wanted && address && observed?.up && observed.mac === wanted.mac)
-        return { netns: wanted.netns, ifname: wanted.ifname, mac: wanted.mac, address, bridgeMac }
+        return { netns: wanted.netns, ifname: wanted.ifname, mac: wanted.mac, address, bridgeMac, isClosed }
       turns.source++
     }
     return null

@@ -27,6 +27,7 @@ import type { HostFacts, Ipv6Facts, PathMtu } from "../../model/kernel/observed.
 import { isRow, type Operation, undoOperation } from "../../model/kernel/operation.ts"
 import { TUNNEL_MARK } from "../../model/tunnel/addresses.ts"
 import { type Failure, namespaceNotFound, operationError, summarizeFailures, vniTakenError } from "../apply/errors.ts"
+import { FakeEdge } from "./fake-edge.ts"
 import { FakeServices, FakeRules, FakeFastPath } from "./fake-tables.ts"
 import {
   fakeDiagnostics,
@@ -64,6 +65,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   readonly routerNamespaces = fakeRouterNamespaces()
   readonly guests = fakeGuests(this.host)
   readonly services = new FakeServices(this.host)
+  readonly edge = new FakeEdge()
   readonly rules = new FakeRules(this.host)
   readonly fastPath = new FakeFastPath(this.host)
   readonly routes = new FakeRoutes()
@@ -351,6 +353,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   }
 
   purge(): string[] {
+    this.edge.flush()
     const removedByDrivers = [
       ...this.guests.remove(() => true),
       ...this.daemonNamespaces.remove(() => true),

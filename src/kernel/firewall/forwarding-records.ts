@@ -121,7 +121,7 @@ function hasMark(protocol: Protocol, mark: number): Match {
   return payload("transport", MARK_OFFSETS[protocol], uint32(mark))
 }
 
-function isProbe(protocol: Protocol, mark: number): Match[] {
+export function isProbe(protocol: Protocol, mark: number): Match[] {
   return [sport(protocol, ...PROBE_PORTS), hasMark(protocol, mark)]
 }
 

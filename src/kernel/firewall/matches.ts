@@ -151,9 +151,15 @@ function isProtocol(name: keyof typeof PROTOCOL, not = false) {
 export const sport = (protocol: "tcp" | "udp", first: number, last = first) => port("sport", protocol, first, last)
 export const dport = (protocol: "tcp" | "udp", first: number, last = first) => port("dport", protocol, first, last)
 
-function port(which: "sport" | "dport", protocol: "tcp" | "udp", first: number, last: number): Match {
+/** Matches the destination port of the connection's first packet, before NAT. */
+export function originalDport(protocol: "tcp" | "udp", first: number, last = first): Match {
+  const { text, netlink } = port("dport", protocol, first, last, { ct: "dport" })
+  return { text: [`ct original ${text[0]}`, text[1]], netlink }
+}
+
+function port(which: "sport" | "dport", protocol: "tcp" | "udp", first: number, last: number, read?: Field): Match {
   const ports = (separator: string) => (first === last ? `${first}` : `${first}${separator}${last}`)
-  const field = which === "sport" ? SOURCE_PORT : DESTINATION_PORT
+  const field = read ?? (which === "sport" ? SOURCE_PORT : DESTINATION_PORT)
   return {
     text: [`${protocol} ${which}`, ports("-")],
     iptables: [`-p ${protocol} -m ${protocol}`, `--${which} ${ports(":")}`],
@@ -167,9 +173,11 @@ function port(which: "sport" | "dport", protocol: "tcp" | "udp", first: number, 
 
 /**
  * Returns matches for a source or destination port that is in none of the ranges. Each must follow a match of the
- * protocol. The two matches share their encoded tests, since encoding is most of their cost.
+ * protocol. The matches share their encoded tests, since encoding is most of their cost.
  */
-export function portsOutside(ranges: readonly (readonly [number, number])[]): Record<"sport" | "dport", Match> {
+export function portsOutside(
+  ranges: readonly (readonly [number, number])[],
+): Record<"sport" | "dport" | "originalDport", Match> {
   const text = `!= ${ranges.map(([first, last]) => `${first}-${last}`)}`
   let tests: Attribute | undefined
   const match = (which: string, field: Field): Match => ({
@@ -179,7 +187,11 @@ export function portsOutside(ranges: readonly (readonly [number, number])[]): Re
       return loadFor(field, tests)
     },
   })
-  return { sport: match("sport", SOURCE_PORT), dport: match("dport", DESTINATION_PORT) }
+  return {
+    sport: match("sport", SOURCE_PORT),
+    dport: match("dport", DESTINATION_PORT),
+    originalDport: match("original dport", { ct: "dport" }),
+  }
 }
 
 export const TCP_SYN: Match = {

@@ -1,12 +1,14 @@
 /** Implements `FlowDriver` for the real kernel. */
 import { type Family, ipText } from "../../model/addresses/ip.ts"
 import { FLOW_RETENTION_MS, type KernelFlow, fastPathOf, VERDICTS, type Verdict } from "../../model/flows/flow.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { FAMILY_INET, FAMILY_NETDEV, type NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { dumpElements, type MapElements, markPart, timedElements } from "../../netlink/nft-elements.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
+import { EDGE_BASE } from "../edge/table.ts"
 import { ruleComments } from "../tables/table.ts"
 import type { FlowDriver } from "../kernel.ts"
-import { FAMILIES, FLOWS_TABLE, flowsTable, openedSet, overflowSet, READ_SET, seenSet } from "./tables.ts"
+import { FAMILIES, flowsTable, openedSet, overflowSet, READ_SET, seenSet } from "./tables.ts"
 import type { TableContext } from "../tables/owned-table.ts"
 import { networkTable } from "../tables/network-table.ts"
 import type { LinuxFastPath } from "../fast-path/linux-fast-path.ts"
@@ -31,8 +33,6 @@ interface Source {
   id?: string
 }
 
-const FLOWS_SOURCE: Source = { family: FAMILY_INET, table: FLOWS_TABLE }
-
 interface Dump {
   verdict: Verdict
   family: Family
@@ -42,11 +42,13 @@ interface Dump {
 }
 
 export function linuxFlows(context: TableContext, fastPaths: Pick<LinuxFastPath, "recording">): FlowDriver {
-  const table = networkTable(context, flowsTable(), "rules_refused")
+  const ofNetwork = flowsTable()
+  const baseOf = (ns: NamespacePath) => (ns === HOST_NAMESPACE ? EDGE_BASE : ofNetwork)
+  const table = (ns: NamespacePath) => networkTable(context, baseOf(ns), "rules_refused")(ns)
   return {
     read(ns) {
       const fastPath = fastPaths.recording(ns)?.id
-      const found = context.namespaces.with(ns, ({ ruleset }) => dumpSets(ruleset.socket, fastPath))
+      const found = context.namespaces.with(ns, ({ ruleset }) => dumpSets(ruleset.socket, baseOf(ns).name, fastPath))
       if (found?.isNew) table(ns).changeElements(new Map(), WAS_READ)
       return found
     },
@@ -66,10 +68,11 @@ function elementsOf(flows: readonly KernelFlow[] = []): MapElements {
   return elements
 }
 
-function dumpSets(socket: NetfilterSocket, fastPath: string | undefined): ReturnType<FlowDriver["read"]> {
-  const dump = (set: string, { family, table } = FLOWS_SOURCE) => dumpElements(socket, family, table, set)
+function dumpSets(socket: NetfilterSocket, name: string, fastPath: string | undefined): ReturnType<FlowDriver["read"]> {
+  const main: Source = { family: FAMILY_INET, table: name }
+  const dump = (set: string, { family, table } = main) => dumpElements(socket, family, table, set)
   const isNew = timedElements(dump(READ_SET)).next().done === true
-  if (isNew && ruleComments(socket, { family: "inet", name: FLOWS_TABLE }).length === 0) return null
+  if (isNew && ruleComments(socket, { family: "inet", name }).length === 0) return null
   // The set `opened` (counters) is dumped before the set `seen` (flows). A packet adds to `seen` first, so no counter
   // is read without its flow.
   const dumpsOf = (verdict: Verdict, source: Source) =>
@@ -82,7 +85,7 @@ function dumpSets(socket: NetfilterSocket, fastPath: string | undefined): Return
     }))
   const dumps = [
     ...(fastPath ? dumpsOf("allowed", { family: FAMILY_NETDEV, table: FAST_PATH_NAME, id: fastPath }) : []),
-    ...VERDICTS.flatMap((verdict) => dumpsOf(verdict, FLOWS_SOURCE)),
+    ...VERDICTS.flatMap((verdict) => dumpsOf(verdict, main)),
   ]
   const overflows = VERDICTS.flatMap((verdict) => {
     const left = Array.from(timedElements(dump(overflowSet(verdict))), ({ expiresInMs }) => expiresInMs)

@@ -15,9 +15,11 @@ import { REFUSED_MARK } from "../rules/marks.ts"
 import {
   CLIENT_PORTS,
   LOW_PORTS,
+  DESTINATION_PORT,
   dport,
   IS_REPLY,
   iif,
+  l4proto,
   memberOf,
   metaMark,
   metaPriority,
@@ -88,28 +90,67 @@ function flowKey(family: Family, direction: { isReply?: true } = {}): nft.Field[
   return [tuple(`saddr${family}`), tuple(`daddr${family}`), { ct: "protocol" }, tuple("dport")]
 }
 
+/** The packets that one nf_tables rule records, with the key of their flow and the field of their source port. */
+interface FlowKind {
+  family: Family
+  matches: Match[]
+  key: nft.Field[]
+  sport: nft.Field
+}
+
+const FLOW_KINDS = FAMILIES.map(
+  (family): FlowKind => ({ family, matches: [network(family)], key: flowKey(family), sport: { ct: "sport" } }),
+)
+
 /**
- * Builds the rules that record flows with this verdict. `isFirst` matches one packet of each connection. The action
- * `after` runs for each packet, after that test.
+ * The kinds for a table in the host's namespace, whose rules an administrator may save and load again. nft(8) loads a
+ * connection's port only after a match of TCP or UDP, so the other protocols get the port 0.
  */
-function recording(
-  verdict: Verdict,
-  isFirst: (family: Family) => Match[],
-  after?: (family: Family) => Action,
-): FirewallRule[] {
-  const rulesOfFamily = (family: Family) => {
-    const seen = update(seenSet(verdict, family), flowKey(family))
-    const opened = update(openedSet(verdict, family), flowKey(family), true)
+export const HOST_FLOW_KINDS = FLOW_KINDS.flatMap((kind): FlowKind[] => {
+  const withPorts = [l4proto("tcp"), l4proto("udp")]
+  const noPort = { constant: new Uint8Array(2), as: DESTINATION_PORT }
+  return [
+    ...withPorts.map((protocol) => ({ ...kind, matches: [...kind.matches, protocol] })),
+    { ...kind, matches: [...kind.matches, ...withPorts.map(not)], key: kind.key.with(-1, noPort), sport: noPort },
+  ]
+})
+
+interface Recording {
+  /** Matches one packet of each connection. */
+  isFirst: (kind: FlowKind) => Match[]
+  /** This action runs for each packet, after the test `isFirst`. */
+  after?: (kind: FlowKind) => Action
+  /** The verdict on a recorded packet. */
+  end: Action
+}
+
+function recording(verdict: Verdict, kinds: readonly FlowKind[], { isFirst, after, end }: Recording): FirewallRule[] {
+  const rulesOfKind = (kind: FlowKind) => {
+    const { family, matches, key } = kind
+    const seen = update(seenSet(verdict, family), key)
+    const opened = update(openedSet(verdict, family), key, true)
     return [
-      rule([network(family), ...isFirst(family)], sequence(seen, opened)),
-      ...(after ? [rule([network(family)], after(family))] : []),
-      rule([network(family)], sequence(seen, ACCEPT)),
+      rule([...matches, ...isFirst(kind)], sequence(seen, opened)),
+      ...(after ? [rule(matches, after(kind))] : []),
+      rule(matches, sequence(seen, end)),
     ]
   }
-  return [
-    ...FAMILIES.flatMap(rulesOfFamily),
-    rule([not(IS_REPLY)], update(overflowSet(verdict), [{ meta: "protocol" }])),
+  return [...kinds.flatMap(rulesOfKind), rule([not(IS_REPLY)], update(overflowSet(verdict), [{ meta: "protocol" }]))]
+}
+
+/** Builds the rules that record a client's packet as allowed, and accept it unless the set is full. */
+export function recordAllowed(kinds: readonly FlowKind[]): FirewallRule[] {
+  return [rule(IS_FROM_SERVER, ACCEPT), ...recording("allowed", kinds, { isFirst: () => [IS_FIRST], end: ACCEPT })]
+}
+
+/** Builds the rules that record a packet as refused, and give it the verdict `end` unless the set is full. */
+export function recordRefused(kinds: readonly FlowKind[], end: Action): FirewallRule[] {
+  const isFirst = ({ family, key, sport }: FlowKind) => [
+    not(IS_REPLY),
+    not(memberOf(attemptsSet(family), ...key, sport)),
   ]
+  const after = ({ family, key, sport }: FlowKind) => update(attemptsSet(family), [...key, sport])
+  return [rule([not(IS_REPLY), ...IS_FROM_SERVER], end), ...recording("refused", kinds, { isFirst, after, end })]
 }
 
 /** Builds the rules that record allowed flows. Only the client's node records such a flow. */
@@ -119,20 +160,13 @@ function allowedRules(): FirewallRule[] {
     rule([IS_REPLY], ACCEPT),
     ...FAMILIES.map((family) => rule([IS_FIRST, network(family), ...IS_FROM_SERVER], recordReply(family))),
     rule([IS_EXCLUDED], ACCEPT),
-    rule(IS_FROM_SERVER, ACCEPT),
-    ...recording("allowed", () => [IS_FIRST]),
+    ...recordAllowed(FLOW_KINDS),
   ]
 }
 
 /** Builds the rules that record refused flows. The node that refuses a packet records it. */
 function refusedRules(): FirewallRule[] {
-  const attempt = (family: Family): nft.Field[] => [...flowKey(family), { ct: "sport" }]
-  const isFirst = (family: Family) => [not(IS_REPLY), not(memberOf(attemptsSet(family), ...attempt(family)))]
-  return [
-    rule([not(metaMark(REFUSED_MARK))], ACCEPT),
-    rule([not(IS_REPLY), ...IS_FROM_SERVER], ACCEPT),
-    ...recording("refused", isFirst, (family) => update(attemptsSet(family), attempt(family))),
-  ]
+  return [rule([not(metaMark(REFUSED_MARK))], ACCEPT), ...recordRefused(FLOW_KINDS, ACCEPT)]
 }
 
 /** Defines a set of flows, keyed by client, server, protocol and the server's port. */
@@ -141,16 +175,21 @@ export function flowSet(family: Family): ExpiringSet {
   return { key: [address, address, "inet_proto", "inet_service"], size: FLOWS_MAX, timeoutMs: FLOW_RETENTION_MS }
 }
 
-export function flowsTable(): Table {
+/** Defines the sets of a table that records up to `size` flows of each verdict and family. */
+export function flowSets(size: number): Record<string, ExpiringSet> {
   const expiringSets: Record<string, ExpiringSet> = {}
   for (const verdict of VERDICTS)
     expiringSets[overflowSet(verdict)] = { key: ["ether_type"], timeoutMs: FLOW_RETENTION_MS }
   for (const family of FAMILIES) {
-    const set = flowSet(family)
+    const set = { ...flowSet(family), size }
     for (const verdict of VERDICTS)
       for (const nameOf of [seenSet, openedSet]) expiringSets[nameOf(verdict, family)] = set
     expiringSets[attemptsSet(family)] = { ...ATTEMPTS, key: [...set.key, "inet_service"] }
   }
+  return expiringSets
+}
+
+export function flowsTable(): Table {
   const { filter } = nft.IP_PRIORITY
   const chains: Chain[] = [
     // This chain keeps the node's own packets, which are health checks, from being recorded as flows.
@@ -163,7 +202,7 @@ export function flowsTable(): Table {
     name: FLOWS_TABLE,
     sets: { [READ_SET]: ["mark"] },
     ignoresElements: true,
-    expiringSets,
+    expiringSets: flowSets(FLOWS_MAX),
     chains,
   }
 }

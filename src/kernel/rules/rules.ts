@@ -4,11 +4,11 @@
  * packets to a service already have the member's address and port, so the lines match those.
  */
 import { type Family, familyOf, formatSubnet, parseIp, subnetContains } from "../../model/addresses/ip.ts"
-import { mergePorts } from "../../model/rules/settings.ts"
+import { mergePorts, type RulePort } from "../../model/rules/settings.ts"
 import type { RuleGroup, RulesState, TaggedRule, TaggedSide } from "../../model/rules/tables.ts"
 import { OUTSIDE_SELECTOR } from "../../model/services/selector.ts"
 import { markPart, type MapElements } from "../../netlink/nft-elements.ts"
-import { inTaggedSet } from "../../netlink/nft-rules.ts"
+import { inSet, tagField } from "../../netlink/nft-rules.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import {
   ADDRESS_FIELDS,
@@ -18,6 +18,7 @@ import {
   l4proto,
   network,
   not,
+  originalDport,
   portsOutside,
   saddr,
   sport,
@@ -119,15 +120,15 @@ function groupsSkippedByMld(state: RulesState): number[] {
 
 /**
  * Returns the port matches of one nf_tables rule. `first` is tested before the addresses, because it is cheaper than a
- * set lookup, and `last` after them.
+ * set lookup, and `last` after them. The direction `connection` matches the packets of both ends by conntrack.
  */
-type PortTest = (family: Family, direction: Direction) => { first: Match[]; last: Match[] }
+type PortTest = (family: Family, direction: Direction | "connection") => { first: Match[]; last: Match[] }
 
 /**
  * Returns a port test for each nf_tables rule that the ports need. Several ranges are matched as the span from the
  * first to the last range, minus the gaps between them.
  */
-function portTests({ ports }: TaggedRule): PortTest[] {
+export function portTests({ ports }: { ports: readonly RulePort[] }): PortTest[] {
   if (ports.length === 0) return [() => ({ first: [], last: [] })]
   const merged = mergePorts(ports, { joinsAdjacent: true })
   const tests: PortTest[] = []
@@ -140,7 +141,8 @@ function portTests({ ports }: TaggedRule): PortTest[] {
       const outside = gaps.length > 0 ? portsOutside(gaps) : null
       const request = { first: [dport(...span)], last: outside ? [outside.dport] : [] }
       const reply = { first: [sport(...span)], last: outside ? [outside.sport] : [] }
-      tests.push((_, direction) => (direction === "request" ? request : reply))
+      const connection = { first: [originalDport(...span)], last: outside ? [outside.originalDport] : [] }
+      tests.push((_, direction) => ({ request, reply, connection })[direction])
     }
   }
   if (merged.at(-1)?.protocol === "icmp")
@@ -187,7 +189,7 @@ function sideMatches(side: TaggedSide, field: "saddr" | "daddr", family: Family)
 }
 
 function hasTag(tag: number, field: "saddr" | "daddr", family: Family): Match {
-  const netlink = () => inTaggedSet(tag, ADDRESS_FIELDS[field][family], SELECTED[family])
+  const netlink = () => inSet([tagField(tag), ADDRESS_FIELDS[field][family]], SELECTED[family], false)
   return { text: [`${hex(tag)} . ${field}`, `@${SELECTED[family]}`], netlink }
 }
 

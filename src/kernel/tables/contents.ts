@@ -13,7 +13,16 @@ import {
 import { changeMapElements, type MapElements, readElements } from "../../netlink/nft-elements.ts"
 import { type BaseChain, newChain } from "../../netlink/nft-rules.ts"
 import { type ExpiringSet, newExpiringSet, newSet, type SetKey } from "../../netlink/nft-sets.ts"
-import { FAMILY_NUMBERS, ruleComments, ruleCreations, type Table, wantedComments } from "./table.ts"
+import {
+  creationOf,
+  FAMILY_NUMBERS,
+  installedChains,
+  installedSets,
+  ruleComments,
+  ruleCreations,
+  type Table,
+  wantedComments,
+} from "./table.ts"
 import { type FirewallRule, toText } from "../firewall/rule.ts"
 
 export interface Contents {
@@ -81,6 +90,30 @@ export function contentChanges(table: Table, before: Contents, after: Contents):
     ...elementChanges(table, without(before.elements, after.elements), without(after.elements, before.elements)),
     ...unused.map((name) => chainChange(DELETE_CHAIN, name)),
     ...unusedSets.map(([name]) => ({ type: DELETE_SET, attributes: [text(1, table.name), text(2, name)] })),
+  ]
+}
+
+/**
+ * Returns the changes that give a table the wanted contents whatever is installed. The table keeps its base chains'
+ * hooks, the elements of its expiring sets, and the chains and sets for which `isKept` returns true.
+ */
+export function rewriteChanges(
+  socket: NetfilterSocket,
+  table: Table,
+  wanted: Contents,
+  isKept: (name: string) => boolean = () => false,
+): NftChange[] {
+  const chains = [...installedChains(socket, table).keys()].filter((name) => !isKept(name))
+  const sets = installedSets(socket, table).filter((name) => !isKept(name) && !table.expiringSets?.[name])
+  const isWantedChain = (name: string) => wanted.chains.has(name) || table.chains.some((each) => each.name === name)
+  const isWantedSet = (name: string) => table.sets?.[name] ?? table.maps?.[name] ?? wanted.sets?.get(name)
+  return [
+    ...chains.map((name) => changeOfChain(DELETE_RULE, table, name)),
+    ...sets.map((name) => changeOfSet(isWantedSet(name) ? DELETE_ELEMENT : DELETE_SET, table, name)),
+    ...chains.filter((name) => !isWantedChain(name)).map((name) => changeOfChain(DELETE_CHAIN, table, name)),
+    // The kernel accepts the creation of an object that exists with the same definition.
+    ...creationOf(table),
+    ...contentChanges(table, NO_CONTENTS, wanted),
   ]
 }
 

@@ -59,3 +59,6 @@ export const portProbesSchema = z.object({
     .max(PORT_PROBES_MAX),
 })
 export type PortProbes = z.infer<typeof portProbesSchema>
+
+/** These documentation addresses (RFC 5737, RFC 3849) stand for the outside. A probe to them never leaves the host. */
+export const OUTSIDE_ADDRESSES = { 4: "198.51.100.111", 6: "2001:db8:6f76:6c00::1" } as const

@@ -1,0 +1,330 @@
+/**
+ * Keeps the table that filters and records egress in the host's namespace. It is written at once and apart from the
+ * host's other rules, so that a workload has its filter before it has a port or NAT.
+ */
+import { OvlError, tryOr } from "../../../base/errors.ts"
+import { bareIp } from "../../../model/addresses/ip.ts"
+import {
+  DOCKER_GATEWAY_BRIDGE,
+  EDGE_TABLE,
+  type EdgeClient,
+  type EdgeContainer,
+  type EdgeHost,
+  type LearntAddress,
+  NO_EDGE_HOST,
+} from "../../../model/kernel/edge.ts"
+import { EGRESS_BRIDGE_NAME, egressDevice, HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
+import type { KernelRow } from "../../../model/kernel/kernel-view.ts"
+import { selectorsMatching } from "../../../model/rules/dns-selector.ts"
+import { recordingNetworks } from "../../../model/rules/egress.ts"
+import { isOutside, outsideOf, publicNodeAddresses } from "../../../model/rules/outside.ts"
+import { type EdgeWorkload, EdgeWorkloads, edgeClientOf, type WorkloadChange } from "../../../overlay/edge-workloads.ts"
+import { egressIpv6OfId } from "../../../overlay/egress-ipv6.ts"
+import { addressSubnets, publicOnLink } from "../../../overlay/on-link.ts"
+import type { EgressBridge } from "../egress-bridge.ts"
+import type { Attach, Part, PartContext, PassRequest, Update } from "../part.ts"
+import { tableRow } from "../table-rows.ts"
+import type { Edge } from "./edge.ts"
+
+const SUBJECT = { part: "egress filter" }
+/** The read of a bridge port also looks for the row of one MAC, which does not matter here. */
+const ANY_MAC = "02:00:00:00:00:00"
+const TABLE = `inet ${EDGE_TABLE}`
+
+export interface EdgeFilterOptions extends PartContext {
+  egress: Pick<EgressBridge, "ipv6Only" | "wantedIpv6" | "ipv6Address">
+}
+
+export class EdgeFilter implements Part, Edge {
+  answered: Edge["answered"] = () => []
+  readonly #workloads: EdgeWorkloads
+  readonly #listeners: Parameters<Edge["onChange"]>[0][] = []
+  /**
+   * The egress addresses that closed workloads have lost while their ports may still exist, each with the id of its
+   * endpoint if that is known. The table drops their packets. Such an address is its own id there.
+   */
+  readonly #blocked = new Map<string, string | null>()
+  /** The ids of the workloads and the blocked addresses whose last change is not in the kernel. */
+  readonly #unwritten = new Set<string>()
+  /**
+   * What is known of the table. It is `unread` before the first reconcile. It is `kept` while it differs from the
+   * cluster state from the disk, and `broken` while it has to be compared or written as a whole.
+   */
+  #state: "unread" | "written" | "kept" | "broken" = "unread"
+  #writtenHost = NO_EDGE_HOST
+  /** What the table takes from the host's addresses and routes, or null if they have to be read again. */
+  #links: Pick<EdgeHost, "onLink" | "neighbours"> | null = null
+
+  constructor(private readonly deps: EdgeFilterOptions) {
+    this.#workloads = new EdgeWorkloads(deps.clusterState, deps.nodeId, (id) => this.#ipv6OnlyAddress(id))
+  }
+
+  /** False while the kernel lacks a change. */
+  get isCurrent(): boolean {
+    return this.#state !== "kept" && this.#state !== "broken" && this.#unwritten.size === 0
+  }
+
+  get onLink(): readonly string[] {
+    return this.#writtenHost.onLink
+  }
+
+  workloadOf(endpointId: string): EdgeWorkload | undefined {
+    return this.#workloads.byEndpoint.get(endpointId)
+  }
+
+  workloads(): Iterable<EdgeWorkload> {
+    return this.#workloads.byId.values()
+  }
+
+  onChange(listener: Parameters<Edge["onChange"]>[0]): void {
+    this.#listeners.push(listener)
+  }
+
+  isOutside({ endpoints }: EdgeWorkload, address: string): boolean {
+    const { clusterState } = this.deps
+    return recordingNetworks(clusterState, endpoints).some(({ id }) => {
+      const { except, nodes } = outsideOf(clusterState, id)
+      return isOutside({ except: [...except, ...this.onLink], nodes }, address)
+    })
+  }
+
+  learn({ id }: EdgeWorkload, addresses: readonly LearntAddress[]): void {
+    if (this.#state !== "kept" && !this.#isWritten(id))
+      throw new OvlError("rules_refused", `table ${TABLE} lacks the workload's rules`, { hint: "see `ovl status`" })
+    this.deps.kernel.edge.learn(id, addresses)
+  }
+
+  forget({ id }: EdgeWorkload, addresses: readonly LearntAddress[]): void {
+    this.deps.kernel.edge.forget(id, addresses)
+  }
+
+  leftMs({ id }: EdgeWorkload, address: LearntAddress): number {
+    return this.deps.kernel.edge.leftMs(id, address)
+  }
+
+  setContainer(key: string, container: EdgeContainer | null): boolean {
+    const changes = this.#workloads.setContainer(key, container)
+    this.#note(changes)
+    if (changes.length > 0) {
+      this.#links = null
+      this.#attemptWrite()
+    }
+    return this.#state !== "unread" && (container?.endpointIds ?? []).every((id) => this.#covers(id))
+  }
+
+  /**
+   * Returns the ids of the endpoints that must have no egress port, because the kernel lacks their filter. With the
+   * cluster state from the disk, an existing port stays.
+   */
+  unfiltered(): string[] {
+    if (this.isCurrent) return []
+    const lacking = [...this.workloads()].filter(({ id, policy }) => policy.isClosed && !this.#isWritten(id))
+    const ids = lacking.flatMap(({ endpoints }) => endpoints.map(({ id }) => id))
+    return this.deps.scheduler.mayRemove ? ids : ids.filter((id) => !this.#hasPort(id))
+  }
+
+  applyBatch(update: Update): void {
+    const changes = this.#workloads.apply(update)
+    this.#note(changes)
+    if (changes.length > 0 || update.changes.some(({ type }) => type === "node")) this.#attemptWrite()
+  }
+
+  /** Throws `rules_refused` unless the kernel has the filter of each endpoint that needs one. */
+  attach({ endpoints }: Attach): void {
+    const ids = endpoints.map(({ id }) => id)
+    this.#note(this.#workloads.update(ids))
+    for (const address of ids.flatMap((id) => this.#addressesOf(id))) this.#unblock(address)
+    if (ids.every((id) => this.#covers(id))) return this.#writeUnblocked()
+    this.#write()
+    if (this.#state !== "kept") return
+    throw new OvlError(
+      "rules_refused",
+      `table ${TABLE} differs from the saved cluster state, and no server has answered`,
+      {
+        kind: "unavailable",
+        hint: "try again when `ovl status` shows a leader",
+      },
+    )
+  }
+
+  afterRemoval(): void {
+    for (const [address, id] of this.#blocked) if (id !== null && !this.#hasPort(id)) this.#unblock(address)
+    this.#writeUnblocked()
+  }
+
+  beginPass({ kind, withHost, namespaces }: PassRequest): void {
+    if (!withHost && !namespaces.has(HOST_NAMESPACE)) return
+    this.#links = null
+    this.deps.scheduler.attempt(SUBJECT, () => {
+      if (kind === "full") this.#note(this.#workloads.updateAll())
+      this.#repair()
+    })
+  }
+
+  /** Call this when a reconcile has repaired the egress bridge, whose ports then have no former address. */
+  egressRepaired(): void {
+    if (!this.deps.scheduler.mayRemove) return
+    for (const address of this.#blocked.keys()) this.#unblock(address)
+    this.#writeUnblocked()
+  }
+
+  /** Repairs the table if another program has changed it. Call this before a write of NAT. It never throws. */
+  check(): void {
+    if (this.#state === "written") this.deps.scheduler.attempt(SUBJECT, () => this.#repair())
+  }
+
+  rows(networkId: string): KernelRow[] {
+    const isMember = ({ endpoints, sources }: EdgeWorkload) =>
+      sources.length > 0 && endpoints.some((each) => each.networkId === networkId)
+    const members = [...this.workloads()].filter(isMember)
+    if (members.length === 0) return []
+    const difference = this.deps.kernel.edge.difference()
+    const isBehind = difference?.length === 0 && members.some(({ id }) => !this.#isWritten(id))
+    return [tableRow(`${TABLE} on the host`, isBehind ? ["its workloads"] : difference)]
+  }
+
+  #isWritten(id: string): boolean {
+    return this.#state === "written" && !this.#unwritten.has(id)
+  }
+
+  #covers(endpointId: string): boolean {
+    const workload = this.workloadOf(endpointId)
+    return !workload || this.#isWritten(workload.id)
+  }
+
+  #note(changes: readonly WorkloadChange[]): void {
+    for (const { id, before, after } of changes) {
+      this.#unwritten.add(id)
+      for (const listener of this.#listeners) listener(before, after)
+      for (const { address, endpointId } of before?.policy.isClosed ? before.sources : [])
+        if (endpointId && !this.#addressesOf(endpointId).includes(address) && this.#hasPort(endpointId))
+          this.#block(address, endpointId)
+    }
+    for (const { after } of changes) for (const { address } of after?.sources ?? []) this.#unblock(address)
+  }
+
+  #block(address: string, endpointId: string | null): void {
+    this.#blocked.set(address, endpointId)
+    this.#unwritten.add(address)
+  }
+
+  #unblock(address: string): void {
+    if (this.#blocked.delete(address)) this.#unwritten.add(address)
+  }
+
+  #writeUnblocked(): void {
+    if (this.#state === "written" && this.#unwritten.size > 0) this.#attemptWrite()
+  }
+
+  #attemptWrite(): void {
+    if (this.#state !== "unread") this.deps.scheduler.attempt(SUBJECT, () => this.#write())
+  }
+
+  #repair(): void {
+    const { kernel, scheduler } = this.deps
+    const difference = this.#state === "written" ? kernel.edge.difference() : []
+    if (difference?.length === 0) return this.#write()
+    this.#state = "broken"
+    this.#write()
+    const found = tableRow(TABLE, difference).found ?? "missing"
+    const finding = { object: `table ${TABLE}`, expected: "as ovl made it", found }
+    scheduler.report({ findings: [finding], plan: `nf_tables: rewrite table ${TABLE}` })
+  }
+
+  /** Writes what has changed, or else the whole table. Throws `rules_refused`. */
+  #write(): void {
+    const host = this.#desiredHost()
+    if (this.#state !== "written" || !this.#tryChange(host)) this.#writeAll(host)
+    this.#writtenHost = host
+    this.#unwritten.clear()
+  }
+
+  #tryChange(host: EdgeHost): boolean {
+    const { edge } = this.deps.kernel
+    if (this.#unwritten.size === 0 && host === this.#writtenHost) return true
+    const clients = new Map(this.#unwritten.values().map((id) => [id, this.#clientOf(id)]))
+    try {
+      edge.change({ host, clients }, (id) => this.#learntOf(id))
+      return true
+    } catch {
+      // If the table is intact, the other workloads keep their filters, and with them their ports.
+      if (tryOr(null, () => edge.difference())?.length !== 0) this.#state = "broken"
+      return false
+    }
+  }
+
+  #writeAll(host: EdgeHost): void {
+    const { kernel, scheduler } = this.deps
+    const isInherited = this.#state === "unread" || this.#state === "kept"
+    if (isInherited) this.#state = scheduler.mayRemove ? "broken" : "kept"
+    if (isInherited && scheduler.mayRemove) this.#blockFormerAddresses()
+    const clients = new Map<string, EdgeClient>()
+    for (const id of [...this.#workloads.byId.keys(), ...this.#blocked.keys()]) {
+      const client = this.#clientOf(id)
+      if (client) clients.set(id, client)
+    }
+    if (kernel.edge.ensure({ host, clients }, (id) => this.#learntOf(id), this.#state === "kept"))
+      this.#state = "written"
+  }
+
+  /** Blocks the addresses of the endpoints that were removed while no daemon ran. Their ports are still there. */
+  #blockFormerAddresses(): void {
+    const { kernel, clusterState, nodeId } = this.deps
+    const installed = kernel.edge.installedAddresses()
+    if (installed.length === 0) return
+    const used = new Set(clusterState.endpointsOfNode(nodeId).flatMap(({ id }) => this.#addressesOf(id)))
+    for (const address of installed) if (!used.has(address)) this.#block(address, null)
+  }
+
+  #clientOf(id: string): EdgeClient | null {
+    if (this.#blocked.has(id)) return { sources: [{ bridge: EGRESS_BRIDGE_NAME, address: id }], rules: "drop" }
+    const workload = this.#workloads.byId.get(id)
+    return workload ? edgeClientOf(workload) : null
+  }
+
+  *#learntOf(id: string): Iterable<LearntAddress> {
+    const workload = this.#workloads.byId.get(id)
+    if (!workload) return
+    const own = new Set(workload.policy.rules.flatMap(({ to }) => (to.kind === "name" ? to.selector : [])))
+    for (const { name, address, leftMs } of this.answered(workload))
+      for (const selector of selectorsMatching(name)) if (own.has(selector)) yield { selector, address, leftMs }
+  }
+
+  /** Returns the part of the table that belongs to no workload. It is the same object while nothing changes. */
+  #desiredHost(): EdgeHost {
+    const host = this.#workloads.byId.size > 0 ? this.#surroundings() : NO_EDGE_HOST
+    return Bun.deepEquals(host, this.#writtenHost) ? this.#writtenHost : host
+  }
+
+  #surroundings(): Pick<EdgeHost, "onLink" | "neighbours" | "nodes"> {
+    this.#links ??= this.#readLinks()
+    return { ...this.#links, nodes: [...publicNodeAddresses(this.deps.clusterState)] }
+  }
+
+  #readLinks(): Pick<EdgeHost, "onLink" | "neighbours"> {
+    const { kernel } = this.deps
+    const { addresses, routes } = kernel.hostFacts()
+    const bridges = this.#workloads.containerBridges
+    const shared = addresses.filter(({ device }) => device !== DOCKER_GATEWAY_BRIDGE && bridges.has(device))
+    return {
+      onLink: publicOnLink({ addresses, routes: [...routes, ...kernel.ipv6Facts().routes] }),
+      neighbours: addressSubnets(shared).map(({ device, subnet }) => ({ bridge: device, subnet })),
+    }
+  }
+
+  /** Returns the addresses that a local endpoint has on the egress bridge now. */
+  #addressesOf(endpointId: string): string[] {
+    const endpoint = this.deps.clusterState.endpoints.get(endpointId)
+    return endpoint?.nodeId === this.deps.nodeId ? this.#workloads.addressesOf(endpoint) : []
+  }
+
+  #ipv6OnlyAddress(endpointId: string): string | null {
+    const { egress } = this.deps
+    if (!egress.ipv6Only.has(endpointId)) return null
+    return bareIp(egressIpv6OfId(endpointId, egress.wantedIpv6() ?? egress.ipv6Address()))
+  }
+
+  #hasPort(endpointId: string): boolean {
+    return this.deps.kernel.observePort(HOST_NAMESPACE, EGRESS_BRIDGE_NAME, egressDevice(endpointId), ANY_MAC) !== null
+  }
+}

@@ -1,0 +1,163 @@
+/**
+ * Builds the parts of the table `inet ovl-edge` that belong to no single workload, without I/O.
+ *
+ * The table remembers no verdict, because other programs use the host's connection marks. It judges each packet by the
+ * tuple of its connection's first packet, so a change applies to open connections at once.
+ */
+import { type Family, familyOf } from "../../model/addresses/ip.ts"
+import { OUTSIDE_ADDRESSES } from "../../model/diagnostics/forwarding.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
+import { EDGE_TABLE, type EdgeHost, EGRESS_FLOWS_MAX, LEARNT_LIFETIME_MS } from "../../model/kernel/edge.ts"
+import { NOT_PUBLIC } from "../../model/nodes/node-addresses.ts"
+import { type Field, IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import type { ExpiringSet } from "../../netlink/nft-sets.ts"
+import { PROBE_MARKS } from "../../packets/forwarding-probe.ts"
+import { addressHex } from "../firewall/conntrack.ts"
+import { isProbe } from "../firewall/forwarding-records.ts"
+import {
+  ADDRESS_FIELDS,
+  ctState,
+  daddr,
+  ICMP,
+  IS_REPLY,
+  icmpType,
+  iif,
+  l4proto,
+  memberOf,
+  network,
+  not,
+  originalDaddr,
+  TCP_ANSWER,
+  TO_OTHER_HOST,
+} from "../firewall/matches.ts"
+import { ACCEPT, DROP, type FirewallRule, goto, jump, jumpBy, REJECT_TCP, RETURN, rule } from "../firewall/rule.ts"
+import { FAMILIES, flowSets, HOST_FLOW_KINDS, READ_SET, recordAllowed, recordRefused } from "../flows/tables.ts"
+import { type Contents, setOf } from "../tables/contents.ts"
+import type { Table } from "../tables/table.ts"
+
+/** Names the set of the bridges and addresses from which the filtered and recorded workloads send. */
+export const sourcesSet = (family: Family) => `sources${family}`
+/** Names the map from a workload's address to the chain that judges its connections. */
+export const policiesMap = (family: Family) => `policies${family}`
+/** Names the set of learnt addresses. A key has the workload's address, a selector's tag and the learnt address. */
+export const learntSet = (family: Family) => `learnt${family}`
+const nodesSet = (family: Family) => `nodes${family}`
+
+/** The chains in which those of workloads continue. `onlyOutside` returns for the outside, and refuses all else. */
+export const CHAINS = { allowed: "allowed", refused: "refused", recorded: "recorded", onlyOutside: "only-outside" }
+
+/** The room in a set of learnt addresses. It exceeds the node's quota, since a container may have several sources. */
+const LEARNT_ELEMENTS_MAX = 2 ** 20
+
+export const EDGE_BASE: Table = {
+  family: "inet",
+  name: EDGE_TABLE,
+  // The chain runs after conntrack and before any destination NAT.
+  chains: [{ name: "egress", hook: "prerouting", priority: IP_PRIORITY.mangle, rules: [] }],
+  sets: {
+    ...byFamily(sourcesSet, (address) => ["ifname", address] as const),
+    ...byFamily(nodesSet, (address) => [address]),
+  },
+  maps: byFamily(policiesMap, (address) => ({ key: [address], value: ["verdict"] as const })),
+  expiringSets: {
+    ...byFamily(learntSet, learntSetOf),
+    ...flowSets(EGRESS_FLOWS_MAX),
+    // The element of this set never expires. The set is listed here so that repairs leave it alone, like the flows.
+    [READ_SET]: { key: ["mark"], timeoutMs: 0 },
+  },
+}
+
+type AddressType = `ipv${Family}_addr`
+
+function byFamily<T>(nameOf: (family: Family) => string, typeOf: (address: AddressType) => T): Record<string, T> {
+  return Object.fromEntries(FAMILIES.map((family) => [nameOf(family), typeOf(`ipv${family}_addr`)]))
+}
+
+function learntSetOf(address: AddressType): ExpiringSet {
+  return { key: [address, "mark", address], timeoutMs: LEARNT_LIFETIME_MS, size: LEARNT_ELEMENTS_MAX }
+}
+
+export function hostContents({ onLink, nodes, neighbours }: EdgeHost): Contents {
+  const betweenNeighbours = neighbours.map(({ bridge, subnet }) =>
+    rule([iif(bridge), daddr(subnet), TO_OTHER_HOST], ACCEPT),
+  )
+  const chains = new Map([
+    [CHAINS.allowed, allowedRules()],
+    [CHAINS.recorded, recordedRules()],
+    ["record-refused", recordRefused(HOST_FLOW_KINDS, RETURN)],
+    [CHAINS.refused, refusedRules()],
+    [CHAINS.onlyOutside, onlyOutsideRules(onLink)],
+    ["request", [...betweenNeighbours, ...requestRules()]],
+    // ICMP errors have no port that a rule could allow, and a connection needs them to find its path's MTU.
+    ["reply", [rule([ctState("RELATED")], ACCEPT), ...betweenNeighbours, ...BY_POLICY]],
+    ["egress", entryRules()],
+  ])
+  const contents = { chains, elements: new Map() }
+  for (const address of nodes) setOf(contents, nodesSet(familyOf(address))).set(addressHex(address), "")
+  return contents
+}
+
+/** These rules continue in the chain of the workload that has opened the connection. They skip untracked packets. */
+const BY_POLICY = FAMILIES.map((family) => rule([], jumpBy(policiesMap(family), family, [{ ct: `saddr${family}` }])))
+
+/**
+ * Builds the rules that every packet of the host meets. Replies of TCP are not judged, because the workload's next
+ * acknowledgement gets a reset. A stream of datagrams would go on without the workload.
+ */
+function entryRules(): FirewallRule[] {
+  const source = (family: Family): Field[] => [{ meta: "iifname" }, ADDRESS_FIELDS.saddr[family]]
+  return [
+    rule([IS_REPLY, l4proto("tcp")], ACCEPT),
+    rule([IS_REPLY], goto("reply")),
+    ...FAMILIES.map((family) =>
+      rule([network(family), memberOf(sourcesSet(family), ...source(family))], goto("request")),
+    ),
+  ]
+}
+
+/** Builds the rules for a workload's packets. The last one drops untracked packets, and those of a source without a policy. */
+function requestRules(): FirewallRule[] {
+  const { neighbourSolicit, neighbourAdvert, listenerReport } = ICMP[6]
+  const bySource = (family: Family) => jumpBy(policiesMap(family), family, [ADDRESS_FIELDS.saddr[family]])
+  return [
+    ...[neighbourSolicit, neighbourAdvert, listenerReport].map((type) =>
+      rule([icmpType(6, type), not(TO_OTHER_HOST)], ACCEPT),
+    ),
+    // A workload gains nothing by imitating this probe: the table `inet ovl` drops it, and no host has its destination.
+    ...FAMILIES.map((family) =>
+      rule([daddr(OUTSIDE_ADDRESSES[family]), iif(EGRESS_BRIDGE_NAME), ...isProbe("tcp", PROBE_MARKS.stopped)], ACCEPT),
+    ),
+    ...FAMILIES.map((family) => rule([], bySource(family))),
+    rule([], DROP),
+  ]
+}
+
+/** The packets that match one of these are not recorded: they are replies, ICMP errors, or belong to no connection. */
+const IS_NO_FLOW = [IS_REPLY, not(ctState("NEW", "ESTABLISHED"))]
+
+function allowedRules(): FirewallRule[] {
+  return [...IS_NO_FLOW.map((match) => rule([match], ACCEPT)), ...recordAllowed(HOST_FLOW_KINDS), rule([], ACCEPT)]
+}
+
+/** Builds the policy of workloads with open egress. ovl's probes leave from their interfaces, and are no flows. */
+function recordedRules(): FirewallRule[] {
+  const { roundTrip, inHost } = PROBE_MARKS
+  // The reset that ends a round trip has the next sequence number.
+  const probes = [roundTrip, roundTrip + 1, inHost].map((mark) => rule(isProbe("tcp", mark), ACCEPT))
+  return [...probes, rule([], goto(CHAINS.allowed))]
+}
+
+function refusedRules(): FirewallRule[] {
+  return [
+    ...IS_NO_FLOW.map((match) => rule([match], DROP)),
+    rule([], jump("record-refused")),
+    rule([TCP_ANSWER], REJECT_TCP),
+    rule([], DROP),
+  ]
+}
+
+function onlyOutsideRules(onLink: readonly string[]): FirewallRule[] {
+  const toNodes = FAMILIES.map((family) => [network(family), memberOf(nodesSet(family), { ct: `daddr${family}` })])
+  const toSubnets = [...NOT_PUBLIC, ...onLink].map((subnet) => [originalDaddr(subnet)])
+  return [...toSubnets, ...toNodes].map((matches) => rule(matches, goto(CHAINS.refused)))
+}
