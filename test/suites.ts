@@ -111,7 +111,7 @@ export const SUITES: readonly Suite[] = [
       "test/sim/reverted-disks",
       ...named(
         "test/compat",
-        `closed-networks containers data data-format earlier-tenant-data edge-data firewall join-only mixed-cluster
+        `closed-networks containers data data-format earlier-tenant-data edge-data egress firewall join-only mixed-cluster
         mixed-edges mixed-tenants option-forms secure segments workload-consul`,
       ),
       ...named(

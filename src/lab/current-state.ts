@@ -13,6 +13,7 @@ import type { Topology } from "./topology.ts"
 import { observeUnderlay } from "./underlay/observe.ts"
 import { NO_UNDERLAY, type ObservedUnderlay } from "./underlay/plan.ts"
 import type { ForeignAddress } from "./file/resolve-workloads.ts"
+import { egressSettings } from "../model/networks/egress-settings.ts"
 
 export interface CurrentState {
   saved: LabState | null
@@ -62,10 +63,11 @@ function savedCluster(topology: Topology): ObservedCluster {
   const { tenants, networks, workloads, hosts } = topology
   return {
     tenants,
-    networks: networks.map(({ name, closed, flows, consul, consulPrefix }) => ({
+    networks: networks.map(({ name, closed, flows, consul, consulPrefix, ...others }) => ({
       name,
       closed,
       flows,
+      ...egressSettings(others),
       consul,
       consulPrefix,
     })),

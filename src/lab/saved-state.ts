@@ -41,7 +41,7 @@ export function savedNodes({ hosts }: Topology): SavedNode[] {
  * releases left out.
  */
 export function savedNetworks({ networks }: Topology): LabState["networks"] {
-  return networks.map(({ closed, flows, consul, consulPrefix, ...network }) => {
+  return networks.map(({ closed, flows, closedEgress, egressFlows, labelRules, consul, consulPrefix, ...network }) => {
     return { name: network.name, asked: JSON.stringify({ ...network, secure: network.secure || undefined }) }
   })
 }

@@ -305,6 +305,17 @@ test("a network that was internal and returns with egress is joined only by a co
   expect({ joined: joined(), problems: problems() }).toEqual({ joined: ["red"], problems: [] })
 })
 
+test("a network whose egress was closed is joined again only with closed egress", async () => {
+  await create("red", { closedEgress: true })
+  await run()
+  await remove("red")
+  await create("red")
+  expect({ joined: joined(), codes: codes() }).toEqual({ joined: [], codes: ["network_not_closed"] })
+  await remove("red")
+  await create("red", { closedEgress: true })
+  await eventually(() => joined().length === 1)
+})
+
 test("a network that was opened before its removal may return open", async () => {
   await create("red", { closed: true })
   await run()

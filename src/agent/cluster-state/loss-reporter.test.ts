@@ -18,6 +18,7 @@ let clock: ManualClock
 let dataDir: string
 let reported: string[]
 let closings: number
+let lastUpdate: object
 /** The answers to a report and to the closing of a network; null for success. */
 let errors: { report: OvlError | null; close: OvlError | null }
 beforeEach(() => {
@@ -29,9 +30,9 @@ beforeEach(() => {
 })
 afterEach(() => rmSync(dataDir, { recursive: true }))
 
-function start(): LossReporter {
+function start(log = silentLog): LossReporter {
   return new LossReporter({
-    ...{ nodeId: "c1", nodeName: "c1", clusterId: "c", clock, log: silentLog },
+    ...{ nodeId: "c1", nodeName: "c1", clusterId: "c", clock, log },
     stateFiles: new StateFiles(dataDir, clock, silentLog),
     isRestoring: () => false,
     reload: () => {},
@@ -40,8 +41,9 @@ function start(): LossReporter {
         if (errors.report) throw errors.report
         reported = differences
       },
-      updateNetwork: async () => {
+      updateNetwork: async (update) => {
         if (errors.close) throw errors.close
+        lastUpdate = update
         closings++
         return { network: CLOSED, revision: 1 }
       },
@@ -101,4 +103,24 @@ test("a recovery that opens no network is not reported", async () => {
   expect(reporter.problems()).toEqual([])
   await pass(0)
   expect({ closings, reported }).toEqual({ closings: 0, reported: [] })
+})
+
+function withClosedEgress(): ClusterState {
+  const seen = new ClusterState()
+  seen.apply(snapshotOf({ ...OPEN, closedEgress: true, updated: CLOSED.updated }))
+  return seen
+}
+
+test("egress that a revert has opened is closed again, and the network itself stays open", async () => {
+  const { changes } = start().begin(withClosedEgress(), Date.parse(CLOSED.updated!), snapshotOf(OPEN))
+  await pass(0)
+  expect(changes).toMatchObject([{ value: { closedEgress: true } }])
+  expect(lastUpdate).toEqual({ id: OPEN.id, closedEgress: true })
+  expect(reported).toContain("network red lost the setting --closed-egress")
+})
+
+test("a restore that opens egress is logged with the command that closes it", () => {
+  const warned: unknown[] = []
+  start({ ...silentLog, warn: (_, fields) => warned.push(fields) }).warnOfOpened(withClosedEgress(), snapshotOf(OPEN))
+  expect(warned).toEqual([{ network: "red", hint: expect.stringContaining("ovl network update red --closed-egress") }])
 })

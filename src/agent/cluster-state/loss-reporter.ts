@@ -22,6 +22,8 @@ import { ruleRecordSchema } from "../../model/rules/rule.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
+import { liftedClosings } from "../../model/networks/closings.ts"
+import { commandIn } from "../../model/tenants/tenant.ts"
 
 export const LOSS_RETRY_MS = 1_000
 /** How long a node shows a loss by itself while the servers are too old for its report. */
@@ -35,7 +37,18 @@ const lossSchema = z.object({
   isAfterRecovery: z.boolean().optional(),
   differences: differencesSchema,
   /** The closed networks that the cluster has lost or now has as open, and that are not closed again yet. */
-  closed: z.array(z.object({ id: z.string(), name: z.string(), rules: z.array(ruleRecordSchema) })),
+  closed: z.array(
+    z.object({
+      id: z.string(),
+      name: z.string(),
+      rules: z.array(ruleRecordSchema),
+      /** The update that closes the network, its egress, or both. */
+      settings: z
+        .object({ closed: z.literal(true), closedEgress: z.literal(true) })
+        .partial()
+        .default({ closed: true }),
+    }),
+  ),
 })
 type Loss = z.infer<typeof lossSchema>
 
@@ -83,8 +96,15 @@ export class LossReporter implements Component {
     const lostRules = [...seen.records("rules").values()].filter(({ id }) => !present.records("rules").has(id))
     const rulesOn = Map.groupBy(lostRules, ({ networkId }) => networkId)
     const closed = [...seen.networks.values()]
-      .filter(({ id, closed }) => reopened.has(id) || (closed && !present.networks.has(id)))
-      .map((network) => ({ id: network.id, name: qualifiedName(network), rules: rulesOn.get(network.id) ?? [] }))
+      .filter(
+        ({ id, closed, closedEgress }) => reopened.has(id) || ((closed || closedEgress) && !present.networks.has(id)),
+      )
+      .map((network) => ({
+        id: network.id,
+        name: qualifiedName(network),
+        rules: rulesOn.get(network.id) ?? [],
+        settings: { closed: network.closed, closedEgress: network.closedEgress },
+      }))
     const time = new Date(clock.now()).toISOString()
     // A snapshot without a log position comes from an embedded store that has no revision nonce yet, not from etcd.
     const isEtcd = snapshot.position !== undefined && !isNonce(snapshot.position)
@@ -101,6 +121,17 @@ export class LossReporter implements Component {
     return {
       ...snapshot,
       changes: [...changes, ...rules.map((value): Change => ({ type: "rule", id: value.id, value }))],
+    }
+  }
+
+  /** Logs the networks that a restore opens. The restored server cannot name them, since it has only the backup. */
+  warnOfOpened(seen: ClusterState, snapshot: ChangeBatch): void {
+    for (const { type, id, value } of snapshot.changes) {
+      if (type !== "network" || value === null) continue
+      const lost = liftedClosings(seen.networks.get(id), value).map(({ key }) => `--${key}`)
+      if (lost.length === 0) continue
+      const hint = `add its rules again, then: ${commandIn(value.tenant, `network update ${value.name} ${lost.join(" ")}`)}`
+      this.#deps.log.warn("the restore has opened a network or its egress", { network: qualifiedName(value), hint })
     }
   }
 
@@ -171,7 +202,7 @@ export class LossReporter implements Component {
   }
 
   /** Closes one network again, with its rules. Returns the outcome for the operator; null if the network stays lost. */
-  async #closeNetwork({ id, name, rules }: Loss["closed"][number]): Promise<string | null> {
+  async #closeNetwork({ id, name, rules, settings }: Loss["closed"][number]): Promise<string | null> {
     const { cluster } = this.#deps
     const refusalOf = (call: Promise<unknown>) =>
       call.then(
@@ -182,9 +213,10 @@ export class LossReporter implements Component {
     // The rules come first, so that no allowed connection is cut.
     for (const { from, to, ports } of rules)
       ruleRefusal = (await refusalOf(cluster.addRule({ networkId: id, from, to, ports }))) ?? ruleRefusal
-    const refusal = await refusalOf(cluster.updateNetwork({ id, closed: true }))
+    const refusal = await refusalOf(cluster.updateNetwork({ id, ...settings }))
     if (refusal === "network_not_found") return null
-    if (refusal) return `network ${name} is open and could not be closed again (${refusal})`
-    return `network ${name} is closed again ${ruleRefusal ? `without some rules (${ruleRefusal})` : "with its rules"}`
+    const what = settings.closed ? `network ${name}` : `the egress of network ${name}`
+    if (refusal) return `${what} is open and could not be closed again (${refusal})`
+    return `${what} is closed again ${ruleRefusal ? `without some rules (${ruleRefusal})` : "with its rules"}`
   }
 }

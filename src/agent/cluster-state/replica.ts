@@ -56,7 +56,7 @@ export interface ClusterStateReplicaOptions extends Pick<AgentContext, "clock" |
   epoch?: () => number
   /** Keeps the records that the cluster has lost in a recovery or restore. */
   lostRecords?: Pick<LostRecords, "begin">
-  lossReporter?: Pick<LossReporter, "begin" | "forget">
+  lossReporter?: Pick<LossReporter, "begin" | "forget" | "warnOfOpened">
   kept?: Pick<KeptRecords, "complete" | "endpoints">
   /** Further networks that a client follows. */
   alsoNeeded?: () => readonly string[]
@@ -313,6 +313,7 @@ export class ClusterStateReplica {
       // A recovery raises the epoch by one. A restore raises it to the time in seconds.
       if (this.#epoch === epochBefore + 1) return lossReporter?.begin(this.clusterState, seenAtMs, batch, true) ?? batch
       lossReporter?.forget()
+      lossReporter?.warnOfOpened(this.clusterState, batch)
       return batch
     }
     if (!batch.opening?.isRewound) return batch

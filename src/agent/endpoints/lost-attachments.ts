@@ -14,6 +14,7 @@ import type { WorkloadName } from "../../model/workloads/workload-name.ts"
 import type { AgentContext } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
+import { CLOSINGS } from "../../model/networks/closings.ts"
 
 /** The most endpoints that are reported as lost with their removed network. Beyond it, the oldest are dropped. */
 const LOSSES_MAX = 1_024
@@ -22,7 +23,14 @@ export const LOSS_SHOWN_MS = 86_400_000
 
 const lossSchema = z.object({
   endpoint: endpointRecordSchema,
-  network: networkRecordSchema.pick({ name: true, tenant: true, secure: true, closed: true, internal: true }),
+  network: networkRecordSchema.pick({
+    name: true,
+    tenant: true,
+    secure: true,
+    closed: true,
+    closedEgress: true,
+    internal: true,
+  }),
   /** The creation time of the tenant tells it from a later tenant of the same name. */
   tenantCreated: z.string().optional(),
   /** The time at which this node noticed the loss, in milliseconds since the epoch. */
@@ -97,8 +105,8 @@ export class LostAttachments {
   #remember(endpoint: EndpointRecord): void {
     const record = this.#deps.clusterState.networks.get(endpoint.networkId)
     if (!record || kindOf(endpoint) === "workload" || kindOf(endpoint) === "route") return
-    const { name, tenant, secure, closed, internal } = record
-    const network = { name, tenant, secure, closed, internal }
+    const { name, tenant, secure, closed, closedEgress, internal } = record
+    const network = { name, tenant, secure, closed, closedEgress, internal }
     this.#attached.set(endpoint.id, { endpoint, network, tenantCreated: this.#creationOf(tenant) })
   }
 
@@ -134,13 +142,14 @@ function isNamed(network: Loss["network"], name: string): boolean {
   return foldName(network.name) === foldName(name)
 }
 
+/** The settings of a removed network that the next network of its name should have too. */
+const PROTECTIONS = [{ field: "secure", key: "secure" }, ...CLOSINGS, { field: "internal", key: "internal" }] as const
+
 function problemOfLoss(loss: Loss, successor: NetworkRecord | undefined): Problem {
   const { endpoint, network } = loss
   const [noun, remedy] = nounAndRemedy(loss)
-  const lacks = (["secure", "closed", "internal"] as const).filter(
-    (setting) => network[setting] && !successor?.[setting],
-  )
-  const options = lacks.map((setting) => `--${setting}`).join(" and ")
+  const lacks = PROTECTIONS.filter(({ field }) => network[field] && !successor?.[field])
+  const options = lacks.map(({ key }) => `--${key}`).join(" and ")
   const weaker = successor && options ? `; the new ${network.name} lacks ${options}` : ""
   const create = successor ? "" : `create ${network.name} again${options && ` with ${options}`}, then `
   return {

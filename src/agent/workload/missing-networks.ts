@@ -11,7 +11,7 @@ import { isNamed } from "./network-references.ts"
 import type { NetworkReference, WorkloadRecord } from "./record.ts"
 
 /** The reason why a workload does not join a network by itself. */
-type Obstacle = "gone" | "not secure" | "not closed" | "not internal" | "overlap"
+type Obstacle = "gone" | "not secure" | "not closed" | "egress open" | "not internal" | "overlap"
 
 export interface MissingNetwork {
   reference: NetworkReference
@@ -56,6 +56,7 @@ function obstacleTo(
   if (!network) return "gone"
   if (reference.secure && !network.secure) return "not secure"
   if ((reference.closed || reference.closed === null) && !network.closed) return "not closed"
+  if (reference.closedEgress && !network.closedEgress) return "egress open"
   if (reference.internal && !network.internal) return "not internal"
   // The operator may have moved the workload to another network with the same addresses.
   return reference.optional && joined.some((other) => overlap(network, other)) ? "overlap" : null
@@ -79,10 +80,17 @@ export function refusalOf(workload: string, missing: MissingNetwork, isRunning: 
     : `ovl network disconnect ${name} ${workload} && ovl start ${workload} && ${connect}`
   if (missing.obstacle === "not secure") return networkNotSecure(`workload ${workload}`, name, accept)
   if (missing.obstacle === "not internal") return networkNotInternal(workload, name, accept)
+  if (missing.obstacle === "egress open") return egressOpen(workload, name, accept)
   if (missing.obstacle !== "not closed") return null
   const why = closed ? "is no longer closed" : "is open and may have been closed"
   const message = `workload ${workload} stays disconnected from network ${name}, which ${why}`
   const hint = `add its rules and run \`ovl network update ${name} --closed\`, or accept the open network with \`${accept}\``
+  return new OvlError("network_not_closed", message, { hint })
+}
+
+function egressOpen(workload: string, network: string, accept: string): OvlError {
+  const message = `workload ${workload} stays disconnected from network ${network}, whose egress is no longer closed`
+  const hint = `add its rules and run \`ovl network update ${network} --closed-egress\`, or accept open egress with \`${accept}\``
   return new OvlError("network_not_closed", message, { hint })
 }
 
@@ -97,9 +105,16 @@ export function missingNetworkProblems({ name: workload, status }: WorkloadRecor
   const refusal = refusalOf(workload, missing, status === "running")
   if (refusal) return [problemOf(refusal, "warning")]
   if (missing.obstacle === null) return []
-  const { name, secure, closed, internal } = missing.reference
+  const { name, secure, closed, closedEgress, internal } = missing.reference
   const giveUp = `\`ovl network disconnect ${name} ${workload}\` ends the wait`
-  const options = [secure && "--secure", closed && "--closed", internal && "--internal"].filter(Boolean).join(" and ")
+  const options = [
+    secure && "--secure",
+    closed && "--closed",
+    closedEgress && "--closed-egress",
+    internal && "--internal",
+  ]
+    .filter(Boolean)
+    .join(" and ")
   const joins = status === "running" ? "it joins by itself" : "it joins at its next start"
   const [why, remedy] =
     missing.obstacle === "gone"

@@ -14,9 +14,18 @@ import type { AgentContext } from "../components.ts"
 import { heldBy, requestedOn } from "./network-addresses.ts"
 import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses, type WorkloadRecord } from "./record.ts"
 
-export function referenceTo({ id, name, secure, closed, internal, subnets }: NetworkRecord): NetworkReference {
+export function referenceTo(network: NetworkRecord): NetworkReference {
+  const { id, name, secure, closed, closedEgress, internal, subnets } = network
   const contained = secure && { subnets: subnets.map(({ subnet }) => subnet) }
-  return { id, name, secure, closed: closed === true, ...(internal && { internal }), ...contained }
+  return {
+    id,
+    name,
+    secure,
+    closed: closed === true,
+    ...(closedEgress && { closedEgress }),
+    ...(internal && { internal }),
+    ...contained,
+  }
 }
 
 /** What a node can tell about networks that were removed while it ran an older version. */
@@ -62,7 +71,8 @@ export function followNetworks(
     if (endpoint) Object.assign(reference, { lost: undefined, last: bareAddresses(endpoint) })
     if (!network) reference.lost = true
     // A restored backup may bring a lost network back with its id, but as it was before it was closed.
-    else if (!reference.lost) reference.closed = network.closed === true
+    else if (!reference.lost)
+      Object.assign(reference, { closed: network.closed === true, closedEgress: network.closedEgress })
   }
   return JSON.stringify(record.networks) !== before
 }

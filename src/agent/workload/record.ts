@@ -51,6 +51,8 @@ const networkReferenceSchema = z.object({
    * saw it last. Those versions write neither this field nor the ones below.
    */
   closed: z.boolean().nullable().optional(),
+  /** The network had closed egress when this node last saw it. */
+  closedEgress: z.literal(true).optional(),
   /** The network gave its endpoints no egress. */
   internal: z.literal(true).optional(),
   /** The network was removed, and the workload has not joined a network of its name since. */

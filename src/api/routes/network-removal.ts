@@ -25,7 +25,7 @@ export const networkRemovalRoutes: ApiRoute[] = [
     query: z.strictObject({ force: flagSchema, prune: flagSchema }),
     answer: { status: 204, mayWarn: true },
     async handle({ node, params, query, author, waitFor }) {
-      const { id, name, closed } = node.clusterState.get("networks", params.ref!)
+      const { id, name, closed, closedEgress } = node.clusterState.get("networks", params.ref!)
       const rules = ruleTexts(node.clusterState, id)
       const routes = routeTexts(node.clusterState, id)
       const { revision, undo } = await node.cluster.removeNetwork({
@@ -36,7 +36,7 @@ export const networkRemovalRoutes: ApiRoute[] = [
       })
       await waitFor(revision)
       const warnings = [
-        ...removedWith(name, "rule", rules, closed ? "open, and without rules" : "without rules"),
+        ...removedWith(name, "rule", rules, closed || closedEgress ? "open, and without rules" : "without rules"),
         ...removedWith(name, "route", routes, "without routes"),
       ]
       const last = warnings.at(-1)

@@ -14,6 +14,7 @@ import { type ApiRoute, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { askRouterNodes, routerNodeFault, settleRouterNodes, standbyWarnings } from "./router-nodes.ts"
 import { settle, withProblems } from "./settle.ts"
+import { crossingWarning } from "../../model/rules/egress-gaps.ts"
 
 const { list, create, get, remove } = standardRoutes("routes")
 const BY_NODE = "a route by a node"
@@ -51,9 +52,11 @@ export const networkRouteRoutes: ApiRoute[] = [
       const routerNodes = await settleRouterNodes(call, [added])
       const clusterState = await node.completeClusterState([networkId])
       const answers = { routers: await askRouters({ clusterState, requests: call.requests }, [added]), ...routerNodes }
+      const home = clusterState.get("networks", networkId)
       const warnings = [
         ...(problems.length > 0 ? problems : routerNodes.problems),
         ...routeWarnings(clusterState, added, faultOf(clusterState, added, answers)?.problem),
+        ...crossingWarning(home, home, { routes: [added], rules: [...clusterState.rulesOf(networkId)] }),
         ...(await standbyWarnings(call, clusterState, added, routerNodes.obstacles)),
       ]
       return withProblems(viewOf(clusterState, added, answers), warnings)

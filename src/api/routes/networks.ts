@@ -24,6 +24,7 @@ import { validateSubnets, withDefaultSubnet } from "../../model/addresses/networ
 import { featureOfNetwork, networkSettings } from "../../model/networks/network-settings.ts"
 import { featureOfConsul } from "../../model/networks/consul-access.ts"
 import { featureOfEgress } from "../../model/networks/egress-settings.ts"
+import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
 
 const { list, create, get } = standardRoutes("networks")
 
@@ -48,7 +49,7 @@ export const networkRoutes: ApiRoute[] = [
       admitVni({ node, caller }, body.vni)
       // The leader checks the features too, but an older leader would not name the outdated nodes.
       const settings = networkSettings(body, validateSubnets(body) ?? withDefaultSubnet(body))
-      const use = featureOfConsul(body) ?? featureOfNetwork(settings)
+      const use = featureOfEgress(body) ?? featureOfConsul(body) ?? featureOfNetwork(settings)
       if (use) requireFeature(node.clusterState, use.feature, `network ${body.name} with ${use.what}`)
       if (body.secure) {
         requireFeature(node.clusterState, "tunnel", "--secure")
@@ -60,7 +61,11 @@ export const networkRoutes: ApiRoute[] = [
         author: author(),
       })
       await waitFor(revision)
-      const problems = [...networkProblems(node.clusterState, network), ...spoofWithoutMulticast(network)]
+      const problems = [
+        ...networkProblems(node.clusterState, network),
+        ...spoofWithoutMulticast(network),
+        ...egressGapWarnings(node.clusterState, network),
+      ]
       return withProblems(show(dataplane, node.clusterState, network), problems)
     },
   }),
@@ -98,7 +103,10 @@ export const networkRoutes: ApiRoute[] = [
       const problems = await settle(call, { what: `network ${name}`, revision, networkIds: [id], ifUnconfirmed })
       const absent = (body.removeLabels ?? []).filter((key) => !Object.hasOwn(labels, key))
       problems.push(...absent.map((key) => labelAbsent(name, key)))
-      return withProblems(show(dataplane, await node.completeClusterState([id]), network), problems)
+      const mayLeaveGaps = network.closedEgress && (body.closedEgress || body.closed === false)
+      const clusterState = await node.completeClusterState(mayLeaveGaps ? null : [id])
+      if (mayLeaveGaps) problems.push(...egressGapWarnings(clusterState, network))
+      return withProblems(show(dataplane, clusterState, network), problems)
     },
   }),
   ...networkRemovalRoutes,

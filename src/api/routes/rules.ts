@@ -56,7 +56,7 @@ export const ruleRoutes: ApiRoute[] = [
     async handle(call) {
       const rule = call.node.clusterState.get("rules", call.params.ref!)
       const { revision } = await call.node.cluster.removeRule({ id: rule.id, author: call.author() })
-      const ifUnconfirmed = "the rule is removed, but may still hold between workloads there; see `ovl status` there"
+      const ifUnconfirmed = "the rule is removed, but may still hold for the workloads there; see `ovl status` there"
       return settle(call, { what: `rule ${rule.id}`, revision, networkIds: [rule.networkId], ifUnconfirmed })
     },
   }),

@@ -10,7 +10,7 @@ export const RULE_CODES = {
   },
   rule_invalid: {
     kinds: ["usage"],
-    means: "A port of a rule, or its use of net:outside or net:consul, is not valid.",
+    means: "A port of a rule, or its use of net:outside, net:consul or dns:, is not valid.",
     causes: "A malformed value, a range that ends before it begins, or too many ports.",
     remedy: "Write N[-M][/tcp|udp] or icmp.",
   },
@@ -23,7 +23,7 @@ export const RULE_CODES = {
   },
   rule_missing: {
     kinds: ["failed"],
-    means: "The network is closed, and no rule allows the connection.",
+    means: "The network or its egress is closed, and no rule allows the connection or the name.",
     causes: "The rule is missing, or is for other ports. Without --port, ping and trace need a rule for icmp.",
     remedy: "The hint has the `ovl rule add` that allows it.",
   },
@@ -33,6 +33,28 @@ export const RULE_CODES = {
     means: "The network is open, so everything passes there, whatever its rules.",
     causes: "Rules take effect only in a closed network. A file without `closed: true` opens its network.",
     remedy: "`ovl network update NAME --closed`, when all rules are there.",
+  },
+  egress_open: {
+    kinds: [],
+    problem: "warning",
+    means: "The network's egress is open, so its workloads connect anywhere outside, whatever its rules.",
+    causes: "Rules limit only closed egress. A file without `closed-egress: true` opens the egress of its network.",
+    remedy: "`ovl network update NAME --closed-egress`, when all rules are there.",
+  },
+  egress_uncovered: {
+    kinds: [],
+    problem: "warning",
+    means: "Egress is closed, but some traffic reaches the outside without passing the egress of a node.",
+    causes: "A route, a router, an attached host, a WireGuard client, or an interface of another program.",
+    remedy: "For routes and routers, `ovl network update NAME --closed`. The others need a firewall of their own.",
+  },
+  egress_internal: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "The network has no egress of its own. Its rules limit the egress that its workloads get from other networks.",
+    causes: "--closed-egress with --internal or --gateway none.",
+    remedy: "If rules are to let its workloads out, create the network with a gateway and without --internal.",
   },
   label_absent: {
     kinds: [],
@@ -65,7 +87,8 @@ export const RULE_CODES = {
   network_not_closable: {
     kinds: ["usage"],
     means: "A network whose endpoints may use any address cannot be closed.",
-    causes: "--closed with --allow-spoof or --subnet none. Rules identify workloads by their addresses.",
+    causes:
+      "--closed or --closed-egress with --allow-spoof or --subnet none. Rules identify workloads by their addresses.",
     remedy: "Create a network without these options.",
   },
   consul_access_invalid: {

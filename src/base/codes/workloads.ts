@@ -143,9 +143,9 @@ export const WORKLOAD_CODES = {
   network_not_closed: {
     kinds: ["conflict"],
     problem: "warning",
-    means: "A workload stays disconnected: its network was closed, and the one of that name is open.",
-    causes: "The network was created again without --closed, or a restored backup has an open one.",
-    remedy: "Add its rules and close it with `ovl network update --closed`, or accept it with `ovl network connect`.",
+    means: "A workload stays disconnected: its network or that network's egress was closed, and is open now.",
+    causes: "The network was created again without --closed or --closed-egress, or a restored backup has an open one.",
+    remedy: "Add its rules and close it again with `ovl network update`, or accept it with `ovl network connect`.",
   },
   network_not_internal: {
     kinds: ["conflict"],

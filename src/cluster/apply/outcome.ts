@@ -21,6 +21,10 @@ import { ruleWarnings } from "../../model/rules/view.ts"
 import { networkProblems, spoofWithoutMulticast } from "../../model/views.ts"
 import { newRule } from "../rules/rules.ts"
 import { newService } from "../services/services.ts"
+import { liftedClosings, openedByFile } from "../../model/networks/closings.ts"
+import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
+import type { NetworkRecord } from "../../model/networks/network.ts"
+import { egressTargetOf } from "../../model/rules/egress.ts"
 
 /** The limit on warnings about selectors that match no endpoint, in one answer. */
 const SELECTOR_WARNINGS_MAX = 10
@@ -123,16 +127,16 @@ function emptiedWarning(
 }
 
 /**
- * Warns, in a dry run too, if the file opens a closed network by omitting `closed`. A file of suggested rules does so
- * if it is saved under the name of the network's own file.
+ * Warns, in a dry run too, if the file opens a network or its egress by omitting the key. A file of suggested rules
+ * does so if it is saved under the name of the network's own file.
  */
 export function openedWarnings(file: ClusterFile, steps: readonly Step[]): Problem[] {
   return steps.flatMap((step) => {
     const isChanged = step.action === "update" || step.action === "replace"
-    if (step.kind !== "network" || !isChanged || !step.found!.closed) return []
-    if (file.networks![step.name]!.closed !== undefined) return []
-    const message = `network ${step.name} was closed, and the file opens it: everything passes there`
-    return { code: "network_open", message, hint: "add `closed: true` to its entry, and apply again", level: "warning" }
+    if (step.kind !== "network" || !isChanged) return []
+    return liftedClosings(step.found, step.wanted)
+      .filter(({ key }) => file.networks![step.name]![key] === undefined)
+      .map((closing) => openedByFile(step.name, closing, `add \`${closing.key}: true\` to its entry, and apply again`))
   })
 }
 
@@ -148,6 +152,7 @@ export async function expectedLosses(
   const visit = (step: Step) => {
     const networkId = clusterState.findNetwork(step.network)?.id
     warnings.push(...expectedBehindRouter(clusterState, file, step))
+    if (step.kind === "network") warnings.push(...expectedGaps(clusterState, step, stepsOf.get(step.network)!))
     if (step.kind !== "service" || networkId === undefined) return
     const rules = rulesLeft.getOrInsertComputed(
       networkId,
@@ -166,6 +171,19 @@ export async function expectedLosses(
   }
   await forEachInSlices(steps, visit, 1)
   return warnings
+}
+
+/** Predicts the warnings of `egressGapWarnings` for a network that changes, or whose routes do. */
+function expectedGaps(clusterState: ClusterState, step: Step & { kind: "network" }, steps: readonly Step[]): Problem[] {
+  const settings = step.wanted ?? step.found!
+  const isChanged = ({ kind, action }: Step) =>
+    (kind === "network" || kind === "route") && ["create", "replace", "update"].includes(action)
+  if (!settings.closedEgress || !steps.some(isChanged)) return []
+  const id = step.found?.id ?? ""
+  const routes = steps.flatMap((each) =>
+    each.kind === "route" && each.action !== "remove" ? (each.wanted ?? each.found!) : [],
+  )
+  return egressGapWarnings(clusterState, { ...settings, id }, { routes, rules: rulesAfter(clusterState, id, steps) })
 }
 
 function expectedBehindRouter(clusterState: ClusterState, file: ClusterFile, step: Step): Problem[] {
@@ -212,7 +230,8 @@ export function concernedBy(clusterState: ClusterState, steps: readonly Step[]) 
   const isPublished = (isRepeated ? steps : changed).some(
     (step) => step.kind === "service" && (step.found?.publish.length || step.wanted?.publish?.length),
   )
-  const isClosing = (step: Step) => step.kind === "network" && step.found && (step.wanted?.closed || step.found.consul)
+  const isClosing = (step: Step) =>
+    step.kind === "network" && step.found && (step.wanted?.closed || step.wanted?.closedEgress || step.found.consul)
   return {
     networkIds: isPublished ? null : [...new Set(steps.map(({ network }) => network))].flatMap(idsOf),
     serviceIds: services.flatMap(({ network, name }) => clusterState.serviceNamed(`${idsOf(network)}`, name)?.id ?? []),
@@ -227,7 +246,11 @@ export function concernedBy(clusterState: ClusterState, steps: readonly Step[]) 
  */
 export async function warningsOf(clusterState: ClusterState, steps: readonly Step[]): Promise<Problem[]> {
   const [general, selectors]: [Problem[], Problem[]] = [[], []]
-  const withRules = new Set<string>()
+  /** The networks and kinds of destination of which a rule was judged. One rule shows whether they are open. */
+  const judged = new Set<string>()
+  const mayHaveGaps = new Set<NetworkRecord>()
+  /** The first warning of each network that it is open, and the first that its egress is. */
+  const whileOpen = new Map<string, Problem>()
   const visit = (step: Step) => {
     const network = clusterState.findNetwork(step.network)
     if (!network || !["create", "replace", "update"].includes(step.action)) return
@@ -240,16 +263,21 @@ export async function warningsOf(clusterState: ClusterState, steps: readonly Ste
         ...(route ? routeWarnings(clusterState, route) : []).filter(({ code }) => route!.via || code !== "route_down"),
       )
     }
+    if (step.kind === "network" || step.kind === "route") mayHaveGaps.add(network)
     if (step.action === "update") return
     if (step.kind === "network")
       general.push(...networkProblems(clusterState, network), ...spoofWithoutMulticast(network))
-    if (step.kind !== "rule" || (withRules.has(network.id) && !hasRoom)) return
+    if (step.kind !== "rule") return
+    const target = egressTargetOf(clusterState, { ...step.wanted!, ports: [], networkId: network.id })
+    const group = `${network.id} ${target?.kind}`
+    if (judged.has(group) && !hasRoom) return
+    judged.add(group)
     for (const warning of ruleWarnings(clusterState, newRule(network.id, step.wanted!, ""))) {
-      if (warning.code !== "network_open" && hasRoom) selectors.push(warning)
-      if (warning.code === "network_open" && !withRules.has(network.id)) general.push(warning)
+      if (warning.code !== "rule_selects_nothing") whileOpen.getOrInsert(`${network.id} ${warning.code}`, warning)
+      else if (hasRoom) selectors.push(warning)
     }
-    withRules.add(network.id)
   }
   await forEachInSlices(steps, visit, 1)
-  return [...general, ...selectors]
+  await forEachInSlices(mayHaveGaps, (network) => general.push(...egressGapWarnings(clusterState, network)), 1)
+  return [...general, ...whileOpen.values(), ...selectors]
 }

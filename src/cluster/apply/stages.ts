@@ -24,6 +24,7 @@ import { decideRoute, newRoute, routeRemoval, routerChange } from "../routing/ro
 import { decideRule, newRule, ruleRemoval } from "../rules/rules.ts"
 import { decideService, decideServiceUpdate, newService, serviceRemoval } from "../services/services.ts"
 import { defaultConsulPrefix } from "../../model/networks/consul-access.ts"
+import { egressChanges } from "../../model/networks/egress-settings.ts"
 
 const REMOVALS_PER_STAGE = 64
 
@@ -61,9 +62,10 @@ export function* stagesOf(
   yield* each("network", ["update"], ({ found, wanted }) => {
     const { closed = false, flows = false, labels } = wanted!
     const { consul = "off", consulPrefix = defaultConsulPrefix(found!.name) } = wanted!
+    const access = { closed, flows, ...egressChanges(found!, wanted!), consul, consulPrefix }
     return decideNetworkUpdate(
       draft,
-      { id: found!.id, closed, flows, consul, consulPrefix, labels, removeLabels: Object.keys(found!.labels) },
+      { id: found!.id, ...access, labels, removeLabels: Object.keys(found!.labels) },
       now,
     )
   })

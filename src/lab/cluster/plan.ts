@@ -27,11 +27,16 @@ import { outerAddress, portOf } from "../sites/reach.ts"
 import { endpointNameOf, ownName, tenantIn } from "../tenants.ts"
 import { consulPrefixOf, type ConsulRequest, parseConsulPrefix } from "../../model/networks/consul-access.ts"
 import { DEFAULT_TENANT } from "../../model/names.ts"
+import { liftedClosings, openedByFile } from "../../model/networks/closings.ts"
+import { egressChanges, type EgressRequest } from "../../model/networks/egress-settings.ts"
 
 /** The cluster as its daemons report it. */
 export interface ObservedCluster {
   tenants?: readonly LabTenant[]
-  networks: readonly Pick<NetworkSpec, "name" | "secure" | "closed" | "flows" | "consul" | "consulPrefix">[]
+  networks: readonly Pick<
+    NetworkSpec,
+    "name" | "secure" | "closed" | "flows" | "consul" | "consulPrefix" | keyof EgressRequest
+  >[]
   parts: ObservedParts
   endpoints: readonly ObservedEndpoint[]
   /** The addresses that the lab's workloads last had, including workloads that have no endpoint now. */
@@ -175,9 +180,10 @@ function networkUpdates(wanted: Topology, live: ObservedCluster, kept: readonly 
   return wanted.networks.flatMap(({ name, closed = false, flows = false, ...spec }): ClusterStep[] => {
     const found = kept.includes(name) ? liveNetwork(live, name) : undefined
     if (!found) return []
-    const access = consulAccessOf(wanted, name, spec)
-    if (!Bun.deepEquals(access, consulAccessOf(wanted, name, found)))
-      return [{ do: "network-update", name, closed, flows, access }]
+    const consul = consulAccessOf(wanted, name, spec)
+    const isConsulChanged = !Bun.deepEquals(consul, consulAccessOf(wanted, name, found))
+    const access = { ...egressChanges(found, spec), ...(isConsulChanged && consul) }
+    if (Object.keys(access).length > 0) return [{ do: "network-update", name, closed, flows, access }]
     const differs = !found.closed !== !closed || !found.flows !== !flows
     return differs ? [{ do: "network-update", name, closed, flows }] : []
   })
@@ -192,15 +198,14 @@ function consulAccessOf({ tenants = [] }: Topology, nameInLab: string, settings:
   return { consul: settings.consul ?? "off", consulPrefix: whole }
 }
 
-/** Returns a warning for each closed network that the file opens, in place or by replacing it. */
+/** Returns a warning for each closed network or egress that the file opens, in place or by replacing it. */
 export function openedWarnings(wanted: Topology, live: ObservedCluster): Problem[] {
-  const opened = wanted.networks.filter(({ name, closed }) => !closed && liveNetwork(live, name)?.closed)
-  return opened.map(({ name }) => ({
-    code: "network_open",
-    message: `network ${name} was closed, and the file opens it: everything passes there`,
-    hint: "to keep it closed, add `closed: true` to its entry, and run `ovl lab up` with the file",
-    level: "warning",
-  }))
+  return wanted.networks.flatMap((network) =>
+    liftedClosings(liveNetwork(live, network.name), network).map((closing) => {
+      const hint = `to keep it closed, add \`${closing.key}: true\` to its entry, and run \`ovl lab up\` with the file`
+      return openedByFile(network.name, closing, hint)
+    }),
+  )
 }
 
 function liveNetwork(live: ObservedCluster, name: string) {

@@ -22,6 +22,7 @@ import { addressFrom, portOf, serversToJoin } from "../sites/reach.ts"
 import { ownName } from "../tenants.ts"
 import type { PartStep } from "./plan-parts.ts"
 import type { ConsulRequest } from "../../model/networks/consul-access.ts"
+import { egressOptions, type EgressRequest } from "../../model/networks/egress-settings.ts"
 
 /**
  * One step of a plan. `tenant` is the tenant of the step's object, whose names end in it; it is left out for `default`.
@@ -37,7 +38,7 @@ type Action =
   | { do: "tenant-remove"; name: string }
   | { do: "network-create"; spec: NetworkSpec }
   | { do: "network-remove"; name: string }
-  | { do: "network-update"; name: string; closed: boolean; flows: boolean; access?: ConsulRequest }
+  | { do: "network-update"; name: string; closed: boolean; flows: boolean; access?: ConsulRequest & EgressRequest }
   | PartStep
   | { do: "workload-run"; workload: LabWorkload }
   | { do: "workload-remove"; name: string; host: string }
@@ -158,6 +159,7 @@ function objectWords(step: Extract<ClusterStep, { do: `${"tenant" | "network"}-$
         step.name,
         step.closed ? "--closed" : "--open",
         step.flows ? "--flows" : "--no-flows",
+        ...egressOptions(step.access ?? {}),
         ...consulWords(step.access ?? {}),
       ]
     case "network-remove":
@@ -188,7 +190,7 @@ function networkWords(spec: NetworkSpec): string[] {
   if (spec.noDhcp) words.push("--no-dhcp")
   if (spec.closed) words.push("--closed")
   if (spec.flows) words.push("--flows")
-  words.push(...consulWords(spec))
+  words.push(...egressOptions(spec), ...consulWords(spec))
   for (const [key, value] of Object.entries(spec.labels ?? {})) words.push("--label", `${key}=${value}`)
   return words
 }

@@ -21,6 +21,7 @@ import { CREATED, clusterStateOf, idOf, predictRecords } from "../cluster/predic
 import { ownName } from "../tenants.ts"
 import type { Topology } from "../topology.ts"
 import type { LabFile } from "./schema.ts"
+import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
 
 /** Hints in terms of the lab file's keys, which replace the hints that name options and commands. */
 const FILE_HINTS: Partial<Record<Problem["code"], string>> = {
@@ -28,6 +29,9 @@ const FILE_HINTS: Partial<Record<Problem["code"], string>> = {
   spoof_without_multicast: "give the network `multicast: true` if it needs them; routing itself works without",
   subnet_of_hosts: "give the network or the underlay another `subnet`, unless that is intended",
   network_open: "give the network `closed: true`",
+  egress_open: "give the network `closed-egress: true`",
+  egress_uncovered: "give the network of the route or router `closed: true`, and no rule to `any`",
+  egress_internal: "give the network `internal: false` if its rules are to let workloads out",
   route_down: "name a workload of that network in `via`",
   route_selects_nothing: "correct `from`",
   service_cut_off: "add the port to the service",
@@ -77,7 +81,14 @@ export function addWarnings(topology: Topology, file: LabFile, report: MistakeRe
     for (const each of problems) report.warn(path, { ...each, hint: fileHint(each) })
   }
   for (const network of networks)
-    warn(["networks", network.name], [...networkProblems(clusterState, network), ...spoofWithoutMulticast(network)])
+    warn(
+      ["networks", network.name],
+      [
+        ...networkProblems(clusterState, network),
+        ...spoofWithoutMulticast(network),
+        ...egressGapWarnings(clusterState, network),
+      ],
+    )
   for (const { path, record } of rules) warn(path, ruleWarnings(clusterState, record))
   // The router namespace of a route through a node exists only in the running lab, so route_down is ignored here.
   for (const { path, record } of routes)

@@ -7,6 +7,8 @@ import { PART_KINDS, PARTS, titleOf } from "./parts.ts"
 import { PART_PLURALS } from "../resources.ts"
 import { type ClusterFile, clusterFileSchema } from "./schema.ts"
 import { featureOfConsul } from "../networks/consul-access.ts"
+import { featureOfEgress } from "../networks/egress-settings.ts"
+import { egressOfEntry } from "./entries.ts"
 
 export const FILE_NETWORKS_MAX = 256
 /** The most rules, routes and services in all networks of a file together. */
@@ -89,8 +91,10 @@ export function requireFeatures(
   requireFeature(clusterState, "rules", "apply")
   if (adopt) requireFeature(clusterState, "adoption", "apply --adopt")
   const entries = Object.values(networks)
-  const settings = entries.map((entry) =>
-    featureOfConsul({ consul: entry.consul, consulPrefix: entry["consul-prefix"] }),
+  const settings = entries.map(
+    (entry) =>
+      featureOfEgress(egressOfEntry(entry)) ??
+      featureOfConsul({ consul: entry.consul, consulPrefix: entry["consul-prefix"] }),
   )
   for (const use of [...settings, ...PART_KINDS.flatMap((kind) => entries.flatMap(PARTS[kind].features))])
     if (use) requireFeature(clusterState, use.feature, use.what)

@@ -17,6 +17,7 @@ import {
   type SettingsRequest,
 } from "../services/settings.ts"
 import type { NetworkEntry, RouteEntry, RuleEntry, ServiceEntry } from "./schema.ts"
+import { type EgressRequest, egressSettings } from "../networks/egress-settings.ts"
 
 /**
  * Converts a network's entry to a request. Keys that the entry lacks are left out, because labs compare requests as
@@ -38,10 +39,15 @@ export function networkOfEntry(name: string, entry: NetworkEntry): NetworkSpec {
     ...((entry["no-dhcp"] || entry.dhcp === false) && { noDhcp: true }),
     ...(entry.closed && { closed: true }),
     ...(entry.flows && { flows: true }),
+    ...egressSettings(egressOfEntry(entry)),
     ...(entry.consul && entry.consul !== "off" && { consul: entry.consul }),
     ...(entry["consul-prefix"] !== undefined && { consulPrefix: entry["consul-prefix"] }),
     ...(labels.length > 0 && { labels: Object.fromEntries(labels) }),
   }
+}
+
+export function egressOfEntry(entry: NetworkEntry): EgressRequest {
+  return { closedEgress: entry["closed-egress"], egressFlows: entry["egress-flows"], labelRules: entry["label-rules"] }
 }
 
 /** Converts a rule's entry to its settings. Errors: those of `ruleSettings`. */
@@ -108,6 +114,9 @@ export function entryOfNetwork(network: Omit<NetworkRecord, "id" | "name" | "ten
     "no-dhcp": network.noDhcp,
     closed: network.closed,
     flows: network.flows,
+    "closed-egress": network.closedEgress,
+    "egress-flows": network.egressFlows,
+    "label-rules": network.labelRules,
     consul: network.consul,
     "consul-prefix": network.consulPrefix,
     labels: labels.length > 0 ? Object.fromEntries(labels) : undefined,

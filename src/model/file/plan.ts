@@ -51,7 +51,16 @@ type Stored = NetworkRecord | StoredPart<PartKind>
 type PlanRequest = ApplyRequest & { isByTenant?: boolean }
 
 /** The settings of a network that `network update` changes. A change of any other setting needs a new network. */
-const IN_PLACE = ["closed", "flows", "consul", "consul-prefix", "labels"]
+const IN_PLACE = [
+  "closed",
+  "flows",
+  "closed-egress",
+  "egress-flows",
+  "label-rules",
+  "consul",
+  "consul-prefix",
+  "labels",
+]
 /** Labels that container runtimes, Compose and ovl itself put on a network. */
 const RUNTIME_LABEL = /^(ovl|com\.docker\.compose)\./
 /** A network with one of these labels was created by a container runtime. */

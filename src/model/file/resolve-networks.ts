@@ -81,7 +81,7 @@ function resolveNetwork(name: string, { gateway = [], ...rest }: NetworkEntry, r
   if (!subnets || !report.validate([...path, "router"], () => parseRouters(spec.routers ?? [], subnets))) return spec
   const addresses = validateSubnets(spec) ?? withDefaultSubnet(spec)
   const { consul, consulPrefix, ...others } = spec
-  report.validate([...path, "closed"], () => networkSettings(others, addresses))
+  report.validate([...path, spec.closed ? "closed" : "closed-egress"], () => networkSettings(others, addresses))
   report.validate([...path, "consul"], () => consulSettings({ name, ...addresses }, { consul }))
   report.validate([...path, "consul-prefix"], () => consulSettings({ name, ...addresses }, { consulPrefix }))
   return spec
@@ -93,7 +93,8 @@ function resolveRules(network: string, { rules = [] }: NetworkEntry, report: Mis
     const ends = (["from", "to"] as const).map((end) =>
       report.validate([...path, end], () => canonicalSide(entry[end])),
     )
-    const settings = ends.includes(null) ? null : report.validate([...path, "port"], () => ruleOfEntry(entry))
+    if (ends.includes(null) || !report.validate([...path, "from"], () => ruleOfEntry({ ...entry, port: [] }))) return []
+    const settings = report.validate([...path, "port"], () => ruleOfEntry(entry))
     return settings ? [{ network, ...settings }] : []
   })
 }

@@ -44,7 +44,7 @@ export type ServiceEntry = z.infer<typeof serviceEntrySchema>
 
 const ruleEntrySchema = z.strictObject({
   from: text.describe("A name or alias, a service, label:KEY=VALUE, an address or CIDR, net:outside, or any"),
-  to: text.describe("The same for the other end, or net:consul"),
+  to: text.describe("The same for the other end, or dns:NAME, dns:*.SUFFIX or net:consul"),
   port: z
     .union([text, z.int(), z.array(value).min(1)])
     .describe("One port or a list, each N[-M][/tcp|udp] or icmp; default: everything")
@@ -96,6 +96,9 @@ export const networkEntrySchema = z.strictObject({
   "no-dhcp": described(z.boolean(), "The opposite of dhcp, as on the command line").optional(),
   closed: described(z.boolean(), "Pass only the connections between workloads that a rule allows").optional(),
   flows: described(z.boolean(), "Record flows also while the network is open").optional(),
+  "closed-egress": described(z.boolean(), "Pass only the connections to the outside that a rule allows").optional(),
+  "egress-flows": described(z.boolean(), "Record egress also while it is open").optional(),
+  "label-rules": described(z.boolean(), "Let the labels of its Docker containers add rules").optional(),
   consul: described(z.enum(CONSUL_MODES), "What workloads may do with Consul's API at the gateway").optional(),
   "consul-prefix": described(z.string(), "The folder of the workloads' keys; default: networks/NAME/").optional(),
   labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),

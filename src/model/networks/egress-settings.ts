@@ -2,7 +2,11 @@
 import type { FeatureUse } from "../versions/features.ts"
 import type { NetworkRecord, NetworkSpec } from "./network.ts"
 
-const OPTIONS = { closedEgress: "--closed-egress", egressFlows: "--egress-flows", labelRules: "--label-rules" } as const
+const OPTIONS = {
+  closedEgress: { on: "--closed-egress", off: "--open-egress" },
+  egressFlows: { on: "--egress-flows", off: "--no-egress-flows" },
+  labelRules: { on: "--label-rules", off: "--no-label-rules" },
+} as const
 type Field = keyof typeof OPTIONS
 const FIELDS = Object.keys(OPTIONS) as Field[]
 
@@ -13,8 +17,20 @@ export function egressSettings(request: EgressRequest, before: EgressRequest = {
   return Object.fromEntries(FIELDS.filter((field) => request[field] ?? before[field]).map((field) => [field, true]))
 }
 
-/** Returns the feature that nodes need if one of the settings is on. */
+/** Returns the feature that nodes need if the request has one of the settings. An older leader refuses even `false`. */
 export function featureOfEgress(request: EgressRequest): FeatureUse | undefined {
-  const field = FIELDS.find((each) => request[each])
-  return field && { feature: "egress_rules", what: OPTIONS[field] }
+  const [what] = egressOptions(request)
+  return what === undefined ? undefined : { feature: "egress_rules", what }
+}
+
+/** Returns the update that turns the settings `found` into `wanted`. It has only the settings that differ. */
+export function egressChanges(found: EgressRequest, wanted: EgressRequest): EgressRequest {
+  const changed = FIELDS.filter((field) => !found[field] !== !wanted[field])
+  return Object.fromEntries(changed.map((field) => [field, wanted[field] === true]))
+}
+
+/** Returns the command line's options for a request. */
+export function egressOptions(request: EgressRequest): string[] {
+  const given = FIELDS.filter((field) => request[field] !== undefined)
+  return given.map((field) => OPTIONS[field][request[field] ? "on" : "off"])
 }

@@ -26,7 +26,7 @@ export function canonicalDnsSelector(text: string): string {
   const written = foldName(text.slice(DNS_PREFIX.length))
   if (parseIp(bareIp(written))) throw invalid(text, "an address is not a name", `write ${written} without dns:`)
   if (/^\*+\.?$/.test(written)) throw invalid(text, "a wildcard needs a suffix", "net:outside allows every public name")
-  refuseUrl(text, written)
+  refuseUrl(text, written.startsWith("//") ? DNS_PREFIX + written : written)
   const wildcard = written.startsWith(WILDCARD) ? WILDCARD : ""
   const name = toAscii(written.slice(wildcard.length)).replace(/\.$/, "")
   const why = whyNotName(name)

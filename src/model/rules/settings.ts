@@ -23,6 +23,9 @@ export const NETWORK_RULES_MAX = 2_000
 /** The most ports and ranges in one rule. */
 export const RULE_PORTS_MAX = 64
 
+/** Matches a URL, and a domain name or an IPv4 address with a port. */
+const URL_OR_PORT_PATTERN = /^(?!label:)\w+:\/\/|^[\w-]+(\.[\w-]+)+:\d+$/
+
 export type RuleSettings = Pick<RuleRecord, "from" | "to" | "ports">
 
 /** A port range of a rule, or `icmp`, which stands for both ICMP and ICMPv6. */
@@ -72,7 +75,7 @@ export function hasPort(ports: readonly RulePort[], protocol: RulePort["protocol
 /** Returns the canonical text of a rule's `from` or `to`. Errors: selector_invalid, subnet_invalid (usage). */
 export function canonicalSide(text: string): string {
   if (isDnsSelector(text)) return canonicalDnsSelector(text)
-  if (/^\w+:\/\//.test(text) && !text.startsWith("label:")) refuseUrl(text)
+  if (URL_OR_PORT_PATTERN.test(text)) refuseUrl(text)
   return RULE_ONLY_SELECTORS.includes(foldName(text)) ? foldName(text) : formatSelector(parseSelector(text))
 }
 

@@ -4,7 +4,7 @@ import { nameHint } from "../../base/nearest.ts"
 import { parseSubnet, subnetsOverlap } from "../addresses/ip.ts"
 import { aliasesOf } from "../endpoints/aliases.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import type { NetworkRecord } from "../networks/network.ts"
+import { type NetworkRecord, recordsEgress } from "../networks/network.ts"
 import type { Problem } from "../nodes/node.ts"
 import { DEFAULT_DESTINATION, destinationsOf } from "../routing/settings.ts"
 import { selectEndpoints } from "../services/members.ts"
@@ -12,9 +12,10 @@ import { CONSUL_SELECTOR, isDnsSelector, OUTSIDE_SELECTOR, parseSelector } from 
 import { tenantField } from "../tenants/tenant.ts"
 import { type ResolvedRule, resolveRule } from "./resolve.ts"
 import type { RuleRecord, RuleView } from "./rule.ts"
+import { selectorOfName } from "./dns-selector.ts"
+import { resolveEgressRule } from "./egress.ts"
 
-const OUTSIDE_HINT =
-  "it needs a route to default or a --router: rules do not apply to the egress of a workload's own node"
+const OUTSIDE_HINT = "it needs a route to default or a --router, or as a destination --closed-egress"
 
 export function ruleView(clusterState: ClusterState, { id, networkId, ...rest }: RuleRecord): RuleView {
   const tenant = clusterState.networks.get(networkId)?.tenant
@@ -26,20 +27,46 @@ export function ruleWarnings(clusterState: ClusterState, rule: RuleRecord): Prob
   const network = clusterState.networks.get(rule.networkId)
   if (!network) return []
   const what = `rule ${rule.id}`
-  const unknown = [...new Set([rule.from, rule.to])].filter((text) => selectsNothing(clusterState, network, text))
+  const isEgressRule = resolveEgressRule(clusterState, rule) !== null
+  // On a network that neither closes nor records egress, an address outside its subnets is probably mistyped.
+  const isForEgress = isEgressRule && (recordsEgress(network) || isDnsSelector(rule.to))
+  const sides = new Set(isForEgress ? [rule.from] : [rule.from, rule.to])
+  const unknown = [...sides].filter((text) => selectsNothing(clusterState, network, text))
   const warnings = unknown.map((text): Problem => {
     const message = `${what}: ${text} selects nothing on network ${network.name} at present`
-    const hint = selectorHint(clusterState, network, text)
+    const asEgress = text === rule.to ? egressHint(network, text, isEgressRule) : null
+    const hint = selectorHint(clusterState, network, text) + (asEgress ? `; ${asEgress}` : "")
     return { code: "rule_selects_nothing", message, hint, level: "warning" }
   })
-  if (mixesFamilies(resolveRule(clusterState, rule))) {
+  if (!isForEgress && mixesFamilies(resolveRule(clusterState, rule))) {
     const message = `${what}: allows nothing, because one side is IPv4 and the other IPv6`
     warnings.push({ code: "rule_selects_nothing", message, hint: `ovl rule rm ${rule.id}`, level: "warning" })
   }
-  if (network.closed) return warnings
-  const message = `${what}: has no effect while network ${network.name} is open`
-  const hint = `when all rules are there: ovl network update ${network.name} --closed`
-  return [...warnings, { code: "network_open", message, hint, level: "warning" }]
+  const whileOpen = isForEgress ? openEgressWarning(clusterState, network, rule) : openNetworkWarning(network, rule)
+  return [...warnings, ...whileOpen]
+}
+
+function openNetworkWarning({ name, closed, closedEgress }: NetworkRecord, { id, to }: RuleRecord): Problem[] {
+  if (closed) return []
+  const aside = closedEgress && to === "any" ? ", and any opens no egress: net:outside and 0.0.0.0/0 do" : ""
+  const message = `rule ${id}: has no effect while network ${name} is open${aside}`
+  const hint = `when all rules are there: ovl network update ${name} --closed`
+  return [{ code: "network_open", message, hint, level: "warning" }]
+}
+
+function openEgressWarning(clusterState: ClusterState, network: NetworkRecord, { id, to }: RuleRecord): Problem[] {
+  if (network.closedEgress || (network.closed && !selectsNothing(clusterState, network, to))) return []
+  const message = `rule ${id}: has no effect while the egress of network ${network.name} is open`
+  const hint = `when all rules are there: ovl network update ${network.name} --closed-egress`
+  return [{ code: "egress_open", message, hint, level: "warning" }]
+}
+
+/** Says how a destination that selects nothing on the network would apply to egress, or returns null. */
+function egressHint({ internal, allowSpoof }: NetworkRecord, to: string, isEgressRule: boolean): string | null {
+  if (internal || allowSpoof || to === OUTSIDE_SELECTOR) return null
+  if (isEgressRule) return "an address outside the network counts with --closed-egress"
+  const selector = to.includes(".") ? selectorOfName(to) : null
+  return selector && `a name outside the cluster is written ${selector}`
 }
 
 function selectorHint(clusterState: ClusterState, network: NetworkRecord, text: string): string {
@@ -58,7 +85,7 @@ function selectsNothing(
   text: string,
 ): boolean {
   if (text === CONSUL_SELECTOR) return !consul
-  if (isDnsSelector(text)) return false
+  if (isDnsSelector(text)) return true
   if (text === OUTSIDE_SELECTOR)
     return !routers && ![...clusterState.routesOf(id)].some(({ to }) => to === DEFAULT_DESTINATION)
   const selector = parseSelector(text)

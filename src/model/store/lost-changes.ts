@@ -8,6 +8,7 @@ import type { Problem } from "../nodes/node.ts"
 import type { Plural, RecordOf } from "../resources.ts"
 import { describeRoute } from "../routing/settings.ts"
 import { describeRule } from "../rules/settings.ts"
+import { liftedClosings } from "../networks/closings.ts"
 
 /** The most differing records that one node reports after a rollback, and the longest text for each. */
 export const DIFFERENCES_MAX = 200
@@ -43,12 +44,12 @@ export interface Histories {
   present: ClusterState
 }
 
-/** Returns the networks that the node has seen closed, that the rollback opened, and that were not changed since. */
+/** Returns the networks that the rollback opened, or whose egress it opened, and that were not changed since. */
 export function reopenedNetworks({ seen, present }: Histories): NetworkRecord[] {
   const changedAt = ({ created, updated }: NetworkRecord) => updated ?? created
   return [...seen.networks.values()].filter((network) => {
     const older = present.networks.get(network.id)
-    return network.closed && older !== undefined && !older.closed && changedAt(older) <= changedAt(network)
+    return older !== undefined && liftedClosings(network, older).length > 0 && changedAt(older) <= changedAt(network)
   })
 }
 
@@ -109,7 +110,9 @@ function describeNetwork(network: NetworkRecord): string {
 }
 
 function networkChange(seen: NetworkRecord, present: NetworkRecord): string | null {
-  if (seen.closed !== present.closed) return seen.closed ? "lost the setting --closed" : "had been opened"
+  const lost = liftedClosings(seen, present).map(({ key }) => `--${key}`)
+  if (lost.length > 0) return `lost the setting ${lost.join(" and ")}`
+  if (liftedClosings(present, seen).length > 0) return "had been opened"
   return otherUpdate(seen, present)
 }
 

@@ -1,0 +1,26 @@
+/** The two settings that put a network's traffic under its rules, and the warning for a file that lifts one. */
+import type { Problem } from "../nodes/node.ts"
+import type { NetworkSpec } from "./network.ts"
+
+/** Each setting's field in a record, and its key in a file, which is also its option. */
+export const CLOSINGS = [
+  { field: "closed", key: "closed" },
+  { field: "closedEgress", key: "closed-egress" },
+] as const
+export type Closing = (typeof CLOSINGS)[number]
+
+type Closable = Pick<NetworkSpec, Closing["field"]>
+
+/** Returns the settings that `before` has and `after` lacks. A network that does not exist has none. */
+export function liftedClosings(before: Closable | undefined, after: Closable | undefined): Closing[] {
+  return CLOSINGS.filter(({ field }) => before?.[field] && !after?.[field])
+}
+
+export function openedByFile(network: string, { field }: Closing, hint: string): Problem {
+  if (field === "closed") {
+    const message = `network ${network} was closed, and the file opens it: everything passes there`
+    return { code: "network_open", message, hint, level: "warning" }
+  }
+  const message = `network ${network} had closed egress, and the file opens it: its workloads connect anywhere`
+  return { code: "egress_open", message, hint, level: "warning" }
+}
