@@ -55,6 +55,7 @@ export const FEATURES: readonly Feature[] = [
     commands: "rule, flows",
     pages: "topics/rules",
   }),
+  feature("egress by name, and its flows", "e2e/egress-names"),
   feature("files", "e2e/apply", { commands: "apply, export", pages: "topics/apply" }),
   feature("history and undo", "e2e/history, contract/history, sim/undo", {
     commands: "history",

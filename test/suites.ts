@@ -123,7 +123,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/e2e",
         `access apply authority backup bad-input capture client client-failover cni disk-reserve docker docker-life
-        doctor down egress egress-ipv6 etcd families first-day forwarding health-checks history json-output kv limited-nodes
+        doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history json-output kv limited-nodes
         listeners membership merger nat node-routes other-routing outside-rules overlay page page-errands paths ping podman probe
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         service-changes service-connections service-health

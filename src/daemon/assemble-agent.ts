@@ -161,7 +161,10 @@ function addComponents(common: Common, agent: Agent): void {
     dataplane: agent.dataplane,
     watch: repairsAreOff() ? null : agent.watch,
     trackedConnections: trackedConnections(common, agent.dataplane),
+    // The learnt addresses are closed after the flow recorder, whose last reading renews them.
+    learntAddresses: agent.learntAddresses,
     flowRecorder: agent.flowRecorder,
+    egressLookups: agent.egressLookups,
     outsideNames: agent.outsideNames,
     names: agent.names,
     containerAliases: agent.containerAliases,
@@ -224,6 +227,7 @@ function createForeignRecords(common: Common, agent: Agent): ForeignRecords {
     agent.workloads.removeOfLostTenants,
     () => agent.cache?.save(),
     () => agent.unreported.save(),
+    () => agent.learntAddresses.forgetEndedWorkloads(),
     () => agent.stateFiles.damaged.eraseTenants(),
     ...[agent.taken, agent.lostAttachments, agent.reservations, agent.flowRecorder].map(
       (part) => () => part.forgetRemovedNetworks(),

@@ -77,7 +77,8 @@ function scopeOf({ clusterState, replica, requests }: Common, tenant: string, sh
   return { clusterState: clusterState.of(tenant), completeClusterState, requests: requests.of(share) }
 }
 
-function createFlowParts(common: Common, dataplane: DataPlane, { workloads, former }: EndpointParts) {
+function createFlowParts(common: Common, dataplane: DataPlane, endpointParts: EndpointParts) {
+  const { workloads, former, learntAddresses, egressLookups } = endpointParts
   const stoppedOn = (networkId: string) => {
     const network = common.clusterState.networks.get(networkId)
     if (!network) return []
@@ -87,7 +88,9 @@ function createFlowParts(common: Common, dataplane: DataPlane, { workloads, form
     const containers = former.unused(networkId).filter(({ manager }) => manager !== null)
     return [...commands, ...containers].map(({ name }) => name)
   }
-  const flowRecorder = new FlowRecorder({ ...common, stoppedOn, isLocal: (id) => dataplane.localNetwork(id) !== null })
+  const isLocal = (id: string) => dataplane.localNetwork(id) !== null
+  const flowRecorder = new FlowRecorder({ ...common, stoppedOn, isLocal, edge: dataplane.edge, learntAddresses })
+  egressLookups.onLookup = (workload, name, verdict) => flowRecorder.addLookup(workload, name, verdict)
   common.requests.handle("flows", (request) => flowRecorder.answer(request))
   const options = (tenant: string, share: string) => ({ ...common, ...scopeOf(common, tenant, share) })
   const reports = () => import("../agent/flows/reports.ts")

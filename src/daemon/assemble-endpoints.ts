@@ -1,6 +1,8 @@
 /** Creates the parts of the agent that manage endpoints and what is attached through them. */
 import { catchUp } from "../agent/cluster-state/catch-up.ts"
 import { askResolver, HostResolvers } from "../agent/dns/host-resolvers.ts"
+import { EgressLookups } from "../agent/dns/egress-lookups.ts"
+import { LearntAddresses } from "../agent/dns/learnt-addresses.ts"
 import { NameServers } from "../agent/dns/name-servers.ts"
 import { OutsideNames } from "../agent/dns/outside-names.ts"
 import { EndpointManager } from "../agent/endpoints/endpoint-manager.ts"
@@ -121,6 +123,10 @@ function createNameParts(common: Common, dataplane: KernelParts["dataplane"], up
   const nodeAddress = () => common.clusterState.nodes.get(common.nodeId)?.address
   const outsideNames = new OutsideNames({ ...common, upstreams, sourceFor, nodeAddress })
   const hasForeignTable = (netns: string) => tryOr(false, () => kernel.fastPath.foreignTable(netns) !== undefined)
+  const { edge } = dataplane
+  const learntAddresses = new LearntAddresses({ ...common, edge })
+  const searchDomains = () => upstreams.searchDomains()
+  const egressLookups = new EgressLookups({ ...common, edge, learntAddresses, searchDomains })
   const names = new NameServers({
     ...common,
     localNetworks: () => dataplane.localNetworks(),
@@ -128,7 +134,8 @@ function createNameParts(common: Common, dataplane: KernelParts["dataplane"], up
     synced: common.replica.synced,
     upstreams,
     outsideNames,
+    egressLookups,
     probeTools: { ask: askResolver, hasForeignTable, causes },
   })
-  return { names, outsideNames }
+  return { names, outsideNames, learntAddresses, egressLookups }
 }

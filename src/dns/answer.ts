@@ -38,8 +38,8 @@ export type DnsTransport = "udp" | "tcp"
 /** The longest DNS message over TCP, which its two-byte length prefix limits. */
 export const TCP_MESSAGE_MAX_BYTES = 65_535
 
-/** What to do with a query: send `reply` (nothing if it is null), or forward the query. */
-export type Resolution = { reply: Uint8Array | null } | { forward: Query }
+/** What to do with a query: send `reply` (nothing if it is null), or forward the endpoint's query. */
+export type Resolution = { reply: Uint8Array | null } | { forward: Query; endpointId: string }
 
 /** Record types for which a single-label name means a top-level domain; only resolvers send such queries. */
 const TOP_LEVEL_TYPES = [TYPE.NS, TYPE.SOA, TYPE.DS, TYPE.DNSKEY]
@@ -67,9 +67,13 @@ export function answerMessage(
   const { query } = parsed
   if (query.edns !== null && query.edns.version > 0) return { reply: replyTo(query, transport, RCODE.badVersion) }
   const client = context.names.clientAt(networkId, address)
-  if (client === null || query.class !== CLASS_IN || TRANSFERS.includes(query.type))
-    return { reply: replyTo(query, transport, RCODE.refused) }
+  if (client === null || !isServed(query)) return { reply: replyTo(query, transport, RCODE.refused) }
   return answerQuestion(context, client, query, transport)
+}
+
+/** Returns false for a zone transfer and for a class other than IN, which ovl neither answers nor forwards. */
+export function isServed(query: Query): boolean {
+  return query.class === CLASS_IN && !TRANSFERS.includes(query.type)
 }
 
 /**
@@ -116,7 +120,7 @@ function answerQuestion(
   const isInternal = client.networks.every((network) => network.internal)
   const isFollowUp = name !== null && search.isFollowUp(client.workload, name, type)
   if (found !== "elsewhere" || isInternal || isFollowUp) return { reply: replyTo(query, transport, RCODE.nameError) }
-  return { forward: query }
+  return { forward: query, endpointId: client.endpointId! }
 }
 
 function lookUp(

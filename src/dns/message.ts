@@ -36,15 +36,15 @@ const PLAIN_UDP_BYTES = 512
 /** The EDNS UDP size that avoids fragmentation on any path: 1,280 less the IPv6 and UDP headers (DNS flag day 2020). */
 const EDNS_UDP_BYTES = 1_232
 /** Longest encoded name, with length bytes and terminator (RFC 1035 2.3.4). */
-const NAME_MAX_BYTES = 255
+export const NAME_MAX_BYTES = 255
 /** The maximum number of additional records in a query, such as OPT and a signature. */
 const EXTRA_RECORDS_MAX = 4
 const OPT_BYTES = 11
 /** The size of a record's fixed fields: type, class, TTL and the length of the data. */
-const RECORD_HEAD_BYTES = 10
+export const RECORD_HEAD_BYTES = 10
 /** A compression pointer has an offset of 14 bits (RFC 1035 4.1.4). */
-const POINTER_BYTES = 2
-const POINTER_OFFSET_MAX = 0x3fff
+export const POINTER_BYTES = 2
+export const POINTER_OFFSET_MAX = 0x3fff
 
 const QR = 0x8000
 const OPCODE = 0x7800
@@ -140,12 +140,12 @@ function readName(bytes: Uint8Array, start: number): WireName | null {
   return at - start > NAME_MAX_BYTES ? null : { text: isText ? text : null, labels, end: at }
 }
 
-function foldByte(byte: number): number {
+export function foldByte(byte: number): number {
   return byte >= 0x41 && byte <= 0x5a ? byte + 0x20 : byte
 }
 
 /** Returns true for a lower-case letter, a digit, `-` and `_`. */
-function isNameByte(byte: number): boolean {
+export function isNameByte(byte: number): boolean {
   return (byte >= 0x61 && byte <= 0x7a) || (byte >= 0x30 && byte <= 0x39) || byte === 0x2d || byte === 0x5f
 }
 
@@ -365,6 +365,19 @@ export function writeUpstreamQuery(query: Query, id: number): Uint8Array {
   return bytes
 }
 
+/** Returns the query with its name in lower case. No length byte is as high as a letter. */
+export function inLowerCase(query: Query): Query {
+  const nameBytes = query.question.length - 4
+  return { ...query, question: query.question.map((byte, at) => (at < nameBytes ? foldByte(byte) : byte)) }
+}
+
+/** Gives a response the client's id and spelling of the question, in place. `responseCode` must have accepted it. */
+export function withQuestionOf({ id, question }: Query, response: Uint8Array): Uint8Array {
+  put16(response, 0, id)
+  if (u16(response, 4) === 1) response.set(question, HEADER_BYTES)
+  return response
+}
+
 function writeOpt(
   bytes: Uint8Array,
   at: number,
@@ -427,11 +440,11 @@ export function lastAddress(response: Uint8Array): string | null {
   return Array.from({ length: 8 }, (_, at) => u16(response, response.length - 16 + 2 * at).toString(16)).join(":")
 }
 
-function u16(bytes: Uint8Array, at: number): number {
+export function u16(bytes: Uint8Array, at: number): number {
   return (bytes[at]! << 8) | bytes[at + 1]!
 }
 
-function put16(bytes: Uint8Array, at: number, value: number): void {
+export function put16(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value >> 8
   bytes[at + 1] = value & 255
 }

@@ -1,5 +1,6 @@
 /** For tests: encodes queries as a client does, and formats messages as text. */
-import { TYPE } from "./message.ts"
+import { ipBytes, parseIp } from "../model/addresses/ip.ts"
+import { parseQuery, type Query, TYPE } from "./message.ts"
 
 const TYPE_NAMES = new Map(Object.entries(TYPE).map(([name, number]) => [number, name]))
 const RCODE_NAMES = ["NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED"]
@@ -115,4 +116,34 @@ function readName(bytes: Uint8Array, start: number): { text: string; end: number
     at += length
   }
   return { text: labels.length === 0 ? "." : labels.join("."), end: end < 0 ? at : end }
+}
+
+/** Encodes the response to a query. A record is `NAME ADDRESS`, or `NAME TARGET` for a CNAME. */
+export function responseTo(
+  query: Uint8Array,
+  answers: readonly string[],
+  additional: readonly string[] = [],
+): Uint8Array {
+  const encode = (record: string) => {
+    const [name, value] = record.split(" ") as [string, string]
+    const data = parseIp(value) ? [...ipBytes(value)] : wireName(value)
+    const addressType = data.length === 4 ? TYPE.A : TYPE.AAAA
+    return [
+      ...wireName(name),
+      ...[parseIp(value) ? addressType : TYPE.CNAME, 1, 0, 0, data.length].flatMap(u16),
+      ...data,
+    ]
+  }
+  return Uint8Array.from([
+    ...query.subarray(0, 2),
+    ...[0x8180, 1, answers.length, 0, additional.length].flatMap(u16),
+    ...query.subarray(12, readName(query, 12).end + 4),
+    ...[...answers, ...additional].flatMap(encode),
+  ])
+}
+
+export function parsed(message: Uint8Array): Query {
+  const result = parseQuery(message)
+  if ("malformed" in result) throw new Error("a malformed query")
+  return result.query
 }

@@ -47,6 +47,8 @@ export interface DnsClient {
   networks: NetworkRecord[]
   /** The workload's endpoints on `networks`. They are left out for a container, whose aliases resolve as in its runtime. */
   endpoints?: EndpointRecord[]
+  /** The id of the endpoint that has sent the query to a gateway. */
+  endpointId?: string
   /** The container runtime, such as `podman`, if the workload is a container. */
   program?: string
   /** The Kubernetes namespace of a pod. */
@@ -146,6 +148,7 @@ export class WorkloadNames {
     return {
       workload: localName(workloadOf(own)),
       networks,
+      endpointId: own.id,
       program: own.owner?.program,
       podNamespace: podOf(own)?.namespace,
       ...(kindOf(own) !== "container" && { endpoints }),

@@ -5,8 +5,8 @@
 import { aligned, Timer, waitAtMost } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
-import { answerIfKnown, answerMessage, type DnsTransport, replyTo } from "../../dns/answer.ts"
-import { labelsOf, parseQuery, type Query, RCODE } from "../../dns/message.ts"
+import { answerIfKnown, answerMessage, type DnsTransport, isServed, replyTo } from "../../dns/answer.ts"
+import { labelsOf, parseQuery, type Query, RCODE, responseCode, u16, writeUpstreamQuery } from "../../dns/message.ts"
 import { DnsMetrics } from "../../dns/metrics.ts"
 import { Forwarder, type Upstreams } from "../../dns/forwarder.ts"
 import { SearchListQueries } from "../../dns/resolv-conf.ts"
@@ -18,6 +18,7 @@ import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import type { AgentContext } from "../components.ts"
 import type { AnswerQuery, OpenDnsListener } from "./dns-listener.ts"
+import type { EgressLookups, Lookup } from "./egress-lookups.ts"
 import { hintFor, withCause } from "../observations/cause-search.ts"
 import { notObserved } from "../observations/monitor.ts"
 import { NameProbe, type NameProbeTools, namesSubject } from "./name-probe.ts"
@@ -48,12 +49,21 @@ export interface NameServersOptions extends Pick<AgentContext, "nodeId" | "clust
   /** Opens a DNS listener. It is null if DNS is disabled. */
   listen: OpenDnsListener | null
   upstreams: Upstreams
+  egressLookups: Pick<EgressLookups, "isClosed" | "judge" | "admit">
   /** Receives the outcomes of forwarded queries. */
   outsideNames?: Pick<OutsideNames, "add">
   /** Without these tools the listeners are not probed. */
   probeTools?: NameProbeTools
   /** Resolves when the cluster state has caught up with the cluster. If it is left out, the state counts as current. */
   synced?: Promise<void>
+}
+
+/** A container's query that may leave the host. `query` is null if ovl cannot parse `message`. */
+export interface RelayedQuery extends Omit<Lookup, "query"> {
+  message: Uint8Array
+  query: Query | null
+  /** Asks the container's own name server. Without it, the host's resolvers are asked. */
+  send?: ((message: Uint8Array) => Promise<Uint8Array | null>) | undefined
 }
 
 interface ListenFailure {
@@ -169,6 +179,25 @@ export class NameServers {
     const reply = answerIfKnown(this.#names, networks, query, transport, exactName)
     if (reply) this.#counts.countAnswer(transport, reply, false)
     return reply
+  }
+
+  /**
+   * Resolves an outside name for a listener in a container, under the container's egress rules. With closed egress,
+   * `send` gets only the question of the message. Null stands for SERVFAIL.
+   */
+  async relay({ endpointIds, message, query, transport, send }: RelayedQuery): Promise<Uint8Array | null> {
+    const { egressLookups, random } = this.#deps
+    const isClosed = egressLookups.isClosed(endpointIds)
+    if (!query) return send && !isClosed ? send(message) : null
+    if ((isClosed || !send) && !isServed(query)) return replyTo(query, transport, RCODE.refused)
+    const lookup = { endpointIds, query, transport }
+    if (!send) return new Promise((resolve) => this.#forward(lookup, resolve))
+    const verdict = egressLookups.judge(lookup)
+    if ("reply" in verdict) return verdict.reply
+    const id = isClosed ? u16(random.bytes(2), 0) : query.id
+    const response = await send(isClosed ? writeUpstreamQuery(verdict.forward, id) : message)
+    if (response && responseCode(query, id, response) !== null) return egressLookups.admit(lookup, response)
+    return isClosed ? null : response
   }
 
   /** Updates the names and listeners. Call after the data plane has applied the batch to the kernel. */
@@ -294,18 +323,22 @@ export class NameServers {
     reply(answerIfKnown(this.#names, [network], parsed.query, "udp") ?? replyTo(parsed.query, "udp", RCODE.nameError))
   }
 
-  #forward(
-    networkId: string,
-    address: string,
-    query: Query,
-    transport: DnsTransport,
-    reply: (bytes: Uint8Array) => void,
-  ) {
-    const { clusterState, outsideNames } = this.#deps
+  /** Asks the host's resolvers, unless the workload's egress rules refuse the name. Calls `reply` once. */
+  #forward(lookup: Lookup, reply: (bytes: Uint8Array) => void): void {
+    const { clusterState, outsideNames, egressLookups } = this.#deps
+    const { query, transport } = lookup
+    const send = (bytes: Uint8Array, isForwarded: boolean) => {
+      this.#counts.countAnswer(transport, bytes, isForwarded)
+      reply(bytes)
+    }
+    const verdict = egressLookups.judge(lookup)
+    if ("reply" in verdict) return send(verdict.reply, false)
+    const [client = ""] = lookup.endpointIds
     const domain = labelsOf(query).slice(-2).join(".")
-    const owner = clusterState.networks.get(networkId)?.tenant
+    const owner = clusterState.networks.get(clusterState.endpoints.get(client)?.networkId ?? "")?.tenant
     const tenant = owner === DEFAULT_TENANT ? undefined : owner
-    this.#forwarder.forward(query, `${networkId}/${address}`, transport, reply, (server, outcome) =>
+    const onResponse = (response: Uint8Array) => send(egressLookups.admit(lookup, response), true)
+    this.#forwarder.forward(verdict.forward, client, transport, onResponse, (server, outcome) =>
       outsideNames?.add(server, { domain, tenant, outcome }),
     )
   }
@@ -316,10 +349,6 @@ export class NameServers {
       const served = this.#served.get(networkId)
       if (!served) return
       if (served.probes.get(gateway)?.recognises(message)) return this.#answerProbe(networkId, message, reply)
-      const counted = (bytes: Uint8Array) => {
-        this.#counts.countAnswer(transport, bytes, "forward" in outcome)
-        reply(bytes)
-      }
       const outcome = answerMessage(
         { names: this.#names, search: this.#search },
         networkId,
@@ -327,9 +356,11 @@ export class NameServers {
         message,
         transport,
       )
-      if ("forward" in outcome) this.#forward(networkId, address, outcome.forward, transport, counted)
-      else if (outcome.reply !== null) counted(outcome.reply)
-      else this.#counts.countDropped(transport)
+      if ("forward" in outcome)
+        return this.#forward({ endpointIds: [outcome.endpointId], query: outcome.forward, transport }, reply)
+      if (outcome.reply === null) return this.#counts.countDropped(transport)
+      this.#counts.countAnswer(transport, outcome.reply, false)
+      reply(outcome.reply)
     }
   }
 }

@@ -16,7 +16,7 @@ import {
   type SeenFlow,
   type Traits,
 } from "../../model/flows/flow.ts"
-import { type NetworkRecord, recordsFlows } from "../../model/networks/network.ts"
+import { type NetworkRecord, recordsEgress, recordsFlows } from "../../model/networks/network.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
 import type { AgentContext } from "../components.ts"
@@ -50,11 +50,12 @@ export interface Collected {
  */
 export async function collectFlows(options: CollectOptions, query: FlowQuery): Promise<Collected> {
   const network = options.clusterState.get("networks", query.network)
-  if (!recordsFlows(network))
-    throw new OvlError("flows_not_recorded", `network ${network.name}: records no flows`, {
-      hint: `ovl network update ${network.name} --flows`,
-    })
-  const clusterState = await options.completeClusterState([network.id])
+  requireRecording(network, query)
+  // The egress rules of a workload's other networks count too.
+  const others = [...options.clusterState.networks.values()].filter(
+    ({ id, tenant, closedEgress }) => query.egress && closedEgress && tenant === network.tenant && id !== network.id,
+  )
+  const clusterState = await options.completeClusterState([network, ...others].map(({ id }) => id))
   const now = options.clock.now()
   const since = Math.max(query.since ? Date.parse(query.since) : 0, now - FLOW_RETENTION_MS)
   const collection = new Collection()
@@ -62,7 +63,12 @@ export async function collectFlows(options: CollectOptions, query: FlowQuery): P
   const servingNodes = [...clusterState.nodes.values()]
     .filter((node) => node.state === "member" && mayServe(node, network.tenant))
     .map(({ id }) => id)
-  const request = { networkId: network.id, verdict: query.verdict, withinMs: now - since }
+  const request = {
+    networkId: network.id,
+    verdict: query.verdict,
+    withinMs: now - since,
+    ...(query.egress && { egress: query.egress }),
+  }
   for (let at = 0; at < servingNodes.length; at += REQUEST_NODES_MAX)
     await collection.ask(options.requests, servingNodes.slice(at, at + REQUEST_NODES_MAX), request)
   const problems = problemsOf(collection, clusterState, network)
@@ -80,6 +86,14 @@ export async function collectFlows(options: CollectOptions, query: FlowQuery): P
     stopped: collection.stopped,
     coverage,
   }
+}
+
+function requireRecording(network: NetworkRecord, { egress }: FlowQuery): void {
+  if (egress ? recordsEgress(network) : recordsFlows(network)) return
+  const record = `ovl network update ${network.name} ${egress ? "--egress-flows" : "--flows"}`
+  throw new OvlError("flows_not_recorded", `network ${network.name}: records no ${egress ? "egress flows" : "flows"}`, {
+    hint: recordsEgress(network) ? `add --egress for its egress flows, or run \`${record}\`` : record,
+  })
 }
 
 class Collection {
@@ -132,6 +146,7 @@ class Collection {
     const empty = () => ({ ...row, connections: 0, families: new Set<FlowRow["family"]>() })
     const flow = this.flows.getOrInsertComputed(flowKey(row), empty)
     flow.connections += row.connections
+    if (row.address && row.last > flow.last) flow.address = row.address
     flow.last = Math.max(flow.last, row.last)
     flow.families.add(family)
   }

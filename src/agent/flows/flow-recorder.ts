@@ -1,11 +1,21 @@
-/** Keeps a `NetworkRecorder` for each network that records flows and has, or had, an endpoint on this node. */
+/**
+ * Keeps the recordings of each network that has, or had, an endpoint on this node: a `NetworkRecorder` if it records
+ * the flows within it, and an `EgressRecorder` if it records those that leave it.
+ */
 import { aligned, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import type { FlowRow, FlowsAnswer, FlowsRequest } from "../../model/flows/flow.ts"
-import { recordsFlows } from "../../model/networks/network.ts"
+import type { FlowRow, FlowsAnswer, FlowsRequest, Verdict } from "../../model/flows/flow.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
+import type { EdgeSource } from "../../model/kernel/edge.ts"
+import { recordsEgress, recordsFlows } from "../../model/networks/network.ts"
+import { recordingNetworks } from "../../model/rules/egress.ts"
+import type { EdgeWorkload } from "../../overlay/edge-workloads.ts"
 import type { Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
+import { EgressRecorder, type EgressRecorderOptions } from "./egress-recorder.ts"
+import { FlowReader } from "./flow-reader.ts"
+import type { Recording } from "./recording.ts"
 import { NetworkRecorder, type NetworkRecorderOptions } from "./network-recorder.ts"
 
 /**
@@ -14,7 +24,7 @@ import { NetworkRecorder, type NetworkRecorderOptions } from "./network-recorder
  */
 const READ_INTERVAL_MS = 30_000
 
-interface FlowRecorderOptions extends NetworkRecorderOptions {
+interface FlowRecorderOptions extends NetworkRecorderOptions, EgressRecorderOptions {
   /** Returns the names of this node's stopped workloads and containers on a network. */
   stoppedOn: (networkId: string) => string[]
 }
@@ -23,6 +33,8 @@ export class FlowRecorder implements Component {
   readonly #deps: FlowRecorderOptions
   /** The recorders by network id. */
   readonly #recorders = new Map<string, NetworkRecorder>()
+  readonly #egress = new Map<string, EgressRecorder>()
+  readonly #egressReader: FlowReader
   readonly #timer: Timer
   /** Whether the cluster state has caught up. Before that, it may lack an address's owner or a network's settings. */
   #isSynced = false
@@ -34,28 +46,29 @@ export class FlowRecorder implements Component {
   constructor(options: FlowRecorderOptions) {
     this.#deps = options
     this.#timer = new Timer(options.clock, () => this.#readAll())
-    options.kernel.flows.beforeRemoval = (ns, what) =>
-      this.#recorders
-        .values()
-        .find(({ netns }) => netns === ns)
-        ?.readLast(what)
+    this.#egressReader = new FlowReader(options, HOST_NAMESPACE, () => [...this.#egress.values()])
+    options.kernel.flows.beforeRemoval = (netns, what) => this.#readLast(netns, what)
+    options.edge.onChange((before, after) => this.#followWorkload(before, after))
     for (const name of options.stateFiles.list(STATE_FILES.flows)) {
-      const id = /^([0-9a-f]{64})\.json$/.exec(name)?.[1]
-      if (id) this.#add(id)
+      const [, id, egress] = /^([0-9a-f]{64})(-egress)?\.json$/.exec(name) ?? []
+      if (id && egress) this.#addEgress(id)
+      else if (id) this.#add(id)
     }
   }
 
   clusterStateSynced(): void {
     this.#isSynced = true
-    for (const id of [...this.#recorders.keys()]) this.#follow(id)
-    for (const recorder of this.#recorders.values()) void recorder.read()
+    for (const { networkId } of this.#all()) this.#follow(networkId)
+    readTables(this.#all())
+    for (const recorder of this.#egress.values()) recorder.removeEndedOwners()
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { clusterState, nodeId } = this.#deps
     const toRead = new Set<NetworkRecorder>()
     if (snapshot) {
-      for (const id of new Set([...this.#recorders.keys(), ...clusterState.networks.keys()])) this.#follow(id)
+      for (const id of new Set([...this.#recorders.keys(), ...this.#egress.keys(), ...clusterState.networks.keys()]))
+        this.#follow(id)
       for (const recorder of this.#recorders.values()) {
         recorder.followClusterState()
         toRead.add(recorder)
@@ -69,7 +82,10 @@ export class FlowRecorder implements Component {
       // A flow in the kernel has only the time of its last packet, so read it before the address gets a new owner.
       else for (const recorder of this.#recorders.values()) if (recorder.removeOwner(id)) toRead.add(recorder)
     }
-    if (this.#isSynced) for (const recorder of toRead) void recorder.read()
+    // A workload that one network already records does not change when another begins to record it.
+    if (changes.some(({ type, value }) => type === "network" && value && recordsEgress(value)))
+      for (const workload of this.#deps.edge.workloads()) this.#setWorkload(workload)
+    if (this.#isSynced) readTables(toRead)
     this.networksChanged()
   }
 
@@ -78,8 +94,7 @@ export class FlowRecorder implements Component {
    * nf_tables table for flows.
    */
   networksChanged(): void {
-    for (const [id, recorder] of this.#recorders)
-      if (!recorder.isRecording && this.#deps.isLocal(id)) void recorder.read()
+    readTables(this.#all().filter((each) => !each.isRecording && each.hasClients))
   }
 
   /** Records a flow that ends in the daemon, if the network records flows. */
@@ -87,32 +102,67 @@ export class FlowRecorder implements Component {
     this.#recorders.get(networkId)?.add(row)
   }
 
+  /** Records a lookup of an outside name on those of the workload's networks that record egress. */
+  addLookup({ endpoints }: EdgeWorkload, name: string, verdict: Verdict): void {
+    for (const { networkId, workload } of endpoints) this.#egress.get(networkId)?.addLookup(workload, name, verdict)
+  }
+
   async answer(request: FlowsRequest): Promise<FlowsAnswer | null> {
     const { clusterState, isLocal, stoppedOn } = this.#deps
-    const recorder = this.#recorders.get(request.networkId)
+    const recorder = (request.egress ? this.#egress : this.#recorders).get(request.networkId)
     if (recorder) {
       const answer = await recorder.answer(request)
       return answer.next === null ? { ...answer, stopped: stoppedOn(request.networkId) } : answer
     }
+    const network = clusterState.networks.get(request.networkId)
+    // The local endpoints may all be of kinds whose egress is not recorded, such as the host.
+    if (request.egress && network && recordsEgress(network)) return null
     if (clusterState.revision === 0 || isLocal(request.networkId)) throw new Error("it does not record them yet")
     return null
   }
 
   /** Deletes the recorded flows of networks that no longer exist. Throws the system's error. */
   forgetRemovedNetworks(): void {
-    for (const id of [...this.#recorders.keys()]) if (!this.#deps.clusterState.networks.has(id)) this.#discard(id)
+    for (const each of this.#all()) if (!this.#deps.clusterState.networks.has(each.networkId)) this.#discard(each)
   }
 
   async close(): Promise<void> {
     this.#timer.close()
-    await Promise.all(Array.from(this.#recorders.values(), (recorder) => recorder.close()))
+    await Promise.all(this.#all().map((recording) => recording.close()))
+  }
+
+  #all(): Recording[] {
+    return [...this.#recorders.values(), ...this.#egress.values()]
   }
 
   #follow(id: string): void {
     const network = this.#deps.clusterState.networks.get(id)
-    if (!network || !recordsFlows(network)) {
-      if (this.#isSynced) this.#tryDiscard(id)
-    } else if (!this.#recorders.has(id) && this.#hasEndpoint(id)) this.#add(id).followClusterState()
+    if (!network || !recordsEgress(network)) this.#tryDiscard(this.#egress.get(id))
+    if (!network || !recordsFlows(network)) this.#tryDiscard(this.#recorders.get(id))
+    else if (!this.#recorders.has(id) && this.#hasEndpoint(id)) this.#add(id).followClusterState()
+  }
+
+  /** Follows a workload whose egress is recorded. The kernel does not have the change yet. */
+  #followWorkload(before: EdgeWorkload | undefined, after: EdgeWorkload | undefined): void {
+    const keeps = ({ address }: EdgeSource) => after?.sources.some((each) => each.address === address)
+    // A flow in the kernel has only the time of its last packet, so read it before the address gets a new owner.
+    if (before && !before.sources.every(keeps)) void this.#egressReader.read()
+    for (const { id, networkId } of before?.endpoints ?? [])
+      if (!after?.endpoints.some((each) => each.id === id)) this.#egress.get(networkId)?.removeOwner(id)
+    if (after) this.#setWorkload(after)
+  }
+
+  #setWorkload(workload: EdgeWorkload): void {
+    if (this.#timer.isClosed) return
+    for (const { id } of recordingNetworks(this.#deps.clusterState, workload.endpoints))
+      (this.#egress.get(id) ?? this.#addEgress(id)).setWorkload(workload, { isStarting: !this.#isSynced })
+  }
+
+  /** Reads a table a last time. Call before its namespace, or only the namespace's fast path, is removed. */
+  #readLast(netns: NamespacePath, of: "namespace" | "fastPath"): void {
+    const recordings = this.#all().filter(({ reader, isClosed }) => reader.netns === netns && !isClosed)
+    recordings[0]?.reader.readNow()
+    if (of === "namespace") for (const recording of recordings) recording.pause()
   }
 
   #hasEndpoint(id: string): boolean {
@@ -120,32 +170,48 @@ export class FlowRecorder implements Component {
   }
 
   #add(id: string): NetworkRecorder {
-    const recorder = new NetworkRecorder(this.#deps, id)
-    this.#recorders.set(id, recorder)
     this.#timer.setUnlessPending(READ_INTERVAL_MS)
-    return recorder
+    return this.#recorders.getOrInsert(id, new NetworkRecorder(this.#deps, id))
   }
 
-  /** Discards a network's flows and only logs a failure. Throwing would keep the batch from the later components. */
-  #tryDiscard(id: string): void {
+  #addEgress(id: string): EgressRecorder {
+    this.#timer.setUnlessPending(READ_INTERVAL_MS)
+    return this.#egress.getOrInsert(id, new EgressRecorder(this.#deps, id, this.#egressReader))
+  }
+
+  /**
+   * Discards flows once the cluster state is current, and only logs a failure. Throwing would keep the batch from the
+   * later components.
+   */
+  #tryDiscard(recording: Recording | undefined): void {
     try {
-      this.#discard(id)
+      if (recording && this.#isSynced) this.#discard(recording)
     } catch (error) {
       this.#deps.log.warn("cannot remove recorded flows", { why: messageOf(error) })
     }
   }
 
-  #discard(id: string): void {
-    this.#recorders.get(id)?.discard()
-    this.#recorders.delete(id)
+  #discard(recording: Recording): void {
+    if (recording.isClosed) return
+    recording.discard()
+    const sameKind = recording instanceof EgressRecorder ? this.#egress : this.#recorders
+    sameKind.delete(recording.networkId)
   }
 
   async #readAll(): Promise<void> {
-    for (const [id, recorder] of [...this.#recorders]) {
-      await recorder.flush()
-      const isUnused = recorder.isUnused && !this.#hasEndpoint(id) && this.#deps.stoppedOn(id).length === 0
-      if (this.#isSynced && isUnused) this.#tryDiscard(id)
+    for (const [reader, recordings] of Map.groupBy(this.#all(), ({ reader }) => reader)) {
+      await reader.read()
+      for (const recording of recordings) {
+        await recording.save()
+        const { networkId: id, isUnused } = recording
+        if (isUnused && !this.#hasEndpoint(id) && this.#deps.stoppedOn(id).length === 0) this.#tryDiscard(recording)
+      }
     }
-    if (this.#recorders.size > 0) this.#timer.set(aligned(this.#deps.clock, READ_INTERVAL_MS))
+    if (this.#all().length > 0) this.#timer.set(aligned(this.#deps.clock, READ_INTERVAL_MS))
   }
+}
+
+/** Begins one reading of each table that these recordings use. */
+function readTables(recordings: Iterable<Recording>): void {
+  for (const reader of new Set(Array.from(recordings, ({ reader }) => reader))) void reader.read()
 }

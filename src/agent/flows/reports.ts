@@ -1,4 +1,5 @@
 /** The flows of a network as the API shows them, and the rules that would allow them. */
+import { OvlError } from "../../base/errors.ts"
 import { compareTexts } from "../../base/sort.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import { ChangingPortFinder, type ChangingPorts } from "../../model/flows/changing-ports.ts"
@@ -12,24 +13,31 @@ import {
   type SuggestionQuery,
   splitFlowEnd,
 } from "../../model/flows/flow.ts"
+import { EgressEnds, type EgressRules, withoutUsedLookups } from "../../model/flows/egress-ends.ts"
 import { FlowEnds } from "../../model/flows/flow-ends.ts"
 import { PeerRuleFinder } from "../../model/flows/peers.ts"
 import { joinRules, RuleFinder } from "../../model/flows/suggest.ts"
-import { flowPortText } from "../../model/flows/text.ts"
+import { flowPortText, LOOKUP } from "../../model/flows/text.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { sortedRules } from "../../model/rules/resolve.ts"
 import { describeRule, ruleAddCommand, type RuleSettings } from "../../model/rules/settings.ts"
+import { DNS_PORT } from "../dns/dns-listener.ts"
 import { type Collected, type CollectOptions, collectFlows } from "./collect.ts"
 
 const FLOWS_NAMED_MAX = 3
 
 /** Returns the network's flows, sorted by client, server and port. Throws the errors of `collectFlows`. */
 export async function flowReport(options: CollectOptions, query: FlowQuery): Promise<FlowReport> {
-  const { network, clusterState, flows, removed, coverage } = await collectFlows(options, query)
-  const ends = new FlowEnds(clusterState, network.id, removed)
+  return reportFor(await collectFlows(options, query), query)
+}
+
+export async function reportFor(collected: Collected, { egress }: Pick<FlowQuery, "egress">): Promise<FlowReport> {
+  const { network, clusterState, flows, removed, coverage } = collected
+  const inside = new FlowEnds(clusterState, network.id, removed)
+  const ends = egress ? new EgressEnds(clusterState, network, inside) : inside
   const ruleOf = ends.judge(sortedRules(clusterState.rulesOf(network.id)))
   const views: FlowView[] = []
-  await forEachInSlices(flows, (flow) => {
+  await forEachInSlices(egress ? withoutUsedLookups(flows) : flows, (flow) => {
     const allowedBy = ruleOf(flow)?.id ?? null
     const isMissing = flow.verdict === "refused" && allowedBy === null
     views.push({ ...viewOf(flow), allowedBy, ...(isMissing && { missingRules: ends.narrowestRules(flow) }) })
@@ -45,16 +53,27 @@ export async function flowReport(options: CollectOptions, query: FlowQuery): Pro
   return { ...coverage, flows: views }
 }
 
-function viewOf({ protocol, port, verdict, connections, last, ...ends }: SeenFlow): Omit<FlowView, "allowedBy"> {
+function viewOf({
+  protocol,
+  port,
+  verdict,
+  connections,
+  last,
+  address,
+  ...ends
+}: SeenFlow): Omit<FlowView, "allowedBy"> {
   const [[fromKind, from], [toKind, to]] = [splitFlowEnd(ends.from), splitFlowEnd(ends.to)]
   // A recorded flow had at least one connection, even if its start was not counted.
   const counts = { connections: Math.max(1, connections), last: new Date(last).toISOString() }
-  return { from, fromKind, to, toKind, protocol, port, verdict, ...counts }
+  return { from, fromKind, to, toKind, protocol, port, verdict, ...counts, ...(address && { address }) }
 }
 
 /** Returns the rules that the network lacks for its recorded flows. Throws the errors of `collectFlows`. */
 export async function suggestRules(options: CollectOptions, query: SuggestionQuery): Promise<Suggestion> {
-  return suggestionFor(await collectFlows(options, query), query)
+  if (query.egress && query.widen)
+    throw new OvlError("options_conflict", "--egress and --widen exclude each other", { hint: "leave one out" })
+  const collected = await collectFlows(options, query)
+  return query.egress ? egressSuggestionFor(collected) : suggestionFor(collected, query)
 }
 
 export async function suggestionFor(
@@ -81,6 +100,70 @@ export async function suggestionFor(
   const problems = [...coverage.problems]
   const wider = widen ? [] : await widerRules(peers, [...existing, ...rules])
   if (wider.length > 0) problems.push(betweenPeers(wider, network.name))
+  problems.push(...(await gapsOf(ends, { seen, left, existingRuleOf: ends.judge(existing) }, network.name)))
+  return { ...coverage, problems, rules }
+}
+
+export async function egressSuggestionFor(collected: Collected): Promise<Suggestion> {
+  const { network, clusterState, flows, removed, stopped, coverage } = collected
+  const ends = new FlowEnds(clusterState, network.id, removed, stopped)
+  const egress = new EgressEnds(clusterState, network, ends)
+  const existing = [...clusterState.rulesOf(network.id)]
+  const seen = await withoutVerdicts(withoutUsedLookups(flows))
+  const found: EgressRules = { connections: [], allowedLookups: [], refusedLookups: [] }
+  await forEachInSlices(egress.findRules(seen, existing, found), () => {})
+  const rules = [...found.connections, ...found.allowedLookups, ...found.refusedLookups]
+  const [ruleOf, existingRuleOf] = [egress.judge([...existing, ...rules]), egress.judge(existing)]
+  const [left, gained] = [[] as SeenFlow[], [] as SeenFlow[]]
+  await forEachInSlices(seen, (flow) => {
+    if (!ruleOf(flow)) left.push(flow)
+    else if (!existingRuleOf(flow)) gained.push(flow)
+  })
+  const gaps = await gapsOf(ends, { seen, left, existingRuleOf }, network.name)
+  return { ...coverage, problems: [...coverage.problems, ...gaps, ...doubtsOf(found, gained)], rules }
+}
+
+/** Returns warnings about the egress rules that need a second look. `flows` are those that the rules newly allow. */
+function doubtsOf({ allowedLookups, refusedLookups }: EgressRules, flows: readonly SeenFlow[]): Problem[] {
+  const doubt = (what: string, items: string[], hint: string): Problem[] =>
+    items.length > 0
+      ? [{ code: "flows_rule_uncertain", message: `${what}: ${listOf(items, String)}`, hint, level: "warning" }]
+      : []
+  const ends = ({ from, to }: RuleSettings) => `${from} to ${to}`
+  const isOlder = ({ to, connections }: SeenFlow) => connections === 0 && to.startsWith("address ")
+  return [
+    ...doubt(
+      "only looked up, so the rule allows just the lookup and ping",
+      allowedLookups.map(ends),
+      "if the workload connects there at times, add the port",
+    ),
+    ...doubt(
+      "refused at the lookup, so the port is unknown and the rule allows all",
+      refusedLookups.map(ends),
+      "add --port if you know it",
+    ),
+    ...doubt(
+      "connected before the recording, so no name is known",
+      flows.filter(isOlder).map(flowText),
+      "a workload that reconnects by name needs a dns: rule; restart it, and suggest again",
+    ),
+    ...doubt(
+      "a rule for a name server lets every name out",
+      flows.filter(({ port }) => port === DNS_PORT).map(flowText),
+      "leave it out if the workload can use its default name server",
+    ),
+  ]
+}
+
+type RuleOf = (flow: SeenFlow) => RuleSettings | undefined
+
+/** Returns warnings about the flows that are `left` without a rule, and about ports that seem to change. */
+async function gapsOf(
+  ends: FlowEnds,
+  { seen, left, existingRuleOf }: { seen: SeenFlow[]; left: SeenFlow[]; existingRuleOf: RuleOf },
+  network: string,
+): Promise<Problem[]> {
+  const problems: Problem[] = []
   const isCurrent = ({ from, to }: SeenFlow) => !ends.isRemoved(from) && !ends.isRemoved(to)
   const { current, former } = Object.groupBy(left, (flow) => (isCurrent(flow) ? "current" : "former"))
   if (current) problems.push(withoutRule(current))
@@ -89,10 +172,10 @@ export async function suggestionFor(
   const changing = await changingPorts(
     ends,
     seen.filter((flow) => !leftOut.has(flow)),
-    existing,
+    existingRuleOf,
   )
-  if (changing.length > 0) problems.push(portsChange(changing, ends, network.name))
-  return { ...coverage, problems, rules }
+  if (changing.length > 0) problems.push(portsChange(changing, ends, network))
+  return problems
 }
 
 async function widerRules(peers: PeerRuleFinder, rules: readonly RuleSettings[]): Promise<RuleSettings[]> {
@@ -127,8 +210,8 @@ function listOf<T>(items: readonly T[], textOf: (item: T) => string): string {
   return items.length > FLOWS_NAMED_MAX ? `${named}, and ${items.length - FLOWS_NAMED_MAX} more` : named
 }
 
-async function changingPorts(ends: FlowEnds, flows: SeenFlow[], existing: RuleSettings[]): Promise<ChangingPorts[]> {
-  const [finder, ruleOf] = [new ChangingPortFinder(ends), ends.judge(existing)]
+async function changingPorts(ends: FlowEnds, flows: SeenFlow[], ruleOf: RuleOf): Promise<ChangingPorts[]> {
+  const finder = new ChangingPortFinder(ends)
   const needed = new Set<SeenFlow>()
   await forEachInSlices(flows, (flow) => {
     finder.add(flow)
@@ -162,14 +245,15 @@ function portsChange(changing: readonly ChangingPorts[], ends: FlowEnds, network
 
 function flowText(flow: SeenFlow): string {
   const { from, to } = viewOf(flow)
-  return `${from} to ${to} on ${flowPortText(flow)}`
+  return flow.protocol === LOOKUP ? `${from} to ${to}` : `${from} to ${to} on ${flowPortText(flow)}`
 }
 
-/** Merges the flows that differ only in their verdict, having been allowed and refused at different times. */
+/** Merges the flows that were allowed and refused at different times. A merged flow counts as refused. */
 async function withoutVerdicts(flows: Iterable<SeenFlow>): Promise<SeenFlow[]> {
   const merged = new Map<string, SeenFlow>()
   await forEachInSlices(flows, (flow) => {
     const known = merged.getOrInsert(flowKey({ ...flow, verdict: "allowed" }), flow)
+    if (flow.verdict === "refused") known.verdict = flow.verdict
     known.families = known.families.union(flow.families)
   })
   return [...merged.values()]

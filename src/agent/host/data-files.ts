@@ -161,6 +161,16 @@ export const STATE_FILES = {
     holdsTenantRecords: true,
     isVolatile: true,
   },
+  answers: {
+    path: "answers",
+    lifetime: "host",
+    lost: "the names that a workload has looked up",
+    safeSide: "its allowed addresses stay, but flows and new `dns:` rules lack them until the next lookup",
+    isFolder: true,
+    hasEntries: true,
+    holdsTenantRecords: true,
+    isVolatile: true,
+  },
   workloads: {
     path: "workloads",
     lifetime: "host",

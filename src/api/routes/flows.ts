@@ -5,7 +5,11 @@ import { flowReportSchema, flowViewSchema, suggestionSchema } from "../../model/
 import { flagSchema, type ApiRoute, route } from "../route.ts"
 
 const read = { method: "GET", requirement: "read", isCostly: true } as const
-const query = z.strictObject({ refused: flagSchema, since: z.iso.datetime({ offset: true }).optional() })
+const query = z.strictObject({
+  egress: flagSchema,
+  refused: flagSchema,
+  since: z.iso.datetime({ offset: true }).optional(),
+})
 
 export const flowRoutes: ApiRoute[] = [
   route({
@@ -24,7 +28,7 @@ export const flowRoutes: ApiRoute[] = [
         "flows_incomplete",
         `network ${report.network}: ${errors.map(({ message }) => message).join("; ")}`,
         {
-          hint: `GET /api/v1/networks/${report.network}/flows has those that are known`,
+          hint: `GET /api/v1/networks/${report.network}/flows${rest.egress ? "?egress" : ""} has those that are known`,
         },
       )
     },
@@ -36,9 +40,9 @@ export const flowRoutes: ApiRoute[] = [
     summary: "Show the known flows of a network, or with refused only those, and what may be missing",
     query,
     answer: { status: 200, schema: flowReportSchema },
-    handle({ flows, tenant, share, params, query: { refused, since }, disableIdleTimeout }) {
+    handle({ flows, tenant, share, params, query: { refused, ...rest }, disableIdleTimeout }) {
       disableIdleTimeout()
-      return flows.report({ network: params.ref!, since, verdict: refused ? "refused" : undefined }, tenant, share)
+      return flows.report({ network: params.ref!, ...rest, verdict: refused ? "refused" : undefined }, tenant, share)
     },
   }),
   route({
@@ -49,10 +53,10 @@ export const flowRoutes: ApiRoute[] = [
       "Show the rules that a network lacks for its allowed flows, and with refused for those too; widen covers all peers",
     query: query.extend({ widen: flagSchema }),
     answer: { status: 200, schema: suggestionSchema },
-    handle({ flows, tenant, share, params, query: { refused, since, widen }, disableIdleTimeout }) {
+    handle({ flows, tenant, share, params, query: { refused, ...rest }, disableIdleTimeout }) {
       disableIdleTimeout()
       const verdict = refused ? undefined : "allowed"
-      return flows.suggest({ network: params.ref!, since, verdict, widen }, tenant, share)
+      return flows.suggest({ network: params.ref!, ...rest, verdict }, tenant, share)
     },
   }),
 ]

@@ -101,7 +101,7 @@ export const RULE_CODES = {
     kinds: ["conflict"],
     means: "The network records no flows.",
     causes: "An open network records them only with --flows, since that slows its packets.",
-    remedy: "`ovl network update NAME --flows`, then let the workloads run.",
+    remedy: "`ovl network update NAME --flows`, or --egress-flows for egress, then let the workloads run.",
   },
   flows_incomplete: {
     kinds: ["unavailable"],
@@ -138,6 +138,13 @@ export const RULE_CODES = {
     means: "The rules allow the recorded flows, but not those after peers have changed roles.",
     causes: "Workloads that share a service, alias or label connect to each other, as standbys do to their primary.",
     remedy: "Read the rules of `ovl rule suggest NET --widen`, and add them.",
+  },
+  flows_rule_uncertain: {
+    kinds: [],
+    problem: "warning",
+    means: "A suggested egress rule may allow more or less than the workload needs.",
+    causes: "A name had no connection, a connection is older than the recording, or the destination is a name server.",
+    remedy: "Read the rules that the message names before you add them.",
   },
   flows_without_rule: {
     kinds: [],

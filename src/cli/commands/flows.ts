@@ -20,22 +20,24 @@ export const flows = defineCommand({
   path: ["flows"],
   task: "Networks",
   summary: "Show who connects to whom on a network, on all nodes",
-  details: `A closed network records its flows, an open one with --flows. A flow is kept for seven days after its last packet. ${INCOMPLETE} -f goes on with each flow that has new connections. --json prints one array, or with -f one document per line, and on stderr since when the record is complete.`,
+  details: `A closed network records its flows, an open one with --flows. --egress shows the connections to the outside instead, by the name that was asked; a network records those with --egress-flows or --closed-egress. A flow is kept for seven days after its last packet. ${INCOMPLETE} -f goes on with each flow that has new connections. --json prints one array, or with -f one document per line, and on stderr since when the record is complete.`,
   examples: [
     { what: "All flows", line: "ovl flows red" },
     { what: "Refusals as they happen", line: "ovl flows red --refused -f" },
+    { what: "Where the workloads connect outside", line: "ovl flows red --egress" },
   ],
   arguments: { network: NETWORK },
   options: {
+    egress: { kind: "flag", config: NO_CONFIG_KEY, description: "Show the flows that leave the network" },
     follow: { kind: "flag", short: "f", config: NO_CONFIG_KEY, description: "Show new connections until Ctrl-C" },
     refused: { kind: "flag", config: NO_CONFIG_KEY, description: "Only flows that a closed network has refused" },
     since: SINCE,
   },
   async run(context): Promise<number> {
-    const { follow, refused } = context.options
+    const { egress, follow, refused } = context.options
     const since = sinceOf(context.options.since, context.now()) ?? undefined
     const client = await context.client()
-    const read = () => client.flows(context.arguments.network, { refused, since })
+    const read = () => client.flows(context.arguments.network, { egress, refused, since })
     const report = await withProgress(context, read(), "asking the nodes")
     if (follow) return untilInterrupted((signal) => followFlows(context, report, read, signal))
     context.writeResult(report.flows, () => table(columnsOf(context), report.flows))
@@ -125,25 +127,28 @@ export const ruleSuggest = defineCommand({
   path: ["rule", "suggest"],
   task: "Networks",
   summary: "Print the rules that allow a network's recorded flows",
-  details: `Prints \`ovl rule add\` lines for the flows that no rule allows yet, and changes nothing. A rule names a service, alias or label only if all workloads that it now selects were seen to make these connections. With --widen, workloads that share one and connect to each other get the same rules, which then survive a failover. Refused flows count only with --refused. ${INCOMPLETE}`,
+  details: `Prints \`ovl rule add\` lines for the flows that no rule allows yet, and changes nothing. A rule names a service, alias or label only if all workloads that it now selects were seen to make these connections. With --widen, workloads that share one and connect to each other get the same rules, which then survive a failover. With --egress, the rules name the exact names and addresses outside. Refused flows count only with --refused. ${INCOMPLETE}`,
   examples: [
     { what: "Read them first, then run them", line: "ovl rule suggest red" },
     { what: "For a database whose primary may change", line: "ovl rule suggest red --widen" },
+    { what: "Before closing egress", line: "ovl rule suggest red --egress" },
     { what: "As a file for ovl apply, with the refused flows", line: "ovl rule suggest red --refused --yaml" },
   ],
   arguments: { network: NETWORK },
   options: {
+    egress: { kind: "flag", config: NO_CONFIG_KEY, description: "Allow the flows that leave the network" },
     refused: { kind: "flag", config: NO_CONFIG_KEY, description: "Also allow the flows that were refused" },
     widen: { kind: "flag", config: NO_CONFIG_KEY, description: "Allow for all peers what was seen of one of them" },
     yaml: { kind: "flag", config: NO_CONFIG_KEY, description: "Print a file for ovl apply" },
     since: SINCE,
   },
   async run(context) {
-    const { refused, widen, yaml } = context.options
+    const { egress, refused, widen, yaml } = context.options
     if (yaml && context.settings.json)
       throw usageError("options_conflict", "--yaml and --json exclude each other", "leave one out")
     const since = sinceOf(context.options.since, context.now()) ?? undefined
-    const suggested = (await context.client()).suggestRules(context.arguments.network, { refused, since, widen })
+    const client = await context.client()
+    const suggested = client.suggestRules(context.arguments.network, { egress, refused, since, widen })
     const { rules, ...coverage } = await withProgress(context, suggested, "asking the nodes")
     const { network } = coverage
     if (yaml) {

@@ -13,10 +13,11 @@ import {
   type ResolvedRule,
   resolveRule,
 } from "../rules/resolve.ts"
+import { selectorOfName } from "../rules/dns-selector.ts"
 import type { RuleSettings } from "../rules/settings.ts"
 import { narrowestRule } from "../rules/verdict.ts"
 import { selectEndpoints, selectorOf, selects } from "../services/members.ts"
-import { isNameSelector, labelSelectorText, parseSelector } from "../services/selector.ts"
+import { DNS_PREFIX, isNameSelector, labelSelectorText, parseSelector } from "../services/selector.ts"
 import type { ServiceRecord } from "../services/service.ts"
 import { findPort } from "../services/settings.ts"
 import { CONSUL_FLOW_END, type FlowEnd, type SeenFlow, splitFlowEnd, type Traits } from "./flow.ts"
@@ -76,6 +77,7 @@ export class FlowEnds {
       const [kind, name] = splitFlowEnd(end)
       const alone = { selectors: [foldName(name)], rank: RANKS.name, ends: new Set([end]) }
       if (end === CONSUL_FLOW_END) return [alone]
+      if (kind === "name") return selectorOfName(name.slice(DNS_PREFIX.length)) ? [alone] : []
       if (kind === "address") return this.#owned.has(name) ? [] : [alone]
       if (kind === "workload") return this.#groupsOfWorkload(end, name)
       const service = this.clusterState.serviceNamed(this.networkId, name)
@@ -88,6 +90,11 @@ export class FlowEnds {
   /** Returns those selectors for an end that select more than removed workloads. */
   currentGroupsOf(end: FlowEnd): Group[] {
     return this.groupsOf(end).filter(({ ends }) => ends.values().some((each) => !this.isRemoved(each)))
+  }
+
+  /** Returns what selectors read of a workload. */
+  traitsOf(end: FlowEnd): Traits {
+    return this.#traits.get(end) ?? { workload: splitFlowEnd(end)[1], ip: null }
   }
 
   isRemoved(end: FlowEnd): boolean {
@@ -104,7 +111,7 @@ export class FlowEnds {
 
   #groupsOfWorkload(end: FlowEnd, workload: string): Group[] {
     const { clusterState, networkId } = this
-    const traits = this.#traits.get(end) ?? { workload, ip: null }
+    const traits = this.traitsOf(end)
     const isMember = (service: ServiceRecord) => {
       const selector = selectorOf(clusterState, service)
       return (selector.kind === "name" || selector.kind === "label") && selects(selector, traits)
@@ -216,7 +223,7 @@ export class FlowEnds {
     if (end === CONSUL_FLOW_END) return CONSUL_END
     const [kind, name] = splitFlowEnd(end)
     if (kind === "address") return { address: name }
-    const endpoint = kind === "workload" ? (this.#traits.get(end) ?? { workload: name, ip: null }) : undefined
+    const endpoint = kind === "workload" ? this.traitsOf(end) : undefined
     const address = endpoint && addressesOf(endpoint).find((each) => familyOf(each) === family)
     return { address: bareIp(address ?? UNKNOWN_ADDRESS[family]), endpoint }
   }

@@ -81,6 +81,8 @@ export const flowsRequestSchema = z.object({
   networkId: z.string().max(64),
   /** The verdict of the wanted flows. The default is both verdicts. */
   verdict: verdictSchema.optional(),
+  /** Asks for the egress flows. No network records them while a node lacks the feature `egress_rules`. */
+  egress: z.literal(true).optional(),
   /** How far back flows and losses are wanted. The time is relative, since the clocks of nodes differ. */
   withinMs: z.number(),
   rowsMax: z.int().min(1),

@@ -23,7 +23,7 @@ import {
 import { AddressOwners, type Owner, ownerSchema } from "./owners.ts"
 
 /** The error of a packet's time, which the kernel gives in jiffies of up to 10 ms. */
-const KERNEL_TIME_ERROR_MS = 20
+export const KERNEL_TIME_ERROR_MS = 20
 /** The time from storing a container's aliases and labels until the rules in the kernel select the container. */
 const RULES_DELAY_MS = 500
 /** TCP repeats a first SYN after a second, and again within two more. */
@@ -46,6 +46,10 @@ interface Entry {
   key: string
   row: FlowRow
   serial: number
+}
+
+function keyOf(row: FlowRow): string {
+  return `${flowKey(row)} ${row.family}`
 }
 
 export class FlowHistory {
@@ -88,9 +92,9 @@ export class FlowHistory {
   /**
    * Adds the new connections of an element of the kernel's flow sets, read at `readAt`, to the recorded flows. Returns
    * false if the element has had no packet since the last reading, or is left to the next reading. The allowed elements
-   * of a reading must come before the refused ones.
+   * of a reading must come before the refused ones. `record` gets the gain as a row between the owners of the addresses.
    */
-  count(flow: KernelFlow, readAt: number): boolean {
+  count(flow: KernelFlow, readAt: number, record = (row: FlowRow) => this.add(row)): boolean {
     const { key, source, destination, ageMs, connections: counter, ...rest } = flow
     const last = readAt - ageMs
     const [counted, before] = this.counters.get(key) ?? [0, 0]
@@ -101,7 +105,7 @@ export class FlowHistory {
     if (outcome === "passed") return true
     const [from, to] = [this.owners.endAt(source, last), this.owners.endAt(destination, last)]
     // A counter below the last reading belongs to a new element, so it counts in full.
-    this.add({ from, to, ...rest, connections: counter < counted ? counter : counter - counted, last })
+    record({ from, to, ...rest, connections: counter < counted ? counter : counter - counted, last })
     return true
   }
 
@@ -136,12 +140,17 @@ export class FlowHistory {
     }
   }
 
+  has(row: FlowRow): boolean {
+    return this.#rows.has(keyOf(row))
+  }
+
   /** Adds the row's connections to the recorded flow with the same ends, port and verdict. */
   add(row: FlowRow): void {
-    const key = `${flowKey(row)} ${row.family}`
+    const key = keyOf(row)
     const known = this.#rows.get(key)?.row
     if (!known) return void this.#rows.set(key, { key, row, serial: ++this.#serial })
     known.connections += row.connections
+    if (row.address && row.last > known.last) known.address = row.address
     known.last = Math.max(known.last, row.last)
   }
 

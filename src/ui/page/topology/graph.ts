@@ -184,7 +184,11 @@ function memberLines({ name, network, members }: ServiceView, frames: readonly N
 function flowLines(flows: ReadonlyMap<string, readonly FlowView[]>): Line[] {
   const all = [...flows].flatMap(([network, ofNetwork]) => {
     const idOf = (kind: FlowView["toKind"], name: string) =>
-      kind === "service" ? serviceId(name, network) : boxId(kind, kind === "address" ? `${name} ${network}` : name)
+      kind === "service"
+        ? serviceId(name, network)
+        : kind === "workload"
+          ? boxId(kind, name)
+          : boxId("address", `${name} ${network}`)
     return ofNetwork
       .filter((flow) => flow.verdict === "allowed" || isStillRefused(flow))
       .map((flow) => ({ flow, from: idOf(flow.fromKind, flow.from), to: idOf(flow.toKind, flow.to) }))

@@ -1,0 +1,134 @@
+import { expect, test } from "bun:test"
+import { type Change, ClusterState } from "../../model/cluster-state.ts"
+import { flow, NETWORK, workload } from "../../model/flows/fixture.ts"
+import type { SeenFlow } from "../../model/flows/flow.ts"
+import { flowPortText, LOOKUP } from "../../model/flows/text.ts"
+import type { RuleSettings } from "../../model/rules/settings.ts"
+import { GREEN, networkRecord } from "../../overlay/fixture.ts"
+import type { Collected } from "./collect.ts"
+import { egressSuggestionFor, reportFor } from "./reports.ts"
+
+const PRIVATE = { address: "192.168.1.20", isPrivate: true } as const
+const REFUSED = { verdict: "refused" } as const
+
+/** Builds a flow from `FROM TO PORT`, or a lookup from `FROM TO`. */
+function seen(text: string, more: Partial<SeenFlow> = {}): SeenFlow {
+  const [, to = "", port] = text.split(" ")
+  if (!port) return { ...flow(text), to: `name ${to}`, protocol: LOOKUP, port: null, ...more }
+  if (to.startsWith("dns:")) return { ...flow(text), to: `name ${to}`, address: "203.0.113.80", ...more }
+  return { ...flow(text), to: `address ${to}`, ...more }
+}
+
+/** `app` has a rule to each of `targets` on the network `networkId`. */
+function collected(flows: SeenFlow[], targets: string[] = [], networkId = NETWORK): Collected {
+  const network = networkRecord(NETWORK, 256, { name: "red", egressFlows: true })
+  const replicas = [1, 2].map((n) => workload(10 + n, `web-${n}`, { aliases: ["web"] }))
+  const endpoints = [workload(2, "app"), workload(3, "app", { networkId: GREEN }), ...replicas]
+  const rules = targets.map((to) => ({ id: to, networkId, from: "app", to, ports: [], created: "" }))
+  const clusterState = new ClusterState()
+  clusterState.applyUnversioned([
+    { type: "network", id: NETWORK, value: network },
+    { type: "network", id: GREEN, value: networkRecord(GREEN, 257, { closedEgress: true }) },
+    ...endpoints.map((value): Change => ({ type: "endpoint", id: value.id, value })),
+    ...rules.map((value): Change => ({ type: "rule", id: value.id, value })),
+  ])
+  const coverage = { network: "red", since: "", complete: true, problems: [] }
+  return { network, clusterState, flows, removed: [], stopped: new Set(), coverage }
+}
+
+const textOf = ({ from, to, ports }: RuleSettings) => [from, to, ...ports].join(" ")
+
+test.each<[string, Collected, string[], string?]>([
+  [
+    "a name gets one rule with its ports",
+    collected([seen("app dns:a.test"), seen("app dns:a.test 443"), seen("app dns:a.test 80")]),
+    ["app dns:a.test 80/tcp 443/tcp"],
+  ],
+  [
+    "replicas share a rule only for what all of them did",
+    collected([seen("web-1 dns:a.test 443"), seen("web-2 dns:a.test 443"), seen("web-1 dns:b.test 443")]),
+    ["web dns:a.test 443/tcp", "web-1 dns:b.test 443/tcp"],
+  ],
+  [
+    "a name with a private address gets rules for both",
+    collected([seen("app dns:nas.test 445", PRIVATE)]),
+    ["app 192.168.1.20 445/tcp", "app dns:nas.test 445/tcp"],
+  ],
+  [
+    "net:outside covers all but an address on the host's link",
+    collected(
+      [seen("app dns:a.test 443"), seen("app dns:nas.test 445", { ...PRIVATE, address: "2001:db8:1::20" })],
+      ["net:outside"],
+    ),
+    ["app 2001:db8:1::20 445/tcp"],
+  ],
+  [
+    "rules to any and to the address do not allow the lookup",
+    collected([seen("app dns:a.test 443")], ["any", "203.0.113.0/24"]),
+    ["app dns:a.test 443/tcp"],
+  ],
+  [
+    "a wildcard and an address cover their flows",
+    collected([seen("app dns:a.b.test 443"), seen("app 203.0.113.9 22")], ["dns:*.test", "203.0.113.9"]),
+    [],
+  ],
+  ["a rule of another closed network counts", collected([seen("app dns:a.test 443")], ["dns:a.test"], GREEN), []],
+  [
+    "a name that was only looked up gets no port",
+    collected([seen("app dns:_db._tcp.test")]),
+    ["app dns:_db._tcp.test icmp"],
+    "only looked up",
+  ],
+  [
+    "a refused name gets all ports",
+    collected([seen("app dns:a.test", REFUSED)]),
+    ["app dns:a.test"],
+    "the port is unknown",
+  ],
+  [
+    "a refused name with a known port gets that port",
+    collected([seen("app dns:a.test", REFUSED), seen("app dns:a.test 443")]),
+    ["app dns:a.test 443/tcp"],
+  ],
+  [
+    "a connection that is older than the recording gets its address",
+    collected([seen("app 203.0.113.9 443", { connections: 0 })]),
+    ["app 203.0.113.9 443/tcp"],
+    "no name is known",
+  ],
+  [
+    "a name server gets a warning",
+    collected([seen("app 203.0.113.53 53")]),
+    ["app 203.0.113.53 53/tcp"],
+    "lets every name out",
+  ],
+  [
+    "a name that no rule can have is left out",
+    collected([seen("app dns:\\042.test", REFUSED), seen("app dns:.", REFUSED)]),
+    [],
+    "left out",
+  ],
+])("%s", async (_, given, rules, warning = "") => {
+  const found = await egressSuggestionFor(given)
+  expect({ rules: found.rules.map(textOf), warnings: found.problems.map(({ message }) => message) }).toEqual({
+    rules,
+    warnings: warning ? [expect.stringContaining(warning)] : [],
+  })
+})
+
+test("a report has each flow's rule or missing rules, and no lookup that led to a connection", async () => {
+  const given = [
+    seen("app dns:a.test"),
+    seen("app dns:a.test 443"),
+    seen("app dns:b.test", REFUSED),
+    seen("app dns:nas.test 445", { ...PRIVATE, ...REFUSED }),
+  ]
+  const { flows } = await reportFor(collected(given, ["dns:a.test", "dns:nas.test"]), { egress: true })
+  expect(
+    flows.map((each) => `${each.to} ${flowPortText(each)}: ${each.allowedBy ?? each.missingRules?.map(textOf)}`),
+  ).toEqual([
+    "dns:a.test 443/tcp: dns:a.test",
+    "dns:b.test -: app dns:b.test",
+    "dns:nas.test 445/tcp: app 192.168.1.20 445/tcp",
+  ])
+})

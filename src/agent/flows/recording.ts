@@ -1,0 +1,166 @@
+/** The history of one network's flows on this node, with its file and its gaps. */
+import type * as z from "zod"
+import { steadyTime } from "../../base/clock.ts"
+import { forEachInSlices } from "../../linux/slices.ts"
+import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import {
+  fastPathOf,
+  type FlowRow,
+  type FlowsAnswer,
+  type FlowsRequest,
+  type KernelFlow,
+  type KernelFlows,
+  traitsSchema,
+  VERDICTS,
+} from "../../model/flows/flow.ts"
+import { FlowHistory, savedHistorySchema } from "../../model/flows/history.ts"
+import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
+import type { AgentContext } from "../components.ts"
+import { STATE_FILES } from "../host/data-files.ts"
+import type { StateFile, StateFiles } from "../host/state-file.ts"
+import type { FlowReader, FlowSink } from "./flow-reader.ts"
+
+/** The delay between a change, such as a new owner of an address, and the write of the file. */
+const SAVE_DELAY_MS = 1_000
+
+export interface RecordingOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel" | "clock" | "log"> {
+  stateFiles: StateFiles
+}
+
+export abstract class Recording<Options extends RecordingOptions = RecordingOptions> implements FlowSink {
+  abstract readonly reader: FlowReader
+  protected readonly file: StateFile<z.infer<typeof savedHistorySchema>>
+  protected readonly history: FlowHistory
+  /**
+   * The owners that are endpoints, by id. They are kept here because the cluster state no longer has an endpoint when
+   * it reports the endpoint's removal.
+   */
+  protected readonly endpoints = new Map<string, EndpointRecord>()
+  readonly #steadyTime: () => number
+  /** Whether workloads may have sent packets while no nf_tables table was recording their flows. */
+  #hasMissed: boolean
+
+  constructor(
+    protected readonly deps: Options,
+    readonly networkId: string,
+    fileName: string,
+  ) {
+    this.#steadyTime = steadyTime(deps.clock)
+    const path = deps.stateFiles.pathOf(STATE_FILES.flows, fileName)
+    const content = () => this.history.saved()
+    this.file = deps.stateFiles.open(STATE_FILES.flows, savedHistorySchema, { path, content })
+    const saved = this.file.load()
+    const history = new FlowHistory(saved ?? { began: deps.clock.now(), isLate: false })
+    this.history = history
+    const hasNamespace = deps.kernel.identify(hiddenNamespace(networkId)) !== null
+    this.#hasMissed = hasNamespace && !history.isRecording
+    // The recording starts over: a reboot loses the kernel's unread counts, and a power cut may damage the file.
+    if (saved ? saved.isRecording && !hasNamespace : this.file.isDamaged) {
+      Object.assign(history, { began: deps.clock.now(), isLate: true, isRecording: false })
+      this.saveSoon()
+    }
+  }
+
+  get isRecording(): boolean {
+    return this.history.isRecording
+  }
+
+  get isUnused(): boolean {
+    return !this.isRecording && this.history.isEmptyAt(this.#steadyTime()) && this.reader.isIdle
+  }
+
+  /** True while this node has workloads whose flows the kernel has to record. */
+  abstract get hasClients(): boolean
+  abstract get allowsDeletion(): boolean
+  abstract count(flow: KernelFlow, readAt: number, tookMs: number): boolean
+
+  /** Ends an endpoint's or service's ownership of its addresses. Returns false if it was not on this network. */
+  removeOwner(id: string): boolean {
+    const { owners, removed } = this.history
+    if (!owners.present.has(id)) return false
+    owners.end(id, this.deps.clock.now())
+    const endpoint = this.endpoints.get(id)
+    if (endpoint) removed.set(`workload ${endpoint.workload}`, traitsSchema.parse(endpoint))
+    this.endpoints.delete(id)
+    this.saveSoon()
+    return true
+  }
+
+  /** Records a flow that ends in the daemon, which the kernel's tables do not see. */
+  add(row: FlowRow): void {
+    this.history.add(row)
+    this.file.changed()
+  }
+
+  /** Notes that the kernel stops recording without a loss. Call it after a last reading. */
+  pause(): void {
+    if (!this.isRecording) return
+    this.history.isRecording = false
+    this.saveSoon()
+  }
+
+  noteReading(reading: KernelFlows | null, readAt: number): void {
+    const { history } = this
+    if (history.isRecording && (reading?.isNew ?? true)) history.lose("interrupted", readAt)
+    if (reading?.isNew || history.isRecording !== (reading !== null)) this.saveSoon()
+    history.isRecording = reading !== null
+    if (reading && this.#hasMissed) Object.assign(history, { began: readAt, isLate: true })
+    this.#hasMissed = reading === null && (this.#hasMissed || this.hasClients)
+  }
+
+  beginCount({ isNew, fastPath, overflowAgesMs }: KernelFlows, readAt: number): void {
+    const { history } = this
+    for (const key of history.counters.keys()) {
+      const owner = fastPathOf(key)
+      if (owner === undefined ? isNew : owner !== fastPath) history.counters.delete(key)
+    }
+    for (const verdict of VERDICTS)
+      if (overflowAgesMs[verdict] !== undefined) history.lose(verdict, readAt - overflowAgesMs[verdict])
+  }
+
+  trim(readAt: number): Promise<void> {
+    return forEachInSlices(this.history.trim(readAt, this.#steadyTime()), () => {})
+  }
+
+  /** Writes the file if the history has changed. */
+  save(): Promise<void> {
+    return this.file.flushInBackground()
+  }
+
+  forgetCounters(deleted: readonly KernelFlow[]): void {
+    for (const { key } of deleted) if (this.history.counters.delete(key)) this.saveSoon()
+  }
+
+  interrupt(): void {
+    this.history.lose("interrupted", this.deps.clock.now())
+    this.saveSoon()
+  }
+
+  async answer(request: FlowsRequest): Promise<FlowsAnswer> {
+    const { nodeId, clock } = this.deps
+    const cursor = request.cursors[nodeId] ?? 0
+    if (cursor === 0) await this.reader.catchUp()
+    const page = this.history.page(request, cursor, clock.now())
+    const isFailing = this.#hasMissed && this.hasClients
+    return isFailing ? { ...page, losses: { ...page.losses, interrupted: clock.now() } } : page
+  }
+
+  get isClosed(): boolean {
+    return this.file.isClosed
+  }
+
+  async close(): Promise<void> {
+    await this.reader.read()
+    this.file.close()
+  }
+
+  /** Removes the history's file, and never writes it again. */
+  discard(): void {
+    this.file.remove()
+    this.file.close()
+  }
+
+  protected saveSoon(): void {
+    this.file.saveSoon(SAVE_DELAY_MS)
+  }
+}

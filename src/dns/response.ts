@@ -1,0 +1,119 @@
+/** Reads the addresses in another resolver's response. It accepts any bytes, and its work is bounded by their number. */
+import { ipText } from "../model/addresses/ip.ts"
+import {
+  CLASS_IN,
+  foldByte,
+  HEADER_BYTES,
+  isNameByte,
+  NAME_MAX_BYTES,
+  POINTER_BYTES,
+  POINTER_OFFSET_MAX,
+  type Query,
+  RCODE,
+  RECORD_HEAD_BYTES,
+  TYPE,
+  u16,
+} from "./message.ts"
+
+/** The most compression pointers that are followed in one name. */
+const POINTERS_MAX = 32
+const POINTER_FLAGS = 0xc0
+const LABEL_MAX_BYTES = 63
+const ADDRESS_BYTES = new Map([
+  [TYPE.A, 4],
+  [TYPE.AAAA, 16],
+])
+
+interface ResponseRecord {
+  name: string
+  type: number
+  /** The offsets of the record's data. */
+  start: number
+  end: number
+}
+
+/**
+ * Returns the queried name in lower case. A byte other than a letter, a digit, `-` and `_` is written as `\DDD` (RFC
+ * 1035 5.1), so the text has no space, wildcard or control character.
+ */
+export function askedName({ name, question }: Query): string {
+  return name || readName(question, 0)!.text
+}
+
+export function rcodeOf(response: Uint8Array): number {
+  return response[3]! & 0x0f
+}
+
+/** Whether the response is a success with a record in its answer section. */
+export function hasAnswer(response: Uint8Array): boolean {
+  return rcodeOf(response) === RCODE.ok && u16(response, 6) > 0
+}
+
+/**
+ * Returns the addresses of the queried name, and of the names to which its CNAME records lead. The records of other
+ * names and of other sections do not count. The response must repeat the question (see `responseCode`).
+ */
+export function answeredAddresses(query: Query, response: Uint8Array): string[] {
+  if (!hasAnswer(response)) return []
+  const recordsByName = Map.groupBy(answerRecords(query, response), ({ name }) => name)
+  const addresses = new Set<string>()
+  // The loop also visits the names that it adds, each of them once.
+  const chain = new Set([askedName(query)])
+  for (const name of chain) {
+    const records = recordsByName.get(name) ?? []
+    for (const { type, start, end } of records)
+      if (ADDRESS_BYTES.get(type) === end - start) addresses.add(ipText(response.subarray(start, end)))
+    const alias = records.find(({ type }) => type === TYPE.CNAME)
+    const target = alias && readName(response, alias.start)
+    if (target) chain.add(target.text)
+  }
+  return [...addresses]
+}
+
+/** Returns the answer section's records of class IN, up to the first record that is malformed or cut off. */
+function answerRecords({ question }: Query, response: Uint8Array): ResponseRecord[] {
+  const records: ResponseRecord[] = []
+  let at = HEADER_BYTES + question.length
+  for (let left = u16(response, 6); left > 0; left--) {
+    const name = readName(response, at)
+    if (name === null) break
+    const start = name.end + RECORD_HEAD_BYTES
+    const end = start + u16(response, start - 2)
+    if (end > response.length) break
+    const type = u16(response, name.end)
+    if (u16(response, name.end + 2) === CLASS_IN) records.push({ name: name.text, type, start, end })
+    at = end
+  }
+  return records
+}
+
+/** Reads a name that may be compressed, or returns null if it is malformed. `end` is the offset of the next field. */
+function readName(bytes: Uint8Array, start: number): { text: string; end: number } | null {
+  const labels: string[] = []
+  let end: number | undefined
+  let [at, nameBytes, pointers] = [start, 1, 0]
+  while (at < bytes.length && nameBytes <= NAME_MAX_BYTES && pointers <= POINTERS_MAX) {
+    const length = bytes[at]!
+    if (length === 0) return { text: labels.join(".") || ".", end: end ?? at + 1 }
+    if (length >= POINTER_FLAGS) {
+      end ??= at + POINTER_BYTES
+      at = u16(bytes, at) & POINTER_OFFSET_MAX
+      pointers++
+      continue
+    }
+    if (length > LABEL_MAX_BYTES) return null
+    labels.push(labelText(bytes, at + 1, at + 1 + length))
+    nameBytes += 1 + length
+    at += 1 + length
+  }
+  return null
+}
+
+function labelText(bytes: Uint8Array, start: number, end: number): string {
+  let text = ""
+  for (let at = start; at < Math.min(end, bytes.length); at++) {
+    const byte = foldByte(bytes[at]!)
+    text += isNameByte(byte) ? String.fromCharCode(byte) : `\\${String(byte).padStart(3, "0")}`
+  }
+  return text
+}
