@@ -117,7 +117,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/netns",
         `attach-together attack attack-node causes dns egress-uplinks full-bridge idle-daemon inside-changes
-        kernel-notifications lab lab-changes lab-faults large-tables node-address overlapping-requests repair-kernel
+        kernel-notifications lab lab-changes lab-egress lab-faults large-tables node-address overlapping-requests repair-kernel
         rules-table sysctls`,
       ),
       ...named(
@@ -126,7 +126,7 @@ export const SUITES: readonly Suite[] = [
         doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history json-output kv limited-nodes
         listeners membership merger nat node-routes other-routing outside-rules overlay page page-errands paths ping podman probe
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
-        service-changes service-connections service-health
+        egress-trace service-changes service-connections service-health
         fast-path stale subnets takeover tenant-removal trace underlay vtep6 wireguard workload-consul
         without-iptables workload-files workload-life workload-limits workload-restarts server-programs stopping-members`,
       ),

@@ -37,6 +37,9 @@ export function handleQueries(requests: NodeRequests, options: QueryHandlerOptio
   })
   requests.handle("finishPort", async (token) => (await watches()).finishPort(token))
   requests.handle("inside", async (request) => readInside(options, request))
+  const egress = () => import("../agent/reachability/egress-answers.ts")
+  requests.handle("lookUp", async (task) => (await egress()).lookUp(options, task))
+  requests.handle("judgeEgress", async (question) => (await egress()).judgeEgress(options, question))
   requests.handle("finishTrace", async (token) => (await watches()).finish(token))
   requests.handle("kernel", (networkId) => dataplane.kernelView(networkId))
   requests.handle("activity", async ({ [nodeId]: wanted }) => {

@@ -4,6 +4,7 @@
  * that the names exist, `verify/` checks the expectations themselves.
  */
 import * as z from "zod"
+import { isDnsSelector } from "../model/services/selector.ts"
 
 /** The kinds of path between two nodes that carry frames, as `ovl status` names them. */
 export const PATH_KINDS = ["vxlan", "wireguard", "relay", "tls"] as const
@@ -12,7 +13,7 @@ const reachSchema = z.strictObject({
   kind: z.literal("reach"),
   text: z.string(),
   from: z.string(),
-  /** The target: a service, a workload, a node, the outside host, or an address. */
+  /** The target: a service, a workload, a node, the outside host, an address, or `dns:NAME`. */
   to: z.string(),
   holds: z.boolean(),
   /** The port to test. If it is null, a UDP datagram is sent to the responder that `lab verify` starts. */
@@ -83,4 +84,9 @@ export function parseExpectation(words: string): Expectation | null {
   }
   const all = ALL.exec(text)
   return all ? { kind: "all", text, network: all[1] ?? "" } : null
+}
+
+/** Returns the distinct `dns:` selectors that the expectations have as their targets. */
+export function namesIn(expectations: readonly Expectation[]): string[] {
+  return [...new Set(expectations.flatMap((each) => (each.kind === "reach" && isDnsSelector(each.to) ? each.to : [])))]
 }

@@ -36,6 +36,7 @@ import { wireguardMissing } from "../model/tunnel/wireguard.ts"
 import { killProcesses } from "./host/processes.ts"
 import { ensureImage } from "./workload/engines.ts"
 import { keepLog } from "./workload/kept-logs.ts"
+import { namesIn } from "./expectation.ts"
 
 /** How long the nodes that should have a leader despite the faults may take to find it. */
 const LEADER_WAIT_MS = 10_000
@@ -199,7 +200,9 @@ async function makeHosts(paths: LabPaths, topology: Topology): Promise<boolean> 
   for (const step of steps) if (step.do === "cable-add") await stopDaemon(paths, step.host)
   applySteps(paths, steps)
   for (const { name } of wanted.hosts) ensureHostNamespaces(paths, name)
-  for (const { name } of plainHosts(topology)) ensureOwnResolvConf(paths, name)
+  // `lab verify` answers the domain names of expectations on each node's loopback, the default of an empty resolv.conf.
+  const resolving = namesIn(topology.expect).length > 0 ? topology.hosts : []
+  for (const { name } of [...plainHosts(topology), ...resolving]) ensureOwnResolvConf(paths, name)
   return steps.length > 0
 }
 

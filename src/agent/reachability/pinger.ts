@@ -2,7 +2,7 @@
  * Pings between workloads. This node sends for its own workloads; pings from other nodes' workloads are requested
  * through the leader, and their results return as a report.
  */
-import { asOvlError } from "../../base/errors.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import { PING_ROUND_MAX_MS } from "../../base/limits.ts"
 import { ADMINISTRATORS, Shares } from "../../base/shares.ts"
 import type { AgentContext } from "../components.ts"
@@ -31,6 +31,7 @@ import { type PingPair, pairsOf } from "./ping-pairs.ts"
 import { routedPairOf } from "./routed-pairs.ts"
 import { refuseService } from "./service-target.ts"
 import { namespaceSource } from "../../model/wireguard/client-namespace.ts"
+import { egressVerdict, namedTarget } from "./egress-target.ts"
 
 /** The most pings that a node runs at a time. */
 export const PING_AT_ONCE_MAX = 64
@@ -68,8 +69,9 @@ export class Pinger {
   }
 
   /**
-   * Pings from a workload. Throws the errors of `pairOf` and `refuseService` before the first call of `onLine`; later
-   * failures are in the view. Answers are passed to `onLine` one by one only if the source is on this node.
+   * Pings from a workload. Throws rule_missing for a name that closed egress refuses, and the errors of `pairOf`,
+   * `namedTarget` and `refuseService`, before the first call of `onLine`; later failures are in the view.
+   * Answers are passed to `onLine` one by one only if the source is on this node.
    */
   async ping(
     request: PingRequest,
@@ -79,11 +81,20 @@ export class Pinger {
   ): Promise<PingView> {
     const clusterState = (await this.#allEndpoints()).of(tenant)
     refuseService(clusterState, request)
-    const pair = await routedPairOf({ clusterState, requests: this.#deps.requests.of(share) }, request, "ping")
+    const context = { clusterState, requests: this.#deps.requests.of(share) }
+    const named = await namedTarget(context, request, { protocol: "icmp" })
+    if (named && "refusal" in named) {
+      const { detail, hint } = named.refusal
+      throw new OvlError("rule_missing", `ping from ${request.from} to ${named.name}: ${detail}`, { hint: hint! })
+    }
+    const pair = await routedPairOf(context, { ...request, to: named?.address ?? request.to }, "ping")
     onLine({ pair: pair.sides })
     const isHere = pair.source.nodeId === this.#deps.nodeId
     const [result] = await this.#pingPairs([pair], request, share, isHere ? (reply) => onLine({ reply }) : undefined)
-    const view = await this.#withPath(withVerdicts(clusterState, pair.source.networkId, [result!])[0]!, pair, share)
+    const leaving = { address: pair.to, name: named?.name, protocol: "icmp" } as const
+    const verdict = pair.onLink ? undefined : await egressVerdict(context, pair.source, leaving)
+    const judged = verdict ? { ...result!, verdict } : withVerdicts(clusterState, pair.source.networkId, [result!])[0]!
+    const view = await this.#withPath(judged, pair, share)
     onLine({ view })
     return view
   }

@@ -41,7 +41,7 @@ export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | nu
   // port may answer.
   const mayBeOthers = isReset || facts.target !== null
   const small = (mayBeOthers ? lossOf(there, 0) : null) ?? lossOf(steps, 0)
-  const refusal = small && withoutRule(facts, steps, small)
+  const refusal = small && (plan.path === "egress" ? withoutEgressRule : withoutRule)(facts, steps, small)
   if (small) return refusal ?? faultAround(steps, small, false) ?? withIcmpError(lostAt(facts, steps, small), facts)
   if (isReset) return refused(facts, there)
   const large = lossOf(steps, plan.sizes.at(-1)!)
@@ -120,6 +120,18 @@ function withoutRule({ verdict }: TraceFacts, steps: readonly Step[], { last, ne
   const step = steps.findIndex(({ place, isBack }, at) => place === "bridge" && !isBack && last < at && at <= next)
   if (!verdict?.hint || step < 0) return null
   return { step, code: "rule_missing", detail: verdict.detail, hint: verdict.hint }
+}
+
+/** Returns rule_missing if no rule allows the packet, and it has left its workload but not passed its host. */
+function withoutEgressRule({ plan, source, verdict }: TraceFacts, steps: readonly Step[], loss: Loss): Cause | null {
+  const seen = steps[loss.last]
+  if (!verdict?.hint || seen?.side !== source || seen.isBack || seen.place === "underlay") return null
+  const cause = { code: "rule_missing", detail: verdict.detail, hint: verdict.hint }
+  // A trace has no steps on the bridges of a container runtime.
+  if (plan.source.egress === null)
+    return { ...cause, step: loss.last + 1, beyond: { node: source.node, at: "firewall" } }
+  const step = steps.findIndex(({ place }, at) => place === "firewall" && loss.last < at && at < loss.next)
+  return step < 0 ? null : { ...cause, step }
 }
 
 /** Uses the first fault as the cause. The hint also repairs the other wrong kernel entries of the same step. */

@@ -87,6 +87,8 @@ const IN_TUNNEL: Sentences["underlay"] = [
 
 const IN_CLOSED_NETWORK =
   "The bridge of a closed network passes a connection only if a rule allows it, and then its replies."
+const IN_CLOSED_EGRESS =
+  "With closed egress, the host passes a connection only if a rule allows it, and then its replies."
 
 /** Returns the warnings, and the hops up to and including the first broken hop. */
 export function diagnose(facts: TraceFacts): Diagnosis {
@@ -118,9 +120,10 @@ export function hopsOf(facts: TraceFacts): TraceHop[] {
     if (place === "port" && hop.detail === NO_ANTI_SPOOFING) hop.why = WITH_SPOOFING
     if (place === "vxlan" && !inbound && hasNoSubnet(facts.plan.network)) hop.why = WITHOUT_SUBNET
   }
-  const bridge = facts.verdict && hops[steps.findIndex(({ place }) => place === "bridge")]
-  if (bridge) Object.assign(bridge, { detail: `${facts.verdict!.detail}; ${bridge.detail}`, why: IN_CLOSED_NETWORK })
   const { path, ports, target } = facts.plan
+  const [filter, why] = path === "egress" ? ["firewall", IN_CLOSED_EGRESS] : ["bridge", IN_CLOSED_NETWORK]
+  const judged = facts.verdict && hops[steps.findIndex(({ place }) => place === filter)]
+  if (judged) Object.assign(judged, { detail: `${facts.verdict!.detail}; ${judged.detail}`, why })
   const entry = hops[steps.findIndex(({ side, place }) => side === facts.target && place === "firewall")]
   if (path === "egress" && ports && target && entry)
     entry.detail = `${ports.called}/${ports.protocol} leads to ${target.workload} port ${ports.inner}; ${entry.detail}`
@@ -156,7 +159,7 @@ function hopAt(steps: readonly Step[], index: number, sentences: Sentences): Tra
   }
 }
 
-function warningsOf({ source, target, silent, verdict }: TraceFacts, cause: Cause | null): TraceView["warnings"] {
+function warningsOf({ plan, source, target, silent, verdict }: TraceFacts, cause: Cause | null): TraceView["warnings"] {
   const told = new Set(cause?.faults?.map(({ detail }) => detail))
   const warnings: TraceView["warnings"] = []
   for (const { node, faults } of target ? [source, target] : [source])
@@ -164,9 +167,13 @@ function warningsOf({ source, target, silent, verdict }: TraceFacts, cause: Caus
       if (!told.has(detail)) warnings.push({ node, code, detail, hint })
       told.add(detail)
     }
-  if (verdict?.rule === null && target?.sightings.some(({ place, kind }) => place === "port" && kind === "request")) {
+  const [witness, behindFilter] = plan.path === "egress" ? [source, "underlay"] : [target, "port"]
+  if (
+    verdict?.rule === null &&
+    witness?.sightings.some(({ place, kind }) => place === behindFilter && kind === "request")
+  ) {
     const detail = `${verdict.detail}, but the packet has passed: the kernel does not have the present rules`
-    warnings.push({ node: target.node, code: "nodes_lagging", detail, hint: "ovl status" })
+    warnings.push({ node: witness.node, code: "nodes_lagging", detail, hint: "ovl status" })
   }
   if (!silent || cause?.code === "trace_silent") return warnings
   const detail = `its hops are not shown: ${silent.why}`

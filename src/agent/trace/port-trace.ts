@@ -68,7 +68,9 @@ function withoutPublisher(clusterState: ClusterState, plan: TracePlan, path: Pat
   if (last.ok || !isAtHost) return path
   const { protocol, called } = plan.ports!
   const missing = `no workload or service of ovl publishes ${called}/${protocol} at this address of ${plan.host!.name}`
-  const detail = [last.detail, missing, ...otherPublishers(clusterState, plan).slice(0, 1)].join("; ")
+  const needsChain = last.code === "rule_missing" && plan.source.egress !== null
+  const chain = needsChain ? ["for a program of the host, the chain OVL-USER must accept the packet too"] : []
+  const detail = [last.detail, missing, ...chain, ...otherPublishers(clusterState, plan).slice(0, 1)].join("; ")
   return { ...path, hops: path.hops.with(-1, { ...last, detail }) }
 }
 

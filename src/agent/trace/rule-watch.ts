@@ -14,6 +14,7 @@ import { PASSTHROUGH_PORTS } from "../../model/tunnel/passthrough.ts"
 import { DATAGRAM_TOKEN_AT, datagramPortOf, readPayloadMark } from "../../packets/trace-mark.ts"
 import { commandIn } from "../../model/kernel/namespace-command.ts"
 import type { LocalEnd } from "./local-end.ts"
+import { EDGE_TABLE } from "../../model/kernel/edge.ts"
 
 /** The offset of the inner transport header behind the UDP, VXLAN, Ethernet and IP headers, by inner address family. */
 const INNER_TRANSPORT_AT = { 4: 50, 6: 70 } as const
@@ -128,7 +129,8 @@ function dropFault(
     stops: "all",
     code: isHost ? "path_blocked" : task.leg?.packet.isForwarded ? "trace_dropped" : "trace_no_answer",
     detail: ruleDropText(workload, verdict, packetText(packet)),
-    hint: commandIn(netns, acceptCommand(verdict, packet)),
+    // The daemon would remove a rule that is inserted into its own table.
+    hint: verdict.table === EDGE_TABLE ? "ovl status" : commandIn(netns, acceptCommand(verdict, packet)),
   }
 }
 

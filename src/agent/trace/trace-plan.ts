@@ -13,6 +13,7 @@ import { WIREGUARD_MTU_BYTES } from "../../model/wireguard/client-namespace.ts"
 import { interfaceAddresses } from "../../overlay/services/ports.ts"
 import { TRACE_SIZE_MIN_BYTES } from "../../packets/trace-mark.ts"
 import type { PingPair } from "../reachability/ping-pairs.ts"
+import type { EgressConnection } from "../../model/rules/egress.ts"
 
 export interface TracePlan extends Pick<TraceTask, "from" | "to" | "ports" | "sizes" | "leg"> {
   path: TraceTask["way"]
@@ -91,6 +92,13 @@ export function verdictOn(clusterState: ClusterState, plan: TracePlan): Verdict 
   const endOf = (address: string) => ({ address, endpoint: ownerOf([source, target], address) ?? undefined })
   const kind = port === null || !plan.ports ? ({ protocol: "icmp" } as const) : { protocol: plan.ports.protocol, port }
   return judgeOf(clusterState, network)?.({ from: endOf(from), to: endOf(to), ...kind })
+}
+
+/** Returns the connection that the packet opens through the egress of its node, or null if it opens none. */
+export function egressConnectionOf(plan: TracePlan): EgressConnection | null {
+  const { path, to: address, ports } = plan
+  if (path !== "egress" || isWayBack(plan)) return null
+  return ports ? { address, protocol: ports.protocol, port: ports.called } : { address, protocol: "icmp" }
 }
 
 export function isWayBack({ leg }: TracePlan): boolean {

@@ -8,7 +8,8 @@ import type { RouteContext } from "../reachability/workload-routes.ts"
 import { REQUEST_TIMEOUT_MS } from "../requests/node-requests.ts"
 import { type Diagnosis, diagnose } from "./diagnosis.ts"
 import type { Side, TraceFacts } from "./steps.ts"
-import { type TracePlan, verdictOn } from "./trace-plan.ts"
+import { egressConnectionOf, type TracePlan, verdictOn } from "./trace-plan.ts"
+import { egressVerdict } from "../reachability/egress-target.ts"
 
 /** How long a run waits for answers. The kernel repeats an unanswered ARP request after one second. */
 export const WAIT_MS = 1_100
@@ -29,6 +30,8 @@ export interface RunContext extends RouteContext {
   flow: string
   /** Whether to leave out faults in the parts of a host that all tenants share. */
   hidesHosts?: boolean
+  /** The domain name that was looked up for the destination. */
+  name?: string
 }
 
 /**
@@ -60,7 +63,7 @@ function sizesBetween(small: number, large: number): number[] {
  * or of the leg's origin, takes no part.
  */
 export async function run(
-  { clusterState, requests, random, flow, hidesHosts }: RunContext,
+  { clusterState, requests, random, flow, hidesHosts, name }: RunContext,
   plan: TracePlan,
   options: Pick<TraceTask, "waitMs" | "withRules">,
 ): Promise<TraceFacts> {
@@ -93,7 +96,11 @@ export async function run(
   if (failures.has(origin.nodeId)) throw cannotSend(origin.name, silenceOf(origin))
   if (!sender) throw cannotSend(source.name, silenceOf(source))
   const silent = target && !receiver ? silenceOf(target) : null
-  return { plan, source: sender, target: receiver, silent, verdict: verdictOn(clusterState, plan) }
+  const leaving = egressConnectionOf(plan)
+  const verdict = leaving
+    ? await egressVerdict({ clusterState, requests }, source, { ...leaving, name })
+    : verdictOn(clusterState, plan)
+  return { plan, source: sender, target: receiver, silent, verdict }
 }
 
 function cannotSend(name: string, { node, why }: { node: string; why: string }): OvlError {

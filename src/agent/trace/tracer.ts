@@ -20,6 +20,8 @@ import { traceService } from "./service-trace.ts"
 import { isAnswered, type Side, type TraceFacts } from "./steps.ts"
 import { ownerOf, planTrace, type TracePlan } from "./trace-plan.ts"
 import { type RunContext, refined, run, SECOND_WAIT_MS, WAIT_MS } from "./trace-run.ts"
+import { namedTarget } from "../reachability/egress-target.ts"
+import { nameHop } from "./name-hop.ts"
 
 /** How often a routed path is followed at most. An ICMP redirect can change each direction once in the meantime. */
 const ATTEMPTS_MAX = 3
@@ -37,12 +39,23 @@ export interface TracerOptions extends RouteContext, Pick<RunContext, "hidesHost
 export async function trace(own: TracerOptions, request: TraceRequest): Promise<TraceView> {
   const context = { ...own, clusterState: await clusterStateFor(own, request), flow: randomHex(own.random, 8) }
   const target = serviceTarget(context.clusterState, request)
-  if (!target) return traceAddress(context, request)
+  if (!target) return traceHost(context, request)
   // The trace to the member needs a new flow. With the first flow's ports it would clash with that flow's conntrack
   // entry, and get another source port.
   const toMember = (each: TraceRequest) => traceAddress({ ...context, flow: randomHex(own.random, 8) }, each)
   const { to, hops, warnings } = await traceService(context, target, request, toMember)
   return { from: target.source.name, to, ok: hops.every(({ ok }) => ok), hops, warnings }
+}
+
+/** Traces the way to a workload, an address or a domain name. */
+async function traceHost(context: TracerOptions & RunContext, request: TraceRequest): Promise<TraceView> {
+  const { port, protocol = "tcp" } = request
+  const target = await namedTarget(context, request, port === undefined ? { protocol: "icmp" } : { protocol, port })
+  if (!target) return traceAddress(context, request)
+  const lookUp = nameHop(context.clusterState, target)
+  if ("refusal" in target) return { from: target.source.name, to: target.name, ok: false, hops: [lookUp], warnings: [] }
+  const view = await traceAddress({ ...context, name: target.name }, { ...request, to: target.address })
+  return { ...view, hops: [lookUp, ...view.hops] }
 }
 
 async function traceAddress(context: TracerOptions & RunContext, request: TraceRequest): Promise<TraceView> {

@@ -27,6 +27,12 @@ export const RULE_CODES = {
     causes: "The rule is missing, or is for other ports. Without --port, ping and trace need a rule for icmp.",
     remedy: "The hint has the `ovl rule add` that allows it.",
   },
+  name_unresolved: {
+    kinds: ["not_found"],
+    means: "The source of a ping or a trace gets no address for the domain name of its destination.",
+    causes: "A mistyped name, a failing resolver of the host, or a source that is a guest.",
+    remedy: "Correct the name, or give an address. `ovl status` on the source's node reports failing resolvers.",
+  },
   network_open: {
     kinds: [],
     problem: "warning",

@@ -42,7 +42,7 @@ export const ping = defineCommand({
     },
     to: {
       name: "TO",
-      description: "A workload of the same network or behind a router, or an address",
+      description: "A workload of the same network or behind a router, an address, or dns:NAME",
       optional: true,
       suggests: "endpoint",
     },

@@ -21,6 +21,7 @@ export const trace = defineCommand({
     { what: "A UDP datagram", line: "ovl trace web dns --port 53/udp" },
     { what: "Which member of a service gets a connection, or why none", line: "ovl trace web api" },
     { what: "The way out of the cluster", line: "ovl trace web 203.0.113.1" },
+    { what: "Why closed egress refuses a site", line: "ovl trace web dns:api.example.com --port 443" },
     {
       what: "A port of a host, to the workload or the member of a service behind it",
       line: "ovl trace web 192.168.1.52 --port 8080",
@@ -30,7 +31,7 @@ export const trace = defineCommand({
     from: { name: "FROM", description: "Workload that sends", format: "endpoint" },
     to: {
       name: "TO",
-      description: "A service or workload of the same network, a workload behind a router, or an address",
+      description: "A service or workload of the same network, a workload behind a router, an address, or dns:NAME",
       suggests: "endpoint",
     },
   },

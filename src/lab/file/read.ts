@@ -27,6 +27,8 @@ import {
   PATH_KINDS,
   type ReachExpectation,
 } from "../expectation.ts"
+import { hostNameOf } from "../../model/rules/dns-selector.ts"
+import { DNS_PREFIX, isDnsSelector } from "../../model/services/selector.ts"
 import text from "../../../labs/red-green.yaml" with { type: "text" }
 
 const DEFAULT_KV_PREFIX = "ovl"
@@ -154,9 +156,11 @@ function resolveExpectations(file: LabFile, objects: LabObjects, report: Mistake
       for (const name of [expectation.from, expectation.to]) checkKnown(path, name, "workload", workloads, report)
       if (!isGroup(expectation.group)) report.add(path, `${expectation.group} is not an IPv4 multicast address`)
     } else {
-      checkKnown(path, expectation.from, "workload or node", sources, report)
+      const isToName = isDnsSelector(expectation.to)
+      if (isToName) checkKnown(path, expectation.from, "workload", workloads, report)
+      else checkKnown(path, expectation.from, "workload or node", sources, report)
       const toService = withService(path, expectation, objects, report)
-      if (!toService) checkTarget(path, expectation.to, expectation.holds, objects, sources, report)
+      if (!toService && !isToName) checkTarget(path, expectation.to, expectation.holds, objects, sources, report)
       if (!toService && expectation.from === expectation.to)
         report.add(path, `source and target are both ${expectation.to}`)
       const { port, bytes } = expectation
@@ -166,6 +170,8 @@ function resolveExpectations(file: LabFile, objects: LabObjects, report: Mistake
       if (port && bytes !== null) report.add(path, "a packet size cannot be combined with a port")
       if (toService) return [toService]
       if (expectation.by !== undefined) return [withPathEnds(path, expectation, objects, report)]
+      if (isToName)
+        return report.validate(path, () => [{ ...expectation, to: DNS_PREFIX + hostNameOf(expectation.to) }]) ?? []
     }
     return [expectation]
   })

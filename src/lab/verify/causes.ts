@@ -20,7 +20,7 @@ interface Sender {
 
 export interface LostPacket {
   from: Sender
-  /** The destination address. */
+  /** The destination address, or `dns:NAME`. */
   to: string
   /** The destination port. If it is left out, the packet is the request of `askByUdp`; if it is null, a ping. */
   port?: { protocol: TraceProtocol; number: number } | null

@@ -79,7 +79,7 @@ export interface VerifyContext {
   tracer: Tracer
   outside: { name: string; netns: string; address: string }
   hosts: VerifiedHost[]
-  /** The hosts in sites that run no daemon. */
+  /** The hosts in sites that run no daemon. For expectations, each `dns:NAME` is such a host too. */
   plainHosts: { name: string; netns: string; address: string }[]
   /** All services, including services that were created by hand. */
   services: ServiceView[]
@@ -299,18 +299,24 @@ export function withPlainWorkloads(context: VerifyContext, family: Family = 4): 
   return { ...context, workloads }
 }
 
-/**
- * Restricts the result of `withPlainWorkloads` to workloads that reach the outside host through their egress interface,
- * and that no fault cuts off and no site's router blocks.
- */
+/** Restricts the result of `withPlainWorkloads` to workloads that reach the outside host through open egress. */
 export function withEgressWorkloads(context: VerifyContext, isCutIncluded = false): VerifyContext {
-  const { topology, outside } = context
-  const goesOut = (workload: VerifiedWorkload) =>
+  const goesOut = (each: VerifiedWorkload) => !each.network.closedEgress && leavesByEgress(context, each, isCutIncluded)
+  return { ...context, workloads: withPlainWorkloads(context).workloads.filter(goesOut) }
+}
+
+/** Whether the workload's egress interface leads to the outside host, and no fault or router of a site is in the way. */
+export function leavesByEgress(
+  { topology, outside }: VerifyContext,
+  workload: VerifiedWorkload,
+  isCutIncluded = false,
+): boolean {
+  return (
     workload.egress !== null &&
     !isRouted(workload, outside.address) &&
     mayLeave(siteOf(topology, workload.host.name), onePort("udp", ECHO_PORT)) &&
     (isCutIncluded || areConnected(topology, workload.host.name, outside.name))
-  return { ...context, workloads: withPlainWorkloads(context).workloads.filter(goesOut) }
+  )
 }
 
 /** Returns whether the workload has a route to the address through another workload. */

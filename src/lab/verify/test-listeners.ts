@@ -166,22 +166,42 @@ export interface Answer {
 const TIMEOUT_TICKS = 10
 const RESEND_TICKS: readonly number[] = [4, 7]
 
-/**
- * Sends `question` and returns the reply, or null after `timeoutMs`. Only time in which this process runs counts: on a
- * busy machine, or in a large lab, a reply may be waiting while other checks keep the event loop busy.
- */
-export async function askByUdp(
+/** Sends `question` and returns the reply, or null after `timeoutMs`. */
+export function askByUdp(
   netns: string,
   address: string,
   question: string,
   timeoutMs: number,
   port = ECHO_PORT,
 ): Promise<Answer | null> {
-  const { promise, resolve } = Promise.withResolvers<Answer | null>()
-  const socket = await openUdpSocket(netns, address, (text) => {
-    const [name = "", seen = "", echoed = ""] = text.split(" ")
-    if (echoed === question) resolve({ name, seen })
-    else if (port !== ECHO_PORT) resolve({ name: "", seen: "" })
+  return exchangeByUdp(netns, { address, port, data: question }, timeoutMs, (reply) => {
+    const [name = "", seen = "", echoed = ""] = reply.toString().split(" ")
+    if (echoed === question) return { name, seen }
+    return port === ECHO_PORT ? null : { name: "", seen: "" }
+  })
+}
+
+interface Datagram {
+  address: string
+  port: number
+  data: string | Uint8Array
+}
+
+/**
+ * Sends a request and returns the first reply that `read` accepts, or null after `timeoutMs`. Only time in which this
+ * process runs counts: on a busy machine, or in a large lab, a reply may be waiting while other checks keep the event
+ * loop busy.
+ */
+export async function exchangeByUdp<T>(
+  netns: string,
+  { address, port, data: question }: Datagram,
+  timeoutMs: number,
+  read: (reply: Buffer) => T | null,
+): Promise<T | null> {
+  const { promise, resolve } = Promise.withResolvers<T | null>()
+  const socket = await openUdpSocket(netns, address, (reply) => {
+    const answer = read(reply)
+    if (answer !== null) resolve(answer)
   })
   let ticks = 0
   const tick = () => {
@@ -201,10 +221,7 @@ export async function askByUdp(
 }
 
 /** Sends datagrams from a namespace without waiting for replies. Their addresses are of one family. */
-export async function sendDatagrams(
-  netns: string,
-  datagrams: { address: string; port: number; data: string | Uint8Array }[],
-): Promise<void> {
+export async function sendDatagrams(netns: string, datagrams: Datagram[]): Promise<void> {
   const socket = await openUdpSocket(netns, datagrams[0]?.address ?? "", () => {})
   try {
     for (const { address, port, data } of datagrams) trySend(socket, data, address, port)
@@ -216,8 +233,8 @@ export async function sendDatagrams(
 type Socket = Bun.udp.Socket<"buffer">
 
 /** Opens a socket of the address family of `address`. */
-function openUdpSocket(netns: string, address: string, onText: (text: string) => void): Promise<Socket> {
-  const socket = { data: (_: Socket, data: Buffer) => onText(data.toString()), error: () => {} }
+function openUdpSocket(netns: string, address: string, onData: (data: Buffer) => void): Promise<Socket> {
+  const socket = { data: (_: Socket, data: Buffer) => onData(data), error: () => {} }
   return withNamespace(netns, () => Bun.udpSocket({ hostname: wildcardOf(address), socket }))
 }
 
@@ -230,7 +247,7 @@ function wildcardOf(address: string): string {
  * Sends a datagram and ignores errors. After an ICMP error for an earlier datagram, the next send fails with that error
  * without sending anything: so it is repeated.
  */
-function trySend(socket: Socket, data: string | Uint8Array, address: string, port: number): void {
+export function trySend(socket: Socket, data: string | Uint8Array, address: string, port: number): void {
   for (let attempt = 0; attempt < SEND_ATTEMPTS; attempt++) {
     try {
       socket.send(data, port, address)

@@ -24,6 +24,8 @@ import { workloadChecks } from "./checks/workloads.ts"
 import { startResponder } from "./test-listeners.ts"
 import { settleExpectations } from "./convergence.ts"
 import type { VerifyContext } from "./context.ts"
+import { checkClosedEgress, networksWithClosedEgress } from "./checks/closed-egress.ts"
+import { serveOutsideNames } from "./outside-names.ts"
 
 /**
  * Runs all checks on a lab. `lab` may be undefined if only one lab is up. Defects of the lab are failed checks, not
@@ -74,8 +76,11 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
     await run("other pairs and IPv6", () => checkPairs(context))
     const isAnyClosed = [...topology.networks, ...context.hosts[0]!.networks].some(({ closed }) => closed)
     if (isAnyClosed) await run("rules", () => checkRules(context))
+    if (networksWithClosedEgress(context).length > 0) await run("closed egress", () => checkClosedEgress(context))
     add(await runChecks(untriedChecks(context)))
-    if (topology.expect.length > 0) checks.push(...(await settleExpectations(context, progress)))
+    using names = await serveOutsideNames(context)
+    const withNames = { ...context, plainHosts: [...context.plainHosts, ...names.hosts] }
+    if (topology.expect.length > 0) checks.push(...(await settleExpectations(withNames, progress)))
   } catch (error) {
     const { message, hint } = asOvlError(error)
     add([

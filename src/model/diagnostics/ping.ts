@@ -22,7 +22,7 @@ const countSchema = z.int().min(1).max(PING_COUNT_MAX)
 const intervalSchema = z.int().min(PING_INTERVAL_MIN_MS).max(PING_INTERVAL_MAX_MS)
 const familySchema = z.union([z.literal(4), z.literal(6)])
 
-/** A ping request. `from` and `to` are names or ids of workloads or endpoints; `to` may also be any address. */
+/** A ping request. `from` and `to` are names or ids of workloads or endpoints; `to` may be an address or `dns:NAME`. */
 export const pingRequestSchema = z
   .strictObject({
     from: z.string(),
@@ -80,7 +80,7 @@ export const pingViewSchema = z.object({
    * node reports the path.
    */
   path: pathViewSchema.optional(),
-  /** What the network's rules say about the ping. It is set only between two endpoints of a closed network. */
+  /** What the rules say about the ping. It is set only on a closed network, and for closed egress. */
   verdict: verdictSchema.optional(),
   /** The lab's fault between the two ends that explains a loss. It is set only in a lab. */
   fault: z.object({ detail: z.string(), hint: z.string() }).optional(),

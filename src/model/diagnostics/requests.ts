@@ -26,6 +26,8 @@ import {
   traceTokenSchema,
   withoutHostDetails,
 } from "./trace.ts"
+import { verdictSchema } from "../rules/verdict.ts"
+import { egressQuestionSchema, lookUpResultSchema, lookUpTaskSchema } from "./egress.ts"
 
 const idSchema = z.string().min(1).max(64)
 
@@ -178,6 +180,24 @@ export const REQUESTS = {
     params: insideRequestSchema,
     answer: z.array(insideSchema),
     about: ({ endpointIds }) => ({ entered: endpointIds }),
+  }),
+  /** The node looks a domain name up from inside one of its workloads. */
+  lookUp: request({
+    requires: "tenant",
+    since: "egress_rules",
+    atOnceMax: 32,
+    params: lookUpTaskSchema,
+    answer: lookUpResultSchema,
+    about: ({ endpointId }) => ({ entered: [endpointId] }),
+  }),
+  /** Returns what closed egress does with a connection of one of the node's workloads; null if it does not apply. */
+  judgeEgress: request({
+    requires: "tenant",
+    since: "egress_rules",
+    atOnceMax: 32,
+    params: egressQuestionSchema,
+    answer: verdictSchema.nullable(),
+    about: ({ endpointId }) => ({ entered: [endpointId] }),
   }),
   /**
    * Ends the watch of a trace, whose token only the trace's nodes know. The source's node first sends the packets and

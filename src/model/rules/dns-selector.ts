@@ -46,6 +46,13 @@ export function refuseUrl(text: string, destination = foldName(text)): void {
   throw invalid(text.replace(/[^/]*@/, ""), "a rule names a host, without scheme, port or path", correction)
 }
 
+/** Returns the name of the one host that a `dns:` selector stands for. Errors: selector_invalid (usage). */
+export function hostNameOf(text: string): string {
+  const name = canonicalDnsSelector(text).slice(DNS_PREFIX.length)
+  if (name.startsWith(WILDCARD)) throw invalid(text, "a wildcard has no address", "write one name below its suffix")
+  return name
+}
+
 /** Returns the selector that allows exactly this name, or null if no rule can have the name. */
 export function selectorOfName(name: string): string | null {
   const plain = plainName(name)

@@ -9,7 +9,13 @@ import { bareIp, familyOf, parseIp } from "../../../model/addresses/ip.ts"
 import type { PortMapping } from "../../../model/ports/port-mapping.ts"
 import { hasHostPort } from "../../../model/ports/port-mapping.ts"
 import { link, NetlinkSocket, route } from "../../../netlink/index.ts"
-import type { AllExpectation, Expectation, HearExpectation, ReachExpectation } from "../../expectation.ts"
+import {
+  type AllExpectation,
+  type Expectation,
+  type HearExpectation,
+  namesIn,
+  type ReachExpectation,
+} from "../../expectation.ts"
 import { readInside } from "../../host/inside.ts"
 import { PARALLEL_REQUESTS_MAX, REPLY_TIMEOUT_MS, SILENCE_MS } from "../../limits.ts"
 import { runLimited } from "../../run-limited.ts"
@@ -37,6 +43,8 @@ import {
   type Target,
   targetsOf,
 } from "./targets.ts"
+import { isDnsSelector } from "../../../model/services/selector.ts"
+import { lookUpFrom } from "../outside-names.ts"
 
 const UDP_HEADERS_BYTES = { 4: 28, 6: 48 } as const
 
@@ -106,6 +114,7 @@ async function checkExpectation(context: Round, expectation: Expectation, findin
 
 function receiversOf(context: Round, expectation: ReachExpectation | HearExpectation): Participant[] {
   if (expectation.kind === "hear") return [participant(context, expectation.to)]
+  if (isDnsSelector(expectation.to)) return [participant(context, context.outside.name)]
   const service = context.services.find((each) => qualifiedName(each) === expectation.service)
   if (service) return membersIn(context, service).map(({ workload }) => participant(context, workload.name))
   return targetsOf(context, expectation).flatMap(({ owners }) => owners)
@@ -124,7 +133,8 @@ async function traceLoss(
 ): Promise<Loss | null> {
   if (!losses || !from) return null
   const { port, bytes } = expectation.kind === "reach" ? expectation : { port: null, bytes: null }
-  const cause = await tracer.causeOf({ from, to: address, port: port ?? undefined, bytes })
+  const [name] = namesIn([expectation])
+  const cause = await tracer.causeOf({ from, to: name ?? address, port: port ?? undefined, bytes })
   const to = owners.length === 1 ? owners[0]!.workload : null
   const loss = { ...cause, journey: to && { from, to, address, hasOtherAddress } }
   losses.set(expectation, loss)
@@ -213,6 +223,8 @@ async function attempt(
 ): Promise<{ isReached: boolean; text: string }> {
   const { port, bytes, holds, to } = expectation
   const from = participant(context, expectation.from)
+  if (isDnsSelector(to) && !(await isResolved(context, from.workload!, to, address)))
+    return { isReached: false, text: `${to}: not resolved` }
   const names = owners.flatMap((owner) => answeringFor(context, owner, port))
   const answer = await answerOf(context, from, address, expectation)
   const text = `${address}: ${answer.text}`
@@ -231,6 +243,14 @@ async function attempt(
   const isAnyoneEnough = names.length === 0 || (!holds && parseIp(to) !== null)
   const isReached = isAnyoneEnough || mayForwardPorts || (isNamed ? names.includes(answer.name) : !isShadowed)
   return { isReached, text: isReached ? text : `${text}, not ${names.join(" or ")}` }
+}
+
+/** Looks the name up as a client does before it connects. Throws if the outcome says nothing about the rules. */
+async function isResolved(context: Round, from: VerifiedWorkload, name: string, expected: string): Promise<boolean> {
+  const answer = await askDespiteFaults(context, REPLY_TIMEOUT_MS, (ms) => lookUpFrom(from, name, ms))
+  if (answer?.address === null || answer?.address === expected) return answer.address !== null
+  const why = answer ? `another resolver answers ${answer.address}` : "its name server fails"
+  throw new OvlError("probe_failed", `cannot look ${name} up in ${from.name}: ${why}`)
 }
 
 /** Returns the names that may answer: the address's owner, or the workloads behind a published port of a node. */

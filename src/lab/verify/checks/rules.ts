@@ -40,9 +40,7 @@ const USUAL_PORTS: Port[] = [
 /** Returns a network's current rules, including rules added by hand, and a test of whether they pass a probe. */
 export function rulesOn({ hosts, services }: VerifyContext, network: string) {
   const [{ networks, rules: views }] = hosts as [VerifyContext["hosts"][number]]
-  const clusterState = new ClusterState()
-  const records = services.map((view) => ({ ...view, networkId: view.network, vips: vipsOf(view) }))
-  clusterState.applyUnversioned(records.map((record) => changeOf("services", record.id, record)))
+  const clusterState = stateOfServices({ services })
   const rules = views
     // Rules for the outside are skipped, because every probe is between two workloads of the network.
     .filter((rule) => rule.network === network && ![rule.from, rule.to].includes(OUTSIDE_SELECTOR))
@@ -53,6 +51,14 @@ export function rulesOn({ hosts, services }: VerifyContext, network: string) {
     return !isClosed || rules.some((rule) => allows(rule, { from: end(from), to: end(to), protocol, port }))
   }
   return { isClosed, rules, passes }
+}
+
+/** Returns a cluster state that resolves the services in rules. A network's name is its id there. */
+export function stateOfServices({ services }: Pick<VerifyContext, "services">): ClusterState {
+  const clusterState = new ClusterState()
+  const records = services.map((view) => ({ ...view, networkId: view.network, vips: vipsOf(view) }))
+  clusterState.applyUnversioned(records.map((record) => changeOf("services", record.id, record)))
+  return clusterState
 }
 
 function addressesOn({ endpoints }: VerifiedWorkload, network: string): string[] {
@@ -81,18 +87,8 @@ export async function checkRules(context: VerifyContext): Promise<LabCheck[]> {
 async function checkNetwork(context: VerifyContext, network: string, findings: Findings): Promise<void> {
   const { isClosed, rules, passes } = rulesOn(context, network)
   if (!isClosed) return findings.fail("it is open; `ovl lab up` closes it")
-  const present = new Set(context.hosts[0]!.rules.map(ruleName))
-  for (const rule of context.topology.rules ?? [])
-    if (rule.network === network && !present.has(ruleName(rule)))
-      findings.fail(`the rule ${describeRule(rule)} is missing`)
-  const named = rules.flatMap(({ ports }) =>
-    ports.flatMap((each) => (each.protocol === "icmp" ? [] : { ...each, port: each.first })),
-  )
-  const ports = [
-    ...new Map(
-      [...USUAL_PORTS, ...named].map(({ protocol, port }) => [`${protocol} ${port}`, { protocol, port }]),
-    ).values(),
-  ]
+  checkRulesExist(context, network, findings)
+  const ports = portsToProbe(rules)
   const all = context.workloads.filter(({ wanted }) => wanted.networks.includes(network))
   const unfiltered = all.filter(({ hasFirewall }) => !hasFirewall)
   for (const { name } of all.filter(({ hasFirewall }) => hasFirewall))
@@ -129,11 +125,34 @@ async function checkNetwork(context: VerifyContext, network: string, findings: F
   findings.pass(`${allowed} allowed connections pass, ${probes.length - allowed} others do not`)
 }
 
+export function checkRulesExist(context: VerifyContext, network: string, findings: Findings): void {
+  const present = new Set(context.hosts[0]!.rules.map(ruleName))
+  for (const rule of context.topology.rules ?? [])
+    if (rule.network === network && !present.has(ruleName(rule)))
+      findings.fail(`the rule ${describeRule(rule)} is missing`)
+}
+
+/** Returns the usual ports, and the first port of each range in the rules. */
+export function portsToProbe(rules: readonly { ports: RulePort[] }[]): Port[] {
+  const named = rules.flatMap(({ ports }) =>
+    ports.flatMap((each) => (each.protocol === "icmp" ? [] : { ...each, port: each.first })),
+  )
+  return [
+    ...new Map(
+      [...USUAL_PORTS, ...named].map(({ protocol, port }) => [`${protocol} ${port}`, { protocol, port }]),
+    ).values(),
+  ]
+}
+
 function listenerFor({ to: { netns, name }, protocol, address, port }: Omit<Probe, "from">): TestListener[] {
   return protocol === "icmp" ? [] : [{ netns, name, protocol, address, port }]
 }
 
-async function send({ from: { netns }, address, protocol, port }: Probe, timeoutMs: number): Promise<boolean> {
+/** Sends a request from a workload or a host. Resolves to whether it was answered. */
+export async function send(
+  { from: { netns }, address, protocol, port }: Port & { from: { netns: string }; address: string },
+  timeoutMs: number,
+): Promise<boolean> {
   if (protocol === "icmp") return ping(netns, address, timeoutMs)
   if (protocol === "tcp") return (await readGreeting(netns, address, port, timeoutMs)) !== null
   return (await askByUdp(netns, address, newMarkers("rules")("probe"), timeoutMs, port)) !== null

@@ -147,9 +147,12 @@ export function listenersFor(context: VerifyContext, expectation: Expectation): 
       addresses.map((address): TestListener => ({ netns, name, protocol: "udp", address, port: ECHO_PORT })),
     )
   const { protocol, number } = expectation.port ?? { protocol: "udp", number: ECHO_PORT }
+  // In a lab without closed egress, a port of the outside host answers only if a program of the user listens there.
+  const hasClosedEgress = context.topology.networks.some(({ closedEgress }) => closedEgress)
+  const listening = hasClosedEgress ? [...context.plainHosts, context.outside] : context.plainHosts
   return targetsOf(context, expectation).flatMap(({ address, owners }) =>
     owners.flatMap((owner) => {
-      if (owner.workload || context.plainHosts.some(({ name }) => name === owner.name))
+      if (owner.workload || listening.some(({ name }) => name === owner.name))
         return [{ netns: owner.netns, name: owner.name, protocol, address, port: number }]
       const behind = publishedPort(context, owner, { protocol, number })
       if (behind === null) return []

@@ -1,0 +1,74 @@
+/** Resolves the domain name that a ping or a trace has as its destination, and asks what closed egress does with it. */
+import { OvlError } from "../../base/errors.ts"
+import type { ClusterState } from "../../model/cluster-state.ts"
+import type { EgressQuestion } from "../../model/diagnostics/egress.ts"
+import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { foldName } from "../../model/names.ts"
+import { hostNameOf, selectorOfName } from "../../model/rules/dns-selector.ts"
+import { type CalledPort, refusalOfName } from "../../model/rules/egress-verdict.ts"
+import { closingNetworks, recordingNetworks } from "../../model/rules/egress.ts"
+import type { Verdict } from "../../model/rules/verdict.ts"
+import { isDnsSelector } from "../../model/services/selector.ts"
+import { REQUEST_TIMEOUT_MS } from "../requests/node-requests.ts"
+import { LOOK_UP_WAIT_MS } from "./limits.ts"
+import { endpointsNamed, type PairRequest } from "./ping-pairs.ts"
+import type { RouteContext } from "./workload-routes.ts"
+
+export type NamedTarget = { source: EndpointRecord; name: string } & ({ address: string } | { refusal: Verdict })
+
+/**
+ * Has the source look the destination up. Resolves to null if the destination is not a name outside the cluster.
+ * Errors: name_unresolved (not found), selector_invalid (usage).
+ */
+export async function namedTarget(
+  { clusterState, requests }: RouteContext,
+  { from, to, family }: PairRequest,
+  called: CalledPort,
+): Promise<NamedTarget | null> {
+  const [source] = endpointsNamed(clusterState, from)
+  const name = source && outsideNameOf(clusterState, source, to)
+  if (!name) return null
+  const task = { endpointId: source.id, name, family }
+  const timeoutMs = REQUEST_TIMEOUT_MS + 2 * LOOK_UP_WAIT_MS
+  const result = (await requests.call([source.nodeId], "lookUp", task, { timeoutMs })).get(source.nodeId)!
+  const answer = "answer" in result ? result.answer : { why: `its node has not answered: ${result.failure}` }
+  if ("address" in answer) return { source, name, address: answer.address }
+  const refusal = refusalOfName(clusterState, workloadOf(clusterState, source), name, called)
+  if (refusal) return { source, name, refusal }
+  throw new OvlError("name_unresolved", `${from} gets no address for ${name}: ${answer.why}`, {
+    hint: `check the name and \`ovl status\` on ${clusterState.nameOf("nodes", source.nodeId)}, or give an address`,
+  })
+}
+
+/**
+ * Returns the domain name that `to` stands for, or null. Without `dns:`, a name counts only for a workload whose egress
+ * is closed or recorded: for others it stays an unknown endpoint, which scripts may rely on.
+ */
+function outsideNameOf(clusterState: ClusterState, source: EndpointRecord, to: string): string | null {
+  if (isDnsSelector(to)) return hostNameOf(to)
+  const selector = to.includes(".") ? selectorOfName(to) : null
+  if (!selector || recordingNetworks(clusterState, workloadOf(clusterState, source)).length === 0) return null
+  const isOfNetwork = ({ networkId }: EndpointRecord) =>
+    foldName(to.slice(to.indexOf(".") + 1)) === foldName(clusterState.nameOf("networks", networkId))
+  const isInCluster = clusterState.endpointsNamed(to).length > 0 || workloadOf(clusterState, source).some(isOfNetwork)
+  return isInCluster ? null : hostNameOf(selector)
+}
+
+/**
+ * Asks the source's node for the verdict on a connection, since only that node has the workload's routes and answered
+ * names. Resolves to undefined if closed egress does not apply, or the node does not answer.
+ */
+export async function egressVerdict(
+  { clusterState, requests }: RouteContext,
+  source: EndpointRecord,
+  connection: Omit<EgressQuestion, "endpointId">,
+): Promise<Verdict | undefined> {
+  if (closingNetworks(clusterState, workloadOf(clusterState, source)).length === 0) return undefined
+  const results = await requests.call([source.nodeId], "judgeEgress", { ...connection, endpointId: source.id })
+  const result = results.get(source.nodeId)!
+  return "answer" in result ? (result.answer ?? undefined) : undefined
+}
+
+function workloadOf(clusterState: ClusterState, { nodeId, workload, tenant }: EndpointRecord): EndpointRecord[] {
+  return clusterState.endpointsOfWorkloadOn(nodeId, workload, tenant)
+}
