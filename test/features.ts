@@ -21,10 +21,14 @@ function feature(name: string, tests: string, { commands = "", pages = "" } = {}
 }
 
 export const FEATURES: readonly Feature[] = [
-  feature("networks", "e2e/overlay, e2e/bad-input, e2e/closed-networks, e2e/ping, e2e/segments, e2e/takeover", {
-    commands: "network, endpoint",
-    pages: "topics/networks, start/concepts",
-  }),
+  feature(
+    "networks",
+    "e2e/overlay, e2e/bad-input, e2e/closed-networks, e2e/closed-egress, e2e/ping, e2e/segments, e2e/takeover",
+    {
+      commands: "network, endpoint",
+      pages: "topics/networks, start/concepts",
+    },
+  ),
   feature("IPv6, multicast and MTU", "e2e/families, e2e/egress-ipv6, e2e/vtep6, e2e/underlay"),
   feature("several subnets, or none", "e2e/subnets, e2e/segments"),
   feature("egress", "e2e/egress, e2e/forwarding"),

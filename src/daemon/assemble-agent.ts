@@ -27,6 +27,7 @@ import type { ChangeBatch } from "../model/cluster-state.ts"
 import { ServiceTracker } from "../model/services/tracker.ts"
 import { kindOf } from "../model/endpoints/endpoint-kind.ts"
 import { localName } from "../model/workloads/workload-name.ts"
+import { closesWorkload } from "../overlay/edge-workloads.ts"
 import { narrowsRules } from "../overlay/network-rules.ts"
 import type { AgentOptions, Common } from "./agent-options.ts"
 import { type ClusterStateParts, openClusterState } from "./assemble-cluster-state.ts"
@@ -273,14 +274,17 @@ function createAcknowledger({ nodeId, cluster, clusterState, replica, clock }: C
 }
 
 /** Reports a batch that all components have applied: to the leader, and as events. */
-function acknowledgeBatch(batch: ChangeBatch, { clusterState, events }: Common, agent: Agent): void {
+function acknowledgeBatch(batch: ChangeBatch, { clusterState, events, nodeId }: Common, agent: Agent): void {
   const { acknowledger, withdrawals, containerLabels } = agent
   const changed = batch.changes.flatMap(({ type, value }) => (type === "service" && value?.publish.length ? value : []))
   const published = batch.opening ? [...clusterState.publishedNetworks()] : changed.map(({ networkId }) => networkId)
   const paths = published.length > 0 ? awaitPaths(agent, published) : null
   // Save the cluster state to disk before acknowledging a change that restricts access. A host that boots without a
   // server must not open a network again, bring back a removed rule or node, or lift a node's limits.
-  const narrows = agent.tunnel?.hasNewLimits || narrowsRules(batch, clusterState, agent.dataplane.localNetworks())
+  const narrows =
+    agent.tunnel?.hasNewLimits ||
+    closesWorkload(batch.changes, clusterState, nodeId) ||
+    narrowsRules(batch, clusterState, agent.dataplane.localNetworks())
   const removesNode = batch.changes.some(({ type, value }) => type === "node" && value === null)
   const saved = narrows || removesNode ? agent.cache?.flush() : null
   // After a start from the disk, the reconcile that removes what has gone is requested only when `synced` resolves.

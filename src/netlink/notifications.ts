@@ -40,8 +40,8 @@ const NOTICES_READ_MAX = 16_384
 
 /**
  * What a notification is about. `fdb` is an FDB entry of a bridge or vxlan device, `sysctl` a device's setting that the
- * kernel reports, and `rules` an nf_tables rule. `elements` is a set element of the table given to `openRules`;
- * elements of tables with that name in other families count as `rules`.
+ * kernel reports, and `rules` an nf_tables rule. `elements` is a set element of a table given to `openRules`;
+ * elements of tables with such a name in other families count as `rules`.
  */
 export type NotificationKind = "link" | "addr" | "neigh" | "fdb" | "route" | "sysctl" | "rules" | "elements"
 
@@ -95,7 +95,7 @@ const END_OF_TRANSACTION = 15
 export interface ElementsTable {
   family: number
   /**
-   * The table's name. It may have seven bytes at most, so that it fits into the part of a notification that is read.
+   * The table's name. Only its first eight bytes are compared, since no more of a notification is read.
    */
   table: string
 }
@@ -130,28 +130,28 @@ export class NotificationSocket {
     /** The socket's descriptor, which is readable while notifications wait. */
     readonly fd: number,
     private readonly family: number,
-    private readonly elementsOf: ElementsTable | null,
+    private readonly elementsOf: readonly ElementsTable[],
     /** False if only changes in the socket's own namespace are received. */
     readonly allNamespaces: boolean,
   ) {}
 
   /** Opens a socket for changes of links, addresses, FDB and neighbour entries, routes and devices' sysctls. */
   static openRoute(): NotificationSocket {
-    return NotificationSocket.listen(NETLINK_ROUTE, ROUTE_GROUPS, null)
+    return NotificationSocket.listen(NETLINK_ROUTE, ROUTE_GROUPS, [])
   }
 
   /**
-   * Opens a socket for changes of nf_tables rules, and of one table's set elements. Throws `LinuxError` EPROTONOSUPPORT
+   * Opens a socket for changes of nf_tables rules, and of some tables' set elements. Throws `LinuxError` EPROTONOSUPPORT
    * on a kernel without nf_tables.
    */
-  static openRules(elementsOf: ElementsTable): NotificationSocket {
+  static openRules(elementsOf: readonly ElementsTable[]): NotificationSocket {
     return NotificationSocket.listen(NETLINK_NETFILTER, [NFNLGRP_NFTABLES], elementsOf)
   }
 
   private static listen(
     family: number,
     groups: readonly number[],
-    elementsOf: ElementsTable | null,
+    elementsOf: readonly ElementsTable[],
   ): NotificationSocket {
     return openNetlink(family, undefined, (fd) => {
       forceReceiveBuffer(fd, NETLINK_MONITOR_BUFFER_BYTES)
@@ -204,13 +204,12 @@ export class NotificationSocket {
   private rulesKind(at: number, type: number): NotificationKind | undefined {
     if (type === END_OF_TRANSACTION) return undefined
     if (!ELEMENTS.has(type)) return "rules"
-    if (this.elementsOf === null) return undefined
-    const { family, table } = this.elementsOf
     const body = at + NLMSG_HEADER_BYTES
     if (this.view.getUint16(body + 6, true) !== TABLE_ATTRIBUTE) return undefined
-    const name = this.headers.arena.subarray(body + 8, body + 8 + table.length + 1)
-    if (Buffer.from(name).toString("latin1") !== `${table}\0`) return undefined
-    return this.view.getUint8(body) === family ? "elements" : "rules"
+    const start = Buffer.from(this.headers.arena.subarray(body + 8, at + SLOT_BYTES)).toString("latin1")
+    const watched = this.elementsOf.find(({ table }) => start.startsWith(`${table}\0`.slice(0, start.length)))
+    if (!watched) return undefined
+    return this.view.getUint8(body) === watched.family ? "elements" : "rules"
   }
 
   /** Closes the socket. It may be called twice. */

@@ -1,6 +1,6 @@
 /** Keeps the local workloads whose egress is closed or recorded. An attach or a removal costs the same with any number. */
 import { bareIp, formatSubnet } from "../model/addresses/ip.ts"
-import type { ChangeBatch, ClusterState } from "../model/cluster-state.ts"
+import type { Change, ChangeBatch, ClusterState } from "../model/cluster-state.ts"
 import type { EndpointRecord } from "../model/endpoints/endpoint.ts"
 import { EGRESS_BRIDGE_NAME } from "../model/kernel/dataplane.ts"
 import type { EdgeClient, EdgeContainer, EdgeRule, EdgeSource } from "../model/kernel/edge.ts"
@@ -14,6 +14,7 @@ import {
   isExemptFromEgressRules,
 } from "../model/rules/egress.ts"
 import { publicNodeAddresses } from "../model/rules/outside.ts"
+import { formatSelector } from "../model/services/selector.ts"
 
 /** The endpoints that share a way out of this node. A change replaces the object. */
 export interface EdgeWorkload {
@@ -40,7 +41,7 @@ export class EdgeWorkloads {
   readonly #rules = new Map<string, readonly EgressRule[]>()
   /** The last result for each rule. An unchanged rule stays the same object, which makes workloads cheap to compare. */
   readonly #resolved = new WeakMap<EgressRule["record"], EgressRule>()
-  #nodes: ReadonlySet<string> | undefined
+  #nodes: ReadonlySet<string> = new Set()
   #lastId = 0
 
   /** `ipv6OnlyAddress` returns the address of an egress port that is not in the endpoint's record. */
@@ -68,7 +69,7 @@ export class EdgeWorkloads {
     const concernsAll = changes.some(({ type, id, value }) => {
       if (type === "network") return byNetwork.count(id) > 0 || this.#rules.has(id)
       if (type === "node")
-        return this.#rules.size > 0 && !Bun.deepEquals(this.#nodes, publicNodeAddresses(this.clusterState))
+        return this.#rules.size > 0 && !isSameSet(this.#nodes, publicNodeAddresses(this.clusterState))
       if (type !== "rule" && type !== "service" && type !== "route") return false
       return value === null || this.#rules.has(value.networkId)
     })
@@ -86,7 +87,7 @@ export class EdgeWorkloads {
 
   setContainer(key: string, wanted: EdgeContainer | null): WorkloadChange[] {
     const former = this.#containers.get(key)
-    if (Bun.deepEquals(former ?? null, wanted)) return []
+    if (isSameJson(former ?? null, wanted)) return []
     for (const id of former?.endpointIds ?? [])
       if (this.#containerOfEndpoint.get(id) === former) this.#containerOfEndpoint.delete(id)
     this.#containers.delete(key)
@@ -118,7 +119,7 @@ export class EdgeWorkloads {
       const before = endpoints.map(({ id }) => this.byEndpoint.get(id)).find((each) => each && former.has(each))
       if (before) former.delete(before)
       const after = { id: before?.id ?? String(++this.#lastId), endpoints, policy, sources: this.#sourcesOf(endpoints) }
-      if (!Bun.deepEquals(before, after)) changes.push({ id: after.id, before, after })
+      if (!before || !isSameWorkload(before, after)) changes.push({ id: after.id, before, after })
     }
     // Removals come first, because an address may pass to another workload.
     const all = [...Array.from(former, (before) => ({ id: before.id, before, after: undefined })), ...changes]
@@ -172,8 +173,10 @@ export class EdgeWorkloads {
     if (this.#rules.size === 0) this.#nodes = publicNodeAddresses(this.clusterState)
     return this.#rules.getOrInsertComputed(networkId, () =>
       egressRulesOf(this.clusterState, networkId).map((rule) => {
-        if (!Bun.deepEquals(this.#resolved.get(rule.record), rule)) this.#resolved.set(rule.record, rule)
-        return this.#resolved.get(rule.record)!
+        const known = this.#resolved.get(rule.record)
+        if (known && isSameRule(known, rule)) return known
+        this.#resolved.set(rule.record, rule)
+        return rule
       }),
     )
   }
@@ -189,6 +192,40 @@ export class EdgeWorkloads {
       for (const endpoint of after.endpoints) this.byEndpoint.set(endpoint.id, after)
     }
   }
+}
+
+function isSameWorkload(a: EdgeWorkload, b: EdgeWorkload): boolean {
+  const hasSamePolicy = a.policy.isClosed === b.policy.isClosed && isSameList(a.policy.rules, b.policy.rules)
+  return hasSamePolicy && isSameList(a.endpoints, b.endpoints) && isSameJson(a.sources, b.sources)
+}
+
+/** Compares what two results for one rule's record take from services, routes and nodes. */
+function isSameRule(a: EgressRule, b: EgressRule): boolean {
+  if (!isSameList(a.from.map(formatSelector), b.from.map(formatSelector))) return false
+  if (a.to.kind === "addresses" || b.to.kind === "addresses") return true
+  return isSameList(a.to.except, b.to.except) && isSameSet(a.to.nodes, b.to.nodes)
+}
+
+function isSameList<T>(a: readonly T[], b: readonly T[]): boolean {
+  return a.length === b.length && a.every((each, at) => each === b[at])
+}
+
+function isSameSet(a: ReadonlySet<string>, b: ReadonlySet<string>): boolean {
+  return a === b || (a.size === b.size && a.isSubsetOf(b))
+}
+
+function isSameJson(a: unknown, b: unknown): boolean {
+  return JSON.stringify(a) === JSON.stringify(b)
+}
+
+/** Returns true if a change may have closed a local workload that would be open with its earlier endpoints alone. */
+export function closesWorkload(changes: readonly Change[], clusterState: ClusterState, nodeId: string): boolean {
+  const closes = ({ networkId }: EndpointRecord) => clusterState.networks.get(networkId)?.closedEgress
+  return changes.some(({ type, value }) => {
+    if (type !== "endpoint" || value?.nodeId !== nodeId || !closes(value)) return false
+    const all = clusterState.endpointsOfWorkloadOn(nodeId, value.workload, value.tenant)
+    return all.some((each) => !closes(each) && !changes.some(({ id }) => id === each.id))
+  })
 }
 
 /** Returns what the kernel needs of a workload, or null if the workload has no way out. */

@@ -1,4 +1,4 @@
-/** The contracts of the parts of `Kernel`: tunnel, guests, diagnostics and packet sockets. */
+/** The contracts of the parts of `Kernel`: tunnel, guests, the edge, diagnostics and packet sockets. */
 import { describe, expect, test } from "bun:test"
 import { generateKeyPairSync } from "node:crypto"
 import type { Kernel } from "../../src/kernel/kernel.ts"
@@ -8,6 +8,7 @@ import { GUEST_DEVICE, type GuestState, guestVethName, tapNamespace } from "../.
 import { TUNNEL_DEVICE } from "../../src/model/tunnel/addresses.ts"
 import { compileFilter } from "../../src/packets/filter/compile.ts"
 import { type Obstacle, testUnless } from "../support/needs.ts"
+import { edgeContract } from "./kernel-edge.ts"
 
 const WORKLOAD = "/run/netns/w1"
 const TAP_NAMESPACE = tapNamespace("vm1")
@@ -17,6 +18,7 @@ const ALL_FRAMES = compileFilter(null, 256)
 export function driversContract(kernelOf: () => Kernel, noWireguard: Obstacle): void {
   describe("tunnel", () => tunnelContract(kernelOf, noWireguard))
   describe("guests", () => guestsContract(kernelOf))
+  describe("edge", () => edgeContract(kernelOf))
   describe("diagnostics", () => diagnosticsContract(kernelOf))
   describe("packet sockets", () => socketsContract(kernelOf))
 }

@@ -86,8 +86,9 @@ export const RULE_CODES = {
   rules_refused: {
     kinds: ["failed", "unavailable"],
     means:
-      "This node cannot write the tables of a network that is closed or records flows, so it attaches nothing there.",
-    causes: "A missing module (nft_ct, nft_reject_inet), or no server has answered since a crash of the daemon.",
+      "This node cannot write the tables of a network that is closed, closes egress or records flows, so it attaches nothing there.",
+    causes:
+      "A missing module (nft_ct, nft_reject_inet, nft_fib_inet), or no server has answered since a crash of the daemon.",
     remedy: "`ovl doctor` names what is missing. `ovl status` shows whether a server answers.",
   },
   network_not_closable: {

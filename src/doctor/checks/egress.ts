@@ -29,10 +29,16 @@ export const egress: Check = {
     const self = answers.status.node
     const own = answers.endpoints.filter(({ node, state }) => node === self.name && state === "up")
     const findings: Finding[] = []
+    const filtered = new Set(context.kernel.edge.installedAddresses())
+    const isFiltered = ({ egress }: EndpointView) => egress !== null && filtered.has(bareIp(egress.ip))
+    own.sort((a, b) => Number(isFiltered(a)) - Number(isFiltered(b)))
     for (const family of [4, 6] as const) {
       const [source] = own.values().flatMap((endpoint) => sourcesOf(context, endpoint, family))
       const others = answers.nodes.filter(({ id }) => id !== self.id)
-      if (source) findings.push(await tryEgress(context, source, destination(others, context.facts, family)))
+      if (!source) continue
+      // The filter of closed egress passes only the probe that stays in the host.
+      const target = filtered.has(source.address) ? undefined : destination(others, context.facts, family)
+      findings.push(await tryEgress(context, source, target))
     }
     return findings.length > 0 ? findings : [skipped("not checked: no workload of this node has egress")]
   },

@@ -17,6 +17,7 @@ import { CHAINS, learntSet, policiesMap, sourcesSet } from "./table.ts"
 
 const DIGEST_CHARS = 20
 const COMMENT_CHARS = 100
+const UNDIVIDED_RULES_MAX = 64
 const IS_TRACKED = ctState("NEW", "ESTABLISHED", "RELATED")
 
 /** A workload with the kernel objects that follow from it. */
@@ -72,7 +73,7 @@ export function elementsOf(clients: Iterable<CompiledClient>): MapElements {
 function policyChains(rules: readonly EdgeRule[]): Pick<CompiledClient, "policy" | "chains"> {
   const chains: CompiledClient["chains"] = new Map()
   const addGroups = (some: readonly EdgeRule[]) =>
-    Array.from(Map.groupBy(some, ({ group }) => group).values(), (group) => {
+    groupsOf(some).map((group) => {
       const name = `rules-${digestOf(group.map(digestOfRule))}`
       chains.set(name, () => groupLines(group))
       return name
@@ -83,6 +84,13 @@ function policyChains(rules: readonly EdgeRule[]): Pick<CompiledClient, "policy"
   const policy = `policy-${digestOf(targets)}`
   chains.set(policy, () => [...targets.map((name) => rule([], jump(name))), rule([], goto(CHAINS.refused))])
   return { policy, chains }
+}
+
+/** Divides rules by their group. A large group is divided further, so that a change of one rule rewrites only a part. */
+function groupsOf(rules: readonly EdgeRule[]): EdgeRule[][] {
+  return [...Map.groupBy(rules, ({ group }) => group).values()].flatMap((group) =>
+    group.length > UNDIVIDED_RULES_MAX ? [...Map.groupBy(group, (each) => digestOfRule(each)[0]).values()] : [group],
+  )
 }
 
 const ruleDigests = new WeakMap<EdgeRule, string>()

@@ -70,6 +70,8 @@ export class LinuxEdge implements EdgeDriver {
       return void this.#ensure(host, present, learntOf, false)
 
     const uses = this.#usesAfter(former, [...present.values()])
+    // Removals come first, because the next owner of a source may learn the same addresses.
+    changed.sort(([, a], [, b]) => Number(a !== null) - Number(b !== null))
     const learnt = changed.map(([id, client]) => this.#learnt.follow(id, this.#clients.get(id), client, learntOf))
     const before = { ...NO_CONTENTS, elements: elementsOf(former) }
     // The chains `policy-*` jump to the chains `rules-*`, so they are deleted first.

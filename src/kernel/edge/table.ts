@@ -84,7 +84,7 @@ export function hostContents({ onLink, nodes, neighbours }: EdgeHost): Contents 
   const chains = new Map([
     [CHAINS.allowed, allowedRules()],
     [CHAINS.recorded, recordedRules()],
-    ["record-refused", recordRefused(HOST_FLOW_KINDS, RETURN)],
+    ["record-refused", recordRefused(HOST_FLOW_KINDS, RETURN).map(withShortComment)],
     [CHAINS.refused, refusedRules()],
     [CHAINS.onlyOutside, onlyOutsideRules(onLink)],
     ["request", [...betweenNeighbours, ...requestRules()]],
@@ -95,6 +95,11 @@ export function hostContents({ onLink, nodes, neighbours }: EdgeHost): Contents 
   const contents = { chains, elements: new Map() }
   for (const address of nodes) setOf(contents, nodesSet(familyOf(address))).set(addressHex(address), "")
   return contents
+}
+
+/** Gives a rule its action as the comment. nft(8) loads no saved rule whose comment exceeds 128 characters. */
+function withShortComment({ matches, action }: FirewallRule): FirewallRule {
+  return rule(matches, action, action.text)
 }
 
 /** These rules continue in the chain of the workload that has opened the connection. They skip untracked packets. */

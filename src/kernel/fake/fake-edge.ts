@@ -41,21 +41,20 @@ export class FakeEdge implements EdgeDriver {
     if (keepsClients && this.installed && !Bun.deepEquals(clientsOf(this.installed), clientsOf(state))) return false
     this.installed = isWanted ? state : null
     const ids = [...state.clients.keys()]
-    for (const key of this.learnt.keys()) {
-      const [, selector = "", address = ""] = key.split(" ")
-      if (!ids.some((id) => this.#keysOf(id, { selector, address }).includes(key))) this.learnt.delete(key)
-    }
+    this.#keepLearntOf(ids)
     for (const id of ids) for (const each of learntOf(id)) if (this.leftMs(id, each) === 0) this.learn(id, [each])
     return true
   }
 
   change({ host, clients }: EdgeChange, learntOf: LearntOf): void {
     if (this.difference() === null) throw new OvlError("rules_refused", "no such table")
+    this.#requireWritable()
     const all = new Map(this.#written.clients)
     for (const [id, client] of clients) {
       if (client) all.set(id, client)
       else all.delete(id)
     }
+    this.#keepLearntOf([...all.keys()])
     this.ensure({ host, clients: all }, learntOf, false)
   }
 
@@ -78,6 +77,13 @@ export class FakeEdge implements EdgeDriver {
 
   leftMs(id: string, address: LearntAddress): number {
     return Math.max(0, ...this.#keysOf(id, address).map((key) => this.learnt.get(key) ?? 0))
+  }
+
+  #keepLearntOf(ids: readonly string[]): void {
+    for (const key of this.learnt.keys()) {
+      const [, selector = "", address = ""] = key.split(" ")
+      if (!ids.some((id) => this.#keysOf(id, { selector, address }).includes(key))) this.learnt.delete(key)
+    }
   }
 
   #keysOf(id: string, { selector, address }: LearntAddress): string[] {

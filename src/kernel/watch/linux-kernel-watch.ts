@@ -16,8 +16,10 @@ import {
   type NamespacePath,
   VXLAN_NAME,
 } from "../../model/kernel/dataplane.ts"
+import { EDGE_TABLE } from "../../model/kernel/edge.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
 import { link, type Notification, NotificationSocket, nsid } from "../../netlink/index.ts"
+import { FAMILY_INET } from "../../netlink/nfnetlink.ts"
 import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
 import { usesLegacy } from "../firewall/iptables.ts"
 import { LegacyRulesPoller } from "../firewall/legacy-poller.ts"
@@ -385,5 +387,6 @@ function noChanges(): PendingChanges {
 }
 
 function openRules(): NotificationSocket | null {
-  return nullOnErrno(["EPROTONOSUPPORT", "ENOENT", "EINVAL"], () => NotificationSocket.openRules(ANTI_SPOOF_TABLE))
+  const tables = [ANTI_SPOOF_TABLE, { family: FAMILY_INET, table: EDGE_TABLE }]
+  return nullOnErrno(["EPROTONOSUPPORT", "ENOENT", "EINVAL"], () => NotificationSocket.openRules(tables))
 }

@@ -1,6 +1,7 @@
 /** Builds the commands that let a packet pass the firewall rule that drops or diverts it. */
 import { shellWord } from "../../base/shell-word.ts"
 import { EGRESS_BRIDGE_NAME } from "../kernel/dataplane.ts"
+import { EDGE_TABLE } from "../kernel/edge.ts"
 import {
   CHAIN_PREFIX,
   MEMBER_TABLE,
@@ -40,8 +41,9 @@ export function acceptCommand(where: ChainName, packet: NamedPacket & { isOuter?
   const { family, table, chain, isLegacy } = where
   const { protocol, from, to, port, isOuter } = packet
   if (table === MEMBER_TABLE) return "ovl endpoint ls"
-  // The hint must never open the rules with which ovl protects VXLAN and the tunnel.
-  if ([TUNNEL_TABLE, SENDERS_TABLE].includes(table) || (isOuter && chain.startsWith(CHAIN_PREFIX))) return "ovl doctor"
+  // The hint must never open the rules with which ovl protects VXLAN, the tunnel and the edge.
+  if ([TUNNEL_TABLE, SENDERS_TABLE, EDGE_TABLE].includes(table) || (isOuter && chain.startsWith(CHAIN_PREFIX)))
+    return "ovl doctor"
   const ip = packet.family === 4 ? "ip" : "ip6"
   if (!isIptablesChain(where)) {
     const what = port ? `${protocol} ${port}` : `meta l4proto ${protocol}`

@@ -1,0 +1,209 @@
+import { afterEach, describe, expect, spyOn, test } from "bun:test"
+import { FakeKernel } from "../../../kernel/fake/fake-kernel.ts"
+import type { Change } from "../../../model/cluster-state.ts"
+import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
+import { closesWorkload } from "../../../overlay/edge-workloads.ts"
+import { endpointRecord, GREEN, NODE_1, networkRecord, RED } from "../../../overlay/fixture.ts"
+import { FakeNode } from "../fixture.ts"
+
+const egressAt = (last: number) => ({ ifname: "eth1", ip: `172.18.0.${last}/16`, gateway: "172.18.0.1" })
+const APP = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress: egressAt(2) })
+const FREE = endpointRecord(2, GREEN, NODE_1, "10.65.10.3/24", { egress: egressAt(3) })
+const SECOND = endpointRecord(3, RED, NODE_1, "10.65.10.4/24", { egress: egressAt(4) })
+const FREE_ON_RED = endpointRecord(4, RED, NODE_1, "10.65.10.5/24", {
+  workload: FREE.workload,
+  netns: FREE.netns,
+  ifname: "eth2",
+})
+const RULE = { id: "0123456789abcdef", networkId: RED, from: "any", to: "dns:*.test", ports: [], created: "" }
+const ANSWER = { selector: RULE.to, address: "203.0.113.80" }
+
+const put = (value: EndpointRecord): Change => ({ type: "endpoint", id: value.id, value })
+const removed = ({ id }: EndpointRecord): Change => ({ type: "endpoint", id, value: null })
+
+let node: FakeNode<FakeKernel>
+afterEach(() => node.dataplane.close())
+
+/** Creates a node whose network RED has closed egress. */
+function create(endpoints: EndpointRecord[], kernel = new FakeKernel({ facts: { routes: [] } })): void {
+  const networks = [networkRecord(RED, 256, { closedEgress: true }), networkRecord(GREEN, 257)]
+  node = new FakeNode(kernel, networks, endpoints, [{ type: "rule", id: RULE.id, value: RULE }])
+}
+
+async function reconcile(): Promise<void> {
+  node.dataplane.reconcile()
+  await node.dataplane.settled()
+}
+
+function start(...endpoints: EndpointRecord[]): Promise<void> {
+  create(endpoints)
+  return reconcile()
+}
+
+async function change(...changes: Change[]): Promise<void> {
+  node.apply(changes)
+  await node.dataplane.settled()
+}
+
+const filtered = () => node.kernel.edge.installedAddresses().sort()
+const withPort = () =>
+  node.kernel
+    .observeEgress()
+    ?.ports.map(({ endpointId }) => endpointId)
+    .sort()
+const learn = ({ id }: EndpointRecord) => node.dataplane.edge.learn(node.dataplane.edge.workloadOf(id)!, [ANSWER])
+
+/** Returns a list that gets the filtered addresses at each operation of this kind in the host's namespace. */
+function filteredAt(kind: "veth-add" | "link-del"): string[][] {
+  const seen: string[][] = []
+  const apply = node.kernel.apply.bind(node.kernel)
+  node.kernel.apply = (operations, mode) => {
+    if (operations.some(({ op, ns }) => op === kind && ns === "")) seen.push(filtered())
+    apply(operations, mode)
+  }
+  return seen
+}
+
+describe("a workload's filter", () => {
+  test("precedes its port after a reboot without a server", () => {
+    create([APP])
+    const seen = filteredAt("veth-add")
+    node.apply([], "disk")
+    expect(seen).toEqual([["172.18.0.2"]])
+  })
+
+  test("precedes its port in an attach, which writes no other workload", async () => {
+    await start(APP)
+    const [seen, write] = [filteredAt("veth-add"), spyOn(node.kernel.edge, "change")]
+    await node.attach(SECOND)
+    expect(seen).toEqual([["172.18.0.2", "172.18.0.4"]])
+    expect(write.mock.calls.map(([{ clients }]) => clients.size)).toEqual([1])
+  })
+
+  test("precedes NAT that is written after an unnoticed flush", async () => {
+    await start(APP)
+    node.kernel.edge.flush()
+    const seen: string[][] = []
+    const write = node.kernel.applyFirewall.bind(node.kernel)
+    node.kernel.applyFirewall = (rules) => {
+      seen.push(filtered())
+      return write(rules)
+    }
+    node.dataplane.expectIpv6Egress(true)
+    expect(seen).toEqual([["172.18.0.2"]])
+  })
+
+  test("outlasts its port, and the table ends with the last filter", async () => {
+    await start(APP, FREE)
+    const seen = filteredAt("link-del")
+    await change(removed(APP))
+    expect({ seen, table: node.kernel.edge.installed }).toEqual({ seen: [["172.18.0.2"]], table: null })
+  })
+
+  test("outlasts its port if the workload was removed while no daemon ran", async () => {
+    await start(APP, FREE)
+    await node.dataplane.close()
+    create([FREE], node.kernel)
+    const seen = filteredAt("link-del")
+    await reconcile()
+    expect({ seen, table: node.kernel.edge.installed }).toEqual({ seen: [["172.18.0.2"]], table: null })
+  })
+
+  test.each([
+    ["its own name", FREE_ON_RED],
+    ["another name", { ...FREE_ON_RED, workload: "other" }],
+  ])("lasts while its namespace is also on a closed network under %s", async (_, endpoint) => {
+    await start(FREE)
+    await node.attach(endpoint)
+    expect(filtered()).toEqual(["172.18.0.3"])
+    await change(removed(endpoint))
+    expect(filtered()).toEqual([])
+  })
+
+  test("keeps its learnt addresses through a rename", async () => {
+    await start(APP)
+    learn(APP)
+    await change(put({ ...APP, workload: "renamed" }))
+    expect([...node.kernel.edge.learnt.keys()]).toEqual(["172.18.0.2 dns:*.test 203.0.113.80"])
+  })
+
+  test("moves with its egress address, and gets the answers that its rules match", async () => {
+    await start(APP)
+    node.dataplane.edge.answered = () => [
+      { name: "api.test", address: "203.0.113.80", leftMs: 5_000 },
+      { name: "api.example", address: "203.0.113.81", leftMs: 5_000 },
+    ]
+    await change(put({ ...APP, egress: egressAt(9) }))
+    expect(filtered()).toEqual(["172.18.0.2", "172.18.0.9"])
+    await reconcile()
+    expect(filtered()).toEqual(["172.18.0.9"])
+    expect([...node.kernel.edge.learnt]).toEqual([["172.18.0.9 dns:*.test 203.0.113.80", 5_000]])
+  })
+})
+
+test("the router of a route has no filter", async () => {
+  await start({ ...APP, origin: "attach", owner: { program: "route", id: APP.name, ifname: "eth0" } })
+  expect(node.kernel.edge.installed).toBeNull()
+})
+
+test("a container's address belongs to the last container that has claimed it", async () => {
+  await start({ ...APP, egress: null }, { ...SECOND, egress: null })
+  const { edge } = node.dataplane
+  const addresses = [{ bridge: "docker_gwbridge", address: "172.19.0.2" }]
+  for (const { id } of [APP, SECOND]) edge.setContainer(id, { endpointIds: [id], addresses })
+  expect([APP, SECOND].map(({ id }) => edge.workloadOf(id)?.sources)).toEqual([[], addresses])
+})
+
+test("a connect that closes a workload counts as a restriction, unlike a new workload", () => {
+  create([APP, FREE, FREE_ON_RED])
+  const closes = (endpoint: EndpointRecord) => closesWorkload([put(endpoint)], node.clusterState, NODE_1)
+  expect({ connect: closes(FREE_ON_RED), run: closes(APP) }).toEqual({ connect: true, run: false })
+})
+
+describe("while the kernel refuses the table", () => {
+  test("only the attach of a closed workload fails, and written workloads keep their ports", async () => {
+    await start(APP)
+    node.kernel.edge.isRefused = true
+    await expect(node.attach(SECOND)).rejects.toMatchObject({ code: "rules_refused" })
+    await node.attach(FREE)
+    await reconcile()
+    expect(withPort()).toEqual([APP.id, FREE.id].sort())
+  })
+
+  test("a closed workload without its filter has no port, and the node is out of step", async () => {
+    const state = () => ({
+      ports: withPort(),
+      faults: node.dataplane.health().problems.map(({ part }) => part),
+      mayAcknowledge: node.dataplane.hasCurrentRules,
+    })
+    await start(APP, FREE)
+    node.kernel.edge.flush()
+    node.kernel.edge.isRefused = true
+    await reconcile()
+    expect(state()).toEqual({ ports: [FREE.id], faults: ["egress filter"], mayAcknowledge: false })
+    node.kernel.edge.isRefused = false
+    await reconcile()
+    expect(state()).toEqual({ ports: [APP.id, FREE.id].sort(), faults: [], mayAcknowledge: true })
+  })
+})
+
+test("a table that differs from the saved cluster state stays, and refuses attaches, until a server answers", async () => {
+  await start(APP, FREE, FREE_ON_RED)
+  await node.dataplane.close()
+  create([APP, FREE], node.kernel)
+  node.apply([], "disk")
+  await expect(node.attach(SECOND)).rejects.toMatchObject({ code: "rules_refused", kind: "unavailable" })
+  expect(filtered()).toEqual(["172.18.0.2", "172.18.0.3"])
+  node.dataplane.clusterStateSynced()
+  expect(filtered()).toEqual(["172.18.0.2", "172.18.0.4"])
+})
+
+test("`inspect --kernel` shows a missing table for the networks that use it", async () => {
+  await start(APP, FREE)
+  node.kernel.edge.flush()
+  const statesOf = async (id: string) =>
+    (await node.dataplane.kernelView(id))?.rows.flatMap(({ expected, state }) =>
+      expected?.includes("ovl-edge") ? state : [],
+    )
+  expect({ red: await statesOf(RED), green: await statesOf(GREEN) }).toEqual({ red: ["missing"], green: [] })
+})
