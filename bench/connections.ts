@@ -18,6 +18,8 @@ const CONNECTIONS_PER_ROUND = 500
 export const ACCEPTING_PORT = 80
 
 const TCP = { family: 2, type: 1, protocol: 0 }
+const UDP = { ...TCP, type: 2 }
+const DATAGRAM_BYTES_MAX = 1_500
 const [TCP_LEVEL, TCP_NODELAY] = [6, 1]
 const MSG_WAITALL = 0x100
 const SO_REUSEADDR = 2
@@ -68,6 +70,20 @@ export function connectionRate({ sender, receiver, to, port }: ConnectionPath, c
       return (count * 1_000) / (performance.now() - start)
     }),
   )
+}
+
+/** Sends one datagram, and returns the answer with the time of the round trip. */
+export function exchangeDatagram({ sender, to, port }: Omit<ConnectionPath, "receiver">, data: Uint8Array) {
+  const [destination, answer] = [socketAddress(to, port), new Uint8Array(DATAGRAM_BYTES_MAX)]
+  const opened = withNamespace(sender, () => socket(UDP.family, UDP.type, UDP.protocol))
+  return closeAfter(opened, (fd) => {
+    setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, TIMEOUT)
+    check(connect(fd, destination, destination.length), "connect")
+    const start = performance.now()
+    send(fd, data, data.length)
+    if (recv(fd, answer) <= 0) throw new Error("the datagram got no answer")
+    return { answer, ms: performance.now() - start }
+  })
 }
 
 /** Both ends of one open connection. */

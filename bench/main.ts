@@ -11,6 +11,7 @@ import { compare, ROUNDS } from "./compare.ts"
 import { daemon } from "./daemon.ts"
 import { dns } from "./dns.ts"
 import { docker } from "./docker.ts"
+import { egress } from "./egress.ts"
 import { firstPing } from "./first-ping.ts"
 import { kvGet } from "./kv/get.ts"
 import { kvLatency } from "./kv/latency.ts"
@@ -64,6 +65,7 @@ const GROUPS: Record<string, Benchmark[]> = {
   Traffic: [throughput, ports, secure, wireguard, nat, relay, routes, dns],
   Services: [services, apply],
   Rules: [rules],
+  "Closed egress": [egress],
   "Start and memory": [daemon, lab],
   "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleStalls, scaleTraffic, scaleJoin, peers, replicatedFollowers],
