@@ -30,8 +30,9 @@ export class AnsweredNames {
     return this.#addresses.values()
   }
 
-  has(name: string, address: string): boolean {
-    return this.#addresses.get(address)?.names.some((each) => each.name === name) ?? false
+  /** Returns the time of the last answer that had this address for this name. */
+  answeredAt(name: string, address: string): number | undefined {
+    return this.#addresses.get(address)?.names.findLast((each) => each.name === name)?.last
   }
 
   /** Returns the names for which the workload had got the address by `time`. */

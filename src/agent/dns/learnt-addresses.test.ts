@@ -4,7 +4,7 @@ import { NAMES_PER_ADDRESS_MAX } from "../../dns/answered-names.ts"
 import { LEARNT_LIFETIME_MS } from "../../model/kernel/edge.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import { APP, EgressWorld, JOB } from "./fixture.ts"
-import { LearntAddresses, PAIRS_MAX, RENEWAL_MS } from "./learnt-addresses.ts"
+import { LearntAddresses, PAIRS_MAX, RENEWAL_MS, REPEAT_MS } from "./learnt-addresses.ts"
 
 let edge: EgressWorld
 let learnt: LearntAddresses
@@ -44,6 +44,7 @@ test("a private address is kept for flows, but never opened", () => {
 test("a repeated answer restores an address that the kernel has lost", () => {
   answer([1])
   edge.learnt.clear()
+  edge.context.clock.advance(REPEAT_MS)
   answer([1])
   expect(inKernel()).toEqual([element(1)])
 })
@@ -56,7 +57,9 @@ test("a repeated answer renews its address", () => {
 })
 
 test("a workload at its quota loses the address with the oldest answer", () => {
-  answer([1, 2, 3, 1, 4])
+  answer([1, 2, 3])
+  edge.context.clock.advance(REPEAT_MS)
+  answer([1, 4])
   expect(inKernel()).toEqual([element(1), element(3), element(4)])
 })
 

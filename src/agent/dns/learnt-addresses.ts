@@ -20,10 +20,14 @@ import type { StateFile, StateFiles } from "../host/state-file.ts"
 export const PAIRS_MAX = { workload: 4_096, node: 200_000 }
 /** An answer does not renew an address that the kernel has renewed within this time, which saves a transaction. */
 export const RENEWAL_MS = 60_000
+/** An address that is answered again within this time is not looked up in the kernel again. */
+export const REPEAT_MS = 100
 /** A packet within this time after an address's known use is part of that use. */
 const SAME_USE_MS = 100
 /** The most addresses that one eviction spares because of their packets. */
 const SPARED_MAX = 1_024
+/** The share of a workload's pairs that one eviction drops, so that few answers wait for a second transaction. */
+const EVICTED_SHARE = 1 / 256
 const SWEEP_INTERVAL_MS = 60_000
 /** A new answer is saved after a delay that grows with the file, which bounds the share of time spent on writing. */
 const SAVE_DELAY = { leastMs: 20, perPairMs: 2 }
@@ -81,7 +85,9 @@ export class LearntAddresses implements Component {
     if (addresses.length === 0) return
     const now = this.#deps.clock.now()
     const client = this.#clientsOf(workload)[0] ?? this.#create(workload)
-    const added = new Set(addresses.filter((address) => !client.answers.has(name, address)))
+    const times = addresses.map((address) => client.answers.answeredAt(name, address))
+    if (times.every((time) => time !== undefined && Math.abs(now - time) < REPEAT_MS)) return
+    const added = new Set(addresses.filter((_, at) => times[at] === undefined))
     if (added.size > 0) this.#makeRoom(client, added.size)
     this.#open(workload, name, addresses, added)
     this.#change(client, (answers) => {
@@ -127,9 +133,9 @@ export class LearntAddresses implements Component {
     const selectors = selectorsOf(workload, name)
     if (selectors.length === 0) return
     const due = addresses
-      .filter((address) => edge.isOutside(workload, address))
       .flatMap((address) => selectors.map((selector) => ({ selector, address })))
       .filter((each) => added.has(each.address) || edge.leftMs(workload, each) < LEARNT_LIFETIME_MS - RENEWAL_MS)
+      .filter(({ address }) => edge.isOutside(workload, address))
     if (due.length > 0) edge.learn(workload, due)
   }
 
@@ -152,11 +158,20 @@ export class LearntAddresses implements Component {
   }
 
   #evict(client: Client): void {
-    const oldest = () => client.answers.values().next().value!
-    const sparedMax = Math.min(SPARED_MAX, client.answers.size)
-    for (let spared = 0; spared < sparedMax; spared++) if (!this.#hasNewPacket(client, oldest())) break
-    this.#remove(client, oldest())
-    this.#evictions++
+    const evicted: string[] = []
+    let [pairs, spared] = [0, 0]
+    // A spared address moves to the end, where the loop meets it again.
+    for (const entry of client.answers.values()) {
+      if (spared < SPARED_MAX && this.#hasNewPacket(client, entry)) {
+        spared++
+        continue
+      }
+      evicted.push(entry.address)
+      pairs += entry.names.length
+      if (pairs >= client.answers.size * EVICTED_SHARE) break
+    }
+    this.#remove(client, evicted)
+    this.#evictions += evicted.length
   }
 
   /** Returns true if the kernel has seen a packet since the address's known use, and notes that packet. */
@@ -170,14 +185,16 @@ export class LearntAddresses implements Component {
     return leftMs > 0 && packetAt > usedAt + SAME_USE_MS && client.answers.use(address, packetAt)
   }
 
-  #remove(client: Client, { address }: AnsweredAddress): void {
+  #remove(client: Client, addresses: readonly string[]): void {
     const workload = this.#workloadOf(client)
-    // All selectors are named, because the kernel may have the address for a name that was displaced.
+    // All selectors are named, because the kernel may have an address for a name that was displaced.
     const elements = workload?.policy.rules.flatMap(({ to }) =>
-      to.kind === "name" ? { selector: to.selector, address } : [],
+      to.kind === "name" ? addresses.map((address) => ({ selector: to.selector, address })) : [],
     )
     if (workload && elements?.length) this.#deps.edge.forget(workload, elements)
-    this.#change(client, (answers) => answers.delete(address))
+    this.#change(client, (answers) => {
+      for (const address of addresses) answers.delete(address)
+    })
   }
 
   #change({ answers, file }: Client, change: (answers: AnsweredNames) => void): void {
@@ -207,7 +224,7 @@ export class LearntAddresses implements Component {
     const expiredAt = this.#steadyTime() - LEARNT_LIFETIME_MS
     for (const entry of client.answers.values()) {
       if (entry.usedAt > expiredAt) continue
-      if (!this.#hasNewPacket(client, entry)) this.#remove(client, entry)
+      if (!this.#hasNewPacket(client, entry)) this.#remove(client, [entry.address])
       yield
       if (client.file.isClosed) return
     }
