@@ -55,6 +55,7 @@ import { createTenant, tenantUsage, updateTenant } from "./tenants/tenants.ts"
 import { OptimisticTransactions } from "./transactions.ts"
 import type { FeatureUse } from "../model/versions/features.ts"
 import { nodesWithout } from "../model/versions/features.ts"
+import { addLabelRules } from "./rules/rules.ts"
 
 /** How many ids of removed nodes a server remembers, to refuse their connections without asking the leader. */
 const REMOVED_NODES_MAX = 1_024
@@ -203,7 +204,12 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     listTokens: async () => listTokens(context, tokenUses),
     checkToken: async (params) => checkApiToken(context, tokenUses, params),
     removeService: (params) => recorded.removeService(params).finally(() => sweeper.sweepAfterLast()),
-    applyFile: (params) => recorded.applyFile(params).finally(() => params.dryRun || sweeper.sweepAfterLast()),
+    updateNetwork: (params) => recorded.updateNetwork(params).then((answer) => sweeper.withRulesSwept(answer)),
+    applyFile: (params) => {
+      const applied = recorded.applyFile(params)
+      if (params.dryRun) return applied
+      return applied.then((answer) => sweeper.withRulesSwept(answer)).finally(() => sweeper.sweepAfterLast())
+    },
     awaitChange: (params) => awaitChange(context, { clusterState, convergence }, params),
     info: async () => clusterInfo(context, record, stream),
     awaitProgrammed: async ({ networkIds, revision, timeoutMs, asker: requester = self }) => {
@@ -267,6 +273,7 @@ function storedCalls(context: ClusterContext) {
     acknowledgeTakeovers: (params) => acknowledgeTakeovers(context, params),
     reserveAddresses: (params) => reserveAddresses(context, params),
     listReservations: (params) => listReservations(context, params),
+    addLabelRules: (params) => addLabelRules(context, params),
     reportChecks: (reports) => reportChecks(context, reports),
     drainMember: (params) => drainMember(context, params),
     drainNode: (params) => drainNode(context, params),

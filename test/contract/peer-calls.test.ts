@@ -106,6 +106,7 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
   leaderTime: { params: () => null, limited: OK },
   acceptLoss: { params: () => null, limited: REFUSED },
   addRule: { params: ({ networkId }) => ({ networkId, from: "a", to: "b" }), limited: REFUSED },
+  addLabelRules: { params: ({ endpointId: id }) => ({ id }), limited: NO_ENDPOINT },
   removeRule: { params: ({ rule: id }) => ({ id }), limited: REFUSED },
   addRoute: { params: ({ networkId }) => ({ networkId, to: "default", via: "a" }), limited: REFUSED },
   removeRoute: { params: ({ route: id }) => ({ id }), limited: REFUSED },

@@ -32,7 +32,7 @@ import {
 } from "../../model/routing/router-routes.ts"
 import type { ObservedWorkload } from "../../model/kernel/observed.ts"
 import { nodesWithout, requireFeature } from "../../model/versions/features.ts"
-import { withMembership } from "../../model/services/from-labels.ts"
+import { endpointLabels } from "../../model/endpoints/endpoint-labels.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { ALL_TENANTS, tenantOf } from "../../model/tenants/tenant.ts"
 import {
@@ -370,7 +370,7 @@ export class EndpointCreator {
    */
   #labelsOfWorkload({ workload, labels }: WorkloadEndpoints, network: NetworkRecord): LabelsAndHealth {
     if (!labels || nodesWithout(this.clusterState.nodes.values(), "services").length > 0) return {}
-    return { labels: withMembership(labels, network, workload) }
+    return { labels: endpointLabels(labels, network, workload) }
   }
 
   /**
@@ -381,7 +381,7 @@ export class EndpointCreator {
     const labels = { ...this.#ownOf(workload, network).find((each) => each.labels)?.labels, ...spec.labels }
     if (Object.keys(labels).length === 0) return labelsAndHealthOf({ ...spec, labels: undefined })
     requireFeature(this.clusterState, "services", `labels of ${workload}`)
-    return labelsAndHealthOf({ ...spec, labels: withMembership(labels, network, workload) })
+    return labelsAndHealthOf({ ...spec, labels: endpointLabels(labels, network, workload) })
   }
 }
 

@@ -11,7 +11,7 @@ import { notFound } from "../../model/lookup.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { isWayOut, routerRoutes } from "../../model/routing/router-routes.ts"
-import { withMembership } from "../../model/services/from-labels.ts"
+import { endpointLabels } from "../../model/endpoints/endpoint-labels.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { workloadKey, type WorkloadName } from "../../model/workloads/workload-name.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
@@ -221,7 +221,7 @@ export class WorkloadNetworks {
     const bare = this.#endpointsOf(record).filter((each) => !each.labels)
     if (bare.length === 0) return
     requireFeature(clusterState, "services", "--label")
-    const labelsOn = (networkId: string) => withMembership(labels, clusterState.networks.get(networkId), record.name)
+    const labelsOn = (networkId: string) => endpointLabels(labels, clusterState.networks.get(networkId), record.name)
     await cluster.updateEndpoints(
       bare.map(({ id, networkId }) => ({ id, labelsAndHealth: { labels: labelsOn(networkId) } })),
     )

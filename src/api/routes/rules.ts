@@ -8,6 +8,7 @@ import { longJsonResponse } from "../render-json.ts"
 import { type ApiRoute, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
+import { OvlError } from "../../base/errors.ts"
 
 const { list, create, get, remove } = standardRoutes("rules")
 
@@ -55,6 +56,10 @@ export const ruleRoutes: ApiRoute[] = [
     answer: { status: 204, mayWarn: true },
     async handle(call) {
       const rule = call.node.clusterState.get("rules", call.params.ref!)
+      if (rule.fromLabels)
+        throw new OvlError("rule_from_labels", `rule ${rule.id}: defined by the labels of its clients`, {
+          hint: "change the labels ovl.rule.*; the rule ends with its last client",
+        })
       const { revision } = await call.node.cluster.removeRule({ id: rule.id, author: call.author() })
       const ifUnconfirmed = "the rule is removed, but may still hold for the workloads there; see `ovl status` there"
       return settle(call, { what: `rule ${rule.id}`, revision, networkIds: [rule.networkId], ifUnconfirmed })

@@ -8,6 +8,19 @@ export const RULE_CODES = {
     causes: "A removed rule, or fewer than four digits of the id.",
     remedy: "`ovl rule ls` lists the rules.",
   },
+  rule_from_labels: {
+    kinds: ["conflict"],
+    means: "The rule is defined by the labels of its clients, and cannot be removed by a command.",
+    causes: "Containers or workloads with labels `ovl.rule.*`.",
+    remedy: "Start them again with other labels. `ovl network update NET --no-label-rules` ends all such rules.",
+  },
+  rule_labels_ignored: {
+    kinds: [],
+    problem: "warning",
+    means: "Labels `ovl.rule.*` of a container or workload have not created their rule.",
+    causes: "A mistyped label, a network that does not allow rules from labels, or the limit of rules.",
+    remedy: "Start it again with other labels, or allow them with `ovl network update NET --label-rules`.",
+  },
   rule_invalid: {
     kinds: ["usage"],
     means: "A port of a rule, or its use of net:outside, net:consul or dns:, is not valid.",

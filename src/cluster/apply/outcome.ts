@@ -52,7 +52,7 @@ function settingsOfNew(step: Step, entry: NetworkEntry): Record<string, unknown>
 
 export function unlistedOf(step: Step): Unlisted {
   const { kind, network, name } = step
-  const fromLabels = step.kind === "service" ? step.found!.fromLabels : undefined
+  const fromLabels = step.kind === "service" || step.kind === "rule" ? step.found!.fromLabels : undefined
   return { kind, network, name, origin: step.found!.origin, fromLabels }
 }
 

@@ -13,13 +13,14 @@ import type { Params } from "../rpc/methods.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./creation.ts"
 import { rememberCursor } from "./former-cursors.ts"
 import { routeRemoval, routesOn } from "../routing/routes.ts"
-import { ruleRemoval, someRulesOn } from "../rules/rules.ts"
+import { hasLastingRules, ruleRemoval, someRulesOn } from "../rules/rules.ts"
 import { serviceRemoval, someServicesOn } from "../services/services.ts"
 import { networkHasRoutes, networkHasRules, networkReserved, refuseIfUsed } from "./errors.ts"
 import { recordKey } from "../../model/resources.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { Records } from "../draft.ts"
+import { isClosedBeyondOptions } from "../../model/networks/closing-options.ts"
 
 /**
  * Removes a network. If `force` is set, as many endpoints as fit are removed in the same commit, and any others in
@@ -67,8 +68,8 @@ export function decideRemoval(
   const hasRoutes = routes.operations.length > 0
   if (prune && hasRoutes) throw networkHasRoutes(network)
   // A prune keeps a network that has rules or is closed: after `compose down`, the next `compose up` would create the
-  // network open.
-  if (prune && (hasRules || (network.closed && prune.exceptNode !== null))) throw networkHasRules(network)
+  // network open. Driver options and labels do not keep it, because they come back with the project.
+  if (prune && (hasLastingRules(store, id) || (isClosedBeyondOptions(network) && prune.exceptNode !== null))) throw networkHasRules(network)
   if (services.length > 0) return { ...serviceRemoval(store, services), result: "more" }
   if (hasRules) return { ...rules, result: "more" }
   const first = removableAtOnce(endpoints)

@@ -40,6 +40,10 @@ export const LIMITED_CALLS: { [N in MethodName]?: LimitedCall<N> } = {
     requireEndpoint(scope, params.id)
     return call(params)
   },
+  addLabelRules: (params, { scope }, call) => {
+    requireEndpoint(scope, params.id)
+    return call(params)
+  },
   freeEndpoints: (params, { scope }, call) => {
     for (const id of params.ids) requireEndpoint(scope, id)
     return call(params)

@@ -15,6 +15,17 @@ export const RULE_METHODS = {
     decidedBy: "leader",
     repeatable: true,
   }),
+  /**
+   * Adds the rules that the labels of the endpoint `id` define, if its network allows that. Errors: endpoint_not_found,
+   * records_exhausted.
+   */
+  addLabelRules: method({
+    requires: "tenant",
+    params: z.strictObject({ id }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+  }),
   /** Removes a rule. Errors: rule_not_found. */
   removeRule: method({
     requires: "admin",

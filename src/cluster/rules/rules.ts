@@ -22,10 +22,11 @@ import { changeCount, recordsExhausted } from "../record-limits.ts"
 import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
-import { type Decision, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
+import { type Decision, NETWORKS_LOCK, NO_CHANGE, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
 import type { Records } from "../draft.ts"
 import { indexOf } from "../indexes.ts"
 import { portsOf, RuleTotals } from "./rule-totals.ts"
+import { rulesOfLabels } from "../../model/rules/from-labels.ts"
 
 /**
  * The limit on ports and port ranges in all rules of a tenant's network. Writing a larger nf_tables table would hold up
@@ -55,6 +56,25 @@ export async function addRule(
     decideRule(store, clusterState(), rule),
   )
   return { rule: result, revision }
+}
+
+/** Adds the rules of an endpoint's stored labels. Errors: endpoint_not_found, records_exhausted. */
+export async function addLabelRules(
+  { store, clusterState, transactions, clock }: ClusterContext,
+  { id }: Params<"addLabelRules">,
+): Promise<Answer<"addLabelRules">> {
+  const endpoint = readRecord(store, "endpoints", id)
+  if (!endpoint) throw notFound("endpoint", id)
+  for (const settings of rulesOfLabels(endpoint.labels).rules) {
+    const rule: RuleRecord = { ...newRule(endpoint.networkId, settings, timestamp(clock)), fromLabels: true }
+    // NETWORKS_LOCK keeps the network from forbidding labels between the check and the commit.
+    await transactions.run([NETWORKS_LOCK, NODES_LOCK, RULES_LOCK], () =>
+      readRecord(store, "networks", rule.networkId)?.labelRules
+        ? decideRule(store, clusterState(), rule)
+        : { ...NO_CHANGE, result: rule },
+    )
+  }
+  return { revision: store.revision }
 }
 
 export function decideRule(store: Records, clusterState: ClusterState, rule: RuleRecord): Decision<RuleRecord> {
@@ -102,4 +122,9 @@ export function ruleRemoval(store: Records, rules: readonly RuleRecord[]): Chang
 /** Returns as many of a network's rules as one transaction can remove. */
 export function someRulesOn(store: Records, networkId: string): RuleRecord[] {
   return recordsByIndex(store, "rules", keys.networkRulesPrefix(networkId)).take(ENDPOINTS_PER_CALL_MAX).toArray()
+}
+
+/** Whether the network has a rule that no labels define. */
+export function hasLastingRules(store: Records, networkId: string): boolean {
+  return recordsByIndex(store, "rules", keys.networkRulesPrefix(networkId)).some(({ fromLabels }) => !fromLabels)
 }

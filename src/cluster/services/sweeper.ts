@@ -1,6 +1,6 @@
 /**
  * Removes records that are no longer needed: the member record of an endpoint that its service no longer selects, and a
- * service from labels that has no members. Nothing reads such records meanwhile. One endpoint may have thousands of
+ * service or rule from labels that no endpoint has. They have no effect meanwhile. One endpoint may have thousands of
  * member records, so they cannot be part of the endpoint's removal. The sweeper also marks the passing results of
  * failed nodes as stale, and drops kept selectors that have no former member left. Only the leader sweeps.
  */
@@ -16,15 +16,18 @@ import { STAGES } from "../../model/services/stages.ts"
 import type { ClusterContext } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
 import { remove, versionedRecord, writeRecord } from "../records.ts"
-import { NO_CHANGE, SERVICES_LOCK } from "../transactions.ts"
+import { NO_CHANGE, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import { decideChanges } from "./members.ts"
 import { serviceRemoval } from "./services.ts"
+import { hasRuleEnded } from "../../model/rules/from-labels.ts"
+import { ruleRemoval } from "../rules/rules.ts"
 
 /**
  * The delay before unneeded service and member records are removed. Changes within this time share one search for them,
  * because it reads all services.
  */
 const SWEEP_DELAY_MS = 1_000
+const SWEPT_AFTER = ["service", "member", "rule", "network", "endpoint", "alive"]
 const SWEEP_LOCK = "service-sweep"
 
 export class ServiceSweeper {
@@ -47,8 +50,8 @@ export class ServiceSweeper {
    * batch of changes to the cluster state.
    */
   apply({ changes }: ChangeBatch): void {
-    this.#hasRecords ||= changes.some(({ type }) => type === "service" || type === "member")
-    if (changes.some(({ type }) => ["service", "member", "endpoint", "alive"].includes(type))) this.#schedule()
+    this.#hasRecords ||= changes.some(({ type, value }) => type === "service" || type === "member" || (type === "rule" && value?.fromLabels))
+    if (changes.some(({ type }) => SWEPT_AFTER.includes(type))) this.#schedule()
   }
 
   /**
@@ -78,6 +81,20 @@ export class ServiceSweeper {
     if (this.#clusterState().records("services").size === 0) await this.sweep()
   }
 
+  /**
+   * Removes at once the rules from labels that a change of networks has forbidden. Returns the change's answer with the
+   * revision for which the caller has to wait.
+   */
+  async withRulesSwept<T extends { revision: number }>(answer: T): Promise<T> {
+    const hasRemoved = this.#hasRecords && (await this.#sweepRules())
+    return hasRemoved ? { ...answer, revision: this.#context.store.revision } : answer
+  }
+
+  #sweepRules(): Promise<boolean> {
+    const rules = () => this.#clusterState().records("rules")
+    return this.#changeEach(rules, hasRuleEnded, (ended) => ruleRemoval(this.#context.store, ended))
+  }
+
   close(): void {
     this.#unsubscribe()
     this.#timer.close()
@@ -97,8 +114,10 @@ export class ServiceSweeper {
       () => this.#clusterState().records("services"),
       () => this.#clusterState().records("members"),
     ]
-    this.#hasRecords = members().size + services().size > 0
+    const rules = this.#clusterState().records("rules")
+    this.#hasRecords = members().size + services().size > 0 || rules.values().some(({ fromLabels }) => fromLabels)
     const found = [
+      await this.#sweepRules(),
       await this.#changeEach(services, hasEnded, (ended) => serviceRemoval(store, ended)),
       await this.#changeEach(services, hasUnusedKept, (some) => this.#dropUnusedKept(some)),
       await this.#changeEach(members, isOrphan, (orphans) => ({
@@ -137,7 +156,7 @@ export class ServiceSweeper {
     await forEachInSlices([...records().values()], (record) => isDue(clusterState, record) && ids.push(record.id))
     let hasChanged = false
     for (let at = 0; at < ids.length; at += ENDPOINTS_PER_CALL_MAX) {
-      const { result } = await this.#context.transactions.run([SERVICES_LOCK], () => {
+      const { result } = await this.#context.transactions.run([SERVICES_LOCK, RULES_LOCK], () => {
         const present = records()
         const some = ids.slice(at, at + ENDPOINTS_PER_CALL_MAX).flatMap((id) => present.get(id) ?? [])
         const due = some.filter((record) => isDue(clusterState, record))

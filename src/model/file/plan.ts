@@ -201,7 +201,7 @@ export class FilePlan {
 
   /**
    * Throws unless the file may remove each of the network's services, rules and routes, which are removed with the
-   * network. Services defined by labels are exempt.
+   * network. Services and rules defined by labels are exempt.
    */
   #requireOwnParts(step: Step & { kind: "network" }): void {
     const isLost = (record: Stored) =>

@@ -27,6 +27,8 @@ export const ruleRecordSchema = z.object({
   from: z.string(),
   to: z.string(),
   ports: z.array(z.string()),
+  /** Set if the labels `ovl.rule.*` of its clients define the rule. It ends with the last of them. */
+  fromLabels: z.literal(true).optional(),
   /** The `name` of the `ovl apply` file that created or adopted the rule. */
   origin: z.string().optional(),
   created: z.string(),

@@ -12,7 +12,7 @@ import { FEATURES, nodesWithout } from "../../model/versions/features.ts"
 import type { Labels } from "../../model/labels.ts"
 import { foldName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/nodes/node.ts"
-import { isServiceLabel, MEMBERSHIP_LABEL, withMembership } from "../../model/services/from-labels.ts"
+import { isServiceLabel, MEMBERSHIP_LABEL } from "../../model/services/from-labels.ts"
 import type { RuleRecord } from "../../model/rules/rule.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { labelSelectorText, parseSelector } from "../../model/services/selector.ts"
@@ -20,6 +20,8 @@ import { selectorsInUse } from "../../model/services/stages.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { DockerContainer } from "../docker/docker-api.ts"
 import { type LabelOrigin, LabelOrigins } from "./label-origins.ts"
+import { endpointLabels } from "../../model/endpoints/endpoint-labels.ts"
+import { clientLabelOf, isRuleLabel } from "../../model/rules/from-labels.ts"
 
 /**
  * The longest wait for containers' endpoints to store the labels that a new rule or service selects by. After it, the
@@ -38,7 +40,7 @@ const COMPOSE_HASH = "com.docker.compose.config-hash"
 const LIMITS = `an endpoint stores at most ${LABELS_MAX} labels, with keys and values of ${LABEL_MAX_CHARS} characters`
 const TOO_OLD = `labels need version ${FEATURES.services} on every node: upgrade the older ones`
 const OF_IMAGE =
-  "labels ovl.service*, and those that rules select, count only if the container's image lacks them or has other values"
+  "labels ovl.service*, ovl.rule.*, and those that rules select, count only if the container's image lacks them or has other values"
 const IMAGE_GONE =
   "Docker dropped the container's image before ovl saw it, so these labels may be the image's: create the container again, as with `docker compose up --force-recreate`"
 
@@ -163,7 +165,7 @@ export class ContainerLabels {
     if (!this.#isSupported) return undefined
     const isOfCompose = all[COMPOSE_ONE_OFF] === "False" && origin.ownKeys.includes(COMPOSE_HASH)
     const name = (isOfCompose && all[COMPOSE_SERVICE]) || (!origin.isComplete && stored?.[MEMBERSHIP_LABEL]) || Name
-    const labels = withMembership({ ...kept, ...given }, this.#deps.clusterState.networks.get(networkId), name)
+    const labels = endpointLabels({ ...kept, ...given }, this.#deps.clusterState.networks.get(networkId), name)
     return {
       ...(Object.keys(labels).length > 0 && { labels }),
       ...(State.Health?.Status === "starting" && { starting: true }),
@@ -174,12 +176,12 @@ export class ContainerLabels {
   /** Chooses the labels to store. Labels that decide about services and rules have priority. */
   #choose(all: Labels, origin: LabelOrigin, isOfRule: KeyTest): { kept: Labels; omitted: Omitted } {
     const keys = Object.keys(all).filter((key) => all[COMPOSE_ONE_OFF] !== "True" || !isServiceLabel(key))
-    if (!this.#isSupported) return { kept: {}, omitted: { keys: keys.filter(isServiceLabel), hint: TOO_OLD } }
-    const inherited = keys.filter((key) => (isServiceLabel(key) || isOfRule(key)) && !origin.ownKeys.includes(key))
-    const decisive = keys.filter((key) => this.#selected.has(key) || isServiceLabel(key) || isOfRule(key))
+    if (!this.#isSupported) return { kept: {}, omitted: { keys: keys.filter(isDefining), hint: TOO_OLD } }
+    const inherited = keys.filter((key) => (isDefining(key) || isOfRule(key)) && !origin.ownKeys.includes(key))
+    const decisive = keys.filter((key) => this.#selected.has(key) || isDefining(key) || isOfRule(key))
     const wanted = [...new Set([...inherited, ...decisive, ...keys.filter(isAlwaysStored)])]
     const fits = (key: string) => key !== "__proto__" && Math.max(key.length, all[key]!.length) <= LABEL_MAX_CHARS
-    const stored = wanted.slice(inherited.length).filter(fits).slice(0, LABELS_MAX)
+    const stored = withWholeRules(withinLimit(wanted.slice(inherited.length).filter(fits)), wanted)
     const kept = Object.fromEntries(stored.map((key) => [key, all[key]!]))
     const whyInherited = origin.isComplete ? OF_IMAGE : IMAGE_GONE
     const hint = inherited.length > 0 ? whyInherited : LIMITS
@@ -201,9 +203,32 @@ export class ContainerLabels {
  * earlier release.
  */
 function acceptedKeys(all: Labels, stored: Labels, isOfRule: KeyTest): string[] {
-  const keys = Object.keys(all).filter((key) => stored[key] === all[key] && (isServiceLabel(key) || isOfRule(key)))
+  // Earlier releases stored an image's labels `ovl.rule.*` too, but without the label that marks a rule's clients.
+  const wasChecked = (key: string) =>
+    isServiceLabel(key) || isOfRule(key) || (isRuleLabel(key) && clientLabelOf(key) in stored && !(clientLabelOf(key) in all))
+  const keys = Object.keys(all).filter((key) => stored[key] === all[key] && wasChecked(key))
   const isNamedByCompose = COMPOSE_SERVICE in all && stored[MEMBERSHIP_LABEL] === foldName(all[COMPOSE_SERVICE]!)
   return isNamedByCompose ? [...keys, COMPOSE_HASH] : keys
+}
+
+/** Returns the first keys that fit into an endpoint together with the labels that ovl adds for them. */
+function withinLimit(keys: readonly string[]): string[] {
+  const stored = new Set<string>()
+  return keys.filter((key) => {
+    if (isRuleLabel(key)) stored.add(clientLabelOf(key))
+    if (isServiceLabel(key)) stored.add(MEMBERSHIP_LABEL)
+    return stored.add(key).size <= LABELS_MAX
+  })
+}
+
+/** Leaves out all labels of a rule that has lost one of them. Without its ports, the rule would allow every port. */
+function withWholeRules(kept: readonly string[], all: readonly string[]): string[] {
+  const broken = new Set(all.filter((key) => isRuleLabel(key) && !kept.includes(key)).map(clientLabelOf))
+  return kept.filter((key) => !broken.has(clientLabelOf(key)))
+}
+
+function isDefining(key: string): boolean {
+  return isServiceLabel(key) || isRuleLabel(key)
 }
 
 function isAlwaysStored(key: string): boolean {

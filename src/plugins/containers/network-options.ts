@@ -2,9 +2,11 @@
 import { OvlError } from "../../base/errors.ts"
 import { canonicalIp } from "../../model/addresses/ip.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/networks/network.ts"
-import { FLAG_OPTIONS, NUMBER_OPTIONS } from "./options/option-table.ts"
+import { FLAG_OPTIONS, NUMBER_OPTIONS, OPTIONS_HINT } from "./options/option-table.ts"
+import { CLOSING_FIELDS, CLOSING_OPTIONS, isOptionOn } from "../../model/networks/closing-options.ts"
+import { commandIn } from "../../model/tenants/tenant.ts"
 
-/** The options that are set, as pairs of name and value. */
+/** The options that are set and cannot change, as pairs of name and value. */
 export function optionsOfNetwork(network: NetworkRecord): [string, string][] {
   return Object.entries({ ...NUMBER_OPTIONS, ...FLAG_OPTIONS })
     .filter(([field]) => network[field as keyof NetworkRecord])
@@ -19,13 +21,29 @@ export function specOfOptions(options: Record<string, string>): Partial<NetworkS
   const fieldIn = (table: Record<string, readonly string[]>, name: string) =>
     Object.keys(table).find((field) => table[field]!.includes(name))
   const fields = Object.entries(options).flatMap(([name, value]): [string, number | boolean][] => {
-    const [number, flag] = [fieldIn(NUMBER_OPTIONS, name), fieldIn(FLAG_OPTIONS, name)]
+    const [number, flag] = [fieldIn(NUMBER_OPTIONS, name), fieldIn({ ...FLAG_OPTIONS, ...CLOSING_OPTIONS }, name)]
     if (number && /^\d+$/.test(value)) return [[number, Number(value)]]
-    if (flag && /^(|true|false|1|0)$/i.test(value)) return [[flag, !/^(false|0)$/i.test(value)]]
+    if (flag && /^(|true|false|1|0)$/i.test(value)) return [[flag, isOptionOn(value)]]
     if (number || flag) throw optionRefused(`${name}=${value}: must be ${number ? "a number" : "true or false"}`)
     return []
   })
-  return Object.fromEntries(fields)
+  const { closed, closedEgress, ...spec }: Partial<NetworkSpec> = Object.fromEntries(fields)
+  if (!closed && !closedEgress) return spec
+  return { ...spec, ...(closed && { closed }), ...(closedEgress && { closedEgress }), labelRules: true }
+}
+
+/**
+ * Refuses options that ask for more than an existing network has closed. Options never change such a network. Errors:
+ * network_name_taken (conflict).
+ */
+export function checkClosed(options: Record<string, string>, network: NetworkRecord): void {
+  const spec = specOfOptions(options)
+  const open = CLOSING_FIELDS.find((field) => spec[field] && !network[field])
+  if (!open) return
+  const [option] = CLOSING_OPTIONS[open]
+  throw new OvlError("network_name_taken", `network ${network.name}: exists without the option ${option}`, {
+    hint: `choose another name, or close it: \`${commandIn(network.tenant, `network update ${network.name} --${option}`)}\``,
+  })
 }
 
 /**
@@ -41,7 +59,7 @@ export function checkEncryption(options: Record<string, string>, { name, secure 
 
 function optionRefused(why: string): OvlError {
   return new OvlError("container_option_unsupported", `option ${why}`, {
-    hint: "the options are mtu, vni, encrypted, multicast and allow-spoof",
+    hint: OPTIONS_HINT,
   })
 }
 

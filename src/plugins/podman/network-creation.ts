@@ -18,7 +18,7 @@ import type { NetworkRecord, NetworkSpec } from "../../model/networks/network.ts
 import { commandIn, qualifiedName } from "../../model/tenants/tenant.ts"
 import type { ContainerHost } from "../containers/container-attachments.ts"
 import { podmanNetwork } from "../containers/integrations.ts"
-import { checkEncryption, specOfOptions } from "../containers/network-options.ts"
+import { checkClosed, checkEncryption, specOfOptions } from "../containers/network-options.ts"
 import {
   checkOptions,
   type GivenOptions,
@@ -67,6 +67,7 @@ export async function createNetwork({ node }: Pick<ContainerHost, "node">, wante
   let network = node.clusterState.findNetwork(wanted.name)
   if (network && qualifiedName(network) === wanted.name) {
     checkEncryption(wanted.options ?? {}, network)
+    checkClosed(wanted.options ?? {}, network)
     checkFits(spec, network)
   } else {
     const author = { node: node.clusterState.nameOf("nodes", node.id), program: "podman" }

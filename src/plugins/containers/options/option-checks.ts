@@ -3,7 +3,8 @@ import { OvlError } from "../../../base/errors.ts"
 import type { NetworkRecord } from "../../../model/networks/network.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
-import { type NetworkSettings, OPTION_TABLE, type OptionRow } from "./option-table.ts"
+import { type NetworkSettings, OPTION_TABLE, OPTIONS_HINT, type OptionRow } from "./option-table.ts"
+import { DRIVER_OPTION_LABEL } from "../../../model/networks/closing-options.ts"
 
 /** The values of options, by their names in `OPTION_TABLE`. The value of a flag is empty. */
 export type GivenOptions = Record<string, string>
@@ -21,7 +22,7 @@ export type OptionScope = keyof typeof ROWS
 /** A network keeps the options that it has no field for as labels with these prefixes. */
 export const OPTION_LABELS = {
   /** The label prefix for Docker's driver options. */
-  driver: "ovl.docker-option.",
+  driver: DRIVER_OPTION_LABEL,
   docker: "ovl.docker-flag.",
   podman: "ovl.podman-option.",
 }
@@ -64,7 +65,7 @@ export function checkOptions(scope: OptionScope, given: GivenOptions, network: N
     "container_option_unsupported",
     `option ${isUnknown ? found.name : found.option}: ${found.row.text}`,
     {
-      hint: isUnknown ? "the options are mtu, vni, encrypted, multicast and allow-spoof" : "leave the option out",
+      hint: isUnknown ? OPTIONS_HINT : "leave the option out",
     },
   )
 }

@@ -12,7 +12,7 @@ import { checkNetworkSpec } from "../../../cluster/networks/validate.ts"
 import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
 import { foldName } from "../../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/networks/network.ts"
-import { checkEncryption, specOfOptions } from "../../containers/network-options.ts"
+import { checkClosed, checkEncryption, specOfOptions } from "../../containers/network-options.ts"
 import { checkOptions } from "../../containers/options/option-checks.ts"
 import { DRIVER, type DockerNetwork } from "../docker-api.ts"
 import { GWBRIDGE, type PluginContext, PROGRAM } from "../host.ts"
@@ -25,6 +25,7 @@ import { notFound } from "../../../model/lookup.ts"
 import { validateSubnets } from "../../../model/addresses/network-subnets.ts"
 import { qualifiedName } from "../../../model/tenants/tenant.ts"
 import { splitNetworkName } from "../../containers/runtime-names.ts"
+import { featureOfNetwork } from "../../../model/networks/network-settings.ts"
 
 const NETWORK_ID = /^[0-9a-f]{64}$/
 
@@ -67,6 +68,7 @@ export class NetworkAdoption {
     for (const { subnet } of pools) requireGateway(validateSubnets({ subnets: [{ subnet }] })!, `subnet ${subnet}`)
     const named = node.clusterState.findNetwork(options[NETWORK_OPTION] ?? "")
     if (named) requireGateway(named, `network ${named.name}`)
+    if (named) checkClosed(options, named)
     checkNetworkSpec(spec)
     await this.#checkCluster(spec)
     const clashes = (subnet: string) => this.#clashes(subnet, internal)
@@ -95,12 +97,15 @@ export class NetworkAdoption {
     return (this.#c.state.chosen.get(dockerId) ?? []).map(({ subnet }) => subnet)
   }
 
-  async #checkCluster({ mtu, vni, secure = false }: NetworkSpec): Promise<void> {
+  async #checkCluster(spec: NetworkSpec): Promise<void> {
+    const { mtu, vni, secure = false } = spec
     const { cluster, clusterState } = this.#c.node
     await this.#c.synced
     if ((await cluster.info()).leader === null)
       throw new OvlError("no_leader", "the cluster has no leader", { hint: "check `ovl status`" })
     requireFeature(clusterState, "placed_endpoints", "network of Docker")
+    const use = featureOfNetwork(spec)
+    if (use) requireFeature(clusterState, use.feature, use.what)
     if (secure) this.#c.tunnel?.requireWireguard("-o encrypted")
     checkMtuFits(mtu, clusterState.nodes.values(), secure)
     const owner = clusterState.networks.values().find((each) => each.vni === vni)
@@ -167,6 +172,7 @@ export class NetworkAdoption {
       // Settings are compared only for the same name. A network that names another by `ovl.network` simply stands for
       // it.
       if (name === network.Name) checkSameSettings(network, chosen, existing)
+      checkClosed(network.Options ?? {}, existing)
       return existing
     }
   }

@@ -46,11 +46,13 @@ function wantedSettings(network: DockerNetwork, chosen: readonly string[], recor
   const open = chosen.map(familyOf).filter((family) => !isTyped(family))
   const accepted = record.subnets.filter(({ subnet }) => open.includes(familyOf(subnet)))
   const options = network.Options ?? {}
+  // The options allow rules from labels only on a network that they create.
+  const { labelRules: _labelRules, ...effects } = specOfOptions(options)
   return {
     internal: spec.internal,
     ...addressSettings([...subnets, ...accepted], ipRange),
     ...Object.fromEntries(open.map((family) => [`enable_ipv${family}`, true])),
-    ...prefixed("driver_opts", isCreatedByDocker(record) ? options : specOfOptions(options)),
+    ...prefixed("driver_opts", isCreatedByDocker(record) ? options : effects),
     ...prefixed("labels", network.Labels),
   }
 }

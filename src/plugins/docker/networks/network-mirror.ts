@@ -283,12 +283,13 @@ export class NetworkMirror {
     if (state.removed.has(Id)) return
     if (Object.keys(Containers ?? {}).length > 0) throw stillUnmanaged(Name)
     this.adoption.checkShown(network)
-    // If the network is secure, exists in the cluster or is a tenant's, the cluster must accept it before Docker's is
+    // If the network is secure, closed, in the cluster or a tenant's, the cluster must accept it before Docker's is
     // removed. If the cluster refuses, Docker's network stays: the name must not pass to a network with other settings,
     // and the user learns of a tenant's quota only by the refusal of a container.
     const { clusterState } = this.#c.node
+    const { secure, closed, closedEgress } = specOfOptions(network.Options ?? {})
     if (
-      specOfOptions(network.Options ?? {}).secure ||
+secure || closed || closedEgress ||
       clusterState.findNetwork(Name) ||
       tenantInName(clusterState, Name)
     )

@@ -1,0 +1,103 @@
+/**
+ * Has the leader add the rules that the labels of this node's endpoints define, and reports labels that define none.
+ * The leader removes a rule after its last client.
+ */
+import { asOvlError, type OvlError } from "../../base/errors.ts"
+import { Job, type JobResult } from "../../base/job.ts"
+import type { Cluster } from "../../cluster/cluster.ts"
+import { forEachInSlices } from "../../linux/slices.ts"
+import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
+import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import type { Problem } from "../../model/nodes/node.ts"
+import { hasRuleLabels, missingRules, rulesOfLabels } from "../../model/rules/from-labels.ts"
+import { problemOfTenant } from "../../model/tenants/tenant.ts"
+import { workloadKey, workloadOf } from "../../model/workloads/workload-name.ts"
+import type { ClusterStateReplica } from "../cluster-state/replica.ts"
+import type { AgentContext } from "../components.ts"
+
+/** The delay before a pass. It is short, because a new container's first DNS answers wait for its rules. */
+const PASS_DELAY_MS = 5
+const PASS_RETRY_MS = 2_000
+
+export interface LabelRulesOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "clock"> {
+  cluster: Pick<Cluster, "addLabelRules">
+  replica: Pick<ClusterStateReplica, "waitForRevision">
+}
+
+export class LabelRules {
+  readonly #deps: LabelRulesOptions
+  readonly #passes: Job
+  #failures: Problem[] = []
+  #isSynced = false
+
+  constructor(options: LabelRulesOptions) {
+    this.#deps = options
+    this.#passes = new Job(() => this.#pass(), { retry: { clock: options.clock, ms: PASS_RETRY_MS } })
+  }
+
+  clusterStateSynced(): void {
+    this.#isSynced = true
+    this.#passes.request(PASS_DELAY_MS)
+  }
+
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    const mayNeedRule = ({ type, value }: Change) => {
+      if (type === "endpoint") return value?.nodeId === this.#deps.nodeId && hasRuleLabels(value.labels)
+      return type === "network" ? value?.labelRules : type === "rule" && value === null
+    }
+    if (this.#isSynced && (snapshot || changes.some(mayNeedRule))) this.#passes.request(PASS_DELAY_MS)
+  }
+
+  problems(): Problem[] {
+    const workloads = Map.groupBy(this.#labelled(), (each) => workloadKey(workloadOf(each)))
+    return [...this.#failures, ...workloads.values().flatMap((endpoints) => this.#problemsOf(endpoints))]
+  }
+
+  close(): void {
+    this.#passes.close()
+  }
+
+  #labelled(): EndpointRecord[] {
+    return this.#deps.clusterState.endpointsOfNode(this.#deps.nodeId).filter(({ labels }) => hasRuleLabels(labels))
+  }
+
+  /** Reports a workload's invalid labels, and its networks that ignore labels. */
+  #problemsOf(endpoints: readonly EndpointRecord[]): Problem[] {
+    const first = endpoints[0]!
+    const networks = endpoints.flatMap(({ networkId }) => this.#deps.clusterState.networks.get(networkId) ?? [])
+    // An open network needs no rule, so it is named only if the labels count on no other network.
+    const countsNowhere = networks.every(({ labelRules }) => !labelRules)
+    const ignoring = networks.filter((each) => !each.labelRules && (countsNowhere || each.closed || each.closedEgress))
+    const refusals = ignoring.map(({ name }) => ({
+      message: `network ${name} does not allow rules from labels`,
+      hint: `add the rules with \`ovl rule add\`, or allow labels: \`ovl network update ${name} --label-rules\``,
+    }))
+    return [...rulesOfLabels(first.labels).errors, ...refusals].map((why) => notApplied(first, why))
+  }
+
+  async #pass(): Promise<JobResult> {
+    const { clusterState, cluster, replica } = this.#deps
+    const lacksRule = (endpoint: EndpointRecord) => missingRules(clusterState, endpoint).length > 0
+    const due: EndpointRecord[] = []
+    await forEachInSlices(this.#labelled(), (endpoint) => lacksRule(endpoint) && due.push(endpoint))
+    const failures: Problem[] = []
+    for (const endpoint of due) {
+      // The call for an earlier replica may have added this endpoint's rules.
+      if (this.#passes.isClosed || !lacksRule(endpoint)) continue
+      try {
+        const { revision } = await cluster.addLabelRules({ id: endpoint.id })
+        await replica.waitForRevision(revision)
+      } catch (error) {
+        if (clusterState.endpoints.has(endpoint.id)) failures.push(notApplied(endpoint, asOvlError(error)))
+      }
+    }
+    this.#failures = failures
+    return failures.length > 0 ? "again" : "done"
+  }
+}
+
+function notApplied({ workload, tenant }: EndpointRecord, why: Pick<OvlError, "message" | "hint">): Problem {
+  const message = `labels ovl.rule.* of ${workload} are not applied: ${why.message}`
+  const hint = why.hint ?? "ovl keeps trying"
+  return problemOfTenant({ code: "rule_labels_ignored", message, hint, level: "warning" }, tenant)
+}
