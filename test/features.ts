@@ -100,9 +100,9 @@ export const FEATURES: readonly Feature[] = [
     commands: "tenant, node update",
     pages: "tasks/teams",
   }),
-  feature("Docker", "e2e/docker, e2e/docker-life", {
+  feature("Docker", "e2e/docker, e2e/docker-life, e2e/docker-egress", {
     commands: "reservation",
-    pages: "integrations/docker, tasks/compose",
+    pages: "integrations/docker, tasks/compose, tasks/egress",
   }),
   feature("Podman", "e2e/podman", { pages: "integrations/podman" }),
   feature("CNI", "e2e/cni", { pages: "integrations/cni" }),

@@ -116,13 +116,13 @@ export const SUITES: readonly Suite[] = [
       ),
       ...named(
         "test/netns",
-        `attach-together attack attack-node causes dns egress-uplinks full-bridge idle-daemon inside-changes
+        `attach-together attack attack-node causes container-ports dns egress-uplinks full-bridge idle-daemon inside-changes
         kernel-notifications lab lab-changes lab-egress lab-faults large-tables node-address overlapping-requests repair-kernel
         edge-table rules-table sysctls`,
       ),
       ...named(
         "test/e2e",
-        `access apply authority backup bad-input capture client client-failover closed-egress cni disk-reserve docker docker-life
+        `access apply authority backup bad-input capture client client-failover closed-egress cni disk-reserve docker docker-egress docker-life
         doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history json-output kv limited-nodes
         listeners membership merger nat node-routes other-routing outside-rules overlay page page-errands paths ping podman probe
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
@@ -338,6 +338,7 @@ export const SUITES: readonly Suite[] = [
     prepare: [
       "sh scripts/unpack-packages.sh .cache/container-managers lxc systemd-container dbus-daemon",
       "sh scripts/unpack-packages.sh .cache/images nginx redis-server",
+      CURRENT_PROGRAMS,
       `sh scripts/install-conda.sh ${CURRENT_ENGINES}`,
     ],
   },

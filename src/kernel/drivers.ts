@@ -16,6 +16,7 @@ import type { Binding, BoundPair } from "../model/tunnel/passthrough.ts"
 import type { TunnelSenders } from "../model/tunnel/senders.ts"
 import type { DeviceChange, LinkSettings, MergerLimits, ObservedDevice } from "../model/tunnel/wireguard.ts"
 import type { ClientDevice, ClientNamespaceState } from "../model/wireguard/client-namespace.ts"
+import type { ContainerPortsState, ForeignInterface, GatewayBridge } from "../model/kernel/container-ports.ts"
 
 export interface WireguardDevice {
   readonly name: string
@@ -335,4 +336,19 @@ export interface EdgeDriver {
   forget(id: string, addresses: readonly LearntAddress[]): void
   /** Reads the remaining lifetime of a learnt address. Returns 0 if the kernel lacks the address. */
   leftMs(id: string, address: LearntAddress): number
+}
+
+/** The ports of containers on the bridges of other programs. */
+export interface ContainerPortsDriver {
+  /** The list is empty if the namespace does not exist. */
+  interfacesOf(netns: NamespacePath): ForeignInterface[]
+  gateway(): GatewayBridge
+  /** Returns the bridge of a device of the host, or null if the device is on none or does not exist. */
+  bridgeOf(device: string): string | null
+  /** True if a port of the bridge is no veth, so that frames can leave the host without being routed. */
+  hasUplink(bridge: string): boolean
+  /** Reads the table that binds the ports. Returns null if there is none. */
+  installed(): ContainerPortsState | null
+  /** Corrects that table, or with null removes it. Returns false if it was as wanted. Errors: guard_refused. */
+  ensure(state: ContainerPortsState | null): boolean
 }

@@ -30,6 +30,7 @@ import type { Family } from "../model/addresses/ip.ts"
 import type { ServicePortState, TransitState } from "../model/services/ports.ts"
 import type {
   TunnelDriver,
+  ContainerPortsDriver,
   DaemonNamespaceDriver,
   ClientNamespaceDriver,
   RouterNamespaceDriver,
@@ -113,6 +114,7 @@ export interface Kernel {
   readonly tunnel: TunnelDriver
   readonly daemonNamespaces: DaemonNamespaceDriver
   readonly routerNamespaces: RouterNamespaceDriver
+  readonly containerPorts: ContainerPortsDriver
   readonly guests: GuestDriver
   readonly clientNamespaces: ClientNamespaceDriver
   readonly routes: RouteDriver

@@ -70,6 +70,7 @@ import {
   removeAntiSpoofTable,
   writeAntiSpoofTable,
 } from "./anti-spoof/table.ts"
+import { linuxContainerPorts } from "./container-ports/linux-container-ports.ts"
 import { servicePortsRefusal } from "./services/ports/probe.ts"
 import { ensureTransit } from "./services/ports/transit.ts"
 import { NamespaceSockets } from "./namespace-sockets.ts"
@@ -147,6 +148,7 @@ export class LinuxKernel implements Kernel {
     links: guestLinks,
     remove: removeGuests,
   }
+  readonly containerPorts: Kernel["containerPorts"]
   readonly services: ServicesDriver
   readonly rules: RulesDriver
   readonly fastPath: LinuxFastPath
@@ -192,6 +194,7 @@ export class LinuxKernel implements Kernel {
     this.bridgeProber = new LinuxBridgeProber(this.namespaces, () => this.watching)
     this.services = linuxServices(this.tables)
     this.rules = linuxRules(this.tables)
+    this.containerPorts = linuxContainerPorts(this.tables)
     this.fastPath = new LinuxFastPath(this.tables, (ns) => this.flows.beforeRemoval?.(ns, "fastPath"))
     this.flows = linuxFlows(this.tables, this.fastPath)
     this.edge = new LinuxEdge(this.tables, () => this.flows.beforeRemoval?.(HOST_NAMESPACE, "namespace"))

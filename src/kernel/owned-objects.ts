@@ -17,6 +17,7 @@ import { removeMemberGuard } from "./firewall/member-guard.ts"
 import { removeAntiSpoofTable } from "./anti-spoof/table.ts"
 import { deleteMarkedLinks } from "./apply/delete-links.ts"
 import { removeEdgeTable } from "./edge/linux-edge.ts"
+import { removeContainerPorts } from "./container-ports/linux-container-ports.ts"
 import { removeGuests } from "./guests/guest-devices.ts"
 import type { NamespaceSockets } from "./namespace-sockets.ts"
 import type { HiddenNamespace, Inventory } from "./kernel.ts"
@@ -66,7 +67,7 @@ export class OwnedObjects {
   purge(apply: (operations: readonly Operation[]) => void): string[] {
     const removed = [...removeGuests(() => true), ...linuxDaemonNamespaces.remove(() => true)]
     if (removeAntiSpoofTable(HOST_NAMESPACE)) removed.push("nf_tables bridge ovl")
-    removed.push(...this.firewall.removeTable())
+    removed.push(...removeContainerPorts(), ...this.firewall.removeTable())
     for (const { netns } of this.listHiddenNamespaces()) {
       this.removeHidden(netns)
       removed.push(`namespace ${netns}`)

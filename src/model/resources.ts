@@ -289,7 +289,12 @@ export const RESOURCES = {
     indexKeys: ({ id, networkId }) => [keys.networkRulesPrefix(networkId) + id],
     replicate: "all",
     rights: TENANT_RIGHTS,
-    inFile: { form: "list", name: describeRule, entry: (rule) => entryOfRule(rule), omits: ({ fromLabels }: RuleRecord) => fromLabels === true },
+    inFile: {
+      form: "list",
+      name: describeRule,
+      entry: (rule) => entryOfRule(rule),
+      omits: ({ fromLabels }: RuleRecord) => fromLabels === true,
+    },
     event(id, rule, nameOfNetwork): ResourceEvent | null {
       const what = `rule ${id}`
       if (!rule) return { type: "rule_removed", message: `${what} removed`, fields: { id } }

@@ -59,6 +59,7 @@ export interface DataPlaneOptions
 
 export class DataPlane {
   readonly egress: Parts["egress"]
+  readonly containerPorts: Pick<Parts["containerPorts"], "setSandboxes" | "refresh" | "requireClosed" | "release">
   readonly edge: Edge
   readonly presence: EndpointPresence
   readonly routing: Pick<Parts["routing"], "setStarting">
@@ -106,6 +107,7 @@ export class DataPlane {
     this.#timer = timer
     this.#reconciler = reconciler
     this.egress = parts.egress
+    this.containerPorts = parts.containerPorts
     this.edge = parts.edge
     this.presence = this.#deps.presence
     this.routing = parts.routing
@@ -206,7 +208,7 @@ export class DataPlane {
 
   /** False while the kernel lacks a change of the rules of a network. */
   get hasCurrentRules(): boolean {
-    return this.#parts.rules.isCurrent && this.#parts.edge.isCurrent
+    return this.#parts.rules.isCurrent && this.#parts.edge.isCurrent && this.#parts.containerPorts.isCurrent
   }
 
   /** Runs a removal that awaits `settled`. Throws what `remove` throws, or `port_not_closed` if a port stays published. */

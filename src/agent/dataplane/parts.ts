@@ -1,5 +1,7 @@
 /** Creates the parts of the data plane, and lists them in the order in which their hooks are called. */
 import { AntiSpoofing } from "./anti-spoof.ts"
+import { ContainerPorts } from "./containers/container-ports.ts"
+import { UnfilteredInterfaces } from "./containers/unfiltered-interfaces.ts"
 import { EdgeFilter } from "./edge/edge-filter.ts"
 import { EgressBridge, type EgressBridgeOptions } from "./egress-bridge.ts"
 import { HostFirewall, type HostFirewallOptions } from "./host-firewall.ts"
@@ -33,6 +35,7 @@ export function createParts(context: PartContext & PartsOptions) {
   const ports = new ServicePorts(context)
   const egress = new EgressBridge({ ...context, forwardsIpv6: () => ports.hasIpv6 })
   const edge = new EdgeFilter({ ...context, egress })
+  const containerPorts = new ContainerPorts({ ...context, edge })
   const fastPaths: FastPaths = new FastPaths({
     ...context,
     servicesOf: (id) => services.written(id),
@@ -56,6 +59,8 @@ export function createParts(context: PartContext & PartsOptions) {
   const inOrder: readonly Part[] = [
     // The filters of the host and of egress, and the rules of closed networks, protect the links, so they exist first.
     guard,
+    // The filter of egress needs the addresses of Docker's containers before its first write.
+    containerPorts,
     edge,
     rules,
     released,
@@ -63,6 +68,7 @@ export function createParts(context: PartContext & PartsOptions) {
     linkChanges,
     links,
     unusable,
+    new UnfilteredInterfaces(context),
     // These tables live in a network's namespace. The fast path is derived from the others.
     antiSpoofing,
     services,
@@ -78,6 +84,7 @@ export function createParts(context: PartContext & PartsOptions) {
   ]
   return {
     inOrder,
+    containerPorts,
     ports,
     egress,
     edge,

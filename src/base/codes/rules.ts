@@ -8,6 +8,22 @@ export const RULE_CODES = {
     causes: "A removed rule, or fewer than four digits of the id.",
     remedy: "`ovl rule ls` lists the rules.",
   },
+  egress_not_closed: {
+    kinds: [],
+    problem: "warning",
+    means: "A workload on a network with closed egress has an interface that ovl does not filter.",
+    causes:
+      "A macvlan or ipvlan network, another network of Podman or CNI, or an attached namespace with its own way out.",
+    remedy:
+      "Connect the workload only to networks of ovl. A container that Docker has connected may have its bridges too.",
+  },
+  container_egress_blocked: {
+    kinds: [],
+    problem: "warning",
+    means: "A Docker container with closed egress runs on without an endpoint, so no rule allows it anything.",
+    causes: "Its endpoint was removed without Docker, as by a takeover or a restore.",
+    remedy: "Restart the container.",
+  },
   rule_from_labels: {
     kinds: ["conflict"],
     means: "The rule is defined by the labels of its clients, and cannot be removed by a command.",

@@ -69,7 +69,8 @@ export function decideRemoval(
   if (prune && hasRoutes) throw networkHasRoutes(network)
   // A prune keeps a network that has rules or is closed: after `compose down`, the next `compose up` would create the
   // network open. Driver options and labels do not keep it, because they come back with the project.
-  if (prune && (hasLastingRules(store, id) || (isClosedBeyondOptions(network) && prune.exceptNode !== null))) throw networkHasRules(network)
+  if (prune && (hasLastingRules(store, id) || (isClosedBeyondOptions(network) && prune.exceptNode !== null)))
+    throw networkHasRules(network)
   if (services.length > 0) return { ...serviceRemoval(store, services), result: "more" }
   if (hasRules) return { ...rules, result: "more" }
   const first = removableAtOnce(endpoints)

@@ -25,6 +25,7 @@ export const RULE_METHODS = {
     answer: revisionAnswer,
     decidedBy: "leader",
     repeatable: true,
+    endpoints: (params) => [params.id],
   }),
   /** Removes a rule. Errors: rule_not_found. */
   removeRule: method({

@@ -50,7 +50,9 @@ export class ServiceSweeper {
    * batch of changes to the cluster state.
    */
   apply({ changes }: ChangeBatch): void {
-    this.#hasRecords ||= changes.some(({ type, value }) => type === "service" || type === "member" || (type === "rule" && value?.fromLabels))
+    this.#hasRecords ||= changes.some(
+      ({ type, value }) => type === "service" || type === "member" || (type === "rule" && value?.fromLabels),
+    )
     if (changes.some(({ type }) => SWEPT_AFTER.includes(type))) this.#schedule()
   }
 

@@ -37,7 +37,7 @@ import { CONSUL_PORT } from "../../model/networks/consul-mode.ts"
 
 type SetName = "ports" | "macs" | "ipv4" | "ipv6" | "routers" | "hairpins"
 
-const SETS: Readonly<Record<string, SetKey>> = {
+export const PORT_SETS: Readonly<Record<string, SetKey>> = {
   ports: ["ifname"],
   macs: ["ifname", "ether_addr"],
   ipv4: ["ifname", "ether_addr", "ipv4_addr"],
@@ -45,9 +45,13 @@ const SETS: Readonly<Record<string, SetKey>> = {
 }
 
 export function setsOf(state: AntiSpoofState): Readonly<Record<string, SetKey>> {
-  if (state.place === "egress") return SETS
+  if (state.place === "egress") return PORT_SETS
   const { hasRouter, hasServices } = state
-  return { ...SETS, ...(hasRouter && { routers: ["ifname"] }), ...(hasServices && { hairpins: ["ifname", "ifname"] }) }
+  return {
+    ...PORT_SETS,
+    ...(hasRouter && { routers: ["ifname"] }),
+    ...(hasServices && { hairpins: ["ifname", "ifname"] }),
+  }
 }
 
 const IIFNAME: Field = { meta: "iifname" }
@@ -218,11 +222,15 @@ function hostRules({ gateways, hasChecks, hasConsul }: Extract<AntiSpoofState, {
  * too pass between two ports: IPv4, and IPv6 if `ipv6` is true (bridge-nf-call-ip6tables is on).
  */
 function egressChains(ipv6: boolean): Chain[] {
-  const others = rule([not(own("ports"))], ACCEPT)
   const both = [own("ports"), memberOf("ports", OIFNAME)]
   const notIp = [not(etherType(ETHERTYPE[4])), ...(ipv6 ? [not(etherType(ETHERTYPE[6]))] : [])]
   const isolation = drop(`iifname @ports oifname @ports not ip${ipv6 ? ", not ip6" : ""}`, ...both, ...notIp)
-  return [chain("spoofing", "prerouting", [others, ...ownAddresses()]), chain("apart", "forward", [isolation])]
+  return [chain("spoofing", "prerouting", listedPortRules()), chain("apart", "forward", [isolation])]
+}
+
+/** Builds the rules that bind the listed ports to their addresses, and pass the other ports of the host's bridges. */
+export function listedPortRules(): FirewallRule[] {
+  return [rule([not(own("ports"))], ACCEPT), ...ownAddresses()]
 }
 
 /** Returns the set elements that list a bridge's ports with their MACs and addresses. */

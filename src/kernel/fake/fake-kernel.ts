@@ -44,6 +44,7 @@ import { FakeKernelWatch } from "./fake-kernel-watch.ts"
 import type { FakeLink } from "./fake-host.ts"
 import type { ApplyMode, Inventory, Kernel } from "../kernel.ts"
 import { FakeObserver } from "./fake-observer.ts"
+import { FakeContainerPorts } from "./fake-container-ports.ts"
 
 export interface FakeKernelOptions {
   /** The facts that the host reports. `forwarding` is only the initial value, since ovl changes it. */
@@ -63,6 +64,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   readonly daemonNamespaces = fakeDaemonNamespaces(this.host)
   readonly clientNamespaces = fakeClientNamespaces(this.host)
   readonly routerNamespaces = fakeRouterNamespaces()
+  readonly containerPorts = new FakeContainerPorts()
   readonly guests = fakeGuests(this.host)
   readonly services = new FakeServices(this.host)
   readonly edge = new FakeEdge()

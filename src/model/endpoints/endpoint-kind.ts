@@ -12,6 +12,8 @@ export const TAP_PROGRAM = "tap"
 export const ROUTE_PROGRAM = "route"
 /** `owner.program` of a WireGuard client's endpoint. */
 export const WIREGUARD_PROGRAM = "wireguard"
+/** `owner.program` of the endpoint of a Docker container. */
+export const DOCKER_PROGRAM = "docker"
 
 /** What an endpoint is attached to. */
 export type Attachment =
@@ -61,6 +63,11 @@ export function kindOf(endpoint: Stored): EndpointKind {
 
 export function isGuest(endpoint: Stored): boolean {
   return kindOf(endpoint) === "guest"
+}
+
+/** Whether Docker has asked for the endpoint, unlike one of `attach --container`. */
+export function isOfDockerDriver(endpoint: Stored): boolean {
+  return endpoint.owner?.program === DOCKER_PROGRAM && kindOf(endpoint) === "container"
 }
 
 export function isHost(endpoint: Stored): boolean {

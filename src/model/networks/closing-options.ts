@@ -15,5 +15,7 @@ export function isOptionOn(value: string | undefined): boolean {
 /** Whether Docker's driver options would create the network more open than it is. */
 export function isClosedBeyondOptions(network: NetworkRecord): boolean {
   const hasOption = (name: string) => isOptionOn(network.labels[DRIVER_OPTION_LABEL + name])
-  return CLOSING_FIELDS.some((field) => network[field] && !(network.labelRules && CLOSING_OPTIONS[field].some(hasOption)))
+  return CLOSING_FIELDS.some(
+    (field) => network[field] && !(network.labelRules && CLOSING_OPTIONS[field].some(hasOption)),
+  )
 }

@@ -157,3 +157,14 @@ test("a rule takes no member from a service that selects a label of the image", 
   change(selecting("label:role=db"))
   expect([catchUps, await fit(web, "healthy", web)]).toEqual([2, {}])
 })
+
+test("a rule is left out whole if one of its labels is the image's", async () => {
+  const ofImage = { "ovl.rule.all.to": "net:outside", "ovl.rule.db.port": "5432" }
+  const found = await world().fit({ ...ofImage, "ovl.rule.db.to": "db", "ovl.rule.web.to": "web" }, "healthy", ofImage)
+  expect(Object.keys(found!.labels!)).toEqual(["ovl.rule.web.to", "ovl.rule.web"])
+})
+
+test("without the image, a rule's label that an earlier release has stored does not count", async () => {
+  const labels = { "ovl.rule.all.to": "net:outside" }
+  expect(await world().fit(labels, "healthy", null, labels)).toEqual({})
+})

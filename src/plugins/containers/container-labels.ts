@@ -205,7 +205,9 @@ export class ContainerLabels {
 function acceptedKeys(all: Labels, stored: Labels, isOfRule: KeyTest): string[] {
   // Earlier releases stored an image's labels `ovl.rule.*` too, but without the label that marks a rule's clients.
   const wasChecked = (key: string) =>
-    isServiceLabel(key) || isOfRule(key) || (isRuleLabel(key) && clientLabelOf(key) in stored && !(clientLabelOf(key) in all))
+    isServiceLabel(key) ||
+    isOfRule(key) ||
+    (isRuleLabel(key) && clientLabelOf(key) in stored && !(clientLabelOf(key) in all))
   const keys = Object.keys(all).filter((key) => stored[key] === all[key] && wasChecked(key))
   const isNamedByCompose = COMPOSE_SERVICE in all && stored[MEMBERSHIP_LABEL] === foldName(all[COMPOSE_SERVICE]!)
   return isNamedByCompose ? [...keys, COMPOSE_HASH] : keys

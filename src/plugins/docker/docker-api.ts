@@ -86,7 +86,7 @@ const containerSchema = z.object({
     Health: z.object({ Status: z.string() }).nullish(),
   }),
   Config: configSchema,
-  HostConfig: z.object({ RestartPolicy: z.object({ Name: z.string() }) }),
+  HostConfig: z.object({ RestartPolicy: z.object({ Name: z.string() }), Dns: z.array(z.string()).nullish() }),
   NetworkSettings: z.object({ SandboxKey: z.string(), Networks: attachmentsSchema }),
 })
 export type DockerContainer = z.infer<typeof containerSchema>

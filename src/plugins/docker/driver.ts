@@ -123,6 +123,11 @@ export class DockerDriver {
     ]
   }
 
+  /** Closes and opens Docker's resolver in containers. Call before a change of a network is acknowledged. */
+  networksChanged(): void {
+    this.#endpoints.resolvers.updateGuards()
+  }
+
   /** Schedules a comparison with Docker's state. Call after a snapshot of the cluster state, which emits no events. */
   clusterStateReplaced(): void {
     this.#dueAt = Math.min(this.#dueAt, performance.now() + AFTER_SNAPSHOT_MS)
@@ -160,8 +165,7 @@ export class DockerDriver {
   handle({ Type, Action, Actor }: DockerEvent): void {
     const { records } = this.#endpoints
     const { containers } = this.#endpoints.resolvers
-    if (Action === "connect" || Action === "disconnect")
-      return void containers.refresh(Actor.Attributes?.container ?? "")
+    if (Action === "connect" || Action === "disconnect") return this.#reconnected(Actor.Attributes?.container ?? "")
     if (Action === "kill") return this.#signalled(Actor.ID, Number(Actor.Attributes?.signal))
     if (Action === "start") return this.#c.memberWithdrawals.containerStarted(Actor.ID)
     // Inspect a new container now, to compare its labels with its image's. The image may be gone when it starts.
@@ -187,6 +191,13 @@ export class DockerDriver {
     this.#routes.close()
     this.#options.close()
     this.#endpoints.resolvers.close()
+  }
+
+  /** A network of another driver gives a container a new way out, without a call of this driver. */
+  #reconnected(id: string): void {
+    const { containers } = this.#endpoints.resolvers
+    this.#c.dataplane.containerPorts.refresh(containers.find(id)?.NetworkSettings.SandboxKey)
+    void containers.refresh(id)
   }
 
   /** Docker announces no stop. Its first sign is the event that follows the stop signal. */

@@ -14,6 +14,8 @@ import type { ContainerAliases } from "../containers/names/container-aliases.ts"
 import type { DnsRedirects } from "../containers/names/dns-redirects.ts"
 import type { DockerApi } from "./docker-api.ts"
 import type { SavedState } from "./saved-state.ts"
+import { DOCKER_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
+import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 
 export interface PluginHost {
   node: Pick<
@@ -31,14 +33,21 @@ export interface PluginHost {
   tunnel?: NodeApi["tunnel"]
   dataplane: Pick<
     DataPlane,
-    "presence" | "egress" | "routing" | "expectIpv6Egress" | "attachIpv6Egress" | "detachIpv6Egress" | "settled"
+    | "containerPorts"
+    | "presence"
+    | "egress"
+    | "routing"
+    | "expectIpv6Egress"
+    | "attachIpv6Egress"
+    | "detachIpv6Egress"
+    | "settled"
   >
   secureContainers: Pick<SecureContainers, "of" | "forget" | "isDamaged">
   kernel: Pick<
     Kernel,
     "diagnostics" | "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload" | "tunnel"
   >
-  names: Pick<NameServers, "answerIfKnown" | "catchingUp">
+  names: Pick<NameServers, "answerIfKnown" | "catchingUp" | "relay">
   containerAliases: Pick<ContainerAliases, "fit" | "isSupported">
   containerLabels: Pick<ContainerLabels, "fit" | "origins" | "onNewSelector">
   dnsRedirects: Pick<DnsRedirects, "toListener">
@@ -56,6 +65,6 @@ export interface PluginContext extends PluginHost {
 }
 
 /** `owner.program` of the endpoints of containers. */
-export const PROGRAM = "docker"
+export const PROGRAM = DOCKER_PROGRAM
 /** Docker's bridge for IPv4 egress and for ports published with `-p`. */
-export const GWBRIDGE = "docker_gwbridge"
+export const GWBRIDGE = DOCKER_GATEWAY_BRIDGE

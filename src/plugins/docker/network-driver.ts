@@ -134,6 +134,7 @@ export function endpointCalls(
     // This is Docker's last call before a container's command starts (getPortMapInfo in connectToNetwork).
     "NetworkDriver.EndpointOperInfo": async (params) => {
       const sandbox = state.bindings.get(endpointSchema.parse(params).EndpointID)?.sandbox
+      if (sandbox) endpoints.starting(sandbox)
       if (sandbox) await egress.starting(sandbox)
       routes.update()
       return { Value: {} }

@@ -74,7 +74,8 @@ class EngineConnection implements DockerPlugin {
     void this.#follow()
   }
 
-  applyBatch({ snapshot }: ChangeBatch): void {
+  applyBatch({ snapshot, changes }: ChangeBatch): void {
+    if (snapshot || changes.some(({ type }) => type === "network")) this.#driver?.networksChanged()
     if (snapshot) this.#driver?.clusterStateReplaced()
   }
 

@@ -10,12 +10,11 @@ import type { AgentContext } from "../../agent/components.ts"
 import type { NameServers } from "../../agent/dns/name-servers.ts"
 import { aligned, Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
-import { RCODE } from "../../dns/message.ts"
 import { reversedAddress, withoutPodmanDomain } from "../../dns/workload-names.ts"
 import { canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { endpointsOfKind } from "../../model/endpoints/endpoint-kind.ts"
-import { gatewaysOf, type NetworkRecord } from "../../model/networks/network.ts"
+import { gatewaysOf, type NetworkRecord, recordsEgress } from "../../model/networks/network.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import { isOfPodman } from "../containers/container-attachments.ts"
@@ -24,6 +23,7 @@ import { ContainerListeners, type ContainerQuery, LISTENER_HINT } from "../conta
 import type { DnsRedirects } from "../containers/names/dns-redirects.ts"
 import { AARDVARK_DIRECTORY, type BridgeNetwork, readBridgeNetworks } from "./aardvark-files.ts"
 import type { PodmanStorage } from "./podman-storage.ts"
+import { askInTurn, isBehindEgress } from "../containers/names/chosen-servers.ts"
 
 const BY_CNI = "cni"
 /**
@@ -36,16 +36,15 @@ const SETTLE_MS = 2
  * directory that could not be watched.
  */
 const REREAD_INTERVAL_MS = 5_000
-/** How long a name server may take before the next is asked. Docker's resolver waits as long. */
-const NEXT_SERVER_AFTER_MS = 4_000
 
-interface Options extends Pick<AgentContext, "nodeId" | "clusterState" | "clock"> {
-  names: Pick<NameServers, "answerIfKnown" | "catchingUp">
+interface Options extends Pick<AgentContext, "nodeId" | "clusterState" | "clock" | "kernel"> {
+  names: Pick<NameServers, "answerIfKnown" | "catchingUp" | "relay">
   dnsRedirects: Pick<DnsRedirects, "toListener">
   storage: Pick<PodmanStorage, "runFolderOf">
 }
 
 interface MixedContainer {
+  endpointIds: string[]
   networks: NetworkRecord[]
   bridges: BridgeNetwork[]
   /** The name servers that come before the gateway, or replace it. */
@@ -143,7 +142,13 @@ export class MixedNetworks {
           tryOr(undefined, () => addRouteOfLastResort(netns, server))
       const others = [...chosen, ...bridges.flatMap((each) => each.servers)]
       const servers = new Set([...(former?.servers ?? []), ...gateways, ...others])
-      containers.set(netns, { networks, bridges, chosen, servers: [...servers].sort() })
+      containers.set(netns, {
+        endpointIds: own.map((each) => each.id),
+        networks,
+        bridges,
+        chosen,
+        servers: [...servers].sort(),
+      })
     }
     this.#containers = containers
     this.#listeners.update(new Map(containers.entries().map(([netns, { servers }]) => [netns, servers])), true)
@@ -164,7 +169,8 @@ export class MixedNetworks {
    * Answers a container's query. A name on one of this host's bridge networks wins, because the same name in the
    * cluster may be another project's.
    */
-  async #resolve({ netns, query, transport, forward }: ContainerQuery): Promise<Uint8Array | null> {
+  async #resolve(asked: ContainerQuery): Promise<Uint8Array | null> {
+    const { netns, query, transport, forward } = asked
     await this.#deps.names.catchingUp
     const { networks = [], bridges = [], chosen = [] } = this.#containers.get(netns) ?? {}
     const name = withoutPodmanDomain(query?.name ?? "")
@@ -173,11 +179,24 @@ export class MixedNetworks {
     const ids = networks.map(({ id }) => id)
     const known = query && this.#deps.names.answerIfKnown(ids, { ...query, name }, transport)
     if (known) return known
-    if (chosen.length > 0) return askInTurn(chosen, forward)
+    if (chosen.length > 0) return this.#relay(asked, chosen)
     // aardvark-dns forwards to the servers of `--dns`, and has the reverse names of its networks.
     const forwarder = bridges.find(({ internal }) => !internal || reversedAddress(name) !== null)
-    const server = forwarder?.servers[0] ?? networks.flatMap(nameServersOf)[0]
-    return server === undefined ? null : forward(server)
+    if (forwarder?.servers[0]) return this.#relay(asked, forwarder.servers.slice(0, 1))
+    const [gateway] = networks.flatMap(nameServersOf)
+    return gateway === undefined ? null : forward(gateway)
+  }
+
+  /** Passes a query to servers that may send it out of the host, if the container's rules of egress allow that. */
+  #relay(asked: ContainerQuery, servers: readonly string[]): Promise<Uint8Array | null> {
+    const { clusterState, kernel, names } = this.#deps
+    const { netns } = asked
+    const { endpointIds, networks, chosen } = this.#containers.get(netns)!
+    const isRecorded = networks.flatMap(({ id }) => clusterState.networks.get(id) ?? []).some(recordsEgress)
+    // aardvark-dns identifies a container by its source address, so it is never asked from the host.
+    const isFromHost = (server: string) =>
+      isRecorded && chosen.includes(server) && isBehindEgress(kernel, { netns, networks }, server)
+    return names.relay({ ...asked, endpointIds, send: (message) => askInTurn(asked, servers, { message, isFromHost }) })
   }
 }
 
@@ -190,13 +209,4 @@ function chosenServers(runFolder: string | undefined, gateways: readonly string[
   const listed = [...text.matchAll(/^nameserver\s+(\S+)/gm)].flatMap(([, address]) => canonicalIp(address!) ?? [])
   if (listed.length === 0) return null
   return gateways.includes(listed[0]!) ? [] : listed.filter((address) => !gateways.includes(address))
-}
-
-/** Asks the servers in order, and goes on to the next after a timeout, SERVFAIL or REFUSED. */
-async function askInTurn(servers: readonly string[], forward: ContainerQuery["forward"]): Promise<Uint8Array | null> {
-  for (const server of servers.slice(0, -1)) {
-    const answer = await forward(server, NEXT_SERVER_AFTER_MS)
-    if (answer && ![RCODE.serverFailure, RCODE.refused].includes(answer[3]! & 0x0f)) return answer
-  }
-  return forward(servers.at(-1)!)
 }

@@ -4,7 +4,7 @@
  */
 import { type AnswerQuery, DNS_PORT, type DnsListener, openDnsListener } from "../../../agent/dns/dns-listener.ts"
 import { askResolver } from "../../../agent/dns/host-resolvers.ts"
-import { messageOf } from "../../../base/errors.ts"
+import { messageOf, tryOr } from "../../../base/errors.ts"
 import { type DnsTransport, replyTo } from "../../../dns/answer.ts"
 import { DNS_FORWARDS_MAX, DNS_FORWARDS_PER_CLIENT_MAX } from "../../../dns/forwarder.ts"
 import { parseQuery, type Query, RCODE } from "../../../dns/message.ts"
@@ -15,7 +15,8 @@ import { systemClock } from "../../../linux/system-clock.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
 import type { Observation } from "../../../model/nodes/observation.ts"
 import type { DnsRedirects } from "./dns-redirects.ts"
-import { LISTENER_ADDRESSES, LISTENER_PORT, listenerTables, forwardTarget } from "./dns-tables.ts"
+import { LISTENER_ADDRESSES, LISTENER_PORT, listenerTables, forwardTarget, resolverGuard } from "./dns-tables.ts"
+import { OwnedTable } from "../../../kernel/tables/owned-table.ts"
 
 /**
  * The time between polls for a container's namespace. Up to Docker 27 the namespace appears after Join, some ten
@@ -30,13 +31,22 @@ const FORWARD_TIMEOUT_MS = 12_000
 
 export const LISTENER_HINT = `this needs the module nft_nat, and port ${LISTENER_PORT} free in the container`
 
+interface ForwardOptions {
+  /** The message to send in place of the container's. */
+  message?: Uint8Array
+  timeoutMs?: number | undefined
+  /** If true, the server is asked from the host's namespace. */
+  fromHost?: boolean
+}
+
 export interface ContainerQuery {
   netns: string
+  message: Uint8Array
   /** The parsed query, or null for a message that ovl cannot parse. */
   query: Query | null
   transport: DnsTransport
-  /** Forwards the message unchanged to one of the container's name servers. Resolves to null if no answer comes. */
-  forward: (server: string, timeoutMs?: number) => Promise<Uint8Array | null>
+  /** Forwards the message to one of the container's name servers. Resolves to null if no answer comes. */
+  forward: (server: string, options?: ForwardOptions) => Promise<Uint8Array | null>
 }
 
 export interface ContainerListenersOptions {
@@ -46,6 +56,8 @@ export interface ContainerListenersOptions {
    * better than a wrong answer.
    */
   isReady: () => boolean
+  /** Whether the container must not reach Docker's resolver. Call `updateGuards` when the result changes. */
+  isGuarded?: (netns: string) => boolean
   /** Resolves to the answer for a query. Null makes the listener answer with SERVFAIL. */
   resolve: (query: ContainerQuery) => Promise<Uint8Array | null>
 }
@@ -58,6 +70,9 @@ interface Container {
   /** The number of this container's forwarded queries that wait for an answer. */
   forwards: number
   failure: string | null
+  /** Whether the container has the table of `resolverGuard`, unless that is unknown. */
+  hasGuard?: boolean
+  guardFailure?: string | undefined
 }
 
 export class ContainerListeners {
@@ -82,6 +97,8 @@ export class ContainerListeners {
     for (const [netns, container] of this.#containers) {
       if (wanted.get(netns)?.join() === container.servers.join()) continue
       container.removeRedirect()
+      // The removal fails only if the container has ended.
+      if (container.hasGuard) tryOr(false, () => new OwnedTable(netns, resolverGuard(false)).ensure())
       this.#end(netns, container)
     }
     for (const [netns, servers] of wanted) {
@@ -89,6 +106,30 @@ export class ContainerListeners {
       const container = { servers, listeners: [], removeRedirect() {}, isEnded: false, forwards: 0, failure: null }
       this.#containers.set(netns, container)
       void this.#serve(netns, container, running)
+    }
+  }
+
+  updateGuards(): void {
+    for (const [netns, container] of this.#containers) this.#updateGuard(netns, container)
+  }
+
+  /** Returns the reason for each container that reaches Docker's resolver and must not. It first tries again. */
+  guardFailures(): string[] {
+    this.updateGuards()
+    return [...this.#containers.values()].flatMap(({ guardFailure }) => guardFailure ?? [])
+  }
+
+  /** The guard does not depend on the listener, which opens later and may fail. */
+  #updateGuard(netns: string, container: Container): void {
+    const isGuarded = this.#deps.isGuarded?.(netns)
+    container.guardFailure = undefined
+    if (isGuarded === undefined || isGuarded === container.hasGuard || !this.#deps.isReady()) return
+    try {
+      if (!isNamespace(netns)) return
+      new OwnedTable(netns, resolverGuard(isGuarded)).ensure()
+      container.hasGuard = isGuarded
+    } catch (error) {
+      if (isGuarded) container.guardFailure = `${netns}: ${messageOf(error)}`
     }
   }
 
@@ -144,6 +185,7 @@ export class ContainerListeners {
 
   async #open(netns: string, container: Container, running: boolean): Promise<void> {
     const { servers, listeners } = container
+    this.#updateGuard(netns, container)
     const options = { netns, port: LISTENER_PORT, answer: this.#answerFor(netns, container), clock: systemClock }
     for (const family of new Set(servers.map(familyOf)))
       listeners.push(await openDnsListener({ ...options, address: LISTENER_ADDRESSES[family] }))
@@ -152,7 +194,8 @@ export class ContainerListeners {
       for (const listener of listeners) listener.holdLease(() => forgetQueries(netns, servers))
       if (hasRun) forgetQueries(netns, servers)
     }
-    const redirect = { tables: listenerTables(servers), onWritten: () => takeQueries(true) }
+    const tables = () => [resolverGuard(this.#deps.isGuarded?.(netns) ?? false), ...listenerTables(servers)]
+    const redirect = { tables, onWritten: () => takeQueries(true) }
     container.removeRedirect = this.#deps.dnsRedirects.toListener(netns, redirect)
     takeQueries(running)
     container.failure = null
@@ -162,11 +205,13 @@ export class ContainerListeners {
     return async (_, message, transport, reply) => {
       const parsed = parseQuery(message)
       const query = "query" in parsed ? parsed.query : null
-      const forward = (server: string, timeoutMs = FORWARD_TIMEOUT_MS) =>
-        this.#forward(container, timeoutMs, (finish) =>
-          askResolver(forwardTarget(netns, server), message, transport, finish),
+      const forward = (server: string, options: ForwardOptions = {}) => {
+        const target = options.fromHost ? { hostname: server, port: DNS_PORT } : targetIn(netns, container, server)
+        return this.#forward(container, options.timeoutMs ?? FORWARD_TIMEOUT_MS, (finish) =>
+          askResolver(target, options.message ?? message, transport, finish),
         )
-      const answer = await this.#deps.resolve({ netns, query, transport, forward })
+      }
+      const answer = await this.#deps.resolve({ netns, message, query, transport, forward })
       if (answer) this.#answeredAt = systemClock.now()
       const bytes = answer ?? (query && replyTo(query, transport, RCODE.serverFailure))
       if (bytes && !container.isEnded) reply(bytes)
@@ -195,6 +240,11 @@ export class ContainerListeners {
       this.#forwards--
     })
   }
+}
+
+/** Returns where a query for `hostname` is sent inside a container. Only a redirected server needs a detour. */
+function targetIn(netns: string, { servers }: Container, hostname: string) {
+  return servers.includes(hostname) ? forwardTarget(netns, hostname) : { hostname, port: DNS_PORT, from: { netns } }
 }
 
 function closeListeners({ listeners }: Container): void {

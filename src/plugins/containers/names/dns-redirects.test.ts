@@ -29,7 +29,7 @@ function redirected(rulesVersion: number | null) {
     stateFiles: new StateFiles(dataDir, clock, silentLog),
     kernel: { identify: () => "4:1", rulesVersion: () => state.rulesVersion },
   })
-  redirects.toListener("/run/netns/c1", { tables: listenerTables(["127.0.0.11"]).slice(0, 1), onWritten() {} })
+  redirects.toListener("/run/netns/c1", { tables: () => listenerTables(["127.0.0.11"]).slice(0, 1), onWritten() {} })
   writes.mockClear()
   const readsWithin = (ms: number) => {
     reads.mockClear()

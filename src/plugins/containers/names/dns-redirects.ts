@@ -42,7 +42,7 @@ type Redirect = z.infer<typeof redirectSchema>
  * The tables that redirect queries to a listener in the container. `onWritten` is called whenever they were restored.
  */
 export interface ListenerRedirect {
-  tables: readonly Table[]
+  tables: () => readonly Table[]
   onWritten: () => void
 }
 
@@ -139,7 +139,7 @@ export class DnsRedirects {
    */
   toListener(netns: string, listener: ListenerRedirect): () => void {
     const id = this.#deps.kernel.identify(netns) ?? ""
-    for (const table of listener.tables) new OwnedTable(netns, table).ensure()
+    for (const table of listener.tables()) new OwnedTable(netns, table).ensure()
     this.#listeners.set(id, listener)
     this.#remember(id, { netns, to: "listener" })
     return () => {
@@ -227,7 +227,7 @@ export class DnsRedirects {
    * written, so that its tables stay.
    */
   #tablesOf(id: string, { to }: Redirect, endpoints: readonly EndpointRecord[]): readonly Table[] {
-    if (to === "listener") return this.#listeners.get(id)?.tables ?? []
+    if (to === "listener") return this.#listeners.get(id)?.tables() ?? []
     return endpoints.length > 0 ? this.#gatewayTables(endpoints) : []
   }
 

@@ -16,6 +16,7 @@ import {
 import { type Family, familyOf } from "../../../model/addresses/ip.ts"
 import { IP_PRIORITY } from "../../../netlink/nft-rules.ts"
 
+export const DOCKER_RESOLVER = "127.0.0.11"
 export const LISTENER_ADDRESSES = { 4: "127.0.0.12", 6: "::1" }
 /**
  * The listener's port in the container. It is not 53, which a container may bind on all addresses, and it lies above
@@ -32,8 +33,8 @@ const TO_LOOPBACK = payload("network", ADDRESS_FIELDS.daddr[4].offset, [127])
 /** Exempts queries to ::1. IPv6 has no route_localnet, so they would time out instead of being refused at once. */
 const NOT_TO_IPV6_LOOPBACK = not(daddr("::1"))
 
-/** The IPv4 and IPv6 tables without chains. Writing them removes the tables. */
-export const NO_TABLES: readonly Table[] = [absent(4), absent(6)]
+/** All tables, without chains. Writing them removes the tables. */
+export const NO_TABLES: readonly Table[] = [absent(4), absent(6), resolverGuard(false)]
 
 function absent(family: Family): Table {
   return { family: family === 4 ? "ip" : "ip6", name: DNS_TABLE, chains: [] }
@@ -92,6 +93,16 @@ export function listenerTables(servers: readonly string[]): Table[] {
   })
 }
 
+/**
+ * Returns the table that keeps a container from Docker's resolver, on any port and also without the daemon. It filters
+ * at the input, which packets of raw sockets pass too.
+ */
+export function resolverGuard(isGuarded: boolean): Table {
+  const rules = [rule([daddr(DOCKER_RESOLVER)], DROP)]
+  const chain: Chain = { name: "guard", hook: "input", priority: IP_PRIORITY.raw, rules }
+  return { family: "ip", name: "ovl_resolver", chains: isGuarded ? [chain] : [] }
+}
+
 function serverRules(server: string, protocol: "udp" | "tcp"): FirewallRule[] {
   const listener = LISTENER_ADDRESSES[familyOf(server)]
   const redirect = (...only: Match[]) =>
@@ -116,6 +127,6 @@ export function forwardTarget(netns: string, hostname: string) {
     : { hostname, port: FORWARD_PORT, from: { netns } }
 }
 
-function isLoopback(address: string): boolean {
+export function isLoopback(address: string): boolean {
   return address.startsWith("127.")
 }

@@ -6,7 +6,7 @@ import type { PlacedEndpoint } from "../../../agent/endpoints/endpoint-creator.t
 import { tenantDiffers } from "../../../agent/endpoints/target-namespace.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../../base/errors.ts"
 import { bareIp, canonicalIp, type Family } from "../../../model/addresses/ip.ts"
-import { kindOf } from "../../../model/endpoints/endpoint-kind.ts"
+import { isOfDockerDriver } from "../../../model/endpoints/endpoint-kind.ts"
 import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import type { DockerNetwork } from "../docker-api.ts"
@@ -56,6 +56,7 @@ export class ContainerEndpoints {
     this.leases = new AddressLeases(context)
     this.resolvers = new ContainerResolvers(context)
     this.records = new ContainerRecords(context, this.leases, this.resolvers.containers)
+    this.#announceSandboxes()
     void context.usable.then(() => {
       this.#inherited = new Set(this.#own().map(({ id }) => id))
     })
@@ -111,7 +112,7 @@ export class ContainerEndpoints {
 
   /**
    * Records that the endpoint joins the container with the namespace `sandbox`. Errors: endpoint_not_found,
-   * tenant_differs.
+   * tenant_differs, rules_refused.
    */
   join(dockerEndpoint: string, sandbox: string): EndpointRecord {
     const endpoint = this.#endpointOf(dockerEndpoint)
@@ -121,8 +122,9 @@ export class ContainerEndpoints {
       })
     this.#requireOneTenant(endpoint, sandbox)
     this.#setSandbox(dockerEndpoint, sandbox)
-    if (this.#c.node.clusterState.networks.get(endpoint.networkId)?.closed)
-      this.resolvers.joinedClosedNetwork(sandbox, endpoint.id)
+    this.#c.dataplane.containerPorts.requireClosed(this.inSandbox(sandbox))
+    const network = this.#c.node.clusterState.networks.get(endpoint.networkId)
+    if (network?.closed || network?.closedEgress) this.resolvers.joinedClosedNetwork(sandbox, endpoint.id)
     void this.records.record(dockerEndpoint, null)
     return endpoint
   }
@@ -133,6 +135,7 @@ export class ContainerEndpoints {
    */
   engineStarted(): void {
     const { state } = this.#c
+    this.resolvers.outside.readSettings()
     for (const binding of state.bindings.values()) binding.isOfEarlierEngine = true
     if (state.bindings.size > 0) state.save()
   }
@@ -150,6 +153,12 @@ export class ContainerEndpoints {
       throw tenantDiffers("the container", network)
   }
 
+  /** Closes what a container has by now. Since Docker 28 that is all of it, before its command starts. */
+  starting(sandbox: string): void {
+    this.#c.dataplane.containerPorts.refresh(sandbox)
+    this.resolvers.updateGuards()
+  }
+
   inSandbox(sandbox: string): EndpointRecord[] {
     const bindings = [...this.#c.state.bindings].filter(([, each]) => each.sandbox === sandbox)
     return bindings.flatMap(([dockerEndpoint]) => this.#endpointOf(dockerEndpoint) ?? [])
@@ -158,8 +167,10 @@ export class ContainerEndpoints {
   /** Handles Leave. Docker takes the interface out of the container next, so ovl must no longer repair it there. */
   async leave(dockerEndpoint: string): Promise<void> {
     const binding = this.#c.state.bindings.get(dockerEndpoint)
+    const sandbox = binding?.sandbox
     this.#setSandbox(dockerEndpoint, null)
     if (binding) await this.#c.endpoints.recordReturn(binding.id, binding.ifname)
+    if (sandbox) this.#c.dataplane.containerPorts.release(sandbox)
   }
 
   /** Removes the endpoint that belongs to Docker's endpoint. A repeated call does nothing. */
@@ -240,6 +251,12 @@ export class ContainerEndpoints {
     if (sandbox === null) delete binding.isOfEarlierEngine
     this.#c.state.save()
     this.resolvers.update()
+    this.#announceSandboxes()
+  }
+
+  #announceSandboxes(): void {
+    const joined = this.#c.state.bindings.values().filter(({ sandbox }) => sandbox !== null)
+    this.#c.dataplane.containerPorts.setSandboxes(new Map(joined.map(({ id, sandbox }) => [id, sandbox!])))
   }
 
   #unbind(dockerEndpoint: string): void {
@@ -249,9 +266,7 @@ export class ContainerEndpoints {
 
   #own(): EndpointRecord[] {
     const { node } = this.#c
-    return node.clusterState
-      .endpointsOfNode(node.id)
-      .filter((each) => kindOf(each) === "container" && each.owner?.program === PROGRAM)
+    return node.clusterState.endpointsOfNode(node.id).filter(isOfDockerDriver)
   }
 
   #unbound(networkId: string, addresses: string[]): EndpointRecord[] {

@@ -1,7 +1,8 @@
 /**
  * Resolves the names of other hosts' containers. A listener in each container searches the container's networks in
  * Docker's order. It answers if the first network with the name is an ovl network, and passes every other query
- * unchanged to Docker's resolver, so `--dns` and other networks work as without ovl.
+ * unchanged to Docker's resolver, so `--dns` and other networks work as without ovl. `OutsideQueries` has the
+ * exception for closed and recorded egress.
  *
  * The listener stands before Docker's resolver, not behind it. That resolver forwards nothing on internal networks, and
  * since Docker 28 it forwards from the host's namespace, where the container cannot be identified
@@ -20,8 +21,10 @@ import { ContainerListeners, type ContainerQuery, LISTENER_HINT } from "../../co
 import type { PluginContext } from "../host.ts"
 import { LocalContainers } from "./local-containers.ts"
 import { type Attachment, inLookupOrder, lookups } from "./lookup-order.ts"
+import { type Client, OutsideQueries } from "./outside-queries.ts"
+import { DOCKER_RESOLVER } from "../../containers/names/dns-tables.ts"
+import { missingRules } from "../../../model/rules/from-labels.ts"
 
-const DOCKER_RESOLVER = "127.0.0.11"
 /** The first queries of a container wait this long for Docker's API to show it. */
 const DESCRIBED_WITHIN_MS = 2_000
 const DESCRIBED_POLL_MS = 5
@@ -36,6 +39,7 @@ const OWN_ANSWER_WITHIN_MS = 250
 interface Sandbox {
   /** Docker's ids of the container's ovl networks. */
   dockerNetworks: string[]
+  endpointIds: string[]
   /** Until when queries wait for Docker's API to show the container, on the monotonic clock. */
   describedBy: number
   waiting: Promise<void> | null
@@ -46,6 +50,7 @@ interface Sandbox {
 
 export class ContainerResolvers {
   readonly containers: LocalContainers
+  readonly outside: OutsideQueries
   readonly #c: PluginContext
   readonly #listeners: ContainerListeners
   /** The containers on ovl's networks, by the path of their namespace. */
@@ -54,10 +59,13 @@ export class ContainerResolvers {
   constructor(context: PluginContext) {
     this.#c = context
     this.containers = new LocalContainers(context.api, context.containerLabels.origins, context.log)
+    this.outside = new OutsideQueries(context, this.containers)
     this.#listeners = new ContainerListeners({
       dnsRedirects: context.dnsRedirects,
       isReady: () => context.node.clusterState.revision > 0,
-      resolve: async (asked) => (await this.#ownAnswer(asked)) ?? asked.forward(DOCKER_RESOLVER),
+      resolve: async (asked) =>
+        (await this.#ownAnswer(asked)) ?? this.outside.answer(asked, this.#clientIn(asked.netns)),
+      isGuarded: (netns) => this.#isClosed(netns),
     })
   }
 
@@ -71,10 +79,20 @@ export class ContainerResolvers {
     const sandboxes = new Map<string, Sandbox>()
     for (const [path, own] of Map.groupBy(joined, ({ sandbox }) => sandbox!)) {
       const known = this.#sandboxes.get(path) ?? newSandbox()
-      sandboxes.set(path, { ...known, dockerNetworks: own.map(({ dockerNetwork }) => dockerNetwork) })
+      sandboxes.set(path, {
+        ...known,
+        dockerNetworks: own.map(({ dockerNetwork }) => dockerNetwork),
+        endpointIds: own.map(({ id }) => id),
+      })
     }
     this.#sandboxes = sandboxes
     this.#listeners.update(new Map(sandboxes.keys().map((path) => [path, [DOCKER_RESOLVER]])), running)
+    this.updateGuards()
+  }
+
+  /** Keeps the containers with closed egress, and no others, from Docker's resolver. */
+  updateGuards(): void {
+    this.#listeners.updateGuards()
   }
 
   /**
@@ -92,9 +110,10 @@ export class ContainerResolvers {
 
   problems(): Problem[] {
     const failures = this.#listeners.failures()
-    if (failures.length === 0) return []
+    const open = this.#listeners.guardFailures().map(resolverOpen)
+    if (failures.length === 0) return open
     const message = `${failures.length} of Docker's containers cannot resolve names of other hosts: ${failures[0]}`
-    return [{ code: "docker_names_failed", message, hint: LISTENER_HINT, level: "warning" }]
+    return [...open, { code: "docker_names_failed", message, hint: LISTENER_HINT, level: "warning" }]
   }
 
   close(): void {
@@ -115,7 +134,7 @@ export class ContainerResolvers {
     await sandbox.rulesApply
     const described = this.#described(netns)
     const answer = this.#search(query, asked, this.#withJoined(described ?? [], sandbox))
-    if (described || !answer || query.labels > 1) return answer
+    if (described || !answer || query.labels > 1 || this.#isClosed(netns)) return answer
     return (await this.#answerOfOtherNetwork(asked, sandbox)) ?? answer
   }
 
@@ -128,20 +147,25 @@ export class ContainerResolvers {
   }
 
   /**
-   * Waits a limited time until the endpoints' names are stored and the other nodes have applied them. Never rejects.
+   * Waits a limited time until the endpoints' names and the rules of their labels are stored, and the nodes have applied
+   * them. Never rejects.
    */
   async #awaitRules(endpointIds: readonly string[]): Promise<void> {
     const { node, endpoints, contact } = this.#c
     const deadline = performance.now() + RULES_APPLY_WITHIN_MS
     const current = () => endpointIds.flatMap((id) => node.clusterState.endpoints.get(id) ?? [])
-    while (current().some(isUnidentified)) {
+    while (current().some((each) => isUnidentified(each) || missingRules(node.clusterState, each).length > 0)) {
       if (performance.now() > deadline) return
       await Bun.sleep(DESCRIBED_POLL_MS)
     }
     const stored = current()
     if (stored.length === 0 || !contact.isUp) return
     const programmed = endpoints.allocator.records.awaitOtherNodes(stored, node.clusterState.revision)
-    await waitAtMost(systemClock, Math.max(0, deadline - performance.now()), programmed)
+    await waitAtMost(
+      systemClock,
+      Math.max(0, deadline - performance.now()),
+      Promise.all([programmed, this.#c.dataplane.settled()]),
+    )
   }
 
   /**
@@ -182,7 +206,7 @@ export class ContainerResolvers {
    * network wins, because the same name in the cluster may be another project's.
    */
   async #answerOfOtherNetwork(asked: ContainerQuery, { dockerNetworks }: Sandbox): Promise<Uint8Array | null> {
-    const answer = await asked.forward(DOCKER_RESOLVER, OWN_ANSWER_WITHIN_MS)
+    const answer = await asked.forward(DOCKER_RESOLVER, { timeoutMs: OWN_ANSWER_WITHIN_MS })
     const address = answer && lastAddress(answer)
     const subnets = dockerNetworks.flatMap((id) => this.#recordOf(id)?.subnets ?? [])
     if (!address || subnetOfAddress(subnets, address)) return null
@@ -192,11 +216,25 @@ export class ContainerResolvers {
     return route?.via === null && route.device !== "lo" ? answer : null
   }
 
+  #clientIn(netns: string): Client {
+    const { endpointIds = [], dockerNetworks = [] } = this.#sandboxes.get(netns) ?? {}
+    return { endpointIds, networks: dockerNetworks.flatMap((id) => this.#recordOf(id) ?? []) }
+  }
+
+  #isClosed(netns: string): boolean {
+    return this.#clientIn(netns).networks.some(({ closedEgress }) => closedEgress)
+  }
+
   #recordOf(dockerNetwork: string) {
     return this.#c.node.clusterState.networks.get(this.#c.state.networks.get(dockerNetwork) ?? "")
   }
 }
 
-function newSandbox(): Omit<Sandbox, "dockerNetworks"> {
+function resolverOpen(why: string): Problem {
+  const message = `a container with closed egress reaches Docker's resolver: ${why}`
+  return { code: "egress_not_closed", message, hint: "restart the container", level: "warning" }
+}
+
+function newSandbox(): Omit<Sandbox, "dockerNetworks" | "endpointIds"> {
   return { describedBy: performance.now() + DESCRIBED_WITHIN_MS, waiting: null, joinedClosed: [], rulesApply: null }
 }

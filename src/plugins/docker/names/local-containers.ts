@@ -21,7 +21,7 @@ type Shown = DockerContainer["NetworkSettings"]["Networks"][string]
 interface Entry {
   id: string
   container: DockerContainer
-  attachments: (Attachment & { dockerEndpoint: string; names: string[] })[]
+  attachments: (Attachment & { dockerEndpoint: string; names: string[]; addresses: string[]; isOfSwarm: boolean })[]
 }
 
 export class LocalContainers {
@@ -34,7 +34,7 @@ export class LocalContainers {
   readonly #bySandbox = new RecordIndex<Entry>()
   readonly #byEndpoint = new RecordIndex<Entry>()
   /** A cache of facts about Docker's networks, by id. A network's driver and its `Internal` flag never change. */
-  readonly #networks = new Map<string, { isOvl: boolean; internal: boolean }>()
+  readonly #networks = new Map<string, { isOvl: boolean; isOfSwarm: boolean; internal: boolean }>()
   /** Inspections of one container follow each other, so that the latest is applied last. */
   readonly #inspections = new KeyedQueue()
   /** True once the inspection of each running container has been tried. */
@@ -85,6 +85,23 @@ export class LocalContainers {
     return this.#byName.count(`${dockerNetwork}/${name}`) > 0
   }
 
+  /** Returns the addresses of the containers with this name on the network. */
+  addressesOf(dockerNetwork: string, name: string): string[] {
+    const attachments = [...this.#byName.get(`${dockerNetwork}/${name}`)].flatMap((entry) => entry.attachments)
+    return attachments.filter((each) => each.dockerNetwork === dockerNetwork).flatMap(({ addresses }) => addresses)
+  }
+
+  inSandbox(sandbox: string): DockerContainer | undefined {
+    const [entry] = this.#bySandbox.get(sandbox)
+    return entry?.container
+  }
+
+  /** Whether `has` covers all names on the container's networks. Those of a swarm's other hosts are missing. */
+  hasAllNames(sandbox: string): boolean {
+    const [entry] = this.#bySandbox.get(sandbox)
+    return this.isLoaded && entry !== undefined && !entry.attachments.some(({ isOfSwarm }) => isOfSwarm)
+  }
+
   /** Repeats `read` until it succeeds or the event stream ends. The next event stream loads everything again. */
   async #retrying(read: () => Promise<void>): Promise<void> {
     while (this.#api.hasEventStream) {
@@ -122,12 +139,13 @@ export class LocalContainers {
     const attachments: Entry["attachments"] = []
     for (const [network, shown] of Object.entries(container.NetworkSettings.Networks)) {
       if (network === DEFAULT_NETWORK || shown.EndpointID === "") continue
-      const { isOvl, internal } = await this.#network(shown.NetworkID)
+      const { isOvl, isOfSwarm, internal } = await this.#network(shown.NetworkID)
       attachments.push({
-        ...{ dockerNetwork: shown.NetworkID, dockerEndpoint: shown.EndpointID, network, internal },
+        ...{ dockerNetwork: shown.NetworkID, dockerEndpoint: shown.EndpointID, network, internal, isOfSwarm },
         priority: shown.GwPriority ?? 0,
         gateways: gatewaysOf(shown, isOvl, internal),
         links: new Map(shown.Links?.map(parseLink)),
+        addresses: [shown.IPAddress, shown.GlobalIPv6Address].filter(Boolean).map(String),
         names: [container.Name, ...aliasesOn(shown)],
       })
     }
@@ -138,7 +156,7 @@ export class LocalContainers {
     const known = this.#networks.get(id)
     if (known) return known
     const { Driver, Internal } = await this.#api.network(id)
-    const facts = { isOvl: Driver === DRIVER, internal: Internal ?? false }
+    const facts = { isOvl: Driver === DRIVER, isOfSwarm: Driver === "overlay", internal: Internal ?? false }
     if (this.#networks.size >= CACHED_NETWORKS_MAX) this.#networks.clear()
     this.#networks.set(id, facts)
     return facts

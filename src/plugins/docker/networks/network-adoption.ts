@@ -25,7 +25,7 @@ import { notFound } from "../../../model/lookup.ts"
 import { validateSubnets } from "../../../model/addresses/network-subnets.ts"
 import { qualifiedName } from "../../../model/tenants/tenant.ts"
 import { splitNetworkName } from "../../containers/runtime-names.ts"
-import { featureOfNetwork } from "../../../model/networks/network-settings.ts"
+import { featureOfNetwork, networkSettings } from "../../../model/networks/network-settings.ts"
 
 const NETWORK_ID = /^[0-9a-f]{64}$/
 
@@ -104,7 +104,7 @@ export class NetworkAdoption {
     if ((await cluster.info()).leader === null)
       throw new OvlError("no_leader", "the cluster has no leader", { hint: "check `ovl status`" })
     requireFeature(clusterState, "placed_endpoints", "network of Docker")
-    const use = featureOfNetwork(spec)
+    const use = featureOfNetwork(networkSettings(spec, validateSubnets(spec)!))
     if (use) requireFeature(clusterState, use.feature, use.what)
     if (secure) this.#c.tunnel?.requireWireguard("-o encrypted")
     checkMtuFits(mtu, clusterState.nodes.values(), secure)

@@ -288,11 +288,7 @@ export class NetworkMirror {
     // and the user learns of a tenant's quota only by the refusal of a container.
     const { clusterState } = this.#c.node
     const { secure, closed, closedEgress } = specOfOptions(network.Options ?? {})
-    if (
-secure || closed || closedEgress ||
-      clusterState.findNetwork(Name) ||
-      tenantInName(clusterState, Name)
-    )
+    if (secure || closed || closedEgress || clusterState.findNetwork(Name) || tenantInName(clusterState, Name))
       await this.adoption.networkOf(network)
     const recreation = recreationOf(network, this.adoption.chosenFor(Id))
     const nameIsFree = Promise.withResolvers<void>()

@@ -1,0 +1,91 @@
+import { expect, test } from "bun:test"
+import { tryOr } from "../../../base/errors.ts"
+import { ManualClock } from "../../../base/manual-clock.ts"
+import { FakeContainerPorts } from "../../../kernel/fake/fake-container-ports.ts"
+import { DOCKER_GATEWAY_BRIDGE } from "../../../model/kernel/edge.ts"
+import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
+import { clusterStateOf, endpointRecord, networkRecord, NODE_1, RED } from "../../../overlay/fixture.ts"
+import { ContainerPorts } from "./container-ports.ts"
+
+const ADDRESS = "172.18.0.2"
+const owner = { program: "docker", id: "", ifname: "eth0" }
+const endpoint = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { origin: "attach", owner, netns: HOST_NAMESPACE })
+const SANDBOXES = new Map([[endpoint.id, "app"]])
+
+/** A node on which the closed container `app` has just joined. */
+function world() {
+  const networks = [networkRecord(RED, 256, { closedEgress: true })]
+  const clusterState = clusterStateOf({ nodes: [], networks, endpoints: [endpoint] })
+  const kernel = new FakeContainerPorts()
+  const edge = { works: true, setContainer: (): boolean => edge.works }
+  const start = () => {
+    const started = new ContainerPorts({
+      ...{ nodeId: NODE_1, clusterState, edge, clock: new ManualClock(), kernel: { containerPorts: kernel } },
+      scheduler: { attempt: (_, step) => tryOr(undefined, step), report() {}, mayRemove: true },
+    })
+    started.beginPass({ kind: "full", namespaces: new Set(), endpoints: [], withHost: true })
+    return started
+  }
+  const part = start()
+  part.setSandboxes(SANDBOXES)
+  const connect = (netns: string, address: string) => {
+    const port = { device: `veth-${netns}`, bridge: DOCKER_GATEWAY_BRIDGE }
+    kernel.interfaces.set(netns, [{ name: "eth1", kind: "veth", mac: "", isUp: true, addresses: [address], port }])
+    part.refresh()
+  }
+  const sources = () => kernel.installed()?.bound.map(({ addresses }) => addresses)
+  return { clusterState, kernel, edge, part, start, connect, sources }
+}
+
+test("from Join until the container has its port, only the ports of other containers are admitted", () => {
+  const { kernel, connect } = world()
+  expect(kernel.installed()).toEqual({ bound: [], admitted: [] })
+  connect("other", "172.18.0.3")
+  expect(kernel.installed()).toEqual({ bound: [], admitted: ["veth-other"] })
+  connect("app", ADDRESS)
+  expect(kernel.installed()).toMatchObject({ bound: [{ device: "veth-app", addresses: [ADDRESS] }], admitted: null })
+})
+
+test("a port passes nothing until the filter has its address", () => {
+  const { edge, part, connect, sources } = world()
+  edge.works = false
+  connect("app", ADDRESS)
+  expect(sources()).toEqual([[]])
+  edge.works = true
+  part.endPass()
+  expect(sources()).toEqual([[ADDRESS]])
+})
+
+test("a port keeps its first address, also for the next daemon", () => {
+  const { start, connect, sources } = world()
+  connect("app", ADDRESS)
+  connect("app", "172.18.0.99")
+  start().setSandboxes(SANDBOXES)
+  expect(sources()).toEqual([[ADDRESS]])
+})
+
+test("a daemon that starts between Join and the port admits no unknown port", () => {
+  const { kernel, start } = world()
+  start()
+  expect(kernel.installed()).toEqual({ bound: [], admitted: [] })
+})
+
+test("a container that loses its endpoint is blocked until Docker disconnects it", () => {
+  const { clusterState, part, connect, sources } = world()
+  connect("app", ADDRESS)
+  clusterState.applyUnversioned([{ type: "endpoint", id: endpoint.id, value: null }])
+  part.refresh()
+  expect(sources()).toEqual([[]])
+  expect(part.problems()).toMatchObject([{ code: "container_egress_blocked" }])
+  part.release("app")
+  expect(sources()).toBeUndefined()
+})
+
+test("a Join is refused if the kernel refuses the table", () => {
+  const { kernel, part, connect } = world()
+  kernel.ensure = () => {
+    throw new Error("refused")
+  }
+  connect("other", "172.18.0.3")
+  expect(() => part.requireClosed([endpoint])).toThrow("cannot close the container's egress")
+})

@@ -1,0 +1,246 @@
+/**
+ * Brings Docker's containers under the filter of egress. They leave by Docker's bridges, and no call of the driver names
+ * their ports or addresses there, so this part finds both in the kernel. It gives the addresses to the filter, and binds
+ * a closed container's ports to them.
+ */
+import { Timer } from "../../../base/clock.ts"
+import { OvlError } from "../../../base/errors.ts"
+import { isOfDockerDriver } from "../../../model/endpoints/endpoint-kind.ts"
+import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
+import { CONTAINER_PORTS_TABLE, type ContainerPortsState } from "../../../model/kernel/container-ports.ts"
+import { DOCKER_GATEWAY_BRIDGE, type EdgeContainer } from "../../../model/kernel/edge.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/dataplane.ts"
+import { recordsEgress } from "../../../model/networks/network.ts"
+import type { Problem } from "../../../model/nodes/node.ts"
+import { closingNetworks, recordingNetworks } from "../../../model/rules/egress.ts"
+import type { Edge } from "../edge/edge.ts"
+import type { Part, PartContext, PassRequest, Update } from "../part.ts"
+import { type KnownPort, KnownPorts } from "./known-ports.ts"
+
+/** Before version 28, Docker connects a container some ten milliseconds before its command starts, and does not wait. */
+const POLL_MS = 5
+/** A container that still starts this long after the last Join is polled more slowly. */
+const FAST_POLLS_MAX_MS = 10_000
+const SLOW_POLL_MS = 100
+const NO_PORTS: ContainerPortsState = { bound: [], admitted: null }
+
+interface Container {
+  netns: NamespacePath
+  endpointIds: string[]
+  isClosed: boolean
+  isRecorded: boolean
+  /** True from Join until Docker shows the container as running. */
+  isStarting: boolean
+}
+
+export interface ContainerPortsOptions extends Pick<PartContext, "nodeId" | "clusterState" | "clock"> {
+  kernel: Pick<PartContext["kernel"], "containerPorts">
+  scheduler: Pick<PartContext["scheduler"], "attempt" | "report" | "mayRemove">
+  edge: Pick<Edge, "setContainer">
+}
+
+export class ContainerPorts implements Part {
+  /** False while the kernel lacks a change. */
+  isCurrent = true
+  readonly #ports: KnownPorts
+  readonly #poll: Timer
+  /** The namespace of each joined endpoint by its id, or null until the driver has started. */
+  #sandboxes: ReadonlyMap<string, NamespacePath> | null = null
+  #joinedAt = 0
+  /** The containers that the filter was given, by namespace. The value is null until it has confirmed them. */
+  readonly #registered = new Map<NamespacePath, EdgeContainer | null>()
+  /** The contents of the kernel's table, or null before the first reconcile. */
+  #written: ContainerPortsState | null = null
+  #gatewayMac: string | undefined
+
+  constructor(private readonly deps: ContainerPortsOptions) {
+    this.#ports = new KnownPorts(deps.kernel.containerPorts)
+    this.#poll = new Timer(deps.clock, () => this.refresh())
+  }
+
+  /** Sets the namespace of each endpoint between Join and Leave. Its record gets that only when the container runs. */
+  setSandboxes(sandboxes: ReadonlyMap<string, NamespacePath>): void {
+    this.#sandboxes = sandboxes
+    this.#joinedAt = this.deps.clock.monotonic()
+    this.refresh()
+  }
+
+  /** Reads the ports of the starting containers, and of the container in `netns`. Never throws. */
+  refresh(netns?: NamespacePath): void {
+    if (netns !== undefined) this.#ports.outdate(netns)
+    if (this.#written) this.#attempt(() => this.#update())
+  }
+
+  /** Throws `rules_refused` if a container with these endpoints must be closed, and the kernel would not hold it. */
+  requireClosed(endpoints: readonly EndpointRecord[]): void {
+    const [network] = closingNetworks(this.deps.clusterState, endpoints)
+    if (!network || (this.#written && this.isCurrent)) return
+    throw new OvlError("rules_refused", `network ${network.name}: cannot close the container's egress`, {
+      hint: "`ovl status` has the reason",
+    })
+  }
+
+  /** Frees the ports of a container that Docker has disconnected from its last network of ovl. Call it after Leave. */
+  release(netns: NamespacePath): void {
+    if (this.#ports.size > 0 && !this.#containers().some((each) => each.netns === netns)) this.#ports.forget(netns)
+    this.refresh(netns)
+  }
+
+  applyBatch({ snapshot, changes, localEndpoints }: Update): void {
+    const own = localEndpoints.filter(isOfDockerDriver)
+    for (const endpoint of own) this.#ports.outdate(this.#namespaceOf(endpoint))
+    const mayHaveLost = this.#registered.size > 0 && changes.some(({ type, value }) => type === "endpoint" && !value)
+    if (snapshot || own.length > 0 || mayHaveLost || changes.some(({ type }) => type === "network")) this.refresh()
+  }
+
+  beginPass({ endpoints, withHost }: PassRequest): void {
+    for (const endpoint of endpoints) this.#ports.outdate(this.#namespaceOf(endpoint))
+    this.#attempt(() => {
+      if (!this.#written) this.#takeOver()
+      else if (withHost) this.#repair(this.#written)
+      this.#update()
+    })
+  }
+
+  /** The filter confirms containers only after its own part of the first reconcile, or of a repair. */
+  endPass(): void {
+    if (this.#hasUnconfirmed) this.refresh()
+  }
+
+  problems(): Problem[] {
+    return this.#ports.orphans.map(({ device, bridge, addresses }) => ({
+      code: "container_egress_blocked",
+      message: `the container with ${addresses[0] ?? device} on ${bridge} had closed egress and has lost its endpoints: it reaches nothing there`,
+      hint: "restart the container",
+      level: "warning",
+    }))
+  }
+
+  close(): void {
+    this.#poll.close()
+  }
+
+  get #hasUnconfirmed(): boolean {
+    return this.#registered.values().some((container) => container === null)
+  }
+
+  #attempt(step: () => void): void {
+    this.isCurrent = false
+    this.deps.scheduler.attempt({ part: "ports of containers" }, () => {
+      step()
+      this.isCurrent = true
+    })
+  }
+
+  #takeOver(): void {
+    const installed = this.deps.kernel.containerPorts.installed()
+    this.#ports.inherit(installed?.bound ?? [])
+    this.#written = installed ?? NO_PORTS
+  }
+
+  #repair(state: ContainerPortsState): void {
+    const { kernel, scheduler } = this.deps
+    // While a container starts, the table also changes when Docker creates its bridge.
+    if (isEmpty(state) || !kernel.containerPorts.ensure(state) || state.admitted) return
+    const object = `table bridge ${CONTAINER_PORTS_TABLE}`
+    const finding = { object, expected: "as ovl made it", found: "missing or changed" }
+    scheduler.report({ findings: [finding], plan: `nf_tables: replace ${object}` })
+  }
+
+  #update(): void {
+    const { clock, kernel, scheduler } = this.deps
+    if (!this.#isNeeded()) return
+    const containers = this.#containers()
+    const starting = containers.filter(({ isStarting, isRecorded }) => isStarting && isRecorded)
+    if (starting.length > 0)
+      this.#poll.set(clock.monotonic() - this.#joinedAt < FAST_POLLS_MAX_MS ? POLL_MS : SLOW_POLL_MS)
+    const lacksPort = ({ netns, isClosed }: Container) => isClosed && !this.#ports.isOn(netns, DOCKER_GATEWAY_BRIDGE)
+    // The host is read before the containers, so a live port that none of them has is another container's.
+    const gateway = starting.some(lacksPort) ? kernel.containerPorts.gateway() : null
+    for (const { netns } of starting) this.#ports.outdate(netns)
+    const hasUnknown = this.#sandboxes === null && this.#hasUnplaced()
+    this.#ports.update(containers, hasUnknown || !scheduler.mayRemove)
+    const recorded = containers.filter(({ isRecorded }) => isRecorded)
+    for (const container of recorded) this.#register(container)
+    const closed = recorded.filter(({ isClosed }) => isClosed).flatMap(({ netns }) => this.#ports.of(netns))
+    const bound = [
+      ...closed.map((port) => binding(port, port.isFiltered)),
+      ...this.#ports.orphans.map((port) => binding(port, false)),
+    ]
+    const admitted = gateway && starting.some(lacksPort) ? gateway.livePorts : null
+    this.#write({ bound, admitted: hasUnknown ? this.#written!.admitted : admitted }, gateway?.mac)
+    this.#unregisterOthers(recorded)
+    if (this.#hasUnconfirmed) this.#poll.setUnlessPending(SLOW_POLL_MS)
+  }
+
+  /** A node that does not use the filter of egress reads neither its endpoints nor the kernel. */
+  #isNeeded(): boolean {
+    const { clusterState, nodeId } = this.deps
+    if (this.#registered.size > 0 || !isEmpty(this.#written!)) return true
+    const networks = [...clusterState.indexOfNode(nodeId).byNetwork.keys()].flatMap(
+      (id) => clusterState.networks.get(id) ?? [],
+    )
+    return networks.some(recordsEgress)
+  }
+
+  #register({ netns, endpointIds }: Container): void {
+    const ports = this.#ports.of(netns)
+    const addresses = ports.flatMap(({ bridge, addresses }) => addresses.map((address) => ({ bridge, address })))
+    const container = { endpointIds, addresses }
+    const isKnown = Bun.deepEquals(this.#registered.get(netns), container)
+    const isFiltered = isKnown || this.deps.edge.setContainer(netns, container)
+    this.#registered.set(netns, isFiltered ? container : null)
+    if (isFiltered) for (const port of ports) port.isFiltered = port.addresses.length > 0
+  }
+
+  #unregisterOthers(recorded: readonly Container[]): void {
+    const wanted = new Set(recorded.map(({ netns }) => netns))
+    for (const netns of this.#registered.keys()) {
+      if (wanted.has(netns)) continue
+      this.deps.edge.setContainer(netns, null)
+      this.#registered.delete(netns)
+    }
+  }
+
+  #write(state: ContainerPortsState, gatewayMac: string | undefined): void {
+    if (Bun.deepEquals(state, this.#written) && gatewayMac === this.#gatewayMac) return
+    this.deps.kernel.containerPorts.ensure(isEmpty(state) ? null : state)
+    this.#written = state
+    this.#gatewayMac = gatewayMac
+  }
+
+  #containers(): Container[] {
+    const { clusterState } = this.deps
+    const byNamespace = Map.groupBy(this.#endpoints(), (endpoint) => this.#namespaceOf(endpoint))
+    byNamespace.delete(HOST_NAMESPACE)
+    return Array.from(byNamespace, ([netns, endpoints]) => ({
+      netns,
+      endpointIds: endpoints.map(({ id }) => id).sort(),
+      isClosed: closingNetworks(clusterState, endpoints).length > 0,
+      isRecorded: recordingNetworks(clusterState, endpoints).length > 0,
+      isStarting: endpoints.some((endpoint) => endpoint.netns === HOST_NAMESPACE),
+    }))
+  }
+
+  /** Whether a closed container may run in a namespace that no record names yet. */
+  #hasUnplaced(): boolean {
+    const unplaced = this.#endpoints().filter(({ netns }) => netns === HOST_NAMESPACE)
+    return closingNetworks(this.deps.clusterState, unplaced).length > 0
+  }
+
+  #endpoints(): EndpointRecord[] {
+    return this.deps.clusterState.endpointsOfNode(this.deps.nodeId).filter(isOfDockerDriver)
+  }
+
+  #namespaceOf({ id, netns }: EndpointRecord): NamespacePath {
+    return this.#sandboxes?.get(id) ?? netns ?? HOST_NAMESPACE
+  }
+}
+
+function binding({ device, mac, addresses }: KnownPort, mayPass: boolean) {
+  return { device, mac, addresses: mayPass ? addresses : [] }
+}
+
+function isEmpty({ bound, admitted }: ContainerPortsState): boolean {
+  return bound.length === 0 && admitted === null
+}
