@@ -112,7 +112,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/compat",
         `closed-networks containers data data-format earlier-tenant-data edge-data egress firewall join-only mixed-cluster
-        mixed-edges mixed-tenants option-forms secure segments workload-consul`,
+        mixed-edges mixed-tenants option-forms publish-from secure segments workload-consul`,
       ),
       ...named(
         "test/netns",
@@ -128,7 +128,7 @@ export const SUITES: readonly Suite[] = [
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         egress-trace service-changes service-connections service-health
         fast-path stale subnets takeover tenant-removal trace underlay vtep6 wireguard workload-consul
-        without-iptables workload-files workload-life workload-limits workload-restarts server-programs stopping-members`,
+        publish-from user-rules without-iptables workload-files workload-life workload-limits workload-restarts server-programs stopping-members`,
       ),
     ],
   },

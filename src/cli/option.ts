@@ -14,7 +14,7 @@ export const NO_CONFIG_KEY = ""
 export type ValueFormat =
   | `new ${KindOf<Plural> | "workload"}`
   | (KindOf<Plural> | "workload" | "lab" | "host" | "link end")
-  | ("address" | "ipv6" | "mac" | "ifname" | "key" | "uint64" | "code")
+  | ("address" | "ipv6" | "source" | "mac" | "ifname" | "key" | "uint64" | "code")
   | PortFormat
   | ("restart policy" | "signal" | "memory" | "cpus" | "workload route" | "sysctl" | "quota" | "size quota")
 

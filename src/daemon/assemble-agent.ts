@@ -10,6 +10,7 @@ import { ForwardingMonitor } from "../agent/forwarding/forwarding-monitor.ts"
 import type { WorkloadManager } from "../agent/workload/workload-manager.ts"
 import { HostProber } from "../agent/forwarding/host-prober.ts"
 import { ProbeIds } from "../agent/forwarding/probe-tools.ts"
+import { UserRules } from "../agent/forwarding/user-rules.ts"
 import { downgradeGuard } from "../agent/host/downgrade-guard.ts"
 import { hasMark } from "../agent/host/identity.ts"
 import { StateFiles } from "../agent/host/state-file.ts"
@@ -119,6 +120,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     (endpoints): Promise<() => void> => serviceHealth.memberWithdrawals.withdrawWorkload(endpoints),
   )
   const checkParts = createCheckParts(common)
+  endpointParts.workloads.watchRestricted(checkParts.downgradeGuard.restrictedChanged)
   const serviceHealth: ServiceHealth = assembleServiceHealth(common, {
     stateFiles,
     dataplane: kernelParts.dataplane,
@@ -198,6 +200,7 @@ function addComponents(common: Common, agent: Agent): void {
     interfaces: { problems: () => interfaceProblems(agent.dataplane, agent.workloads) },
     hostProber: common.hostProber,
     forwarding: createForwardingMonitor(common, agent),
+    userRules: createUserRules(common, agent),
     peerCauses: agent.peerCauses,
     serviceReporter: new ServiceReporter(common),
     unusedTaps: common.listenForNames && { clusterStateSynced: () => guests.removeUnused() },
@@ -223,6 +226,12 @@ function createForwardingMonitor(common: Common, { dataplane, watch }: KernelPar
   const monitor = new ForwardingMonitor({ ...common, dataplane })
   watch.onForeignChange(() => monitor.hostChanged())
   return monitor
+}
+
+function createUserRules({ kernel }: Common, { stateFiles }: Agent): UserRules {
+  const rules = new UserRules(stateFiles)
+  kernel.watchUserRules((reading) => rules.follow(reading))
+  return rules
 }
 
 function createForeignRecords(common: Common, agent: Agent): ForeignRecords {
@@ -282,13 +291,14 @@ function acknowledgeBatch(batch: ChangeBatch, { clusterState, events, nodeId }: 
   const published = batch.opening ? [...clusterState.publishedNetworks()] : changed.map(({ networkId }) => networkId)
   const paths = published.length > 0 ? awaitPaths(agent, published) : null
   // Save the cluster state to disk before acknowledging a change that restricts access. A host that boots without a
-  // server must not open a network again, bring back a removed rule or node, or lift a node's limits.
+  // server must not open a network or port again, bring back a removed rule or node, or lift a node's limits.
   const narrows =
     agent.tunnel?.hasNewLimits ||
     closesWorkload(batch.changes, clusterState, nodeId) ||
     narrowsRules(batch, clusterState, agent.dataplane.localNetworks())
   const removesNode = batch.changes.some(({ type, value }) => type === "node" && value === null)
-  const saved = narrows || removesNode ? agent.cache?.flush() : null
+  const restrictsPorts = changed.some(({ publishFrom }) => publishFrom)
+  const saved = narrows || removesNode || restrictsPorts ? agent.cache?.flush() : null
   // After a start from the disk, the reconcile that removes what has gone is requested only when `synced` resolves.
   const synced = batch.opening ? agent.synced : null
   const limited = agent.tunnel?.hasNewLimits ? agent.tunnel.reconciled() : null

@@ -3,6 +3,7 @@ import type { Steps } from "../base/steps.ts"
 import type { ServicesState, CalledPorts, ObservedServices, VirtualAddress } from "../model/services/tables.ts"
 import type { LinkName, NamespacePath } from "../model/kernel/dataplane.ts"
 import type { EdgeChange, EdgeState, LearntAddress, LearntOf } from "../model/kernel/edge.ts"
+import type { PortSources } from "../model/kernel/port-sources.ts"
 import type { FixedTable, RulesChange, RulesState } from "../model/rules/tables.ts"
 import type { KernelFlow, KernelFlows } from "../model/flows/flow.ts"
 import type { GuestState } from "../model/endpoints/guest.ts"
@@ -330,6 +331,8 @@ export interface EdgeDriver {
   difference(): string[] | null
   /** Reads the addresses on the egress bridge that the installed table filters or records. */
   installedAddresses(): string[]
+  /** Reads the lists of `--publish-from` that the installed table has. */
+  installedSources(): readonly PortSources[]
   /** Adds or renews the addresses for which the workload has a selector, and a source of the same family. */
   learn(id: string, addresses: readonly LearntAddress[]): void
   /** Deletes learnt addresses, which may have expired. */

@@ -13,6 +13,7 @@ import type {
   HostMember,
   OwnVxlan,
   PublishedPort,
+  UserRulesReading,
 } from "../model/kernel/firewall.ts"
 import type { Problem } from "../model/nodes/node.ts"
 import type {
@@ -223,6 +224,8 @@ export interface Kernel {
    * found in another back end's tables than ovl's rules.
    */
   firewallConflicts(): Problem[]
+  /** Calls `listener` for each family whose rules `firewallDifference` reads. */
+  watchUserRules(listener: (reading: UserRulesReading) => void): void
   /**
    * Changes the firewall to `state` quickly, if `state` differs from the last applied state only by these published
    * ports. Returns false, and changes nothing, if `applyFirewall` is needed.

@@ -9,6 +9,7 @@ import type {
   HostMember,
   OwnVxlan,
   PublishedPort,
+  UserRulesReading,
 } from "../model/kernel/firewall.ts"
 import type { Problem } from "../model/nodes/node.ts"
 import type {
@@ -350,6 +351,10 @@ export class LinuxKernel implements Kernel {
 
   firewallConflicts(): Problem[] {
     return this.firewall.conflicts
+  }
+
+  watchUserRules(listener: (reading: UserRulesReading) => void): void {
+    this.firewall.userRules.listener = listener
   }
 
   hasNativeFirewall(): boolean {

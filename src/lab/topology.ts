@@ -95,6 +95,7 @@ const workloadSchema = z.strictObject({
   command: z.array(z.string()),
   env: z.array(z.string()),
   publish: z.array(z.string()),
+  publishFrom: z.array(z.string()).optional(),
   /** The interfaces after the first that have a fixed address or MAC. */
   furtherInterfaces: z.array(interfaceSchema).optional(),
   routes: z.array(routeSchema).optional(),

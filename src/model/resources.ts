@@ -13,6 +13,7 @@ import { entryOfNetwork, entryOfRoute, entryOfRule, entryOfService } from "./fil
 import * as keys from "./store/keys.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./networks/network.ts"
 import { featureOfHost } from "./endpoints/host-device.ts"
+import { featureOfPorts } from "./ports/sources.ts"
 import { featureOfNode } from "./nodes/node-addresses.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./nodes/node.ts"
 import { checkIndexKey, instanceIndexKey, REGISTRY_PREFIX } from "./registry/keys.ts"
@@ -199,7 +200,7 @@ export const RESOURCES = {
     kind: "endpoint",
     needs(endpoint) {
       if (isWireguardClient(endpoint)) return { feature: "wireguard_clients", what: "a WireGuard client" }
-      return endpoint.host && featureOfHost(endpoint.host)
+      return endpoint.host ? featureOfHost(endpoint.host) : featureOfPorts(endpoint.ports)
     },
     record: endpointRecordSchema,
     view: endpointViewSchema,

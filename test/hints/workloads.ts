@@ -128,6 +128,20 @@ export const WORKLOAD_ROWS: Row<Hosts>[] = [
     },
   },
   {
+    text: "accepts the present rules",
+    async situation(hosts) {
+      const [, c1] = await hosts.start(["s1", "c1"])
+      await c1.stop()
+      writeFileSync(join(c1.dataDir, "user-rules.json"), JSON.stringify([{ family: 4, count: 1 }]))
+      await c1.resume()
+      return {
+        printed: await statusHint(c1, this.text),
+        follow: (command) => c1.machine.sh(command("rm ")),
+        isCured: () => lacksHint(c1, this.text),
+      }
+    },
+  },
+  {
     text: "ends this warning",
     async situation(hosts) {
       const [, c1] = await hosts.start(["s1", "c1"])

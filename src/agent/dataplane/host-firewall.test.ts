@@ -98,6 +98,50 @@ describe("while iptables runs in the background", () => {
     expect(writes.mock.calls.map(([{ vxlan }]) => vxlan?.members.length)).toEqual([1, 2])
   })
 
+  describe("the list of --publish-from", () => {
+    const publishFrom = ["192.0.2.0/24"]
+    const LISTS = [{ target: "172.18.0.2", sources: publishFrom }]
+    const limited = () => ({ ...record(1, "8080:80"), ports: [{ ...parsePortMapping("8080:80"), publishFrom }] })
+    const state = () => ({
+      lists: kernel.edge.installedSources(),
+      ports: kernel.firewallState.egress?.published.length ?? 0,
+    })
+
+    test("is written before its port", async () => {
+      const attached = attach(limited())
+      expect(state()).toEqual({ lists: LISTS, ports: 0 })
+      iptables.resolve()
+      await attached
+      expect(state()).toEqual({ lists: LISTS, ports: 1 })
+    })
+
+    test("stays as long as its port does", async () => {
+      iptables.resolve()
+      const endpoint = limited()
+      await attach(endpoint)
+      const write = spyOn(kernel, "applyFirewall").mockImplementation(() => {
+        throw new Error("no memory")
+      })
+      change({ type: "endpoint", id: endpoint.id, value: null })
+      await dataplane.settled()
+      expect(state()).toEqual({ lists: LISTS, ports: 1 })
+      write.mockRestore()
+      join()
+      await dataplane.settled()
+      expect(state()).toEqual({ lists: [], ports: 0 })
+    })
+
+    test("keeps its port closed if the kernel refuses it, and that is a problem", async () => {
+      iptables.resolve()
+      kernel.edge.isRefused = true
+      await expect(attach(limited())).rejects.toThrow("ovl-edge")
+      dataplane.reconcile()
+      await dataplane.settled()
+      expect(state()).toEqual({ lists: [], ports: 0 })
+      expect(JSON.stringify(dataplane.health().problems)).toContain("ovl-edge")
+    })
+  })
+
   test("the answer about a published service waits for the running write", async () => {
     const attached = attach(record(1))
     let isWritten = false

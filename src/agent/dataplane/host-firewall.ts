@@ -13,6 +13,7 @@ import { ownVxlan } from "../../overlay/desired-rules.ts"
 import { loopbackPorts } from "../../overlay/services/ports.ts"
 import type { Repair } from "../events/repair.ts"
 import type { EdgeFilter } from "./edge/edge-filter.ts"
+import { SourceLists } from "./edge/source-lists.ts"
 import {
   FirewallInputs,
   type FirewallInputsOptions,
@@ -31,7 +32,7 @@ export const VNI_WRITE_DELAY_MS = 1_000
 const IPV6_EGRESS: FirewallNeeds = { networks: false, egress: true, ipv6Egress: true }
 
 export interface HostFirewallOptions extends PartContext, FirewallInputsOptions {
-  edge: Pick<EdgeFilter, "check">
+  edge: Pick<EdgeFilter, "check" | "published" | "setPublished">
   /** Returns which links are in the kernel, or are about to be created by a full reconcile. */
   needs: () => FirewallNeeds
   /** Called with all published ports each time the rules have been written. */
@@ -42,6 +43,7 @@ export class HostFirewall implements Part {
   readonly #inputs: FirewallInputs
   readonly #job: Jobs
   readonly #stale: StaleConnections
+  readonly #sources: SourceLists
   /**
    * This timer is pending while the VXLAN filter may lack the VNIs of new networks, or still have those of removed ones.
    * Nothing waits for that write. A new network has no VXLAN device here before its first attach, which writes the rules
@@ -66,6 +68,7 @@ export class HostFirewall implements Part {
     this.#inputs = new FirewallInputs(deps)
     this.#job = deps.scheduler.jobs({ part: "firewall", stage: "tables", work: () => this.#run() })
     this.#stale = new StaleConnections(deps)
+    this.#sources = new SourceLists(deps)
     this.#vniWrite = new Timer(deps.clock, () => this.#writeVnis())
   }
 
@@ -249,6 +252,7 @@ export class HostFirewall implements Part {
     const [before, inputs] = [this.#written, this.#currentInputs()]
     if (before && isSame(before.inputs, inputs)) return
     this.#attempted.push(inputs)
+    this.#sources.beforeNat(inputs)
     const hasOnlyOtherPorts = before?.inputs.key === inputs.key && before.inputs.vnis === inputs.vnis
     let rules = hasOnlyOtherPorts ? this.#changePorts(before.rules, inputs.ports) : null
     if (rules === null) {
@@ -258,6 +262,7 @@ export class HostFirewall implements Part {
       yield* this.deps.kernel.applyFirewall(rules)
     }
     this.#recordWritten(inputs, rules, false)
+    this.#sources.afterNat(inputs)
   }
 
   /** Writes only the entries of changed ports, and returns the new rules. Returns null if the change needs more than that. */
@@ -284,10 +289,12 @@ export class HostFirewall implements Part {
         byOthers = Bun.deepEquals(before.rules, wanted) ? difference : yield* kernel.firewallDifference(before.rules)
       if (byOthers.length > 0) this.#written = null
       this.deps.edge.check()
-      yield* kernel.applyFirewall(wanted)
     }
+    this.#sources.beforeNat(inputs)
+    if (difference.length > 0) yield* kernel.applyFirewall(wanted)
     this.#recordWritten(inputs, wanted, difference.length > 0)
     if (byOthers.length > 0) scheduler.report(firewallRepair(byOthers))
+    this.#sources.afterNat(inputs)
   }
 
   /** `wasRepaired` means that connections to any published port may have begun without the port's rules. */
@@ -327,7 +334,7 @@ function portChanges(before: readonly PublishedPort[], now: readonly PublishedPo
 }
 
 function portText(port: PublishedPort): string {
-  return `${formatPortMapping(port)} ${port.to} ${port.to6}`
+  return `${formatPortMapping(port)} ${port.to} ${port.to6} ${port.publishFrom}`
 }
 
 /** Describes a repair of the firewall by its first lines, since after `iptables -F` the whole rule set differs. */

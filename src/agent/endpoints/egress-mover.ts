@@ -14,6 +14,8 @@ import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { EgressAddresses } from "./egress-addresses.ts"
 import type { PortReservations } from "./port-reservations.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
+import { featureOfPorts } from "../../model/ports/sources.ts"
+import { requireFeature } from "../../model/versions/features.ts"
 
 export interface EgressMoverOptions extends Pick<AgentContext, "nodeId" | "cluster" | "log"> {
   replica: ClusterStateReplica
@@ -116,6 +118,8 @@ export class EgressMover {
     }
     const carrier = this.#ownOf(workload).find((each) => each.egress)
     if (!carrier || ports.length === 0 || own.some((each) => each.ports?.length)) return
+    const use = featureOfPorts(ports)
+    if (use) requireFeature(this.#deps.replica.clusterState, use.feature, use.what)
     const reserved = this.#ports.reserve(workload, ports, areBound)
     try {
       const { revision } = await this.#deps.cluster.updateEndpoints([{ id: carrier.id, ports }])

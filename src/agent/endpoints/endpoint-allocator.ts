@@ -13,6 +13,7 @@ import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { addressesOf, type Egress, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { isIpv6Only, type PortMapping, SHORT_RANGE_MAX_PORTS } from "../../model/ports/port-mapping.ts"
+import { featureOfPorts } from "../../model/ports/sources.ts"
 import { formatHostPorts } from "../../model/ports/port-mapping-text.ts"
 import { nodesWithout, requireFeature } from "../../model/versions/features.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
@@ -87,6 +88,8 @@ export class EndpointAllocator {
     if (!ipv6 && ports.some(isIpv6Only)) throw portsWithoutIpv6(workload, networks)
     const long = ports.find(({ count }) => count > SHORT_RANGE_MAX_PORTS)
     if (long) requireFeature(this.#deps.replica.clusterState, "long_port_ranges", `port range ${formatHostPorts(long)}`)
+    const use = featureOfPorts(ports)
+    if (use) requireFeature(this.#deps.replica.clusterState, use.feature, use.what)
     return this.ports.reserve({ name: workload, tenant: networks[0]?.tenant }, ports, areBound)
   }
 

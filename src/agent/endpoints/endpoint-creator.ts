@@ -21,7 +21,8 @@ import {
 import type { Labels } from "../../model/labels.ts"
 import { foldName } from "../../model/names.ts"
 import { hasGateway, type NetworkRecord } from "../../model/networks/network.ts"
-import { parsePortMapping, type PortMapping } from "../../model/ports/port-mapping.ts"
+import type { PortMapping } from "../../model/ports/port-mapping.ts"
+import { parseWorkloadPorts } from "../../model/ports/sources.ts"
 import {
   hasDefaultRoute,
   isDefaultRoute,
@@ -278,7 +279,7 @@ export class EndpointCreator {
     { workload, origin }: Pick<AttachTarget, "workload" | "origin">,
     spec: ContainerAttach,
   ): Promise<EndpointRecord> {
-    const { owner, ports = (spec.publish ?? []).map(parsePortMapping), aliases = [] } = spec
+    const { owner, ports = parseWorkloadPorts(spec), aliases = [] } = spec
     return this.#queues.run(namespace.id, async () => {
       // The namespace may still have interfaces that are being deleted.
       await this.options.dataplane.settled()

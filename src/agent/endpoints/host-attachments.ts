@@ -19,7 +19,17 @@ import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { type EndpointCreator, requestedFields } from "./endpoint-creator.ts"
 
-const NOT_FOR_HOSTS = ["netns", "pid", "container", "tap", "user", "publish", "ifname", "egress"] as const
+const NOT_FOR_HOSTS = [
+  "netns",
+  "pid",
+  "container",
+  "tap",
+  "user",
+  "publish",
+  "publishFrom",
+  "ifname",
+  "egress",
+] as const
 
 export interface HostAttachmentsOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel"> {
   endpoints: Pick<EndpointCreator, "allocator" | "labelsOfAttach">

@@ -145,6 +145,13 @@ export const STATE_FILES = {
     remedy: "compare `ip route` with the routes by this node in `ovl route ls`",
     hasEntries: true,
   },
+  userRules: {
+    path: "user-rules.json",
+    lifetime: "host",
+    lost: "how many rules you had in OVL-USER",
+    safeSide: "the node counts the present ones",
+    remedy: "check that the chain has all your rules",
+  },
   silentHosts: {
     path: "silent-hosts.json",
     lifetime: "host",

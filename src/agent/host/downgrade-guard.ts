@@ -9,6 +9,7 @@ import { type Change, featureOf } from "../../model/cluster-state.ts"
 import type { NewerUse } from "../../model/versions/downgrade.ts"
 import { FEATURES, type FeatureUse, knowsFeature } from "../../model/versions/features.ts"
 import { featureOfNode } from "../../model/nodes/node-addresses.ts"
+import { RESTRICTED_WORKLOAD } from "../../model/ports/sources.ts"
 import { REGISTRY_PREFIX } from "../../model/registry/keys.ts"
 import { PART_PLURALS, recordsPrefix, RESOURCES } from "../../model/resources.ts"
 import type { Store, Wait } from "../../store/store.ts"
@@ -30,6 +31,8 @@ type Options = Pick<AgentContext, "dataDir" | "clusterState" | "clock" | "log"> 
 
 export interface DowngradeGuard extends Component {
   registryChanged(): void
+  /** Reports this node's workloads with `--publish-from`. An older version would start a stopped one with open ports. */
+  restrictedChanged(names: string[]): void
   /** Everything for which an older version refuses this data directory, or the cluster refuses that version. */
   newerUses(): NewerUse[]
 }
@@ -46,14 +49,17 @@ export function downgradeGuard(options: Options): DowngradeGuard {
   const recordsOf05 = new Set<string>()
   /** The records that need a newer version, by kind and id. */
   const uses = new Map<string, NewerUse>()
+  let restricted: string[] = []
+  let hasUpdated = false
   const update = () => {
+    hasUpdated = true
     try {
       const isNeeded =
         clusterState.networks.values().some(featureOfNetwork) || clusterState.nodes.values().some(featureOfNode)
       const hasUnknown = endpoints.size > 0 || NEWER_RESOURCES.some((plural) => clusterState.records(plural).size > 0)
       setMark(dataDir, identity, "records", isNeeded || hasUnknown || (usesRegistry ?? hasMark(identity, "records")))
       setMark(dataDir, identity, "newerRecords", newerRecords.size > 0)
-      setMark(dataDir, identity, "recordsOf05", recordsOf05.size > 0)
+      setMark(dataDir, identity, "recordsOf05", recordsOf05.size > 0 || restricted.length > 0)
     } catch (error) {
       log.warn("cannot record which versions may use the data directory", { why: messageOf(error) })
     }
@@ -70,8 +76,14 @@ export function downgradeGuard(options: Options): DowngradeGuard {
   const timer = new Timer(options.clock, followStore)
   return {
     registryChanged,
+    restrictedChanged(names) {
+      restricted = names
+      // An update before the cluster state has arrived would remove the marks of its records.
+      if (hasUpdated) update()
+    },
     newerUses: () => [
       ...uses.values(),
+      ...stoppedUses(restricted, [...uses.values()]),
       ...(usesRegistry ? [{ needs: FEATURES.registry, what: "entries in Consul's registry" }] : []),
       ...(hasMark(identity, "etcd") ? [{ needs: "0.3.0", what: "the store in etcd" }] : []),
       ...(hasMark(identity, "tunnel") ? [{ needs: FEATURES.tunnel, what: "the tunnel" }] : []),
@@ -112,6 +124,13 @@ function newerUse({ id, value }: Change, { feature, what }: FeatureUse): NewerUs
   const name =
     typeof value === "object" && value !== null && "name" in value ? String(value.name) : id.slice(0, ID_CHARS)
   return { needs: FEATURES[feature], what, name: what.split(" ").includes(name) ? undefined : name }
+}
+
+/** Returns a use for each workload with `--publish-from` whose endpoint is not among the `listed` uses. */
+function stoppedUses(names: readonly string[], listed: readonly NewerUse[]): NewerUse[] {
+  const { feature, what } = RESTRICTED_WORKLOAD
+  const running = new Set(listed.filter((use) => use.what === what).map(({ name }) => name))
+  return names.filter((name) => !running.has(name)).map((name) => ({ needs: FEATURES[feature], what, name }))
 }
 
 function hasRegistryRecords(store: Store): boolean {

@@ -4,6 +4,7 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import { namesCause } from "../../model/diagnostics/drop-causes.ts"
 import type { PortReport, PortSighting, PortTask, TraceHop, TraceView } from "../../model/diagnostics/trace.ts"
 import { isBehindNamespace } from "../../model/endpoints/endpoint-kind.ts"
+import { admitsClient, unlistedClient } from "../../model/ports/sources.ts"
 import type { Member } from "../../model/services/members.ts"
 import { memberId, type ServiceRecord } from "../../model/services/service.ts"
 import { pairAddress, TRANSITS } from "../../model/services/transit.ts"
@@ -83,7 +84,7 @@ class PortPath {
       this.#pass(hop, `${addresses(arrival)} arrives on ${arrival.device}`)
     }
     const translation = this.#hop(this.#entryName, "service", WHY.entry, toTransit)
-    if (!toTransit) return this.#break(translation, this.#whyNotTranslated(entry))
+    if (!toTransit) return this.#break(translation, this.#whyNotTranslated(entry, arrival))
     const nodeId = this.#nodeBehind(toTransit)
     const leads = `${task.port}/${task.protocol} of service ${service.name} leads to node ${this.#nameOf(nodeId)}`
     this.#pass(translation, `${leads}; NAT ${addresses(arrival)} becomes ${addresses(toTransit)}`)
@@ -141,7 +142,7 @@ class PortPath {
     return this.#break(back(this.#hop(this.#entryName, "firewall", WHY.entry)), blocked(detail))
   }
 
-  #whyNotTranslated({ faults }: PortReport): Stop {
+  #whyNotTranslated({ faults }: PortReport, arrival: PortSighting): Stop {
     const { clusterState, service, members, task } = this.#facts
     const network = clusterState.nameOf("networks", service.networkId)
     const inspect = `ovl service inspect ${service.name}.${network}`
@@ -149,6 +150,7 @@ class PortPath {
     const [why, hint] = whyNonePasses({ service, members, network, inspect }) ?? []
     if (held && (this.#end.ok || !why)) return { ...held, detail: `the port is not translated: ${held.detail}` }
     if (why) return { code: "trace_service", detail: why, hint: hint! }
+    if (!admitsClient(service.publishFrom, arrival.from)) return { ...unlistedClient(arrival.from), hint: inspect }
     // If the port is on the source's own node, the ordinary trace may already have found the rule that drops the
     // packet.
     if (namesCause(this.#end.detail)) return { code: this.#end.code!, detail: this.#end.detail, hint: this.#end.hint! }

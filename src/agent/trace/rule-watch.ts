@@ -8,6 +8,8 @@ import { portText, type TraceFault } from "../../model/diagnostics/trace.ts"
 import { acceptCommand } from "../../model/diagnostics/rule-hints.ts"
 import { type NamedPacket, packetText } from "../../model/diagnostics/sought-packet.ts"
 import { CHAIN_PREFIX, PASSTHROUGH_TABLE } from "../../model/kernel/firewall.ts"
+import { UNLISTED_CHAIN } from "../../model/kernel/port-sources.ts"
+import { unlistedClient } from "../../model/ports/sources.ts"
 import { headersOf } from "../../packets/traced-headers.ts"
 import { isLinkEndpoint, isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { PASSTHROUGH_PORTS } from "../../model/tunnel/passthrough.ts"
@@ -123,6 +125,8 @@ function dropFault(
 ): TraceFault {
   const { port } = packet
   const isHost = netns === HOST_NAMESPACE
+  if (isHost && verdict.chain === UNLISTED_CHAIN)
+    return { place: "firewall", stops: "all", ...unlistedClient(packet.from) }
   const workload = task.leg && !isHost ? endpoint.workload : null
   return {
     place: !isHost ? "interface" : TUNNEL_PORTS.includes(port ?? "") ? "underlay" : "firewall",

@@ -32,6 +32,7 @@ const OTHER_FIELDS = [
   "host",
   "expose",
   "publish",
+  "publishFrom",
   "ifname",
   "egress",
 ] as const

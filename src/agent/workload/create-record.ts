@@ -6,7 +6,7 @@ import { processStartTime } from "../../linux/process.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { CONTAINER_EGRESS_IFNAME, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
-import { parsePortMapping } from "../../model/ports/port-mapping.ts"
+import { featureOfPorts, parseWorkloadPorts } from "../../model/ports/sources.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { isDefaultRoute, isWayOut, parseRoutes, routerRoutes } from "../../model/routing/router-routes.ts"
 import { parseSignal } from "../../model/workloads/signals.ts"
@@ -55,7 +55,7 @@ export function createRecord(
     ...connections,
     sysctls: spec.sysctls && sysctlsOf(spec.sysctls),
     inheritedForwarding: [],
-    ports: (spec.publish ?? []).map(parsePortMapping),
+    ports: portsOf(spec, clusterState),
     netns: join(NETNS_DIRECTORY, WORKLOAD_NETNS_PREFIX + localName({ name, tenant })),
     status: "running",
     process: spec.pid === undefined ? null : identifyProcess(spec.pid),
@@ -100,6 +100,14 @@ function connectionsOf(
     egressIfname: egressIfname ?? null,
     ...(routes.length > 0 && { routes }),
   }
+}
+
+/** The version is checked before the attach does so, because `run --replace` stops the former workload in between. */
+function portsOf(spec: RunSpec, clusterState: ClusterState): WorkloadRecord["ports"] {
+  const ports = parseWorkloadPorts(spec)
+  const use = featureOfPorts(ports)
+  if (use) requireFeature(clusterState, use.feature, use.what)
+  return ports
 }
 
 function sysctlsOf(given: Readonly<Record<string, string>>): Record<string, string> {

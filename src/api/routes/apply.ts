@@ -9,10 +9,14 @@ import {
   requireFeatures,
   summaryOf,
 } from "../../model/file/apply.ts"
+import { parsePortMapping } from "../../model/ports/port-mapping.ts"
+import { ANY_SOURCE, parseSources } from "../../model/ports/sources.ts"
+import { hostPortKey } from "../../model/services/ports.ts"
+import type { ServiceRecord } from "../../model/services/service.ts"
 import { type ApiRoute, type RouteCall, route } from "../route.ts"
 import { admitVni } from "./networks.ts"
 import { routerNodeWarnings } from "./router-nodes.ts"
-import { checkNewPorts, lossWarnings } from "./services.ts"
+import { checkNewPorts, checkSources, lossWarnings } from "./services.ts"
 import { settle, withProblems } from "./settle.ts"
 
 /** The size limit of the body. It allows for JSON being longer than the YAML of the same file. */
@@ -81,6 +85,22 @@ function checkOwnHost(call: Omit<RouteCall<unknown, unknown>, "body">, file: App
   )
   const present = [...clusterState.publishedServices.values()].flatMap(({ publish }) => publish)
   checkNewPorts(call, ports.map(String), present)
+  checkSourcesOfFile(call, file)
+}
+
+/** Compares each service's sources with those of its stored version, and of the services whose ports it takes over. */
+function checkSourcesOfFile(call: Omit<RouteCall<unknown, unknown>, "body">, file: ApplyRequest): void {
+  const clusterState = call.node.clusterState.of(call.node.clusterState.tenant)
+  const ownerOfPort = new Map<string, ServiceRecord>()
+  for (const service of clusterState.publishedServices.values())
+    for (const mapping of service.publish) ownerOfPort.set(hostPortKey(mapping), service)
+  for (const [network, { services = {} }] of Object.entries(file.networks ?? {}))
+    for (const [name, entry] of Object.entries(services)) {
+      const stored = clusterState.serviceNamed(clusterState.findNetwork(network)?.id ?? "", name)
+      const ports = [entry.publish ?? []].flat().map((text) => hostPortKey(parsePortMapping(String(text))))
+      const present = [stored, ...ports.map((port) => ownerOfPort.get(port))].filter((each) => each !== undefined)
+      if (present.length > 0) checkSources(call, parseSources([entry["publish-from"] ?? ANY_SOURCE].flat()), present)
+    }
 }
 
 /** Summarises an apply for the audit: `shop --prune: 2 created, 1 removed`. Only the events name each object. */

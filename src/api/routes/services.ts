@@ -12,6 +12,7 @@ import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { parsePortMapping, type PortMapping } from "../../model/ports/port-mapping.ts"
 import { behindRouterWarnings } from "../../model/services/behind-router.ts"
+import { coversSources, parseSources } from "../../model/ports/sources.ts"
 import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
 import { sortedRules } from "../../model/rules/resolve.ts"
 import { RulesByTarget } from "../../model/rules/rules-by-target.ts"
@@ -34,6 +35,8 @@ import { type ApiRoute, flagSchema, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { connectionsOf } from "./service-connections.ts"
 import { settle, withProblems } from "./settle.ts"
+
+const SOURCES_UNCONFIRMED = "the list is stored, but those nodes may still admit other clients; see `ovl status` there"
 
 const { list, create, get, remove } = standardRoutes("services")
 const change = { method: "POST", requirement: "write", answer: get.answer } as const
@@ -110,13 +113,21 @@ export const serviceRoutes: ApiRoute[] = [
       const keepConnections = call.body.keepConnections || undefined
       if (keepConnections) requireFeature(call.node.clusterState, "kept_connections", "--keep-connections")
       checkNewPorts(call, call.body.publish, before.publish)
+      if (call.body.publishFrom) checkSources(call, parseSources(call.body.publishFrom), [before])
       const { service, revision } = await call.node.cluster.updateService({
         id: before.id,
         ...call.body,
         keepConnections,
         author: call.author(),
       })
-      const lags = await settleService(call, [service, before], revision)
+      // A repeated request is confirmed like the first, which may have failed.
+      const isRestricting = call.body.publishFrom && service.publishFrom && service.publish.length > 0
+      const lags = await settleService(
+        call,
+        [service, before],
+        revision,
+        isRestricting ? SOURCES_UNCONFIRMED : undefined,
+      )
       return show(call, service, [...lags, ...(await lossWarnings(call, [before.id], new Map([[before.id, before]])))])
     },
   }),
@@ -178,6 +189,16 @@ export function checkNewPorts(
   const added = publish.map(parsePortMapping).filter((mapping) => !known.has(hostPortKey(mapping)))
   if (added.length > 0) admit(caller, "full", "publishing a port")
   dataplane.requireFreePorts(added)
+}
+
+/** Admitting further clients to the ports of the `present` services needs the same right as publishing. Errors: forbidden. */
+export function checkSources(
+  { caller }: Pick<Call, "caller">,
+  sources: readonly string[] | undefined,
+  present: readonly ServiceRecord[],
+): void {
+  if (present.some(({ publishFrom }) => !coversSources(publishFrom, sources)))
+    admit(caller, "full", "widening --publish-from")
 }
 
 /**

@@ -113,6 +113,14 @@ export const HEALTH_CODES = {
     causes: "A switch between iptables-nft and iptables-legacy, or iptables on a host that had none.",
     remedy: "Move your rules as the hint says.",
   },
+  user_rules_lost: {
+    kinds: [],
+    problem: "warning",
+    means: "`OVL-USER` has lost rules of yours, so what they restricted is open.",
+    causes: "A reload or flush of the firewall, or a reboot.",
+    remedy:
+      "Add them again, or use `--publish-from`. To accept the present rules, delete the file that the hint names.",
+  },
   egress_failing: {
     kinds: [],
     problem: "error",

@@ -8,6 +8,7 @@ import type { OptionTable, OptionValues } from "../option.ts"
 import { withProgress } from "../render/progress.ts"
 import type { Context } from "../context.ts"
 import { optionMissing, usageError } from "../usage-error.ts"
+import { publishFromOf, publishFromOption } from "../publish-from.ts"
 
 /** The highest possible process id: PID_MAX_LIMIT on 64-bit Linux (include/linux/threads.h). */
 const PID_MAX = 4_194_304
@@ -89,6 +90,7 @@ const OPTIONS = {
     description: "Publish a port, as `ovl run` does",
     format: "port mapping",
   },
+  "publish-from": publishFromOption("ATTACH"),
   name: {
     kind: "text",
     value: "NAME",
@@ -142,6 +144,7 @@ export const attach = defineCommand({
       user: options.user,
       ...(options.host && { host: true, expose: options.expose }),
       publish: options.publish.length === 0 ? undefined : options.publish,
+      publishFrom: await publishFromOf(context),
       name: options.wireguard ?? options.name,
       ifname: options.ifname,
       ip: options.ip,

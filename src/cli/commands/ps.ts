@@ -1,5 +1,5 @@
 import { withoutLabStart } from "../../model/workloads/lab-start.ts"
-import { formatPortMapping } from "../../model/ports/port-mapping-text.ts"
+import { formatPublished } from "../../model/ports/port-mapping-text.ts"
 import type { WorkloadView } from "../../model/workloads/workload.ts"
 import { workloadStatus } from "../../model/workloads/workload-status.ts"
 import { DEGRADED, defineCommand } from "../command.ts"
@@ -61,7 +61,7 @@ function workloadTable(
       { title: "NAME", text: (workload) => workload.name },
       ...(scope["all-nodes"] ? [{ title: "NODE", text: (workload: WorkloadView) => workload.node }] : []),
       { title: "NETWORKS", text: (workload) => workload.networks.join(",") },
-      { title: "PORTS", text: ({ ports }) => ports.map(formatPortMapping).join(", ") || "-" },
+      { title: "PORTS", text: ({ ports }) => formatPublished(ports) || "-" },
       { title: "STATUS", text: workloadStatus },
       { title: "PID", text: (workload) => (workload.pid === null ? "-" : String(workload.pid)) },
       { title: "CREATED", text: (workload) => relativeTime(workload.created, nowMs) },

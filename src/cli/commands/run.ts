@@ -24,6 +24,7 @@ import { withProgress } from "../render/progress.ts"
 import { requireRoot, requireTerminal } from "../preconditions.ts"
 import { optionMissing, usageError } from "../usage-error.ts"
 import { type OptionTable, type OptionValues, splitPair } from "../option.ts"
+import { publishFromOf, publishFromOption } from "../publish-from.ts"
 
 /** Exit status after SIGKILL. */
 const KILLED = 137
@@ -111,6 +112,7 @@ const OPTIONS = {
     description: "Publish a port: [ADDR:]HOST:PORT[/udp|tcp], or two ranges of the same length",
     format: "port mapping",
   },
+  "publish-from": publishFromOption("RUN"),
   route: {
     kind: "list",
     value: "DEST=VIA",
@@ -203,7 +205,7 @@ export const run = defineCommand({
     const { options, io } = context
     const { command } = context.arguments
     checkCombination(context)
-    const spec = { ...specOf(context), env: await environmentOf(context) }
+    const spec = { ...specOf(context), publishFrom: await publishFromOf(context), env: await environmentOf(context) }
     if (!options.detach) requireRoot(io, "run", "to enter a namespace")
     if (options.detach) {
       const { workload, problems } = await withProgress(context, runDetached(context, spec), "creating the workload")

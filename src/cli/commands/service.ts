@@ -1,7 +1,7 @@
 /** The commands `service create`, `update`, `drain`, `ls`, `inspect` and `rm`. */
 import { asOvlError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
-import { formatPortMapping } from "../../model/ports/port-mapping-text.ts"
+import { formatPublished } from "../../model/ports/port-mapping-text.ts"
 import { lostFamily } from "../../model/services/families.ts"
 import type { ServiceUpdate, ServiceView } from "../../model/services/service.ts"
 import {
@@ -19,6 +19,7 @@ import { type Column, escapeControls } from "../render/text.ts"
 import { listCommand, referenceTo, removeCommand } from "../resource-commands.ts"
 import { optionMissing, usageError } from "../usage-error.ts"
 import { awaitIdleMember } from "../wait/idle-member.ts"
+import { publishFromOf, publishFromOption } from "../publish-from.ts"
 
 const SERVICES = { plural: "services", kind: "service", task: "Networks" } as const
 
@@ -69,6 +70,7 @@ const SETTINGS = {
  */
 function laterSettings(command: "CREATE" | "UPDATE") {
   return {
+    "publish-from": publishFromOption(`SERVICE_${command}`),
     "check-host": {
       kind: "text",
       value: "NAME",
@@ -135,6 +137,7 @@ function requestOf(options: OptionValues<typeof SETTINGS & ReturnType<typeof lat
     vip: vip[0],
     vip6: vip[1],
     publish: given(publish),
+    publishFrom: given(options["publish-from"]),
   }
 }
 
@@ -167,7 +170,13 @@ export const serviceCreate = defineCommand({
     if (network === undefined) throw optionMissing("service create", "--network", "name one of `ovl network ls`")
     if (port.length === 0)
       throw optionMissing("service create", "--port", "add --port PORT[:TARGET][/udp], such as --port 80:8080")
-    const spec = { ...requestOf(context.options), name, network, ports: port }
+    const spec = {
+      ...requestOf(context.options),
+      name,
+      network,
+      ports: port,
+      publishFrom: await publishFromOf(context),
+    }
     newSettings(name, spec)
     const client = await context.client()
     const service = await withProgress(context, client.create("services", spec), `creating service ${name}`)
@@ -180,7 +189,7 @@ export const serviceUpdate = defineCommand({
   task: "Networks",
   summary: "Change a service",
   details:
-    "Settings that are not given keep their values. --port and -p replace all ports of their kind. A new selector, target or check takes effect when the new members have been checked.",
+    "Settings that are not given keep their values. --port, -p and --publish-from replace their lists. A new selector, target or check takes effect when the new members have been checked.",
   examples: [
     { what: "Switch to other members", line: "ovl service update web --select label:version=2" },
     { what: "No longer on the ports of the nodes", line: "ovl service update web --unpublish" },
@@ -213,7 +222,10 @@ export const serviceUpdate = defineCommand({
       )
     if (context.options["keep-connections"]) request.keepConnections = true
     const client = await context.client()
-    context.writeChanged(await withProgress(context, client.updateService(name, request), `updating ${name}`), name)
+    const service = await withProgress(context, client.updateService(name, request), `updating ${name}`)
+    if (service.publishFrom && service.publish.length === 0)
+      context.warnIgnored(["publish-from"], `${service.name} publishes no port yet; the list is kept for -p`)
+    context.writeChanged(service, name)
   },
 })
 
@@ -256,7 +268,7 @@ const COLUMNS: readonly Column<ServiceView>[] = [
   { title: "NETWORK", text: ({ network }) => network },
   { title: "VIP", text: ({ vip, vip6 }) => (vip6 && vip6 !== vip ? `${vip} ${vip6}` : vip) },
   { title: "PORTS", text: ({ ports }) => ports.map(formatServicePort).join(", ") },
-  { title: "PUBLISHED", text: ({ publish }) => publish.map(formatPortMapping).join(", ") || "-" },
+  { title: "PUBLISHED", text: ({ publish, publishFrom }) => formatPublished(publish, publishFrom) || "-" },
   { title: "CHECK", text: ({ check }) => check },
   { title: "PASSING", text: passingText },
 ]

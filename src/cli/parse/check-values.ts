@@ -42,6 +42,7 @@ const CHECKS: Partial<Record<ValueFormat, (text: string) => unknown>> = {
   token: async (text) => checkReference((await import("../../model/nodes/tokens.ts")).tokenIdOf(text), "token"),
   address: async (text) => (await import("./check-addresses.ts")).checkAddress(text),
   ipv6: async (text) => (await import("./check-addresses.ts")).checkIpv6(text),
+  source: async (text) => (await import("../../model/ports/sources.ts")).parseSource(text),
   mac: async (text) => (await import("../../model/addresses/mac.ts")).parseMac(text),
   // Each command checks its ports itself, with its own ranges and protocols.
   port: () => {},

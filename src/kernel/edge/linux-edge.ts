@@ -11,6 +11,7 @@ import {
   type LearntOf,
   NO_EDGE_HOST,
 } from "../../model/kernel/edge.ts"
+import type { PortSources } from "../../model/kernel/port-sources.ts"
 import { DELETE_CHAIN, FAMILY_INET, type NftChange } from "../../netlink/nfnetlink.ts"
 import { readElements } from "../../netlink/nft-elements.ts"
 import { deviceNameBytes } from "../../netlink/nft-rules.ts"
@@ -30,6 +31,7 @@ import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
 import { creationOf, deletionOf } from "../tables/table.ts"
 import { type CompiledClient, compileClient, elementsOf, isOfClients } from "./clients.ts"
 import { installedKeys, type LearntPlan, LearntSets, readLeftMs } from "./learnt.ts"
+import { readPublished } from "./published.ts"
 import { EDGE_BASE, hostContents, sourcesSet } from "./table.ts"
 
 type Clients = Map<string, CompiledClient>
@@ -97,6 +99,10 @@ export class LinuxEdge implements EdgeDriver {
       FAMILIES.flatMap((family) => [...readElements(socket, FAMILY_INET, EDGE_TABLE, sourcesSet(family)).keys()]),
     )
     return keys.filter((key) => key.startsWith(bridge)).map((key) => formatIp(ipOfHex(key.slice(bridge.length))))
+  }
+
+  installedSources(): PortSources[] {
+    return this.#exists() ? this.#table.read(readPublished) : []
   }
 
   learn(id: string, addresses: readonly LearntAddress[]): void {

@@ -32,8 +32,9 @@ import {
 } from "../firewall/matches.ts"
 import { ACCEPT, DROP, type FirewallRule, goto, jump, jumpBy, REJECT_TCP, RETURN, rule } from "../firewall/rule.ts"
 import { FAMILIES, flowSets, HOST_FLOW_KINDS, READ_SET, recordAllowed, recordRefused } from "../flows/tables.ts"
-import { type Contents, setOf } from "../tables/contents.ts"
+import { type Contents, merged, setOf } from "../tables/contents.ts"
 import type { Table } from "../tables/table.ts"
+import { PUBLISHED_MAPS, publishedContents } from "./published.ts"
 
 /** Names the set of the bridges and addresses from which the filtered and recorded workloads send. */
 export const sourcesSet = (family: Family) => `sources${family}`
@@ -58,7 +59,7 @@ export const EDGE_BASE: Table = {
     ...byFamily(sourcesSet, (address) => ["ifname", address] as const),
     ...byFamily(nodesSet, (address) => [address]),
   },
-  maps: byFamily(policiesMap, (address) => ({ key: [address], value: ["verdict"] as const })),
+  maps: { ...byFamily(policiesMap, (address) => ({ key: [address], value: ["verdict"] as const })), ...PUBLISHED_MAPS },
   expiringSets: {
     ...byFamily(learntSet, learntSetOf),
     ...flowSets(EGRESS_FLOWS_MAX),
@@ -77,7 +78,7 @@ function learntSetOf(address: AddressType): ExpiringSet {
   return { key: [address, "mark", address], timeoutMs: LEARNT_LIFETIME_MS, size: LEARNT_ELEMENTS_MAX }
 }
 
-export function hostContents({ onLink, nodes, neighbours }: EdgeHost): Contents {
+export function hostContents({ onLink, nodes, neighbours, published }: EdgeHost): Contents {
   const betweenNeighbours = neighbours.map(({ bridge, subnet }) =>
     rule([iif(bridge), daddr(subnet), TO_OTHER_HOST], ACCEPT),
   )
@@ -94,7 +95,7 @@ export function hostContents({ onLink, nodes, neighbours }: EdgeHost): Contents 
   ])
   const contents = { chains, elements: new Map() }
   for (const address of nodes) setOf(contents, nodesSet(familyOf(address))).set(addressHex(address), "")
-  return contents
+  return merged(contents, publishedContents(published))
 }
 
 /** Gives a rule its action as the comment. nft(8) loads no saved rule whose comment exceeds 128 characters. */

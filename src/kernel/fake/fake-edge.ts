@@ -11,6 +11,7 @@ import {
   type LearntOf,
   NO_EDGE_HOST,
 } from "../../model/kernel/edge.ts"
+import type { PortSources } from "../../model/kernel/port-sources.ts"
 import type { EdgeDriver } from "../kernel.ts"
 
 export class FakeEdge implements EdgeDriver {
@@ -61,6 +62,10 @@ export class FakeEdge implements EdgeDriver {
   installedAddresses(): string[] {
     const sources = [...(this.installed?.clients.values() ?? [])].flatMap((client) => client.sources)
     return sources.flatMap(({ bridge, address }) => (bridge === EGRESS_BRIDGE_NAME ? address : []))
+  }
+
+  installedSources(): readonly PortSources[] {
+    return this.installed?.host.published ?? []
   }
 
   learn(id: string, addresses: readonly LearntAddress[]): void {

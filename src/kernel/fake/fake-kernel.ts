@@ -258,6 +258,9 @@ export class FakeKernel extends FakeObserver implements Kernel {
     return true
   }
 
+  /** The fake firewall has no chain of an administrator. */
+  watchUserRules(): void {}
+
   firewallConflicts(): never[] {
     return []
   }

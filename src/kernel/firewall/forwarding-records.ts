@@ -74,6 +74,12 @@ const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)
 const IS_TRANSLATED = ctState("DNAT")
 const IS_NEW = ctState("NEW")
 
+/** Matches the probes of published ports and their answers. The chains of this file keep both from workloads and clients. */
+export const PORT_PROBES: readonly Match[][] = [
+  ...PROTOCOLS.map((protocol) => [IS_NEW, ...isProbe(protocol, PROBE_MARKS.stopped), PROBE_SHAPES[protocol]]),
+  [IS_REPLY, not(IS_ASSURED), FROM_TRANSIT, ...isAnswerTo(PROBE_MARKS.stopped)],
+]
+
 export function forwardingSets(): Record<string, ExpiringSet> {
   const expiry = { timeoutMs: FORWARDING_RECORD_MS, gcIntervalMs: GC_INTERVAL_MS }
   const setOf = (name: ForwardingSet): ExpiringSet =>

@@ -33,7 +33,7 @@ import { PORTS_CHAIN } from "./port-chains.ts"
 import { portFamilies } from "./port-map.ts"
 import { toIptables } from "./rule.ts"
 import { DOCKER_USER_CHAIN, SOURCE_NAT_CHAIN, type WantedTable, wantedTables } from "./rules.ts"
-import { heldBack, leftBehind } from "./user-chains.ts"
+import { heldBack, leftBehind, type UserRulesCounter } from "./user-chains.ts"
 
 const FAMILIES: readonly Family[] = [4, 6]
 const NO_RULES: FirewallState = { vxlan: null, egress: null }
@@ -91,7 +91,10 @@ export class HostRules {
   /** True if the IPv4 rules were last compared or written without iptables. */
   isNative = false
 
-  constructor(private readonly saved: SavedHostState) {}
+  constructor(
+    private readonly saved: SavedHostState,
+    private readonly userRules?: UserRulesCounter,
+  ) {}
 
   get conflicts(): Problem[] {
     return [...this.apart.values()].flat()
@@ -111,9 +114,11 @@ export class HostRules {
     const lines: string[] = []
     for (const family of this.familiesOf(state)) {
       const backend = yield* this.backendFor({ state, family, hasPortMap })
-      const { changes } = yield* this.compare(backend, { state, family, hasPortMap })
+      const { changes, installed } = yield* this.compare(backend, { state, family, hasPortMap })
       for (const { differences } of changes.values()) lines.push(...differences)
       const { former, apart } = yield* this.searchOtherPlaces(backend, family)
+      // Rules that have stayed in the tables of another back end have not vanished, and are a problem of their own.
+      if (apart.length === 0) this.userRules?.read(family, installed.get("filter"), former.length > 0)
       for (const { name } of former) lines.push(`surplus chains in ${name}`)
       // While the rules are still in the former tables, an earlier problem lasts until `apply` has moved them.
       if (former.length === 0 || apart.length > 0) this.apart.set(family, apart)

@@ -143,6 +143,8 @@ export interface InstalledJump {
 }
 
 export interface InstalledTable {
+  /** The handle of the table `filter` in nf_tables, which differs after the table has been created again. */
+  handle?: string
   /** Fingerprints of the rules of each chain named OVL-*, in order. */
   chains: Map<string, string[]>
   jumps: InstalledJump[]

@@ -85,6 +85,13 @@ export function originalDaddr(addresses: string): Match {
   return { text: [`ct original ${text[0]}`, addresses], netlink, network }
 }
 
+/** Matches the source of the connection's first packet before NAT, or the source of its replies. */
+export function connectionSaddr(direction: "original" | "reply", addresses: string): Match {
+  const field: Field = { ct: `saddr${familyOf(addresses)}`, ...(direction === "reply" && { isReply: true }) }
+  const { text, netlink, network } = address("saddr", "", addresses, field)
+  return { text: [`ct ${direction} ${text[0]}`, addresses], netlink, network }
+}
+
 /** The sender's IPv4 address in an ARP packet, after the address types and lengths and the sender's MAC (RFC 826). */
 export const ARP_SOURCE = { base: "network", offset: 14, bytes: 4 } as const
 

@@ -19,6 +19,7 @@ import {
   FAMILY_IPV6,
   GET_CHAIN,
   GET_RULE,
+  GET_TABLE,
   NetfilterSocket,
   type NftChange,
   text,
@@ -39,9 +40,10 @@ import { nativeChanges } from "./native-rules.ts"
 import { GUARD_CHAIN } from "./rules.ts"
 
 /**
- * The attribute numbers of enum nft_chain_attributes and nft_rule_attributes
+ * The attribute numbers of enum nft_table_attributes, nft_chain_attributes and nft_rule_attributes
  * (include/uapi/linux/netfilter/nf_tables.h).
  */
+const TABLE = { name: 1, handle: 4 } as const
 export const CHAIN = { table: 1, name: 3, hook: 4, policy: 5 } as const
 export const RULE = { table: 1, chain: 2, handle: 3, expressions: 4, comment: 7 } as const
 export const EXPRESSION = { name: 1, data: 2 } as const
@@ -167,6 +169,8 @@ function readTables(socket: NetfilterSocket, nfFamily: number, prefix: string): 
     found.hasOthers = true
     if (name === "FORWARD") found.dropsForwarded = true
   }
+  const filter = tables.get("filter")
+  if (filter) filter.handle = handleOfTable(socket, nfFamily, `${prefix}filter`)
   for (const [role, found] of tables) {
     const rules = socket.dump(GET_RULE, [text(RULE.table, prefix + role)], nfFamily).map(attributesOf)
     // Older kernels ignore the table in the request.
@@ -176,6 +180,12 @@ function readTables(socket: NetfilterSocket, nfFamily: number, prefix: string): 
     )
   }
   return tables
+}
+
+function handleOfTable(socket: NetfilterSocket, nfFamily: number, name: string): string | undefined {
+  const tables = socket.dump(GET_TABLE, [], nfFamily).map(attributesOf)
+  const table = tables.find((each) => readString(each.get(TABLE.name)) === name)
+  return table?.get(TABLE.handle)?.toHex()
 }
 
 function dropsByPolicy(chain: Map<number, Buffer>): boolean {

@@ -1,10 +1,10 @@
 /** Finds the administrator's chain OVL-USER, which stays behind when ovl's rules move to another back end's tables. */
 import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { NATIVE_TABLE_PREFIX, USER_CHAIN } from "../../model/kernel/firewall.ts"
+import { NATIVE_TABLE_PREFIX, USER_CHAIN, type UserRulesReading } from "../../model/kernel/firewall.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { ownTables, PLACES, sharedTables } from "./backends.ts"
-import type { RulesPlace } from "./installed-rules.ts"
+import type { InstalledTable, RulesPlace } from "./installed-rules.ts"
 
 export interface UserChain {
   family: Family
@@ -23,6 +23,21 @@ export function* userChains(): Steps<UserChain[]> {
       if (chains && rules) found.push({ family, place, hasRules: rules.length > 0, isUsed: chains.size > 1 })
     }
   return found
+}
+
+/** Counts the rules in OVL-USER, and tells an edit of that chain from a reload of the whole table. */
+export class UserRulesCounter {
+  listener: (reading: UserRulesReading) => void = () => {}
+  /** The handles of the table and of ovl's jump in INPUT. A flush removes the jump, and a restore changes the handles. */
+  readonly #handles = new Map<Family, string>()
+
+  /** `isMoving` means that ovl's rules are about to move into this table from the tables of another back end. */
+  read(family: Family, filter: InstalledTable | undefined, isMoving: boolean): void {
+    const handles = `${filter?.handle} ${filter?.jumps.find(({ chain }) => chain === "INPUT")?.id}`
+    const wasReloaded = !isMoving && handles !== this.#handles.get(family)
+    this.#handles.set(family, handles)
+    this.listener({ family, count: filter?.chains.get(USER_CHAIN)?.length ?? 0, wasReloaded })
+  }
 }
 
 /** Builds the problem that the administrator's rules in `former` have no effect, since ovl's rules are in `used`. */

@@ -180,6 +180,7 @@ async function runOnce(client: Client, workload: LabWorkload, command: string[])
     stopTimeoutMs: workload.stopTimeoutMs,
     command: command.length === 0 ? undefined : command,
     publish: publish.length === 0 ? undefined : publish,
+    publishFrom: workload.publishFrom,
     detach: true,
     cwd: "/",
   })

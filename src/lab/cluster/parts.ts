@@ -157,6 +157,7 @@ function serviceWords(spec: ServiceSpec): string[] {
     "check-failures": spec.checkFailures,
     affinity: spec.affinity,
     prefer: spec.prefer,
+    "publish-from": spec.publishFrom,
   }
   const options = { port, select, check, interval: `${intervalMs}ms`, vip: vipsOf(spec), publish, ...further }
   return Object.entries(options).flatMap(([name, values = []]) =>

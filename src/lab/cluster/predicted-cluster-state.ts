@@ -10,7 +10,7 @@ import { macOfAddress, macOfName } from "../../model/addresses/mac.ts"
 import { DEFAULT_TENANT } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
-import { parsePortMapping } from "../../model/ports/port-mapping.ts"
+import { parseWorkloadPorts } from "../../model/ports/sources.ts"
 import { nextDefaultSubnet, validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
 import { nextEgressAddress } from "../../overlay/egress-ipv4.ts"
 import { isDefaultRoute, isWayOut, parseRoute, routerRoutes, routesOn } from "../../model/routing/router-routes.ts"
@@ -138,7 +138,7 @@ function endpointRecords(topology: Topology, networks: NetworkRecord[]): Endpoin
             ? null
             : { ifname: `eth${own.length}`, ip: egressIp, gateway: bareIp(EGRESS_BRIDGE_ADDRESS) },
         routes: [...routesOn(network, joined, given), ...byRouter],
-        ports: isExit ? workload.publish.map(parsePortMapping) : [],
+        ports: isExit ? parseWorkloadPorts(workload) : [],
         state: "up",
         created: CREATED,
       }

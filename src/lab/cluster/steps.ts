@@ -204,6 +204,7 @@ function workloadWords(workload: LabWorkload): string[] {
   for (const [key, value] of Object.entries(workload.labels ?? {})) words.push("--label", `${key}=${value}`)
   for (const pair of workload.env) words.push("-e", pair)
   for (const port of workload.publish) words.push("-p", port)
+  for (const source of workload.publishFrom ?? []) words.push("--publish-from", source)
   for (const route of routesAtStart(workload)) words.push("--route", route)
   for (const [key, value] of Object.entries(workload.sysctls ?? {})) words.push("--sysctl", `${key}=${value}`)
   if (workload.restart) words.push("--restart", workload.restart)

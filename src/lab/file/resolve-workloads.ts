@@ -30,6 +30,7 @@ import { endpointName, foldName } from "../../model/names.ts"
 import type { NetworkSpec } from "../../model/networks/network.ts"
 import { networkSettings } from "../../model/networks/network-settings.ts"
 import { mappingsOverlap, parsePortMapping, type PortMapping } from "../../model/ports/port-mapping.ts"
+import { parseSources } from "../../model/ports/sources.ts"
 import { NONE, validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
 import {
   interfaceFields,
@@ -181,6 +182,7 @@ function resolveWorkload(
     command: entry.command === undefined ? [] : commandOf([...path, "command"], entry.command, report),
     env: Object.keys(entry.env ?? {}).map((key) => `${key}=${report.text([...path, "env", key])}`),
     publish: entry.ports ?? [],
+    ...sourcesOf([...path, "publish-from"], entry, report),
     ...report.labels(path),
     ...(entry.router && { router: true }),
     ...(ownAddresses.length > 0 && { ownAddresses }),
@@ -416,4 +418,12 @@ function checkPorts(
     if (other) report.add([...path, at], `${text}: the port of ${workload.host} is already published by ${other.owner}`)
     published.push({ host: workload.host, owner: workload.name, mapping })
   })
+}
+
+function sourcesOf(path: Path, entry: WorkloadEntry, report: MistakeReport): Pick<LabWorkload, "publishFrom"> {
+  const given = entry["publish-from"]
+  if (given === undefined) return {}
+  if (!entry.ports?.length) report.add(path, "needs a published port: add `ports`")
+  const publishFrom = report.validate(path, () => parseSources([given].flat()))
+  return publishFrom ? { publishFrom } : {}
 }

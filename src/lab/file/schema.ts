@@ -200,6 +200,10 @@ const workloadSchema = z.strictObject({
     z.array(text).max(PORT_MAPPINGS_PER_WORKLOAD_MAX),
     "Published ports: [ADDR:]HOST:PORT[/udp|tcp]",
   ).optional(),
+  "publish-from": described(
+    z.union([text, z.array(text)]),
+    "The addresses and subnets that may use the published ports; default: any",
+  ).optional(),
 })
 
 /** Sections that map names to entries; an entry may have no value. */

@@ -201,6 +201,8 @@ export const attachSpecSchema = z.strictObject({
   wireguard: clientSpecSchema.optional(),
   /** Ports to publish, as for `run`. */
   publish: z.array(z.string()).max(PORT_MAPPINGS_PER_WORKLOAD_MAX).optional(),
+  /** The addresses and subnets whose clients may use the published ports. The default is every client. */
+  publishFrom: z.array(z.string()).optional(),
   ifname: z.string().optional(),
   /** The requested address. An IPv6 address in this field counts as `ip6`. */
   ip: z.string().optional(),
@@ -214,7 +216,7 @@ export type AttachSpec = z.infer<typeof attachSpecSchema>
 /** The body of `POST /api/v1/networks/{ref}/connect`: a further interface for a running workload. */
 export const connectSpecSchema = attachSpecSchema
   .omit({ network: true, name: true, netns: true, pid: true, tap: true, user: true, publish: true, container: true })
-  .omit({ labels: true, host: true, expose: true, wireguard: true })
+  .omit({ labels: true, host: true, expose: true, wireguard: true, publishFrom: true })
   .extend({ workload: nameSchema })
 export type ConnectSpec = z.infer<typeof connectSpecSchema>
 

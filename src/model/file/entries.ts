@@ -91,6 +91,7 @@ export function requestOfEntry(name: string, entry: ServiceEntry): SettingsReque
     checkFailures: entry["check-failures"],
     intervalMs: durationOf("interval"),
     publish: [entry.publish ?? []].flat().map(String),
+    publishFrom: entry["publish-from"] === undefined ? undefined : [entry["publish-from"]].flat(),
   }
 }
 
@@ -147,6 +148,7 @@ export function entryOfService(service: ServiceSettings & { vips: readonly strin
     prefer: service.prefer,
     vip: oneOrList(vips),
     publish: oneOrList(publish.map(publishOption)),
+    "publish-from": oneOrList(service.publishFrom ?? []),
   }
 }
 

@@ -39,6 +39,10 @@ const serviceEntrySchema = z.strictObject({
     .describe("Its address, or one of each family; default: the last free one")
     .optional(),
   publish: values.describe("Ports of every node, each [ADDR:]HOSTPORT:PORT[/udp]").optional(),
+  "publish-from": z
+    .union([text, z.array(text)])
+    .describe("The addresses and subnets that may use the published ports; default: any")
+    .optional(),
 })
 export type ServiceEntry = z.infer<typeof serviceEntrySchema>
 

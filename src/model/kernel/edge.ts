@@ -1,5 +1,6 @@
 /** The desired state of the table that filters and records egress in the host's namespace, as plain values. */
 import type { RulePort } from "../rules/settings.ts"
+import type { PortSources } from "./port-sources.ts"
 
 /** The table's name in the family `inet`. */
 export const EDGE_TABLE = "ovl-edge"
@@ -57,13 +58,15 @@ export interface EdgeHost {
   nodes: readonly string[]
   /** The subnets of other programs' bridges in which containers reach each other without a rule. */
   neighbours: readonly { bridge: string; subnet: string }[]
+  /** The published ports that admit only some clients. */
+  published: readonly PortSources[]
 }
 
-export const NO_EDGE_HOST: EdgeHost = { onLink: [], nodes: [], neighbours: [] }
+export const NO_EDGE_HOST: EdgeHost = { onLink: [], nodes: [], neighbours: [], published: [] }
 
 /** The table exists only while something uses it. */
-export function isEdgeWanted(_host: EdgeHost, clients: number): boolean {
-  return clients > 0
+export function isEdgeWanted(host: EdgeHost, clients: number): boolean {
+  return clients > 0 || host.published.length > 0
 }
 
 export interface EdgeState {

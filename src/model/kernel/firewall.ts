@@ -148,6 +148,14 @@ export interface RouterInput {
   avoidsDefault?: true
 }
 
+/** The number of the administrator's rules in OVL-USER, in one family. */
+export interface UserRulesReading {
+  family: 4 | 6
+  count: number
+  /** True for a daemon's first reading, and if ovl's own rules were flushed or loaded again since the last one. */
+  wasReloaded: boolean
+}
+
 export interface GuardResult {
   exists: boolean
   hasChanged: boolean

@@ -3,7 +3,7 @@ import * as z from "zod"
 import type { ClusterState } from "../cluster-state.ts"
 import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import { attachmentOf, isRouterEndpoint } from "../endpoints/endpoint-kind.ts"
-import { formatPortMapping } from "../ports/port-mapping-text.ts"
+import { formatPublished } from "../ports/port-mapping-text.ts"
 import type { RouteRecord } from "../routing/route.ts"
 import { describeRoute } from "../routing/settings.ts"
 import { describeRule } from "../rules/settings.ts"
@@ -56,8 +56,8 @@ function wayOf(clusterState: ClusterState, { via, nodeIds = [], device }: RouteR
   return `by node ${nodes}${device === undefined ? "" : ` on ${device}`}`
 }
 
-function serviceText({ name, vips, ports, select, publish }: ServiceRecord): string {
-  const published = publish.length > 0 ? `, published as ${publish.map(formatPortMapping).join(", ")}` : ""
+function serviceText({ name, vips, ports, select, publish, publishFrom }: ServiceRecord): string {
+  const published = publish.length > 0 ? `, published as ${formatPublished(publish, publishFrom)}` : ""
   return `${name} (${vips.join(", ")}) on ${ports.map(formatServicePort).join(", ")} for ${select}${published}`
 }
 

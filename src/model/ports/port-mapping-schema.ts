@@ -2,6 +2,7 @@
 import * as z from "zod"
 import { PORT_MAX } from "../../base/limits.ts"
 import type { PortMapping } from "./port-mapping-text.ts"
+import { SOURCES_MAX } from "./sources.ts"
 
 const portSchema = z.int().min(1).max(PORT_MAX)
 
@@ -11,4 +12,5 @@ export const portMappingSchema: z.ZodType<PortMapping> = z.object({
   hostPort: portSchema,
   port: portSchema,
   count: z.int().min(1).max(PORT_MAX),
+  publishFrom: z.array(z.string()).max(SOURCES_MAX).optional(),
 })

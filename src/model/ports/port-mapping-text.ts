@@ -8,6 +8,8 @@ export interface PortMapping {
   hostPort: number
   port: number
   count: number
+  /** The subnets of a workload's `--publish-from`, the same for all its ports. A service has them in its own record. */
+  publishFrom?: string[]
 }
 
 /** Ports of the node that are in use: by a mapping, or by a listening socket. */
@@ -16,6 +18,17 @@ export type HostPorts = Pick<PortMapping, "protocol" | "address" | "hostPort" | 
 /** Formats a mapping like `0.0.0.0:8080->80/tcp`, as docker shows it. */
 export function formatPortMapping(mapping: PortMapping): string {
   return `${formatHostPorts(mapping)}->${formatPortRange(mapping.port, mapping.count)}/${mapping.protocol}`
+}
+
+/** The most sources that a listing names. */
+const SOURCES_LISTED_MAX = 3
+
+/** Formats the ports of one workload or service for a listing: `0.0.0.0:8080->80/tcp from 192.0.2.0/24`. */
+export function formatPublished(mappings: readonly PortMapping[], sources = mappings[0]?.publishFrom): string {
+  const ports = mappings.map(formatPortMapping).join(", ")
+  if (!sources || mappings.length === 0) return ports
+  const more = sources.length > SOURCES_LISTED_MAX ? ` and ${sources.length - SOURCES_LISTED_MAX} more` : ""
+  return `${ports} from ${sources.slice(0, SOURCES_LISTED_MAX).join(", ")}${more}`
 }
 
 /** Formats only the node's side of a mapping: `0.0.0.0:8080`. */

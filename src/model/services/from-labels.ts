@@ -31,6 +31,7 @@ const SETTINGS = [
   "affinity",
   "prefer",
   "publish",
+  "publish-from",
   "vip",
 ]
 const KNOWN = ["name", "network", ...SETTINGS]
@@ -136,6 +137,7 @@ function optionsOfLabels(labels: Labels, invalid: Invalid): ServiceUpdate {
     checkFailures: number("check-failures", "the count of failures", 3),
     affinity: choice("affinity", "client"),
     prefer: choice("prefer", "local"),
+    publishFrom: `${PREFIX}publish-from` in labels ? listOf(labels, "publish-from") : undefined,
   }
 }
 

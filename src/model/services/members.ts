@@ -305,6 +305,7 @@ export function serviceView(
   const settings = {
     ports,
     publish,
+    publishFrom: service.publishFrom,
     select,
     check: checkText(service),
     intervalMs,

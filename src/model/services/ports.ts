@@ -83,7 +83,8 @@ export interface TransitLinks extends TransitState {
 }
 
 /** A published port or range in one family. A range begins at `hostPort`, `transitPort` and `target`. */
-export interface ServicePortState extends Pick<PortMapping, "protocol" | "address" | "hostPort" | "count"> {
+export interface ServicePortState
+  extends Pick<PortMapping, "protocol" | "address" | "hostPort" | "count" | "publishFrom"> {
   family: Family
   /**
    * False if a program of the host occupies the port. Local members still get connections that enter at other nodes.

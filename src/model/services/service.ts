@@ -42,6 +42,8 @@ export const settingsRequestSchema = z.strictObject({
   vip6: z.string().optional(),
   /** The ports to publish on every node, each as `[ADDR:]HOSTPORT:PORT[/udp]`. */
   publish: z.array(z.string()).optional(),
+  /** The addresses and subnets whose clients may use the published ports. `["any"]` admits every client. */
+  publishFrom: z.array(z.string()).optional(),
 })
 
 /** The body of `POST /api/v1/services/{ref}/update`. */
@@ -101,6 +103,8 @@ export const serviceRecordSchema = z.object({
   formerTargets: z.array(servicePortSchema).optional(),
   /** The ports that are published on every node. Each mapping leads into one entry of `ports`. */
   publish: z.array(portMappingSchema),
+  /** The subnets whose clients may use the published ports. The list stays while no port is published. */
+  publishFrom: z.array(z.string()).optional(),
   /**
    * How connections to the service's published ports travel between nodes: the VNI that all such services share, and by
    * `hostPortKey` the port that is used between nodes wherever it differs from the host's port.
@@ -190,6 +194,8 @@ export const serviceViewSchema = z.object({
   vip6: z.string().nullable(),
   ports: z.array(servicePortSchema),
   publish: z.array(portMappingSchema),
+  /** The subnets whose clients may use the published ports; left out if every client may. */
+  publishFrom: z.array(z.string()).optional(),
   select: z.string(),
   check: z.string(),
   intervalMs: z.int(),

@@ -8,6 +8,7 @@ import { canonicalIp } from "../addresses/ip.ts"
 import type { FeatureUse } from "../versions/features.ts"
 import { formatPortMapping, formatPortRange, type PortMapping, publishOption } from "../ports/port-mapping-text.ts"
 import { mappingsOverlap, parsePortMapping, parsePortRange } from "../ports/port-mapping.ts"
+import { ANY_SOURCE, parseSources } from "../ports/sources.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "../tunnel/addresses.ts"
 import { isNameSelector, parseSelector } from "./selector.ts"
 import type { MemberSettings, ServiceRecord, ServiceUpdate } from "./service.ts"
@@ -47,6 +48,7 @@ export type SettingsRequest = Omit<ServiceUpdate, "vip" | "vip6" | "keepConnecti
  * resets it, and its feature. Older versions refuse a request that has one of the keys. The newest options come first.
  */
 const OPTIONS = {
+  publishFrom: { name: "publish-from", reset: [ANY_SOURCE], feature: "port_sources" },
   checkTimeoutMs: { name: "check-timeout", reset: 0, feature: "check_limits" },
   checkFailures: { name: "check-failures", reset: 1, feature: "check_limits" },
   checkHost: { name: "check-host", reset: "none", feature: "service_options" },
@@ -166,6 +168,7 @@ function changedOptions(before: ServiceSettings, request: SettingsRequest) {
     checkFailures: checkFailures === OPTIONS.checkFailures.reset ? undefined : checkFailures,
     affinity: affinity === OPTIONS.affinity.reset ? undefined : affinity,
     prefer: prefer === OPTIONS.prefer.reset ? undefined : prefer,
+    publishFrom: request.publishFrom ? parseSources(request.publishFrom) : before.publishFrom,
   }
 }
 

@@ -86,6 +86,8 @@ export const FEATURES = {
   check_limits: "0.5.0",
   /** Ranges among the ports and the published ports of a service. */
   service_ranges: "0.5.0",
+  /** The option `--publish-from` of services and workloads. */
+  port_sources: "0.5.0",
   /** The option `service update --keep-connections`. */
   kept_connections: "0.5.0",
   /** A node counts its connections to a service. Older nodes are left out of a count, and block only `drain --wait`. */

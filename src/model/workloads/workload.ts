@@ -66,6 +66,8 @@ export const runSpecSchema = z.strictObject({
     .optional(),
   /** Published ports in the form of `-p`: `[ADDR:]HOST:PORT[/udp|tcp]`. */
   publish: z.array(z.string()).max(PORT_MAPPINGS_PER_WORKLOAD_MAX).optional(),
+  /** The addresses and subnets whose clients may use the published ports. The default is every client. */
+  publishFrom: z.array(z.string()).optional(),
   env: z.array(z.string()).optional(),
   /** The caller's variables, which a detached command gets in place of the daemon's. `env` overrides them. */
   callerEnv: z.partialRecord(z.enum(INHERITED_VARIABLES), z.string()).optional(),

@@ -60,6 +60,7 @@ export function desiredServicePorts(tracked: TrackedService, view: PortsView): S
       const isOpen = takenPorts.length < count
       return {
         ...{ family, protocol, hostPort, count, address: translatedAddress(address, view.transit) },
+        ...(service.publishFrom && { publishFrom: service.publishFrom }),
         isOpen,
         ...(isOpen && takenPorts.length > 0 && { takenPorts }),
         device: view.transit.device,

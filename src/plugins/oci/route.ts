@@ -2,7 +2,7 @@
 import * as z from "zod"
 import { type ApiRoute, route } from "../../api/route.ts"
 import { OvlError } from "../../base/errors.ts"
-import { parsePortMapping } from "../../model/ports/port-mapping.ts"
+import { parseWorkloadPorts } from "../../model/ports/sources.ts"
 import {
   attachContainer,
   type ContainerHost,
@@ -61,7 +61,8 @@ async function attachAll(host: ContainerHost, state: State, signal: AbortSignal)
     throw new OvlError("container_option_unsupported", `container ${id}: no annotation ovl.network`, {
       hint: 'add "annotations": { "ovl.network": "NETWORK" } to config.json, or remove the hook',
     })
-  const ports = listed("publish").map(parsePortMapping)
+  const publishFrom = annotations?.["ovl.publish-from"] === undefined ? undefined : listed("publish-from")
+  const ports = parseWorkloadPorts({ publish: listed("publish"), publishFrom })
   try {
     for (const [at, network] of networks.entries())
       await attachContainer(

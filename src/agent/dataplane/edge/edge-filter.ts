@@ -15,6 +15,7 @@ import {
 } from "../../../model/kernel/edge.ts"
 import { EGRESS_BRIDGE_NAME, egressDevice, HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
 import type { KernelRow } from "../../../model/kernel/kernel-view.ts"
+import type { PortSources } from "../../../model/kernel/port-sources.ts"
 import { selectorsMatching } from "../../../model/rules/dns-selector.ts"
 import { recordingNetworks } from "../../../model/rules/egress.ts"
 import { isOutside, outsideOf, publicNodeAddresses } from "../../../model/rules/outside.ts"
@@ -52,6 +53,7 @@ export class EdgeFilter implements Part, Edge {
    */
   #state: "unread" | "written" | "kept" | "broken" = "unread"
   #writtenHost = NO_EDGE_HOST
+  #published: readonly PortSources[] | null = null
   /** What the table takes from the host's addresses and routes, or null if they have to be read again. */
   #links: Pick<EdgeHost, "onLink" | "neighbours"> | null = null
 
@@ -66,6 +68,25 @@ export class EdgeFilter implements Part, Edge {
 
   get onLink(): readonly string[] {
     return this.#writtenHost.onLink
+  }
+
+  /** The lists of `--publish-from`. A new daemon takes them from the kernel, whose NAT still depends on them. */
+  get published(): readonly PortSources[] {
+    this.#published ??= this.deps.kernel.edge.installedSources()
+    return this.#published
+  }
+
+  /** Throws `rules_refused` unless the kernel has these lists afterwards. */
+  setPublished(published: readonly PortSources[]): void {
+    const before = this.published
+    if (this.#state === "unread") this.#note(this.#workloads.updateAll())
+    this.#published = published
+    try {
+      this.#repair()
+    } catch (error) {
+      this.#published = before
+      throw error
+    }
   }
 
   workloadOf(endpointId: string): EdgeWorkload | undefined {
@@ -292,7 +313,8 @@ export class EdgeFilter implements Part, Edge {
 
   /** Returns the part of the table that belongs to no workload. It is the same object while nothing changes. */
   #desiredHost(): EdgeHost {
-    const host = this.#workloads.byId.size > 0 ? this.#surroundings() : NO_EDGE_HOST
+    const surroundings = this.#workloads.byId.size > 0 ? this.#surroundings() : NO_EDGE_HOST
+    const host = { ...surroundings, published: this.published }
     return Bun.deepEquals(host, this.#writtenHost) ? this.#writtenHost : host
   }
 

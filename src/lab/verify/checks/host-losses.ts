@@ -2,12 +2,14 @@
  * Explains why a packet from a host was lost. A trace begins at a workload, so the cause is derived from the lab's
  * file.
  */
+import { bareIp } from "../../../model/addresses/ip.ts"
 import type { ReachExpectation } from "../../expectation.ts"
 import { dropsAll, faultText } from "../../faults/fault.ts"
 import { isForwardedTo, mayLeave, siteOf } from "../../sites/reach.ts"
 import { onePort } from "../../sites/site.ts"
 import { areConnected, cutBy } from "../../topology.ts"
 import { hasHostPort } from "../../../model/ports/port-mapping.ts"
+import { admitsClient } from "../../../model/ports/sources.ts"
 import type { VerifyContext } from "../context.ts"
 import { ECHO_PORT } from "../test-listeners.ts"
 import { type Participant, publishedPort, type Target } from "./targets.ts"
@@ -46,8 +48,13 @@ function obstacleToHost(context: VerifyContext, { from, port }: ReachExpectation
       return `the router of site ${target.name} does not forward ${words} to ${to.name}`
   }
 
-  if (!node || !port || publishedPort(context, to, port)) return null
-  const servicePorts = services.flatMap(({ publish }) => publish)
-  const isService = servicePorts.some((each) => hasHostPort(each, protocol, number))
-  return isService ? null : `the file publishes no ${words} on ${to.name}`
+  if (!node || !port) return null
+  const service = services.find(({ publish }) => publish.some((each) => hasHostPort(each, protocol, number)))
+  const publisher = publishedPort(context, to, port)?.workload.wanted ?? service
+  if (!publisher) return `the file publishes no ${words} on ${to.name}`
+  // The outside host connects from its address on the underlay, and a site's router replaces that of its hosts.
+  const outside = { name: topology.outside.name, address: topology.outside.underlay }
+  const client = source ? undefined : [outside, ...topology.hosts].find(({ name }) => name === from)
+  if (!client || client === node || admitsClient(publisher.publishFrom, bareIp(client.address))) return null
+  return `publish-from of ${publisher.name} does not list ${bareIp(client.address)}`
 }

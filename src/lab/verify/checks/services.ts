@@ -2,6 +2,8 @@
  * Checks services with real connections. Each carries a marker, and a capture at each member shows which member
  * received it.
  */
+import { bareIp } from "../../../model/addresses/ip.ts"
+import { admitsClient } from "../../../model/ports/sources.ts"
 import { OvlError } from "../../../base/errors.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
 import { findPort, formatServicePort, type ServicePort, vipsOf } from "../../../model/services/settings.ts"
@@ -129,13 +131,16 @@ async function checkPublished(
   const hosts = context.hosts.filter(
     ({ name, wanted }) => !wanted.site && peers.every((peer) => areConnected(topology, name, peer.name)),
   )
+  const isAdmitted = admitsClient(service.publishFrom, bareIp(topology.outside.underlay))
+  const [rounds, timeoutMs] = isAdmitted ? [ROUNDS_MAX, REPLY_TIMEOUT_MS] : [1, SILENCE_MS]
   for (const { protocol, address, hostPort: port } of service.publish)
     for (const { name, vtep } of hosts.filter((each) => [each.vtep, "0.0.0.0"].includes(address ?? each.vtep))) {
       let reached: string[] = []
-      for (let round = 0; round < ROUNDS_MAX && reached.length === 0; round++)
-        reached = await receivers(context, service, outside.netns, { protocol, address: vtep, port })
+      for (let round = 0; round < rounds && reached.length === 0; round++)
+        reached = await receivers(context, service, outside.netns, { protocol, address: vtep, port }, timeoutMs)
       const fact = `${outside.name} to ${name} at ${protocol} ${port}: ${reached.join(", ") || "no member"}`
-      findings.expect(reached.length > 0, fact, fact)
+      if (isAdmitted) findings.expect(reached.length > 0, fact, fact)
+      else findings.expect(reached.length === 0, `${fact}, as publish-from says`, `${fact}, despite publish-from`)
     }
 }
 
