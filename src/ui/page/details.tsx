@@ -21,6 +21,8 @@ import type { Cluster, View } from "./cluster.ts"
 import { type Selection, selectionText } from "./selection.ts"
 import { LinkFaults } from "./topology/lab.tsx"
 import { WorkloadActions, workloadFacts, WorkloadLog } from "./workload.tsx"
+import { egressText } from "./egress-access.tsx"
+import { consulText } from "./network-settings.tsx"
 
 const TUNNELS_MAX = 12
 
@@ -199,6 +201,9 @@ function NetworkDetails({ view, network }: { view: View; network: NetworkView })
           ["Endpoints", <a href={linkTo("endpoints", { network: network.name })}>{network.endpoints.length}</a>],
           ["Internal", network.internal ? "yes" : "no"],
           ["Closed", network.closed ? "yes: only what a rule allows passes" : "no"],
+          ["Egress", egressText(network)],
+          ["Rules from labels", network.labelRules ? "yes" : "no"],
+          ["Consul's API", consulText(network)],
           ["Secure", network.secure ? "encrypted by WireGuard" : "no"],
           ["Labels", labelsText(network.labels)],
           [
@@ -267,6 +272,7 @@ function EndpointDetails({ view, network, endpoint }: { view: View; network: Net
           ["MAC", endpoint.mac],
           ["Egress", egress && `${egress.ip} on ${egress.ifname}`],
           ["Ports", endpoint.ports.map(formatPortMapping).join(", ")],
+          ["Only from", endpoint.ports[0]?.publishFrom?.join(", ")],
           ["Aliases", endpoint.aliases?.join(", ")],
           ["Labels", labelsText(endpoint.labels)],
           ...trafficFacts(view.activity.hosts.get(node)?.rates.get(rateKey(network.name, name))),

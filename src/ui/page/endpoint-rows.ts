@@ -1,7 +1,7 @@
 /** The endpoints of all networks with the status of their workloads, and the workloads that have no endpoint any more. */
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
-import { formatPortMapping } from "../../model/ports/port-mapping-text.ts"
+import { formatPortMapping, formatPublished } from "../../model/ports/port-mapping-text.ts"
 import type { WorkloadView } from "../../model/workloads/workload.ts"
 import { hasCrashed, workloadStatus } from "../../model/workloads/workload-status.ts"
 import { compareNames } from "./map-model.ts"
@@ -85,7 +85,7 @@ export function endpointRows(
     return {
       ...{ id, name, network, node, labels: labelsText(labels), selection: { kind: "endpoint", name, network } },
       addresses: [...new Set([ip, ip6].flatMap((each) => each?.split("/")[0] ?? []))].join(", "),
-      ports: ports.map(formatPortMapping).join(", "),
+      ports: formatPublished(ports),
       services: (memberships.get(memberKey(network, name)) ?? []).map(({ service }) => service.own!.name).join(", "),
       status: statusOfEndpoint(endpoint, memberships, workload),
       more: `${endpointText(endpoint, memberships)} ${workload?.command.join(" ") ?? ""}`,

@@ -1,15 +1,16 @@
 /** @jsxImportSource hono/jsx/dom */
-/** Takes one network from open to closed: its flows, the rules that they suggest, and the rules that it has. */
+/** Takes one network or its egress from open to closed: its flows, the rules that they suggest, and the rules that it has. */
 import type { FlowReport, FlowView, Suggestion } from "../../model/flows/flow.ts"
 import { flowPortText, isStillRefused } from "../../model/flows/text.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
 import type { RuleView } from "../../model/rules/rule.ts"
 import { describeRule, type RuleSettings } from "../../model/rules/settings.ts"
-import { useParam } from "./address.ts"
+import { linkTo, useParam } from "./address.ts"
 import { request } from "./api.ts"
 import type { View } from "./cluster.ts"
 import { commandLine } from "./command-line.ts"
 import { Action } from "./confirm.tsx"
+import { EgressAccess, egressText } from "./egress-access.tsx"
 import { FlowPicture } from "./flow-picture.tsx"
 import { NetworkAccess, recordsFlows } from "./network-access.tsx"
 import { Command, dateOf, ErrorNote, type Level, Notes, ScreenHeader, Status } from "./parts.tsx"
@@ -18,14 +19,35 @@ import { AddRule, planToAllow, RULE_COLUMNS, RuleTable } from "./rules.tsx"
 import { type Column, Table } from "./table.tsx"
 
 const PAGE_ROWS = 20
+const SCOPES = [
+  { value: null, title: "Inside" },
+  { value: "egress", title: "Egress" },
+]
+
+const recordsEgress = (network: NetworkView) => egressText(network) !== "open"
+const isRecorded = (network: NetworkView, egress: boolean) => (egress ? recordsEgress(network) : recordsFlows(network))
 
 export function Flows({ view: { cluster, changes } }: { view: View }) {
   const { networks } = cluster
   const [chosen, choose] = useParam("network")
-  const network = chosen ? networks.find(({ name }) => name === chosen) : (networks.find(recordsFlows) ?? networks[0])
+  const [scope] = useParam("scope")
+  const preferred = networks.find(recordsFlows) ?? networks.find(recordsEgress) ?? networks[0]
+  const network = chosen ? networks.find(({ name }) => name === chosen) : preferred
+  const egress = scope === "egress"
   return (
     <div class="screen">
       <ScreenHeader title="Flows" about="Record who connects to whom, allow that, and close the network.">
+        <nav class="tabs" aria-label="Kind of flows">
+          {SCOPES.map(({ value, title }) => (
+            <a
+              key={title}
+              href={linkTo("flows", { network: network?.name ?? chosen, scope: value })}
+              aria-current={egress === (value === "egress") ? "true" : undefined}
+            >
+              {title}
+            </a>
+          ))}
+        </nav>
         <select aria-label="Network" onChange={(event: Event) => choose((event.target as HTMLSelectElement).value)}>
           {!network && <option selected>Choose a network</option>}
           {networks.map(({ id, name }) => (
@@ -36,7 +58,7 @@ export function Flows({ view: { cluster, changes } }: { view: View }) {
         </select>
       </ScreenHeader>
       {network ? (
-        <NetworkFlows key={network.id} network={network} changes={changes} />
+        <NetworkFlows key={`${network.id} ${egress}`} network={network} egress={egress} changes={changes} />
       ) : (
         <p class="empty">{chosen ? `There is no network ${chosen}.` : "There is no network yet."}</p>
       )}
@@ -44,9 +66,10 @@ export function Flows({ view: { cluster, changes } }: { view: View }) {
   )
 }
 
-async function load(network: NetworkView) {
+async function load(network: NetworkView, egress: boolean) {
+  const query = egress ? "?egress=true" : ""
   const ifRecorded = <Answer,>(path: string) =>
-    recordsFlows(network) ? request<Answer>("GET", `/api/v1/networks/${network.id}/${path}`) : null
+    isRecorded(network, egress) ? request<Answer>("GET", `/api/v1/networks/${network.id}/${path}${query}`) : null
   const [report, rules] = await Promise.all([
     ifRecorded<FlowReport>("flows"),
     request<RuleView[]>("GET", `/api/v1/rules?network=${network.id}`),
@@ -59,19 +82,23 @@ async function load(network: NetworkView) {
   return { report, rules, suggested: suggestion?.rules ?? [], warnings: warnings ?? [] }
 }
 
-function NetworkFlows({ network, changes }: { network: NetworkView; changes: number }) {
-  const [loaded, failure] = usePolled(() => load(network), [changes, recordsFlows(network)])
+function NetworkFlows({ network, egress, changes }: { network: NetworkView; egress: boolean; changes: number }) {
+  const [loaded, failure] = usePolled(() => load(network, egress), [changes, isRecorded(network, egress)])
   const { name } = network
+  const withoutEffect = egress
+    ? "without effect on egress while that is open"
+    : "without effect inside the network while it is open"
   return (
     <div class="sections">
       {loaded && <ErrorNote failure={failure} />}
-      {loaded && <NetworkAccess network={network} report={loaded.report} rules={loaded.rules.length} />}
+      {loaded && egress && <EgressAccess network={network} {...loaded} />}
+      {loaded && !egress && <NetworkAccess network={network} report={loaded.report} rules={loaded.rules.length} />}
       {loaded && <Notes problems={loaded.warnings} />}
-      {loaded && loaded.suggested.length > 0 && <Suggested network={name} rules={loaded.suggested} />}
-      {loaded?.report && <FlowList report={loaded.report} />}
+      {loaded && loaded.suggested.length > 0 && <Suggested network={name} rules={loaded.suggested} egress={egress} />}
+      {loaded?.report && <FlowList report={loaded.report} egress={egress} />}
       <section class="stack" aria-label="Rules">
         <header class="heading">
-          <h3>Rules {!network.closed && <small>without effect while the network is open</small>}</h3>
+          <h3>Rules {!(egress ? network.closedEgress : network.closed) && <small>{withoutEffect}</small>}</h3>
           <AddRule networks={[network]} />
         </header>
         <RuleTable rules={loaded?.rules ?? null} failure={loaded ? null : failure} prefix="rules." />
@@ -81,7 +108,7 @@ function NetworkFlows({ network, changes }: { network: NetworkView; changes: num
   )
 }
 
-function Suggested({ network, rules }: { network: string; rules: RuleSettings[] }) {
+function Suggested({ network, rules, egress }: { network: string; rules: RuleSettings[]; egress: boolean }) {
   const accept = (rule: RuleSettings) => (
     <Action verb="Accept" name={describeRule(rule)} needs="write" plan={() => planToAllow(network, [rule])} />
   )
@@ -102,7 +129,7 @@ function Suggested({ network, rules }: { network: string; rules: RuleSettings[] 
         actions={accept}
         pageRows={PAGE_ROWS}
       />
-      <Command line={commandLine("ovl rule suggest", [network])} />
+      <Command line={commandLine("ovl rule suggest", [network], { egress })} />
     </section>
   )
 }
@@ -127,7 +154,13 @@ const COLUMNS: Column<FlowView>[] = [
   { title: "Last", text: ({ last }) => dateOf(last), order: ({ last }) => Date.parse(last), isMinor: true },
 ]
 
-function FlowList({ report: { network, since, problems, flows: all } }: { report: FlowReport }) {
+function FlowList({
+  report: { network, since, problems, flows: all },
+  egress,
+}: {
+  report: FlowReport
+  egress: boolean
+}) {
   const flows = all.toSorted((a, b) => Number(isStillRefused(b)) - Number(isStillRefused(a)))
   const keyOf = (flow: FlowView) =>
     [flow.from, flow.fromKind, flow.to, flow.toKind, flowPortText(flow), flow.verdict].join()
@@ -143,7 +176,7 @@ function FlowList({ report: { network, since, problems, flows: all } }: { report
       <Notes problems={problems} />
       <FlowPicture flows={flows} />
       <Table noun="flow" rows={flows} columns={COLUMNS} keyOf={keyOf} actions={allow} pageRows={PAGE_ROWS} />
-      <Command line={commandLine("ovl flows", [network])} />
+      <Command line={commandLine("ovl flows", [network], { egress })} />
     </section>
   )
 }

@@ -4,9 +4,8 @@ import { listOf } from "../../base/name-list.ts"
 import type { FlowReport } from "../../model/flows/flow.ts"
 import { flowPortText } from "../../model/flows/text.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
-import { request } from "./api.ts"
-import { commandLine } from "./command-line.ts"
 import { Action } from "./confirm.tsx"
+import { planToUpdate } from "./network-update.ts"
 import { countOf } from "./parts.tsx"
 
 const NAMES_MAX = 6
@@ -24,12 +23,8 @@ interface AccessProps {
 }
 
 export function NetworkAccess({ network, report, rules }: AccessProps) {
-  const { id, name, closed, flows } = network
-  const update = (option: string, body: object, effect: string) => () => ({
-    effect,
-    commands: [commandLine("ovl network update", [name], { [option]: true })],
-    run: () => request<NetworkView>("POST", `/api/v1/networks/${id}/update`, body),
-  })
+  const { name, closed, flows } = network
+  const update = (option: string, body: object, effect: string) => () => planToUpdate(network, option, body, effect)
   const whileOpen = `Everything passes between its workloads, and ${flows ? "the" : "no"} flows are recorded.`
   return (
     <section class="panel heading" aria-label="Access">
@@ -82,8 +77,12 @@ export function NetworkAccess({ network, report, rules }: AccessProps) {
 }
 
 function closingEffect(report: FlowReport | null, rules: number): string {
-  const ends = `Connections that no rule allows end. It has ${countOf(rules, "rule")}.`
-  if (!report) return `${ends} No flows were recorded, so it is not known which those are.`
+  return `Connections that no rule allows end. It has ${countOf(rules, "rule")}. ${stoppedFlowsText(report)}`
+}
+
+/** Says which recorded flows have passed without a rule. */
+export function stoppedFlowsText(report: FlowReport | null): string {
+  if (!report) return "No flows were recorded, so it is not known which those are."
   const lost = report.flows
     .filter(({ verdict, allowedBy }) => verdict === "allowed" && allowedBy === null)
     .map((flow) => `${flow.from} to ${flow.to} on ${flowPortText(flow)}`)
@@ -91,5 +90,5 @@ function closingEffect(report: FlowReport | null, rules: number): string {
     lost.length > 0
       ? `That stops ${countOf(lost.length, "recorded flow")}: ${listOf(lost, NAMES_MAX)}.`
       : "No recorded flow is among them."
-  return `${ends} ${known}${report.complete ? "" : " Some flows may be missing from the record."}`
+  return `${known}${report.complete ? "" : " Some flows may be missing from the record."}`
 }

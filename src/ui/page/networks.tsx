@@ -6,7 +6,9 @@ import { removeById, request } from "./api.ts"
 import type { View } from "./cluster.ts"
 import { commandLine } from "./command-line.ts"
 import { Action } from "./confirm.tsx"
+import { egressText } from "./egress-access.tsx"
 import { labelsText } from "./endpoint-rows.ts"
+import { NetworkSettings } from "./network-settings.tsx"
 import { Command, countOf, DetailsLink, hueStyle, ScreenHeader } from "./parts.tsx"
 import { type Column, Table } from "./table.tsx"
 
@@ -35,6 +37,13 @@ function columnsOf({ hues }: View): Column<NetworkView>[] {
       cell: (network) => <a href={linkTo("flows", { network: network.name })}>{accessText(network)}</a>,
       isChoice: true,
     },
+    {
+      title: "Egress",
+      text: egressText,
+      cell: (network) => (
+        <a href={linkTo("flows", { network: network.name, scope: "egress" })}>{egressText(network)}</a>
+      ),
+    },
     { title: "Secure", text: ({ secure }) => (secure ? "secure" : "no"), isMinor: true },
     { title: "VNI", text: ({ vni }) => String(vni), isMinor: true },
     { title: "Labels", text: ({ labels }) => labelsText(labels), isMinor: true },
@@ -52,7 +61,12 @@ export function Networks({ view }: { view: View }) {
         rows={view.cluster.networks}
         columns={columnsOf(view)}
         keyOf={({ id }: NetworkView) => id}
-        actions={(network: NetworkView) => <RemoveNetwork network={network} />}
+        actions={(network: NetworkView) => (
+          <div class="actions">
+            <NetworkSettings network={network} />
+            <RemoveNetwork network={network} />
+          </div>
+        )}
       />
       <Command line="ovl network ls" />
     </div>

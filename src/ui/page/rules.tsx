@@ -1,5 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The table of rules, which adds and removes them. */
+import { parseIp } from "../../model/addresses/ip.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import type { RuleView } from "../../model/rules/rule.ts"
@@ -29,7 +30,7 @@ const ID_COLUMN: Column<RuleView> = {
 export function Rules({ view: { cluster, changes } }: { view: View }) {
   const { networks } = cluster
   const [rules, failure] = usePolled(() => request<RuleView[]>("GET", "/api/v1/rules"), [changes, networks])
-  const closed = new Set(networks.flatMap(({ name, closed }) => (closed ? name : [])))
+  const byName = new Map(networks.map((network) => [network.name, network]))
   const columns: Column<RuleView>[] = [
     {
       title: "Network",
@@ -38,17 +39,25 @@ export function Rules({ view: { cluster, changes } }: { view: View }) {
       isChoice: true,
     },
     ...RULE_COLUMNS,
-    { title: "In force", text: ({ network }) => (closed.has(network) ? "yes" : "no, it is open"), isMinor: true },
+    { title: "In force", text: (rule) => forceText(rule, byName.get(rule.network)), isMinor: true },
   ]
   return (
     <div class="screen">
-      <ScreenHeader title="Rules" about="On a closed network, only what a rule allows passes.">
+      <ScreenHeader title="Rules" about="Where a network or its egress is closed, only what a rule allows passes.">
         <AddRule networks={networks} look="primary" />
       </ScreenHeader>
       <RuleTable rules={rules} failure={failure} columns={columns} />
       <Command line="ovl rule ls" />
     </div>
   )
+}
+
+/** A rule to a name applies only to egress, one to addresses also inside the network, and any other only there. */
+function forceText({ to }: RuleSettings, network: NetworkView | undefined): string {
+  if (/^dns:/i.test(to)) return network?.closedEgress ? "yes" : "no, egress is open"
+  if (network?.closed) return "yes"
+  const mayLeave = to.toLowerCase() === "net:outside" || parseIp(to.replace(/\/.*/, "")) !== null
+  return network?.closedEgress && mayLeave ? "for egress" : "no, it is open"
 }
 
 interface RuleTableProps {
@@ -66,7 +75,7 @@ export function RuleTable({ rules, columns = RULE_COLUMNS, ...table }: RuleTable
       needs="write"
       look="danger"
       plan={() => ({
-        effect: `While ${rule.network} is closed, the connections that only this rule allows end.`,
+        effect: `While ${rule.network} or its egress is closed, the connections that only this rule allows end.`,
         commands: [`ovl rule rm ${rule.id}`],
         run: () => removeById(`/api/v1/rules/${rule.id}`, "The rule"),
       })}
@@ -105,7 +114,7 @@ export function AddRule({ networks, look }: { networks: readonly NetworkView[]; 
       fields={{
         network: networkField(networks),
         from: { label: "From", placeholder, required: true },
-        to: { label: "To", placeholder, required: true },
+        to: { label: "To", placeholder: "name, dns:NAME, net:outside", required: true },
         ports: { label: "Ports", placeholder: "everything, or 443, 53/udp, icmp" },
       }}
       plan={({ network, from, to, ports }) =>

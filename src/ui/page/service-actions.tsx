@@ -11,6 +11,7 @@ import { Action } from "./confirm.tsx"
 import { networkField, wordsOf } from "./form.tsx"
 import { countOf } from "./parts.tsx"
 import { isServing, type Member, type Service } from "./service-model.ts"
+import { clientsText, sourcesField } from "./publish-from.ts"
 
 const titleOf = ({ name, network }: ServiceView) => `${name}.${network}`
 
@@ -67,20 +68,29 @@ export function PublishPorts({ service }: { service: ServiceView }) {
       verb="Publish"
       name={`ports of ${titleOf(service)}`}
       needs="full"
-      fields={{ ports: { label: "Port of the nodes : port of the service", initial: present.join(", "), placeholder } }}
-      plan={({ ports }) => {
-        const publish = wordsOf(ports)
+      fields={{
+        ports: { label: "Port of the nodes : port of the service", initial: present.join(", "), placeholder },
+        from: sourcesField(service.publishFrom),
+      }}
+      plan={({ ports, from }) => {
+        const [publish, sources] = [wordsOf(ports), wordsOf(from)]
+        const publishFrom = sources.length > 0 ? sources : service.publishFrom && ["any"]
         const ended = present.filter((each) => !publish.includes(each))
         const effects = [
-          publish.length > 0 && `Whatever reaches a node can connect to the service by ${publish.join(", ")}.`,
+          publish.length > 0 &&
+            `${clientsText(sources, "a node")} can connect to the service by ${publish.join(", ")}.`,
           ended.length > 0 && `No longer published: ${ended.join(", ")}.`,
         ]
         return {
           effect: effects.filter(Boolean).join(" ") || "No port is published.",
           commands: [
-            commandLine("ovl service update", [titleOf(service)], { publish, unpublish: publish.length === 0 }),
+            commandLine("ovl service update", [titleOf(service)], {
+              publish,
+              unpublish: publish.length === 0,
+              "publish-from": publishFrom,
+            }),
           ],
-          run: () => request("POST", `/api/v1/services/${service.id}/update`, { publish }),
+          run: () => request("POST", `/api/v1/services/${service.id}/update`, { publish, publishFrom }),
         }
       }}
     />

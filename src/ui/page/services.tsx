@@ -1,5 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Services with the health of their members: their table and their details. */
+import { formatPublished } from "../../model/ports/port-mapping-text.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
 import type { View } from "./cluster.ts"
@@ -25,7 +26,8 @@ export const LEVELS: Record<Service["state"] | Member["health"], Level> = {
 }
 
 const memberText = ({ name, node, address, health, reason }: Member) => `${name} ${health} ${reason} ${node} ${address}`
-const portsText = ({ ports, published }: Service) => [...ports, ...published].join(", ")
+const portsText = ({ ports, own }: Service) =>
+  [...ports, formatPublished(own?.publish ?? [], own?.publishFrom)].filter(Boolean).join(", ")
 
 const COLUMNS: Column<Service>[] = [
   {
@@ -159,6 +161,7 @@ export function ServiceDetails({ view, service }: { view: View; service: Service
           ["Address", addresses.join(", ")],
           ["Ports", ports.join(", ")],
           ["Published", published.join(", ")],
+          ["Only from", own?.publishFrom?.join(", ")],
           ["Selector", own?.select],
           ["Check", own?.check],
           ["Tags", tags.join(", ")],

@@ -13,6 +13,7 @@ import { logText } from "./log-text.ts"
 import { Command, ErrorNote, type Fact, Session } from "./parts.tsx"
 import { usePolled } from "./polled.ts"
 import { may } from "./rights.ts"
+import { clientsText, sourcesField } from "./publish-from.ts"
 
 const LOG_LINES = 200
 
@@ -120,15 +121,17 @@ export function RunWorkload({ cluster: { networks, status } }: { cluster: Cluste
         name: { label: "Name", placeholder: "chosen by ovl" },
         network: networkField(networks),
         ports: { label: "Published ports", placeholder: "8080:80, 53:53/udp" },
+        from: sourcesField(),
         command: { label: "Shell command", kind: "lines", placeholder: "none" },
       }}
-      plan={({ name, network, ports, command }) => {
+      plan={({ name, network, ports, from, command }) => {
         const publish = wordsOf(ports)
-        const body = { networks: [network], detach: true, name: name || undefined, publish }
-        const line = commandLine("ovl run -d", [], { network, name, publish })
+        const publishFrom = from === "" ? undefined : wordsOf(from)
+        const body = { networks: [network], detach: true, name: name || undefined, publish, publishFrom }
+        const line = commandLine("ovl run -d", [], { network, name, publish, "publish-from": publishFrom })
         const effects = [
           command === "" ? `It is a namespace on ${host}, without a process.` : `The command runs as root on ${host}.`,
-          publish.length > 0 && `Whatever reaches ${host} can connect to the published ports.`,
+          publish.length > 0 && `${clientsText(publishFrom ?? [], host)} can connect to the published ports.`,
         ]
         return {
           effect: effects.filter(Boolean).join(" "),

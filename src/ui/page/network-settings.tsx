@@ -1,0 +1,63 @@
+/** @jsxImportSource hono/jsx/dom */
+/** Changes what a network grants its workloads: Consul's API, and rules from their labels. */
+import type { NetworkView } from "../../model/networks/network.ts"
+import { request } from "./api.ts"
+import { commandLine } from "./command-line.ts"
+import { Action, type Plan } from "./confirm.tsx"
+
+const CONSUL_EFFECTS: Record<string, string> = {
+  off: "Its workloads lose Consul's API.",
+  read: "Its workloads may use Consul's API at their gateway without a token, to read.",
+  write: "Its workloads may use Consul's API at their gateway without a token, to read and write.",
+}
+
+export function consulText({ consul, consulPrefix }: NetworkView): string {
+  return consul ? `${consul}, keys below ${consulPrefix}` : "off"
+}
+
+export function NetworkSettings({ network }: { network: NetworkView }) {
+  const { name, consul = "off", consulPrefix, labelRules } = network
+  return (
+    <Action
+      verb="Change"
+      name={`the settings of ${name}`}
+      needs="write"
+      fields={{
+        consul: { label: "Consul's API", options: { off: "off", read: "read", write: "write" }, initial: consul },
+        prefix: {
+          label: "Folder of its keys",
+          initial: consulPrefix,
+          placeholder: consulPrefix ?? `networks/${name}/`,
+        },
+        labels: { label: "Rules from labels", kind: "checkbox", initial: labelRules ? "yes" : "" },
+      }}
+      plan={(values) => planToChange(network, values)}
+    />
+  )
+}
+
+/** Only the changed settings are sent, so that the others keep what somebody else has set meanwhile. */
+function planToChange(network: NetworkView, values: Record<"consul" | "prefix" | "labels", string>): Plan {
+  const ifChanged = <Value,>(value: Value, present: Value) => (value === present ? undefined : value)
+  const consul = ifChanged(values.consul, network.consul ?? "off")
+  const consulPrefix = ifChanged(values.prefix || network.consulPrefix, network.consulPrefix)
+  const labelRules = ifChanged(values.labels !== "", network.labelRules === true)
+  const effects = [
+    consul && CONSUL_EFFECTS[consul],
+    consulPrefix && `The keys of its workloads are those below ${consulPrefix}.`,
+    labelRules === true && "The labels of its Docker containers add rules, also where it is closed.",
+    labelRules === false && "The rules from labels end.",
+  ].filter(Boolean)
+  if (effects.length === 0) return { effect: "Nothing changes.", commands: [], run: async () => undefined }
+  const options = {
+    consul,
+    "consul-prefix": consulPrefix,
+    "label-rules": labelRules,
+    "no-label-rules": labelRules === false,
+  }
+  return {
+    effect: effects.join(" "),
+    commands: [commandLine("ovl network update", [network.name], options)],
+    run: () => request("POST", `/api/v1/networks/${network.id}/update`, { consul, consulPrefix, labelRules }),
+  }
+}
