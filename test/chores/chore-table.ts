@@ -20,6 +20,7 @@ import { MEMBERSHIP_CHORES } from "./steps/membership.ts"
 import { MOVE_CHORES } from "./steps/moves.ts"
 import { NAMESPACE_CHORES } from "./steps/namespaces.ts"
 import { NETWORK_CHORES } from "./steps/networks.ts"
+import { PERIMETER_CHORES } from "./steps/perimeter.ts"
 import { RECOVERY_CHORES } from "./steps/recovery.ts"
 import { REGISTRY_CHORES } from "./steps/registry.ts"
 import { EDGE_CHORES } from "./steps/edges.ts"
@@ -43,6 +44,7 @@ export const CHORES: readonly Chore[] = [
   ...INSIDE_CHORES,
   ...SERVICE_CHORES,
   ...RULE_CHORES,
+  ...PERIMETER_CHORES,
   ...UNDO_CHORES,
   ...ROUTE_CHORES,
   ...EDGE_CHORES,

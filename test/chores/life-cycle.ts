@@ -25,6 +25,7 @@ export function newLink(network: Network, chosen: Partial<Link> = {}): Link {
     isConnected: false,
     isAwaited: false,
     lostAs: null,
+    hadClosedEgress: false,
     isKnownInternal: false,
     isOptional: false,
     hasRejoined: false,
@@ -48,6 +49,7 @@ export function newWorkload(model: Model, given: Given): Workload {
     links: [],
     alias: null,
     port: null,
+    sources: null,
     egressNetwork: null,
     mayLackPort: false,
     mayRun: false,
@@ -146,18 +148,20 @@ export function noteLostNetworks(model: Model, closed: readonly string[]): void 
       const { name, createdAt, internal } = link.network
       if (link.lostAs || named(model.networks, name)?.createdAt === createdAt) continue
       link.lostAs = closed.includes(name) ? "closed" : "open"
+      link.hadClosedEgress = model.closedEgress.includes(name)
       link.isKnownInternal = internal && !hostOf(model, workload).isOld
     }
 }
 
-type Obstacle = "gone" | "not secure" | "not closed" | "not internal"
+type Obstacle = "gone" | "not secure" | "not closed" | "open to the outside" | "not internal"
 
 /** The reason why a command does not join the network of its link by itself, or null if it does. */
-export function obstacleTo(model: Model, { network, lostAs, isKnownInternal }: Link): Obstacle | null {
+export function obstacleTo(model: Model, { network, lostAs, hadClosedEgress, isKnownInternal }: Link): Obstacle | null {
   const current = named(model.networks, network.name)
   if (!current) return "gone"
   if (network.secure && !current.secure) return "not secure"
   if (lostAs === "closed" && !model.closed.includes(network.name)) return "not closed"
+  if (lostAs && hadClosedEgress && !model.closedEgress.includes(network.name)) return "open to the outside"
   return lostAs && isKnownInternal && !current.internal ? "not internal" : null
 }
 

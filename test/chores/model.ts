@@ -64,6 +64,8 @@ export interface Link {
   isAwaited: boolean
   /** What the network of a command was when it was removed. Null once the command has joined one of its name. */
   lostAs: "open" | "closed" | null
+  /** The lost network had closed egress. */
+  hadClosedEgress: boolean
   /** The lost network was internal, and the host ran a version that notes this. */
   isKnownInternal: boolean
   /** The command was connected or disconnected while this network was lost, so it starts without the network. */
@@ -101,6 +103,8 @@ export interface Workload {
   alias: string | null
   /** Published for TCP and UDP. */
   port: number | null
+  /** The value of `--publish-from`; null for every client. */
+  sources: string | null
   /** The network that its egress and its port use; null if it has none, or if that is open. */
   egressNetwork: string | null
   /** It was without egress at some time, so its port may be reported as lost. */
@@ -128,6 +132,8 @@ export interface Service {
   vip: string
   /** Published for TCP and UDP. */
   hostPort: number | null
+  /** The value of `--publish-from`; null for every client. */
+  sources: string | null
   /** By the name of a member: the step that drained it; null if it is open whether that still holds. */
   drained: Record<string, number | null>
 }
@@ -143,6 +149,7 @@ export interface Rule {
   network: string
   /** A name, an alias, a service, the network's IPv4 subnet, or `any`. */
   from: string
+  /** The same, or a destination of egress. */
   to: string
   /** `PORT/PROTOCOL`; null for everything. */
   port: string | null
@@ -177,6 +184,7 @@ type Saved =
   | "rules"
   | "routes"
   | "closed"
+  | "closedEgress"
   | "hostMembers"
   | "keys"
   | "registrations"
@@ -200,6 +208,9 @@ export interface Model {
   routes: EndpointRoute[]
   /** The names of the closed networks. */
   closed: string[]
+  /** The names of the networks with closed egress, and the last step that closed or opened one. */
+  closedEgress: string[]
+  egressChangedAt: number
   /** The last step that changed what a network allows. */
   rulesChangedAt: number
   keys: Record<string, string>
@@ -250,6 +261,8 @@ export function emptyModel(): Model {
     rules: [],
     routes: [],
     closed: [],
+    closedEgress: [],
+    egressChangedAt: 0,
     rulesChangedAt: 0,
     keys: {},
     registrations: [],
@@ -288,7 +301,17 @@ export const isUnknownToOld = (network: Network) => network.router !== null || !
 /** The cluster has a record that `OLD_RELEASE` does not know. */
 export function keepsOldOut(model: Model): boolean {
   const { networks, services, drainedHosts, rules, routes, closed, hostMembers, registrations, tenants } = model
-  const records = [services, drainedHosts, rules, routes, closed, hostMembers, registrations, tenants]
+  const records = [
+    services,
+    drainedHosts,
+    rules,
+    routes,
+    closed,
+    model.closedEgress,
+    hostMembers,
+    registrations,
+    tenants,
+  ]
   const hasTakeover = model.hosts.some((host) => host.hasTakeover)
   return hasTakeover || networks.some(isUnknownToOld) || records.some(({ length }) => length > 0)
 }

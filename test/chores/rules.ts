@@ -24,8 +24,8 @@ export function isAllowed(model: Model, { network, from, to, protocol, isIpv6 }:
   if (!model.closed.includes(network)) return true
   if (from.isUnreported || to.isUnreported) return undefined
   const services = model.services.filter((each) => each.network === network)
-  const selects = (selector: string, { name, alias }: Member) =>
-    selector.includes("/") ? !isIpv6 : ["any", name, alias].includes(named(services, selector)?.select ?? selector)
+  const selects = (selector: string, member: Member) =>
+    !(isIpv6 && selector.includes("/")) && selectsMember(model, network, selector, member)
   return model.rules.some((rule) => {
     const ports = [SERVICE_PORT, ...(named(services, rule.to) ? [VIP_PORT] : [])].map((port) => `${port}/${protocol}`)
     const hasPort = rule.port === null || ports.includes(rule.port)
@@ -33,7 +33,12 @@ export function isAllowed(model: Model, { network, from, to, protocol, isIpv6 }:
   })
 }
 
+export function selectsMember(model: Model, network: string, selector: string, { name, alias }: Member): boolean {
+  const service = model.services.find((each) => each.network === network && each.name === selector)
+  return selector.includes("/") || ["any", name, alias].includes(service?.select ?? selector)
+}
+
 /** Call after a change of the services, whose names the rules may have. */
 export function noteServiceChange(model: Model): void {
-  if (model.closed.length > 0) model.rulesChangedAt = model.now
+  if (model.closed.length + model.closedEgress.length > 0) model.rulesChangedAt = model.now
 }

@@ -1,8 +1,9 @@
 /** The real hosts of a walk, and what can be done to them. */
-import { existsSync, statSync, symlinkSync } from "node:fs"
+import { existsSync, statSync, symlinkSync, writeFileSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type { TokenCreated } from "../../src/model/nodes/node.ts"
 import { OUTSIDE, OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../support/cluster.ts"
+import { startResolver } from "../support/dns.ts"
 import { DockerHost } from "../support/docker-host.ts"
 import { TestEtcd } from "../support/etcd.ts"
 import { inventory } from "../support/inventory.ts"
@@ -11,6 +12,7 @@ import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { HostGroup, mayUseControlGroups } from "./control-groups.ts"
 import { KeptIdentities } from "./kept-identities.ts"
 import { STORE } from "./model.ts"
+import { NAMED } from "./perimeter.ts"
 import { installService, journalOf, runningServices } from "./service.ts"
 import type { Step } from "./step.ts"
 import { argumentsOf } from "./tenancy.ts"
@@ -55,6 +57,7 @@ export class Site {
   /** The token of the latest join with `--join-only`. */
   joinOnlyToken: string | null = null
   #moves = 0
+  #resolvConf: string | null = null
   #etcd: TestEtcd | null = null
 
   private constructor(
@@ -89,6 +92,20 @@ export class Site {
   async #startEtcd(): Promise<void> {
     this.#etcd = await TestEtcd.start({ members: [{ host: this.cluster.outside, address: OUTSIDE_UNDERLAY }] })
     for (const { machine } of this.cluster.nodes) machine.env.OVL_STORE = `etcd://${OUTSIDE_UNDERLAY}:2379`
+  }
+
+  /** Gives the hosts a resolver on the outside, which has the name `NAMED`. Call it before the first daemon starts. */
+  async startResolver(): Promise<void> {
+    const { outside, scratch, nodes } = this.cluster
+    outside.run(`ip addr add ${NAMED.address}/32 dev lo`)
+    await startResolver(outside, scratch, OUTSIDE, { [NAMED.name]: [NAMED.address] })
+    this.#resolvConf = this.file("resolv.conf")
+    writeFileSync(this.#resolvConf, `nameserver ${OUTSIDE}\n`)
+    for (const { name } of nodes) this.#useResolver(name)
+  }
+
+  #useResolver(host: string): void {
+    if (this.#resolvConf) this.node(host).machine.run(`mount --bind ${this.#resolvConf} /etc/resolv.conf`)
   }
 
   /** Call while no server runs. A restore is refused until their leases have expired. */
@@ -195,6 +212,7 @@ export class Site {
     const { machine } = this.node(host)
     machine.env.PATH = `${this.#directory(host)}:${process.env.PATH}`
     machine.sh(NEW_BOOT_ID)
+    this.#useResolver(host)
     if (this.hasLimits) this.#groups.set(host, new HostGroup(machine))
     this.#powered.add(host)
   }

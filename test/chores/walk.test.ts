@@ -33,6 +33,8 @@ const LISTED_STEPS = [
   "remove-route",
   "use-edges",
   "use-consul",
+  "-egress",
+  "limit-sources",
   "network update",
   "apply-",
   "-instance",

@@ -2,6 +2,7 @@
 import type { CommandResult } from "../support/host.ts"
 import { type Check, differences, type Problem } from "./checks/check.ts"
 import { docker } from "./checks/docker.ts"
+import { egressNames } from "./checks/egress-names.ts"
 import { endedAccess } from "./checks/ended-access.ts"
 import { health, leader, lostNetworks, warnings } from "./checks/health.ts"
 import { hostMembers } from "./checks/host-members.ts"
@@ -50,6 +51,7 @@ const CHECKS: Check[] = [
   hostMembers,
   framesWithoutSubnet,
   names,
+  egressNames,
 ]
 /** From the end of a step until all checks must hold. It is the time within which `status` reports a fault. */
 export const PATIENCE_MS = 30_000
@@ -94,6 +96,7 @@ export async function walk(plan: readonly Step[], options: WalkOptions): Promise
     failure: { problems, isAtEnd, logs: site.logs() },
   })
   try {
+    if (plan.some((step) => step.has("closed-egress"))) await site.startResolver()
     const before = options.skipsEnd ? null : inventories(site)
     // More than one while the outcome of a step is unknown.
     let models = [emptyModel()]

@@ -30,6 +30,7 @@ const OBSTACLES = [
   ["gone", /(?<!stopped )workload (\S+) waits for network (\S+), which no longer exists/],
   ["not secure", /workload (\S+) stays disconnected from network (\S+), which is no longer secure/],
   ["not closed", /workload (\S+) stays disconnected from network (\S+), which is no longer closed/],
+  ["open to the outside", /workload (\S+) stays disconnected from network (\S+), whose egress is no longer closed/],
   ["not internal", /workload (\S+) stays disconnected from network (\S+), which is no longer internal/],
 ] as const
 

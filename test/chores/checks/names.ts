@@ -35,7 +35,7 @@ function gatewaysOf(workload: Workload): string[] {
 }
 
 /** An attached namespace has no resolv.conf. The old release leaves the gateway of a removed network there. */
-function nameServersOf(site: Site, model: Model, workload: Workload): string[] {
+export function nameServersOf(site: Site, model: Model, workload: Workload): string[] {
   if (isContainer(workload)) return [DOCKER_RESOLVER]
   if (workload.kind === "namespace") return gatewaysOf(workload)
   const text = readFileSync(`${processDirectory(site, workload)}/root/etc/resolv.conf`, "utf8")

@@ -14,6 +14,7 @@ import {
   type Model,
   type Workload,
 } from "../model.ts"
+import { admitsOutside, mayLeave } from "../perimeter.ts"
 import { type Outcome, type Probe, PUBLIC, sendProbes, Tap } from "../probes.ts"
 import { addressesOf, isOfLimitedNode, isSecret, receiverOf } from "../reachability.ts"
 import { hasEgress, hasEgressInterface } from "../routing.ts"
@@ -62,13 +63,14 @@ const hasKnownEgress = (model: Model, workload: Workload) =>
   !hasOpenEgress(workload) && isCurrentOn(hostOf(model, workload), workload)
 
 function egress(model: Model, from: Workload): Expectation[] {
-  if (!hasKnownEgress(model, from)) return []
-  return [{ ...udp(from, OUTSIDE), kind: "egress", receiver: hasEgress(from) ? OUTSIDE_PLACE : null }]
+  const isAllowed = mayLeave(model, from, OUTSIDE, "udp")
+  if (!hasKnownEgress(model, from) || isAllowed === undefined) return []
+  return [{ ...udp(from, OUTSIDE), kind: "egress", receiver: hasEgress(from) && isAllowed ? OUTSIDE_PLACE : null }]
 }
 
 /** A port that was without egress must answer, unless its node lists it no longer or warns about the workload. */
 function portReceiver(site: Site, model: Model, owner: Workload | undefined): string | null | undefined {
-  if (owner === undefined) return null
+  if (owner === undefined || !admitsOutside(owner)) return null
   if (!hasKnownEgress(model, owner) || hasEgress(owner) !== hasEgressInterface(owner)) return undefined
   if (isContainer(owner)) return hasEgress(owner) ? placeOf(owner) : null
   if (!owner.mayLackPort) return placeOf(owner)

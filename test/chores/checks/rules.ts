@@ -11,10 +11,13 @@ export const rules: Check = (site, model) =>
     .flatMap(({ name }) => {
       const node = site.node(name)
       const listed = node.get<RuleView[]>("rules").map((each) => ruleLine({ ...each, port: each.ports[0] ?? null }))
-      const closed = node.get<NetworkView[]>("networks").flatMap((each) => (each.closed ? each.name : []))
+      const networks = node.get<NetworkView[]>("networks")
+      const closed = networks.flatMap((each) => (each.closed ? each.name : []))
+      const closedEgress = networks.flatMap((each) => (each.closedEgress ? each.name : []))
       return [
         ...differences("rules", name, model.rules.map(ruleLine), listed),
         ...differences("closed networks", name, model.closed, closed),
+        ...differences("closed egress", name, model.closedEgress, closedEgress),
       ]
     })
 

@@ -12,6 +12,7 @@ import {
   type Service,
   type Workload,
 } from "../model.ts"
+import { admitsOutside } from "../perimeter.ts"
 import { type Probe, sendProbes } from "../probes.ts"
 import { hasEgress, hasEgressInterface } from "../routing.ts"
 import type { Site } from "../site.ts"
@@ -61,7 +62,7 @@ function expectationsOf(site: Site, model: Model, service: Service): Expectation
   if (service.hostPort === null || !haveEgress) return inside
   const published = members(model).flatMap((host) =>
     both(OUTSIDE, site.node(host.name).address, service.hostPort!).map((each) =>
-      serves(host, service.name) ? each : { ...each, receivers: [] },
+      serves(host, service.name) && admitsOutside(service) ? each : { ...each, receivers: [] },
     ),
   )
   return [...inside, ...published]

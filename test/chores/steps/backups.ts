@@ -24,9 +24,20 @@ const saveBackup: Chore = {
   weight: 2,
   possible: ({ model, host }) => isReady(model, host),
   apply({ model }) {
-    const { services, drainedHosts, rules, routes, closed, hostMembers, keys, registrations, tokens } =
+    const { services, drainedHosts, rules, routes, closed, closedEgress, hostMembers, keys, registrations, tokens } =
       structuredClone(model)
-    const saved = { services, drainedHosts, rules, routes, closed, hostMembers, keys, registrations, tokens }
+    const saved = {
+      services,
+      drainedHosts,
+      rules,
+      routes,
+      closed,
+      closedEgress,
+      hostMembers,
+      keys,
+      registrations,
+      tokens,
+    }
     model.backup = { savedAt: model.now, isRecorded: !hasOldMember(model), networks: [...model.networks], ...saved }
   },
   // With a key, since a passphrase takes a second of processor time.
@@ -80,6 +91,7 @@ const restoreBackup: Chore = {
     // A network that only the clients have returns as they had it, without its rules.
     const isReported = (name: string) => !named(networks, name) && named(model.networks, name)
     model.closed = [...closed, ...model.closed.filter(isReported)]
+    model.closedEgress = [...model.backup!.closedEgress, ...model.closedEgress.filter(isReported)]
     model.rules = [...rules]
     model.routes = [...routes]
     model.keys = { ...keys }

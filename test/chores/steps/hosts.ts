@@ -127,7 +127,9 @@ const installOld: Chore = {
   command: `install-${OLD_RELEASE}`,
   weight: 1.5,
   isFavoured: keepsOldOut,
-  possible: ({ host }) => !host.hasData && !host.isOld && host.role === null,
+  // A workload with --publish-from keeps the old release out only while it has its endpoint, which the model cannot tell.
+  possible: ({ model, host }) =>
+    !host.hasData && !host.isOld && host.role === null && model.workloads.every(({ sources }) => sources === null),
   apply({ host }) {
     host.isOld = true
   },

@@ -169,6 +169,7 @@ const remove: Chore = {
     model.rules = model.rules.filter((each) => each.network !== name)
     model.routes = model.routes.filter((each) => each.network !== name)
     noteLostNetworks(model, model.closed)
+    model.closedEgress = model.closedEgress.filter((each) => each !== name)
     model.closed = model.closed.filter((each) => each !== name)
     model.hostMembers = model.hostMembers.filter((each) => each.network !== name)
     for (const container of model.workloads.filter((each) => isContainer(each) && linkTo(each, name)))

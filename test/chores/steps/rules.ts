@@ -12,10 +12,10 @@ export const ruleLine = ({ network, from, to, port }: Rule) => `${network} ${fro
 
 const membersOf = (model: Model, network: string) => model.workloads.filter((each) => isOn(each, network))
 const busyNetworks = (model: Model) => model.networks.filter(({ name }) => membersOf(model, name).length > 1)
-const statusBesideOld = ({ model }: Situation) => (hasOldMember(model) ? EXIT.conflict : EXIT.done)
+export const statusBesideOld = ({ model }: Situation) => (hasOldMember(model) ? EXIT.conflict : EXIT.done)
 
 /** The model has no rules for routed packets, and none that keep Docker from removing its network. */
-function canChange({ model, host, operands: [name] }: Situation): boolean {
+export function canChange({ model, host, operands: [name] }: Situation): boolean {
   const network = named(model.networks, name)
   return isReady(model, host) && !host.isOld && !!network?.subnet && !network.router && !network.isOfDocker
 }
@@ -54,7 +54,7 @@ function ruleOf({ step, operands: [network = ""] }: Situation): Rule {
 
 const isStored = (situation: Situation) => situation.model.rules.map(ruleLine).includes(ruleLine(ruleOf(situation)))
 
-const add: Chore = {
+export const addRule: Chore = {
   command: "ovl rule add",
   weight: 3,
   isFavoured: (model) => model.closed.length > model.rules.length,
@@ -70,7 +70,7 @@ const add: Chore = {
 
 /** `ovl apply` of a file with one rule. Each file has another name, so that none drops the rule of an earlier one. */
 const applyRule: Chore = {
-  ...add,
+  ...addRule,
   command: "apply-rule",
   weight: 1,
   async perform(site, situation) {
@@ -117,4 +117,4 @@ const remove: Chore = {
   },
 }
 
-export const RULE_CHORES = [update, add, applyRule, applyExport, remove]
+export const RULE_CHORES = [update, addRule, applyRule, applyExport, remove]

@@ -65,7 +65,7 @@ const create: Chore = {
   apply({ model, step, operands: [name = ""] }) {
     const [network, select, vip] = [step.value("network")!, step.value("select")!, step.value("vip")!]
     const hostPort = step.value("publish") === null ? null : hostPortOf(name)
-    model.services.push({ name, network, select, vip, hostPort, drained: {} })
+    model.services.push({ name, network, select, vip, hostPort, sources: null, drained: {} })
     noteServiceChange(model)
   },
 }

@@ -14,6 +14,7 @@ import {
   type Workload,
   workloadsOn,
 } from "../model.ts"
+import { SOURCES } from "../perimeter.ts"
 import { ALL_SUBNETS, contains, FORWARDING, hasEgress } from "../routing.ts"
 import { SERVICE, SERVICE_PORT } from "../service.ts"
 import { TTL } from "./inside.ts"
@@ -23,9 +24,13 @@ import { nameIn, serves, tenantOf } from "../tenancy.ts"
 export const WORKLOAD_NAMES = ["w1", "w2", "w3", "w4", "w5", "w6", "w7"]
 /** The workloads of these names are run with a stop signal of their own, and with `--replace`. */
 const DATABASES = ["w2", "w4", "w6"]
+/** The workloads of these names publish their ports with `--publish-from`, unless a host has the old release. */
+const RESTRICTED: Record<string, string> = { w3: SOURCES.near, w4: SOURCES.far, w7: SOURCES.far }
 export const ALIASES = ["db", "web"]
 export const HOST_PORTS = [8001, 8002, 8003]
 const POLICIES = ["always", "always", "unless-stopped", "on-failure"]
+
+const hasOldHost = ({ hosts }: Model) => hosts.some(({ isOld }) => isOld)
 
 /** What `ovl run` or `docker run` asks for, and the workloads that have its name or its port already. */
 export function requestOf({ model, host, step }: Situation) {
@@ -70,6 +75,7 @@ function workloadOf(situation: Situation): Workload {
     ),
     alias: step.value("alias"),
     port,
+    sources: step.value("publish-from"),
     pidsLimit: Number(step.value("pids-limit")) || null,
     routes: step.pairs("route"),
     sysctls: step.pairs("sysctl"),
@@ -106,6 +112,7 @@ const run: Chore = {
     const [name, networks] = [nameIn(tenant, bare), drawn.filter((each) => tenantOf(each.name) === tenant)]
     const ports = `${random.pick(HOST_PORTS)}:${SERVICE_PORT}`
     const hasOwnSignal = !host.isOld && DATABASES.includes(bare)
+    const sources = bare in RESTRICTED && !hasOldHost(model) && `--publish-from=${RESTRICTED[bare]}`
     return [
       `--name=${name}`,
       hasOwnSignal && !hasOldMember(model) && "--replace",
@@ -113,13 +120,13 @@ const run: Chore = {
       ...networks.map((network) => `--network=${network.name}`),
       ...drawRouting(random, model, networks),
       random.happens(0.65) && `--restart=${random.pick(POLICIES)}`,
-      ...(random.happens(0.4) ? [`--publish=${ports}`, `--publish=${ports}/udp`] : []),
+      ...(random.happens(0.4) ? [`--publish=${ports}`, `--publish=${ports}/udp`, sources] : []),
       random.happens(0.3) && `--alias=${random.pick(ALIASES)}`,
       random.happens(0.25) && `--pids-limit=${random.whole(50, 99)}`,
       `-- ${SERVICE} ${name}${hasOwnSignal ? " ALRM" : ""}`,
     ]
   },
-  optional: ["ip", "restart", "publish", "alias", "pids-limit", "route", "sysctl"],
+  optional: ["ip", "restart", "publish-from", "publish", "alias", "pids-limit", "route", "sysctl"],
   possible(situation) {
     const { model, host, step } = situation
     const { networks, rivals } = requestOf(situation)
@@ -135,6 +142,7 @@ const run: Chore = {
       Object.values(routes).every((via) => networks.some((each) => contains(each, via))) &&
       !(host.isOld && (step.value("route") ?? step.value("sysctl") ?? step.value("stop-signal"))) &&
       !(step.has("replace") && (hasOldMember(model) || (replacedBy(situation) && refusalsOf(situation).length > 0))) &&
+      !(step.value("publish-from") && (hasOldHost(model) || !step.value("publish"))) &&
       refusalsOf(situation).length < 2 &&
       rivals.every((each) => !isContainer(each) && holdsItsNameAndPort(each) && each.exempt.length === 0)
     )

@@ -26,6 +26,7 @@ import type { Step } from "../step.ts"
 import { isHarmfulChange } from "../steps/faults.ts"
 import { selectedBy } from "../steps/services.ts"
 import { bareName, serves } from "../tenancy.ts"
+import { admitsOutside } from "../perimeter.ts"
 
 /** A member that ends without notice, or a flushed firewall, may fail new connections for so long. */
 export const OUTAGE_MS = 5_000
@@ -127,7 +128,8 @@ function ofNeighbour({ before, after }: Change, from: Workload, lasting: Workloa
 }
 
 function ofPort(change: Change, owner: Workload): Client[] {
-  const isPublished = (each: Workload) => each.port !== null && !each.mayLackPort && hasPorts(each)
+  const isPublished = (each: Workload) =>
+    each.port !== null && !each.mayLackPort && hasPorts(each) && admitsOutside(each)
   if (![owner, twinIn(change.after, owner)!].every(isPublished)) return []
   const budgetMs = firewallBudget(change)
   // In the old release, a flush ends the translation of open connections too.
@@ -177,6 +179,7 @@ function ofService(change: Change, service: Service, lasting: Workload[]): Clien
     )
     .map((from) => ({ ...common, from, to: service.vip, port: VIP_PORT }))
   if (service.hostPort === null || !receivers.every((each) => hasPorts(each) && follows(each))) return inside
+  if (![service, later].every(admitsOutside)) return inside
   const entries = members(after).filter(
     (host) =>
       [host, named(before.hosts, host.name)!].every((each) => each.role !== null && serves(each, service.name)) &&
