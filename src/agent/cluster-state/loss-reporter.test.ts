@@ -7,12 +7,14 @@ import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { ClusterState, type ChangeBatch } from "../../model/cluster-state.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
+import { serviceRecord } from "../../model/services/fixture.ts"
 import { networkRecord } from "../../overlay/fixture.ts"
 import { StateFiles } from "../host/state-file.ts"
 import { LOSS_RETRY_MS, LossReporter } from "./loss-reporter.ts"
 
 const OPEN = networkRecord("a".repeat(64), 256, { name: "red", created: "2026-01-01T00:00:00.000Z" })
 const CLOSED: NetworkRecord = { ...OPEN, closed: true, updated: "2026-01-02T00:00:00.000Z" }
+const SERVICE = serviceRecord(1, OPEN.id)
 
 let clock: ManualClock
 let dataDir: string
@@ -46,6 +48,10 @@ function start(log = silentLog): LossReporter {
         lastUpdate = update
         closings++
         return { network: CLOSED, revision: 1 }
+      },
+      updateService: async (update) => {
+        lastUpdate = update
+        return { service: SERVICE, revision: 1 }
       },
       addRule: () => Promise.reject(new Error("the network has no rules")),
     },
@@ -123,4 +129,19 @@ test("a restore that opens egress is logged with the command that closes it", ()
   const warned: unknown[] = []
   start({ ...silentLog, warn: (_, fields) => warned.push(fields) }).warnOfOpened(withClosedEgress(), snapshotOf(OPEN))
   expect(warned).toEqual([{ network: "red", hint: expect.stringContaining("ovl network update red --closed-egress") }])
+})
+
+test("a service keeps the --publish-from that a revert has lifted", async () => {
+  const { id } = SERVICE
+  const publishFrom = ["192.0.2.0/24"]
+  const withService = (value: typeof SERVICE): ChangeBatch => ({
+    ...snapshotOf(OPEN),
+    changes: [{ type: "service", id, value }],
+  })
+  const seen = new ClusterState()
+  seen.apply(withService({ ...SERVICE, publishFrom, updated: "2026-02-01T00:00:00.000Z" }))
+  expect(start().begin(seen, clock.now(), withService(SERVICE))).toEqual(withService({ ...SERVICE, publishFrom }))
+  await pass(0)
+  expect(lastUpdate).toEqual({ id, publishFrom })
+  expect(reported).toContain("service s1 has its --publish-from again")
 })

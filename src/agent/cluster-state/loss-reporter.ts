@@ -1,7 +1,7 @@
 /**
  * Reports to the cluster which changes it has lost after its store has gone back to an older state. The report is kept
  * on disk until a server has it. A network that this node has seen closed is closed again first, with its rules,
- * because no operator has decided to open it.
+ * because no operator has decided to open it. A service gets its `--publish-from` back in the same way.
  */
 import * as z from "zod"
 import { asOvlError, nullIfCode } from "../../base/errors.ts"
@@ -15,9 +15,11 @@ import {
   differencesSchema,
   lostChangesProblem,
   reopenedNetworks,
+  widenedServices,
 } from "../../model/store/lost-changes.ts"
 import { qualifiedName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/nodes/node.ts"
+import { coversSources } from "../../model/ports/sources.ts"
 import { ruleRecordSchema } from "../../model/rules/rule.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
@@ -49,12 +51,14 @@ const lossSchema = z.object({
         .default({ closed: true }),
     }),
   ),
+  /** The services that the cluster now has with more sources, and that are not limited again yet. */
+  limited: z.array(z.object({ id: z.string(), name: z.string(), publishFrom: z.array(z.string()) })).default([]),
 })
 type Loss = z.infer<typeof lossSchema>
 
 export interface LossReporterOptions extends Pick<AgentContext, "nodeId" | "clusterId" | "clock" | "log"> {
   nodeName: string
-  cluster: Pick<Cluster, "reportLoss" | "addRule" | "updateNetwork">
+  cluster: Pick<Cluster, "reportLoss" | "addRule" | "updateNetwork" | "updateService">
   stateFiles: StateFiles
   /** True while this node is about to bring the network back, for one of its endpoints. */
   isRestoring: (networkId: string) => boolean
@@ -82,7 +86,7 @@ export class LossReporter implements Component {
   /**
    * Records the changes that the cluster has lost. `seen` is this node's cluster state, last changed at `seenAtMs`, and
    * `snapshot` comes from a rolled-back history. Returns the snapshot to apply, in which closed networks stay closed.
-   * After a recovery only reopened networks are reported: other records also differ because the recovery removes
+   * After a recovery only reopened networks and ports are reported: other records also differ because the recovery removes
    * servers, or because this node was behind.
    */
   begin(seen: ClusterState, seenAtMs: number, snapshot: ChangeBatch, isAfterRecovery = false): ChangeBatch {
@@ -91,7 +95,8 @@ export class LossReporter implements Component {
     present.apply(snapshot)
     const histories = { seen, seenAt: new Date(seenAtMs).toISOString(), present }
     const reopened = new Set(reopenedNetworks(histories).map(({ id }) => id))
-    if (isAfterRecovery && reopened.size === 0) return snapshot
+    const limited = widenedServices(histories).map(({ id, name, publishFrom = [] }) => ({ id, name, publishFrom }))
+    if (isAfterRecovery && reopened.size + limited.length === 0) return snapshot
     const differences = isAfterRecovery ? [] : differencesOf(histories)
     const lostRules = [...seen.records("rules").values()].filter(({ id }) => !present.records("rules").has(id))
     const rulesOn = Map.groupBy(lostRules, ({ networkId }) => networkId)
@@ -108,13 +113,16 @@ export class LossReporter implements Component {
     const time = new Date(clock.now()).toISOString()
     // A snapshot without a log position comes from an embedded store that has no revision nonce yet, not from etcd.
     const isEtcd = snapshot.position !== undefined && !isNonce(snapshot.position)
-    this.#loss = { clusterId, time, isEtcd, isAfterRecovery, differences, closed }
+    this.#loss = { clusterId, time, isEtcd, isAfterRecovery, differences, closed, limited }
     this.#noticedAt = clock.monotonic()
     this.#file.trySave()
     log.warn("the cluster has lost changes that this node has seen", { differences: differences.join(", ") })
     this.#reporting.request()
     const rules = lostRules.filter(({ networkId }) => reopened.has(networkId))
+    const sources = new Map(limited.map(({ id, publishFrom }) => [id, publishFrom]))
     const changes = snapshot.changes.map((change): Change => {
+      if (change.type === "service" && change.value && sources.has(change.id))
+        return { ...change, value: { ...change.value, publishFrom: sources.get(change.id) } }
       const isReopened = change.type === "network" && change.value !== null && reopened.has(change.id)
       return isReopened ? { ...change, value: seen.networks.get(change.id)! } : change
     })
@@ -124,9 +132,15 @@ export class LossReporter implements Component {
     }
   }
 
-  /** Logs the networks that a restore opens. The restored server cannot name them, since it has only the backup. */
+  /** Logs the networks and ports that a restore opens. The restored server cannot name them, since it has only the backup. */
   warnOfOpened(seen: ClusterState, snapshot: ChangeBatch): void {
     for (const { type, id, value } of snapshot.changes) {
+      if (
+        type === "service" &&
+        value &&
+        !coversSources(seen.records("services").get(id)?.publishFrom, value.publishFrom)
+      )
+        this.#deps.log.warn("the restore has widened --publish-from of a service", { service: value.name })
       if (type !== "network" || value === null) continue
       const lost = liftedClosings(seen.networks.get(id), value).map(({ key }) => `--${key}`)
       if (lost.length === 0) continue
@@ -168,7 +182,7 @@ export class LossReporter implements Component {
       // The first report makes the leader's allocation of addresses skip ahead, which must not wait. The second report
       // adds the outcome of closing the networks.
       await report().catch(nullIfCode("method_unknown"))
-      if (!(await this.#closeNetworks(loss))) return "again"
+      if (!(await this.#closeAgain(loss))) return "again"
       await report()
     } catch (thrown) {
       const { code, message } = asOvlError(thrown)
@@ -184,10 +198,12 @@ export class LossReporter implements Component {
   }
 
   /**
-   * Closes the reopened networks again. Resolves to false while a network is still to be restored. Rejects if no server
+   * Closes the reopened ports and networks again. Resolves to false while a network is still to be restored. Rejects if no server
    * answers.
    */
-  async #closeNetworks(loss: Loss): Promise<boolean> {
+  async #closeAgain(loss: Loss): Promise<boolean> {
+    const hasLimited = loss.limited.length > 0
+    await this.#limitServices(loss)
     const due = loss.closed.filter(({ id }) => !this.#deps.isRestoring(id))
     for (const network of due) {
       const outcome = await this.#closeNetwork(network)
@@ -197,18 +213,23 @@ export class LossReporter implements Component {
     }
     // Reload the cluster state: it still has the closed networks and rules that `begin` put into the snapshot, even if
     // the cluster has refused them.
-    if (due.length > 0 && !this.#reporting.isClosed) this.#deps.reload()
+    if ((hasLimited || due.length > 0) && !this.#reporting.isClosed) this.#deps.reload()
     return loss.closed.length === 0
+  }
+
+  async #limitServices(loss: Loss): Promise<void> {
+    for (const { id, name, publishFrom } of loss.limited) {
+      const refusal = await refusalOf(this.#deps.cluster.updateService({ id, publishFrom }))
+      const outcome = refusal ? `could not get its --publish-from back (${refusal})` : "has its --publish-from again"
+      loss.differences = [`service ${name} ${outcome}`, ...loss.differences].slice(0, DIFFERENCES_MAX)
+      loss.limited = loss.limited.filter((each) => each.id !== id)
+      this.#file.trySave()
+    }
   }
 
   /** Closes one network again, with its rules. Returns the outcome for the operator; null if the network stays lost. */
   async #closeNetwork({ id, name, rules, settings }: Loss["closed"][number]): Promise<string | null> {
     const { cluster } = this.#deps
-    const refusalOf = (call: Promise<unknown>) =>
-      call.then(
-        () => null,
-        (thrown) => (asOvlError(thrown).kind === "unavailable" ? Promise.reject(thrown) : asOvlError(thrown).code),
-      )
     let ruleRefusal: string | null = null
     // The rules come first, so that no allowed connection is cut.
     for (const { from, to, ports } of rules)
@@ -219,4 +240,12 @@ export class LossReporter implements Component {
     if (refusal) return `${what} is open and could not be closed again (${refusal})`
     return `${what} is closed again ${ruleRefusal ? `without some rules (${ruleRefusal})` : "with its rules"}`
   }
+}
+
+/** Resolves to the code with which the cluster has refused the call, or to null. Rejects if no server answers. */
+function refusalOf(call: Promise<unknown>): Promise<string | null> {
+  return call.then(
+    () => null,
+    (thrown) => (asOvlError(thrown).kind === "unavailable" ? Promise.reject(thrown) : asOvlError(thrown).code),
+  )
 }

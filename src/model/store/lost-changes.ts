@@ -9,6 +9,8 @@ import type { Plural, RecordOf } from "../resources.ts"
 import { describeRoute } from "../routing/settings.ts"
 import { describeRule } from "../rules/settings.ts"
 import { liftedClosings } from "../networks/closings.ts"
+import { coversSources } from "../ports/sources.ts"
+import type { ServiceRecord } from "../services/service.ts"
 
 /** The most differing records that one node reports after a rollback, and the longest text for each. */
 export const DIFFERENCES_MAX = 200
@@ -44,12 +46,21 @@ export interface Histories {
   present: ClusterState
 }
 
+const changedAt = ({ created, updated }: NetworkRecord | ServiceRecord) => updated ?? created
+
 /** Returns the networks that the rollback opened, or whose egress it opened, and that were not changed since. */
 export function reopenedNetworks({ seen, present }: Histories): NetworkRecord[] {
-  const changedAt = ({ created, updated }: NetworkRecord) => updated ?? created
   return [...seen.networks.values()].filter((network) => {
     const older = present.networks.get(network.id)
     return older !== undefined && liftedClosings(network, older).length > 0 && changedAt(older) <= changedAt(network)
+  })
+}
+
+/** Returns the services whose `--publish-from` the rollback has lifted or widened, and that were not changed since. */
+export function widenedServices({ seen, present }: Histories): ServiceRecord[] {
+  return [...seen.records("services").values()].filter((service) => {
+    const older = present.records("services").get(service.id)
+    return older && !coversSources(service.publishFrom, older.publishFrom) && changedAt(older) <= changedAt(service)
   })
 }
 
