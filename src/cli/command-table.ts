@@ -122,7 +122,7 @@ export const GROUPS: Record<string, string> = {
   network: "isolated layer-2 networks",
   endpoint: "workload interfaces on all nodes",
   service: "one address for several workloads",
-  rule: "what may connect in a closed network",
+  rule: "what may connect in a network, or out of it",
   route: "how workloads reach destinations beyond their network",
   tenant: "owners of networks and keys",
   reservation: "addresses of stopped containers",

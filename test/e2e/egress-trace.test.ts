@@ -55,6 +55,11 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("a workload of another node wi
     60_000,
   )
 
+  test("a trace to a service's port on the workload's own node blames the rule, and not the service", () => {
+    asker.ovl("service create web --network red --select app --check none --port 80 -p 8080:80")
+    expect(trace(`${cluster.node("n2").address} --port 8080`).hops.at(-1)?.code).toBe("rule_missing")
+  }, 60_000)
+
   test("only an allowed name reaches the resolver, and no rule is blamed if it does not exist", () => {
     asker.ovl("rule add red --from app --to dns:absent.test")
     const statuses = ["secret.test", "absent.test"].map((name) => asker.try(`trace app ${name}`).status)

@@ -13,11 +13,13 @@ networks:
     rules:
       - { from: app, to: "dns:*.example.test", port: 443 }
       - { from: updater, to: net:outside, port: 80 }
+      - { from: app, to: "dns:mirror.test" }
 workloads:
   app: { node: n1, network: red }
   updater: { node: n1, network: red }
 expect:
   - app reaches dns:API.example.test tcp 443
+  - app reaches dns:mirror.test
   - app does not reach dns:api.example.test tcp 80
   - app does not reach dns:other.test tcp 443
   - app does not reach outside tcp 443

@@ -34,6 +34,7 @@ export async function traceHostPort(context: RunContext, plan: TracePlan, follow
   const finish = await watch(context, [...nodeIds].slice(0, REQUEST_NODES_MAX), task)
   const reports: PortFacts["reports"] = new Map()
   const outer = await follow().finally(() => finish(reports))
+  if (outer.hops.at(-1)?.code === "rule_missing") return outer
   return throughPort({ clusterState, service, members, task, sourceNodeId: plan.source.nodeId, outer, reports })
 }
 

@@ -175,7 +175,7 @@ export async function expectedLosses(
 
 /** Predicts the warnings of `egressGapWarnings` for a network that changes, or whose routes do. */
 function expectedGaps(clusterState: ClusterState, step: Step & { kind: "network" }, steps: readonly Step[]): Problem[] {
-  const settings = step.wanted ?? step.found!
+  const settings = step.action === "foreign" ? step.found! : (step.wanted ?? step.found!)
   const isChanged = ({ kind, action }: Step) =>
     (kind === "network" || kind === "route") && ["create", "replace", "update"].includes(action)
   if (!settings.closedEgress || !steps.some(isChanged)) return []

@@ -22,7 +22,7 @@ import { DNS_PREFIX } from "../../model/services/selector.ts"
 import { addr, NetlinkSocket } from "../../netlink/index.ts"
 import { namesIn } from "../expectation.ts"
 import type { VerifiedHost, VerifiedWorkload, VerifyContext } from "./context.ts"
-import { exchangeByUdp, trySend } from "./test-listeners.ts"
+import { exchangeByUdp, startResponder, trySend } from "./test-listeners.ts"
 import { answeredAddresses } from "../../dns/response.ts"
 
 /** The range for tests of network devices (RFC 2544), which counts as outside. */
@@ -39,10 +39,11 @@ export async function serveOutsideNames(context: VerifyContext): Promise<Disposa
   using opened = new DisposableStack()
   if (hosts.length > 0) {
     const socket = opened.use(NetlinkSocket.open({ namespace: context.outside.netns }))
-    for (const { address } of hosts) {
+    for (const { name, netns, address } of hosts) {
       const spec = { index: LOOPBACK_INDEX, address: hostPrefix(address) }
       addr.replace(socket, spec)
       opened.defer(() => addr.del(socket, spec))
+      opened.use(await startResponder(netns, name, address))
     }
     for (const node of context.hosts) opened.use(await startResolver(node, hosts))
   }
