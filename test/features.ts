@@ -60,6 +60,7 @@ export const FEATURES: readonly Feature[] = [
     pages: "topics/rules",
   }),
   feature("egress by name, and its flows", "e2e/egress-names"),
+  feature("egress in traces, labs and files", "e2e/egress-trace, netns/lab-egress, contract/egress-files"),
   feature("files", "e2e/apply", { commands: "apply, export", pages: "topics/apply" }),
   feature("history and undo", "e2e/history, contract/history, sim/undo", {
     commands: "history",

@@ -145,3 +145,12 @@ test("a service keeps the --publish-from that a revert has lifted", async () => 
   expect(lastUpdate).toEqual({ id, publishFrom })
   expect(reported).toContain("service s1 has its --publish-from again")
 })
+
+test("a lost rule from labels is not added again as a lasting one", async () => {
+  const seen = withClosedEgress()
+  const rule = { id: "r", networkId: OPEN.id, from: "any", to: "net:outside", ports: [], created: "" }
+  seen.applyUnversioned([{ type: "rule", id: rule.id, value: { ...rule, fromLabels: true } }])
+  start().begin(seen, Date.parse(CLOSED.updated!), snapshotOf(OPEN))
+  await pass(0)
+  expect(reported).toContain("the egress of network red is closed again with its rules")
+})

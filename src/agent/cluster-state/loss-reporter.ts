@@ -99,7 +99,9 @@ export class LossReporter implements Component {
     if (isAfterRecovery && reopened.size + limited.length === 0) return snapshot
     const differences = isAfterRecovery ? [] : differencesOf(histories)
     const lostRules = [...seen.records("rules").values()].filter(({ id }) => !present.records("rules").has(id))
-    const rulesOn = Map.groupBy(lostRules, ({ networkId }) => networkId)
+    // The nodes of containers define the rules of their labels again. A copy from here would outlast the containers.
+    const byHand = lostRules.filter(({ fromLabels }) => !fromLabels)
+    const rulesOn = Map.groupBy(byHand, ({ networkId }) => networkId)
     const closed = [...seen.networks.values()]
       .filter(
         ({ id, closed, closedEgress }) => reopened.has(id) || ((closed || closedEgress) && !present.networks.has(id)),

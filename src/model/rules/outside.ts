@@ -1,11 +1,11 @@
 /** Computes what `net:outside` selects on a network: every address except the ones that this file lists. */
-import { canonicalIp, parseSubnet } from "../addresses/ip.ts"
+import { canonicalIp, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { candidateAddresses, isPrivateAddress, isReachableAddress, NOT_PUBLIC } from "../nodes/node-addresses.ts"
 import { DEFAULT_DESTINATION, isWithin } from "../routing/settings.ts"
-import { containsAny } from "../services/selector.ts"
 
-const NOT_PUBLIC_SUBNETS = NOT_PUBLIC.map((each) => parseSubnet(each))
+/** These subnets are parsed once, because each address of a DNS answer is compared with them. */
+const NOT_PUBLIC_SUBNETS = new Map(NOT_PUBLIC.map((each) => [each, parseSubnet(each)]))
 
 /** What `net:outside` leaves out: the subnets `except`, and the addresses `nodes`. */
 export interface Outside {
@@ -19,7 +19,9 @@ export function outsideOf(clusterState: ClusterState, networkId: string): Outsid
 
 /** Whether `net:outside` selects the address, which must be canonical text. */
 export function isOutside({ except, nodes }: Outside, address: string): boolean {
-  return !nodes.has(address) && !except.some((subnet) => containsAny(parseSubnet(subnet), [address]))
+  const ip = parseIp(address)!
+  const isIn = (subnet: string) => subnetContains(NOT_PUBLIC_SUBNETS.get(subnet) ?? parseSubnet(subnet), ip)
+  return !nodes.has(address) && !except.some(isIn)
 }
 
 /**
@@ -29,7 +31,7 @@ export function isOutside({ except, nodes }: Outside, address: string): boolean 
 export function subnetsNotOutside(clusterState: ClusterState, networkId: string): string[] {
   const own = clusterState.networks.get(networkId)?.subnets.map(({ subnet }) => subnet) ?? []
   const routed = Array.from(clusterState.routesOf(networkId), ({ to }) => to).filter((to) => to !== DEFAULT_DESTINATION)
-  const isPublic = (text: string) => !NOT_PUBLIC_SUBNETS.some((range) => isWithin(parseSubnet(text), range))
+  const isPublic = (text: string) => !NOT_PUBLIC_SUBNETS.values().some((range) => isWithin(parseSubnet(text), range))
   return [...NOT_PUBLIC, ...new Set([...own, ...routed].filter(isPublic).sort())]
 }
 

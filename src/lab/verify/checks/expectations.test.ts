@@ -22,7 +22,7 @@ function workload(name: string, addresses: Record<string, string>) {
 }
 
 const LAB = {
-  topology: { outside: { underlay: "192.168.1.254/24" }, hosts: [], workloads: [] },
+  topology: { outside: { underlay: "192.168.1.254/24" }, hosts: [], networks: [], workloads: [] },
   plainHosts: [],
   outside: { name: "outside", netns: "/ns/outside" },
   hosts: [],
