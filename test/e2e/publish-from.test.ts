@@ -144,6 +144,12 @@ describeAsRoot("--publish-from", () => {
     expect(table()).toBe(before)
   })
 
+  test("nft loads the saved table", () => {
+    limit(API)
+    const loaded = two.machine.sh("nft list table inet ovl-edge | unshare --net sh -ec 'nft -f -; nft list ruleset'")
+    expect(loaded).toContain(`ct original ip saddr ${API} accept`)
+  })
+
   test("the lists return after a flush", async () => {
     limit(API)
     two.machine.run("nft flush ruleset")

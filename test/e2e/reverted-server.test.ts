@@ -30,6 +30,7 @@ describeAsRoot("a server that is reverted to a copy of its disk", () => {
     await Promise.all([running.join(server), stopped.join(server)])
     server.ovl("network create red")
     server.ovl("network create removed")
+    server.ovl("service create admin --network red --port 80 --check none")
     await server.stop()
     cpSync(server.dataDir, copy, { recursive: true })
     await server.resume()
@@ -39,6 +40,7 @@ describeAsRoot("a server that is reverted to a copy of its disk", () => {
     server.ovl("network create vault")
     server.ovl("rule add red --from web --to db --port icmp")
     server.ovl("network update red --closed")
+    server.ovl("service update admin --publish-from 192.0.2.0/24")
     running.ovl("run -d --network red --name web")
     stopped.ovl("run -d --network red --name db")
     server.ovl("service create sql --network red --select db --port 5432 --check none")
@@ -71,6 +73,10 @@ describeAsRoot("a server that is reverted to a copy of its disk", () => {
   test("the network is closed, and has its rule", () => {
     const rules = server.json<{ from: string }[]>("rule ls red").map(({ from }) => from)
     expect({ closed: server.network("red").closed, rules }).toEqual({ closed: true, rules: ["web"] })
+  })
+
+  test("the service has its sources", () => {
+    expect(server.get("services/admin")).toMatchObject({ publishFrom: ["192.0.2.0/24"] })
   })
 
   test("a node that joined after the copy says why it is refused", async () => {

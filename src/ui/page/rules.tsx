@@ -68,19 +68,22 @@ interface RuleTableProps {
 }
 
 export function RuleTable({ rules, columns = RULE_COLUMNS, ...table }: RuleTableProps) {
-  const remove = (rule: RuleView) => (
-    <Action
-      verb="Remove"
-      name={describeRule(rule)}
-      needs="write"
-      look="danger"
-      plan={() => ({
-        effect: `While ${rule.network} or its egress is closed, the connections that only this rule allows end.`,
-        commands: [`ovl rule rm ${rule.id}`],
-        run: () => removeById(`/api/v1/rules/${rule.id}`, "The rule"),
-      })}
-    />
-  )
+  const remove = (rule: RuleView) =>
+    rule.fromLabels ? (
+      <small>from labels</small>
+    ) : (
+      <Action
+        verb="Remove"
+        name={describeRule(rule)}
+        needs="write"
+        look="danger"
+        plan={() => ({
+          effect: `While ${rule.network} or its egress is closed, the connections that only this rule allows end.`,
+          commands: [`ovl rule rm ${rule.id}`],
+          run: () => removeById(`/api/v1/rules/${rule.id}`, "The rule"),
+        })}
+      />
+    )
   const keyOf = ({ id }: RuleView) => id
   return <Table noun="rule" rows={rules} columns={[...columns, ID_COLUMN]} actions={remove} keyOf={keyOf} {...table} />
 }
