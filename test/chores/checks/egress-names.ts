@@ -6,7 +6,7 @@ import { hasEgress } from "../routing.ts"
 import { SERVICE_PORT } from "../service.ts"
 import type { Site } from "../site.ts"
 import { type Check, differences, namespaceOf, type Problem } from "./check.ts"
-import { nameServersOf } from "./names.ts"
+import { gatewaysOf } from "./names.ts"
 import { type Expectation, placeOf, problemsOfRound } from "./services.ts"
 
 const OUTSIDE_PLACE = "outside"
@@ -16,8 +16,9 @@ function isCertainlyClosed(model: Model, workload: Workload): boolean {
   return isIntact && isRunning(hostOf(model, workload)) && Array.isArray(egressRulesTo(model, workload, NAMED.address))
 }
 
+/** A container asks its gateway too, because the server of its `--dns` does not exist. */
 async function lookUp(site: Site, model: Model, from: Workload): Promise<Problem[]> {
-  const answer = await ask(namespaceOf(site, from), nameServersOf(site, model, from)[0]!, NAMED.name)
+  const answer = await ask(namespaceOf(site, from), gatewaysOf(from)[0]!, NAMED.name)
   const expected = egressRulesTo(model, from, NAMED.address)?.length ? NAMED.address : "NXDOMAIN"
   return differences("outside name", from.name, [expected], [addressesIn(answer)[0] ?? answer.split(" ")[0]!])
 }

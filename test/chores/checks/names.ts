@@ -28,14 +28,14 @@ const NAMES = [...WORKLOAD_NAMES, ...NAMESPACE_NAMES, ...CONTAINER_NAMES, ...ALI
 const DOCKER_RESOLVER = "127.0.0.11"
 const TIMEOUT_MS = 2_000
 
-function gatewaysOf(workload: Workload): string[] {
+export function gatewaysOf(workload: Workload): string[] {
   return endpointsOf(workload).flatMap(({ network }) =>
     network.hasGateway ? network.subnet!.replace("0/24", "1") : [],
   )
 }
 
 /** An attached namespace has no resolv.conf. The old release leaves the gateway of a removed network there. */
-export function nameServersOf(site: Site, model: Model, workload: Workload): string[] {
+function nameServersOf(site: Site, model: Model, workload: Workload): string[] {
   if (isContainer(workload)) return [DOCKER_RESOLVER]
   if (workload.kind === "namespace") return gatewaysOf(workload)
   const text = readFileSync(`${processDirectory(site, workload)}/root/etc/resolv.conf`, "utf8")
