@@ -141,6 +141,17 @@ describe("a workload's filter", () => {
   })
 })
 
+test("an address is no longer outside when a route of the network covers it", async () => {
+  await start(APP)
+  const { edge } = node.dataplane
+  const outside = () =>
+    [ANSWER.address, "192.168.1.20"].filter((each) => edge.isOutside(edge.workloadOf(APP.id)!, each))
+  expect(outside()).toEqual([ANSWER.address])
+  const route = { id: "0123456789ab", networkId: RED, to: "203.0.113.0/24", from: "any", via: "w9", created: "" }
+  await change({ type: "route", id: route.id, value: route })
+  expect(outside()).toEqual([])
+})
+
 test("the router of a route has no filter", async () => {
   await start({ ...APP, origin: "attach", owner: { program: "route", id: APP.name, ifname: "eth0" } })
   expect(node.kernel.edge.installed).toBeNull()

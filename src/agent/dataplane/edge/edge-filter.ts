@@ -3,7 +3,7 @@
  * host's other rules, so that a workload has its filter before it has a port or NAT.
  */
 import { OvlError, tryOr } from "../../../base/errors.ts"
-import { bareIp } from "../../../model/addresses/ip.ts"
+import { bareIp, parseIp, parseSubnet, type Subnet, subnetContains } from "../../../model/addresses/ip.ts"
 import {
   DOCKER_GATEWAY_BRIDGE,
   EDGE_TABLE,
@@ -18,7 +18,7 @@ import type { KernelRow } from "../../../model/kernel/kernel-view.ts"
 import type { PortSources } from "../../../model/kernel/port-sources.ts"
 import { selectorsMatching } from "../../../model/rules/dns-selector.ts"
 import { recordingNetworks } from "../../../model/rules/egress.ts"
-import { isOutside, outsideOf, publicNodeAddresses } from "../../../model/rules/outside.ts"
+import { publicNodeAddresses, subnetsNotOutside } from "../../../model/rules/outside.ts"
 import { type EdgeWorkload, EdgeWorkloads, edgeClientOf, type WorkloadChange } from "../../../overlay/edge-workloads.ts"
 import { egressIpv6OfId } from "../../../overlay/egress-ipv6.ts"
 import { addressSubnets, publicOnLink } from "../../../overlay/on-link.ts"
@@ -56,6 +56,8 @@ export class EdgeFilter implements Part, Edge {
   #published: readonly PortSources[] | null = null
   /** What the table takes from the host's addresses and routes, or null if they have to be read again. */
   #links: Pick<EdgeHost, "onLink" | "neighbours"> | null = null
+  /** The results of `#subnetsNotOutside` since the last batch or write, because each answer to a lookup needs them. */
+  readonly #notOutside = new Map<string, Subnet[]>()
 
   constructor(private readonly deps: EdgeFilterOptions) {
     this.#workloads = new EdgeWorkloads(deps.clusterState, deps.nodeId, (id) => this.#ipv6OnlyAddress(id))
@@ -103,10 +105,11 @@ export class EdgeFilter implements Part, Edge {
 
   isOutside({ endpoints }: EdgeWorkload, address: string): boolean {
     const { clusterState } = this.deps
-    return recordingNetworks(clusterState, endpoints).some(({ id }) => {
-      const { except, nodes } = outsideOf(clusterState, id)
-      return isOutside({ except: [...except, ...this.onLink], nodes }, address)
-    })
+    const ip = parseIp(address)
+    if (ip === null || publicNodeAddresses(clusterState).has(address)) return false
+    return recordingNetworks(clusterState, endpoints).some(
+      ({ id }) => !this.#subnetsNotOutside(id).some((subnet) => subnetContains(subnet, ip)),
+    )
   }
 
   learn({ id }: EdgeWorkload, addresses: readonly LearntAddress[]): void {
@@ -145,6 +148,7 @@ export class EdgeFilter implements Part, Edge {
   }
 
   applyBatch(update: Update): void {
+    this.#notOutside.clear()
     const changes = this.#workloads.apply(update)
     this.#note(changes)
     if (changes.length > 0 || update.changes.some(({ type }) => type === "node")) this.#attemptWrite()
@@ -158,14 +162,8 @@ export class EdgeFilter implements Part, Edge {
     if (ids.every((id) => this.#covers(id))) return this.#writeUnblocked()
     this.#write()
     if (this.#state !== "kept") return
-    throw new OvlError(
-      "rules_refused",
-      `table ${TABLE} differs from the saved cluster state, and no server has answered`,
-      {
-        kind: "unavailable",
-        hint: "try again when `ovl status` shows a leader",
-      },
-    )
+    const message = `table ${TABLE} differs from the saved cluster state, and no server has answered`
+    throw new OvlError("rules_refused", message, { kind: "unavailable", hint: "check `ovl status`" })
   }
 
   afterRemoval(): void {
@@ -202,6 +200,12 @@ export class EdgeFilter implements Part, Edge {
     const difference = this.deps.kernel.edge.difference()
     const isBehind = difference?.length === 0 && members.some(({ id }) => !this.#isWritten(id))
     return [tableRow(`${TABLE} on the host`, isBehind ? ["its workloads"] : difference)]
+  }
+
+  #subnetsNotOutside(networkId: string): Subnet[] {
+    return this.#notOutside.getOrInsertComputed(networkId, () =>
+      [...subnetsNotOutside(this.deps.clusterState, networkId), ...this.onLink].map((each) => parseSubnet(each)),
+    )
   }
 
   #isWritten(id: string): boolean {
@@ -257,6 +261,7 @@ export class EdgeFilter implements Part, Edge {
     const host = this.#desiredHost()
     if (this.#state !== "written" || !this.#tryChange(host)) this.#writeAll(host)
     this.#writtenHost = host
+    this.#notOutside.clear()
     this.#unwritten.clear()
   }
 
