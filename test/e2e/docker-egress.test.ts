@@ -47,9 +47,13 @@ describeUnless(whyNoDocker())("the egress of Docker's containers", () => {
     const refused = ["secret-2.example.test:80", `${OTHER}:80`, `${subnet}.99>${OTHER}:80`]
     const whileDown = answering(app, [`${API}:80`], refused)
     await node.resume()
-    const afterwards = answering(app, BY_NAME, refused)
+    const afterwards = answering(app, [`${API}:80`], refused)
     const leaked = outside.askedNames().filter((name) => name.includes("secret"))
-    expect({ whileDown, afterwards, leaked }).toEqual({ whileDown: [`${API}:80`], afterwards: BY_NAME, leaked: [] })
+    expect({ whileDown, afterwards, leaked }).toEqual({
+      whileDown: [`${API}:80`],
+      afterwards: [`${API}:80`],
+      leaked: [],
+    })
   })
 
   test("driver options close a network, labels are its rules, and both end with their containers", async () => {

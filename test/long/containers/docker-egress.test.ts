@@ -93,6 +93,13 @@ for (const release of ["installed", "current"] as const)
       expect({ remote: answering(edge.outside, remote), local: answering(edge.node, local) }).toEqual({ remote, local })
     })
 
+    test("trace names the rule that a container lacks", async () => {
+      await edge.runSender("app", "--network shut")
+      const { stdout, stderr } = edge.node.try(`trace app ${OTHER} --port 80`)
+      expect(stdout + stderr).toContain(`ovl rule add shut --from app --to ${OTHER} --port 80`)
+      expect(edge.node.try("trace app dns:api.example.test --port 80")).toMatchObject({ status: 0 })
+    })
+
     test("IPv6 follows the same rules", async () => {
       await edge.createNetwork("dual", "--closed-egress --subnet 10.67.0.0/24 --subnet fd00:67::/64")
       edge.node.ovl("rule add dual --from app --to dns:six.example.test --port 80")

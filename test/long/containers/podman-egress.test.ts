@@ -9,7 +9,7 @@ import { join } from "node:path"
 import { ROOT } from "../../support/environment.ts"
 
 setDefaultTimeout(120_000)
-const USE_RUNC = `sed -i '/^cgroups/d; s|/.*/crun|'$(command -v runc)'|' /etc/containers/containers.conf`
+const USE_DEBIAN_HELPERS = `sed -i 's|"/usr/libexec/podman"|"/usr/lib/podman"|; /^cgroups/d; s|/.*/crun|'$(command -v runc)'|' /etc/containers/containers.conf`
 
 for (const backend of ["cni", "netavark"] as const)
   describeAsRoot(`closed egress with Podman and ${backend}`, () => {
@@ -29,7 +29,7 @@ for (const backend of ["cni", "netavark"] as const)
       const { env } = node.machine
       if (backend === "netavark") env.PATH = `${join(ROOT, ".cache/conda-containers/bin")}:${env.PATH}`
       preparePodman(node.machine, backend)
-      if (backend === "netavark") node.machine.sh(USE_RUNC)
+      if (backend === "netavark") node.machine.sh(USE_DEBIAN_HELPERS)
       await node.serve()
       node.ovl("install podman")
       if (backend === "cni") node.ovl("network create shut --closed-egress")
@@ -55,6 +55,7 @@ for (const backend of ["cni", "netavark"] as const)
       podman("network create side")
       podman("run -d --name app --network shut,side box sleep 600")
       await until(() => warnings().length > 0)
-      expect(warnings()).toMatchObject([{ message: expect.stringMatching(/egress of app .* on the bridge/) }])
+      expect(warnings()).toMatchObject([{ message: expect.stringMatching(/egress of app .*on the bridge/) }])
+      await until(() => fetches("api.example.test"))
     })
   })

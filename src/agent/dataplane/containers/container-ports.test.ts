@@ -18,10 +18,10 @@ function world() {
   const clusterState = clusterStateOf({ nodes: [], networks, endpoints: [endpoint] })
   const kernel = new FakeContainerPorts()
   const edge = { works: true, setContainer: (): boolean => edge.works }
-  const start = () => {
+  const start = ({ mayRemove } = { mayRemove: true }) => {
     const started = new ContainerPorts({
       ...{ nodeId: NODE_1, clusterState, edge, clock: new ManualClock(), kernel: { containerPorts: kernel } },
-      scheduler: { attempt: (_, step) => tryOr(undefined, step), report() {}, mayRemove: true },
+      scheduler: { attempt: (_, step) => tryOr(undefined, step), report() {}, mayRemove },
     })
     started.beginPass({ kind: "full", namespaces: new Set(), endpoints: [], withHost: true })
     return started
@@ -67,6 +67,13 @@ test("a port keeps its first address, also for the next daemon", () => {
 test("a daemon that starts between Join and the port admits no unknown port", () => {
   const { kernel, start } = world()
   start()
+  expect(kernel.installed()).toEqual({ bound: [], admitted: [] })
+})
+
+test("a daemon whose saved cluster state lacks the starting container admits no unknown port", () => {
+  const { clusterState, kernel, start } = world()
+  clusterState.applyUnversioned([{ type: "endpoint", id: endpoint.id, value: null }])
+  start({ mayRemove: false }).setSandboxes(SANDBOXES)
   expect(kernel.installed()).toEqual({ bound: [], admitted: [] })
 })
 

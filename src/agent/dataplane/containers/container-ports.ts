@@ -51,6 +51,8 @@ export class ContainerPorts implements Part {
   readonly #registered = new Map<NamespacePath, EdgeContainer | null>()
   /** The contents of the kernel's table, or null before the first reconcile. */
   #written: ContainerPortsState | null = null
+  /** The ports that an earlier daemon has admitted during a start, until this one knows the starting container. */
+  #inheritedAdmitted: readonly string[] | null = null
   #gatewayMac: string | undefined
 
   constructor(private readonly deps: ContainerPortsOptions) {
@@ -136,6 +138,7 @@ export class ContainerPorts implements Part {
     const installed = this.deps.kernel.containerPorts.installed()
     this.#ports.inherit(installed?.bound ?? [])
     this.#written = installed ?? NO_PORTS
+    this.#inheritedAdmitted = this.#written.admitted
   }
 
   #repair(state: ContainerPortsState): void {
@@ -158,7 +161,8 @@ export class ContainerPorts implements Part {
     // The host is read before the containers, so a live port that none of them has is another container's.
     const gateway = starting.some(lacksPort) ? kernel.containerPorts.gateway() : null
     for (const { netns } of starting) this.#ports.outdate(netns)
-    const hasUnknown = this.#sandboxes === null && this.#hasUnplaced()
+    const hasUnknown = this.#mayLackContainer()
+    if (!hasUnknown) this.#inheritedAdmitted = null
     this.#ports.update(containers, hasUnknown || !scheduler.mayRemove)
     const recorded = containers.filter(({ isRecorded }) => isRecorded)
     for (const container of recorded) this.#register(container)
@@ -168,7 +172,7 @@ export class ContainerPorts implements Part {
       ...this.#ports.orphans.map((port) => binding(port, false)),
     ]
     const admitted = gateway && starting.some(lacksPort) ? gateway.livePorts : null
-    this.#write({ bound, admitted: hasUnknown ? this.#written!.admitted : admitted }, gateway?.mac)
+    this.#write({ bound, admitted: this.#inheritedAdmitted ?? admitted }, gateway?.mac)
     this.#unregisterOthers(recorded)
     if (this.#hasUnconfirmed) this.#poll.setUnlessPending(SLOW_POLL_MS)
   }
@@ -222,10 +226,13 @@ export class ContainerPorts implements Part {
     }))
   }
 
-  /** Whether a closed container may run in a namespace that no record names yet. */
-  #hasUnplaced(): boolean {
+  /** Whether a closed container may run that has no namespace in the cluster state, or no endpoint in its saved copy. */
+  #mayLackContainer(): boolean {
+    const { clusterState, scheduler } = this.deps
+    const isFromDisk = !scheduler.mayRemove
+    if (this.#sandboxes) return isFromDisk && this.#sandboxes.keys().some((id) => !clusterState.endpoints.has(id))
     const unplaced = this.#endpoints().filter(({ netns }) => netns === HOST_NAMESPACE)
-    return closingNetworks(this.deps.clusterState, unplaced).length > 0
+    return isFromDisk || closingNetworks(clusterState, unplaced).length > 0
   }
 
   #endpoints(): EndpointRecord[] {

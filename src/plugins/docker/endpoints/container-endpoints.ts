@@ -124,6 +124,8 @@ export class ContainerEndpoints {
     this.#setSandbox(dockerEndpoint, sandbox)
     this.#c.dataplane.containerPorts.requireClosed(this.inSandbox(sandbox))
     const network = this.#c.node.clusterState.networks.get(endpoint.networkId)
+    // The next daemon must find a closed container, even if this one is killed before the record has its namespace.
+    if (network?.closedEgress) this.#c.state.flush()
     if (network?.closed || network?.closedEgress) this.resolvers.joinedClosedNetwork(sandbox, endpoint.id)
     void this.records.record(dockerEndpoint, null)
     return endpoint
