@@ -34,6 +34,7 @@ export interface PluginHost {
   dataplane: Pick<
     DataPlane,
     | "containerPorts"
+    | "edge"
     | "presence"
     | "egress"
     | "routing"

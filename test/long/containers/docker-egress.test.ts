@@ -51,6 +51,14 @@ for (const release of ["installed", "current"] as const)
       expect(edge.node.machine.sh(`${[...closed, ...open].join(" & ")} & wait`)).toBe("hello\n".repeat(3))
     })
 
+    test("the first look-up of a recorded container is listed by its name, and not as a flow to the resolver", async () => {
+      await edge.createNetwork("noted", "--egress-flows")
+      edge.engine.docker("run --rm --network noted busybox busybox wget -qO- http://www.example.test")
+      const flows = edge.node.ovl("flows noted --egress")
+      expect(flows).toContain("dns:www.example.test")
+      expect(flows).not.toContain("53/udp")
+    })
+
     test("a running container is recorded, closed and opened", async () => {
       const { node, engine } = edge
       await edge.createNetwork("live")

@@ -1,6 +1,7 @@
 /** Asks the name servers that a user has chosen for a container, as with `--dns`. */
 import { tryOr } from "../../../base/errors.ts"
 import { RCODE } from "../../../dns/message.ts"
+import { rcodeOf } from "../../../dns/response.ts"
 import type { Kernel } from "../../../kernel/kernel.ts"
 import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
 import type { NetworkRecord } from "../../../model/networks/network.ts"
@@ -26,7 +27,7 @@ export async function askInTurn(
 }
 
 export function isFailure(answer: Uint8Array | null): boolean {
-  return !answer || [RCODE.serverFailure, RCODE.refused].includes(answer[3]! & 0x0f)
+  return !answer || [RCODE.serverFailure, RCODE.refused].includes(rcodeOf(answer))
 }
 
 /**

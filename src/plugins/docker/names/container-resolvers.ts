@@ -24,6 +24,9 @@ import { type Attachment, inLookupOrder, lookups } from "./lookup-order.ts"
 import { type Client, OutsideQueries } from "./outside-queries.ts"
 import { DOCKER_RESOLVER } from "../../containers/names/dns-tables.ts"
 import { missingRules } from "../../../model/rules/from-labels.ts"
+import { judgeName } from "../../../model/rules/egress.ts"
+import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
+import { recordsEgress } from "../../../model/networks/network.ts"
 
 /** The first queries of a container wait this long for Docker's API to show it. */
 const DESCRIBED_WITHIN_MS = 2_000
@@ -63,8 +66,7 @@ export class ContainerResolvers {
     this.#listeners = new ContainerListeners({
       dnsRedirects: context.dnsRedirects,
       isReady: () => context.node.clusterState.revision > 0,
-      resolve: async (asked) =>
-        (await this.#ownAnswer(asked)) ?? this.outside.answer(asked, this.#clientIn(asked.netns)),
+      resolve: async (asked) => (await this.#ownAnswer(asked)) ?? this.#outsideAnswer(asked),
       isGuarded: (netns) => this.#isClosed(netns),
     })
   }
@@ -138,12 +140,34 @@ export class ContainerResolvers {
     return (await this.#answerOfOtherNetwork(asked, sandbox)) ?? answer
   }
 
+  /** A name that a rule may yet allow gets SERVFAIL after another wait, because NXDOMAIN would end the client's tries. */
+  async #outsideAnswer(asked: ContainerQuery): Promise<Uint8Array | null> {
+    const { node, dataplane } = this.#c
+    const { endpointIds } = this.#clientIn(asked.netns)
+    const isUndecided = () => {
+      const endpoints = endpointIds.flatMap((id) => node.clusterState.endpoints.get(id) ?? [])
+      const policy = dataplane.edge.workloadOf(endpointIds[0] ?? "")?.policy
+      // A name without a dot is a neighbour's, which needs no rule.
+      if (!policy || asked.query?.labels === 1 || judgeName(policy, asked.query?.name ?? null).isForwarded) return false
+      return endpoints.some((each) => this.#awaitsRules(each))
+    }
+    if (isUndecided()) await this.#awaitRules(endpointIds)
+    return isUndecided() ? null : this.outside.answer(asked, this.#clientIn(asked.netns))
+  }
+
+  #awaitsRules(endpoint: EndpointRecord): boolean {
+    return isUnidentified(endpoint) || missingRules(this.#c.node.clusterState, endpoint).length > 0
+  }
+
   #described(netns: string): readonly Attachment[] | undefined {
     return this.containers.isLoaded ? this.containers.attachmentsOf(netns) : undefined
   }
 
   async #awaitDescription(netns: string, { describedBy }: Sandbox): Promise<void> {
-    while (!this.#described(netns) && performance.now() < describedBy) await Bun.sleep(DESCRIBED_POLL_MS)
+    // Without Docker's resolver the answers depend on the description, so a slow start must not use up the wait.
+    const isNeeded = this.#clientIn(netns).networks.some(recordsEgress)
+    const deadline = isNeeded ? performance.now() + RULES_APPLY_WITHIN_MS : describedBy
+    while (!this.#described(netns) && performance.now() < deadline) await Bun.sleep(DESCRIBED_POLL_MS)
   }
 
   /**
@@ -154,7 +178,7 @@ export class ContainerResolvers {
     const { node, endpoints, contact } = this.#c
     const deadline = performance.now() + RULES_APPLY_WITHIN_MS
     const current = () => endpointIds.flatMap((id) => node.clusterState.endpoints.get(id) ?? [])
-    while (current().some((each) => isUnidentified(each) || missingRules(node.clusterState, each).length > 0)) {
+    while (current().some((each) => this.#awaitsRules(each))) {
       if (performance.now() > deadline) return
       await Bun.sleep(DESCRIBED_POLL_MS)
     }

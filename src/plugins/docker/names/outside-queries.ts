@@ -8,6 +8,7 @@ import { tryOr } from "../../../base/errors.ts"
 import { parseJson } from "../../../base/json.ts"
 import { addressRecord, replyTo } from "../../../dns/answer.ts"
 import { RCODE } from "../../../dns/message.ts"
+import { rcodeOf } from "../../../dns/response.ts"
 import { canonicalIp } from "../../../model/addresses/ip.ts"
 import { type NetworkRecord, recordsEgress } from "../../../model/networks/network.ts"
 import { askInTurn, isBehindEgress, isFailure } from "../../containers/names/chosen-servers.ts"
@@ -48,8 +49,9 @@ export class OutsideQueries {
     if (client.networks.some(({ closedEgress }) => closedEgress)) return this.#withoutDocker(asked, client)
     // A recording takes the same path where it can. Docker's own queries would be listed as flows of the container,
     // and a rule that is suggested for them would let every name out.
-    const answer = this.containers.hasAllNames(asked.netns) ? await this.#withoutDocker(asked, client) : null
-    if (!isFailure(answer)) return answer
+    const answer = await this.#withoutDocker(asked, client)
+    const mayBeDockers = answer && rcodeOf(answer) === RCODE.nameError && !this.containers.hasAllNames(asked.netns)
+    if (!isFailure(answer) && !mayBeDockers) return answer
     const send = (message: Uint8Array) => asked.forward(DOCKER_RESOLVER, { message })
     return this.deps.names.relay({ ...asked, endpointIds: client.endpointIds, send })
   }
