@@ -14,6 +14,7 @@ import { ACCEPTING_PORT, connectionRate, exchangeDatagram } from "./connections.
 import { grouped } from "./figures.ts"
 import { clientOf, mebibytesOf, workloadNamespace } from "./nodes.ts"
 import { pairedRow } from "./rows.ts"
+import { comparePaths } from "./services.ts"
 import { inTurn } from "./turns.ts"
 
 const WORKLOADS = Math.round(1_000 * Number(process.env.SCALE ?? 1))
@@ -22,6 +23,7 @@ const OTHERS = WORKLOADS - 3
 /** Each of the other workloads looks up these names, and so learns 100 addresses. */
 const POOLS = ["a", "b", "c", "d", "e"].map((label) => `${label}.test`)
 const ADDRESSES_PER_POOL = 20
+const LIST_RULES = 200
 const CONNECTIONS = 50
 const ROUNDS = { rounds: 401, warmUp: 100 }
 const ATTACH_ROUNDS = { rounds: 41, warmUp: 5 }
@@ -53,8 +55,10 @@ function run({ say }: Context): Promise<Row[]> {
     const size = `with ${grouped(OTHERS + 2)} workloads and ${grouped(learntOn(large))} learnt addresses`
     const many = await compare(size, large, plain, cluster.outside.netns)
     const attaches = await inTurn(ATTACH_ROUNDS, attachOn(large), attachOn(small))
+    const longList = await compareLongList(small, plain, cluster.outside.netns)
     return [
       ...few,
+      ...longList,
       ...many,
       pairedRow(`one attach with closed egress, ${size}`, "ms", "2 workloads", attaches),
       { what: `the daemon's heap and stacks ${size}`, ...memory },
@@ -92,6 +96,23 @@ async function compare(size: string, node: TestNode, plain: TestNode, receiver: 
     await row(`${connections}, with open egress`, "/s", [node, "open"], connect),
     await row(`${connections}, allowed by name`, "/s", [node, "shut"], connect),
   ]
+}
+
+/** Measures a workload whose last rule of many allows its connections. */
+async function compareLongList(node: TestNode, plain: TestNode, receiver: string): Promise<Row[]> {
+  const rules = Array.from({ length: LIST_RULES - 1 }, (_, n) => ({
+    from: "any",
+    to: `dns:n${n}.test`,
+    port: ACCEPTING_PORT,
+  }))
+  await clientOf(node).applyFile({ networks: { listed: { subnet: "10.65.0.0/16", rules } } })
+  node.ovl(`rule add listed --from listed --to dns:api.test --port ${ACCEPTING_PORT}`)
+  node.ovl("network update listed --closed-egress")
+  node.ovl("run -d --network listed --name listed")
+  const path = { sender: workloadNamespace(node, "listed"), receiver, to: OUTSIDE, port: ACCEPTING_PORT }
+  lookUp(path.sender, "api.test")
+  const reference = { ...path, sender: namespaceOf([plain, "open"]) }
+  return comparePaths(`to the outside with ${LIST_RULES} rules by name`, path, REFERENCE, reference)
 }
 
 /** Returns the time of one lookup in milliseconds. */

@@ -228,6 +228,10 @@ export function closesWorkload(changes: readonly Change[], clusterState: Cluster
   })
 }
 
+export function dnsSelectorsOf({ policy }: EdgeWorkload): Set<string> {
+  return new Set(policy.rules.flatMap(({ to }) => (to.kind === "name" ? to.selector : [])))
+}
+
 /** Returns what the kernel needs of a workload, or null if the workload has no way out. */
 export function edgeClientOf({ policy, sources }: EdgeWorkload): EdgeClient | null {
   if (sources.length === 0) return null

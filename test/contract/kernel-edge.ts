@@ -50,6 +50,16 @@ export function edgeContract(kernelOf: () => Kernel): void {
     expect({ app: learntBy("app"), idle: learntBy("idle") }).toEqual({ app: [API, API6, FILES], idle: [] })
   })
 
+  test("selectors whose FNV-1a hashes collide share no address", () => {
+    const [first, second] = [
+      { ...API, selector: "dns:dencblx.test" },
+      { ...API, selector: "dns:5bqxijg.test" },
+    ]
+    const edge = start()
+    edge.change(stateOf({ app: clientAt("172.18.0.2", first, second) }), () => [first])
+    expect([first, second].filter((each) => edge.leftMs("app", each) > 0)).toEqual([first])
+  })
+
   test("learning an address again sets its lifetime", () => {
     const edge = start()
     edge.learn("app", [{ ...API, leftMs: HOUR_MS }])

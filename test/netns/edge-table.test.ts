@@ -179,6 +179,21 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3", "ping"))(
       expect(kernel.edge.leftMs("app", API)).toBeGreaterThan(3_600_000)
     })
 
+    test.each([
+      ["its address is forgotten", () => kernel.edge.forget("app", [API])],
+      [
+        "its address becomes a node's",
+        () => kernel.edge.change(stateOf({}, { ...STATE.host, nodes: [API.address] }), NOTHING),
+      ],
+    ])("loses a remembered flow when %s", async (_, narrow) => {
+      const target = `${API.address},1`
+      kernel.edge.learn("app", [API])
+      expect(await passing(target)).toEqual([target])
+      narrow()
+      run("nft flush set inet witness passed")
+      expect(await passing(target)).toEqual([])
+    })
+
     test("has its flows recorded, also those without ports", async () => {
       const flows = () =>
         Array.from(kernel.flows.read(HOST_NAMESPACE)!.flows, (each) => `${each.verdict} ${each.protocol} ${each.port}`)

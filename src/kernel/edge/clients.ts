@@ -2,10 +2,9 @@
  * Builds the chains and elements of single workloads in the table `inet ovl-edge`, without I/O. A chain is named by a
  * digest of its rules, so workloads with the same rules share it, and it never changes.
  */
-import { fnv1a } from "../../base/hash.ts"
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import type { EdgeClient, EdgeRule, EdgeSource } from "../../model/kernel/edge.ts"
-import { jumpValue, type MapElements, markPart } from "../../netlink/nft-elements.ts"
+import { jumpValue, type MapElements } from "../../netlink/nft-elements.ts"
 import { deviceNameBytes, type Field, tagField } from "../../netlink/nft-rules.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import { ctState, memberOf, network, originalDaddr } from "../firewall/matches.ts"
@@ -16,6 +15,7 @@ import { setOf } from "../tables/contents.ts"
 import { CHAINS, learntSet, policiesMap, sourcesSet } from "./table.ts"
 
 const DIGEST_CHARS = 20
+export const TAG_CHARS = 16
 const COMMENT_CHARS = 100
 const UNDIVIDED_RULES_MAX = 64
 const IS_TRACKED = ctState("NEW", "ESTABLISHED", "RELATED")
@@ -29,8 +29,8 @@ export interface CompiledClient {
   chains: Map<string, () => FirewallRule[]>
   /** The workload's addresses that lead to `policy`, in hexadecimal. */
   addresses: string[]
-  /** The tags of the workload's `dns:` selectors, in hexadecimal. */
-  tags: Set<string>
+  /** The tags of the workload's `dns:` selectors, by selector. */
+  tags: Map<string, string>
 }
 
 /** Returns true for the name of a chain, set or map whose contents follow from the workloads. */
@@ -38,23 +38,34 @@ export function isOfClients(name: string): boolean {
   return /^(policy-|rules-|sources\d|policies\d)/.test(name)
 }
 
-/** Returns a selector's tag as a part of a key. It is a hash, so that learnt addresses keep their meaning in a restart. */
-export function tagOf(selector: string): string {
-  return markPart(fnv1a(selector))
+/**
+ * Returns a selector's tag in hexadecimal. Learnt addresses outlast rules and daemons, so a tag cannot depend on other
+ * selectors, as the next free number would. It has 64 bits instead.
+ */
+function tagOf(selector: string): string {
+  return digestOf([selector]).slice(0, TAG_CHARS)
 }
 
 export function familyOfHex(address: string): Family {
   return address.length === 8 ? 4 : 6
 }
 
+const tagEntries = new WeakMap<{ selector: string }, [selector: string, tag: string]>()
+
+function tagEntry({ selector }: { selector: string }): [string, string] {
+  return [selector, tagOf(selector)]
+}
+
 export function compileClient({ sources, rules }: EdgeClient): CompiledClient {
   // A link-local address gets no policy, because workloads on different bridges may have the same one.
   const routable = sources.filter(({ address }) => !address.startsWith("fe80:"))
   const addresses = routable.map(({ address }) => addressHex(address))
-  if (rules === "drop") return { sources, policy: null, chains: new Map(), addresses: [], tags: new Set() }
+  if (rules === "drop") return { sources, policy: null, chains: new Map(), addresses: [], tags: new Map() }
   if (rules === "record")
-    return { sources: routable, policy: CHAINS.recorded, chains: new Map(), addresses, tags: new Set() }
-  const tags = new Set(rules.flatMap(({ to }) => (to.kind === "name" ? tagOf(to.selector) : [])))
+    return { sources: routable, policy: CHAINS.recorded, chains: new Map(), addresses, tags: new Map() }
+  const tags = new Map(
+    rules.flatMap(({ to }) => (to.kind === "name" ? [tagEntries.getOrInsertComputed(to, tagEntry)] : [])),
+  )
   return { sources, ...policyChains(rules), addresses, tags }
 }
 
@@ -80,7 +91,7 @@ function policyChains(rules: readonly EdgeRule[]): Pick<CompiledClient, "policy"
     })
   const toAddresses = addGroups(rules.filter(({ to }) => to.kind === "addresses"))
   const toOutside = addGroups(rules.filter(({ to }) => to.kind !== "addresses"))
-  const targets = [...toAddresses, ...(toOutside.length > 0 ? [CHAINS.onlyOutside] : []), ...toOutside]
+  const targets = [CHAINS.recall, ...toAddresses, ...(toOutside.length > 0 ? [CHAINS.onlyOutside] : []), ...toOutside]
   const policy = `policy-${digestOf(targets)}`
   chains.set(policy, () => [...targets.map((name) => rule([], jump(name))), rule([], goto(CHAINS.refused))])
   return { policy, chains }
@@ -122,10 +133,12 @@ function linesOf({ to, ports }: EdgeRule): FirewallRule[] {
 
 /** Builds a rule's line without its ports. An untracked packet matches no such line. */
 function destinationLine(to: EdgeRule["to"], family: Family): FirewallRule {
-  const allow = goto(CHAINS.allowed)
+  const allow = goto(CHAINS.remember)
   if (to.kind === "addresses") return rule([originalDaddr(to.subnet)], allow, `to ${to.subnet}`)
   if (to.kind === "outside") return rule([IS_TRACKED], allow, "to net:outside")
-  const key: Field[] = [{ ct: `saddr${family}` }, tagField(fnv1a(to.selector)), { ct: `daddr${family}` }]
+  const tag = Buffer.from(tagOf(to.selector), "hex")
+  const halves = [tag.readUInt32LE(0), tag.readUInt32LE(4)].map(tagField)
+  const key: Field[] = [{ ct: `saddr${family}` }, ...halves, { ct: `daddr${family}` }]
   const set = learntSet(family)
   return rule([memberOf(set, ...key)], sequence(update(set, key), allow), `to ${to.selector.slice(0, COMMENT_CHARS)}`)
 }

@@ -14,10 +14,9 @@ import {
 import { changeMapElements, readElements, readExpiry } from "../../netlink/nft-elements.ts"
 import { addressHex } from "../firewall/conntrack.ts"
 import { FAMILIES } from "../flows/tables.ts"
-import { type CompiledClient, familyOfHex, tagOf } from "./clients.ts"
+import { type CompiledClient, familyOfHex, TAG_CHARS } from "./clients.ts"
 import { learntSet } from "./table.ts"
 
-const TAG_CHARS = 8
 /** The shortest lifetime that is written. The kernel rounds down to its tick, and takes 0 for the whole timeout. */
 const LIFETIME_MIN_MS = 1_000
 
@@ -48,7 +47,8 @@ export class LearntSets {
   /** Deletes the elements of a workload's former sources and selectors, and adds those of its new ones. */
   follow(id: string, before: CompiledClient | undefined, after: CompiledClient | null, learntOf: LearntOf): LearntPlan {
     const known = this.#keys.get(id) ?? new Set()
-    const gone = before && exceeds(before, after) ? [...known].filter((key) => !after || !owns(after, key)) : []
+    const isOwn = after && ownerTest(after)
+    const gone = before && exceeds(before, after) ? [...known].filter((key) => !isOwn?.(key)) : []
     const added = after && exceeds(after, before) ? elementsOf(after, learntOf(id), known) : new Map()
     return this.#plan(id, gone, added)
   }
@@ -61,9 +61,7 @@ export class LearntSets {
     const added: Elements = new Map()
     for (const [id, client] of clients) {
       if (client.tags.size === 0) continue
-      const own = new Set(
-        client.addresses.flatMap((each) => bySource.get(each) ?? []).filter((key) => owns(client, key)),
-      )
+      const own = new Set(client.addresses.flatMap((each) => bySource.get(each) ?? []).filter(ownerTest(client)))
       for (const key of own) gone.delete(key)
       for (const [key, lifetimeMs] of elementsOf(client, learntOf(id), own)) {
         added.set(key, lifetimeMs)
@@ -105,8 +103,8 @@ function elementsOf(
 ): Elements {
   const elements: Elements = new Map()
   for (const { selector, address, leftMs = LEARNT_LIFETIME_MS } of addresses) {
-    const [tag, destination] = [tagOf(selector), addressHex(address)]
-    if (!client.tags.has(tag)) continue
+    const [tag, destination] = [client.tags.get(selector), addressHex(address)]
+    if (tag === undefined) continue
     for (const source of client.addresses) {
       const key = source + tag + destination
       if (source.length !== destination.length || except?.has(key)) continue
@@ -131,12 +129,17 @@ function changesOf(gone: readonly string[], added: Elements): NftChange[] {
 /** Returns true if `client` can have an element that `other` cannot. */
 function exceeds(client: CompiledClient, other: CompiledClient | null | undefined): boolean {
   if (client.tags.size === 0) return false
-  return !other?.tags.isSupersetOf(client.tags) || client.addresses.some((each) => !other.addresses.includes(each))
+  if (!other || client.tags.keys().some((selector) => !other.tags.has(selector))) return true
+  return client.addresses.some((each) => !other.addresses.includes(each))
 }
 
-function owns({ addresses, tags }: CompiledClient, key: string): boolean {
-  const source = sourceOf(key)
-  return addresses.includes(source) && tags.has(key.slice(source.length, source.length + TAG_CHARS))
+/** Returns a test of whether a key has one of the workload's sources and one of its tags. */
+function ownerTest({ addresses, tags }: CompiledClient): (key: string) => boolean {
+  const own = new Set(tags.values())
+  return (key) => {
+    const source = sourceOf(key)
+    return addresses.includes(source) && own.has(key.slice(source.length, source.length + TAG_CHARS))
+  }
 }
 
 function sourceOf(key: string): string {

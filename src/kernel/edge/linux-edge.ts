@@ -12,12 +12,13 @@ import {
   NO_EDGE_HOST,
 } from "../../model/kernel/edge.ts"
 import type { PortSources } from "../../model/kernel/port-sources.ts"
-import { DELETE_CHAIN, FAMILY_INET, type NftChange } from "../../netlink/nfnetlink.ts"
+import { DELETE_CHAIN, DELETE_RULE, FAMILY_INET, type NftChange } from "../../netlink/nfnetlink.ts"
 import { readElements } from "../../netlink/nft-elements.ts"
 import { deviceNameBytes } from "../../netlink/nft-rules.ts"
 import { ipOfHex } from "../firewall/conntrack.ts"
 import { FAMILIES } from "../flows/tables.ts"
 import type { EdgeDriver } from "../kernel.ts"
+import { newEpoch } from "../rules/rules-table.ts"
 import {
   changeOfChain,
   type Contents,
@@ -28,11 +29,11 @@ import {
 } from "../tables/contents.ts"
 import { networkTable } from "../tables/network-table.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
-import { creationOf, deletionOf } from "../tables/table.ts"
+import { creationOf, deletionOf, ruleCreations } from "../tables/table.ts"
 import { type CompiledClient, compileClient, elementsOf, isOfClients } from "./clients.ts"
 import { installedKeys, type LearntPlan, LearntSets, readLeftMs } from "./learnt.ts"
 import { readPublished } from "./published.ts"
-import { EDGE_BASE, hostContents, sourcesSet } from "./table.ts"
+import { EDGE_BASE, epochChains, hostContents, sourcesSet } from "./table.ts"
 
 type Clients = Map<string, CompiledClient>
 
@@ -81,6 +82,7 @@ export class LinuxEdge implements EdgeDriver {
     const changes = [
       ...(host === this.#host ? [] : contentChanges(EDGE_BASE, hostContents(this.#host), hostContents(host))),
       ...contentChanges(EDGE_BASE, before, clientContents(present, this.#uses)),
+      ...(former.length > 0 || host !== this.#host ? epochChanges() : []),
       ...unused.map((name) => changeOfChain(DELETE_CHAIN, EDGE_BASE, name)),
     ]
     this.#commit(changes, learnt)
@@ -112,7 +114,7 @@ export class LinuxEdge implements EdgeDriver {
 
   forget(id: string, addresses: readonly LearntAddress[]): void {
     const client = this.#clients.get(id)
-    if (client) this.#commit([], [this.#learnt.remove(id, client, addresses)])
+    if (client) this.#commit(epochChanges(), [this.#learnt.remove(id, client, addresses)])
   }
 
   leftMs(id: string, address: LearntAddress): number {
@@ -152,12 +154,14 @@ export class LinuxEdge implements EdgeDriver {
     if (keepsClients && ofClients.length > 0) {
       if (ofClients.length !== difference?.length)
         this.#table.commit(
-          this.#table.read((socket) => rewriteChanges(socket, EDGE_BASE, hostContents(host), isOfClients)),
+          this.#table.read((socket) => rewriteChanges(socket, EDGE_BASE, hostContents(host, newEpoch()), isOfClients)),
         )
       return false
     }
     const confirm = this.#table.beginVerifying()
-    const adopt = (keys: readonly string[]) => [this.#learnt.adopt(keys, clients, learntOf)]
+    // A table that matches has the answers already, since the kernel gets each of them first.
+    const answersFor = (keys: readonly string[]) => (difference?.length === 0 && keys.length > 0 ? () => [] : learntOf)
+    const adopt = (keys: readonly string[]) => [this.#learnt.adopt(keys, clients, answersFor(keys))]
     try {
       const changes =
         difference?.length === 0 ? [] : this.#table.read((socket) => rewriteChanges(socket, EDGE_BASE, wanted))
@@ -192,8 +196,16 @@ export class LinuxEdge implements EdgeDriver {
   }
 }
 
+/** Returns the changes that have every flow judged again at its next packet. */
+function epochChanges(): NftChange[] {
+  return [...epochChains(newEpoch())].flatMap(([name, rules]) => [
+    changeOfChain(DELETE_RULE, EDGE_BASE, name),
+    ...ruleCreations(EDGE_BASE, { name, rules }),
+  ])
+}
+
 function contentsOf(host: EdgeHost, clients: Clients): Contents {
-  return merged(hostContents(host), clientContents(clients))
+  return merged(hostContents(host, newEpoch()), clientContents(clients))
 }
 
 /** Builds the elements of the workloads, and those of their chains that are not `installed`. */

@@ -1,15 +1,15 @@
 /**
  * Builds the parts of the table `inet ovl-edge` that belong to no single workload, without I/O.
  *
- * The table remembers no verdict, because other programs use the host's connection marks. It judges each packet by the
- * tuple of its connection's first packet, so a change applies to open connections at once.
+ * The table judges a packet by the tuple of its connection's first packet. Other programs use the host's connection
+ * marks, so a set remembers allowed flows, each with the table's epoch. A new epoch has all of them judged again.
  */
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { OUTSIDE_ADDRESSES } from "../../model/diagnostics/forwarding.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import { EDGE_TABLE, type EdgeHost, EGRESS_FLOWS_MAX, LEARNT_LIFETIME_MS } from "../../model/kernel/edge.ts"
 import { NOT_PUBLIC } from "../../model/nodes/node-addresses.ts"
-import { type Field, IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { type Field, IP_PRIORITY, tagField } from "../../netlink/nft-rules.ts"
 import type { ExpiringSet } from "../../netlink/nft-sets.ts"
 import { PROBE_MARKS } from "../../packets/forwarding-probe.ts"
 import { addressHex } from "../firewall/conntrack.ts"
@@ -30,7 +30,18 @@ import {
   TCP_ANSWER,
   TO_OTHER_HOST,
 } from "../firewall/matches.ts"
-import { ACCEPT, DROP, type FirewallRule, goto, jump, jumpBy, REJECT_TCP, RETURN, rule } from "../firewall/rule.ts"
+import {
+  ACCEPT,
+  DROP,
+  type FirewallRule,
+  goto,
+  jump,
+  jumpBy,
+  REJECT_TCP,
+  RETURN,
+  rule,
+  update,
+} from "../firewall/rule.ts"
 import { FAMILIES, flowSets, HOST_FLOW_KINDS, READ_SET, recordAllowed, recordRefused } from "../flows/tables.ts"
 import { type Contents, merged, setOf } from "../tables/contents.ts"
 import type { Table } from "../tables/table.ts"
@@ -42,13 +53,23 @@ export const sourcesSet = (family: Family) => `sources${family}`
 export const policiesMap = (family: Family) => `policies${family}`
 /** Names the set of learnt addresses. A key has the workload's address, a selector's tag and the learnt address. */
 export const learntSet = (family: Family) => `learnt${family}`
+const passedSet = (family: Family) => `passed${family}`
 const nodesSet = (family: Family) => `nodes${family}`
 
 /** The chains in which those of workloads continue. `onlyOutside` returns for the outside, and refuses all else. */
-export const CHAINS = { allowed: "allowed", refused: "refused", recorded: "recorded", onlyOutside: "only-outside" }
+export const CHAINS = {
+  recall: "recall",
+  remember: "remember",
+  allowed: "allowed",
+  refused: "refused",
+  recorded: "recorded",
+  onlyOutside: "only-outside",
+}
 
 /** The room in a set of learnt addresses. It exceeds the node's quota, since a container may have several sources. */
 const LEARNT_ELEMENTS_MAX = 2 ** 20
+/** An allowed flow meets the rules again after this timeout, which renews its learnt address. So does one without room. */
+const PASSED = { timeoutMs: 1_000, gcIntervalMs: 5_000, size: 32_768 }
 
 export const EDGE_BASE: Table = {
   family: "inet",
@@ -62,6 +83,7 @@ export const EDGE_BASE: Table = {
   maps: { ...byFamily(policiesMap, (address) => ({ key: [address], value: ["verdict"] as const })), ...PUBLISHED_MAPS },
   expiringSets: {
     ...byFamily(learntSet, learntSetOf),
+    ...byFamily(passedSet, passedSetOf),
     ...flowSets(EGRESS_FLOWS_MAX),
     // The element of this set never expires. The set is listed here so that repairs leave it alone, like the flows.
     [READ_SET]: { key: ["mark"], timeoutMs: 0 },
@@ -75,15 +97,41 @@ function byFamily<T>(nameOf: (family: Family) => string, typeOf: (address: Addre
 }
 
 function learntSetOf(address: AddressType): ExpiringSet {
-  return { key: [address, "mark", address], timeoutMs: LEARNT_LIFETIME_MS, size: LEARNT_ELEMENTS_MAX }
+  return { key: [address, "mark", "mark", address], timeoutMs: LEARNT_LIFETIME_MS, size: LEARNT_ELEMENTS_MAX }
 }
 
-export function hostContents({ onLink, nodes, neighbours, published }: EdgeHost): Contents {
+function passedSetOf(address: AddressType): ExpiringSet {
+  return { ...PASSED, key: ["mark", address, address, "inet_proto", "inet_service"] }
+}
+
+/** Builds the chains that contain the epoch. Their comments omit it, so that tables of all epochs compare as equal. */
+export function epochChains(epoch: number): Contents["chains"] {
+  const kinds = HOST_FLOW_KINDS.map((kind) => ({
+    ...kind,
+    set: passedSet(kind.family),
+    key: [tagField(epoch), ...kind.key],
+  }))
+  const allow = goto(CHAINS.allowed)
+  const recall = kinds.map(({ matches, set, key }) =>
+    rule([...matches, memberOf(set, ...key)], allow, "allowed in this epoch"),
+  )
+  // An ICMP error has the tuple of another protocol's connection.
+  const remember = kinds.map(({ matches, set, key }) =>
+    rule([...matches, not(ctState("RELATED"))], update(set, key), "remember"),
+  )
+  return new Map([
+    [CHAINS.recall, recall],
+    [CHAINS.remember, [...remember, rule([], allow)]],
+  ])
+}
+
+export function hostContents({ onLink, nodes, neighbours, published }: EdgeHost, epoch = 0): Contents {
   const betweenNeighbours = neighbours.map(({ bridge, subnet }) =>
     rule([iif(bridge), daddr(subnet), TO_OTHER_HOST], ACCEPT),
   )
   const chains = new Map([
     [CHAINS.allowed, allowedRules()],
+    ...epochChains(epoch),
     [CHAINS.recorded, recordedRules()],
     ["record-refused", recordRefused(HOST_FLOW_KINDS, RETURN).map(withShortComment)],
     [CHAINS.refused, refusedRules()],

@@ -179,7 +179,7 @@ function fixedChains(state: RulesState, epoch: number): Chains {
  * Returns a new epoch, the even number that marks the connections which the current rules have allowed. It is random,
  * because connection marks outlast the daemon, and a restored cluster repeats its revisions.
  */
-function newEpoch(): number {
+export function newEpoch(): number {
   return 2 * randomInt(1, 2 ** 31)
 }
 

@@ -5,6 +5,7 @@ import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import { closesWorkload } from "../../../overlay/edge-workloads.ts"
 import { endpointRecord, GREEN, NODE_1, networkRecord, RED } from "../../../overlay/fixture.ts"
 import { FakeNode } from "../fixture.ts"
+import { ANSWERS_PER_SLICE } from "./deferred-workloads.ts"
 
 const egressAt = (last: number) => ({ ifname: "eth1", ip: `172.18.0.${last}/16`, gateway: "172.18.0.1" })
 const APP = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress: egressAt(2) })
@@ -169,6 +170,43 @@ test("a connect that closes a workload counts as a restriction, unlike a new wor
   create([APP, FREE, FREE_ON_RED])
   const closes = (endpoint: EndpointRecord) => closesWorkload([put(endpoint)], node.clusterState, NODE_1)
   expect({ connect: closes(FREE_ON_RED), run: closes(APP) }).toEqual({ connect: true, run: false })
+})
+
+describe("workloads with many answers", () => {
+  const THIRD = endpointRecord(5, RED, NODE_1, "10.65.10.6/24", { egress: egressAt(6) })
+  const red = (closedEgress: boolean): Change => ({
+    type: "network",
+    id: RED,
+    value: networkRecord(RED, 256, { egressFlows: true, ...(closedEgress && { closedEgress }) }),
+  })
+  const modes = () =>
+    Array.from(node.kernel.edge.installed!.clients.values(), ({ rules }) => (Array.isArray(rules) ? "closed" : rules))
+  const CLOSED = ["closed", "closed", "closed"]
+
+  async function startWithAnswers(): Promise<void> {
+    await start(APP, SECOND, THIRD)
+    const answer = { name: "api.test", address: ANSWER.address, leftMs: 5_000 }
+    node.dataplane.edge.answered = () => Array.from({ length: ANSWERS_PER_SLICE }, () => answer)
+  }
+
+  test("are closed one after the other, and at once when they learn", async () => {
+    await startWithAnswers()
+    await change(red(false))
+    node.apply([red(true)])
+    expect<unknown>(modes()).toEqual(["closed", "record", "record"])
+    expect(node.dataplane.hasCurrentRules).toBeFalse()
+    learn(THIRD)
+    expect(modes()[2]).toBe("closed")
+  })
+
+  test("send nothing after a flush until they have their addresses again", async () => {
+    await startWithAnswers()
+    node.kernel.edge.flush()
+    node.dataplane.checkNamespaces(new Set([""]), false)
+    expect(modes()[2]).toBe("drop")
+    await node.dataplane.settled()
+    expect<unknown>({ modes: modes(), learnt: node.kernel.edge.learnt.size }).toEqual({ modes: CLOSED, learnt: 3 })
+  })
 })
 
 describe("while the kernel refuses the table", () => {

@@ -3,6 +3,7 @@
  * host's other rules, so that a workload has its filter before it has a port or NAT.
  */
 import { OvlError, tryOr } from "../../../base/errors.ts"
+import type { Steps } from "../../../base/steps.ts"
 import { bareIp, parseIp, parseSubnet, type Subnet, subnetContains } from "../../../model/addresses/ip.ts"
 import {
   DOCKER_GATEWAY_BRIDGE,
@@ -19,12 +20,20 @@ import type { PortSources } from "../../../model/kernel/port-sources.ts"
 import { selectorsMatching } from "../../../model/rules/dns-selector.ts"
 import { recordingNetworks } from "../../../model/rules/egress.ts"
 import { publicNodeAddresses, subnetsNotOutside } from "../../../model/rules/outside.ts"
-import { type EdgeWorkload, EdgeWorkloads, edgeClientOf, type WorkloadChange } from "../../../overlay/edge-workloads.ts"
+import {
+  dnsSelectorsOf,
+  type EdgeWorkload,
+  EdgeWorkloads,
+  edgeClientOf,
+  type WorkloadChange,
+} from "../../../overlay/edge-workloads.ts"
 import { egressIpv6OfId } from "../../../overlay/egress-ipv6.ts"
 import { addressSubnets, publicOnLink } from "../../../overlay/on-link.ts"
 import type { EgressBridge } from "../egress-bridge.ts"
+import { endOfSlice, type Jobs } from "../jobs.ts"
 import type { Attach, Part, PartContext, PassRequest, Update } from "../part.ts"
 import { tableRow } from "../table-rows.ts"
+import { DeferredWorkloads } from "./deferred-workloads.ts"
 import type { Edge } from "./edge.ts"
 
 const SUBJECT = { part: "egress filter" }
@@ -47,6 +56,8 @@ export class EdgeFilter implements Part, Edge {
   readonly #blocked = new Map<string, string | null>()
   /** The ids of the workloads and the blocked addresses whose last change is not in the kernel. */
   readonly #unwritten = new Set<string>()
+  readonly #deferred = new DeferredWorkloads()
+  readonly #slices: Jobs
   /**
    * What is known of the table. It is `unread` before the first reconcile. It is `kept` while it differs from the
    * cluster state from the disk, and `broken` while it has to be compared or written as a whole.
@@ -61,11 +72,12 @@ export class EdgeFilter implements Part, Edge {
 
   constructor(private readonly deps: EdgeFilterOptions) {
     this.#workloads = new EdgeWorkloads(deps.clusterState, deps.nodeId, (id) => this.#ipv6OnlyAddress(id))
+    this.#slices = deps.scheduler.jobs({ ...SUBJECT, stage: "tables", work: () => this.#writeSlices() })
   }
 
   /** False while the kernel lacks a change. */
   get isCurrent(): boolean {
-    return this.#state !== "kept" && this.#state !== "broken" && this.#unwritten.size === 0
+    return this.#state !== "kept" && this.#state !== "broken" && this.#unwritten.size + this.#deferred.rules.size === 0
   }
 
   get onLink(): readonly string[] {
@@ -95,7 +107,7 @@ export class EdgeFilter implements Part, Edge {
     return this.#workloads.byEndpoint.get(endpointId)
   }
 
-  workloads(): Iterable<EdgeWorkload> {
+  workloads(): MapIterator<EdgeWorkload> {
     return this.#workloads.byId.values()
   }
 
@@ -113,6 +125,7 @@ export class EdgeFilter implements Part, Edge {
   }
 
   learn({ id }: EdgeWorkload, addresses: readonly LearntAddress[]): void {
+    if (this.#expedite(id)) this.#attemptWrite()
     if (this.#state !== "kept" && !this.#isWritten(id))
       throw new OvlError("rules_refused", `table ${TABLE} lacks the workload's rules`, { hint: "see `ovl status`" })
     this.deps.kernel.edge.learn(id, addresses)
@@ -129,6 +142,7 @@ export class EdgeFilter implements Part, Edge {
   setContainer(key: string, container: EdgeContainer | null): boolean {
     const changes = this.#workloads.setContainer(key, container)
     this.#note(changes)
+    for (const { id } of changes) this.#expedite(id)
     if (changes.length > 0) {
       this.#links = null
       this.#attemptWrite()
@@ -158,6 +172,7 @@ export class EdgeFilter implements Part, Edge {
   attach({ endpoints }: Attach): void {
     const ids = endpoints.map(({ id }) => id)
     this.#note(this.#workloads.update(ids))
+    for (const id of ids.flatMap((each) => this.workloadOf(each)?.id ?? [])) this.#expedite(id)
     for (const address of ids.flatMap((id) => this.#addressesOf(id))) this.#unblock(address)
     if (ids.every((id) => this.#covers(id))) return this.#writeUnblocked()
     this.#write()
@@ -219,13 +234,44 @@ export class EdgeFilter implements Part, Edge {
 
   #note(changes: readonly WorkloadChange[]): void {
     for (const { id, before, after } of changes) {
-      this.#unwritten.add(id)
+      // A workload can wait only with rules that the kernel has.
+      if (this.#isWritten(id)) this.#deferred.follow({ id, before, after })
+      else this.#expedite(id)
+      if (!this.#deferred.rules.has(id)) this.#unwritten.add(id)
       for (const listener of this.#listeners) listener(before, after)
       for (const { address, endpointId } of before?.policy.isClosed ? before.sources : [])
         if (endpointId && !this.#addressesOf(endpointId).includes(address) && this.#hasPort(endpointId))
           this.#block(address, endpointId)
     }
     for (const { after } of changes) for (const { address } of after?.sources ?? []) this.#unblock(address)
+  }
+
+  /** Has the next write include a workload that waits for its slice. Returns false if the workload does not wait. */
+  #expedite(id: string): boolean {
+    if (!this.#deferred.rules.delete(id)) return false
+    this.#unwritten.add(id)
+    return true
+  }
+
+  #takeSlice(): void {
+    const countAnswers = (id: string) => [...this.answered(this.#workloads.byId.get(id)!)].length
+    for (const id of this.#deferred.takeSlice(countAnswers)) this.#unwritten.add(id)
+  }
+
+  *#writeSlices(): Steps<void> {
+    while (this.#deferred.rules.size > 0) {
+      yield* endOfSlice()
+      if (this.deps.timer.isClosed) return
+      this.#attemptWrite()
+    }
+  }
+
+  /** Notes that the table differs from its last write, or with null that it is missing. */
+  #noteDamage(difference: string[] | null): void {
+    this.#state = "broken"
+    if (difference !== null) return
+    this.#deferred.restore(this.workloads().filter(({ id }) => !this.#unwritten.has(id)))
+    this.#takeSlice()
   }
 
   #block(address: string, endpointId: string | null): void {
@@ -249,7 +295,7 @@ export class EdgeFilter implements Part, Edge {
     const { kernel, scheduler } = this.deps
     const difference = this.#state === "written" ? kernel.edge.difference() : []
     if (difference?.length === 0) return this.#write()
-    this.#state = "broken"
+    this.#noteDamage(difference)
     this.#write()
     const found = tableRow(TABLE, difference).found ?? "missing"
     const finding = { object: `table ${TABLE}`, expected: "as ovl made it", found }
@@ -258,11 +304,19 @@ export class EdgeFilter implements Part, Edge {
 
   /** Writes what has changed, or else the whole table. Throws `rules_refused`. */
   #write(): void {
-    const host = this.#desiredHost()
-    if (this.#state !== "written" || !this.#tryChange(host)) this.#writeAll(host)
-    this.#writtenHost = host
+    try {
+      const host = this.#desiredHost()
+      this.#takeSlice()
+      if (this.#state !== "written" || !this.#tryChange(host)) this.#writeAll(host)
+      this.#writtenHost = host
+    } catch (error) {
+      // The waiting workloads now count as unfiltered too.
+      for (const id of this.#deferred.rules.keys()) this.#expedite(id)
+      throw error
+    }
     this.#notOutside.clear()
     this.#unwritten.clear()
+    if (this.#deferred.rules.size > 0 && this.#slices.isIdle) this.#slices.request()
   }
 
   #tryChange(host: EdgeHost): boolean {
@@ -274,7 +328,8 @@ export class EdgeFilter implements Part, Edge {
       return true
     } catch {
       // If the table is intact, the other workloads keep their filters, and with them their ports.
-      if (tryOr(null, () => edge.difference())?.length !== 0) this.#state = "broken"
+      const difference = tryOr(null, () => edge.difference())
+      if (difference?.length !== 0) this.#noteDamage(difference)
       return false
     }
   }
@@ -305,13 +360,14 @@ export class EdgeFilter implements Part, Edge {
   #clientOf(id: string): EdgeClient | null {
     if (this.#blocked.has(id)) return { sources: [{ bridge: EGRESS_BRIDGE_NAME, address: id }], rules: "drop" }
     const workload = this.#workloads.byId.get(id)
-    return workload ? edgeClientOf(workload) : null
+    const client = workload ? edgeClientOf(workload) : null
+    return client && { ...client, rules: this.#deferred.rules.get(id) ?? client.rules }
   }
 
   *#learntOf(id: string): Iterable<LearntAddress> {
     const workload = this.#workloads.byId.get(id)
     if (!workload) return
-    const own = new Set(workload.policy.rules.flatMap(({ to }) => (to.kind === "name" ? to.selector : [])))
+    const own = dnsSelectorsOf(workload)
     for (const { name, address, leftMs } of this.answered(workload))
       for (const selector of selectorsMatching(name)) if (own.has(selector)) yield { selector, address, leftMs }
   }
