@@ -7,14 +7,17 @@ import type { EdgeClient, EdgeContainer, EdgeRule, EdgeSource } from "../model/k
 import { recordsEgress } from "../model/networks/network.ts"
 import { NOT_PUBLIC } from "../model/nodes/node-addresses.ts"
 import {
+  closingNetworks,
   type EgressPolicy,
   type EgressRule,
   egressPolicy,
-  egressRulesOf,
   isExemptFromEgressRules,
 } from "../model/rules/egress.ts"
-import { publicNodeAddresses } from "../model/rules/outside.ts"
-import { formatSelector } from "../model/services/selector.ts"
+import { keysOf } from "../model/services/tracker.ts"
+import { EgressRuleIndex, isSameList } from "./egress-rule-index.ts"
+
+/** The types of the records from which a network's egress rules follow. */
+const RULE_INPUTS: readonly Change["type"][] = ["rule", "service", "route", "node"]
 
 /** The endpoints that share a way out of this node. A change replaces the object. */
 export interface EdgeWorkload {
@@ -37,11 +40,10 @@ export class EdgeWorkloads {
   readonly byEndpoint = new Map<string, EdgeWorkload>()
   readonly #containers = new Map<string, EdgeContainer>()
   readonly #containerOfEndpoint = new Map<string, EdgeContainer>()
-  /** The resolved egress rules of networks, by the network's id. */
-  readonly #rules = new Map<string, readonly EgressRule[]>()
-  /** The last result for each rule. An unchanged rule stays the same object, which makes workloads cheap to compare. */
-  readonly #resolved = new WeakMap<EgressRule["record"], EgressRule>()
-  #nodes: ReadonlySet<string> = new Set()
+  /** The containers that claim each source, by `sourceKey`, oldest first. */
+  readonly #claims = new Map<string, Set<EdgeContainer>>()
+  /** The egress rules of networks, by the network's id. */
+  readonly #rules = new Map<string, EgressRuleIndex>()
   #lastId = 0
 
   /** `ipv6OnlyAddress` returns the address of an egress port that is not in the endpoint's record. */
@@ -64,49 +66,74 @@ export class EdgeWorkloads {
 
   /** Follows a batch that the cluster state has applied. */
   apply({ snapshot, changes }: Pick<ChangeBatch, "snapshot" | "changes">): WorkloadChange[] {
-    if (snapshot) return this.updateAll()
     const { byNetwork } = this.clusterState.indexOfNode(this.nodeId)
-    const concernsAll = changes.some(({ type, id, value }) => {
-      if (type === "network") return byNetwork.count(id) > 0 || this.#rules.has(id)
-      if (type === "node")
-        return this.#rules.size > 0 && !isSameSet(this.#nodes, publicNodeAddresses(this.clusterState))
-      if (type !== "rule" && type !== "service" && type !== "route") return false
-      return value === null || this.#rules.has(value.networkId)
+    const isLocalNetwork = ({ type, id }: Change) =>
+      type === "network" && (byNetwork.count(id) > 0 || this.#rules.has(id))
+    if (snapshot || changes.some(isLocalNetwork)) return this.updateAll()
+    const clients = changes.some(({ type }) => RULE_INPUTS.includes(type)) ? this.#refreshRules() : []
+    return this.update([...clients, ...changes.flatMap(({ type, id }) => (type === "endpoint" ? id : []))])
+  }
+
+  /** Returns the ids of the local endpoints that a changed rule may select. */
+  #refreshRules(): string[] {
+    const { byNetwork } = this.clusterState.indexOfNode(this.nodeId)
+    for (const id of this.#rules.keys())
+      if (byNetwork.count(id) === 0 || !this.clusterState.networks.get(id)?.closedEgress) this.#rules.delete(id)
+    return [...this.#rules].flatMap(([networkId, rules]) => {
+      const keys = rules.refresh()
+      const endpoints = keys.size > 0 ? [...byNetwork.get(networkId)] : []
+      return endpoints.filter((each) => keysOf(each).some((key) => keys.has(key))).map(({ id }) => id)
     })
-    if (concernsAll) return this.updateAll()
-    return this.update(changes.flatMap(({ type, id }) => (type === "endpoint" ? id : [])))
   }
 
   updateAll(): WorkloadChange[] {
     const { byNetwork } = this.clusterState.indexOfNode(this.nodeId)
     const networks = [...byNetwork.keys()].flatMap((id) => this.clusterState.networks.get(id) ?? [])
     const endpoints = networks.filter(recordsEgress).flatMap(({ id }) => [...byNetwork.get(id)])
-    this.#rules.clear()
+    this.#refreshRules()
     return this.update([...this.byEndpoint.keys(), ...endpoints.map(({ id }) => id)])
   }
 
-  setContainer(key: string, wanted: EdgeContainer | null): WorkloadChange[] {
+  setContainer(key: string, container: EdgeContainer | null): WorkloadChange[] {
     const former = this.#containers.get(key)
-    if (isSameJson(former ?? null, wanted)) return []
-    for (const id of former?.endpointIds ?? [])
-      if (this.#containerOfEndpoint.get(id) === former) this.#containerOfEndpoint.delete(id)
+    if (isSameJson(former ?? null, container)) return []
+    const concerned = [...this.#sharersOf(former), ...(container?.endpointIds ?? [])]
     this.#containers.delete(key)
-    const displaced = wanted ? this.#takeAddresses(wanted) : []
-    const container = wanted && { ...wanted }
+    if (former) this.#dropClaims(former)
     if (container) {
       this.#containers.set(key, container)
       for (const id of container.endpointIds) this.#containerOfEndpoint.set(id, container)
+      for (const each of container.addresses.map(sourceKey))
+        this.#claims.getOrInsertComputed(each, () => new Set()).add(container)
     }
-    return this.update([...displaced, former, container].flatMap((each) => each?.endpointIds ?? []))
+    return this.update(concerned)
   }
 
-  /** Takes a container's addresses from the containers that had them before, and returns those containers. */
-  #takeAddresses({ addresses }: EdgeContainer): EdgeContainer[] {
-    const isTaken = (source: EdgeSource) =>
-      addresses.some(({ bridge, address }) => address === source.address && bridge === source.bridge)
-    const displaced = [...this.#containers.values()].filter((each) => each.addresses.some(isTaken))
-    for (const each of displaced) each.addresses = each.addresses.filter((source) => !isTaken(source))
-    return displaced
+  #dropClaims(container: EdgeContainer): void {
+    for (const id of container.endpointIds)
+      if (this.#containerOfEndpoint.get(id) === container) this.#containerOfEndpoint.delete(id)
+    for (const key of container.addresses.map(sourceKey)) {
+      this.#claims.get(key)?.delete(container)
+      if (this.#claims.get(key)?.size === 0) this.#claims.delete(key)
+    }
+  }
+
+  #claimantsOf(source: EdgeSource): EdgeContainer[] {
+    return [...(this.#claims.get(sourceKey(source)) ?? [])]
+  }
+
+  /** Returns the ids of the endpoints of a container, and of the containers that claim one of its sources. */
+  #sharersOf(container: EdgeContainer | undefined): string[] {
+    const all = container ? [container, ...container.addresses.flatMap((each) => this.#claimantsOf(each))] : []
+    return all.flatMap(({ endpointIds }) => endpointIds)
+  }
+
+  /** Returns the last closed container that claims the source, or else the last of any kind. */
+  #ownerOf(source: EdgeSource): EdgeContainer | undefined {
+    const claimants = this.#claimantsOf(source)
+    const isClosed = ({ endpointIds }: EdgeContainer) =>
+      endpointIds.some((id) => closingNetworks(this.clusterState, this.#groupOf(id)).length > 0)
+    return claimants.findLast(isClosed) ?? claimants.at(-1)
   }
 
   /** Computes the workloads of these endpoints again, and returns those that have changed. */
@@ -114,7 +141,7 @@ export class EdgeWorkloads {
     const { former, groups } = this.#regroup(endpointIds)
     const changes: WorkloadChange[] = []
     for (const endpoints of groups) {
-      const policy = egressPolicy(this.clusterState, endpoints, (id) => this.#rulesOf(id))
+      const policy = egressPolicy(this.clusterState, endpoints, (id) => this.#rulesOf(id).candidates(endpoints))
       if (!policy.isRecorded) continue
       const before = endpoints.map(({ id }) => this.byEndpoint.get(id)).find((each) => each && former.has(each))
       if (before) former.delete(before)
@@ -140,6 +167,7 @@ export class EdgeWorkloads {
       if (group.length > 0) groups.push(group)
       for (const each of group) grouped.add(each.id)
       for (const each of [...group, ...(known?.endpoints ?? [])]) due.add(each.id)
+      for (const each of this.#sharersOf(this.#containerOfEndpoint.get(id))) due.add(each)
     }
     return { former, groups }
   }
@@ -166,19 +194,13 @@ export class EdgeWorkloads {
       this.addressesOf(each).map((address) => ({ bridge: EGRESS_BRIDGE_NAME, address, endpointId: each.id })),
     )
     const containers = new Set(endpoints.flatMap(({ id }) => this.#containerOfEndpoint.get(id) ?? []))
-    return [...own, ...containers.values().flatMap(({ addresses }) => addresses)]
+    const ownedBy = (container: EdgeContainer) =>
+      container.addresses.filter((each) => this.#ownerOf(each) === container)
+    return [...own, ...containers.values().flatMap(ownedBy)]
   }
 
-  #rulesOf(networkId: string): readonly EgressRule[] {
-    if (this.#rules.size === 0) this.#nodes = publicNodeAddresses(this.clusterState)
-    return this.#rules.getOrInsertComputed(networkId, () =>
-      egressRulesOf(this.clusterState, networkId).map((rule) => {
-        const known = this.#resolved.get(rule.record)
-        if (known && isSameRule(known, rule)) return known
-        this.#resolved.set(rule.record, rule)
-        return rule
-      }),
-    )
+  #rulesOf(networkId: string): EgressRuleIndex {
+    return this.#rules.getOrInsertComputed(networkId, () => new EgressRuleIndex(this.clusterState, networkId))
   }
 
   #record(changes: readonly WorkloadChange[]): void {
@@ -199,19 +221,8 @@ function isSameWorkload(a: EdgeWorkload, b: EdgeWorkload): boolean {
   return hasSamePolicy && isSameList(a.endpoints, b.endpoints) && isSameJson(a.sources, b.sources)
 }
 
-/** Compares what two results for one rule's record take from services, routes and nodes. */
-function isSameRule(a: EgressRule, b: EgressRule): boolean {
-  if (!isSameList(a.from.map(formatSelector), b.from.map(formatSelector))) return false
-  if (a.to.kind === "addresses" || b.to.kind === "addresses") return true
-  return isSameList(a.to.except, b.to.except) && isSameSet(a.to.nodes, b.to.nodes)
-}
-
-function isSameList<T>(a: readonly T[], b: readonly T[]): boolean {
-  return a.length === b.length && a.every((each, at) => each === b[at])
-}
-
-function isSameSet(a: ReadonlySet<string>, b: ReadonlySet<string>): boolean {
-  return a === b || (a.size === b.size && a.isSubsetOf(b))
+function sourceKey({ bridge, address }: EdgeSource): string {
+  return `${bridge} ${address}`
 }
 
 function isSameJson(a: unknown, b: unknown): boolean {

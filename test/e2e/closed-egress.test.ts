@@ -81,7 +81,8 @@ describeWithTools("closed egress", () => {
     allow("lan", "192.168.1.16/28 --port 79 --port 443")
     allow("lan", NAS6)
     expectOnly(app, [`${NAS}:443`, `[${NAS6}]:80`], [`${NAS}:80`, `${NAS}:7/udp`])
-    expectOnly(run("idle", "lan"), [], [...internet, `${NAS}:443`])
+    node.ovl(`rule add lan --from idle --to ${WATCHED}`)
+    expectOnly(run("idle", "lan"), [`${WATCHED}:80`], [...internet, `${NAS}:443`])
   })
 
   test("net:outside follows the prefixes on the host's links", async () => {
@@ -142,7 +143,8 @@ describeWithTools("closed egress", () => {
     allow("asked", "any")
     expectOnly(app, targets)
     node.ovl("network update asked --closed-egress")
-    expectOnly(app, [], targets)
+    allow("asked", OTHER)
+    expectOnly(app, [`${OTHER}:80`], targets)
     expect(node.ovl("flows asked") + node.ovl("rule suggest asked --refused")).not.toContain(API)
     node.ovl("network update asked --open-egress")
     expectOnly(app, targets)
@@ -211,6 +213,8 @@ describeWithTools("a node whose only workload has closed egress", () => {
     await untilSent()
     expectClosed()
     expect(outside.arrivals()).toBe(0)
+    allow("app", WATCHED)
+    await until(() => outside.arrivals() > 0, "the same datagrams arrive with a rule")
   })
 
   test("takes the filter for no fault of its egress", async () => {

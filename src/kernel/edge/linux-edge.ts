@@ -72,7 +72,7 @@ export class LinuxEdge implements EdgeDriver {
     if (!isEdgeWanted(this.#host, count) || !isEdgeWanted(host, count - former.length + present.size))
       return void this.#ensure(host, present, learntOf, false)
 
-    const uses = this.#usesAfter(former, [...present.values()])
+    const uses = usesAfter(this.#uses, former, [...present.values()])
     // Removals come first, because the next owner of a source may learn the same addresses.
     changed.sort(([, a], [, b]) => Number(a !== null) - Number(b !== null))
     const learnt = changed.map(([id, client]) => this.#learnt.follow(id, this.#clients.get(id), client, learntOf))
@@ -131,8 +131,7 @@ export class LinuxEdge implements EdgeDriver {
     const matches = isWanted ? this.#repair(host, clients, learntOf, keepsClients) : this.#remove(keepsClients)
     this.#host = host
     this.#clients = clients
-    this.#uses.clear()
-    this.#uses = this.#usesAfter([], [...clients.values()])
+    this.#uses = usesAfter(new Map(), [], [...clients.values()])
     return matches
   }
 
@@ -179,17 +178,6 @@ export class LinuxEdge implements EdgeDriver {
     return true
   }
 
-  /** Returns the new number of users of each chain that one of these workloads has. */
-  #usesAfter(former: readonly CompiledClient[], present: readonly CompiledClient[]): Map<string, number> {
-    const uses = new Map<string, number>()
-    const count = ({ chains }: CompiledClient, step: number) => {
-      for (const name of chains.keys()) uses.set(name, (uses.get(name) ?? this.#uses.get(name) ?? 0) + step)
-    }
-    for (const client of former) count(client, -1)
-    for (const client of present) count(client, 1)
-    return uses
-  }
-
   #commit(changes: readonly NftChange[], learnt: readonly LearntPlan[]): void {
     this.#table.commit([...changes, ...learnt.flatMap((plan) => plan.changes)])
     for (const plan of learnt) plan.done()
@@ -202,6 +190,21 @@ function epochChanges(): NftChange[] {
     changeOfChain(DELETE_RULE, EDGE_BASE, name),
     ...ruleCreations(EDGE_BASE, { name, rules }),
   ])
+}
+
+/** Returns the new number of users of each chain that one of these workloads has. */
+function usesAfter(
+  before: ReadonlyMap<string, number>,
+  former: readonly CompiledClient[],
+  present: readonly CompiledClient[],
+): Map<string, number> {
+  const uses = new Map<string, number>()
+  const count = ({ chains }: CompiledClient, step: number) => {
+    for (const name of chains.keys()) uses.set(name, (uses.get(name) ?? before.get(name) ?? 0) + step)
+  }
+  for (const client of former) count(client, -1)
+  for (const client of present) count(client, 1)
+  return uses
 }
 
 function contentsOf(host: EdgeHost, clients: Clients): Contents {

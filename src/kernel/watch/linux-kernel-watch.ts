@@ -16,10 +16,11 @@ import {
   type NamespacePath,
   VXLAN_NAME,
 } from "../../model/kernel/dataplane.ts"
+import { CONTAINER_PORTS_TABLE } from "../../model/kernel/container-ports.ts"
 import { EDGE_TABLE } from "../../model/kernel/edge.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
 import { link, type Notification, NotificationSocket, nsid } from "../../netlink/index.ts"
-import { FAMILY_INET } from "../../netlink/nfnetlink.ts"
+import { FAMILY_BRIDGE, FAMILY_INET } from "../../netlink/nfnetlink.ts"
 import { ANTI_SPOOF_TABLE } from "../anti-spoof/table.ts"
 import { usesLegacy } from "../firewall/iptables.ts"
 import { LegacyRulesPoller } from "../firewall/legacy-poller.ts"
@@ -387,6 +388,10 @@ function noChanges(): PendingChanges {
 }
 
 function openRules(): NotificationSocket | null {
-  const tables = [ANTI_SPOOF_TABLE, { family: FAMILY_INET, table: EDGE_TABLE }]
+  const tables = [
+    ANTI_SPOOF_TABLE,
+    { family: FAMILY_INET, table: EDGE_TABLE },
+    { family: FAMILY_BRIDGE, table: CONTAINER_PORTS_TABLE },
+  ]
   return nullOnErrno(["EPROTONOSUPPORT", "ENOENT", "EINVAL"], () => NotificationSocket.openRules(tables))
 }

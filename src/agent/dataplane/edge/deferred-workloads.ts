@@ -17,11 +17,11 @@ export class DeferredWorkloads {
   /** The rules that each waiting workload has meanwhile, by its id. */
   readonly rules = new Map<string, EdgeClient["rules"]>()
 
-  /** Lets a workload that gains a `dns:` selector wait with its former rules. A new source never waits. */
+  /** Lets a workload that gains or loses a `dns:` selector wait with its former rules. A new source never waits. */
   follow({ id, before, after }: WorkloadChange): void {
     const former = before && edgeClientOf(before)
     if (!former || !after || !Bun.deepEquals(before.sources, after.sources)) this.rules.delete(id)
-    else if (!dnsSelectorsOf(after).isSubsetOf(dnsSelectorsOf(before))) this.rules.getOrInsert(id, former.rules)
+    else if (!Bun.deepEquals(dnsSelectorsOf(after), dnsSelectorsOf(before))) this.rules.getOrInsert(id, former.rules)
   }
 
   /** Call this when the table is lost. The packets of a waiting workload are dropped, which resets no connection. */

@@ -2,7 +2,9 @@ import { afterEach, describe, expect, spyOn, test } from "bun:test"
 import { FakeKernel } from "../../../kernel/fake/fake-kernel.ts"
 import type { Change } from "../../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
+import { serviceRecord } from "../../../model/services/fixture.ts"
 import { closesWorkload } from "../../../overlay/edge-workloads.ts"
+import { EgressRuleIndex } from "../../../overlay/egress-rule-index.ts"
 import { endpointRecord, GREEN, NODE_1, networkRecord, RED } from "../../../overlay/fixture.ts"
 import { FakeNode } from "../fixture.ts"
 import { ANSWERS_PER_SLICE } from "./deferred-workloads.ts"
@@ -158,12 +160,32 @@ test("the router of a route has no filter", async () => {
   expect(node.kernel.edge.installed).toBeNull()
 })
 
-test("a container's address belongs to the last container that has claimed it", async () => {
-  await start({ ...APP, egress: null }, { ...SECOND, egress: null })
+test("a container's address belongs to the last closed container that still claims it", async () => {
+  const all = [APP, SECOND, FREE]
+  await start(...all.map((each) => ({ ...each, egress: null })))
+  await change({ type: "network", id: GREEN, value: networkRecord(GREEN, 257, { egressFlows: true }) })
   const { edge } = node.dataplane
   const addresses = [{ bridge: "docker_gwbridge", address: "172.19.0.2" }]
-  for (const { id } of [APP, SECOND]) edge.setContainer(id, { endpointIds: [id], addresses })
-  expect([APP, SECOND].map(({ id }) => edge.workloadOf(id)?.sources)).toEqual([[], addresses])
+  const owners = () => all.filter(({ id }) => edge.workloadOf(id)?.sources.length).map(({ name }) => name)
+  for (const { id } of all) edge.setContainer(id, { endpointIds: [id], addresses })
+  expect(owners()).toEqual([SECOND.name])
+  edge.setContainer(SECOND.id, null)
+  expect(owners()).toEqual([APP.name])
+})
+
+test("a rule has only its own clients computed again, and follows a service of its name", async () => {
+  await start(APP, SECOND)
+  const rule = { ...RULE, id: "fedcba9876543210", from: APP.workload, to: "net:outside" }
+  const ruleCounts = () => [APP, SECOND].map(({ id }) => node.dataplane.edge.workloadOf(id)?.policy.rules.length)
+  using computed = spyOn(EgressRuleIndex.prototype, "candidates")
+  node.apply([
+    { type: "rule", id: rule.id, value: rule },
+    { type: "rule", id: "of-another-network", value: null },
+  ])
+  expect({ computed: computed.mock.calls.flat(2), rules: ruleCounts() }).toEqual({ computed: [APP], rules: [2, 1] })
+  const service = serviceRecord(1, RED, { name: APP.workload, select: SECOND.workload })
+  node.apply([{ type: "service", id: service.id, value: service }])
+  expect(ruleCounts()).toEqual([1, 2])
 })
 
 test("a connect that closes a workload counts as a restriction, unlike a new workload", () => {

@@ -337,8 +337,11 @@ export class EdgeFilter implements Part, Edge {
   #writeAll(host: EdgeHost): void {
     const { kernel, scheduler } = this.deps
     const isInherited = this.#state === "unread" || this.#state === "kept"
-    if (isInherited) this.#state = scheduler.mayRemove ? "broken" : "kept"
-    if (isInherited && scheduler.mayRemove) this.#blockFormerAddresses()
+    // The table of an earlier daemon is overwritten only when a server has confirmed the cluster state.
+    if (isInherited && scheduler.mayRemove) {
+      this.#state = "broken"
+      this.#blockFormerAddresses()
+    } else if (isInherited) this.#state = "kept"
     const clients = new Map<string, EdgeClient>()
     for (const id of [...this.#workloads.byId.keys(), ...this.#blocked.keys()]) {
       const client = this.#clientOf(id)
