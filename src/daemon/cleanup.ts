@@ -32,6 +32,7 @@ import { systemClock } from "../linux/system-clock.ts"
 import { localName } from "../model/workloads/workload-name.ts"
 import { removeDnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import { removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
+import { openedEgressWarnings } from "../plugins/docker/closed-containers.ts"
 
 /**
  * Time for the daemon to exit after SIGTERM, which includes withdrawing its service members, and again after SIGKILL.
@@ -67,6 +68,7 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   const processes = new CommandProcesses(runDir, systemClock)
   const killed = await Promise.all(loadRecords(runDir, stateFiles).map((record) => processes.stop(record)))
   for (const { message } of killed.flat()) options.warn(message)
+  for (const message of await openedEgressWarnings(stateFiles)) options.warn(message)
   const warning = (options.all || options.uninstalls) && (await removeDockerNetworks(stateFiles, "repeat this command"))
   if (warning) options.warn(warning)
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
@@ -92,6 +94,7 @@ export async function cleanUpAfterLeave(
   const { runDir, dataDir, kernel } = options
   const stateFiles = StateFiles.readOnly(dataDir)
   try {
+    for (const message of await openedEgressWarnings(stateFiles)) options.warn(message)
     const warning = await removeDockerNetworks(
       stateFiles,
       "run `ovl down --all`, which ends any workloads and deletes the data that is left",

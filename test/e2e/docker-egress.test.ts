@@ -21,7 +21,10 @@ describeUnless(whyNoDocker())("the egress of Docker's containers", () => {
     await edge.createNetwork("open")
     edge.node.ovl("rule add shut --from app --to dns:api.example.test --port 80")
   })
-  afterEach(() => edge.engine.removeContainers())
+  afterEach(async () => {
+    if (!edge.node.daemon?.pid) await edge.node.resume()
+    edge.engine.removeContainers()
+  })
   afterAll(() => edge?.close())
 
   test("a closed container reaches only what its rule allows, from its first packet, and its neighbour everything", async () => {

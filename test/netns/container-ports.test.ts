@@ -39,6 +39,17 @@ describeAsRoot("the port of a container", () => {
     expect({ unknown, admitted: pings("-w20") }).toEqual({ unknown: false, admitted: true })
   })
 
+  test("is held on a docker_gwbridge that appears during a start, and on no other bridge", () => {
+    const rename = (from: string, to: string) => host.sh(`ip link set ${from} down; ip link set ${from} name ${to} up`)
+    rename("docker_gwbridge", "docker0")
+    kernel.containerPorts.ensure({ bound: [], admitted: [] })
+    const other = pings("-w20")
+    rename("docker0", "docker_gwbridge")
+    const held = pings("-W0.2")
+    kernel.containerPorts.ensure(null)
+    expect({ other, held, afterwards: pings("-w20") }).toEqual({ other: true, held: false, afterwards: true })
+  })
+
   test("passes only the addresses that it is bound to, which are read back", () => {
     const state = { bound: [PORT], admitted: ["veth9"] }
     kernel.containerPorts.ensure(state)

@@ -14,6 +14,8 @@ import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { workloadKey, workloadOf } from "../../model/workloads/workload-name.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { AgentContext } from "../components.ts"
+import { selectEndpoints } from "../../model/services/members.ts"
+import { isNameSelector } from "../../model/services/selector.ts"
 
 /** The delay before a pass. It is short, because a new container's first DNS answers wait for its rules. */
 const PASS_DELAY_MS = 5
@@ -72,7 +74,23 @@ export class LabelRules {
       message: `network ${name} does not allow rules from labels`,
       hint: `add the rules with \`ovl rule add\`, or allow labels: \`ovl network update ${name} --label-rules\``,
     }))
-    return [...rulesOfLabels(first.labels).errors, ...refusals].map((why) => notApplied(first, why))
+    return [...rulesOfLabels(first.labels).errors, ...refusals, ...this.#withoutDnsPrefix(endpoints)].map((why) =>
+      notApplied(first, why),
+    )
+  }
+
+  /** Finds the targets that look like a domain name, and that are the name of nothing on the workload's networks. */
+  #withoutDnsPrefix(endpoints: readonly EndpointRecord[]): Pick<OvlError, "message" | "hint">[] {
+    const { clusterState } = this.#deps
+    return rulesOfLabels(endpoints[0]!.labels).rules.flatMap(({ to }) => {
+      if (!to.includes(".") || !isNameSelector(to)) return []
+      const isKnown = ({ networkId }: EndpointRecord) =>
+        clusterState.serviceNamed(networkId, to) ||
+        selectEndpoints(clusterState, networkId, { kind: "name", name: to }).length > 0
+      return endpoints.some(isKnown)
+        ? []
+        : { message: `${to} is no workload`, hint: `for an outside name, write dns:${to}` }
+    })
   }
 
   async #pass(): Promise<JobResult> {

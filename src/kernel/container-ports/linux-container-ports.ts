@@ -7,28 +7,33 @@ import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, markedId } from "../../model/kernel
 import { addr, type Link, link, type NetlinkSocket } from "../../netlink/index.ts"
 import type { ContainerPortsDriver } from "../drivers.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
-import { portContents, PORTS_TABLE, readPorts } from "./table.ts"
+import { NEW_BRIDGE_TABLE, portContents, PORTS_TABLE, readPorts } from "./table.ts"
+import { NO_CONTENTS } from "../tables/contents.ts"
 
 const LOOPBACK_INDEX = 1
 
 export function linuxContainerPorts(context: TableContext): ContainerPortsDriver {
   const { namespaces } = context
   const table = new OwnedTable(HOST_NAMESPACE, PORTS_TABLE, { context, refusal })
+  const newBridge = new OwnedTable(HOST_NAMESPACE, NEW_BRIDGE_TABLE, { context, refusal })
   return {
     interfacesOf: (netns) => namespaces.with(netns, ({ socket }) => foreignInterfaces(socket, namespaces.host)) ?? [],
     gateway: () => readGateway(namespaces.host),
     hasUplink: (bridge) => hasUplink(namespaces.host, bridge),
     bridgeOf: (device) => bridgeOf(namespaces.host, link.get(namespaces.host, device)),
     installed: () => (table.matches(null) ? null : table.read(readPorts)),
-    ensure: (state) =>
-      table.ensure(state && portContents(state, link.get(namespaces.host, DOCKER_GATEWAY_BRIDGE)?.mac ?? null)),
+    ensure: (state) => {
+      const mac = link.get(namespaces.host, DOCKER_GATEWAY_BRIDGE)?.mac ?? null
+      const hasChanged = table.ensure(state && portContents(state, mac))
+      return newBridge.ensure(state?.admitted && mac === null ? NO_CONTENTS : null) || hasChanged
+    },
   }
 }
 
-/** Removes the table, and returns a line for it if it existed. */
+/** Removes the tables, and returns a line for each that existed. */
 export function removeContainerPorts(): string[] {
-  const table = new OwnedTable(HOST_NAMESPACE, PORTS_TABLE)
-  return table.ensure(null) ? [`nf_tables ${table.name}`] : []
+  const tables = [PORTS_TABLE, NEW_BRIDGE_TABLE].map((table) => new OwnedTable(HOST_NAMESPACE, table))
+  return tables.flatMap((table) => (table.ensure(null) ? `nf_tables ${table.name}` : []))
 }
 
 function foreignInterfaces(socket: NetlinkSocket, host: NetlinkSocket): ForeignInterface[] {
@@ -61,7 +66,7 @@ function bridgeOf(host: NetlinkSocket, port: Link | null): string | null {
 
 function readGateway(host: NetlinkSocket): GatewayBridge {
   const bridge = link.get(host, DOCKER_GATEWAY_BRIDGE)
-  const ports = link.list(host, bridge ? { master: bridge.index } : { kind: "veth" })
+  const ports = bridge ? link.list(host, { master: bridge.index }) : []
   const livePorts = ports.filter(({ up, noCarrier }) => up && !noCarrier).map(({ name }) => name)
   return { mac: bridge?.mac ?? undefined, livePorts }
 }

@@ -6,12 +6,13 @@ import { formatIp } from "../../model/addresses/ip.ts"
 import { CONTAINER_PORTS_TABLE, type ContainerPortsState } from "../../model/kernel/container-ports.ts"
 import { FAMILY_BRIDGE, type NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { readElements } from "../../netlink/nft-elements.ts"
-import { deviceNameBytes, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
+import { deviceNameBytes, IP_PRIORITY, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { contentsOf, listedPortRules, PORT_SETS } from "../anti-spoof/rules.ts"
 import { etherDaddr, iif, memberOf, not, saddr } from "../firewall/matches.ts"
 import { DROP, rule } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
 import { hasChain, type Table } from "../tables/table.ts"
+import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 
 const HOOK = { hook: "prerouting", priority: PRIORITY_FILTER_BRIDGED } as const
 const STARTING_CHAIN = "starting"
@@ -29,15 +30,31 @@ export const PORTS_TABLE: Table = {
   ],
 }
 
+/** Drops all that arrives by a `docker_gwbridge` that ovl has not seen yet. */
+export const NEW_BRIDGE_TABLE: Table = {
+  family: "inet",
+  name: CONTAINER_PORTS_TABLE,
+  chains: [
+    {
+      name: STARTING_CHAIN,
+      hook: "prerouting",
+      priority: IP_PRIORITY.raw,
+      rules: [rule([iif(DOCKER_GATEWAY_BRIDGE)], DROP)],
+    },
+  ],
+}
+
 /**
  * Frames for `docker_gwbridge` are recognised by its MAC, because `meta ibrname` needs a module that some kernels lack.
- * Until Docker has created that bridge, the rule covers the ports of all its bridges.
+ * Until Docker has created that bridge, `NEW_BRIDGE_TABLE` takes the rule's place.
  */
 export function portContents({ bound, admitted }: ContainerPortsState, gatewayMac: string | null): Contents {
   const contents = contentsOf(bound)
-  const scope = gatewayMac === null ? iif({ prefix: "veth" }) : etherDaddr(gatewayMac)
-  const unknown = rule([scope, not(isPortIn("admitted")), not(isPortIn("ports"))], DROP)
-  contents.chains.set(STARTING_CHAIN, admitted ? [unknown] : [])
+  const isUnknown = [not(isPortIn("admitted")), not(isPortIn("ports"))]
+  contents.chains.set(
+    STARTING_CHAIN,
+    admitted && gatewayMac ? [rule([etherDaddr(gatewayMac), ...isUnknown], DROP)] : [],
+  )
   for (const device of admitted ?? []) setOf(contents, "admitted").set(deviceNameBytes(device).toHex(), "")
   return contents
 }
@@ -60,7 +77,8 @@ export function readPorts(socket: NetfilterSocket): ContainerPortsState {
     mac: key.slice(KEY.mac, KEY.macEnd).match(/../g)!.join(":"),
     addresses: byDevice.get(deviceOf(key))?.map(({ address }) => address) ?? [],
   }))
-  return { bound, admitted: hasChain(socket, PORTS_TABLE, STARTING_CHAIN) ? keysOf("admitted").map(deviceOf) : null }
+  const isStarting = [PORTS_TABLE, NEW_BRIDGE_TABLE].some((table) => hasChain(socket, table, STARTING_CHAIN))
+  return { bound, admitted: isStarting ? keysOf("admitted").map(deviceOf) : null }
 }
 
 function deviceOf(key: string): string {

@@ -16,7 +16,7 @@ export interface ForeignInterface {
   port: { device: string; bridge: string } | null
 }
 
-/** `docker_gwbridge`. Until Docker has created it, there is no MAC, and all veths of the host count as its ports. */
+/** The state of `docker_gwbridge`, which has neither MAC nor ports until Docker has created it. */
 export interface GatewayBridge {
   mac: string | undefined
   /** The ports with a carrier. A container's port gets it when its other end is up in the container. */

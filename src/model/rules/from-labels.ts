@@ -13,13 +13,14 @@ import { labelSelectorText } from "../services/selector.ts"
 import type { RuleRecord } from "./rule.ts"
 import { type RuleSettings, ruleKey, ruleSettings } from "./settings.ts"
 
-const PREFIX = "ovl.rule."
+/** The plural is matched so that it is reported as unknown. */
+const PREFIX = /^ovl\.rules?\./
 const SETTING_LABEL = /^ovl\.rule\.[\w-]{1,63}\.(to|port)$/
 const DIGEST = /^[0-9a-f]{12}$/
 const FORM_HINT = "write ovl.rule.KEY.to and ovl.rule.KEY.port, with letters, digits, - and _ in KEY"
 
 export function isRuleLabel(label: string): boolean {
-  return label.startsWith(PREFIX)
+  return PREFIX.test(label)
 }
 
 export function hasRuleLabels(labels: Labels | undefined): boolean {

@@ -168,3 +168,13 @@ test("without the image, a rule's label that an earlier release has stored does 
   const labels = { "ovl.rule.all.to": "net:outside" }
   expect(await world().fit(labels, "healthy", null, labels)).toEqual({})
 })
+
+test("published ports are left out with their list of sources", async () => {
+  const sources = { "ovl.service.publish-from": "10.0.0.0/8" }
+  const found = await world().fit(
+    { ...sources, "ovl.service.port": "80", "ovl.service.publish": "80:80" },
+    "healthy",
+    sources,
+  )
+  expect(Object.keys(found!.labels!)).toEqual(["ovl.service.port", "ovl.service"])
+})

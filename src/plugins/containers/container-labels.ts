@@ -36,6 +36,8 @@ const COMPOSE_ONE_OFF = "com.docker.compose.oneoff"
  * container.
  */
 const COMPOSE_HASH = "com.docker.compose.config-hash"
+const PUBLISH_LABEL = "ovl.service.publish"
+const PUBLISH_FROM_LABEL = "ovl.service.publish-from"
 
 const LIMITS = `an endpoint stores at most ${LABELS_MAX} labels, with keys and values of ${LABEL_MAX_CHARS} characters`
 const TOO_OLD = `labels need version ${FEATURES.services} on every node: upgrade the older ones`
@@ -181,7 +183,7 @@ export class ContainerLabels {
     const decisive = keys.filter((key) => this.#selected.has(key) || isDefining(key) || isOfRule(key))
     const wanted = [...new Set([...inherited, ...decisive, ...keys.filter(isAlwaysStored)])]
     const fits = (key: string) => key !== "__proto__" && Math.max(key.length, all[key]!.length) <= LABEL_MAX_CHARS
-    const stored = withWholeRules(withinLimit(wanted.slice(inherited.length).filter(fits)), wanted)
+    const stored = withoutWidened(withinLimit(wanted.slice(inherited.length).filter(fits)), wanted)
     const kept = Object.fromEntries(stored.map((key) => [key, all[key]!]))
     const whyInherited = origin.isComplete ? OF_IMAGE : IMAGE_GONE
     const hint = inherited.length > 0 ? whyInherited : LIMITS
@@ -223,10 +225,14 @@ function withinLimit(keys: readonly string[]): string[] {
   })
 }
 
-/** Leaves out all labels of a rule that has lost one of them. Without its ports, the rule would allow every port. */
-function withWholeRules(kept: readonly string[], all: readonly string[]): string[] {
+/**
+ * Leaves out the labels that would allow more because another one is not kept: those of a rule that has lost one, and a
+ * service's published ports without their list of sources.
+ */
+function withoutWidened(kept: readonly string[], all: readonly string[]): string[] {
   const broken = new Set(all.filter((key) => isRuleLabel(key) && !kept.includes(key)).map(clientLabelOf))
-  return kept.filter((key) => !broken.has(clientLabelOf(key)))
+  if (all.includes(PUBLISH_FROM_LABEL) && !kept.includes(PUBLISH_FROM_LABEL)) broken.add(PUBLISH_LABEL)
+  return kept.filter((key) => !broken.has(isRuleLabel(key) ? clientLabelOf(key) : key))
 }
 
 function isDefining(key: string): boolean {

@@ -23,7 +23,8 @@ import { ContainerListeners, type ContainerQuery, LISTENER_HINT } from "../conta
 import type { DnsRedirects } from "../containers/names/dns-redirects.ts"
 import { AARDVARK_DIRECTORY, type BridgeNetwork, readBridgeNetworks } from "./aardvark-files.ts"
 import type { PodmanStorage } from "./podman-storage.ts"
-import { askInTurn, isBehindEgress } from "../containers/names/chosen-servers.ts"
+import { askInTurn, isBehindEgress, permittedServers } from "../containers/names/chosen-servers.ts"
+import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 
 const BY_CNI = "cni"
 /**
@@ -38,6 +39,7 @@ const SETTLE_MS = 2
 const REREAD_INTERVAL_MS = 5_000
 
 interface Options extends Pick<AgentContext, "nodeId" | "clusterState" | "clock" | "kernel"> {
+  dataplane: Pick<DataPlane, "edge">
   names: Pick<NameServers, "answerIfKnown" | "catchingUp" | "relay">
   dnsRedirects: Pick<DnsRedirects, "toListener">
   storage: Pick<PodmanStorage, "runFolderOf">
@@ -172,14 +174,15 @@ export class MixedNetworks {
   async #resolve(asked: ContainerQuery): Promise<Uint8Array | null> {
     const { netns, query, transport, forward } = asked
     await this.#deps.names.catchingUp
-    const { networks = [], bridges = [], chosen = [] } = this.#containers.get(netns) ?? {}
+    const { endpointIds = [], networks = [], bridges = [], chosen = [] } = this.#containers.get(netns) ?? {}
     const name = withoutPodmanDomain(query?.name ?? "")
     const owner = bridges.find(({ names }) => names.has(name))
     if (owner) return forward(owner.servers[0]!)
     const ids = networks.map(({ id }) => id)
     const known = query && this.#deps.names.answerIfKnown(ids, { ...query, name }, transport)
     if (known) return known
-    if (chosen.length > 0) return this.#relay(asked, chosen)
+    const permitted = permittedServers(this.#deps.dataplane.edge, endpointIds[0] ?? "", chosen)
+    if (permitted.length > 0) return this.#relay(asked, permitted)
     // aardvark-dns forwards to the servers of `--dns`, and has the reverse names of its networks.
     const forwarder = bridges.find(({ internal }) => !internal || reversedAddress(name) !== null)
     if (forwarder?.servers[0]) return this.#relay(asked, forwarder.servers.slice(0, 1))

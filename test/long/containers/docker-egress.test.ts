@@ -86,6 +86,7 @@ for (const release of ["installed", "current"] as const)
       engine.docker("network connect side app")
       await until(() => engine.resolves("app", "db").length > 0)
       await expectClosed("after the connect", [...ALLOWED, "db:80"])
+      expect(engine.inside("app", `nslookup ${engine.resolves("app", "db")}`).stdout).toContain("db.side")
       engine.docker("restart app")
       await expectClosed("after a restart", [...ALLOWED, "db:80"])
       expect(edge.problems("egress_not_closed")).toEqual([])
@@ -99,13 +100,6 @@ for (const release of ["installed", "current"] as const)
       await startServer(edge.inside("app"), ["0.0.0.0"])
       const [remote, local] = [[`${edge.node.address}:8080`], ["127.0.0.1:8080"]]
       expect({ remote: answering(edge.outside, remote), local: answering(edge.node, local) }).toEqual({ remote, local })
-    })
-
-    test("trace names the rule that a container lacks", async () => {
-      await edge.runSender("app", "--network shut")
-      const { stdout, stderr } = edge.node.try(`trace app ${OTHER} --port 80`)
-      expect(stdout + stderr).toContain(`ovl rule add shut --from app --to ${OTHER} --port 80`)
-      expect(edge.node.try("trace app dns:api.example.test --port 80")).toMatchObject({ status: 0 })
     })
 
     test("IPv6 follows the same rules", async () => {
@@ -126,13 +120,37 @@ for (const release of ["installed", "current"] as const)
       expect(new Set(resolver.queries().map((line) => line.split(" ")[0]))).toEqual(new Set(["api.example.test"]))
     })
 
+    test("on an administrator's network, the server of --dns counts only with a rule, and that of dockerd always", async () => {
+      const { engine, node, outside, cluster } = edge
+      await startResolver(outside.machine, cluster.scratch, OTHER, { "api.example.test": [OTHER] })
+      await edge.createNetwork("strict", "--closed-egress")
+      node.ovl("rule add strict --from any --to dns:api.example.test")
+      await edge.runSender("app", `--network strict --dns ${OTHER}`)
+      expect(engine.resolves("app", "api.example.test")).toEqual([API])
+      node.ovl(`rule add strict --from app --to ${OTHER} --port 53/udp`)
+      expect(engine.resolves("app", "api.example.test")).toEqual([OTHER])
+      await engine.stop()
+      await engine.start(`--dns ${OTHER}`)
+      await edge.runSender("job", "--network strict")
+      const byEngine = engine.resolves("job", "api.example.test")
+      await engine.stop()
+      await engine.start()
+      expect(byEngine).toEqual([OTHER])
+    })
+
     test("status names a macvlan network, and a mistyped label", async () => {
       const { engine } = edge
       engine.docker("network create -d macvlan -o parent=eth0 --subnet 192.168.77.0/24 lan")
-      engine.run("app", "--network shut -l ovl.rule.a.to=net:outside -l ovl.rule.a.ports=80")
+      engine.run(
+        "app",
+        "--network shut -l ovl.rule.a.to=net:outside -l ovl.rule.a.ports=80 -l ovl.rule.b.to=api.example.test",
+      )
       engine.docker("network connect lan app")
       await until(() => edge.problems("egress_not_closed").some((text) => /app.*macvlan/.test(text)))
-      expect(edge.problems("rule_labels_ignored")).toEqual([expect.stringContaining('"ovl.rule.a.ports": unknown')])
+      expect(edge.problems("rule_labels_ignored")).toEqual([
+        expect.stringContaining('"ovl.rule.a.ports": unknown'),
+        expect.stringContaining("api.example.test is no workload"),
+      ])
       engine.docker("network disconnect lan app")
       await until(() => edge.problems("egress_not_closed").length === 0)
       await expectClosed("back on docker_gwbridge")
@@ -180,5 +198,14 @@ for (const release of ["installed", "current"] as const)
       await engine.start()
       await expectClosed("after a power cut")
       expect(node.status().problems.map(({ code }) => code)).toEqual(["single_server"])
+    })
+
+    test("ovl down names the container that it opens", async () => {
+      await edge.runSender("app", "--network shut")
+      const { stderr } = edge.node.try(`down --data-dir ${edge.node.dataDir}`)
+      const tables = edge.node.machine.run("nft list tables")
+      await edge.node.resume()
+      expect(stderr).toContain("container app runs on, and its egress is no longer closed")
+      expect(tables).not.toContain("ovl")
     })
   })

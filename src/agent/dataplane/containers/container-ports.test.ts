@@ -14,10 +14,10 @@ const SANDBOXES = new Map([[endpoint.id, "app"]])
 
 /** A node on which the closed container `app` has just joined. */
 function world() {
-  const networks = [networkRecord(RED, 256, { closedEgress: true })]
-  const clusterState = clusterStateOf({ nodes: [], networks, endpoints: [endpoint] })
+  const netisCurrent = [networkRecord(RED, 256, { closedEgress: true })]
+  const clusterState = clusterStateOf({ nodes: [], netisCurrent, endpoints: [endpoint] })
   const kernel = new FakeContainerPorts()
-  const edge = { works: true, setContainer: (): boolean => edge.works }
+  const edge = { isCurrent: true, setContainer: (): boolean => edge.isCurrent }
   const start = ({ mayRemove } = { mayRemove: true }) => {
     const started = new ContainerPorts({
       ...{ nodeId: NODE_1, clusterState, edge, clock: new ManualClock(), kernel: { containerPorts: kernel } },
@@ -48,11 +48,11 @@ test("from Join until the container has its port, only the ports of other contai
 
 test("a port passes nothing until the filter has its address", () => {
   const { edge, part, connect, sources } = world()
-  edge.works = false
+  edge.isCurrent = false
   connect("app", ADDRESS)
   expect(sources()).toEqual([[]])
-  edge.works = true
-  part.endPass()
+  edge.isCurrent = true
+  part.endPass({ withHost: true })
   expect(sources()).toEqual([[ADDRESS]])
 })
 
@@ -95,4 +95,12 @@ test("a Join is refused if the kernel refuses the table", () => {
   }
   connect("other", "172.18.0.3")
   expect(() => part.requireClosed([endpoint])).toThrow("cannot close the container's egress")
+})
+
+test("a port is blocked when the filter is lost and cannot be written", () => {
+  const { edge, part, connect, sources } = world()
+  connect("app", ADDRESS)
+  edge.isCurrent = false
+  part.endPass({ withHost: true })
+  expect(sources()).toEqual([[]])
 })

@@ -13,7 +13,7 @@ import { HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/datapl
 import { recordsEgress } from "../../../model/networks/network.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
 import { closingNetworks, recordingNetworks } from "../../../model/rules/egress.ts"
-import type { Edge } from "../edge/edge.ts"
+import type { EdgeFilter } from "../edge/edge-filter.ts"
 import type { Part, PartContext, PassRequest, Update } from "../part.ts"
 import { type KnownPort, KnownPorts } from "./known-ports.ts"
 
@@ -36,7 +36,7 @@ interface Container {
 export interface ContainerPortsOptions extends Pick<PartContext, "nodeId" | "clusterState" | "clock"> {
   kernel: Pick<PartContext["kernel"], "containerPorts">
   scheduler: Pick<PartContext["scheduler"], "attempt" | "report" | "mayRemove">
-  edge: Pick<Edge, "setContainer">
+  edge: Pick<EdgeFilter, "setContainer" | "isCurrent">
 }
 
 export class ContainerPorts implements Part {
@@ -105,7 +105,9 @@ export class ContainerPorts implements Part {
   }
 
   /** The filter confirms containers only after its own part of the first reconcile, or of a repair. */
-  endPass(): void {
+  endPass({ withHost }: Pick<PassRequest, "withHost">): void {
+    // With the cluster state from the disk, the filter may keep its former table and confirm nothing.
+    if (withHost && this.deps.scheduler.mayRemove) this.#withdrawUnfiltered()
     if (this.#hasUnconfirmed) this.refresh()
   }
 
@@ -195,6 +197,15 @@ export class ContainerPorts implements Part {
     const isFiltered = isKnown || this.deps.edge.setContainer(netns, container)
     this.#registered.set(netns, isFiltered ? container : null)
     if (isFiltered) for (const port of ports) port.isFiltered = port.addresses.length > 0
+  }
+
+  /** After a failed write of the filter, each port passes again only if the filter confirms its container. */
+  #withdrawUnfiltered(): void {
+    if (this.deps.edge.isCurrent) return
+    for (const netns of this.#registered.keys()) {
+      this.#registered.set(netns, null)
+      for (const port of this.#ports.of(netns)) port.isFiltered = false
+    }
   }
 
   #unregisterOthers(recorded: readonly Container[]): void {

@@ -7,6 +7,9 @@ import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
 import type { NetworkRecord } from "../../../model/networks/network.ts"
 import type { ContainerQuery } from "./container-listeners.ts"
 import { isLoopback } from "./dns-tables.ts"
+import type { Edge } from "../../../agent/dataplane/edge/edge.ts"
+import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
+import { allowingEgressRule } from "../../../model/rules/egress.ts"
 
 /** How long a name server may take before the next is asked. Docker's resolver waits as long. */
 const NEXT_SERVER_AFTER_MS = 4_000
@@ -43,4 +46,20 @@ export function isBehindEgress(
   const route = tryOr(null, () => diagnostics.route(netns, server, null))
   if (!route || route.device === "lo") return false
   return !networks.some(({ subnets }) => subnetOfAddress(subnets, route.via ?? server))
+}
+
+/**
+ * Returns the servers that a container may choose for itself. A server's answers decide which addresses a `dns:` rule
+ * opens, so a closed container may choose only those that a rule lets it reach.
+ */
+export function permittedServers(
+  edge: Pick<Edge, "workloadOf" | "onLink">,
+  endpointId: string,
+  servers: readonly string[],
+): readonly string[] {
+  const policy = edge.workloadOf(endpointId)?.policy
+  if (!policy?.isClosed) return servers
+  return servers.filter((address) =>
+    allowingEgressRule(policy.rules, { address, protocol: "udp", port: DNS_PORT }, edge.onLink),
+  )
 }

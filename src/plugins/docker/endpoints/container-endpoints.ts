@@ -137,7 +137,7 @@ export class ContainerEndpoints {
    */
   engineStarted(): void {
     const { state } = this.#c
-    this.resolvers.outside.readSettings()
+    this.resolvers.outside.engineStarted()
     for (const binding of state.bindings.values()) binding.isOfEarlierEngine = true
     if (state.bindings.size > 0) state.save()
   }

@@ -91,6 +91,13 @@ export class LocalContainers {
     return attachments.filter((each) => each.dockerNetwork === dockerNetwork).flatMap(({ addresses }) => addresses)
   }
 
+  /** Returns `<container>.<network>` for an address on the network, as Docker's resolver does. */
+  nameAt(dockerNetwork: string, address: string): string | undefined {
+    const attachments = this.#entries.values().flatMap((entry) => entry.attachments)
+    const found = attachments.find((each) => each.dockerNetwork === dockerNetwork && each.addresses.includes(address))
+    return found && `${found.names[0]}.${found.network}`
+  }
+
   inSandbox(sandbox: string): DockerContainer | undefined {
     const [entry] = this.#bySandbox.get(sandbox)
     return entry?.container

@@ -2,25 +2,19 @@
  * Answers the queries of a Docker container for names that no network of ovl has. Docker's resolver gets none of a
  * closed container, because it forwards what it does not know, from the host's namespace and so past the filter.
  */
-import { readFileSync } from "node:fs"
-import * as z from "zod"
-import { tryOr } from "../../../base/errors.ts"
-import { parseJson } from "../../../base/json.ts"
 import { addressRecord, replyTo } from "../../../dns/answer.ts"
-import { RCODE } from "../../../dns/message.ts"
+import { type AnswerRecord, encodeName, type Query, RCODE, TYPE } from "../../../dns/message.ts"
 import { rcodeOf } from "../../../dns/response.ts"
 import { canonicalIp } from "../../../model/addresses/ip.ts"
 import { type NetworkRecord, recordsEgress } from "../../../model/networks/network.ts"
-import { askInTurn, isBehindEgress, isFailure } from "../../containers/names/chosen-servers.ts"
+import { askInTurn, isBehindEgress, isFailure, permittedServers } from "../../containers/names/chosen-servers.ts"
 import type { ContainerQuery } from "../../containers/names/container-listeners.ts"
 import { DOCKER_RESOLVER } from "../../containers/names/dns-tables.ts"
 import type { PluginContext } from "../host.ts"
 import type { LocalContainers } from "./local-containers.ts"
-import { lookups } from "./lookup-order.ts"
-
-/** Docker's API does not show the engine's own name servers. */
-const ENGINE_SETTINGS = "/etc/docker/daemon.json"
-const settingsSchema = z.object({ dns: z.array(z.string()) })
+import { type Attachment, lookups } from "./lookup-order.ts"
+import { engineServers } from "./engine-servers.ts"
+import { reversedAddress } from "../../../dns/workload-names.ts"
 
 export interface Client {
   endpointIds: string[]
@@ -28,19 +22,16 @@ export interface Client {
 }
 
 export class OutsideQueries {
-  #engineServers: string[] = []
+  #engineServers: string[] | undefined
 
   constructor(
-    private readonly deps: Pick<PluginContext, "names" | "kernel" | "node">,
+    private readonly deps: Pick<PluginContext, "names" | "kernel" | "node" | "dataplane">,
     private readonly containers: LocalContainers,
-  ) {
-    this.readSettings()
-  }
+  ) {}
 
-  /** Reads the engine's name servers. Call when Docker has started. */
-  readSettings(): void {
-    const text = tryOr("", () => readFileSync(ENGINE_SETTINGS, "utf8"))
-    this.#engineServers = parseJson(settingsSchema, text)?.dns ?? []
+  /** Forgets the engine's name servers. Call when Docker has started. */
+  engineStarted(): void {
+    this.#engineServers = undefined
   }
 
   /** Resolves to the answer, or to null for SERVFAIL. */
@@ -56,27 +47,56 @@ export class OutsideQueries {
     return this.deps.names.relay({ ...asked, endpointIds: client.endpointIds, send })
   }
 
-  async #withoutDocker(asked: ContainerQuery, { endpointIds, networks }: Client): Promise<Uint8Array | null> {
-    const { names, kernel, node } = this.deps
+  async #withoutDocker(asked: ContainerQuery, client: Client): Promise<Uint8Array | null> {
     const { netns, query, transport } = asked
-    if (!query || !endpointIds.every((id) => node.clusterState.endpoints.has(id))) return null
+    if (!query || !client.endpointIds.every((id) => this.deps.node.clusterState.endpoints.has(id))) return null
     const attachments = this.containers.attachmentsOf(netns)
-    for (const [{ dockerNetwork }, name] of lookups(query.name ?? "", attachments ?? [])) {
-      if (!this.containers.has(dockerNetwork, name)) continue
-      const records = this.containers
-        .addressesOf(dockerNetwork, name)
-        .flatMap((each) => addressRecord(each, query.type))
-      return replyTo(query, transport, RCODE.ok, records)
+    if (attachments) {
+      const records = this.#recordsOfNeighbour(query, attachments)
+      return records ? replyTo(query, transport, RCODE.ok, records) : this.#relay(asked, client, attachments)
     }
-    // Until Docker shows the container, a name without a dot may be that of a neighbour on another network.
-    if (!attachments && query.labels === 1) return null
-    const own = this.containers.inSandbox(netns)?.HostConfig.Dns ?? []
-    const listed = (own.length > 0 ? own : this.#engineServers).flatMap((each) => canonicalIp(each) ?? [])
-    const servers = listed.filter((each) => each !== DOCKER_RESOLVER)
-    const isFromHost = (server: string) => isBehindEgress(kernel, { netns, networks }, server)
+    // Until Docker shows the container, a missing name may be a neighbour's, or known to the servers of its `--dns`.
+    const answer = query.labels === 1 ? null : await this.#relay(asked, client, client.networks)
+    return answer && rcodeOf(answer) === RCODE.nameError ? null : answer
+  }
+
+  /** Returns the records of a container on one of these networks, or null if the query is for none. */
+  #recordsOfNeighbour({ name, type }: Query, attachments: readonly Attachment[]): AnswerRecord[] | null {
+    const { containers } = this
+    for (const [{ dockerNetwork }, local] of lookups(name ?? "", attachments))
+      if (containers.has(dockerNetwork, local))
+        return containers.addressesOf(dockerNetwork, local).flatMap((each) => addressRecord(each, type))
+    const address = type === TYPE.PTR ? reversedAddress(name ?? "") : null
+    const [owner] = address ? attachments.flatMap((each) => containers.nameAt(each.dockerNetwork, address) ?? []) : []
+    const data = owner && encodeName(owner)
+    return data ? [{ type, data }] : null
+  }
+
+  async #relay(
+    asked: ContainerQuery,
+    client: Client,
+    attached: readonly { internal: boolean }[],
+  ): Promise<Uint8Array | null> {
+    const { names, kernel } = this.deps
+    const { endpointIds, networks } = client
+    const servers = this.#serversOf(asked.netns, client)
+    const isFromHost = (server: string) => isBehindEgress(kernel, { netns: asked.netns, networks }, server)
     const send = (message: Uint8Array) => askInTurn(asked, servers, { message, isFromHost })
     if (servers.length > 0) return names.relay({ ...asked, endpointIds, send })
-    const isInternal = (attachments ?? networks).every(({ internal }) => internal)
-    return isInternal ? null : names.relay({ ...asked, endpointIds })
+    return attached.every(({ internal }) => internal) ? null : names.relay({ ...asked, endpointIds })
   }
+
+  /** Returns the container's name servers, or else the engine's. An empty list stands for the host's. */
+  #serversOf(netns: string, { endpointIds, networks }: Client): readonly string[] {
+    const chosen = usable(this.containers.inSandbox(netns)?.HostConfig.Dns ?? [])
+    // A container whose labels may open any address gains nothing by its choice of a server.
+    const mayChoose = networks.every(({ closedEgress, labelRules }) => !closedEgress || labelRules)
+    const own = mayChoose ? chosen : permittedServers(this.deps.dataplane.edge, endpointIds[0]!, chosen)
+    this.#engineServers ??= usable(engineServers())
+    return own.length > 0 ? own : this.#engineServers
+  }
+}
+
+function usable(servers: readonly string[]): string[] {
+  return servers.flatMap((each) => canonicalIp(each) ?? []).filter((each) => each !== DOCKER_RESOLVER)
 }

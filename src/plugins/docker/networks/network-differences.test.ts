@@ -58,3 +58,9 @@ test("what a network without a subnet lacks is not set", () => {
     "subnet is not set there, 10.1.0.0/24 here; gateway is not set there, 10.1.0.1 here",
   )
 })
+
+test("an option may ask for what an administrator has closed, and for no more", () => {
+  const record: NetworkRecord = { ...recordOf({}), closedEgress: true }
+  expect(check({ Options: { "closed-egress": "true" } }, record)).not.toThrow()
+  expect(check({ Options: { closed: "true" } }, record)).toThrow("driver_opts closed is")
+})
