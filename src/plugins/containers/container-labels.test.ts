@@ -178,3 +178,19 @@ test("published ports are left out with their list of sources", async () => {
   )
   expect(Object.keys(found!.labels!)).toEqual(["ovl.service.port", "ovl.service"])
 })
+
+test("a rule selects by Compose's service label, which a built image has too, only if Compose created the container", async () => {
+  const { change, fit } = world()
+  const service = { "com.docker.compose.service": "job" }
+  const value = {
+    id: "r",
+    networkId: RED,
+    from: "label:com.docker.compose.service=job",
+    to: "db",
+    ports: [],
+    created: "",
+  }
+  change({ type: "rule", id: value.id, value })
+  expect(await fit({ ...service, ...CREATED_BY_COMPOSE }, "healthy", service)).toEqual({ labels: service })
+  expect(await fit(service, "healthy", service)).toEqual({})
+})

@@ -179,7 +179,10 @@ export class ContainerLabels {
   #choose(all: Labels, origin: LabelOrigin, isOfRule: KeyTest): { kept: Labels; omitted: Omitted } {
     const keys = Object.keys(all).filter((key) => all[COMPOSE_ONE_OFF] !== "True" || !isServiceLabel(key))
     if (!this.#isSupported) return { kept: {}, omitted: { keys: keys.filter(isDefining), hint: TOO_OLD } }
-    const inherited = keys.filter((key) => (isDefining(key) || isOfRule(key)) && !origin.ownKeys.includes(key))
+    // Compose sets the service's name on each container, and the same on the images that it builds.
+    const isOwn = (key: string) =>
+      origin.ownKeys.includes(key) || (key === COMPOSE_SERVICE && origin.ownKeys.includes(COMPOSE_HASH))
+    const inherited = keys.filter((key) => (isDefining(key) || isOfRule(key)) && !isOwn(key))
     const decisive = keys.filter((key) => this.#selected.has(key) || isDefining(key) || isOfRule(key))
     const wanted = [...new Set([...inherited, ...decisive, ...keys.filter(isAlwaysStored)])]
     const fits = (key: string) => key !== "__proto__" && Math.max(key.length, all[key]!.length) <= LABEL_MAX_CHARS

@@ -48,7 +48,9 @@ for (const release of ["installed", "current"] as const)
         `docker run --rm --network ${network} busybox busybox ${more.join(" ")}`
       const open = ["beside", "bridge", "beside"].map((network) => fetch(network, "wget -qO-", OTHER))
       const closed = Array(3).fill(fetch("shut", "ping -c1 -W1", OTHER, ">/dev/null && echo leak"))
-      expect(edge.node.machine.sh(`${[...closed, ...open].join(" & ")} & wait`)).toBe("hello\n".repeat(3))
+      expect(edge.node.machine.sh(`${[...closed, ...open].join(" & ")} & wait`, { timeoutMs: DOCKER_TEST_MS })).toBe(
+        "hello\n".repeat(3),
+      )
     })
 
     test("the first look-up of a recorded container is listed by its name, and not as a flow to the resolver", async () => {
@@ -100,6 +102,20 @@ for (const release of ["installed", "current"] as const)
       await startServer(edge.inside("app"), ["0.0.0.0"])
       const [remote, local] = [[`${edge.node.address}:8080`], ["127.0.0.1:8080"]]
       expect({ remote: answering(edge.outside, remote), local: answering(edge.node, local) }).toEqual({ remote, local })
+    })
+
+    test("on a bridge network with IPv6, a container reaches its neighbour and not its host", async () => {
+      const { engine, node } = edge
+      const [neighbour, host] = [["[fd00:99::9]:80"], ["[fd00:99::1]:80"]]
+      engine.docker("network create --ipv6 --subnet fd00:99::/64 six")
+      engine.run("db", "--network six --ip6 fd00:99::9")
+      for (const place of [node, edge.inside("db")]) await startServer(place)
+      engine.run("app", "--network shut")
+      engine.docker("network connect six app")
+      await until(() => engine.resolves("app", "db", "aaaa").length > 0)
+      expect(answering(edge.inside("db"), host)).toEqual(host)
+      expect(answering(edge.inside("app"), neighbour, host)).toEqual(neighbour)
+      expect(edge.problems("kernel_not_in_sync")).toEqual([])
     })
 
     test("IPv6 follows the same rules", async () => {

@@ -14,8 +14,8 @@ const SANDBOXES = new Map([[endpoint.id, "app"]])
 
 /** A node on which the closed container `app` has just joined. */
 function world() {
-  const netisCurrent = [networkRecord(RED, 256, { closedEgress: true })]
-  const clusterState = clusterStateOf({ nodes: [], netisCurrent, endpoints: [endpoint] })
+  const networks = [networkRecord(RED, 256, { closedEgress: true })]
+  const clusterState = clusterStateOf({ nodes: [], networks, endpoints: [endpoint] })
   const kernel = new FakeContainerPorts()
   const edge = { isCurrent: true, setContainer: (): boolean => edge.isCurrent }
   const start = ({ mayRemove } = { mayRemove: true }) => {
@@ -30,7 +30,9 @@ function world() {
   part.setSandboxes(SANDBOXES)
   const connect = (netns: string, address: string) => {
     const port = { device: `veth-${netns}`, bridge: DOCKER_GATEWAY_BRIDGE }
-    kernel.interfaces.set(netns, [{ name: "eth1", kind: "veth", mac: "", isUp: true, addresses: [address], port }])
+    kernel.interfaces.set(netns, [
+      { name: "eth1", kind: "veth", mac: "02:42:ac:12:00:02", isUp: true, addresses: [address], port },
+    ])
     part.refresh()
   }
   const sources = () => kernel.installed()?.bound.map(({ addresses }) => addresses)
@@ -103,4 +105,10 @@ test("a port is blocked when the filter is lost and cannot be written", () => {
   edge.isCurrent = false
   part.endPass({ withHost: true })
   expect(sources()).toEqual([[]])
+})
+
+test("a port with IPv6 may also send from its link-local address", () => {
+  const { connect, sources } = world()
+  connect("app", "fd00:99::2")
+  expect(sources()).toEqual([["fd00:99::2", "fe80::42:acff:fe12:2"]])
 })

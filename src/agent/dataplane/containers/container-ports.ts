@@ -95,11 +95,11 @@ export class ContainerPorts implements Part {
     if (snapshot || own.length > 0 || mayHaveLost || changes.some(({ type }) => type === "network")) this.refresh()
   }
 
-  beginPass({ endpoints, withHost }: PassRequest): void {
+  beginPass({ endpoints, withHost, namespaces }: PassRequest): void {
     for (const endpoint of endpoints) this.#ports.outdate(this.#namespaceOf(endpoint))
     this.#attempt(() => {
       if (!this.#written) this.#takeOver()
-      else if (withHost) this.#repair(this.#written)
+      else if (withHost || namespaces.has(HOST_NAMESPACE)) this.#repair(this.#written)
       this.#update()
     })
   }

@@ -3,7 +3,7 @@
  * the container may change its own end later.
  */
 import type { ContainerPortsDriver } from "../../../kernel/kernel.ts"
-import { familyOf } from "../../../model/addresses/ip.ts"
+import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
 import { linkLocalOf } from "../../../model/addresses/mac.ts"
 import type { ForeignInterface } from "../../../model/kernel/container-ports.ts"
 import { DOCKER_GATEWAY_BRIDGE } from "../../../model/kernel/edge.ts"
@@ -95,5 +95,5 @@ export class KnownPorts {
 /** Docker sets an interface up after it has given it its MAC and all its addresses. */
 function sourcesOf({ isUp, addresses, mac }: Omit<ForeignInterface, "port">): string[] {
   if (!isUp) return []
-  return addresses.some((address) => familyOf(address) === 6) ? [...addresses, linkLocalOf(mac)] : addresses
+  return addresses.some((address) => familyOf(address) === 6) ? [...addresses, bareIp(linkLocalOf(mac))] : addresses
 }
