@@ -1,7 +1,6 @@
 /** The outside addresses that one workload got in DNS answers, each with the names that it had asked for. */
 import * as z from "zod"
 import { parseIp } from "../model/addresses/ip.ts"
-import { LEARNT_LIFETIME_MS } from "../model/kernel/edge.ts"
 
 /** The most names that are kept for one address. A further name displaces the least recently answered one. */
 export const NAMES_PER_ADDRESS_MAX = 256
@@ -41,11 +40,11 @@ export class AnsweredNames {
     return names.filter(({ first }) => first <= time).map(({ name }) => name)
   }
 
-  /** Notes an answer. The address loses its other names if they have not been answered for a whole lifetime. */
+  /** Notes an answer. The address keeps its other names, since a connection by one of them may still run. */
   add(name: string, address: string, now: number): void {
     const known = this.#addresses.get(address)?.names ?? []
     const first = Math.min(now, known.find((each) => each.name === name)?.first ?? now)
-    const others = known.filter((each) => each.name !== name && now - each.last < LEARNT_LIFETIME_MS)
+    const others = known.filter((each) => each.name !== name)
     this.set({ address, usedAt: now, names: [...others, { name, first, last: now }].slice(-NAMES_PER_ADDRESS_MAX) })
   }
 

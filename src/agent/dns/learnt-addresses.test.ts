@@ -134,3 +134,11 @@ test("the file of an ended workload is removed, but only with a current cluster 
   learnt.clusterStateSynced()
   expect({ early, synced: await filesAfterSweeps() }).toEqual({ early: 1, synced: 0 })
 })
+
+test("an address in use keeps an old name when another name leads to it", () => {
+  answer([1])
+  restart(() => edge.context.clock.advance(LEARNT_LIFETIME_MS + 1))
+  learnt.notePacket(APP.id, "203.0.113.1", edge.context.clock.now())
+  learnt.add(edge.workloadOf(APP.id)!, "b.test", ["203.0.113.1"])
+  expect(answered().map(({ name }) => name)).toEqual(["a.test", "b.test"])
+})

@@ -6,9 +6,14 @@ import * as z from "zod"
 import { aligned, steadyTime, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { counter, gauge, type Measure } from "../../base/measures.ts"
-import { type AnsweredAddress, answeredAddressSchema, AnsweredNames } from "../../dns/answered-names.ts"
+import {
+  type AnsweredAddress,
+  answeredAddressSchema,
+  AnsweredNames,
+  NAMES_PER_ADDRESS_MAX,
+} from "../../dns/answered-names.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
-import { LEARNT_LIFETIME_MS } from "../../model/kernel/edge.ts"
+import { LEARNT_LIFETIME_MS, type LearntAddress } from "../../model/kernel/edge.ts"
 import { judgeName } from "../../model/rules/egress.ts"
 import type { EdgeWorkload } from "../../overlay/edge-workloads.ts"
 import type { AgentContext, Component } from "../components.ts"
@@ -158,7 +163,7 @@ export class LearntAddresses implements Component {
   }
 
   #evict(client: Client): void {
-    const evicted: string[] = []
+    const evicted: AnsweredAddress[] = []
     let [pairs, spared] = [0, 0]
     // A spared address moves to the end, where the loop meets it again.
     for (const entry of client.answers.values()) {
@@ -166,7 +171,7 @@ export class LearntAddresses implements Component {
         spared++
         continue
       }
-      evicted.push(entry.address)
+      evicted.push(entry)
       pairs += entry.names.length
       if (pairs >= client.answers.size * EVICTED_SHARE) break
     }
@@ -175,25 +180,23 @@ export class LearntAddresses implements Component {
   }
 
   /** Returns true if the kernel has seen a packet since the address's known use, and notes that packet. */
-  #hasNewPacket(client: Client, { address, usedAt, names }: AnsweredAddress): boolean {
+  #hasNewPacket(client: Client, entry: AnsweredAddress): boolean {
     const { edge, clock } = this.#deps
     const workload = this.#workloadOf(client)
     if (!workload) return false
-    const selectors = new Set(names.flatMap(({ name }) => selectorsOf(workload, name)))
-    const leftMs = Math.max(0, ...selectors.values().map((selector) => edge.leftMs(workload, { selector, address })))
+    const leftMs = Math.max(0, ...elementsOf(workload, entry).map((each) => edge.leftMs(workload, each)))
     const packetAt = clock.now() - (LEARNT_LIFETIME_MS - leftMs)
-    return leftMs > 0 && packetAt > usedAt + SAME_USE_MS && client.answers.use(address, packetAt)
+    return leftMs > 0 && packetAt > entry.usedAt + SAME_USE_MS && client.answers.use(entry.address, packetAt)
   }
 
-  #remove(client: Client, addresses: readonly string[]): void {
+  #remove(client: Client, entries: readonly AnsweredAddress[]): void {
     const workload = this.#workloadOf(client)
-    // All selectors are named, because the kernel may have an address for a name that was displaced.
-    const elements = workload?.policy.rules.flatMap(({ to }) =>
-      to.kind === "name" ? addresses.map((address) => ({ selector: to.selector, address })) : [],
-    )
-    if (workload && elements?.length) this.#deps.edge.forget(workload, elements)
+    if (workload) {
+      const elements = entries.flatMap((entry) => elementsOf(workload, entry))
+      this.#deps.edge.forget(workload, elements)
+    }
     this.#change(client, (answers) => {
-      for (const address of addresses) answers.delete(address)
+      for (const { address } of entries) answers.delete(address)
     })
   }
 
@@ -224,7 +227,7 @@ export class LearntAddresses implements Component {
     const expiredAt = this.#steadyTime() - LEARNT_LIFETIME_MS
     for (const entry of client.answers.values()) {
       if (entry.usedAt > expiredAt) continue
-      if (!this.#hasNewPacket(client, entry)) this.#remove(client, [entry.address])
+      if (!this.#hasNewPacket(client, entry)) this.#remove(client, [entry])
       yield
       if (client.file.isClosed) return
     }
@@ -312,6 +315,15 @@ export class LearntAddresses implements Component {
   #saveSoon({ file, answers }: Client): void {
     file.saveSoon(SAVE_DELAY.leastMs + answers.size * SAVE_DELAY.perPairMs)
   }
+}
+
+/** Returns what the kernel may have for an address. If names were displaced, any selector may have opened it. */
+function elementsOf(workload: EdgeWorkload, { address, names }: AnsweredAddress): LearntAddress[] {
+  const selectors =
+    names.length < NAMES_PER_ADDRESS_MAX
+      ? names.flatMap(({ name }) => selectorsOf(workload, name))
+      : workload.policy.rules.flatMap(({ to }) => (to.kind === "name" ? to.selector : []))
+  return Array.from(new Set(selectors), (selector) => ({ selector, address }))
 }
 
 function selectorsOf({ policy }: EdgeWorkload, name: string): string[] {

@@ -42,6 +42,8 @@ export interface Collected {
   /** The names of workloads that have no endpoint only because they are stopped. */
   stopped: ReadonlySet<string>
   coverage: Coverage
+  /** The time until which workloads may have run without being recorded, in milliseconds since the epoch. */
+  missedUntil?: number
 }
 
 /**
@@ -85,6 +87,7 @@ export async function collectFlows(options: CollectOptions, query: FlowQuery): P
     removed: [...collection.removed.values()],
     stopped: collection.stopped,
     coverage,
+    missedUntil: collection.missedUntil,
   }
 }
 
@@ -112,8 +115,12 @@ class Collection {
   get began(): number | null {
     const all = [...this.answers.values()]
     if (all.length === 0) return null
-    const late = all.filter(({ isLate }) => isLate)
-    return Math.max(Math.min(...all.map(({ began }) => began)), ...late.map(({ began }) => began))
+    return Math.max(Math.min(...all.map(({ began }) => began)), this.missedUntil)
+  }
+
+  get missedUntil(): number {
+    const late = [...this.answers.values()].filter(({ isLate }) => isLate)
+    return Math.max(0, ...late.map(({ began }) => began))
   }
 
   async ask(

@@ -122,3 +122,12 @@ test.each([
   table = null
   expect((await recorded()).losses).toEqual(losses)
 })
+
+test("live flows stay in the host's table, which has more room than that of a network", async () => {
+  connect(0)
+  const [first] = table!.values()
+  for (let port = 1; port < FLOWS_MAX; port++)
+    table!.set(`allowed ${port}`, { ...first!, key: `allowed ${port}`, port })
+  await recorded()
+  expect(table!.size).toBe(FLOWS_MAX)
+})

@@ -109,12 +109,10 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
   }
 
   count(flow: KernelFlow, readAt: number, tookMs: number): boolean {
+    // The kernel has measured the packet's age at some moment of the reading.
     const earliest = readAt - flow.ageMs
     const latest = earliest + tookMs + KERNEL_TIME_ERROR_MS
-    const owner = [earliest, latest]
-      .map((time) => this.history.owners.ownerAt(flow.source, time))
-      // A former owner gets no late packets: the address may have passed to a workload of another tenant.
-      .find((each) => each && earliest <= (each.until ?? earliest) + KERNEL_TIME_ERROR_MS)
+    const owner = this.#ownerBetween(flow.source, earliest, latest)
     if (!owner) return false
     const record = (row: FlowRow) => this.#record(owner, row, flow.destination, latest)
     if (this.history.count(flow, readAt, record)) this.file.changed()
@@ -126,6 +124,16 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
     this.#added.clear()
     const owners = new Set(this.history.owners.all.map(({ id }) => id))
     for (const id of this.#workloads.keys()) if (!owners.has(id)) this.#workloads.delete(id)
+  }
+
+  /** Returns the owner of a source. A former owner gets no late packets, which may be those of another tenant. */
+  #ownerBetween(source: string, earliest: number, latest: number): Owner | undefined {
+    for (const time of [earliest, latest]) {
+      const owner = this.history.owners.ownerAt(source, time)
+      const hadEnded = owner?.until !== undefined && owner.until + KERNEL_TIME_ERROR_MS < earliest
+      if (owner && !hadEnded) return owner
+    }
+    return undefined
   }
 
   /** Records a flow under each name that the client had for the address, since packets do not show which it meant. */

@@ -21,9 +21,17 @@ function seen(text: string, more: Partial<SeenFlow> = {}): SeenFlow {
 
 /** `app` has a rule to each of `targets` on the network `networkId`. */
 function collected(flows: SeenFlow[], targets: string[] = [], networkId = NETWORK): Collected {
-  const network = networkRecord(NETWORK, 256, { name: "red", egressFlows: true })
+  const network = networkRecord(NETWORK, 256, {
+    name: "red",
+    egressFlows: true,
+    labels: { "com.docker.compose.project": "shop" },
+  })
   const replicas = [1, 2].map((n) => workload(10 + n, `web-${n}`, { aliases: ["web"] }))
-  const endpoints = [workload(2, "app"), workload(3, "app", { networkId: GREEN }), ...replicas]
+  const endpoints = [
+    workload(2, "app", { created: new Date(1_000).toISOString() }),
+    workload(3, "app", { networkId: GREEN }),
+    ...replicas,
+  ]
   const rules = targets.map((to) => ({ id: to, networkId, from: "app", to, ports: [], created: "" }))
   const clusterState = new ClusterState()
   clusterState.applyUnversioned([
@@ -108,12 +116,31 @@ test.each<[string, Collected, string[], string?]>([
     [],
     "left out",
   ],
+  [
+    "a workload that is older than the recording may have kept an address",
+    { ...collected([seen("app 203.0.113.9 443")]), missedUntil: 2_000 },
+    ["app 203.0.113.9 443/tcp"],
+    "no name is known",
+  ],
+  [
+    "removed containers of compose run get a rule for their service",
+    collected([
+      seen("shop-db-dump-run-0123456789ab dns:a.test 443"),
+      seen("shop-db-dump-run-ba9876543210 dns:a.test 80"),
+    ]),
+    ["label:com.docker.compose.service=db-dump dns:a.test 80/tcp 443/tcp"],
+  ],
 ])("%s", async (_, given, rules, warning = "") => {
   const found = await egressSuggestionFor(given)
   expect({ rules: found.rules.map(textOf), warnings: found.problems.map(({ message }) => message) }).toEqual({
     rules,
     warnings: warning ? [expect.stringContaining(warning)] : [],
   })
+})
+
+test("the warning about a removed workload has its rule", async () => {
+  const { problems } = await egressSuggestionFor(collected([seen("job dns:a.test 443")]))
+  expect(problems[0]?.hint).toContain("`ovl rule add red --from job --to dns:a.test --port 443/tcp`")
 })
 
 test("a report has each flow's rule or missing rules, and no lookup that led to a connection", async () => {

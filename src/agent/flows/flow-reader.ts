@@ -2,13 +2,14 @@
 import { messageOf } from "../../base/errors.ts"
 import { forEachInSlices, takeTurn } from "../../linux/slices.ts"
 import { fastPathOf, FLOWS_MAX, type KernelFlow, type KernelFlows } from "../../model/flows/flow.ts"
-import type { NamespacePath } from "../../model/kernel/dataplane.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
+import { EGRESS_FLOWS_MAX } from "../../model/kernel/edge.ts"
 import type { AgentContext } from "../components.ts"
 
 /** A flow without a packet for this time is deleted from the kernel's set. */
 const IDLE_MS = 60_000
-/** If a kernel set has more flows than this, all of them are deleted to make room. */
-const CROWDED_FLOWS = FLOWS_MAX * 0.75
+/** If a kernel set is fuller than this share, all its flows are deleted to make room. */
+const CROWDED_SHARE = 0.75
 const DELETIONS_PER_TURN_MAX = 256
 /** The most readings of the kernel that may wait to be counted. */
 const PENDING_MAX = 2
@@ -18,6 +19,8 @@ export interface FlowSink {
   /** Notes whether the kernel records. It is called at once, while earlier readings may still wait to be counted. */
   noteReading(reading: KernelFlows | null, readAt: number): void
   beginCount(reading: KernelFlows, readAt: number): void
+  /** Returns the source addresses of the flows that may be this sink's. Only the sinks of a shared table are asked. */
+  sources(): ReadonlySet<string>
   /** Counts a flow of a reading that began at `readAt`. Returns false if the kernel need not keep it for this sink. */
   count(flow: KernelFlow, readAt: number, tookMs: number): boolean
   trim(readAt: number): Promise<void>
@@ -94,16 +97,18 @@ export class FlowReader {
   async #count(sinks: FlowSink[], reading: KernelFlows, readAt: number, tookMs: number): Promise<void> {
     for (const sink of sinks) sink.beginCount(reading, readAt)
     const sets = new Map<string, KernelFlow[]>()
+    const sinksOf = bySource(sinks)
     const kept = new Set<KernelFlow>()
     await forEachInSlices(reading.flows, (flow) => {
-      for (const sink of sinks) if (sink.count(flow, readAt, tookMs)) kept.add(flow)
+      for (const sink of sinksOf(flow.source)) if (sink.count(flow, readAt, tookMs)) kept.add(flow)
       sets.getOrInsert(`${flow.verdict}${flow.family} ${fastPathOf(flow.key)}`, []).push(flow)
     })
     await trimAll(sinks, readAt)
     // Save the histories at once: later readings no longer show that the kernel's table of flows is new.
     if (reading.isNew) for (const sink of sinks) await sink.save()
+    const room = this.netns === HOST_NAMESPACE ? EGRESS_FLOWS_MAX : FLOWS_MAX
     const unwanted = (set: KernelFlow[]) =>
-      set.length > CROWDED_FLOWS ? set : set.filter((flow) => flow.ageMs > IDLE_MS || !kept.has(flow))
+      set.length > room * CROWDED_SHARE ? set : set.filter((flow) => flow.ageMs > IDLE_MS || !kept.has(flow))
     // Flows that cannot be deleted stay counted, and the next reading tries again.
     await this.#delete(sinks, [...sets.values()].flatMap(unwanted)).catch((error) =>
       this.context.log.debug("cannot delete idle flows", { netns: this.netns, why: messageOf(error) }),
@@ -124,6 +129,14 @@ export class FlowReader {
       for (const sink of sinks) sink.forgetCounters(part)
     }
   }
+}
+
+/** Returns a function that finds the sinks for a source, so that a flow's cost does not grow with the networks. */
+function bySource(sinks: FlowSink[]): (source: string) => FlowSink[] {
+  if (sinks.length === 1) return () => sinks
+  const index = new Map<string, FlowSink[]>()
+  for (const sink of sinks) for (const source of sink.sources()) index.getOrInsert(source, []).push(sink)
+  return (source) => index.get(source) ?? []
 }
 
 async function trimAll(sinks: FlowSink[], readAt: number): Promise<void> {

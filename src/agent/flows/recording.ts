@@ -101,11 +101,20 @@ export abstract class Recording<Options extends RecordingOptions = RecordingOpti
 
   noteReading(reading: KernelFlows | null, readAt: number): void {
     const { history } = this
-    if (history.isRecording && (reading?.isNew ?? true)) history.lose("interrupted", readAt)
-    if (reading?.isNew || history.isRecording !== (reading !== null)) this.saveSoon()
-    history.isRecording = reading !== null
-    if (reading && this.#hasMissed) Object.assign(history, { began: readAt, isLate: true })
-    this.#hasMissed = reading === null && (this.#hasMissed || this.hasClients)
+    const hasTable = reading !== null
+    const isNewTable = hasTable && reading.isNew
+    if (history.isRecording && (!hasTable || isNewTable)) history.lose("interrupted", readAt)
+    if (isNewTable || history.isRecording !== hasTable) this.saveSoon()
+    history.isRecording = hasTable
+    if (!hasTable) this.#hasMissed ||= this.hasClients
+    else if (this.#hasMissed) {
+      Object.assign(history, { began: readAt, isLate: true })
+      this.#hasMissed = false
+    }
+  }
+
+  sources(): ReadonlySet<string> {
+    return new Set(this.history.owners.all.flatMap(({ addresses }) => addresses))
   }
 
   beginCount({ isNew, fastPath, overflowAgesMs }: KernelFlows, readAt: number): void {

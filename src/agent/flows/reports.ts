@@ -13,6 +13,7 @@ import {
   type SuggestionQuery,
   splitFlowEnd,
 } from "../../model/flows/flow.ts"
+import { EndsWithComposeRuns } from "../../model/flows/compose-runs.ts"
 import { EgressEnds, type EgressRules, withoutUsedLookups } from "../../model/flows/egress-ends.ts"
 import { FlowEnds } from "../../model/flows/flow-ends.ts"
 import { PeerRuleFinder } from "../../model/flows/peers.ts"
@@ -33,8 +34,9 @@ export async function flowReport(options: CollectOptions, query: FlowQuery): Pro
 
 export async function reportFor(collected: Collected, { egress }: Pick<FlowQuery, "egress">): Promise<FlowReport> {
   const { network, clusterState, flows, removed, coverage } = collected
-  const inside = new FlowEnds(clusterState, network.id, removed)
-  const ends = egress ? new EgressEnds(clusterState, network, inside) : inside
+  const ends = egress
+    ? new EgressEnds(clusterState, network, new EndsWithComposeRuns(clusterState, network, removed, []))
+    : new FlowEnds(clusterState, network.id, removed)
   const ruleOf = ends.judge(sortedRules(clusterState.rulesOf(network.id)))
   const views: FlowView[] = []
   await forEachInSlices(egress ? withoutUsedLookups(flows) : flows, (flow) => {
@@ -106,7 +108,7 @@ export async function suggestionFor(
 
 export async function egressSuggestionFor(collected: Collected): Promise<Suggestion> {
   const { network, clusterState, flows, removed, stopped, coverage } = collected
-  const ends = new FlowEnds(clusterState, network.id, removed, stopped)
+  const ends = new EndsWithComposeRuns(clusterState, network, removed, stopped)
   const egress = new EgressEnds(clusterState, network, ends)
   const existing = [...clusterState.rulesOf(network.id)]
   const seen = await withoutVerdicts(withoutUsedLookups(flows))
@@ -119,18 +121,33 @@ export async function egressSuggestionFor(collected: Collected): Promise<Suggest
     if (!ruleOf(flow)) left.push(flow)
     else if (!existingRuleOf(flow)) gained.push(flow)
   })
-  const gaps = await gapsOf(ends, { seen, left, existingRuleOf }, network.name)
-  return { ...coverage, problems: [...coverage.problems, ...gaps, ...doubtsOf(found, gained)], rules }
+  const gaps = await gapsOf(ends, { seen, left, existingRuleOf, egress }, network.name)
+  return {
+    ...coverage,
+    problems: [...coverage.problems, ...gaps, ...doubtsOf(found, gained, olderClients(collected))],
+    rules,
+  }
+}
+
+/** Returns the workloads that may have looked names up before the recording began. */
+function olderClients({ clusterState, network, missedUntil = 0 }: Collected): Set<string> {
+  const older = [...clusterState.endpointsOf(network.id)].filter(({ created }) => Date.parse(created) < missedUntil)
+  return new Set(older.map(({ workload }) => `workload ${workload}`))
 }
 
 /** Returns warnings about the egress rules that need a second look. `flows` are those that the rules newly allow. */
-function doubtsOf({ allowedLookups, refusedLookups }: EgressRules, flows: readonly SeenFlow[]): Problem[] {
+function doubtsOf(
+  { allowedLookups, refusedLookups }: EgressRules,
+  flows: readonly SeenFlow[],
+  older: ReadonlySet<string>,
+): Problem[] {
   const doubt = (what: string, items: string[], hint: string): Problem[] =>
     items.length > 0
       ? [{ code: "flows_rule_uncertain", message: `${what}: ${listOf(items, String)}`, hint, level: "warning" }]
       : []
   const ends = ({ from, to }: RuleSettings) => `${from} to ${to}`
-  const isOlder = ({ to, connections }: SeenFlow) => connections === 0 && to.startsWith("address ")
+  const isOlder = ({ from, to, connections }: SeenFlow) =>
+    (connections === 0 || older.has(from)) && to.startsWith("address ")
   return [
     ...doubt(
       "only looked up, so the rule allows just the lookup and ping",
@@ -143,9 +160,9 @@ function doubtsOf({ allowedLookups, refusedLookups }: EgressRules, flows: readon
       "add --port if you know it",
     ),
     ...doubt(
-      "connected before the recording, so no name is known",
+      "the workload is older than the recording, so no name is known",
       flows.filter(isOlder).map(flowText),
-      "a workload that reconnects by name needs a dns: rule; restart it, and suggest again",
+      "if it has looked the address up, it needs a dns: rule; restart it, and suggest again",
     ),
     ...doubt(
       "a rule for a name server lets every name out",
@@ -157,17 +174,25 @@ function doubtsOf({ allowedLookups, refusedLookups }: EgressRules, flows: readon
 
 type RuleOf = (flow: SeenFlow) => RuleSettings | undefined
 
+interface JudgedFlows {
+  seen: SeenFlow[]
+  left: SeenFlow[]
+  existingRuleOf: RuleOf
+  /** Set if the flows leave the network. */
+  egress?: EgressEnds
+}
+
 /** Returns warnings about the flows that are `left` without a rule, and about ports that seem to change. */
 async function gapsOf(
   ends: FlowEnds,
-  { seen, left, existingRuleOf }: { seen: SeenFlow[]; left: SeenFlow[]; existingRuleOf: RuleOf },
+  { seen, left, existingRuleOf, egress }: JudgedFlows,
   network: string,
 ): Promise<Problem[]> {
   const problems: Problem[] = []
   const isCurrent = ({ from, to }: SeenFlow) => !ends.isRemoved(from) && !ends.isRemoved(to)
   const { current, former } = Object.groupBy(left, (flow) => (isCurrent(flow) ? "current" : "former"))
   if (current) problems.push(withoutRule(current))
-  if (former) problems.push(ofRemovedWorkloads(former))
+  if (former) problems.push(ofRemovedWorkloads(former, network, egress?.narrowestRules(former[0]!)[0]))
   const leftOut = new Set(former)
   const changing = await changingPorts(
     ends,
@@ -195,11 +220,12 @@ function betweenPeers(rules: readonly RuleSettings[], network: string): Problem 
   }
 }
 
-function ofRemovedWorkloads(flows: readonly SeenFlow[]): Problem {
+function ofRemovedWorkloads(flows: readonly SeenFlow[], network: string, example?: RuleSettings): Problem {
+  const command = example ? ruleAddCommand(network, example) : "ovl rule add"
   return {
     code: "flows_without_rule",
     message: `left out, since a workload was removed: ${listOf(flows, flowText)}`,
-    hint: "if the workload will run again, as a nightly job does, write its rule with `ovl rule add`",
+    hint: `if the workload will run again, as a nightly job does, write its rule with \`${command}\``,
     level: "warning",
   }
 }

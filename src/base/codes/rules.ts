@@ -179,7 +179,7 @@ export const RULE_CODES = {
     kinds: [],
     problem: "warning",
     means: "A suggested egress rule may allow more or less than the workload needs.",
-    causes: "A name had no connection, a connection is older than the recording, or the destination is a name server.",
+    causes: "A name had no connection, a workload is older than the recording, or the destination is a name server.",
     remedy: "Read the rules that the message names before you add them.",
   },
   flows_without_rule: {
