@@ -126,7 +126,7 @@ export const SUITES: readonly Suite[] = [
         doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history json-output kv limited-nodes
         listeners membership merger nat node-routes other-routing outside-rules overlay page page-errands paths ping podman probe
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
-        egress-trace service-changes service-connections service-health
+        egress-lost-network egress-trace service-changes service-connections service-health
         fast-path stale subnets takeover tenant-removal trace underlay vtep6 wireguard workload-consul
         publish-from user-rules without-iptables workload-files workload-life workload-limits workload-restarts server-programs stopping-members`,
       ),

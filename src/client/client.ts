@@ -114,9 +114,9 @@ export class Client {
     return this.#post(`/api/v1/networks/${encode(network)}/connect`, spec)
   }
 
-  disconnect(network: string, workload: string): Promise<void> {
+  disconnect(network: string, workload: string): Promise<Problem[] | undefined> {
     const target = `/api/v1/networks/${encode(network)}/disconnect`
-    return this.#done({ method: "POST", target, body: { workload } })
+    return this.#withWarnings({ method: "POST", target, body: { workload } })
   }
 
   updateNetwork(reference: string, update: NetworkUpdate): Promise<NetworkView> {

@@ -51,6 +51,7 @@ export function newWorkload(model: Model, given: Given): Workload {
     port: null,
     sources: null,
     egressNetwork: null,
+    isEgressWithheld: false,
     mayLackPort: false,
     mayRun: false,
     isUnreported: false,
@@ -82,6 +83,9 @@ export function noteChange(model: Model, workload: Workload): void {
   workload.changedAt = model.now
   workload.guarded = [...new Set([...workload.guarded, ...secureNetworks(workload.links)])]
   for (const link of workload.links) if (!link.hasEndpoint || !allowsSpoofing(workload)) link.lost = []
+  workload.isEgressWithheld = lacksClosure(model, workload, endpointsOf(workload))
+  // It keeps a default route by a router only if it had that route before.
+  if (workload.isEgressWithheld && workload.links.some(({ network }) => network.router)) workload.exempt.push("egress")
   const usable = egressNetworks(workload)
   if (usable.length === 0) workload.mayLackPort = true
   if (!usable.includes(workload.egressNetwork ?? "")) workload.egressNetwork = usable.length === 1 ? usable[0]! : null
@@ -165,6 +169,12 @@ export function obstacleTo(model: Model, { network, lostAs, hadClosedEgress, isK
   return lostAs && isKnownInternal && !current.internal ? "not internal" : null
 }
 
+/** Whether a command has lost a network with closed egress, and none of the links `joined` closes its egress. */
+function lacksClosure(model: Model, { links }: Workload, joined: readonly Link[]): boolean {
+  const isClosed = joined.some(({ network }) => model.closedEgress.includes(network.name))
+  return !isClosed && links.some(({ lostAs, hadClosedEgress }) => lostAs && hadClosedEgress)
+}
+
 /** A command gets its address back in a network that is new, unless another one may ask for it or need a new one. */
 function keepsAddress(model: Model, link: Link, network: Network): boolean {
   const links = model.workloads.flatMap((each) => linkTo(each, network.name) ?? [])
@@ -176,10 +186,13 @@ function keepsAddress(model: Model, link: Link, network: Network): boolean {
 /** Starts the workloads that wait, and connects commands to the networks that they lack, where that is possible. */
 export function startWaiting(model: Model): void {
   for (const workload of model.workloads.filter((each) => isRunning(hostOf(model, each)))) {
+    if (workload.isEgressWithheld !== lacksClosure(model, workload, endpointsOf(workload))) noteChange(model, workload)
     const current = (link: Link) => named(model.networks, link.network.name)
     const rejoins = workload.kind === "command" && workload.state === "running" && !hostOf(model, workload).isOld
     const isWanted = (link: Link) => link.isAwaited || (rejoins && !link.hasEndpoint)
-    const joining = workload.links.filter((link) => isWanted(link) && obstacleTo(model, link) === null)
+    const joinable = workload.links.filter((link) => isWanted(link) && obstacleTo(model, link) === null)
+    const isHeldBack = lacksClosure(model, workload, [...endpointsOf(workload), ...joinable])
+    const joining = joinable.filter((link) => link.hasEndpoint || !isHeldBack)
     const hasStarted = workload.state !== "waiting" || workload.mayRun || endpointsOf(workload).length > 0
     const mustWait = !hasStarted && !workload.links.every((link) => link.isOptional || current(link))
     // One that has lost its endpoints in a takeover starts without a network.

@@ -107,6 +107,8 @@ export interface Workload {
   sources: string | null
   /** The network that its egress and its port use; null if it has none, or if that is open. */
   egressNetwork: string | null
+  /** It has no egress, because it has lost the network that closed its egress. */
+  isEgressWithheld: boolean
   /** It was without egress at some time, so its port may be reported as lost. */
   mayLackPort: boolean
   pidsLimit: number | null

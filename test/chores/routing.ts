@@ -33,7 +33,7 @@ function wantedRoutes(workload: Workload): Route[] {
     links.filter(({ network }) => contains(network, via)).map((link) => ({ destination, via, link })),
   )
   own.sort((one, other) => one.destination.localeCompare(other.destination))
-  const defaults = links.flatMap(defaultBy)
+  const defaults = workload.isEgressWithheld ? [] : links.flatMap(defaultBy)
   const withPort = defaults.find(({ via }) => via === null && workload.port !== null && !workload.mayLackPort)
   return "default" in workload.routes ? own : [...own, ...(withPort ? [withPort] : defaults.slice(0, 1))]
 }

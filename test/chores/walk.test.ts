@@ -101,6 +101,20 @@ test("a workload gets its networks back when they are as closed as they were, wi
       h1: ovl network update gold --closed`),
   ))
 
+test("a workload has no egress while it lacks the network that closed it", () =>
+  expectToPass(
+    "withheld",
+    parseSteps(`
+      h1: ovl serve
+      h1: ovl network create green --subnet=10.65.1.0/24
+      h1: ovl network create gold --subnet=10.65.3.0/24
+      h1: ovl run -d --name=w1 --network=green --network=gold --restart=always --publish=8001:7 --publish=8001:7/udp -- chores-service w1
+      h1: set-egress gold --closed-egress
+      h1: ovl network rm gold --force
+      h1: reboot
+      h1: ovl network disconnect gold w1`),
+  ))
+
 test("a workload comes back with its interface names, and without its ports if its network is internal now", () =>
   expectToPass(
     "replaced",

@@ -70,6 +70,15 @@ describe("the policy", () => {
     expect(reached()).toEqual(addresses)
   })
 
+  test.each([
+    [CLOSED, []],
+    [{ ...CLOSED, labelRules: true } as const, [PUBLIC]],
+  ])("beside a network with %j, a rule from labels of another network opens %j", (red, addresses) => {
+    const { add, reached } = setUp(red, { ...CLOSED, labelRules: true })
+    add(PUBLIC, { networkId: BLUE }).fromLabels = true
+    expect(reached()).toEqual(addresses)
+  })
+
   const NAMES = ["files.test", "A.eu.Files.test", "myfiles.test", null]
   test.each([
     ["dns:files.test", ["files.test"]],
@@ -102,6 +111,14 @@ test.each<[Settings, string, string[]]>([
 ])("on a network with %j, a rule to %s gets the warnings %j", (red, to, codes) => {
   const { clusterState, add } = setUp(red)
   expect<string[]>(ruleWarnings(clusterState, add(to)).map(({ code }) => code)).toEqual(codes)
+})
+
+test.each<[Settings, string, string]>([
+  [{}, "net:outside", "ovl network update red --closed-egress"],
+  [CLOSED, "internet", "--to takes net:outside"],
+])("on a network with %j, the last hint for a rule to %s has %j", (red, to, words) => {
+  const { clusterState, add } = setUp(red)
+  expect(ruleWarnings(clusterState, add(to)).at(-1)?.hint).toContain(words)
 })
 
 describe("closing warns", () => {

@@ -316,6 +316,51 @@ test("a network whose egress was closed is joined again only with closed egress"
   await eventually(() => joined().length === 1)
 })
 
+describe.each(["red blue", "blue red"])("a workload on %s, whose egress only red has closed,", (order) => {
+  const carriers = () => endpoints().filter(({ egress }) => egress)
+  const hasEgressAndPort = () => endpoints().some(({ egress, ports }) => egress && ports?.length)
+  beforeEach(async () => {
+    await create("red", { closedEgress: true })
+    await create("blue")
+    await run({ networks: order.split(" "), publish: ["8080:80"] })
+    await remove("red")
+  })
+
+  test("has no egress until red is back", async () => {
+    expect(carriers()).toEqual([])
+    expect(problems().at(-1)?.message).toContain("while it lacks network red")
+    await create("red", { closedEgress: true })
+    await eventually(hasEgressAndPort)
+  })
+
+  test("gets open egress when it stops waiting for red", async () => {
+    await node.agent.connections.disconnectRemoved("red", DB)
+    await eventually(hasEgressAndPort)
+  })
+
+  test("gets no egress by a connect to a further network, and all of it back with red", async () => {
+    await create("inner", { internal: true, subnets: [{ subnet: "10.99.0.0/24" }] })
+    await connect("inner")
+    expect(carriers()).toEqual([])
+    await create("red", { closedEgress: true })
+    await eventually(hasEgressAndPort)
+  })
+
+  test("joins blue only after red", async () => {
+    await remove("blue")
+    await create("blue")
+    expect(joined()).toEqual([])
+    await create("red", { closedEgress: true })
+    await eventually(() => joined().length === 2)
+  })
+
+  test("does not start on blue alone if red returns open", async () => {
+    await create("red")
+    await node.agent.workloads.stop(DB, { graceMs: 0 })
+    await expect(node.agent.workloads.startAgain(DB)).rejects.toMatchObject({ code: "network_not_closed" })
+  })
+})
+
 test("a network that was opened before its removal may return open", async () => {
   await create("red", { closed: true })
   await run()

@@ -105,16 +105,33 @@ export class EgressMover {
     return this.#queues.run(workloadKey(workload), () => this.#restore(workload, wanted))
   }
 
+  /**
+   * Takes the egress interface from a workload. Its published ports stay reserved, and lead nowhere until `restore`.
+   * Errors: those of the cluster.
+   */
+  withhold(workload: WorkloadName): Promise<void> {
+    return this.#queues.run(workloadKey(workload), async () => {
+      const { cluster, replica, dataplane } = this.#deps
+      const carrier = this.#ownOf(workload).find((each) => each.egress)
+      if (!carrier) return
+      const { revision } = await cluster.updateEndpoints([{ id: carrier.id, egress: null }])
+      await dataplane.applyChangedRecords(replica.waitForRevision(revision))
+    })
+  }
+
   async #restore(workload: WorkloadName, { ifname, ports, areBound, order }: WantedEgress): Promise<void> {
     const own = this.#ownOf(workload).flatMap((each): Connection[] => {
       const network = this.#clusterState.networks.get(each.networkId)
       return network ? [{ ...each, network }] : []
     })
-    const first = (order?.flatMap((id) => own.filter(({ networkId }) => networkId === id)) ?? own).find(isWayOut)
+    const publisher = own.find((each) => each.ports?.length && !each.egress)
+    const first =
+      publisher ?? (order?.flatMap((id) => own.filter(({ networkId }) => networkId === id)) ?? own).find(isWayOut)
     const present = own.find(hasDefaultRoute)
-    if (ifname !== null && first && (!present || (order && mustYield(present, first)))) {
+    if (ifname !== null && first && (!present || publisher || (order && mustYield(present, first)))) {
       if (present) await this.#removeDefaultRoute(present)
       await this.#addDefaultRoute(first, own, ifname)
+      if (publisher) this.#deps.dataplane.reconcile()
     }
     const carrier = this.#ownOf(workload).find((each) => each.egress)
     if (!carrier || ports.length === 0 || own.some((each) => each.ports?.length)) return

@@ -14,7 +14,7 @@ import type { WorkloadName } from "../../model/workloads/workload-name.ts"
 import type { AgentContext } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
-import { CLOSINGS } from "../../model/networks/closings.ts"
+import { protectionOptions } from "../../model/networks/closings.ts"
 
 /** The most endpoints that are reported as lost with their removed network. Beyond it, the oldest are dropped. */
 const LOSSES_MAX = 1_024
@@ -142,14 +142,10 @@ function isNamed(network: Loss["network"], name: string): boolean {
   return foldName(network.name) === foldName(name)
 }
 
-/** The settings of a removed network that the next network of its name should have too. */
-const PROTECTIONS = [{ field: "secure", key: "secure" }, ...CLOSINGS, { field: "internal", key: "internal" }] as const
-
 function problemOfLoss(loss: Loss, successor: NetworkRecord | undefined): Problem {
   const { endpoint, network } = loss
   const [noun, remedy] = nounAndRemedy(loss)
-  const lacks = PROTECTIONS.filter(({ field }) => network[field] && !successor?.[field])
-  const options = lacks.map(({ key }) => `--${key}`).join(" and ")
+  const options = protectionOptions(network, successor)
   const weaker = successor && options ? `; the new ${network.name} lacks ${options}` : ""
   const create = successor ? "" : `create ${network.name} again${options && ` with ${options}`}, then `
   return {

@@ -150,7 +150,6 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
   }
 
   #isPrivate(address: string): boolean {
-    const { except, nodes } = outsideOf(this.deps.clusterState, this.networkId)
-    return !isOutside({ except: [...except, ...this.deps.edge.onLink], nodes }, address)
+    return !isOutside(outsideOf(this.deps.clusterState, this.networkId), address, this.deps.edge.onLink)
   }
 }

@@ -167,7 +167,9 @@ function warningsOf({ plan, source, target, silent, verdict }: TraceFacts, cause
       if (!told.has(detail)) warnings.push({ node, code, detail, hint })
       told.add(detail)
     }
-  const [witness, behindFilter] = plan.path === "egress" ? [source, "underlay"] : [target, "port"]
+  // The bridge of a container runtime is before the filter, and is watched like the underlay.
+  const sender = plan.source.egress ? source : null
+  const [witness, behindFilter] = plan.path === "egress" ? [sender, "underlay"] : [target, "port"]
   if (
     verdict?.rule === null &&
     witness?.sightings.some(({ place, kind }) => place === behindFilter && kind === "request")

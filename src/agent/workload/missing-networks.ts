@@ -9,6 +9,7 @@ import { tenantOf } from "../../model/tenants/tenant.ts"
 import { networkNotSecure } from "../endpoints/secure-successor.ts"
 import { isNamed } from "./network-references.ts"
 import type { NetworkReference, WorkloadRecord } from "./record.ts"
+import { protectionOptions } from "../../model/networks/closings.ts"
 
 /** The reason why a workload does not join a network by itself. */
 type Obstacle = "gone" | "not secure" | "not closed" | "egress open" | "not internal" | "overlap"
@@ -34,6 +35,18 @@ export function missingNetworks(
     const joined = endpoints.flatMap(({ networkId }) => clusterState.networks.get(networkId) ?? [])
     return { reference, network, wasLost, obstacle: wasLost ? obstacleTo(reference, network, joined) : null }
   })
+}
+
+/**
+ * Returns a missing network that has closed the workload's egress, unless one of the networks `joined` closes it too.
+ * While there is one, the workload must have no egress, which would be open.
+ */
+export function missingClosure(
+  missing: readonly MissingNetwork[],
+  joined: readonly (NetworkRecord | undefined)[],
+): MissingNetwork | undefined {
+  if (joined.some((network) => network?.closedEgress)) return undefined
+  return missing.find(({ reference, network, wasLost }) => (wasLost ? reference : network)?.closedEgress)
 }
 
 /**
@@ -105,16 +118,9 @@ export function missingNetworkProblems({ name: workload, status }: WorkloadRecor
   const refusal = refusalOf(workload, missing, status === "running")
   if (refusal) return [problemOf(refusal, "warning")]
   if (missing.obstacle === null) return []
-  const { name, secure, closed, closedEgress, internal } = missing.reference
+  const { name } = missing.reference
   const giveUp = `\`ovl network disconnect ${name} ${workload}\` ends the wait`
-  const options = [
-    secure && "--secure",
-    closed && "--closed",
-    closedEgress && "--closed-egress",
-    internal && "--internal",
-  ]
-    .filter(Boolean)
-    .join(" and ")
+  const options = protectionOptions(missing.reference)
   const joins = status === "running" ? "it joins by itself" : "it joins at its next start"
   const [why, remedy] =
     missing.obstacle === "gone"

@@ -107,7 +107,8 @@ export interface Connection extends Partial<RequestedAddresses> {
 
 /**
  * Makes the description match the workload's endpoints. A network takes the place of a removed one of its name. The
- * other networks without an endpoint stay in the description, and the removed ones among them become optional.
+ * other networks without an endpoint stay in the description, and the removed ones among them become optional,
+ * unless they had closed egress.
  */
 export function describeEndpoints(
   record: WorkloadRecord,
@@ -139,10 +140,12 @@ export function describeEndpoints(
     ...each,
     ifname: inUse.includes(each.ifname) ? undefined : each.ifname,
     requested: requestedOn(record, each),
-    optional: each.lost,
+    optional: each.closedEgress ? undefined : each.lost,
   })
   const kept = record.networks.map((each) => joined.find((other) => isFormerOf(each, other)) ?? withoutEndpoint(each))
   setNetworks(record, [...new Set([...kept, ...joined])])
+  // Egress that is withheld for a lost network keeps its interface name, so that it can return.
+  if (kept.some(({ lost, closedEgress }) => lost && closedEgress) && !endpoints.some(({ egress }) => egress)) return
   const isBehindRouter = endpoints.some(hasDefaultRoute) && !hasOwnDefaultRoute(record)
   record.egressIfname =
     endpoints.find(({ egress }) => egress)?.egress?.ifname ?? (isBehindRouter ? CONTAINER_EGRESS_IFNAME : null)

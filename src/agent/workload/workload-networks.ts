@@ -16,7 +16,13 @@ import { tenantOf } from "../../model/tenants/tenant.ts"
 import { workloadKey, type WorkloadName } from "../../model/workloads/workload-name.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
 import type { EtcFiles } from "./etc-files.ts"
-import { type MissingNetwork, missingNetworkProblems, missingNetworks, refusalOf } from "./missing-networks.ts"
+import {
+  type MissingNetwork,
+  missingClosure,
+  missingNetworkProblems,
+  missingNetworks,
+  refusalOf,
+} from "./missing-networks.ts"
 import { addressChoices, changedAddresses, heldBy, requestedOn } from "./network-addresses.ts"
 import {
   type Connection,
@@ -75,7 +81,7 @@ export class WorkloadNetworks {
   /**
    * Gives the workload its endpoints before its command starts. A `restored` workload starts with the endpoints that it
    * still has, so that it needs no server; `repair` adds the others. Errors: network_not_found, those of
-   * `refusalOf` if no other network remains, no_server, and those of creating endpoints.
+   * `refusalOf` if no other network remains or egress would open, no_server, and those of creating endpoints.
    */
   async join(record: WorkloadRecord, { restored }: { restored: boolean }): Promise<void> {
     const { restoredEndpoints } = this.#deps
@@ -93,7 +99,14 @@ export class WorkloadNetworks {
     if (gone)
       throw notFound("network", gone.reference.name, this.#deps.clusterState.of(tenantOf(record)).namesOf("networks"))
     const joinable = missing.filter(({ obstacle }) => obstacle === null)
-    const refusal = required[0] && joinable.length === 0 && refusalOf(record.name, required[0], restored)
+    const needed =
+      joinable.length === 0
+        ? required[0]
+        : missingClosure(
+            missing,
+            joinable.map(({ network }) => network),
+          )
+    const refusal = needed && refusalOf(record.name, needed, restored)
     if (refusal) throw refusal
     if (restored && joinable.some(({ wasLost }) => wasLost)) await this.#joinEach(record)
     else await this.#create(record, joinable, { byItself: restored, withPorts: true })
@@ -201,15 +214,17 @@ export class WorkloadNetworks {
     if (record.labels) await attempt("lacks its labels", this.#restoreLabels(record, record.labels))
     const { egressIfname, ports } = record
     const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
-    await attempt(
-      lacks,
-      endpoints.mover.restore(record, { ifname: egressIfname ?? null, ports, order: defaultRouteOrder(record) }),
-    )
+    const wanted = { ifname: egressIfname ?? null, ports, order: defaultRouteOrder(record) }
+    const closure = this.#missingClosure(record)
+    if (closure) await attempt("has open egress", endpoints.mover.withhold(record))
+    else await attempt(lacks, endpoints.mover.restore(record, wanted))
     if (failures.length > 0 && !this.#isClosed)
       this.#retries.set(
         record,
         clock.after(REPAIR_RETRY_MS, () => void this.repair(record)),
       )
+    else if (closure && this.#endpointsOf(record).length > 0)
+      failures.push(`${lacks} while it lacks network ${closure.reference.name}, which had closed egress`)
     else if (lostPorts(record, clusterState)) failures.push(`${lacks}: none of its networks has egress`)
     if (failures.length > 0) this.#failures.set(record, failures.join("; "))
     else this.#failures.delete(record)
@@ -242,13 +257,19 @@ export class WorkloadNetworks {
     await this.#joinEach(record)
   }
 
-  /** Joins one network at a time, so that a failure or a lost address on one does not affect the others. */
+  /**
+   * Joins one network at a time, so that a failure or a lost address on one does not affect the others. Networks with
+   * open egress come last, and wait for a network that closes the workload's egress.
+   */
   async #joinEach(record: WorkloadRecord): Promise<void> {
     const errors: unknown[] = []
-    for (const { name } of record.networks) {
+    const { closing = [], open = [] } = Object.groupBy(record.networks, (each) =>
+      (this.#deps.clusterState.networks.get(each.id) ?? each).closedEgress ? "closing" : "open",
+    )
+    for (const { name } of [...closing, ...open]) {
       // The cluster state may have changed while an earlier network was joined.
       const missing = this.#awaited(record).find(({ reference, obstacle }) => reference.name === name && !obstacle)
-      if (missing)
+      if (missing && (missing.network?.closedEgress || !this.#missingClosure(record)))
         await this.#create(record, [missing], { byItself: true, withPorts: false }).catch((error) => errors.push(error))
     }
     this.etcFiles.refresh(record)
@@ -263,6 +284,11 @@ export class WorkloadNetworks {
 
   #missing(record: WorkloadRecord): MissingNetwork[] {
     return missingNetworks(record, this.#endpointsOf(record), this.#deps.clusterState)
+  }
+
+  #missingClosure(record: WorkloadRecord): MissingNetwork | undefined {
+    const joined = this.#endpointsOf(record).map(({ networkId }) => this.#deps.clusterState.networks.get(networkId))
+    return missingClosure(this.#missing(record), joined)
   }
 
   /** The missing networks, except those on which the workload's endpoint was taken over: only a user brings these back. */

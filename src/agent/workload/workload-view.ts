@@ -56,7 +56,9 @@ export function workloadView(
 /** True if the workload runs and no endpoint publishes its ports. */
 export function lostPorts({ name, tenant, netns, status, ports }: WorkloadRecord, clusterState: ClusterState): boolean {
   if (status !== "running" || ports.length === 0 || clusterState.revision === 0) return false
-  return ![...clusterState.endpointsOfWorkload(name, tenant)].some((each) => each.netns === netns && each.ports?.length)
+  return ![...clusterState.endpointsOfWorkload(name, tenant)].some(
+    (each) => each.netns === netns && each.egress && each.ports?.length,
+  )
 }
 
 /** The namespaces, files and settings with which a process enters the workload. */

@@ -15,6 +15,8 @@ import {
 import type { Problem } from "../../model/nodes/node.ts"
 import { flagSchema, type ApiRoute, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
+import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
+import { openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 
 const { remove } = standardRoutes("networks")
 
@@ -28,6 +30,7 @@ export const networkRemovalRoutes: ApiRoute[] = [
       const { id, name, closed, closedEgress } = node.clusterState.get("networks", params.ref!)
       const rules = ruleTexts(node.clusterState, id)
       const routes = routeTexts(node.clusterState, id)
+      const opened = closedEgress && query.force ? await egressOpenedBy(node, id) : []
       const { revision, undo } = await node.cluster.removeNetwork({
         id,
         force: query.force,
@@ -41,7 +44,7 @@ export const networkRemovalRoutes: ApiRoute[] = [
       ]
       const last = warnings.at(-1)
       if (last && undo) last.hint += `; \`${undo}\` brings it back as it was`
-      return warnings
+      return [...warnings, ...opened]
     },
   }),
   route({
@@ -56,6 +59,13 @@ export const networkRemovalRoutes: ApiRoute[] = [
     handle: ({ node, params, query }) => previewRemoval(node, params.ref!, query.force),
   }),
 ]
+
+/** Warns of the egress that a network's removal opens. A workload of `ovl run` loses its egress instead. */
+async function egressOpenedBy(node: LocalNode, networkId: string): Promise<Problem[]> {
+  const clusterState = await node.completeClusterState(null)
+  const attached = [...clusterState.endpointsOf(networkId)].filter((each) => kindOf(each) !== "workload")
+  return openedEgressWarning(clusterState, attached)
+}
 
 /**
  * Lists what the removal of a network would remove. Fails as the removal would: network_not_found, node_limited,

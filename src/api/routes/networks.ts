@@ -24,7 +24,7 @@ import { validateSubnets, withDefaultSubnet } from "../../model/addresses/networ
 import { featureOfNetwork, networkSettings } from "../../model/networks/network-settings.ts"
 import { featureOfConsul } from "../../model/networks/consul-access.ts"
 import { featureOfEgress } from "../../model/networks/egress-settings.ts"
-import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
+import { egressGapWarnings, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 
 const { list, create, get } = standardRoutes("networks")
 
@@ -134,15 +134,20 @@ export const networkRoutes: ApiRoute[] = [
     summary: "Disconnect a running workload of this node from a network",
     requirement: "write",
     body: z.strictObject({ workload: nameSchema }),
-    answer: { status: 204 },
+    answer: { status: 204, mayWarn: "on request" },
     change: "network disconnect",
     object: ({ params, body }) => `${body.workload}.${params.ref}`,
     async handle({ node, dataplane, connections, tenant, params, body }) {
       const isGone = node.clusterState.findNetwork(params.ref!) === undefined
-      if (isGone && (await connections.disconnectRemoved(params.ref!, { name: body.workload, tenant }))) return
-      await dataplane.closingPorts(() =>
-        connections.disconnect(node.clusterState.get("networks", params.ref!), body.workload),
+      if (isGone && (await connections.disconnectRemoved(params.ref!, { name: body.workload, tenant }))) return []
+      const network = node.clusterState.get("networks", params.ref!)
+      const own = node.clusterState.endpointsOfWorkloadOn(node.id, body.workload, network.tenant)
+      const warnings = openedEgressWarning(
+        node.clusterState,
+        own.filter(({ networkId }) => networkId === network.id),
       )
+      await dataplane.closingPorts(() => connections.disconnect(network, body.workload))
+      return warnings
     },
   }),
 ]
@@ -166,9 +171,10 @@ function labelAbsent(network: string, key: string): Problem {
 }
 
 /** Returns the hint for an update that stops traffic and that a node has not confirmed; undefined for other updates. */
-function hintIfUnconfirmed({ closed, closedEgress }: NetworkUpdate): string | undefined {
+function hintIfUnconfirmed({ closed, closedEgress, labelRules }: NetworkUpdate): string | undefined {
   const action = "see `ovl status` there, then repeat the command"
   if (closedEgress) return `its egress may still be open there; ${action}`
+  if (labelRules === false) return `the rules from labels may still hold there; ${action}`
   return closed ? `it may still be open between workloads there; ${action}` : undefined
 }
 

@@ -16,6 +16,15 @@ export function liftedClosings(before: Closable | undefined, after: Closable | u
   return CLOSINGS.filter(({ field }) => before?.[field] && !after?.[field])
 }
 
+const PROTECTIONS = [{ field: "secure", key: "secure" }, ...CLOSINGS, { field: "internal", key: "internal" }] as const
+type Protected = Partial<Record<(typeof PROTECTIONS)[number]["field"], boolean | null>>
+
+/** Names the protecting options that a removed network had, and that the next network of its name lacks. */
+export function protectionOptions(removed: Protected, successor?: Protected): string {
+  const lacking = PROTECTIONS.filter(({ field }) => removed[field] && !successor?.[field])
+  return lacking.map(({ key }) => `--${key}`).join(" and ")
+}
+
 export function openedByFile(network: string, { field }: Closing, hint: string): Problem {
   if (field === "closed") {
     const message = `network ${network} was closed, and the file opens it: everything passes there`

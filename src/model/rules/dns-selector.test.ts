@@ -42,7 +42,7 @@ test.each([
   ["dns://api.example.com", "write --to dns:api.example.com"],
   ["https://api.example.com", "write --to dns:api.example.com --port 443"],
   ["203.0.113.7:22", "write --to 203.0.113.7 --port 22"],
-  ["*.example.com", "dns:*.SUFFIX"],
+  ["*.example.com", "write --to 'dns:*.example.com'"],
 ])("%s is refused with its cause", (to, cause) => {
   expect(refusalOf("app", to)).toContain(cause)
 })

@@ -12,6 +12,8 @@ const LABEL_MAX_CHARS = 63
 const USUAL_FORMS = "write dns:NAME or dns:*.SUFFIX, such as dns:api.example.com"
 /** Matches a host with any of the other parts of a URL around it. */
 const URL_PATTERN = /^(?:(?<scheme>[a-z][a-z\d+]*):\/\/)?(?:[^/@]*@)?(?<host>[^/:?#@]+)(?::(?<port>\d+))?(?:[/?#].*)?$/
+/** Matches a URL, and a domain name or an IPv4 address with a port. */
+const URL_OR_PORT_PATTERN = /^(?!label:)\w+:\/\/|^[\w-]+(\.[\w-]+)+:\d+$/
 const PORTS_OF_SCHEMES = new Map([
   ["http", "80"],
   ["https", "443"],
@@ -34,11 +36,18 @@ export function canonicalDnsSelector(text: string): string {
   return DNS_PREFIX + wildcard + name
 }
 
+/** Refuses a URL, a host with a port and a wildcard that lack `dns:`. Errors: selector_invalid (usage). */
+export function refuseBareDomain(text: string): void {
+  if (URL_OR_PORT_PATTERN.test(text)) refuseUrl(text, foldName(text))
+  if (text.startsWith(WILDCARD))
+    throw invalid(text, "a domain needs dns:", `write --to ${shellWord(DNS_PREFIX + text)}`)
+}
+
 /**
  * Refuses a selector whose `destination` is a URL or a domain name with a port, and says how to write it.
  * Errors: selector_invalid (usage).
  */
-export function refuseUrl(text: string, destination = foldName(text)): void {
+function refuseUrl(text: string, destination: string): void {
   const { scheme = "", host, port = PORTS_OF_SCHEMES.get(scheme) } = URL_PATTERN.exec(destination)?.groups ?? {}
   if (host === undefined || host === destination) return
   const selector = shellWord(parseIp(host) ? host : DNS_PREFIX + host)

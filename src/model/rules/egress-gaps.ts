@@ -6,7 +6,7 @@ import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import type { NetworkSpec } from "../networks/network.ts"
 import type { Problem } from "../nodes/node.ts"
 import { hasDefaultRoute } from "../routing/router-routes.ts"
-import { isExemptFromEgressRules } from "./egress.ts"
+import { closingNetworks, isExemptFromEgressRules } from "./egress.ts"
 
 /** A network and its parts, as they are stored or as a dry run predicts them. */
 type Network = { id: string } & Pick<
@@ -58,6 +58,25 @@ export function crossingWarning(network: Network, crossed: Network, { routes, ru
     return [gap(network, what, `that traffic crosses the network: ovl network update ${crossed.name} --closed`)]
   const toAny = rules.find(({ to }) => to === "any")
   return toAny ? [gap(network, what, `rule ${toAny.id} to any allows that traffic; name the subnet in its place`)] : []
+}
+
+/**
+ * Warns of the workloads whose egress opens when they lose these endpoints of one network. The cluster state must have
+ * their other endpoints.
+ */
+export function openedEgressWarning(clusterState: ClusterState, lost: readonly EndpointRecord[]): Problem[] {
+  const opened = lost.filter((endpoint) => {
+    const { nodeId, workload, tenant, networkId } = endpoint
+    const all = clusterState.endpointsOfWorkloadOn(nodeId, workload, tenant)
+    const rest = all.filter((each) => each.networkId !== networkId)
+    const hasWayOut = rest.some((each) => !clusterState.networks.get(each.networkId)?.internal)
+    return (
+      hasWayOut && closingNetworks(clusterState, all).length > 0 && closingNetworks(clusterState, rest).length === 0
+    )
+  })
+  if (opened.length === 0) return []
+  const message = `egress is open now, by other networks, for: ${listOf(opened.map(({ workload }) => workload))}`
+  return [{ code: "egress_open", message, hint: "give one of these networks --closed-egress", level: "warning" }]
 }
 
 function partsOf(clusterState: ClusterState, { id }: Network): Parts {

@@ -28,8 +28,7 @@ export function verdictOnEgress(
   const rule = allowingEgressRule(egressPolicy(clusterState, endpoints).rules, connection, onLink)?.record
   if (rule) return { rule: rule.id, detail: `rule ${rule.id} allows ${describeRule(rule)}`, hint: null }
   const { address, names = [] } = connection
-  const { except, nodes } = outsideOf(clusterState, network.id)
-  const isPublic = isOutside({ except: [...except, ...onLink], nodes }, address)
+  const isPublic = isOutside(outsideOf(clusterState, network.id), address, onLink)
   const [byName] = isPublic ? names.flatMap((name) => selectorOfName(name) ?? []) : []
   const missing = missingRule(clusterState, network, endpoints, byName ?? address, connection)
   return refusal(network, missing, isPublic ? "" : "; neither a name nor net:outside opens this address")

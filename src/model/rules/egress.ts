@@ -88,10 +88,13 @@ export function egressPolicy(
 ): EgressPolicy {
   const closing = closingNetworks(clusterState, endpoints)
   const isClient = (rule: EgressRule) => endpoints.some((endpoint) => isClientOf(rule, endpoint))
+  // A container must not open what one network has closed by joining another one that allows labels.
+  const allowsLabels = closing.every(({ labelRules }) => labelRules)
+  const counts = (rule: EgressRule) => (allowsLabels || !rule.record.fromLabels) && isClient(rule)
   return {
     isClosed: closing.length > 0,
     isRecorded: recordingNetworks(clusterState, endpoints).length > 0,
-    rules: closing.flatMap(({ id }) => rulesOf(id).filter(isClient)),
+    rules: closing.flatMap(({ id }) => rulesOf(id).filter(counts)),
   }
 }
 
@@ -160,6 +163,6 @@ export function allowingEgressRule(
     if (ports.length > 0 && !hasPort(ports, protocol, port)) return false
     if (to.kind === "addresses") return containsAny(to.subnet, [address])
     if (to.kind === "name" && !selectors.includes(to.selector)) return false
-    return isOutside({ except: [...to.except, ...onLink], nodes: to.nodes }, address)
+    return isOutside(to, address, onLink)
   })
 }

@@ -17,11 +17,11 @@ export function outsideOf(clusterState: ClusterState, networkId: string): Outsid
   return { except: subnetsNotOutside(clusterState, networkId), nodes: publicNodeAddresses(clusterState) }
 }
 
-/** Whether `net:outside` selects the address, which must be canonical text. */
-export function isOutside({ except, nodes }: Outside, address: string): boolean {
+/** Whether `net:outside` selects the address, which must be canonical text. Egress also leaves out `onLink`. */
+export function isOutside({ except, nodes }: Outside, address: string, onLink: readonly string[] = []): boolean {
   const ip = parseIp(address)!
   const isIn = (subnet: string) => subnetContains(NOT_PUBLIC_SUBNETS.get(subnet) ?? parseSubnet(subnet), ip)
-  return !nodes.has(address) && !except.some(isIn)
+  return !nodes.has(address) && !except.some(isIn) && !onLink.some(isIn)
 }
 
 /**

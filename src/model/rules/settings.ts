@@ -14,7 +14,7 @@ import {
 } from "../services/selector.ts"
 import type { RuleRecord, RuleSpec } from "./rule.ts"
 import { CONSUL_PORT } from "../networks/consul-mode.ts"
-import { canonicalDnsSelector, refuseUrl } from "./dns-selector.ts"
+import { canonicalDnsSelector, refuseBareDomain } from "./dns-selector.ts"
 
 /** The most rules in a cluster. */
 export const RULES_MAX = 10_000
@@ -22,9 +22,6 @@ export const RULES_MAX = 10_000
 export const NETWORK_RULES_MAX = 2_000
 /** The most ports and ranges in one rule. */
 export const RULE_PORTS_MAX = 64
-
-/** Matches a URL, and a domain name or an IPv4 address with a port. */
-const URL_OR_PORT_PATTERN = /^(?!label:)\w+:\/\/|^[\w-]+(\.[\w-]+)+:\d+$/
 
 export type RuleSettings = Pick<RuleRecord, "from" | "to" | "ports">
 
@@ -75,7 +72,7 @@ export function hasPort(ports: readonly RulePort[], protocol: RulePort["protocol
 /** Returns the canonical text of a rule's `from` or `to`. Errors: selector_invalid, subnet_invalid (usage). */
 export function canonicalSide(text: string): string {
   if (isDnsSelector(text)) return canonicalDnsSelector(text)
-  if (URL_OR_PORT_PATTERN.test(text)) refuseUrl(text)
+  refuseBareDomain(text)
   return RULE_ONLY_SELECTORS.includes(foldName(text)) ? foldName(text) : formatSelector(parseSelector(text))
 }
 

@@ -42,15 +42,23 @@ export function ruleWarnings(clusterState: ClusterState, rule: RuleRecord): Prob
     const message = `${what}: allows nothing, because one side is IPv4 and the other IPv6`
     warnings.push({ code: "rule_selects_nothing", message, hint: `ovl rule rm ${rule.id}`, level: "warning" })
   }
-  const whileOpen = isForEgress ? openEgressWarning(clusterState, network, rule) : openNetworkWarning(network, rule)
-  return [...warnings, ...whileOpen]
+  if (isForEgress) return [...warnings, ...openEgressWarning(clusterState, network, rule)]
+  const isOnlyEgress = isEgressRule && unknown.includes(rule.to) && !network.internal && !network.allowSpoof
+  return [...warnings, ...openNetworkWarning(network, rule, isOnlyEgress)]
 }
 
-function openNetworkWarning({ name, closed, closedEgress }: NetworkRecord, { id, to }: RuleRecord): Problem[] {
+/** `isOnlyEgress` says that nothing across the network has the rule's destination, so `--closed` would not help. */
+function openNetworkWarning(
+  { name, closed, closedEgress }: NetworkRecord,
+  { id, to }: RuleRecord,
+  isOnlyEgress: boolean,
+): Problem[] {
   if (closed) return []
-  const aside = closedEgress && to === "any" ? ", and any opens no egress: net:outside and 0.0.0.0/0 do" : ""
+  const aside = closedEgress && to === "any" ? ", and any opens no egress" : ""
   const message = `rule ${id}: has no effect while network ${name} is open${aside}`
-  const hint = `when all rules are there: ovl network update ${name} --closed`
+  const hint = closedEgress
+    ? "for egress, --to takes net:outside, an address or dns:NAME; rules between workloads need --closed"
+    : `when all rules are there: ovl network update ${name} ${isOnlyEgress ? "--closed-egress" : "--closed"}`
   return [{ code: "network_open", message, hint, level: "warning" }]
 }
 
@@ -65,6 +73,7 @@ function openEgressWarning(clusterState: ClusterState, network: NetworkRecord, {
 function egressHint({ internal, allowSpoof }: NetworkRecord, to: string, isEgressRule: boolean): string | null {
   if (internal || allowSpoof || to === OUTSIDE_SELECTOR) return null
   if (isEgressRule) return "an address outside the network counts with --closed-egress"
+  if (["outside", "internet"].includes(to)) return `the internet is written ${OUTSIDE_SELECTOR}`
   const selector = to.includes(".") ? selectorOfName(to) : null
   return selector && `a name outside the cluster is written ${selector}`
 }

@@ -50,7 +50,6 @@ export function parseSelector(text: string): Selector {
     throw invalid(text, `unknown; a rule can have ${RULE_ONLY_SELECTORS.join(" or ")}`)
   if (ADDRESS_PATTERN.test(text)) return { kind: "addresses", subnet: subnetOf(text) }
   if (NAME_PATTERN.test(text)) return { kind: "name", name: foldName(text) }
-  if (text.startsWith("*.")) throw invalid(text, `a rule names domains as ${DNS_PREFIX}*.SUFFIX`)
   throw invalid(text, text.includes("=") ? `a label is written ${LABEL_PREFIX}KEY=VALUE` : "malformed")
 }
 

@@ -208,7 +208,8 @@ export function dropLinks(model: Model, workload: Workload, { name }: Pick<Netwo
     ({ network, hasEndpoint }) => network.name !== name && (hasEndpoint || keepsAll || isLostSecure(network)),
   )
   // The new interface may take the name that a lost one had.
-  for (const link of workload.links) if (!link.hasEndpoint) Object.assign(link, { ifname: null, isOptional: true })
+  for (const link of workload.links)
+    if (!link.hasEndpoint) Object.assign(link, { ifname: null, isOptional: !link.hadClosedEgress })
 }
 
 export const lacksRouter = (model: Model, { name, subnet, router, allowsSpoof }: Network) =>
@@ -273,7 +274,9 @@ const connect: Chore = {
     // A warning about a changed address lasts until a further connect.
     link.hasRejoined = isAccepted === true
     workload.links.splice(workload.links.filter((each) => !later.includes(each)).length, 0, link)
+    const wasWithheld = workload.isEgressWithheld
     noteChange(model, workload)
+    if (wasWithheld) startWaiting(model)
   },
 }
 
@@ -310,7 +313,11 @@ const disconnect: Chore = {
   },
   apply(situation) {
     const lost = lostLinkOf(situation)
-    if (lost) return void lost.workload.links.splice(lost.workload.links.indexOf(lost.link), 1)
+    if (lost) {
+      lost.workload.links.splice(lost.workload.links.indexOf(lost.link), 1)
+      if (lost.link.hadClosedEgress) startWaiting(situation.model)
+      return
+    }
     const { network, workload } = operandsOf(situation)!
     dropLinks(situation.model, workload, network)
     noteChange(situation.model, workload)

@@ -19,7 +19,9 @@ describeUnless(whyNoDocker())("a container with closed egress", () => {
 
   test.each([NAS, "dns:api.example.test"])("a trace to %s prints the rule that lets it pass", (to) => {
     const command = `rule add shut --from app --to ${to} --port 80/tcp`
-    expect(edge.node.try(`trace app ${to} --port 80`).stderr).toContain(`hint: ovl ${command}`)
+    const { stderr } = edge.node.try(`trace app ${to} --port 80`)
+    expect(stderr).not.toContain("warning")
+    expect(stderr).toContain(`hint: ovl ${command}`)
     edge.node.ovl(command)
     expect(edge.node.try(`trace app ${to} --port 80`)).toMatchObject({ status: 0, stderr: "" })
   })

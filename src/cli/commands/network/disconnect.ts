@@ -18,7 +18,12 @@ export const networkDisconnect = defineCommand({
   async run(context) {
     const { network, workload } = context.arguments
     const client = await context.client()
-    await withProgress(context, client.disconnect(network, workload), `disconnecting ${workload} from ${network}`)
+    const warnings = await withProgress(
+      context,
+      client.disconnect(network, workload),
+      `disconnecting ${workload} from ${network}`,
+    )
     context.writeResult({ network, workload, disconnected: true }, () => "")
+    context.warnOf(warnings ?? [])
   },
 })
