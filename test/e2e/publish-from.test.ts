@@ -46,12 +46,10 @@ describeAsRoot("--publish-from", () => {
   afterAll(() => cluster.close())
 
   async function untilServed(nodes = cluster.nodes): Promise<void> {
+    const answers = (node: TestNode, port: number) => answering(node, [`127.0.0.1:${port}`]).length > 0
+    await until(() => answers(two, OF_WORKLOAD), "app answers", 60_000)
     for (const node of nodes)
-      await until(
-        () => answering({ machine: node.machine }, [], [`127.0.0.1:${OF_SERVICE}`]).length > 0,
-        "web answers",
-        60_000,
-      )
+      await until(() => answers(node, OF_SERVICE) && node.status().kernel.inSync, "web answers", 60_000)
   }
 
   const limit = (sources: string) => one.ovl(`service update web --publish-from ${sources}`)
@@ -130,7 +128,7 @@ describeAsRoot("--publish-from", () => {
     const isProbed = () =>
       states().filter(({ state, detail }) => state === "working" && detail.includes("probe")).length === 4
     await until(isProbed, () => JSON.stringify(states()), 90_000)
-    expect(two.try("doctor").stdout).not.toContain("is closed to other hosts")
+    expect(two.try("doctor").stdout).toContain("no rule found that closes one")
   }, 120_000)
 
   test("the lists hold without the daemon, and its next start leaves the table as it is", async () => {
@@ -177,7 +175,8 @@ describeAsRoot("--publish-from", () => {
     limit(API)
     const input = `name: saved\n${one.ovl("export")}`
     const sources = () => one.get<ServiceView>("services/web").publishFrom
-    one.ovl("apply - --adopt", { input: input.replace(/^ *publish-from:.*\n?/m, "") })
+    const { stderr } = one.try("apply - -q --adopt", { input: input.replace(/^ *publish-from:.*\n?/m, "") })
+    expect(stderr).toContain("service web had --publish-from, and the file lifts it")
     expect(sources()).toBeUndefined()
     expect(one.ovl("history")).toContain("publish-from")
     one.ovl("apply -", { input })

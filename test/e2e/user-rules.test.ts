@@ -18,19 +18,21 @@ describeAsRoot("rules in OVL-USER", () => {
   afterAll(() => cluster.close())
 
   const loss = () => node.status().problems.find(({ code }) => code === "user_rules_lost")
-  const isCounted = () => existsSync(join(node.dataDir, "user-rules.json"))
+  const isKnown = () => existsSync(join(node.dataDir, "user-rules.json"))
   const untilRepaired = () =>
     until(() => node.machine.run("iptables -S").includes("-j OVL-USER") && node.status().kernel.inSync)
 
   async function restrict(): Promise<void> {
     await untilRepaired()
-    node.machine.run("iptables -A OVL-USER -o ovl_gwbridge -s 192.0.2.0/24 -j DROP")
-    await until(isCounted, "the daemon has counted the rule")
+    node.machine.run(
+      "iptables -A OVL-USER -o ovl_gwbridge -m conntrack --ctorigdstport 9000 --ctdir ORIGINAL ! -s 192.0.2.0/24 -j DROP",
+    )
+    await until(isKnown, "the daemon has seen the rule")
   }
 
   async function expectLoss(): Promise<void> {
     await until(() => loss() !== undefined, "the status reports the loss")
-    expect(loss()?.message).toContain("IPv4 rules in OVL-USER have vanished (0 of 1 left)")
+    expect(loss()?.message).toContain("OVL-USER has lost 1 of your IPv4 rules")
     node.machine.sh(/`(.+)`/.exec(loss()!.hint)![1]!)
     expect(loss()).toBeUndefined()
   }
@@ -38,7 +40,7 @@ describeAsRoot("rules in OVL-USER", () => {
   test("are not missed after the administrator has deleted them", async () => {
     await restrict()
     node.machine.run("iptables -F OVL-USER")
-    await until(() => !isCounted(), "the daemon has seen the deletion")
+    await until(() => !isKnown(), "the daemon has seen the deletion")
     expect(loss()).toBeUndefined()
   })
 
@@ -51,11 +53,15 @@ describeAsRoot("rules in OVL-USER", () => {
     },
   )
 
-  test("are missed after a reboot", async () => {
+  test("are missed after a reboot, until their saved form is loaded", async () => {
     await restrict()
+    const saved = node.machine.run("iptables -S OVL-USER 1").trim()
     await cluster.powerOff(node)
     await cluster.powerOn(node)
     await node.serve()
-    await expectLoss()
+    await until(() => loss() !== undefined, "the status reports the loss")
+    await untilRepaired()
+    node.machine.run(`iptables ${saved}`)
+    await until(() => loss() === undefined, "the warning ends")
   })
 })

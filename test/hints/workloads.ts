@@ -132,7 +132,7 @@ export const WORKLOAD_ROWS: Row<Hosts>[] = [
     async situation(hosts) {
       const [, c1] = await hosts.start(["s1", "c1"])
       await c1.stop()
-      writeFileSync(join(c1.dataDir, "user-rules.json"), JSON.stringify([{ family: 4, count: 1 }]))
+      writeFileSync(join(c1.dataDir, "user-rules.json"), JSON.stringify([{ family: 4, rules: ["lost"] }]))
       await c1.resume()
       return {
         printed: await statusHint(c1, this.text),

@@ -9,45 +9,51 @@ import { UserRules } from "./user-rules.ts"
 
 let dataDir: string
 let rules: UserRules
-const edit = (count: number) => rules.follow({ family: 4, count, wasReloaded: false })
-const reload = (count: number) => rules.follow({ family: 4, count, wasReloaded: true })
-const losses = () => rules.problems().map(({ message }) => /\d of \d/.exec(message)?.[0])
+const edit = (...fingerprints: string[]) => rules.follow({ family: 4, fingerprints, wasReloaded: false })
+const reload = (...fingerprints: string[]) => rules.follow({ family: 4, fingerprints, wasReloaded: true })
+const losses = () => rules.problems().map(({ message }) => /lost \d/.exec(message)?.[0])
 
-function startWith(count: number): void {
+function startWith(...fingerprints: string[]): void {
   rules = new UserRules(new StateFiles(dataDir, systemClock, silentLog))
-  reload(count)
+  reload(...fingerprints)
 }
 
 beforeEach(() => {
   dataDir = mkdtempSync(join(tmpdir(), "ovl-user-rules-"))
-  startWith(2)
+  startWith("a", "b")
 })
 afterEach(() => rmSync(dataDir, { recursive: true }))
 
 test("a loss is reported until all rules are back", () => {
-  reload(0)
-  edit(1)
-  expect(losses()).toEqual(["1 of 2"])
-  edit(2)
+  reload()
+  edit("a")
+  expect(losses()).toEqual(["lost 1"])
+  edit("a", "b")
   expect(losses()).toEqual([])
 })
 
 test("a loss by a reboot is reported, also after a further start", () => {
-  startWith(0)
-  startWith(0)
-  expect(losses()).toEqual(["0 of 2"])
+  startWith()
+  startWith()
+  expect(losses()).toEqual(["lost 2"])
 })
 
 test("rules that the administrator deletes are not missed, also after a reboot", () => {
-  edit(0)
-  startWith(0)
+  edit()
+  startWith()
   expect(losses()).toEqual([])
 })
 
 test("the removal of the file accepts the remaining rules, and these are still watched", () => {
-  reload(1)
+  reload("a")
   rmSync(join(dataDir, "user-rules.json"))
   expect(losses()).toEqual([])
-  startWith(0)
-  expect(losses()).toEqual(["0 of 1"])
+  startWith()
+  expect(losses()).toEqual(["lost 1"])
+})
+
+test("other rules do not stand in for lost ones", () => {
+  reload("a", "c")
+  edit("a", "c", "d")
+  expect(losses()).toEqual(["lost 1"])
 })

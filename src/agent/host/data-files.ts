@@ -148,8 +148,8 @@ export const STATE_FILES = {
   userRules: {
     path: "user-rules.json",
     lifetime: "host",
-    lost: "how many rules you had in OVL-USER",
-    safeSide: "the node counts the present ones",
+    lost: "which rules you had in OVL-USER",
+    safeSide: "the node watches the present ones",
     remedy: "check that the chain has all your rules",
   },
   silentHosts: {

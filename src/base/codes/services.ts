@@ -60,6 +60,13 @@ export const SERVICE_CODES = {
     causes: "A mistyped label, a port or address that is in use, or a service of that name that a user has created.",
     remedy: "Start it again with other labels, or free the port, the address or the name; ovl keeps trying.",
   },
+  port_opened: {
+    kinds: [],
+    problem: "warning",
+    means: "A file has lifted `--publish-from` of a service, so every client may use its published ports.",
+    causes: "The list was set by a command, or its key was removed from the file.",
+    remedy: "Add `publish-from` to the service's entry.",
+  },
   service_port_taken: {
     kinds: [],
     problem: "warning",

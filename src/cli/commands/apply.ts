@@ -69,7 +69,7 @@ export const apply = defineCommand({
     })
     if (context.settings.json) return
     for (const problem of view.problems ?? [])
-      context.warnOf([problem], { evenIfQuiet: ["network_open", "egress_open"].includes(problem.code) })
+      context.warnOf([problem], { evenIfQuiet: ["network_open", "egress_open", "port_opened"].includes(problem.code) })
     const isInWarning = view.problems?.some(({ code }) => code === "apply_emptied")
     if (view.undo && !isInWarning && context.io.stderrIsTerminal) context.notice(`to undo this: ${view.undo}`)
   },

@@ -25,6 +25,7 @@ import { liftedClosings, openedByFile } from "../../model/networks/closings.ts"
 import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { egressTargetOf } from "../../model/rules/egress.ts"
+import { sourcesLiftedByFile } from "../../model/ports/sources.ts"
 
 /** The limit on warnings about selectors that match no endpoint, in one answer. */
 const SELECTOR_WARNINGS_MAX = 10
@@ -127,12 +128,16 @@ function emptiedWarning(
 }
 
 /**
- * Warns, in a dry run too, if the file opens a network or its egress by omitting the key. A file of suggested rules
+ * Warns, in a dry run too, if the file opens a network, its egress or a port by omitting the key. A file of suggested rules
  * does so if it is saved under the name of the network's own file.
  */
 export function openedWarnings(file: ClusterFile, steps: readonly Step[]): Problem[] {
   return steps.flatMap((step) => {
     const isChanged = step.action === "update" || step.action === "replace"
+    if (step.kind === "service" && isChanged && step.found?.publishFrom) {
+      const isOmitted = file.networks![step.network]!.services?.[step.wanted!.name]?.["publish-from"] === undefined
+      return isOmitted ? sourcesLiftedByFile(`service ${step.name}`, step.found.publishFrom, "ovl apply") : []
+    }
     if (step.kind !== "network" || !isChanged) return []
     return liftedClosings(step.found, step.wanted)
       .filter(({ key }) => file.networks![step.name]![key] === undefined)

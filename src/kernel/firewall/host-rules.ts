@@ -33,7 +33,7 @@ import { PORTS_CHAIN } from "./port-chains.ts"
 import { portFamilies } from "./port-map.ts"
 import { toIptables } from "./rule.ts"
 import { DOCKER_USER_CHAIN, SOURCE_NAT_CHAIN, type WantedTable, wantedTables } from "./rules.ts"
-import { heldBack, leftBehind, type UserRulesCounter } from "./user-chains.ts"
+import { heldBack, leftBehind, type UserRulesReader } from "./user-chains.ts"
 
 const FAMILIES: readonly Family[] = [4, 6]
 const NO_RULES: FirewallState = { vxlan: null, egress: null }
@@ -93,7 +93,7 @@ export class HostRules {
 
   constructor(
     private readonly saved: SavedHostState,
-    private readonly userRules?: UserRulesCounter,
+    private readonly userRules?: UserRulesReader,
   ) {}
 
   get conflicts(): Problem[] {

@@ -28,13 +28,13 @@ import type { InstalledJump } from "./installed-rules.ts"
 import { isMappable, portFamilies } from "./port-map.ts"
 import { compareReplyRoutes } from "./reply-routes.ts"
 import { RulesetCache } from "./ruleset-cache.ts"
-import { UserRulesCounter } from "./user-chains.ts"
+import { UserRulesReader } from "./user-chains.ts"
 
 const NO_PORTS: readonly ServicePortState[] = []
 
 /** Implements the firewall methods of `Kernel`, which documents them. */
 export class LinuxFirewall {
-  readonly userRules = new UserRulesCounter()
+  readonly userRules = new UserRulesReader()
   private readonly table = new HostTable()
   private readonly servicePorts = new ServicePortsTable()
   private readonly rules: HostRules

@@ -25,8 +25,8 @@ export function* userChains(): Steps<UserChain[]> {
   return found
 }
 
-/** Counts the rules in OVL-USER, and tells an edit of that chain from a reload of the whole table. */
-export class UserRulesCounter {
+/** Reports the rules in OVL-USER, and tells an edit of that chain from a reload of the whole table. */
+export class UserRulesReader {
   listener: (reading: UserRulesReading) => void = () => {}
   /** The handles of the table and of ovl's jump in INPUT. A flush removes the jump, and a restore changes the handles. */
   readonly #handles = new Map<Family, string>()
@@ -36,7 +36,7 @@ export class UserRulesCounter {
     const handles = `${filter?.handle} ${filter?.jumps.find(({ chain }) => chain === "INPUT")?.id}`
     const wasReloaded = !isMoving && handles !== this.#handles.get(family)
     this.#handles.set(family, handles)
-    this.listener({ family, count: filter?.chains.get(USER_CHAIN)?.length ?? 0, wasReloaded })
+    this.listener({ family, fingerprints: filter?.chains.get(USER_CHAIN) ?? [], wasReloaded })
   }
 }
 

@@ -29,6 +29,7 @@ import { consulPrefixOf, type ConsulRequest, parseConsulPrefix } from "../../mod
 import { DEFAULT_TENANT } from "../../model/names.ts"
 import { liftedClosings, openedByFile } from "../../model/networks/closings.ts"
 import { egressChanges, type EgressRequest } from "../../model/networks/egress-settings.ts"
+import { sourcesLiftedByFile } from "../../model/ports/sources.ts"
 
 /** The cluster as its daemons report it. */
 export interface ObservedCluster {
@@ -198,14 +199,19 @@ function consulAccessOf({ tenants = [] }: Topology, nameInLab: string, settings:
   return { consul: settings.consul ?? "off", consulPrefix: whole }
 }
 
-/** Returns a warning for each closed network or egress that the file opens, in place or by replacing it. */
+/** Returns a warning for each closed network, egress or limited service that the file opens, in place or by replacing it. */
 export function openedWarnings(wanted: Topology, live: ObservedCluster): Problem[] {
-  return wanted.networks.flatMap((network) =>
+  const ofServices = (wanted.services ?? []).flatMap(({ name, network, publishFrom }) => {
+    const present = live.parts.service?.find((each) => each.name === name && each.network === network)?.publishFrom
+    return present && !publishFrom ? sourcesLiftedByFile(`service ${name}`, present, "ovl lab up") : []
+  })
+  const ofNetworks = wanted.networks.flatMap((network) =>
     liftedClosings(liveNetwork(live, network.name), network).map((closing) => {
       const hint = `to keep it closed, add \`${closing.key}: true\` to its entry, and run \`ovl lab up\` with the file`
       return openedByFile(network.name, closing, hint)
     }),
   )
+  return [...ofNetworks, ...ofServices]
 }
 
 function liveNetwork(live: ObservedCluster, name: string) {

@@ -148,10 +148,10 @@ export interface RouterInput {
   avoidsDefault?: true
 }
 
-/** The number of the administrator's rules in OVL-USER, in one family. */
+/** The administrator's rules in OVL-USER, in one family. */
 export interface UserRulesReading {
   family: 4 | 6
-  count: number
+  fingerprints: readonly string[]
   /** True for a daemon's first reading, and if ovl's own rules were flushed or loaded again since the last one. */
   wasReloaded: boolean
 }

@@ -12,8 +12,9 @@ import { planToAllow } from "./rules.tsx"
 
 const CLOSING = "Its workloads then open only the connections to the outside that a rule allows, and the others end."
 
-export function egressText({ closedEgress, egressFlows }: NetworkView): string {
+export function egressText({ closedEgress, egressFlows, internal }: NetworkView): string {
   if (closedEgress) return "closed"
+  if (internal) return "none"
   return egressFlows ? "open, recording" : "open"
 }
 
@@ -29,7 +30,10 @@ interface EgressProps {
 export function EgressAccess(props: EgressProps) {
   const { network, suggested } = props
   const { name, closedEgress, egressFlows } = network
-  const whileOpen = `Its workloads may connect anywhere, and ${egressFlows ? "the" : "no"} destinations are recorded.`
+  const reach = network.internal
+    ? "It is internal: its workloads leave only by other networks"
+    : "Its workloads may connect anywhere"
+  const whileOpen = `${reach}, and ${egressFlows ? "the" : "no"} destinations are recorded.`
   const recording = "The nodes count its connections to the outside by workload, name and port. Nothing is refused."
   const stopping = "Its connections to the outside are no longer recorded or shown."
   const opening =

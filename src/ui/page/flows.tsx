@@ -10,7 +10,7 @@ import { request } from "./api.ts"
 import type { View } from "./cluster.ts"
 import { commandLine } from "./command-line.ts"
 import { Action } from "./confirm.tsx"
-import { EgressAccess, egressText } from "./egress-access.tsx"
+import { EgressAccess } from "./egress-access.tsx"
 import { FlowPicture } from "./flow-picture.tsx"
 import { NetworkAccess, recordsFlows } from "./network-access.tsx"
 import { Command, dateOf, ErrorNote, type Level, Notes, ScreenHeader, Status } from "./parts.tsx"
@@ -24,7 +24,7 @@ const SCOPES = [
   { value: "egress", title: "Egress" },
 ]
 
-const recordsEgress = (network: NetworkView) => egressText(network) !== "open"
+const recordsEgress = ({ closedEgress, egressFlows }: NetworkView) => closedEgress === true || egressFlows === true
 const isRecorded = (network: NetworkView, egress: boolean) => (egress ? recordsEgress(network) : recordsFlows(network))
 
 export function Flows({ view: { cluster, changes } }: { view: View }) {

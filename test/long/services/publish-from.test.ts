@@ -139,6 +139,10 @@ describeAsRoot("--publish-from", () => {
       expect.stringContaining("publish-from of web does not list 192.168.1.254"),
       expect.stringContaining("publish-from of site does not list 192.168.1.254"),
     ])
+    writeFileSync(host.file("/var/lib/lab.yaml"), LAB.replaceAll(", publish-from: SOURCE", ""))
+    expect((await machine.ovl("lab", "up", "/var/lib/lab.yaml", "--dry-run")).stderr).toContain(
+      "site had --publish-from",
+    )
     expect(await failuresWith("any")).toEqual([])
   })
 })
