@@ -104,7 +104,7 @@ describe("while iptables runs in the background", () => {
     const limited = () => ({ ...record(1, "8080:80"), ports: [{ ...parsePortMapping("8080:80"), publishFrom }] })
     const state = () => ({
       lists: kernel.edge.installedSources(),
-      ports: kernel.firewallState.egress?.published.length ?? 0,
+      ports: kernel.inventory().firewall.filter((rules) => rules.includes("8080")).length,
     })
 
     test("is written before its port", async () => {
