@@ -2,6 +2,7 @@ import { afterEach, describe, expect, spyOn, test } from "bun:test"
 import { FakeKernel } from "../../../kernel/fake/fake-kernel.ts"
 import type { Change } from "../../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
+import { parsePortMapping } from "../../../model/ports/port-mapping.ts"
 import { serviceRecord } from "../../../model/services/fixture.ts"
 import { closesWorkload } from "../../../overlay/edge-workloads.ts"
 import { EgressRuleIndex } from "../../../overlay/egress-rule-index.ts"
@@ -239,6 +240,14 @@ describe("while the kernel refuses the table", () => {
     await node.attach(FREE)
     await reconcile()
     expect(withPort()).toEqual([APP.id, FREE.id].sort())
+  })
+
+  test("an open workload gets its published port beside a list of --publish-from that is written", async () => {
+    await start({ ...APP, ports: [{ ...parsePortMapping("8080:80"), publishFrom: ["192.0.2.0/24"] }] })
+    node.kernel.edge.isRefused = true
+    await change(put(SECOND))
+    await node.attach({ ...FREE, ports: [parsePortMapping("8081:80")] })
+    expect(node.dataplane.health().problems.map(({ part }) => part)).toEqual(["egress filter"])
   })
 
   test("a closed workload without its filter has no port, and the node is out of step", async () => {

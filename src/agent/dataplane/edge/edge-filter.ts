@@ -99,7 +99,9 @@ export class EdgeFilter implements Part, Edge {
       this.#repair()
     } catch (error) {
       this.#published = before
-      throw error
+      // An intact table may have the lists already. The refused change of a workload must not stop the firewall then.
+      if (this.#state !== "written" || !Bun.deepEquals(published, this.#writtenHost.published)) throw error
+      this.deps.scheduler.faults.failed(SUBJECT, error)
     }
   }
 
