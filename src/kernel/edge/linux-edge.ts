@@ -79,10 +79,11 @@ export class LinuxEdge implements EdgeDriver {
     const before = { ...NO_CONTENTS, elements: elementsOf(former) }
     // The chains `policy-*` jump to the chains `rules-*`, so they are deleted first.
     const unused = [...uses.keys()].filter((name) => uses.get(name) === 0).sort()
+    const hasOtherOutside = !Bun.deepEquals([host.onLink, host.nodes], [this.#host.onLink, this.#host.nodes])
     const changes = [
       ...(host === this.#host ? [] : contentChanges(EDGE_BASE, hostContents(this.#host), hostContents(host))),
       ...contentChanges(EDGE_BASE, before, clientContents(present, this.#uses)),
-      ...(former.length > 0 || host !== this.#host ? epochChanges() : []),
+      ...(former.length > 0 || hasOtherOutside ? epochChanges() : []),
       ...unused.map((name) => changeOfChain(DELETE_CHAIN, EDGE_BASE, name)),
     ]
     this.#commit(changes, learnt)
