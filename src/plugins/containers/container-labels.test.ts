@@ -194,3 +194,9 @@ test("a rule selects by Compose's service label, which a built image has too, on
   expect(await fit({ ...service, ...CREATED_BY_COMPOSE }, "healthy", service)).toEqual({ labels: service })
   expect(await fit(service, "healthy", service)).toEqual({})
 })
+
+test("a label that seems to limit Docker's own published ports is reported", async () => {
+  const { labels, fit } = world()
+  await fit({ "ovl.publish-from": "10.0.0.0/8" })
+  expect(labels.problems()).toMatchObject([{ hint: expect.stringContaining("does not limit Docker's -p") }])
+})

@@ -38,7 +38,10 @@ const COMPOSE_ONE_OFF = "com.docker.compose.oneoff"
 const COMPOSE_HASH = "com.docker.compose.config-hash"
 const PUBLISH_LABEL = "ovl.service.publish"
 const PUBLISH_FROM_LABEL = "ovl.service.publish-from"
+/** This name limits ports as an OCI annotation, but has no effect as a label of Docker. */
+const OCI_PUBLISH_FROM = "ovl.publish-from"
 
+const NOT_LIMITED = `ovl does not limit Docker's -p: publish a service with ${PUBLISH_LABEL} and ${PUBLISH_FROM_LABEL}`
 const LIMITS = `an endpoint stores at most ${LABELS_MAX} labels, with keys and values of ${LABEL_MAX_CHARS} characters`
 const TOO_OLD = `labels need version ${FEATURES.services} on every node: upgrade the older ones`
 const OF_IMAGE =
@@ -185,11 +188,13 @@ export class ContainerLabels {
     const inherited = keys.filter((key) => (isDefining(key) || isOfRule(key)) && !isOwn(key))
     const decisive = keys.filter((key) => this.#selected.has(key) || isDefining(key) || isOfRule(key))
     const wanted = [...new Set([...inherited, ...decisive, ...keys.filter(isAlwaysStored)])]
-    const fits = (key: string) => key !== "__proto__" && Math.max(key.length, all[key]!.length) <= LABEL_MAX_CHARS
+    const fits = (key: string) =>
+      !["__proto__", OCI_PUBLISH_FROM].includes(key) && Math.max(key.length, all[key]!.length) <= LABEL_MAX_CHARS
     const stored = withoutWidened(withinLimit(wanted.slice(inherited.length).filter(fits)), wanted)
     const kept = Object.fromEntries(stored.map((key) => [key, all[key]!]))
     const whyInherited = origin.isComplete ? OF_IMAGE : IMAGE_GONE
-    const hint = inherited.length > 0 ? whyInherited : LIMITS
+    const whyUnfit = OCI_PUBLISH_FROM in all ? NOT_LIMITED : LIMITS
+    const hint = inherited.length > 0 ? whyInherited : whyUnfit
     return { kept, omitted: { keys: wanted.filter((key) => !stored.includes(key)), hint } }
   }
 
