@@ -101,7 +101,7 @@ describeAsRoot("reserved addresses", () => {
       one.ovl(`run -d --network small --name ${name}`)
       return bareIp(one.endpoint(name).ip!).split(".")[3]
     }
-    const jobs = Array.from({ length: 5 }, () => [run("job"), one.ovl("rm -f job")][0])
+    const jobs = Array.from({ length: 5 }, (_, n) => [run(`job${n}`), one.ovl(`rm -f job${n}`)][0])
     expect([...jobs, run("a"), run("b"), run("c")].join("")).toBe("34534534")
     await two.stop("SIGKILL")
     for (const more of ["", " --ip 10.65.20.6"]) {
