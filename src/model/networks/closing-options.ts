@@ -1,9 +1,7 @@
 /** The driver options of container runtimes that close a network. */
+import { CLOSINGS } from "./closings.ts"
 import type { NetworkRecord } from "./network.ts"
 
-/** The name of each option, by the network's field. */
-export const CLOSING_OPTIONS = { closed: ["closed"], closedEgress: ["closed-egress"] }
-export const CLOSING_FIELDS = ["closed", "closedEgress"] as const
 /** A network that Docker has created keeps its driver options as labels with this prefix. */
 export const DRIVER_OPTION_LABEL = "ovl.docker-option."
 
@@ -15,7 +13,5 @@ export function isOptionOn(value: string | undefined): boolean {
 /** Whether Docker's driver options would create the network more open than it is. */
 export function isClosedBeyondOptions(network: NetworkRecord): boolean {
   const hasOption = (name: string) => isOptionOn(network.labels[DRIVER_OPTION_LABEL + name])
-  return CLOSING_FIELDS.some(
-    (field) => network[field] && !(network.labelRules && CLOSING_OPTIONS[field].some(hasOption)),
-  )
+  return CLOSINGS.some(({ field, key }) => network[field] && !(network.labelRules && hasOption(key)))
 }

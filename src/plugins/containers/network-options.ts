@@ -3,7 +3,8 @@ import { OvlError } from "../../base/errors.ts"
 import { canonicalIp } from "../../model/addresses/ip.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/networks/network.ts"
 import { FLAG_OPTIONS, NUMBER_OPTIONS, OPTIONS_HINT } from "./options/option-table.ts"
-import { CLOSING_FIELDS, CLOSING_OPTIONS, isOptionOn } from "../../model/networks/closing-options.ts"
+import { isOptionOn } from "../../model/networks/closing-options.ts"
+import { CLOSINGS } from "../../model/networks/closings.ts"
 import { commandIn } from "../../model/tenants/tenant.ts"
 
 /** The options that are set and cannot change, as pairs of name and value. */
@@ -21,7 +22,8 @@ export function specOfOptions(options: Record<string, string>): Partial<NetworkS
   const fieldIn = (table: Record<string, readonly string[]>, name: string) =>
     Object.keys(table).find((field) => table[field]!.includes(name))
   const fields = Object.entries(options).flatMap(([name, value]): [string, number | boolean][] => {
-    const [number, flag] = [fieldIn(NUMBER_OPTIONS, name), fieldIn({ ...FLAG_OPTIONS, ...CLOSING_OPTIONS }, name)]
+    const number = fieldIn(NUMBER_OPTIONS, name)
+    const flag = fieldIn(FLAG_OPTIONS, name) ?? CLOSINGS.find(({ key }) => key === name)?.field
     if (number && /^\d+$/.test(value)) return [[number, Number(value)]]
     if (flag && /^(|true|false|1|0)$/i.test(value)) return [[flag, isOptionOn(value)]]
     if (number || flag) throw optionRefused(`${name}=${value}: must be ${number ? "a number" : "true or false"}`)
@@ -38,9 +40,9 @@ export function specOfOptions(options: Record<string, string>): Partial<NetworkS
  */
 export function checkClosed(options: Record<string, string>, network: NetworkRecord): void {
   const spec = specOfOptions(options)
-  const open = CLOSING_FIELDS.find((field) => spec[field] && !network[field])
+  const open = CLOSINGS.find(({ field }) => spec[field] && !network[field])
   if (!open) return
-  const [option] = CLOSING_OPTIONS[open]
+  const option = open.key
   throw new OvlError("network_name_taken", `network ${network.name}: exists without the option ${option}`, {
     hint: `choose another name, or close it: \`${commandIn(network.tenant, `network update ${network.name} --${option}`)}\``,
   })

@@ -6,7 +6,6 @@
 import { canonicalIp, familyOf, parseIp, parseSubnet, subnetContains } from "../../../model/addresses/ip.ts"
 import { LINK_LOCAL_ADDRESSES_MAX } from "../../../model/endpoints/endpoint.ts"
 import type { NetworkSpec } from "../../../model/networks/network.ts"
-import { CLOSING_OPTIONS } from "../../../model/networks/closing-options.ts"
 
 export type NetworkSettings = Pick<NetworkSpec, "internal" | "allowSpoof" | "multicast" | "mtu"> & {
   subnets?: readonly { subnet: string; gateway?: string | null }[]
@@ -81,8 +80,8 @@ const DRIVER_OPTIONS = [
   honoured(FLAG_OPTIONS.secure, "traffic between hosts is encrypted"),
   honoured(FLAG_OPTIONS.multicast, "broadcast and multicast reach other hosts"),
   honoured(FLAG_OPTIONS.allowSpoof, "containers may send from other addresses than their own"),
-  honoured(CLOSING_OPTIONS.closed, "containers reach each other only as rules allow; labels may define rules"),
-  honoured(CLOSING_OPTIONS.closedEgress, "containers reach the outside only as rules allow; labels may define rules"),
+  honoured(["closed"], "containers reach each other only as rules allow; labels may define rules"),
+  honoured(["closed-egress"], "containers reach the outside only as rules allow; labels may define rules"),
   honoured("ovl.network", "the name of the cluster's network, if Docker's has another"),
   honoured("ovl.socket", "the daemon's socket, for Podman"),
   honoured(INTERFACE_PREFIX_OPTION, "replaces `eth` in the interface's name"),

@@ -7,7 +7,7 @@ import { commandIn } from "../../../model/tenants/tenant.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
 import type { DockerNetwork } from "../docker-api.ts"
 import { creationOf, isCreatedByDocker, specOf } from "./network-spec.ts"
-import { CLOSING_FIELDS, CLOSING_OPTIONS } from "../../../model/networks/closing-options.ts"
+import { CLOSINGS } from "../../../model/networks/closings.ts"
 
 /**
  * The labels and options that are not compared: those of Compose and the engine, which vary by version, and
@@ -27,8 +27,8 @@ export function checkSameSettings(network: DockerNetwork, chosen: readonly strin
   const existing = existingSettings(record, wanted)
   // An option that asks for what `ovl network update` has closed meanwhile is no difference.
   const asked = specOfOptions(network.Options ?? {})
-  const closed = CLOSING_FIELDS.filter((field) => asked[field] && record[field])
-  const fulfilled = closed.flatMap((field) => CLOSING_OPTIONS[field]).map((option) => `driver_opts ${option}`)
+  const closed = CLOSINGS.filter(({ field }) => asked[field] && record[field])
+  const fulfilled = closed.map(({ key }) => `driver_opts ${key}`)
   const differences = Object.keys({ ...wanted, ...existing })
     .filter((name) => wanted[name] !== existing[name] && !fulfilled.includes(name))
     .map((name) => `${name} is ${existing[name] ?? "not set"} there, ${wanted[name] ?? "not set"} here`)
