@@ -10,6 +10,7 @@ import { takeTurn } from "../../linux/slices.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
+import { missingRules } from "../../model/rules/from-labels.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { UnreportedEndpoints } from "../cluster-state/unreported-endpoints.ts"
@@ -95,8 +96,9 @@ export class EndpointRecords {
     for (const { id } of wanted) this.#creating.add(id)
     let created = false
     try {
-      const { endpoints, revision } = await this.#createRecords(wanted)
+      const { endpoints, revision: ofRecords } = await this.#createRecords(wanted)
       created = true
+      const revision = Math.max(ofRecords, await this.#addLabelRules(endpoints))
       await replica.waitForRevision(revision)
       for (let at = 0; at < endpoints.length; at += NETWORKS_PER_TURN_MAX) {
         if (at > 0) await takeTurn()
@@ -116,6 +118,23 @@ export class EndpointRecords {
       attaching.settle()
       for (const { id } of wanted) this.#creating.delete(id)
     }
+  }
+
+  /**
+   * Adds the rules of the endpoints' labels, which a command needs for its first packet. Resolves with their revision,
+   * or with 0. `LabelRules` repeats and reports an addition that fails.
+   */
+  async #addLabelRules(endpoints: readonly EndpointRecord[]): Promise<number> {
+    const { cluster, replica } = this.#deps
+    const revisions = endpoints
+      .filter((endpoint) => missingRules(replica.clusterState, endpoint).length > 0)
+      .map(({ id }) =>
+        cluster.addLabelRules({ id }).then(
+          ({ revision }) => revision,
+          () => 0,
+        ),
+      )
+    return Math.max(0, ...(await Promise.all(revisions)))
   }
 
   async #program(endpoints: EndpointRecord[], mayRetry = true): Promise<void> {

@@ -7,7 +7,7 @@ import type { RuleView } from "../../../src/model/rules/rule.ts"
 import type { TestCluster, TestNode } from "../../support/cluster.ts"
 import { describeAsRoot } from "../../support/needs.ts"
 import { answering, inWorkload, MIRRORS, NAS, Outside } from "../../support/outside.ts"
-import { leaderOf, startServers, succeeds } from "../../support/servers.ts"
+import { http, leaderOf, startServers, succeeds } from "../../support/servers.ts"
 import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
@@ -85,10 +85,12 @@ describeAsRoot("rules from labels", () => {
       expectOnly(two, "later", OTHER)
     }))
 
-  test("allow the first lookup of a command", () =>
+  test("are all in force when an attach is answered", () =>
     withClients(["s1"], async (_, one) => {
-      const lookUp = (key: string) =>
-        one.try(`run --network red --label ovl.rule.${key}.to=dns:${API} -- getent ahostsv4 ${API}`).status
-      expect(["a", "b", "c", "d", "e"].map(lookUp)).toEqual([0, 0, 0, 0, 0])
+      const labels = Array.from({ length: 30 }, (_, n) => [`ovl.rule.r${n}.to`, `dns:n${n}.test`])
+      const spec = { networks: ["red"], name: "job", detach: true, labels: Object.fromEntries(labels) }
+      one.ovl("run -d --network red --name neighbour")
+      await http(one, "POST", "/api/v1/workloads", JSON.stringify(spec))
+      expect(JSON.parse((await http(one, "GET", "/api/v1/rules"))!)).toHaveLength(labels.length)
     }))
 })
