@@ -41,7 +41,7 @@ export async function lookUp(host: Host, { endpointId, name, family }: LookUpTas
   const netns = endpoints.map(managedNamespace).find(Boolean)
   if (!netns) return { why: "the workload is not running" }
   const hidden = endpoints.find(isBehindNamespace)
-  if (hidden) return { why: `ovl cannot ask in the name of a ${nounBehindNamespace(hidden)}` }
+  if (hidden) return { why: `the daemon cannot look up a name for a ${nounBehindNamespace(hidden)}` }
   const networks = endpoints.flatMap(({ networkId }) => host.clusterState.networks.get(networkId) ?? [])
   const [gateway] = networks.sort((a, b) => Number(a.internal) - Number(b.internal)).flatMap(gatewaysOf)
   if (!gateway) return { why: "none of its networks has a name server" }

@@ -70,7 +70,7 @@ test.each([
   [{ prot: "80" }, "unknown label ovl.service.prot"],
   [{ port: "http" }, "malformed"],
   [{ port: "80", name: "a b" }, 'service name "a b": malformed'],
-  [{ port: "80", interval: "2" }, "no duration"],
+  [{ port: "80", interval: "2" }, "not a duration"],
 ])("%j is refused", (settings, why) => {
   expect(() => requestOfLabels(world(), member(1, settings))).toThrow(why)
 })

@@ -41,7 +41,7 @@ const PUBLISH_FROM_LABEL = "ovl.service.publish-from"
 /** This name limits ports as an OCI annotation, but has no effect as a label of Docker. */
 const OCI_PUBLISH_FROM = "ovl.publish-from"
 
-const NOT_LIMITED = `ovl does not limit Docker's -p: publish a service with ${PUBLISH_LABEL} and ${PUBLISH_FROM_LABEL}`
+const NOT_LIMITED = `this label does not limit Docker's -p: publish a service with ${PUBLISH_LABEL} and ${PUBLISH_FROM_LABEL}`
 const LIMITS = `an endpoint stores at most ${LABELS_MAX} labels, with keys and values of ${LABEL_MAX_CHARS} characters`
 const TOO_OLD = `labels need version ${FEATURES.services} on every node: upgrade the older ones`
 const OF_IMAGE =
