@@ -3,6 +3,7 @@ import { asOvlError } from "../../base/errors.ts"
 import type { Coverage, FlowReport, FlowView } from "../../model/flows/flow.ts"
 import { flowPortText } from "../../model/flows/text.ts"
 import { ruleAddCommand } from "../../model/rules/settings.ts"
+import { withTenant } from "../../model/tenants/tenant-hints.ts"
 import { DEGRADED, defineCommand } from "../command.ts"
 import type { BaseContext } from "../context.ts"
 import { untilInterrupted } from "../io/interrupt.ts"
@@ -63,7 +64,8 @@ function writeCoverage(context: BaseContext, { network, since, complete, problem
   else {
     context.notice(`recorded since ${since} (${relativeTime(since, context.now())})`)
     // These warnings ignore --quiet, because in a pipe nothing else shows that the result is incomplete.
-    for (const { message, hint } of problems) context.io.stderr(escapeLines(`warning: ${message}\nhint: ${hint}\n`))
+    for (const { message, hint } of problems)
+      context.io.stderr(escapeLines(context.withTenant(`warning: ${message}\nhint: ${hint}\n`)))
   }
   return complete ? 0 : DEGRADED
 }
@@ -158,7 +160,10 @@ export const ruleSuggest = defineCommand({
       ])
       context.write(fileText({ networks: { [network]: { rules: rules.map(entryOfRule) } } }))
     } else {
-      const lines = () => rules.map((rule) => `${ruleAddCommand(network, rule)}\n`).join("")
+      const commands = rules.map((rule) => `${ruleAddCommand(network, rule)}\n`).join("")
+      // The commands also name a tenant from OVL_TENANT, because the shell at the end of a pipe may lack that variable.
+      const { tenant } = context.settings
+      const lines = () => (tenant ? withTenant(commands, tenant) : commands)
       context.writeResult(
         rules.map((rule) => ({ network, ...rule })),
         lines,

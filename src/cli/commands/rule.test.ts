@@ -1,5 +1,6 @@
 import { expect, mock, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
+import type { Client } from "../../client/client.ts"
 import { ovl } from "../testing.ts"
 import { line } from "./fixtures.ts"
 
@@ -37,4 +38,24 @@ test.each([
     return { network: "red", since: "2026-01-01T00:00:00Z", complete, problems: [], flows: [] }
   }
   expect((await ovl(line("flows red -f"), { client: { flows } })).status).toBe(status)
+})
+
+function suggestingDaemon(): Client {
+  const rules = [{ from: "app", to: "db", ports: [] }]
+  const problems = [{ message: "a workload was removed", hint: "ovl rule add red --from job --to db" }]
+  const suggestRules = async () => ({ network: "red", since: "2026-01-01T00:00:00Z", complete: true, problems, rules })
+  return { of: () => ({ suggestRules }) } as unknown as Client
+}
+
+test.each([
+  ["rule suggest red --tenant acme", {}],
+  ["rule suggest red --egress", { OVL_TENANT: "acme" }],
+])("%s with the variables %j prints commands that name the tenant", async (words, env) => {
+  const { stdout } = await ovl(line(words), { env, daemon: suggestingDaemon() })
+  expect(stdout).toBe("ovl --tenant acme rule add red --from app --to db\n")
+})
+
+test("the hints about a tenant's flows name the tenant", async () => {
+  const { stderr } = await ovl(line("rule suggest red --tenant acme"), { daemon: suggestingDaemon() })
+  expect(stderr).toContain("hint: ovl --tenant acme rule add red --from job --to db")
 })
