@@ -5,6 +5,7 @@ import { changeOf } from "../../src/model/cluster-state.ts"
 import type { EndpointRecord } from "../../src/model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../src/model/networks/network.ts"
 import { egressGapWarnings } from "../../src/model/rules/egress-gaps.ts"
+import { refusalOfName } from "../../src/model/rules/egress-verdict.ts"
 import { allowingEgressRule, egressPolicy, judgeName } from "../../src/model/rules/egress.ts"
 import { ruleSettings } from "../../src/model/rules/settings.ts"
 import { ruleWarnings } from "../../src/model/rules/view.ts"
@@ -139,4 +140,13 @@ describe("closing warns", () => {
     add("any")
     expect(gaps()).toHaveLength(1)
   })
+})
+
+test.each<[Settings, string]>([
+  [{ internal: true }, "connect the workload to a network that is not internal, then: "],
+  [{ internal: false }, ""],
+])("beside an internal network, one with %j begins the hint for a refused name with %j", (blue, start) => {
+  const hint = `${start}ovl rule add red --from app --to dns:a.example --port 80/tcp`
+  const { clusterState, endpoints } = setUp({ ...CLOSED, internal: true }, blue, { origin: "run" })
+  expect(refusalOfName(clusterState, endpoints, "a.example", { protocol: "tcp", port: 80 })?.hint).toBe(hint)
 })

@@ -8,6 +8,7 @@ import { gatewaysOf } from "../../model/networks/network.ts"
 import { verdictOnEgress } from "../../model/rules/egress-verdict.ts"
 import type { Verdict } from "../../model/rules/verdict.ts"
 import type { AgentContext } from "../components.ts"
+import { unfilteredInterfaces } from "../dataplane/containers/unfiltered-interfaces.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { DNS_PORT } from "../dns/dns-listener.ts"
 import { askResolver } from "../dns/host-resolvers.ts"
@@ -22,7 +23,7 @@ const QUERY_ID = 1
 /** The query has EDNS, so that an answer with a long chain of CNAMEs is not truncated. */
 const EDNS = { udpBytes: 1_232, version: 0, dnssecOk: false }
 
-/** Judges a connection. Returns null if the workload's egress is open, or its routes do not lead there. */
+/** Judges a connection. Returns null if the workload's egress is open, or its routes do not lead to the filter. */
 export function judgeEgress(host: Host, { endpointId, name, ...connection }: EgressQuestion): Verdict | null {
   const { edge } = host.dataplane
   const endpoints = endpointsBeside(host, endpointId)
@@ -30,6 +31,7 @@ export function judgeEgress(host: Host, { endpointId, name, ...connection }: Egr
   if (!netns || !workload) return null
   const device = host.kernel.diagnostics.route(netns, connection.address, null)?.device
   if (!device || device === "lo" || endpoints.some(({ ifname }) => ifname === device)) return null
+  if (unfilteredInterfaces(host.kernel, netns, endpoints).some((each) => each.name === device)) return null
   const answers = [...edge.answered(workload)].filter(({ address }) => address === connection.address)
   const names = [...(name ? [name] : []), ...answers.map((answer) => answer.name)]
   return verdictOnEgress(host.clusterState, endpoints, { ...connection, names }, edge.onLink)

@@ -1,6 +1,7 @@
 /** Explains what closed egress does with a connection or a name: the rule that allows it, or the command that would. */
 import { bareIp } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
+import { kindOf } from "../endpoints/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import type { NetworkRecord } from "../networks/network.ts"
 import { DNS_PREFIX, isNameSelector } from "../services/selector.ts"
@@ -44,7 +45,12 @@ export function refusalOfName(
   const [network] = closingNetworks(clusterState, endpoints)
   if (!network || judgeName(egressPolicy(clusterState, endpoints), name).isForwarded) return null
   const missing = missingRule(clusterState, network, endpoints, DNS_PREFIX + name, called)
-  return refusal(network, missing, ", so the name is not resolved")
+  const verdict = refusal(network, missing, ", so the name is not resolved")
+  // Only a workload of `ovl run` is known to have no way out besides ovl's networks.
+  const isInternal = (each: EndpointRecord) =>
+    kindOf(each) === "workload" && clusterState.networks.get(each.networkId)?.internal
+  if (!endpoints.every(isInternal)) return verdict
+  return { ...verdict, hint: `connect the workload to a network that is not internal, then: ${verdict.hint}` }
 }
 
 function refusal({ name }: NetworkRecord, missing: RuleSettings, remark: string): Verdict {

@@ -60,19 +60,12 @@ export class UnfilteredInterfaces implements Part {
     for (const netns of this.#due.values().take(NAMESPACES_PER_SLICE)) {
       this.#due.delete(netns)
       // The reading fails only if the workload ends meanwhile.
-      const found = tryOr([], () => this.#unfilteredIn(netns))
+      const found = tryOr([], () => unfilteredInterfaces(this.deps.kernel, netns, this.#closedIn(netns)))
       if (found.length > 0) this.#found.set(netns, found.map(describe).join(", "))
       else this.#found.delete(netns)
     }
     for (const netns of this.#found.keys()) if (this.#closedIn(netns).length === 0) this.#found.delete(netns)
     this.#schedule([])
-  }
-
-  #unfilteredIn(netns: NamespacePath): ForeignInterface[] {
-    const { containerPorts } = this.deps.kernel
-    const isOfDocker = this.#closedIn(netns).some(isOfDockerDriver)
-    const isFiltered = ({ port }: ForeignInterface) => isOfDocker && port && !containerPorts.hasUplink(port.bridge)
-    return containerPorts.interfacesOf(netns).filter((each) => each.isUp && !isFiltered(each))
   }
 
   #closedIn(netns: NamespacePath): EndpointRecord[] {
@@ -83,6 +76,18 @@ export class UnfilteredInterfaces implements Part {
   #isClosed(endpoint: EndpointRecord): boolean {
     return closingNetworks(this.deps.clusterState, [endpoint]).length > 0 && !isBehindNamespace(endpoint)
   }
+}
+
+/** Reads the interfaces that lead past the filter, in the namespace of the workload with these endpoints. */
+export function unfilteredInterfaces(
+  { containerPorts }: Pick<PartContext["kernel"], "containerPorts">,
+  netns: NamespacePath,
+  endpoints: readonly EndpointRecord[],
+): ForeignInterface[] {
+  if (endpoints.some(isBehindNamespace)) return []
+  const isOfDocker = endpoints.some(isOfDockerDriver)
+  const isFiltered = ({ port }: ForeignInterface) => isOfDocker && port && !containerPorts.hasUplink(port.bridge)
+  return containerPorts.interfacesOf(netns).filter((each) => each.isUp && !isFiltered(each))
 }
 
 function describe({ name, kind, port }: ForeignInterface): string {
