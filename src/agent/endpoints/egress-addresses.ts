@@ -1,5 +1,5 @@
 /** Assigns addresses on this node's egress bridge, and reassigns them when the bridge gets another subnet. */
-import { OvlError } from "../../base/errors.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { endpointsOfKind } from "../../model/endpoints/endpoint-kind.ts"
@@ -94,6 +94,24 @@ export class EgressAddresses {
       await this.#record(updates)
     } finally {
       for (const { egress } of updates) this.release(egress)
+    }
+  }
+
+  /**
+   * Adds IPv6 to the egress interface that one of a container's endpoints has, if its further network gives IPv6
+   * egress. A runtime connects networks one at a time, and Podman in no fixed order. A failure is only logged.
+   */
+  async extendToIpv6(endpoints: readonly EndpointRecord[], further: NetworkRecord): Promise<void> {
+    const { dataplane, log } = this.#deps
+    const carrier = endpoints.find(({ egress }) => egress && !egress.ip6)
+    if (!carrier) return
+    const { id, name, egress } = carrier
+    try {
+      if (!this.getsIpv6([further], name)) return
+      await dataplane.applyChangedRecords(this.reassign([{ id, ifname: egress!.ifname, ipv6: true }]))
+      dataplane.addEgressIpv6(id)
+    } catch (error) {
+      log.warn("no IPv6 egress", { endpoint: name, why: asOvlError(error).message })
     }
   }
 

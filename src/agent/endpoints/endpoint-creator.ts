@@ -321,8 +321,12 @@ export class EndpointCreator {
       const reserved = this.allocator.reservePorts({ workload, networks: [network], ports }, ipv6, spec.portsAreBound)
       try {
         const egress = wantsEgress ? { index: 0, ifname: egressName, ipv6 } : null
-        if (kindOf(endpoint) === "container") return await this.allocator.createForContainer(endpoint, egress, spec)
-        return (await this.allocator.create([endpoint], egress))[0]!
+        if (kindOf(endpoint) !== "container") return (await this.allocator.create([endpoint], egress))[0]!
+        const created = await this.allocator.createForContainer(endpoint, egress, spec)
+        const sharesEgress = mayHaveEgress && !wantsEgress && spec.egress !== false
+        if (sharesEgress && !seen.defaultRoute6 && !routes.some(isDefaultRoute))
+          await this.allocator.egress.extendToIpv6(own, network)
+        return created
       } finally {
         reserved.release()
       }

@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { describeAsRoot } from "../../support/needs.ts"
-import { OTHER, Outside, RESOLVER, WATCHED } from "../../support/outside.ts"
+import { OTHER, OTHER6, Outside, RESOLVER, WATCHED } from "../../support/outside.ts"
 import { preparePodman } from "../../support/podman-host.ts"
 import { until } from "../../support/wait.ts"
 import { join } from "node:path"
@@ -50,6 +50,24 @@ for (const backend of ["cni", "netavark"] as const)
         expect(found).toEqual({ reached: [], names: [], packets: 0, warnings: [] })
       },
     )
+
+    test("a further network with IPv6 gives IPv6 egress, under the rules", async () => {
+      node.ovl("network create dual --closed-egress --subnet 10.67.0.0/24 --subnet fd00:67::/64")
+      node.ovl("rule add dual --from app --to dns:six.example.test --port 80")
+      await until(() => podman("network ls").includes("dual"))
+      podman("run -d --name app --network shut box sleep 600")
+      podman("network connect dual app")
+      const allowed = ["api.example.test", "six.example.test"]
+      expect([...allowed, `[${OTHER6}]`].filter(fetches)).toEqual(allowed)
+    })
+
+    test("a ping blames no rule on a way that the filter does not cover", () => {
+      podman("network create --subnet 10.91.0.0/24 bypass")
+      podman("run -d --name app --cap-add NET_ADMIN --network shut,bypass box sleep 600")
+      podman(`exec app ip route add ${OTHER} via 10.91.0.1`)
+      const { status, stdout } = node.try(`ping -c 1 app ${OTHER}`)
+      expect({ status, stdout }).toEqual({ status: 0, stdout: expect.not.stringContaining("no rule allows") })
+    })
 
     test("status names a bridge network of Podman", async () => {
       podman("network create side")
