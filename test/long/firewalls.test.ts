@@ -74,12 +74,21 @@ const FIREWALLS: Firewall[] = [
   },
 ]
 
-/** The rules in ovl's chains and the jumps to them, in both backends. */
-function ruleCount({ machine }: TestNode): number {
-  const { nftables } = machine.json<{ nftables: { rule?: object }[] }>("nft -j list ruleset")
-  const rules = nftables.flatMap(({ rule }) => (rule ? [JSON.stringify(rule)] : []))
-  const legacy = machine.run("iptables-legacy-save").split("\n")
-  return [...rules, ...legacy].filter((rule) => /OVL-|"table":"ovl/.test(rule)).length
+type ListedRule = { family: string; table: string; chain: string }
+
+/** Counts the rules in ovl's chains and the jumps to them, by chain. Those of the legacy backend count together. */
+function ruleCounts({ machine }: TestNode): Record<string, number> {
+  const isOwn = (rule: ListedRule | string) => /OVL-|"table":"ovl/.test(JSON.stringify(rule))
+  const { nftables } = machine.json<{ nftables: { rule?: ListedRule }[] }>("nft -j list ruleset")
+  const rules = nftables.flatMap(({ rule }) => rule ?? []).filter(isOwn)
+  const legacy = machine.run("iptables-legacy-save").split("\n").filter(isOwn)
+  const chains = [
+    ...rules.map(({ family, table, chain }) => `${family} ${table} ${chain}`),
+    ...legacy.map(() => "legacy"),
+  ]
+  const counts: Record<string, number> = {}
+  for (const chain of chains) counts[chain] = (counts[chain] ?? 0) + 1
+  return counts
 }
 
 /** The output of the first ping that fails, to the peer or to the outside; otherwise null. */
@@ -208,13 +217,13 @@ describeAsRoot("beside other firewalls", () => {
   test(
     "the number of rules is the same after a minute, and 0 after down",
     async () => {
-      const counts = new Map(cluster.nodes.slice(1).map((node) => [node, ruleCount(node)]))
-      expect([...counts.values()]).not.toContain(0)
+      const counts = new Map(cluster.nodes.slice(1).map((node) => [node, ruleCounts(node)]))
+      expect([...counts.values()]).not.toContainEqual({})
       await Bun.sleep(OBSERVED_MS)
       for (const [node, count] of counts) {
-        expect([ruleCount(node), failedPing(node)], node.name).toEqual([count, null])
+        expect([ruleCounts(node), failedPing(node)], node.name).toEqual([count, null])
         node.ovl("down")
-        expect(ruleCount(node), node.name).toBe(0)
+        expect(ruleCounts(node), node.name).toEqual({})
       }
     },
     TIMEOUT_MS,
