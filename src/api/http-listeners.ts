@@ -52,6 +52,9 @@ export interface TcpOptions {
  */
 const SERVER_BODY_MAX_BYTES = 2 ** 40
 
+/** `server.timeout` has no effect on a Unix socket, so the idle timeout is disabled for all its requests. */
+const NEVER_IDLE: object = { idleTimeout: 0 }
+
 /** Users in this group may use the socket, just as users in the group `docker` may use Docker's socket. */
 const SOCKET_GROUP = "ovl"
 
@@ -69,10 +72,8 @@ export async function listenUnix(app: Application, path: string): Promise<ApiLis
   // The umask makes sure that nobody else can connect before the group is set.
   const umask = process.umask(0o117)
   try {
-    // `server.timeout` has no effect on a Unix socket, so the idle timeout is disabled for all its requests.
-    const neverIdle: object = { idleTimeout: 0 }
     const options = serveOptions(app, { kind: "unix" }, () => userOfSocket(path))
-    const server = Bun.serve({ unix: path, ...neverIdle, ...options })
+    const server = Bun.serve({ unix: path, ...NEVER_IDLE, ...options })
     giveToGroup(path)
     return { address: path, close: () => closeServer(server) }
   } catch (error) {
@@ -111,6 +112,17 @@ export function listenTcp(
   } catch (error) {
     throw listenError(formatAddress({ host: hostname, port }), error, option)
   }
+}
+
+/**
+ * Listens on a Unix socket to which another process forwards a loopback port. Requests count as TCP and need a token:
+ * they get none of the rights of the daemon's own socket.
+ */
+export function listenForwarded(app: Application, path: string): ApiListener {
+  rmSync(path, { force: true })
+  const listener: Listener = { kind: "tcp", loopback: false, scheme: "http", mayBeProxied: false }
+  const server = Bun.serve({ unix: path, ...NEVER_IDLE, ...serveOptions(app, listener) })
+  return { address: path, close: () => closeServer(server) }
 }
 
 function serveOptions(app: Application, listener: Listener, user?: () => string | undefined) {

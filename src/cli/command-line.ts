@@ -58,6 +58,8 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
   }
   const commandAt = positionalsBeforeCommand(command)
   if (isOn(found.before, "help") || hasFlag(found.rest, HELP, commandAt)) return showHelp()
+  // The command starts again before its line is read, because reading the line may consume standard input.
+  if (command.path[0] === "lab" && !runtime.io.isRoot) await runtime.enterUserLabs?.(false)
   const line = await readLine(command, found.rest, runtime.io)
   const options = mergeOptions(found.before, line.options)
   if (isOn(options, "help")) return showHelp()
@@ -106,8 +108,9 @@ const UNANSWERED_CODES = ["no_daemon", "daemon_silent", "outcome_unknown"]
 async function explainedError(thrown: unknown, context: Context, runtime: Runtime): Promise<unknown> {
   const { socket, isRemote } = context.settings
   const error = asOvlError(thrown)
-  if (runtime.io.isRoot && !isRemote && UNANSWERED_CODES.includes(error.code)) {
-    const explained = (await import("./daemon/daemon-state-hint.ts")).withDaemonState(error, socket)
+  if (!isRemote && UNANSWERED_CODES.includes(error.code)) {
+    const explained =
+      runtime.io.isRoot && (await import("./daemon/daemon-state-hint.ts")).withDaemonState(error, socket)
     if (explained) return explained
     const { isOwnDaemonMissing, labsUnknown, withLabHint } = await import("./lab/no-daemon-hint.ts")
     if (isOwnDaemonMissing(thrown, socket)) return withLabHint(thrown, await runtime.labs().catch(labsUnknown))

@@ -1,6 +1,6 @@
 /** The context of a running command: its options and arguments, the daemon's client, and functions for output. */
 import type { Client, DaemonAddress } from "../client/client.ts"
-import type { LabView } from "../lab/list.ts"
+import type { LabHosts } from "../lab/list.ts"
 import type { ArgumentTable, ArgumentValues, GivenOption, OptionTable, OptionValues, Origin } from "./option.ts"
 import type { Io } from "./io/io.ts"
 import { type Style, styleFor } from "./render/style.ts"
@@ -36,8 +36,10 @@ export interface Runtime {
   now(): number
   sleep(ms: number): Promise<void>
   openClient(address: DaemonAddress): Promise<Client>
-  /** The running labs of this machine; requires root. Errors: lab_inside. */
-  labs(): Promise<readonly LabView[]>
+  /** The caller's running labs. Errors: lab_inside. */
+  labs(): Promise<readonly LabHosts[]>
+  /** Starts an ordinary user's command again in the namespaces of that user's labs; see lab/user/entry.ts. */
+  enterUserLabs?(mayCreate: boolean): Promise<void>
 }
 
 export interface Context<O extends OptionTable = OptionTable, A extends ArgumentTable = ArgumentTable>
@@ -101,6 +103,14 @@ export class BaseContext {
       .then(this.#runtime.openClient)
       .then((client) => (tenant ? client.of(tenant) : client))
     return this.#client
+  }
+
+  /**
+   * A command that starts a lab calls this before it reads its input. For an ordinary user the call does not return:
+   * the command starts again as root of a user namespace. Errors: not_root, lab_busy, lab_inside.
+   */
+  async enterUserLabs(): Promise<void> {
+    if (!this.io.isRoot) await this.#runtime.enterUserLabs?.(true)
   }
 
   /** Milliseconds since the epoch. */

@@ -14,6 +14,16 @@ const HIDDEN: Record<string, InternalCommand> = {
   __capture: async () => (await import("../agent/capture/program/capture-program.ts")).captureProgram(),
   __relay: async (words) => (await import("../lab/faults/delay-process.ts")).runDelayProcess(words),
   "__lab-start": async (words) => (await import("../lab/workload/start.ts")).startWorkload(words),
+  "__lab-keeper": async ([starter]) => (await import("../lab/user/keeper.ts")).runKeeper(Number(starter)),
+  "__lab-user": async ([directory = "/", ...argv]) => {
+    const { runProgram } = await import("./program.ts")
+    return (await import("../lab/user/entry.ts")).runEntered(directory, () => runProgram(argv))
+  },
+  "__lab-end": async () => {
+    const { endUserLabs } = await import("../lab/user/end.ts")
+    endUserLabs()
+    return 0
+  },
   "__fault-timer": async (words) => (await import("../lab/faults/expiry-timer.ts")).runFaultTimer(words),
   "oci-hook": async () => {
     const { ociHookProgram } = await import("../plugins/oci/program.ts")

@@ -6,5 +6,9 @@ import { systemRuntime } from "./io/system-runtime.ts"
  * command line and its runtime.
  */
 export function runProgram(argv: readonly string[]): Promise<number> {
-  return runCommandLine(argv, systemRuntime)
+  const enterUserLabs = async (mayCreate: boolean) => {
+    const env = systemRuntime.io.env as Record<string, string>
+    return (await import("../lab/user/entry.ts")).enterUserLabs({ argv, env }, mayCreate)
+  }
+  return runCommandLine(argv, { ...systemRuntime, enterUserLabs })
 }

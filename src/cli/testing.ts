@@ -8,6 +8,7 @@ import type { Command } from "./command.ts"
 import type { Runtime } from "./context.ts"
 import type { Io } from "./io/io.ts"
 import { runCommandLine } from "./command-line.ts"
+import { OvlError } from "../base/errors.ts"
 
 export interface Outcome {
   status: number
@@ -96,6 +97,9 @@ export function fakeRuntime(fake: FakeWorld, streams: Partial<Io>): Runtime {
     labs: async () => {
       if (fake.labs instanceof Error) throw fake.labs
       return fake.labs ?? []
+    },
+    enterUserLabs: async (mayCreate) => {
+      if (mayCreate) throw new OvlError("not_root", "user namespaces are switched off")
     },
     openClient: async () =>
       fake.daemon ?? (scripted({ ...fake.client, kv: scripted(fake.kv ?? {}) }) as unknown as Client),

@@ -79,3 +79,9 @@ export const TRACES_WAITING_MAX = 16
 export const TRACE_TIMEOUT_MS = 30_000
 /** The most UDP requests that run in parallel. Each needs a socket. */
 export const PARALLEL_REQUESTS_MAX = 256
+
+/**
+ * The ports for the page, tried in order so that an open page finds a restarted daemon again. If all are taken, the
+ * kernel chooses a port.
+ */
+export const PAGE_PORTS = [8520, 8521, 8522, 8523, 8524, 8525, 8526, 8527]

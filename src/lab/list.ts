@@ -1,4 +1,5 @@
 /** Lists the labs of this machine and resolves `--name`. */
+import { existsSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
 import { inspectFaults } from "./faults/enforce.ts"
 import type { FaultView } from "./faults/fault.ts"
@@ -6,7 +7,7 @@ import { loadFaults } from "./faults/saved-faults.ts"
 import { daemonPid } from "./host/daemon.ts"
 import { listHosts } from "./host/namespaces.ts"
 import { refuseOnLabHost } from "./lock.ts"
-import { listLabNames, LabPaths } from "./paths.ts"
+import { LAB_RUN_ROOT, listLabNames, LabPaths } from "./paths.ts"
 import { sitesOfHosts } from "./sites/reach.ts"
 
 export interface LabView {
@@ -34,6 +35,17 @@ export function listLabs(): LabView[] {
   })
 }
 
+export type LabHosts = { name: string; hosts: { name: string; daemon: number | null }[] }
+
+/** Lists only the labs' hosts, which also works outside the namespaces of a user's labs. Errors: lab_inside. */
+export function listLabHosts(): LabHosts[] {
+  refuseOnLabHost()
+  return listLabNames().map((name) => {
+    const paths = new LabPaths(name)
+    return { name, hosts: listHosts(paths).map((host) => ({ name: host, daemon: daemonPid(paths, host) })) }
+  })
+}
+
 /**
  * Returns `name` if that lab exists; without a name, the only lab that is up. Errors: lab_not_found, lab_ambiguous
  * (usage), lab_inside.
@@ -52,5 +64,7 @@ export function resolveLabName(name?: string): string {
 }
 
 function hintOf(labs: string[]): string {
-  return labs.length === 0 ? "create one with `ovl lab up`" : `labs that are up: ${labs.join(", ")}`
+  if (labs.length > 0) return `labs that are up: ${labs.join(", ")}`
+  const isHidden = process.geteuid?.() !== 0 && existsSync(LAB_RUN_ROOT)
+  return `create one with \`ovl lab up\`${isHidden ? "; root's labs need sudo" : ""}`
 }

@@ -1,6 +1,6 @@
 /**
  * Files and directories of a lab. The files below /run are gone after a reboot, like the namespaces; the nodes' data
- * remains.
+ * remains. For an ordinary user, both directories exist only in the mount namespace of user/keeper.ts.
  *
  *     /run/ovl-lab/<lab>/ns/<host>.{net,mnt,uts}   bind-mounted namespaces, on a private tmpfs
  *     /run/ovl-lab/<lab>/<host>.pid                pid and start time of the node's daemon
@@ -23,9 +23,11 @@ import { type UsedAddresses, usedAddressesSchema } from "./cluster/addresses.ts"
 import { SWITCH_NAME } from "./faults/fault.ts"
 import { type LabState, labStateSchema } from "./saved-state.ts"
 import type { Topology } from "./topology.ts"
+import { isErrno, nullOnErrno } from "../linux/errno.ts"
+import { findRecords, isOpen, rootOf } from "./user/keeper-record.ts"
 
 export const LAB_RUN_ROOT = "/run/ovl-lab"
-const LAB_DATA_ROOT = "/var/lib/ovl-lab"
+export const LAB_DATA_ROOT = "/var/lib/ovl-lab"
 /**
  * The run directory inside every lab host. It is the default of --run-dir, so that `ovl` there uses the host's daemon.
  */
@@ -42,6 +44,17 @@ export function hostMarker(lab: string, host: string): string {
 
 export type NamespaceKind = "net" | "mnt" | "uts"
 
+let knownRoot: string | undefined
+
+/** Returns the root directory that has the caller's labs. An ordinary user reads them from outside their namespaces. */
+function labsRoot(): string {
+  if (knownRoot === undefined) {
+    const record = process.geteuid?.() === 0 ? undefined : findRecords().find(isOpen)
+    knownRoot = record ? rootOf(record) : "/"
+  }
+  return knownRoot
+}
+
 export class LabPaths {
   readonly lab: string
   readonly runDir: string
@@ -49,8 +62,8 @@ export class LabPaths {
 
   constructor(lab: string) {
     this.lab = lab
-    this.runDir = join(LAB_RUN_ROOT, lab)
-    this.dataDir = join(LAB_DATA_ROOT, lab)
+    this.runDir = join(labsRoot(), LAB_RUN_ROOT, lab)
+    this.dataDir = join(labsRoot(), LAB_DATA_ROOT, lab)
   }
 
   get namespaceDir(): string {
@@ -154,7 +167,9 @@ function createDirectory(path: string): void {
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
     throw new OvlError("lab_directory_failed", `cannot create ${path}: ${why}`, {
-      hint: "a lab needs free space in /run and /var/lib",
+      hint: isErrno(error, "ENOSPC", "EDQUOT")
+        ? "a lab needs free space in /run and /var/lib"
+        : "a lab of root must be able to write to /run and /var/lib",
       cause: error,
     })
   }
@@ -173,11 +188,12 @@ function removeRoot(root: string): void {
   rmdirSync(root)
 }
 
-/** Returns the names of all labs, including incomplete labs and labs of which only data is left. */
+/** Returns the names of the caller's labs, including incomplete labs and labs of which only data is left. */
 export function listLabNames(): string[] {
   const names = new Set<string>()
   for (const root of [LAB_RUN_ROOT, LAB_DATA_ROOT]) {
-    if (existsSync(root)) for (const name of readdirSync(root)) if (!name.startsWith(".")) names.add(name)
+    const entries = nullOnErrno(["ENOENT", "EACCES"], () => readdirSync(join(labsRoot(), root))) ?? []
+    for (const name of entries) if (!name.startsWith(".")) names.add(name)
   }
   return [...names].sort()
 }

@@ -8,6 +8,7 @@ import { check, cstring, lastErrno, libc, ptr } from "./ffi.ts"
 const SYS_CLOSE_RANGE = 436
 const CLOSE_RANGE_CLOEXEC = 4
 const SIG_SETMASK = 2
+const F_SETFD = 2
 
 /** The number of the first descriptor that `execProgram` passes on in addition to the standard descriptors. */
 export const INHERITED_FD = 4
@@ -45,14 +46,15 @@ function resetSignals(): void {
 }
 
 /**
- * Replaces this program by another, which is searched for as a shell does. Only descriptors 0, 1 and 2 stay open, and
- * those in `inherited`, which the program gets as INHERITED_FD and the following numbers. Throws `ExecError` on
- * failure.
+ * Replaces this program by another, which is searched for as a shell does. Only descriptors 0, 1 and 2 stay open,
+ * those in `inherited`, which the program gets as INHERITED_FD and the following numbers, and those in `kept`, which
+ * keep their numbers. Throws `ExecError` on failure.
  */
 export function execProgram(
   argv: readonly [string, ...string[]],
   env: Readonly<Record<string, string>>,
   inherited: readonly number[] = [],
+  kept: readonly number[] = [],
 ): never {
   const [program] = argv
   const environment = Object.entries(env).map(([name, value]) => `${name}=${value}`)
@@ -60,6 +62,7 @@ export function execProgram(
   resetSignals()
   check(Number(libc().calls.syscall(SYS_CLOSE_RANGE, 3, 0xffffffff, CLOSE_RANGE_CLOEXEC, 0, 0)), "close_range")
   for (const [index, fd] of inherited.entries()) check(libc().calls.dup2(fd, INHERITED_FD + index), "dup2")
+  for (const fd of kept) libc().calls.fcntl(fd, F_SETFD, 0)
   let denied: number | null = null
   for (const file of files) {
     let errno = execve(file, argv, environment)

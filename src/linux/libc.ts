@@ -135,12 +135,13 @@ export function tryInotifyWatch(fd: number, path: string, events: number): boole
   return libc().calls.inotify_add_watch(fd, cstring(path), events) >= 0
 }
 
-const LOCK_EX = 2
+/** LOCK_SH and LOCK_EX of flock(2). */
+const LOCKS = { shared: 1, exclusive: 2 } as const
 const LOCK_NB = 4
 
-/** Takes an exclusive lock on an open file without waiting; false if another process has it. */
-export function tryLock(fd: number): boolean {
-  if (libc().calls.flock(fd, LOCK_EX | LOCK_NB) === 0) return true
+/** Locks an open file without waiting; false if another process has a conflicting lock. */
+export function tryLock(fd: number, kind: keyof typeof LOCKS = "exclusive"): boolean {
+  if (libc().calls.flock(fd, LOCKS[kind] | LOCK_NB) === 0) return true
   const errno = lastErrno()
   if (errnoName(errno) === "EAGAIN") return false
   throw new LinuxError(`flock descriptor ${fd}`, errno)

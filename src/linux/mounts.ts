@@ -1,6 +1,16 @@
 /** Bind mounts, tmpfs, mount propagation, and the list of mounts (mount(2)). */
-import { closeSync, existsSync, openSync, readFileSync } from "node:fs"
-import { dirname } from "node:path"
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs"
+import { dirname, join } from "node:path"
 import { tryOr } from "../base/errors.ts"
 import { isErrno, nullOnErrno } from "./errno.ts"
 import { closeAfter, O_CLOEXEC, O_PATH, open, poll, POLLERR, POLLPRI, statfs } from "./libc.ts"
@@ -73,6 +83,29 @@ export interface TmpfsOptions {
 export function mountTmpfs(target: string, options: TmpfsOptions = {}): void {
   const size = options.sizeBytes === undefined ? "" : `,size=${options.sizeBytes}`
   mount("tmpfs", target, "tmpfs", MS_NOSUID | MS_NODEV, `mode=${(options.mode ?? 0o755).toString(8)}${size}`)
+}
+
+export function createMountPoint(path: string, isDirectory: boolean): void {
+  mkdirSync(isDirectory ? path : dirname(path), { recursive: true })
+  if (!isDirectory) writeFileSync(path, "")
+}
+
+/**
+ * Fills the empty directory `to` with a bind mount of each entry of `from`, other than `except`. Entries that the caller
+ * cannot see, or that are deleted meanwhile, are left out.
+ */
+export function bindEntries(from: string, to: string, except?: string): void {
+  for (const entry of nullOnErrno(["EACCES"], () => readdirSync(from, { withFileTypes: true })) ?? []) {
+    if (entry.name === except) continue
+    const [original, mirror] = [join(from, entry.name), join(to, entry.name)]
+    nullOnErrno(["ENOENT", "EACCES"], () => {
+      if (entry.isSymbolicLink()) symlinkSync(readlinkSync(original), mirror)
+      else if (existsSync(original)) {
+        createMountPoint(mirror, entry.isDirectory())
+        mount(original, mirror, "none", MS_BIND | MS_REC)
+      }
+    })
+  }
 }
 
 /** `private`: mounts do not propagate. `slave`: they propagate in only. `shared`: both ways. */

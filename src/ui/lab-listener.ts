@@ -1,18 +1,13 @@
 /**
  * The page of a lab, on a loopback port of the machine that the lab runs on. A daemon of the lab listens there itself, so
- * there is no further process to start or to remove.
+ * there is no further process to start or to remove. In a lab without root, the keeper forwards the port.
  */
 import * as z from "zod"
-import { type ApiListener, listenTcp } from "../api/http-listeners.ts"
+import { type ApiListener, listenForwarded, listenTcp } from "../api/http-listeners.ts"
 import type { Application } from "../api/request-context.ts"
 import { asOvlError } from "../base/errors.ts"
 import { withNamespace } from "../linux/namespaces.ts"
-
-/**
- * The ports for the page, tried in order so that an open page finds a restarted daemon again. If all are taken, the
- * kernel chooses a port.
- */
-const PORTS = [8520, 8521, 8522, 8523, 8524, 8525, 8526, 8527]
+import { PAGE_PORTS } from "../lab/limits.ts"
 
 export const labPageSchema = z.strictObject({
   /** The pid of a process in the network namespace of the machine that runs the lab. */
@@ -24,19 +19,33 @@ export const labPageSchema = z.strictObject({
 export class LabListener {
   /** The command prefix that `open` was given, such as `ovl lab exec`. Null outside of a lab. */
   exec: string | null = null
-  #listener: ApiListener | null = null
+  #listener: Promise<ApiListener> | null = null
 
   constructor(private readonly app: Application) {}
 
   /** Starts to listen, unless it already does, and returns the page's URL. Throws the errors of `listenTcp`. */
-  open({ pid, exec }: z.infer<typeof labPageSchema>): string {
+  async open({ pid, exec }: z.infer<typeof labPageSchema>): Promise<string> {
     this.exec = exec
-    this.#listener ??= withNamespace(`/proc/${pid}/ns/net`, () => this.#listen(PORTS))
-    return `http://${this.#listener.address}`
+    this.#listener ??= this.#start(pid).catch((error) => {
+      this.#listener = null
+      throw error
+    })
+    return `http://${(await this.#listener).address}`
   }
 
   async close(): Promise<void> {
-    await this.#listener?.close()
+    const listener = await this.#listener?.catch(() => null)
+    await listener?.close()
+  }
+
+  async #start(pid: number): Promise<ApiListener> {
+    const { isUserLab, KEEPER_DIR } = await import("../lab/user/keeper-record.ts")
+    if (!isUserLab()) return withNamespace(`/proc/${pid}/ns/net`, () => this.#listen(PAGE_PORTS))
+    const { forwardPage } = await import("../lab/user/page-forwarding.ts")
+    const path = `${KEEPER_DIR}/page-${process.pid}.sock`
+    const forwarding = await forwardPage(path)
+    const listener = listenForwarded(this.app, path)
+    return { address: `127.0.0.1:${forwarding.port}`, close: () => listener.close().finally(forwarding.close) }
   }
 
   #listen([port = 0, ...others]: readonly number[]): ApiListener {

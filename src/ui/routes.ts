@@ -106,7 +106,7 @@ function loginRoutes({ http, https = null, lab, now }: PageOptions): ApiRoute[] 
       answer: { status: 201 },
       change: "ui login",
       object: () => "",
-      handle: async ({ body }) => ({ ...logins.create(), http: body.lab ? lab.open(body.lab) : url }),
+      handle: async ({ body }) => ({ ...logins.create(), http: body.lab ? await lab.open(body.lab) : url }),
     }),
     route({
       method: "POST",

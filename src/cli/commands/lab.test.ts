@@ -137,8 +137,8 @@ test("a missing file, and one that is too long", async () => {
   expect((await ovl(line("lab validate long.yaml"), { files })).status).toBe(2)
 })
 
-test("commands that require root check the file first", async () => {
+test("without root, only a command that starts a lab needs user namespaces", async () => {
   const files = { "mine.yaml": FILE }
   expect((await ovl(line("lab up mine.yaml"), { files })).status).toBe(5)
-  expect((await ovl(line("lab link down a b"))).status).toBe(5)
+  expect((await ovl(line("lab link down a b --name absent"))).status).toBe(3)
 })

@@ -5,7 +5,6 @@ import { NO_CONFIG_KEY } from "../option.ts"
 import type { PageLogin } from "../../client/client.ts"
 import type { Context } from "../context.ts"
 import type { Io } from "../io/io.ts"
-import { requireRoot } from "../preconditions.ts"
 
 export const ui = defineCommand({
   path: ["ui"],
@@ -50,9 +49,8 @@ async function login(
   } catch (error) {
     const { isOwnDaemonMissing } = await import("../lab/no-daemon-hint.ts")
     const { listLabNames } = await import("../../lab/paths.ts")
-    if (!io.isRoot || !isOwnDaemonMissing(error, settings.socket) || listLabNames().length === 0) throw error
+    if (!isOwnDaemonMissing(error, settings.socket) || listLabNames().length === 0) throw error
   }
-  requireRoot(io, "ui --name", "to see the labs' namespaces")
   return (await import("../lab/page.ts")).labPageLogin(lab, io.programName())
 }
 

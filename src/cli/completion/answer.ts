@@ -47,9 +47,9 @@ async function clientOfLabHost({ host, lab }: LabHost, words: readonly string[])
 }
 
 async function labsHere(): ReturnType<LiveSources["labs"]> {
-  const { listLabs } = await import("../../lab/list.ts")
+  const { listLabHosts } = await import("../../lab/list.ts")
   const { LabPaths } = await import("../../lab/paths.ts")
-  return listLabs().map(({ name, hosts }) => {
+  return listLabHosts().map(({ name, hosts }) => {
     const workloads = new LabPaths(name).loadTopology()?.workloads ?? []
     const others = workloads.flatMap((each) => [each.name, ...each.networks])
     return { name, hosts: hosts.map((host) => host.name), others }

@@ -25,7 +25,7 @@ export interface KnownLabs {
   file(lab: string): string | null
 }
 
-/** The running labs of this machine. Only root can see them. */
+/** The caller's running labs. */
 const LABS_OF_MACHINE: KnownLabs = {
   names: () => tryOr([], listLabNames),
   hostsAndWorkloads(lab) {

@@ -6,6 +6,6 @@ export const systemRuntime: Runtime = {
   io: systemIo,
   now: () => Date.now(),
   sleep: (ms) => Bun.sleep(ms),
-  labs: async () => (await import("../../lab/list.ts")).listLabs(),
+  labs: async () => (await import("../../lab/list.ts")).listLabHosts(),
   openClient: async (address) => (await import("../../client/client.ts")).createClient(address),
 }

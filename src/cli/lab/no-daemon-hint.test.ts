@@ -40,7 +40,7 @@ test("on a lab host, the hint says how to start its daemon", async () => {
   expect((await ovl(["status"], world)).stderr).toEndWith(hint)
 })
 
-test("only for root, and only for the default socket", async () => {
+test("for any user, but only for the default socket", async () => {
   const world = {
     root: true,
     labs: [lab("mine", 7)],
@@ -48,8 +48,8 @@ test("only for root, and only for the default socket", async () => {
   }
   const added = "hint: `ovl lab exec n1 -- ovl status` asks a daemon of lab mine; start it\n"
   expect(await ovl(["status"], world)).toMatchObject({ status: 6, stderr: expect.stringContaining(added) })
+  expect((await ovl(["status"], { ...world, root: false })).stderr).toEndWith(added)
   for (const [words, root] of [
-    ["status", false],
     ["status --socket /x.sock", true],
     ["status --run-dir /x", true],
   ] as const)

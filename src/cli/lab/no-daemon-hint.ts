@@ -1,7 +1,7 @@
 /** Extends the hint of `no_daemon` if a lab is running: its daemons are reached through `ovl lab exec`. */
 import { join } from "node:path"
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import type { LabView } from "../../lab/list.ts"
+import type { LabHosts } from "../../lab/list.ts"
 import { DEFAULT_RUN_DIR } from "../global-options.ts"
 
 /** Whether the error says that this host's own daemon, at the default socket, does not run. */
@@ -17,7 +17,7 @@ export function labsUnknown(thrown: unknown): "inside" | [] {
 }
 
 /** Returns the error with a hint that names a command to reach a daemon of the running lab. */
-export function withLabHint(thrown: OvlError, labs: readonly LabView[] | "inside"): OvlError {
+export function withLabHint(thrown: OvlError, labs: readonly LabHosts[] | "inside"): OvlError {
   if (labs === "inside")
     return new OvlError(thrown.code, thrown.message, {
       kind: thrown.kind,

@@ -7,7 +7,6 @@ import { type OptionTable, NO_CONFIG_KEY } from "../option.ts"
 import { readInput, sourceName } from "../io/read-input.ts"
 import type { Context } from "../context.ts"
 import type { Io } from "../io/io.ts"
-import { requireRoot } from "../preconditions.ts"
 
 export const LAB_OPTIONS = {
   name: {
@@ -18,17 +17,6 @@ export const LAB_OPTIONS = {
     format: "lab",
   },
 } as const satisfies OptionTable
-
-/** Checks that the caller of a lab command is root. Errors: not_root. */
-export function requireRootForLab(io: Io, verb: string): void {
-  requireRoot(
-    io,
-    `lab ${verb}`,
-    READ_ONLY.includes(verb) ? "to see the labs' namespaces" : "to change namespaces and interfaces",
-  )
-}
-
-const READ_ONLY = ["ls", "exec", "verify"]
 
 /**
  * Reads a lab's file; `-` is standard input, undefined the built-in lab. `name` overrides the name in the file.
@@ -44,7 +32,7 @@ export async function labOfFile(
   const bytes = await readLabInput(io, file)
   const { readLabFile } = await import("../../lab/file/read.ts")
   const { LabPaths } = await import("../../lab/paths.ts")
-  // Only root can see running labs. For other users every lab counts as new.
+  // A user who has labs is root in their namespaces, so for any other caller the lab is new.
   const known = (lab: string) => (io.isRoot ? new LabPaths(lab).loadTopology() : null)
   const text = decodeTextFile(sourceName(file), bytes, (message) => context.warn(message))
   const { thisMachine } = await import("../../lab/workload/this-machine.ts")

@@ -105,7 +105,9 @@ function devicesOfHost(path: string, matches: (one: Link) => boolean): Link[] {
   const fd = tryOpenNamespace(path)
   if (fd === null) return []
   return closeAfter(fd, () => {
-    using socket = NetlinkSocket.open({ namespace: fd })
+    // Root of a user namespace cannot enter the machine's network namespace, which the keeper of a user's labs is in.
+    using socket = nullOnErrno(["EPERM"], () => NetlinkSocket.open({ namespace: fd }))
+    if (socket === null) return []
     const found = link.list(socket, { kind: "vxlan" }).filter(matches)
     if (found.length === 0) return []
     // `home` is the nsid that this thread's namespace has in the searched namespace.

@@ -9,6 +9,8 @@ import { close, O_RDONLY, open } from "../../linux/libc.ts"
 import { CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUTS, setns } from "../../linux/namespaces.ts"
 import { HOST_RUN_DIR, type LabPaths, type NamespaceKind } from "../paths.ts"
 import { delimiter, dirname } from "node:path"
+import { DEFAULT_PATH } from "../../linux/exec.ts"
+import { isUserLab } from "../user/keeper-record.ts"
 
 const FLAGS: Record<NamespaceKind, number> = { net: CLONE_NEWNET, uts: CLONE_NEWUTS, mnt: CLONE_NEWNS }
 /** A host's namespaces in the order of entry. `mnt` is last: entering it hides the other namespace files. */
@@ -29,7 +31,7 @@ export function enterHost(paths: LabPaths, host: string): void {
  * Restores the working directory, which entering a mount namespace resets. Falls back to / if the directory is deleted
  * or hidden by a mount.
  */
-function restoreDirectory(directory: string): void {
+export function restoreDirectory(directory: string): void {
   try {
     process.chdir(directory)
   } catch {
@@ -127,8 +129,13 @@ export function hostEnvironment(
   for (const [name, value] of Object.entries(base)) {
     if (value !== undefined && (!name.startsWith("OVL_") || name === TOKEN_VARIABLE)) env[name] = value
   }
-  env.PATH = [dirname(process.execPath), env.PATH].filter(Boolean).join(delimiter)
+  env.PATH = hostSearchPath(env.PATH)
   env.OVL_RUN_DIR = HOST_RUN_DIR
   env.OVL_DATA_DIR = paths.nodeDataDir(host)
   return env
+}
+
+/** Returns the PATH of a lab's processes. An ordinary user's own PATH often lacks the sbin directories. */
+export function hostSearchPath(callers: string | undefined, isOfUser = isUserLab()): string {
+  return [dirname(process.execPath), callers, isOfUser && DEFAULT_PATH].filter(Boolean).join(delimiter)
 }

@@ -2,25 +2,13 @@
  * Mounts a workload's copies of `files` in its mount namespace, without creating anything in the machine's file
  * systems.
  */
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readlinkSync,
-  realpathSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-  chmodSync,
-  chownSync,
-} from "node:fs"
-import { dirname, join, relative } from "node:path"
+import { chmodSync, chownSync, mkdirSync, realpathSync, rmSync, statSync } from "node:fs"
+import { join, relative } from "node:path"
 import { close, closeAfter, O_PATH, open } from "../../linux/libc.ts"
 import {
-  MS_BIND,
+  bindEntries,
+  createMountPoint,
   MS_MOVE,
-  MS_REC,
   mount,
   mountTmpfs,
   moveMount,
@@ -30,6 +18,7 @@ import {
 } from "../../linux/mounts.ts"
 import type { LabWorkloadFile } from "../topology.ts"
 import type { WorkloadDir } from "./workload-dir.ts"
+import { mappedOwner } from "../../linux/user-namespace.ts"
 
 /** A file system that belongs to the lab's host and not to the machine, so mount points can be created in it. */
 const HOST_RUN = "/run"
@@ -60,26 +49,15 @@ export function mountOwnFiles(dir: WorkloadDir, files: readonly LabWorkloadFile[
   }
 }
 
-function createMountPoint(path: string, isDirectory: boolean): void {
-  mkdirSync(isDirectory ? path : dirname(path), { recursive: true })
-  if (!isDirectory) writeFileSync(path, "")
-}
-
 /** Covers the directory with a tmpfs that has a bind mount of each entry. Returns the device of the tmpfs. */
 function mirrorDirectory(directory: string): number {
-  const { mode, uid, gid } = statSync(directory)
+  const covered = statSync(directory)
+  const { uid, gid } = mappedOwner(covered)
   mkdirSync(STAGING, { recursive: true })
   mountTmpfs(STAGING)
-  chmodSync(STAGING, mode)
+  chmodSync(STAGING, covered.mode)
   chownSync(STAGING, uid, gid)
-  for (const entry of readdirSync(directory, { withFileTypes: true })) {
-    const [original, mirror] = [join(directory, entry.name), join(STAGING, entry.name)]
-    if (entry.isSymbolicLink()) symlinkSync(readlinkSync(original), mirror)
-    else if (existsSync(original)) {
-      createMountPoint(mirror, entry.isDirectory())
-      mount(original, mirror, "none", MS_BIND | MS_REC)
-    }
-  }
+  bindEntries(directory, STAGING)
   if (directory === "/") replaceRoot(STAGING)
   else mount(STAGING, directory, "none", MS_MOVE)
   return statSync(directory).dev

@@ -6,12 +6,14 @@ import { tryOr } from "../../base/errors.ts"
 import { nearest } from "../../base/nearest.ts"
 import { sysctlPath } from "../../kernel/sysctl.ts"
 import { isErrno } from "../../linux/errno.ts"
-import { checkProgram, DEFAULT_PATH } from "../../linux/exec.ts"
+import { checkProgram } from "../../linux/exec.ts"
 import { nearestExisting } from "../../linux/mounts.ts"
 import { withNewNamespace } from "../../linux/namespaces.ts"
 import type { Machine } from "../file/machine.ts"
 import { engineWith, whyNoEngine } from "./engines.ts"
 import { readSource } from "./sources.ts"
+import { hostSearchPath } from "../host/enter.ts"
+import { isUserLab } from "../user/keeper-record.ts"
 
 const READ_ONLY = "it cannot be set in a workload"
 /** Matches the sysctl keys whose kernel modules may be loaded only when a node or a workload first needs them. */
@@ -27,22 +29,22 @@ const MODULES: Record<string, string> = { mpls: "mpls_router", sctp: "sctp" }
 export function thisMachine(folder: string, isRoot: boolean): Machine {
   const sources = new Map<string, ReturnType<Machine["readSource"]>>()
   const sysctls = new Map<string, Map<string, string>>()
+  const mayAskEngines = isRoot && !isUserLab()
   const images = new Map<string, boolean>()
-  // Root starts the lab, so programs are also looked up in the sbin directories of root's PATH.
-  const rootPath = [dirname(process.execPath), process.env.PATH, ...(isRoot ? [] : [DEFAULT_PATH])].join(":")
+  const labPath = hostSearchPath(process.env.PATH, !isRoot || isUserLab())
   return {
     readSource: (path) =>
       sources.getOrInsertComputed(path, () => readSource(resolve(folder, path.replace(/^~(?=\/|$)/, homedir)))),
     isOnlyBeside: (path) => existsSync(resolve(folder, path)) && !existsSync(resolve("/", path)),
     whyNotCoverable,
-    hasProgram: (program, path = rootPath) =>
+    hasProgram: (program, path = labPath) =>
       tryOr(false, () => {
         checkProgram(program.includes("/") ? resolve("/", program) : program, path)
         return true
       }),
     trySysctls: (all) => sysctls.getOrInsertComputed(JSON.stringify(all), () => trySysctls(all, isRoot)),
-    whyNoEngine: () => whyNoEngine(isRoot),
-    hasImage: (image) => !isRoot || images.getOrInsertComputed(image, () => engineWith(image) !== null),
+    whyNoEngine: () => (isUserLab() ? null : whyNoEngine(isRoot)),
+    hasImage: (image) => !mayAskEngines || images.getOrInsertComputed(image, () => engineWith(image) !== null),
   }
 }
 

@@ -23,6 +23,7 @@ import { type LabPaths, saveJson } from "../paths.ts"
 import type { LabWorkload, LabWorkloadFile } from "../topology.ts"
 import { type Engine, type EngineCall, engineEnvironment, ensureImage } from "./engines.ts"
 import { copySource } from "./sources.ts"
+import { mappedOwner } from "../../linux/user-namespace.ts"
 
 /** An empty directory is writable for all, like /tmp, because daemons create sockets there as users of their own. */
 const EMPTY_DIRECTORY_MODE = 0o1777
@@ -83,7 +84,7 @@ export class WorkloadDir {
       return
     }
     const covered = coversMachine ? [target, dirname(target)].find(existsSync) : undefined
-    const { uid, gid } = covered ? statSync(covered) : { uid: 0, gid: 0 }
+    const { uid, gid } = covered ? mappedOwner(statSync(covered)) : { uid: 0, gid: 0 }
     for (const each of copySource(source, copy)) chownSync(each, uid, gid)
   }
 

@@ -1,7 +1,7 @@
 import type { LabView } from "../../../lab/list.ts"
 import { defineCommand } from "../../command.ts"
 import { announceEnd, DRY_RUN_OPTION } from "../../ended-objects.ts"
-import { LAB_OPTIONS, requireRootForLab } from "../../lab/options.ts"
+import { LAB_OPTIONS } from "../../lab/options.ts"
 import { progressOf } from "../../render/progress.ts"
 
 export const labDown = defineCommand({
@@ -16,7 +16,6 @@ export const labDown = defineCommand({
   options: { ...LAB_OPTIONS, all: { kind: "flag", description: "All labs" }, "dry-run": DRY_RUN_OPTION },
   async run(context) {
     const { name, all } = context.options
-    requireRootForLab(context.io, "down")
     if (all) context.warnIgnored(["name"], "--all removes every lab")
     const { labDown: takeApart, labsDown, workloadsOfLab } = await import("../../../lab/down.ts")
     const { resolveLabName, listLabs } = await import("../../../lab/list.ts")

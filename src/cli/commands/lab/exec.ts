@@ -1,5 +1,5 @@
 import { defineCommand } from "../../command.ts"
-import { LAB_OPTIONS, requireRootForLab } from "../../lab/options.ts"
+import { LAB_OPTIONS } from "../../lab/options.ts"
 
 export const labExec = defineCommand({
   path: ["lab", "exec"],
@@ -23,7 +23,6 @@ export const labExec = defineCommand({
   options: LAB_OPTIONS,
   async run(context) {
     const { name } = context.options
-    requireRootForLab(context.io, "exec")
     const { execInLab } = await import("../../../lab/host/exec.ts")
     const { resolveLabName } = await import("../../../lab/list.ts")
     return execInLab(resolveLabName(name), context.arguments.host, context.arguments.command)

@@ -4,7 +4,7 @@ import { checkName } from "../../../model/name-rule.ts"
 import { defineCommand } from "../../command.ts"
 import type { Context } from "../../context.ts"
 import { durationOption, LINK_ARGUMENTS, networkOption } from "../../lab/fault-options.ts"
-import { LAB_OPTIONS, noticeFaults, requireRootForLab } from "../../lab/options.ts"
+import { LAB_OPTIONS, noticeFaults } from "../../lab/options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { usageError } from "../../usage-error.ts"
 
@@ -52,7 +52,6 @@ export const labLinkSet = defineCommand({
     }
     checkJitter(values.delayMs, values.jitterMs)
     const groups = [[context.arguments.a], [context.arguments.b]]
-    requireRootForLab(context.io, "link set")
     await setAndReport(context, options.name, {
       kind: "link",
       groups,
@@ -80,7 +79,6 @@ export const labPartition = defineCommand({
     const groups = context.arguments.groups.map((group) => group.split(",").map((name) => checkName(name, "host")))
     if (groups.length < 2)
       throw invalidFault("lab partition: two groups or more are required", "separate groups by a space: a,b c")
-    requireRootForLab(context.io, "partition")
     const { name, network, duration } = context.options
     await setAndReport(context, name, { kind: "partition", groups, network, durationMs: duration })
   },
@@ -97,7 +95,6 @@ export const labHeal = defineCommand({
   ],
   options: LAB_OPTIONS,
   async run(context) {
-    requireRootForLab(context.io, "heal")
     const lab = (await import("../../../lab/list.ts")).resolveLabName(context.options.name)
     const { ended, faults } = (await import("../../../lab/faults/commands.ts")).heal(lab)
     const fileNote = faults.length === 0 ? "" : `; its file has ${faults.length}`

@@ -1,6 +1,6 @@
 import { defineCommand } from "../../command.ts"
 import { durationOption, LINK_ARGUMENTS, networkOption, variableOfLab } from "../../lab/fault-options.ts"
-import { LAB_OPTIONS, requireRootForLab } from "../../lab/options.ts"
+import { LAB_OPTIONS } from "../../lab/options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 
 const ARGUMENTS = {
@@ -34,7 +34,6 @@ export const labLinkDown = defineCommand({
   async run(context) {
     const { a, b } = context.arguments
     const { network, carrier, duration: durationMs } = context.options
-    requireRootForLab(context.io, "link down")
     const { setFault } = await import("../../../lab/faults/commands.ts")
     const { faultText, timeLeftText } = await import("../../../lab/faults/fault.ts")
     const lab = (await import("../../../lab/list.ts")).resolveLabName(context.options.name)
@@ -60,7 +59,6 @@ export const labLinkUp = defineCommand({
   async run(context) {
     const { a, b } = context.arguments
     const { network } = context.options
-    requireRootForLab(context.io, "link up")
     const { setLinkUp } = await import("../../../lab/faults/commands.ts")
     const lab = (await import("../../../lab/list.ts")).resolveLabName(context.options.name)
     const { endingCommand, faultText } = await import("../../../lab/faults/fault.ts")

@@ -1,6 +1,6 @@
 import type { LabView } from "../../../lab/list.ts"
 import { defineCommand } from "../../command.ts"
-import { LAB_OPTIONS, requireRootForLab } from "../../lab/options.ts"
+import { LAB_OPTIONS } from "../../lab/options.ts"
 import { type Column, table } from "../../render/text.ts"
 
 export const labLs = defineCommand({
@@ -13,7 +13,6 @@ export const labLs = defineCommand({
   ],
   options: { name: { ...LAB_OPTIONS.name, variable: "OVL_LAB_LS_NAME", description: "Only this lab" } },
   async run(context) {
-    requireRootForLab(context.io, "ls")
     const { listLabs, resolveLabName } = await import("../../../lab/list.ts")
     const only = context.options.name && resolveLabName(context.options.name)
     const labs = listLabs().filter(({ name }) => !only || name === only)

@@ -1,15 +1,7 @@
 import type { Problem } from "../../../model/nodes/node.ts"
 import { defineCommand } from "../../command.ts"
 import { noticeOnInterrupt } from "../../io/interrupt.ts"
-import {
-  LAB_OPTIONS,
-  labOfFile,
-  noticeFaults,
-  noticePage,
-  recordFile,
-  requireRootForLab,
-  tryNext,
-} from "../../lab/options.ts"
+import { LAB_OPTIONS, labOfFile, noticeFaults, noticePage, recordFile, tryNext } from "../../lab/options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { progressOf } from "../../render/progress.ts"
 
@@ -44,7 +36,15 @@ export const labUp = defineCommand({
   },
   async run(context) {
     const { io, options, settings } = context
-    const topology = await labOfFile(context, context.arguments.file, options.name)
+    const readFile = () => labOfFile(context, context.arguments.file, options.name)
+    try {
+      if (!options["dry-run"]) await context.enterUserLabs()
+    } catch (refusal) {
+      // A mistake in the file is reported first, since sudo would not mend it.
+      await readFile()
+      throw refusal
+    }
+    const topology = await readFile()
     if (options["dry-run"]) {
       const { dryRun } = await import("../../../lab/dry-run/dry-run.ts")
       const plan = await dryRun(topology, io.isRoot)
@@ -55,7 +55,6 @@ export const labUp = defineCommand({
       )
       return
     }
-    requireRootForLab(io, "up")
     const { labUp: bringUp } = await import("../../../lab/up.ts")
     const progress = progressOf(context)
     // Warnings are collected and printed after the progress lines, also after a failure or an interruption.

@@ -2,7 +2,7 @@ import type { LabCheck, LabVerify } from "../../../lab/verify/check.ts"
 import { defineCommand, DEGRADED } from "../../command.ts"
 import type { BaseContext } from "../../context.ts"
 import { usageError } from "../../usage-error.ts"
-import { LAB_OPTIONS, noticePage, requireRootForLab, tryNext } from "../../lab/options.ts"
+import { LAB_OPTIONS, noticePage, tryNext } from "../../lab/options.ts"
 import { progressOf } from "../../render/progress.ts"
 import type { Style } from "../../render/style.ts"
 import { escapeControls } from "../../render/text.ts"
@@ -50,8 +50,7 @@ export const labVerify = defineCommand({
 
 /** Verifies the lab, and prints each check as soon as it has a result. */
 async function verifyAndPrint(context: BaseContext, lab: string | undefined): Promise<LabVerify> {
-  const { io, settings, style } = context
-  requireRootForLab(io, "verify")
+  const { settings, style } = context
   const { labVerify: verify } = await import("../../../lab/verify/verify.ts")
   const progress = progressOf(context)
   const print = (write: () => void) => {

@@ -1,0 +1,110 @@
+/**
+ * Moves a command of an ordinary user into the namespaces of that user's labs, where it is root. A process with threads
+ * can neither create nor enter a user namespace (unshare(2), setns(2)), so programs of util-linux do both.
+ */
+import { fstatSync, writeFileSync } from "node:fs"
+import { OvlError } from "../../base/errors.ts"
+import { descriptorsOf } from "../../linux/descriptors.ts"
+import { nullOnErrno } from "../../linux/errno.ts"
+import { DEFAULT_PATH, execProgram } from "../../linux/exec.ts"
+import { close, O_RDONLY, open, tryLock } from "../../linux/libc.ts"
+import { selfCommand } from "../../linux/self-command.ts"
+import { restoreDirectory } from "../host/enter.ts"
+import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
+import { refuseOnLabHost } from "../lock.ts"
+import { waitUntil } from "../wait-until.ts"
+import { endIfUnused, killMembers } from "./end.ts"
+import { ENTRY_FILE, findRecords, isAlive, isOpen, type KeeperRecord, recordOf, rootOf } from "./keeper-record.ts"
+import { namespacesRefused, rootNeeded } from "./refusals.ts"
+
+/** The errors of a path below /proc/PID/root whose process is ending. */
+const PROCESS_ENDED = ["ENOENT", "ESRCH", "EACCES"]
+
+export interface UserCommand {
+  argv: readonly string[]
+  env: Readonly<Record<string, string>>
+}
+
+/**
+ * Starts the command again in the namespaces, as the same process. It returns only if there are none and `mayCreate` is
+ * false. It first kills what a killed keeper has left. Errors: not_root, lab_busy, lab_inside.
+ */
+export async function enterUserLabs(command: UserCommand, mayCreate: boolean): Promise<void> {
+  if (mayCreate) refuseOnLabHost()
+  for (const until = performance.now() + READY_TIMEOUT_MS; performance.now() < until; ) {
+    const records = findRecords()
+    for (const record of records) if (!isAlive(record)) killMembers(record)
+    const running = records.find(isOpen)
+    if (running) tryToEnter(running, command)
+    else if (!mayCreate) return
+    if (records.some(isAlive)) await Bun.sleep(POLL_MS)
+    else await openUnlessSecond(await startKeeper())
+  }
+  throw new OvlError("lab_busy", "another ovl process is creating or removing the namespaces of this user's labs", {
+    hint: "try again when it has finished",
+  })
+}
+
+/** Returns only if the namespaces are being ended. */
+function tryToEnter(record: KeeperRecord, { argv, env }: UserCommand): void {
+  const entry = nullOnErrno(PROCESS_ENDED, () => open(rootOf(record) + ENTRY_FILE, O_RDONLY))
+  if (entry === null) return
+  if (tryLock(entry, "shared") && fstatSync(entry).nlink > 0) {
+    const options = [`--target=${record.guard}`, "--user", "--mount", "--net", "--uts", "--preserve-credentials"]
+    const again = selfCommand(["__lab-user", process.cwd(), ...argv])
+    execProgram([utility("nsenter"), ...options, ...again], env, [], [entry, ...namedDescriptors(argv)])
+  }
+  close(entry)
+}
+
+/** Returns the descriptors that arguments name, as a shell's `<(...)` does. */
+function namedDescriptors(argv: readonly string[]): number[] {
+  return argv.flatMap((word) => /\/(?:dev|proc\/self)\/fd\/(\d+)$/.exec(word)?.[1] ?? []).map(Number)
+}
+
+/** Runs the command that `enterUserLabs` has started again, and ends the namespaces if they have no further use. */
+export async function runEntered(directory: string, run: () => Promise<number>): Promise<number> {
+  // After newgrp(1) the caller's group is not the mapped one, and could own no file here.
+  if (process.getegid?.() !== 0) process.setgid?.(0)
+  restoreDirectory(directory)
+  const status = await run()
+  for (const { fd, target } of descriptorsOf("self")) if (target === ENTRY_FILE) close(Number(fd))
+  endIfUnused()
+  return status
+}
+
+async function startKeeper(): Promise<KeeperRecord> {
+  // The fork takes the keeper out of this command's process tree, which a test runner may kill as a whole.
+  const detach = [utility("setsid"), "--fork"]
+  const unshare = [utility("unshare"), "--user", "--map-root-user", "--mount", "--propagation=slave"]
+  const command = [...detach, ...unshare, ...selfCommand(["__lab-keeper", String(process.pid)])]
+  const { stdout, stderr } = Bun.spawn(command, { cwd: "/", env: { PATH: searchPath() }, stderr: "pipe" })
+  const [pid, failure] = await Promise.all([new Response(stdout).text(), new Response(stderr).text()])
+  const record = recordOf(Number(pid))
+  if (record === null) throw namespacesRefused(failure.trim().split("\n").at(-1) || "their first process ended")
+  return record
+}
+
+/**
+ * Opens a new keeper to commands, or ends it in favour of another command's keeper. Each keeper has its record before
+ * its command looks for others, so at least one of two commands sees both. The keeper with the higher pid gives way.
+ */
+async function openUnlessSecond(own: KeeperRecord): Promise<void> {
+  let rivals: KeeperRecord[] = []
+  await waitUntil(() => {
+    rivals = findRecords().filter((record) => record.keeper !== own.keeper && isAlive(record))
+    return rivals.length === 0 || rivals.some((rival) => isOpen(rival) || rival.keeper < own.keeper)
+  }, READY_TIMEOUT_MS)
+  if (rivals.length > 0) killMembers(own)
+  else nullOnErrno(PROCESS_ENDED, () => writeFileSync(rootOf(own) + ENTRY_FILE, ""))
+}
+
+function searchPath(): string {
+  return [DEFAULT_PATH, process.env.PATH].filter(Boolean).join(":")
+}
+
+function utility(name: string): string {
+  const path = Bun.which(name, { PATH: searchPath() })
+  if (path === null) throw rootNeeded(`a lab without root needs the program ${name} of util-linux`)
+  return path
+}
