@@ -1,7 +1,15 @@
 /**
  * Verifies a backup's content, a snapshot of the store that includes ovl's own records, and counts each kind of record.
  */
-import { ALIVE_PREFIX, AUTHORITY_KEY, CLUSTER_KEY, KV_PREFIX, OVL_PREFIX } from "../model/store/keys.ts"
+import {
+  ALIVE_PREFIX,
+  AUTHORITY_KEY,
+  CLUSTER_KEY,
+  KV_PREFIX,
+  OVL_PREFIX,
+  SERVER_CONFIGS_PREFIX,
+  serverConfigKey,
+} from "../model/store/keys.ts"
 import type { ClusterRecord } from "../cluster/context.ts"
 import { decode } from "../cluster/records.ts"
 import type { LastBackup } from "../model/store/last-backup.ts"
@@ -12,6 +20,9 @@ import { type Authority, fingerprint } from "../transport/tls/certificates.ts"
 import { backupInvalid } from "./age-header.ts"
 import { REGISTRY_PREFIX } from "../model/registry/keys.ts"
 import { byPart, recordsPrefix } from "../model/resources.ts"
+import { sortedBy } from "../base/sort.ts"
+import type { EndpointRecord } from "../model/endpoints/endpoint.ts"
+import { isWireguardClient } from "../model/endpoints/endpoint-kind.ts"
 
 /** The keys that a backup contains: everything but the leases of the nodes, which a restore grants again. */
 export const BACKUP_SCOPE: SnapshotScope = { areas: [KV_PREFIX, OVL_PREFIX, REGISTRY_PREFIX], except: [ALIVE_PREFIX] }
@@ -31,6 +42,14 @@ const COUNTED = {
 type Counts = Record<keyof typeof COUNTED, number>
 const KINDS = Object.keys(COUNTED) as (keyof Counts)[]
 
+/** A WireGuard client to which a restore of the backup gives access. */
+interface BackupClient extends Pick<EndpointRecord, "name" | "tenant"> {
+  node: string
+  expires?: string | undefined
+  /** Whether the backup has the key of the client's node. */
+  hasNodeKey: boolean
+}
+
 export interface BackupInfo extends Counts {
   cluster: ClusterRecord
   /** The fingerprint of the cluster's certificate authority. */
@@ -48,6 +67,7 @@ export interface BackupInfo extends Counts {
   nodesInCluster: NodeRecord[]
   /** The backup's nodes that are servers. */
   servers: NodeRecord[]
+  wireguardClients: BackupClient[]
 }
 
 /**
@@ -57,12 +77,17 @@ export interface BackupInfo extends Counts {
 export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promise<BackupInfo> {
   const counts = Object.fromEntries(KINDS.map((kind) => [kind, 0])) as Counts
   const nodesInCluster: NodeRecord[] = []
+  const clients: EndpointRecord[] = []
+  const configKeys = new Set<string>()
   let cluster: ClusterRecord | null = null
   let authorityPem = ""
   const count = (entry: Entry) => {
     if (entry.key === AUTHORITY_KEY) authorityPem = decode<Authority>(entry).certPem
     if (entry.key === CLUSTER_KEY) cluster = decode<ClusterRecord>(entry)
     for (const kind of KINDS) if (entry.key.startsWith(COUNTED[kind])) counts[kind]++
+    if (entry.key.startsWith(SERVER_CONFIGS_PREFIX)) configKeys.add(entry.key)
+    const endpoint = entry.key.startsWith(COUNTED.endpoints) && decode<EndpointRecord>(entry)
+    if (endpoint && isWireguardClient(endpoint)) clients.push(endpoint)
     if (!entry.key.startsWith(recordsPrefix("nodes"))) return
     const node = decode<NodeRecord>(entry)
     if (node.state === "member") nodesInCluster.push(node)
@@ -82,6 +107,13 @@ export async function inspectContents(chunks: AsyncIterable<Uint8Array>): Promis
     bytes,
     nodesInCluster,
     servers,
+    wireguardClients: sortedBy(clients, ({ name }) => name).map(({ name, tenant, nodeId, networkId, owner }) => ({
+      name,
+      tenant,
+      node: nodesInCluster.find(({ id }) => id === nodeId)?.name ?? nodeId,
+      expires: owner?.expires,
+      hasNodeKey: configKeys.has(serverConfigKey(networkId, nodeId)),
+    })),
     scope: { ...BACKUP_SCOPE, areas },
   }
 }
@@ -93,7 +125,16 @@ export function asLastBackup({ time, authority }: BackupInfo): LastBackup {
 
 /** JSON form of a backup's content. */
 export function backupDocument(info: BackupInfo): object {
-  const { cluster, authority, revision, time, sessions, bytes } = info
+  const { cluster, authority, revision, time, sessions, bytes, wireguardClients } = info
   const counts = Object.fromEntries(KINDS.map((kind) => [kind, info[kind]]))
-  return { cluster: cluster.id, authority, revision, time: new Date(time).toISOString(), ...counts, sessions, bytes }
+  return {
+    cluster: cluster.id,
+    authority,
+    revision,
+    time: new Date(time).toISOString(),
+    ...counts,
+    sessions,
+    bytes,
+    wireguardClients,
+  }
 }

@@ -1,8 +1,10 @@
-/** Says what may keep the nodes from following a server that is restored from a backup. */
+/** Says what may keep nodes and WireGuard clients from following a server that is restored from a backup. */
 import { X509Certificate } from "node:crypto"
 import { CHECK_CLOCKS, CLOCK_SKEW_MAX_MS } from "../model/nodes/wall-clock.ts"
 import type { Problem } from "../model/nodes/node.ts"
 import type { BackupInfo } from "./contents.ts"
+import { listOf } from "../base/name-list.ts"
+import { describeClient } from "../model/wireguard/client-access.ts"
 
 /** A running cluster, with the fingerprint of its certificate authority if the node that was asked reports it. */
 export interface RunningCluster {
@@ -15,10 +17,11 @@ export interface RunningCluster {
  * this host's time in milliseconds since the epoch.
  */
 export function backupProblems(
-  { cluster, time, authority, authorityPem }: Pick<BackupInfo, "cluster" | "time" | "authority" | "authorityPem">,
+  info: Pick<BackupInfo, "cluster" | "time" | "authority" | "authorityPem" | "wireguardClients">,
   now: number,
   running?: RunningCluster,
 ): Problem[] {
+  const { cluster, time, authority, authorityPem, wireguardClients } = info
   const problems: Problem[] = []
   const warn = (code: Problem["code"], message: string, hint: string) =>
     problems.push({ code, message, hint, level: "warning" })
@@ -41,6 +44,13 @@ export function backupProblems(
       "backup_authority_replaced",
       "the backup has another authority than this node, as after `ovl authority rotate`: the nodes would not follow a server that is restored from it",
       "save a new backup: `ovl backup save FILE`",
+    )
+  const keyless = wireguardClients.filter((each) => !each.hasNodeKey).map((each) => describeClient(each, each.node))
+  if (keyless.length > 0)
+    warn(
+      "wireguard_key_unsaved",
+      `the backup lacks the node's key for these WireGuard clients, which need new files if its disk is lost: ${listOf(keyless)}`,
+      "save a new backup when all nodes run version 0.5.0 or later",
     )
   return problems
 }

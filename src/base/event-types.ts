@@ -16,8 +16,9 @@ export const EVENT_MEANINGS = {
   endpoint_up: "An endpoint of this node is ready",
   endpoint_gone: "An endpoint of this node was removed",
   endpoint_freed: "An endpoint of this node was removed because its namespace or workload no longer exists",
+  endpoint_expired: "A WireGuard client of this node was removed because its `--ttl` has passed",
   endpoint_renamed: "The interface of an endpoint of this node was renamed",
-  endpoint_taken: "An endpoint was taken from a failed node",
+  endpoint_taken: "An endpoint was taken from a failed node, or a WireGuard client was detached from another node",
   endpoint_lost: "An endpoint of this node was disconnected, because it was taken over while this node had failed",
   takeover_ended:
     "The former node of an endpoint has disconnected it or was removed, so its frames are no longer filtered",

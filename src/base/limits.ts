@@ -176,3 +176,9 @@ export const JIT_THRESHOLD_FACTOR = 8
  */
 export const LISTENER_LEASE_MS = 8_000
 export const LISTENER_RENEWAL_MS = 2_000
+
+/** The longest `--ttl` of a token or a WireGuard client: ten years. */
+export const TTL_MAX_MS = 315_576_000_000
+/** The lowest `--mtu` of a WireGuard client, which is the size that every IPv4 host must accept (RFC 791). */
+export const CLIENT_MTU_MIN_BYTES = 576
+export const CLIENT_NAME_SERVERS_MAX = 8

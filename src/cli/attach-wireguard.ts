@@ -1,5 +1,7 @@
 /** Implements `attach --wireguard`. The client's private key is made here, so that it never reaches the daemon. */
-import type { AttachSpec } from "../model/endpoints/endpoint.ts"
+import { CLIENT_NAME_SERVERS_MAX } from "../base/limits.ts"
+import { canonicalIp } from "../model/addresses/ip.ts"
+import type { AttachSpec, EndpointView } from "../model/endpoints/endpoint.ts"
 import { keySchema } from "../model/tunnel/schemas.ts"
 import { clientFile, clientNotices, clientWarnings } from "../model/wireguard/client-file.ts"
 import { newKeyPair } from "../transport/wireguard-keys.ts"
@@ -12,13 +14,17 @@ import { usageError } from "./usage-error.ts"
 interface ClientOptions {
   "public-key": string | undefined
   "public-address": string | undefined
+  "new-key": boolean
+  ttl: number | undefined
+  dns: readonly string[]
+  mtu: number | undefined
 }
 
 export async function attachWireguard(
   context: BaseContext & { options: ClientOptions },
   spec: AttachSpec,
 ): Promise<void> {
-  const { "public-key": givenKey, "public-address": address } = context.options
+  const { "public-key": givenKey, "public-address": address, "new-key": replacesKey, ttl, dns, mtu } = context.options
   // The error message does not repeat the value, which may be a private key.
   if (givenKey !== undefined && !keySchema.safeParse(givenKey).success)
     throw usageError("option_value_invalid", "attach: --public-key is not a WireGuard key", "`wg pubkey` prints one")
@@ -26,6 +32,10 @@ export async function attachWireguard(
   const wireguard = {
     publicKey: keys.publicKey,
     isGenerated: givenKey === undefined,
+    replacesKey: replacesKey || undefined,
+    ttlMs: ttl,
+    nameServers: nameServersOf(dns),
+    mtu,
     ...(address !== undefined && parsePublicAddress("--public-address", address)),
   }
   const client = await context.client()
@@ -35,10 +45,34 @@ export async function attachWireguard(
   context.writeResult({ ...endpoint, file }, () => file)
   if (privateKey !== null) showQrCode(context, file)
   else if (givenKey === undefined)
-    context.warn(`${endpoint.name} exists, and ovl does not have its private key: copy that line from its first file`)
+    context.warn(
+      `${endpoint.name} exists, and ovl does not have its private key: copy that line from its first file, or use --new-key`,
+    )
+  if (endpoint.owner?.expires) context.notice(`${endpoint.name} expires at ${endpoint.owner.expires}`)
+  warnOfKeptLabels(context, endpoint, spec)
   for (const notice of clientNotices(endpoint, address === undefined)) context.notice(notice)
   for (const warning of clientWarnings(endpoint)) context.warn(warning)
   context.warnOf(endpoint.problems)
+}
+
+/** Returns undefined without `--dns`, because an older daemon does not know the field. */
+function nameServersOf(addresses: readonly string[]): string[] | undefined {
+  const unique = [...new Set(addresses.map((each) => canonicalIp(each) ?? each))]
+  if (unique.length > CLIENT_NAME_SERVERS_MAX)
+    throw usageError(
+      "option_value_invalid",
+      `attach: --dns: more than ${CLIENT_NAME_SERVERS_MAX} addresses`,
+      "name fewer",
+    )
+  return unique.length > 0 ? unique : undefined
+}
+
+function warnOfKeptLabels(context: BaseContext, { name, labels = {} }: EndpointView, spec: AttachSpec): void {
+  const kept = Object.keys(labels).filter((key) => spec.labels && !Object.hasOwn(spec.labels, key))
+  if (kept.length > 0)
+    context.warn(
+      `${name} keeps its labels ${kept.join(", ")}: --label replaces them only if it gives a new key or value`,
+    )
 }
 
 /** Shows the client's file as a QR code, but only on a terminal that displays the private key anyway. */

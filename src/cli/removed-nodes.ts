@@ -7,10 +7,13 @@ import { announceEnd } from "./ended-objects.ts"
 import { forEachName } from "./for-each-name.ts"
 import { notFound } from "../model/lookup.ts"
 import { ALL_TENANTS } from "../model/name-rule.ts"
-import type { NodeView } from "../model/nodes/node.ts"
+import type { NodeView, Problem } from "../model/nodes/node.ts"
 import { accessOfNodes } from "./remaining-access.ts"
 import { tokensUnknown } from "../model/nodes/tokens.ts"
 import { localName } from "../model/workloads/workload-name.ts"
+import { listOf } from "../base/name-list.ts"
+import type { EndpointView } from "../model/endpoints/endpoint.ts"
+import { knowsFeature } from "../model/versions/features.ts"
 
 type Kind = "node" | "server"
 
@@ -20,6 +23,8 @@ interface Preview {
   refusals: OvlError[]
   /** The nodes that can be removed and have a record, by the name as it was given. */
   found: Map<string, NodeView>
+  /** The WireGuard clients of all nodes. */
+  clients: EndpointView[]
   /** Why the nodes could not be listed. */
   failure?: unknown
 }
@@ -32,14 +37,15 @@ export async function removeNodes(
   dryRun: boolean,
 ): Promise<number> {
   const client = await context.client()
-  const { objects, refusals, found, failure } = await preview(client, kind, names).catch((thrown): Preview => {
+  const { objects, refusals, found, clients, failure } = await preview(client, kind, names).catch((thrown): Preview => {
     if (dryRun) throw thrown
     // A failed preview does not stop the removal, which reports its own error.
-    return { objects: [], refusals: [], found: new Map(), failure: thrown }
+    return { objects: [], refusals: [], found: new Map(), clients: [], failure: thrown }
   })
   const remaining = async (removed: readonly string[]) => {
     if (failure && removed.length > 0) return tokensUnknown(failure)
-    return accessOfNodes(client, [...new Set(removed.flatMap((name) => found.get(name) ?? []))])
+    const nodes = [...new Set(removed.flatMap((name) => found.get(name) ?? []))]
+    return [...(await accessOfNodes(client, nodes)), ...nodes.flatMap((node) => stillServed(node, clients))]
   }
   const remove = (name: string) => (kind === "node" ? client.remove("nodes", name) : client.removeServer(name))
   if (announceEnd(context, dryRun, objects, { problems: dryRun ? await remaining(names) : [] }))
@@ -54,7 +60,7 @@ async function preview(client: Client, kind: Kind, names: readonly string[]): Pr
     client.of(ALL_TENANTS).list("endpoints"),
     client.status(),
   ])
-  const { objects, refusals, found }: Preview = { objects: [], refusals: [], found: new Map() }
+  const { objects, refusals, found }: Omit<Preview, "clients"> = { objects: [], refusals: [], found: new Map() }
   for (const name of names) {
     const node =
       nodes.find(({ id }) => id === name) ?? nodes.find((each) => each.name.toLowerCase() === name.toLowerCase())
@@ -77,9 +83,21 @@ async function preview(client: Client, kind: Kind, names: readonly string[]): Pr
       const own = endpoints.filter((endpoint) => endpoint.node === node.name)
       objects.push(
         `node ${node.name} (${node.state})`,
-        ...own.map((each) => `endpoint ${localName(each)} on ${node.name}`),
+        ...own.map((each) => `${each.wireguard ? "WireGuard client" : "endpoint"} ${localName(each)} on ${node.name}`),
       )
     }
   }
-  return { objects, refusals, found }
+  return { objects, refusals, found, clients: endpoints.filter(({ wireguard }) => wireguard) }
+}
+
+/** Warns of the WireGuard clients of a removed node whose daemon does not answer, or is too old to end them. */
+function stillServed({ name, version }: NodeView, clients: readonly EndpointView[]): Problem[] {
+  const own = clients.filter(({ node }) => node === name)
+  const hasAnswered = own.every(({ wireguard }) => wireguard?.lastHandshake !== undefined)
+  const isOld = !knowsFeature(version, "wireguard_revocation")
+  if (own.length === 0 || (hasAnswered && !isOld)) return []
+  const when = isOld ? `with version ${version}` : "until its daemon reaches a server"
+  const message = `node ${name}: ${when}, its WireGuard clients may reach its own workloads and routes: ${listOf(own.map(localName))}`
+  const hint = `switch ${name} off, or block the clients' UDP port in front of it`
+  return [{ code: "wireguard_still_served", message, hint, level: "warning" }]
 }

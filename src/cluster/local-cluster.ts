@@ -56,6 +56,8 @@ import { OptimisticTransactions } from "./transactions.ts"
 import type { FeatureUse } from "../model/versions/features.ts"
 import { nodesWithout } from "../model/versions/features.ts"
 import { addLabelRules } from "./rules/rules.ts"
+import { revokeClient } from "./wireguard/revocation.ts"
+import { loadServerConfig, saveServerConfig } from "./wireguard/server-configs.ts"
 
 /** How many ids of removed nodes a server remembers, to refuse their connections without asking the leader. */
 const REMOVED_NODES_MAX = 1_024
@@ -271,6 +273,9 @@ function storedCalls(context: ClusterContext) {
     renameEndpoint: (names) => renameEndpoint(context, names),
     freeEndpoints: (params) => freeEndpoints(context, params),
     acknowledgeTakeovers: (params) => acknowledgeTakeovers(context, params),
+    saveServerConfig: (params) => saveServerConfig(context, params),
+    loadServerConfig: (params) => loadServerConfig(context, params),
+    revokeClient: (params) => revokeClient(context, params),
     reserveAddresses: (params) => reserveAddresses(context, params),
     listReservations: (params) => listReservations(context, params),
     addLabelRules: (params) => addLabelRules(context, params),

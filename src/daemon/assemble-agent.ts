@@ -175,7 +175,9 @@ function addComponents(common: Common, agent: Agent): void {
     containerLabels: agent.containerLabels,
     dnsRedirects: common.listenForNames && agent.dnsRedirects,
     guests,
+    serverConfigs: agent.serverConfigs,
     clientNamespaces: agent.clientNamespaces,
+    clientExpiry: agent.clientExpiry,
     routerNamespaces: agent.routerNamespaces,
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
@@ -241,7 +243,7 @@ function createForeignRecords(common: Common, agent: Agent): ForeignRecords {
     () => agent.unreported.save(),
     () => agent.learntAddresses.forgetEndedWorkloads(),
     () => agent.stateFiles.damaged.eraseTenants(),
-    ...[agent.taken, agent.lostAttachments, agent.reservations, agent.flowRecorder].map(
+    ...[agent.taken, agent.lostAttachments, agent.reservations, agent.flowRecorder, agent.serverConfigs].map(
       (part) => () => part.forgetRemovedNetworks(),
     ),
   ]

@@ -129,7 +129,7 @@ function addComponents(parts: Parts): NodeApi {
     workloadTasks: serveOtherNodes(nodeApi, { requests: agent.requests, audit, clock }),
     labPage,
     ...writes,
-    restoreWarnings: server && restoreWarnings(server.store, clock),
+    restoreWarnings: server && restoreWarnings(server.store, node.clusterState, clock),
     removedNodes: server && disconnectRemovedNodes(node.clusterState, server.disconnect),
     // A lab host does not touch the container runtimes' files, because it shares them with the real machine.
     pluginLinks: isLabHost ? null : pluginLinks(INTEGRATIONS, compiledProgram(), log),
@@ -217,7 +217,10 @@ function nodeApiOf(
     detach: (reference, tenant) =>
       agent.clientNamespaces.removing(reference, () => agent.endpoints.detach(reference, tenant)),
     awaitOtherNodes: (changed, revision) => agent.endpoints.allocator.records.awaitOtherNodes(changed, revision),
-    attachProblems: (endpoint) => agent.endpoints.allocator.unconfirmed.takeProblems([endpoint]),
+    attachProblems: async (endpoint) => [
+      ...(await agent.endpoints.allocator.unconfirmed.takeProblems([endpoint])),
+      ...agent.wireguardClients.attachProblems(endpoint),
+    ],
   }
   const sections = () => ({
     kernel: dataplane.health(),

@@ -18,8 +18,9 @@ import { RouterNamespaces } from "../agent/namespaces/router-namespaces.ts"
 import { FormerAddresses } from "../agent/reservations/former-addresses.ts"
 import { Reservations } from "../agent/reservations/reservations.ts"
 import { ClientAttach } from "../agent/wireguard/client-attach.ts"
-import { ServerKeys } from "../agent/wireguard/server-keys.ts"
-import { ClientNamespaces } from "../agent/wireguard/client-namespaces.ts"
+import { ClientExpiry } from "../agent/wireguard/client-expiry.ts"
+import { ServerConfigs } from "../agent/wireguard/server-configs.ts"
+import { ClientNamespaces, type ClientNamespacesOptions, keyOfDevice } from "../agent/wireguard/client-namespaces.ts"
 import { NetworkConnections } from "../agent/workload/network-connections.ts"
 import { WorkloadManager } from "../agent/workload/workload-manager.ts"
 import type { WorkloadOptions } from "../agent/workload/workload-options.ts"
@@ -72,10 +73,7 @@ export function createEndpointParts(
   })
   const daemonNamespaces = new DaemonNamespaces({ ...common, restoredEndpoints })
   const guests = new GuestManager({ ...common, endpoints, daemonNamespaces, searchDomains, dataplane })
-  const keys = new ServerKeys(common.stateFiles)
-  const clientNamespaces = new ClientNamespaces({ ...common, daemonNamespaces, keys, dataplane })
-  const wireguardClients = new ClientAttach({ ...common, endpoints, clientNamespaces, keys })
-  common.requests.handle("handshakes", (endpointIds) => clientNamespaces.handshakes(endpointIds))
+  const clientParts = createClientParts(common, { endpoints, daemonNamespaces, dataplane, saveClusterState })
   const routerNamespaces = new RouterNamespaces({
     ...common,
     endpoints,
@@ -109,10 +107,27 @@ export function createEndpointParts(
     taken,
     ...nameParts,
     connections,
-    ...{ clientNamespaces, wireguardClients },
+    ...clientParts,
     routerNamespaces,
     ...containerNames,
     ...attached,
+  }
+}
+
+interface ClientDependencies
+  extends Pick<ClientNamespacesOptions, "daemonNamespaces" | "dataplane" | "saveClusterState"> {
+  endpoints: EndpointManager
+}
+
+function createClientParts(common: Common, parts: ClientDependencies) {
+  const configs = new ServerConfigs({ ...common, keyOfDevice: (networkId) => keyOfDevice(common.kernel, networkId) })
+  const clientNamespaces = new ClientNamespaces({ ...common, ...parts, configs })
+  common.requests.handle("handshakes", (endpointIds) => clientNamespaces.handshakes(endpointIds))
+  return {
+    serverConfigs: configs,
+    clientNamespaces,
+    wireguardClients: new ClientAttach({ ...common, ...parts, clientNamespaces, configs }),
+    clientExpiry: new ClientExpiry({ ...common, clientNamespaces, detach: (id) => parts.endpoints.detach(id) }),
   }
 }
 

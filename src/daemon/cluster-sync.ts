@@ -153,10 +153,13 @@ function startHeartbeats({ node, agent, announcement, log }: ClusterSyncOptions)
     try {
       const pending = await announcement.heartbeat(node.cluster)
       agent.contact.hasHeartbeat = true
+      agent.clientNamespaces.setRemoved(false)
       agent.requests.receive(pending)
       agent.requests.poll()
     } catch (error) {
       agent.contact.hasHeartbeat = false
+      const refusal = node.server?.refusal() ?? asOvlError(error)
+      if (refusal.code === "not_member") agent.clientNamespaces.setRemoved(true)
       log.debug("heartbeat failed", { why: messageOf(error) })
       throw error
     }

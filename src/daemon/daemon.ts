@@ -8,13 +8,14 @@ import { serviceManager } from "../agent/host/sd-notify.ts"
 import type { LocalNode, NodeApi } from "../agent/node-api.ts"
 import { jumboAdvice } from "../agent/underlay/jumbo-frames.ts"
 import { readIntactRecords } from "../agent/workload/load-records.ts"
-import { messageOf } from "../base/errors.ts"
+import { asOvlError, messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { loopDelay } from "../linux/loop-delay.ts"
 import { bunRuntime } from "../linux/runtime.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { probeFaults, withWorkaround } from "../model/diagnostics/probe.ts"
+import { isDaemonNamespace } from "../model/endpoints/daemon-namespaces.ts"
 import { creatorField } from "../model/nodes/tokens.ts"
 import { formatAddress } from "../transport/address.ts"
 import { assembleDaemon } from "./assemble-daemon.ts"
@@ -80,7 +81,12 @@ async function start(startup: Startup) {
   components.add({ cleanupAfterLeave: { close: cleanUp } })
   const intactRecords = await readIntactRecords(runDir, dataDir)
   const ownLab = host.isLabHost ? await import("../lab/faults/own-lab.ts") : null
-  const clusterAccess = await openClusterAccess(startup, host)
+  const clusterAccess = await openClusterAccess(startup, host).catch((error) => {
+    // A removed server does not start, and its kernel would go on serving its WireGuard clients.
+    if (asOvlError(error).code === "not_member")
+      host.kernel.daemonNamespaces.remove((ns) => isDaemonNamespace(ns, ["wireguard"]))
+    throw error
+  })
   const afterLeaving = () => {
     hasLeft = true
     stop(0)

@@ -34,6 +34,7 @@ import {
   tenantSpecSchema,
   tenantViewSchema,
 } from "./tenants/tenant.ts"
+import { featureOfClient } from "./wireguard/client-access.ts"
 
 export interface Identified {
   id: string
@@ -199,7 +200,7 @@ export const RESOURCES = {
   endpoints: resource({
     kind: "endpoint",
     needs(endpoint) {
-      if (isWireguardClient(endpoint)) return { feature: "wireguard_clients", what: "a WireGuard client" }
+      if (isWireguardClient(endpoint)) return featureOfClient(endpoint.owner!)
       return endpoint.host ? featureOfHost(endpoint.host) : featureOfPorts(endpoint.ports)
     },
     record: endpointRecordSchema,
@@ -238,7 +239,8 @@ export const RESOURCES = {
     event(id, takeover): ResourceEvent {
       if (!takeover) return { type: "takeover_ended", message: `takeover of ${id.slice(0, 10)} ended`, fields: { id } }
       const { workload: endpoint, network, node, by } = takeover
-      const message = `endpoint ${takenText(takeover)} taken from the failed node ${node} by ${by}`
+      const how = takeover.isRevoked ? "detached from node" : "taken from the failed node"
+      const message = `endpoint ${takenText(takeover)} ${how} ${node} by ${by}`
       return { type: "endpoint_taken", message, fields: { endpoint, network, node, by, id } }
     },
   }),

@@ -12,11 +12,15 @@ import { routerOf } from "../model/routing/routers.ts"
 import { type WorkloadRoute, workloadRoutes } from "../model/routing/workload-routes.ts"
 import { clientDeviceName, type ClientNamespaceState } from "../model/wireguard/client-namespace.ts"
 
-/** Returns the state of a network's client namespace, or null if the node has no WireGuard client on that network. */
+/**
+ * Returns the state of a network's client namespace, or null if the node has no WireGuard client on that network. Only
+ * the clients for which `hasAccess` is true get a peer and routing.
+ */
 export function desiredClientNamespace(
   clusterState: ClusterState,
   nodeId: string,
   networkId: string,
+  hasAccess: (client: EndpointRecord) => boolean,
 ): ClientNamespaceState | null {
   const network = clusterState.networks.get(networkId)
   const endpoints = [...clusterState.indexOfNode(nodeId).wireguardClients.get(networkId)]
@@ -30,7 +34,7 @@ export function desiredClientNamespace(
     port: endpoints[0]!.owner!.server!.port,
     subnets: network.subnets.map(({ subnet }) => subnet),
     errorSources: Array.from(byFamily.values(), ([first]) => first!.gateway ?? bareIp(first!.subnet)),
-    clients: endpoints.map((endpoint) => ({
+    clients: endpoints.filter(hasAccess).map((endpoint) => ({
       publicKey: endpoint.owner!.id,
       ifname: endpoint.ifname,
       addresses: addressesOf(endpoint).map(bareIp),

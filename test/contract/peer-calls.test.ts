@@ -69,6 +69,12 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
   removeEndpoints: { params: ({ endpointId }) => [endpointId], limited: OK },
   freeEndpoints: { params: ({ endpoints, nodeId }) => ({ ids: [endpoints.failed], by: nodeId }), limited: NO_ENDPOINT },
   acknowledgeTakeovers: { params: ({ nodeId }) => ({ nodeId, ids: [] }), limited: OK },
+  saveServerConfig: {
+    params: ({ nodeId, networkId }) => ({ nodeId, config: { networkId, privateKey: KEY, port: 1, publicPort: 1 } }),
+    limited: NO_NETWORK,
+  },
+  loadServerConfig: { params: ({ nodeId, networkId }) => ({ nodeId, networkId }), limited: OK },
+  revokeClient: { params: ({ nodeId }) => ({ id: "f".repeat(64), by: nodeId }), limited: REFUSED },
   reserveAddresses: {
     params: ({ nodeId, networkId, reservation }) => {
       const add = [{ id: "f".repeat(32), networkId, container: "new", addresses: [], fixed: false }]

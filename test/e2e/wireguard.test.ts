@@ -108,8 +108,8 @@ PersistentKeepalive = 25`)
     one.ovl(`attach --network red --wireguard tablet --ip ${LAPTOP}`)
     expect(laptop.ask(WEB, BRIEFLY)).toBe("timeout")
     one.ovl("detach phone tablet")
-    expect(
-      one.machine.sh(`ss -Hlun sport = :51820; ip netns; ls /run/wireguard ${one.dataDir}; iptables -S`),
-    ).not.toMatch(/51820|wireguard-|ovlw/)
+    expect(one.machine.sh(`ss -Hlun sport = :51820; ip netns; ls /run/wireguard; iptables -S`)).not.toMatch(
+      /51820|wireguard-|ovlw/,
+    )
   })
 })

@@ -159,9 +159,9 @@ export class TakenEndpoints {
     for (const takeover of takeovers.filter(({ id }) => !this.#pending.has(id))) {
       const entries = former.all.filter((each) => hasAddressOf(takeover, each))
       for (const entry of entries) former.update(entry, { addresses: [], reservation: null })
-      // The router of a route is meant to move, and leaves nothing for the user to do.
+      // The router of a route is meant to move, and a revoked client to end. Neither leaves anything for the user to do.
       const isRouter = [...clusterState.routesOf(takeover.networkId)].some(({ relay }) => relay === takeover.workload)
-      if (isRouter || this.#losses.some(({ id }) => id === takeover.id)) continue
+      if (isRouter || takeover.isRevoked || this.#losses.some(({ id }) => id === takeover.id)) continue
       const tenant = clusterState.networks.get(takeover.networkId)?.tenant
       const loss = { ...takeover, tenant, containerId: entries[0]?.containerId }
       this.#losses = [...this.#losses, loss].slice(-TAKEOVERS_MAX)

@@ -110,9 +110,10 @@ export const STATE_FILES = {
   serverKeys: {
     path: "wireguard-clients.json",
     lifetime: "host",
-    lost: "this node's keys for WireGuard clients",
-    safeSide: "the node takes them from its devices; after a reboot it makes new ones, which these clients lack",
-    remedy: "print the files of these clients again, as `ovl status` says",
+    lost: "this node's keys, ports and addresses for WireGuard clients",
+    safeSide: "the node takes them from its devices and from the servers",
+    remedy: "print the file of each client again that `ovl status` names",
+    holdsTenantRecords: true,
     hasEntries: true,
     endsWithNewline: true,
   },

@@ -1,21 +1,27 @@
-/** Implements `attach --wireguard`: creates the endpoint of a WireGuard client, or confirms its existing endpoint. */
+/** Implements `attach --wireguard`: creates the endpoint of a WireGuard client, or updates its existing endpoint. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
+import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import { addressesOf, type AttachSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
-import { WIREGUARD_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
+import { isWireguardClient, WIREGUARD_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
 import { requireFeature } from "../../model/versions/features.ts"
+import { notFound } from "../../model/lookup.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import { outsideAddresses } from "../../model/nodes/node-addresses.ts"
+import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
 import { mappingsOverlap, parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { udpPort } from "../../model/wireguard/client-namespace.ts"
-import type { ClientSpec, Server } from "../../model/wireguard/schemas.ts"
+import { IPV6_MTU_MIN_BYTES } from "../../model/views.ts"
+import { expiryOf, featureOfClient } from "../../model/wireguard/client-access.ts"
+import type { ClientSettings, ClientSpec, Server } from "../../model/wireguard/schemas.ts"
+import { publicAddressOf, type ServerConfig, withPublicAddress } from "../../model/wireguard/server-config.ts"
+import { keyPairOf, newKeyPair } from "../../transport/wireguard-keys.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
-import type { ServerKeys } from "./server-keys.ts"
+import { otherEndpoints } from "./outdated-servers.ts"
+import type { ServerConfigs } from "./server-configs.ts"
 import type { ClientNamespaces } from "./client-namespaces.ts"
 
 /** WireGuard's customary port, and how many are tried from there on. */
@@ -37,15 +43,18 @@ const OTHER_FIELDS = [
   "egress",
 ] as const
 
-export interface ClientAttachOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "cluster"> {
+export interface ClientAttachOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "cluster" | "clock"> {
   kernel: { tunnel: Pick<Kernel["tunnel"], "implementation"> }
   replica: Pick<ClusterStateReplica, "waitForRevision">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "allocator">
   clientNamespaces: ClientNamespaces
-  keys: ServerKeys
+  configs: ServerConfigs
+  /** Resolves when this node's copy of the cluster state is on disk. */
+  saveClusterState(): Promise<void>
 }
 
 type NamedSpec = AttachSpec & { name: string }
+type KnownConfig = Partial<ServerConfig> & Pick<ServerConfig, "networkId" | "privateKey">
 
 export class ClientAttach {
   readonly #deps: ClientAttachOptions
@@ -60,95 +69,158 @@ export class ClientAttach {
    * wireguard_full, wireguard_failed, port_taken, nodes_too_old, and the errors of `EndpointManager.attach`.
    */
   async attach(client: ClientSpec, request: AttachSpec): Promise<EndpointRecord> {
-    const { clusterState, kernel, clientNamespaces } = this.#deps
+    const { clusterState, kernel, clientNamespaces, configs } = this.#deps
     const network = clusterState.get("networks", request.network)
     const spec = checkSpec(request, network)
+    checkMtu(client, network)
     requireFeature(clusterState, "wireguard_clients", "--wireguard")
+    const { feature, what } = featureOfClient(this.#settingsOf(client))
+    requireFeature(clusterState, feature, what)
     if (kernel.tunnel.implementation() === null) throw wireguardMissing(`cannot attach ${spec.name}`)
-    return this.#queue.run(network.id, () =>
-      clientNamespaces.holding(network.id, (netns) => {
-        const existing = clientNamespaces.clientsOn(network.id).find((each) => isOfWorkload(each, spec.name))
-        return existing ? this.#confirm(existing, client, spec) : this.#create(network, client, { ...spec, netns })
+    const endpoint = await this.#queue.run(network.id, () =>
+      clientNamespaces.holding(network.id, async (netns) => {
+        const existing = await this.#findUnexpired(network.id, spec.name)
+        return existing ? this.#update(existing, client, spec) : this.#create(network, client, { ...spec, netns })
       }),
     )
+    // The next backup must have the node's key, and a reboot without a server must not bring a former client key back.
+    await Promise.all([configs.copied(), this.#deps.saveClusterState()])
+    return endpoint
+  }
+
+  /** Returns warnings about the other clients of a client's network, and none for any other kind of endpoint. */
+  attachProblems(endpoint: EndpointRecord): Problem[] {
+    if (!isWireguardClient(endpoint)) return []
+    const { clientNamespaces, clusterState } = this.#deps
+    const { networkId } = endpoint
+    return otherEndpoints(endpoint, clientNamespaces.clientsOn(networkId), clusterState.nameOf("networks", networkId))
+  }
+
+  /** Returns the client of this name. An expired client that is not removed yet is detached instead. */
+  async #findUnexpired(networkId: string, name: string): Promise<EndpointRecord | undefined> {
+    const { clientNamespaces, endpoints, clock } = this.#deps
+    const found = clientNamespaces.clientsOn(networkId).find((each) => isOfWorkload(each, name))
+    if (!found || clock.now() < expiryOf(found)) return found
+    await endpoints.detach(found.id)
+    return undefined
   }
 
   async #create(network: NetworkRecord, client: ClientSpec, spec: NamedSpec): Promise<EndpointRecord> {
-    const { endpoints, clientNamespaces, keys } = this.#deps
-    const others = clientNamespaces.clientsOn(network.id).sort((a, b) => (a.created < b.created ? -1 : 1))
-    if (others.length >= CLIENTS_MAX)
-      throw new OvlError(
-        "wireguard_full",
-        `network ${network.name} has ${CLIENTS_MAX} WireGuard clients on this node`,
-        {
-          hint: "attach the client on another node",
-        },
-      )
-    const { publicKey } = keys.ensure(network.id)
-    const holder = client.publicKey === publicKey ? "this node" : others.find(hasKey(client.publicKey))?.name
-    if (holder !== undefined)
-      throw new OvlError("wireguard_key_taken", `cannot attach ${spec.name}: ${holder} has that public key`, {
-        hint: "give each client a key of its own, or leave out --public-key",
-      })
-    const newest = others.at(-1)?.owner?.server
-    const reserved = newest ? null : this.#reservePort(network, spec.name, client.publicPort)
+    const { endpoints, clientNamespaces, configs } = this.#deps
+    const known = await configs.recover(network.id)
+    const others = clientNamespaces.clientsOn(network.id)
+    if (others.length >= CLIENTS_MAX) throw tooManyClients(network)
+    const { port, release } = others[0]
+      ? { port: others[0].owner!.server!.port, release: () => {} }
+      : this.#reservePort(network, spec.name, this.#portsToTry(client, known))
     try {
-      const server = withRequested(newest ?? this.#firstServer(reserved!.port), client, publicKey)
-      const owner = { program: WIREGUARD_PROGRAM, id: client.publicKey, ifname: "", server }
+      // The node's key is replaced only while no file depends on it.
+      const { privateKey } = !known || (client.replacesKey && others.length === 0) ? newKeyPair() : known
+      const config = this.#configFor(client, { ...known, networkId: network.id, privateKey }, port)
+      const server = this.#serverOf(config)
+      checkKeyIsFree(spec.name, client.publicKey, server, others)
+      const owner = {
+        program: WIREGUARD_PROGRAM,
+        id: client.publicKey,
+        ifname: "",
+        server,
+        ...this.#settingsOf(client),
+      }
       const endpoint = await endpoints.attach({ ...spec, egress: false, owner })
-      const failure = await clientNamespaces.sync(network.id)
-      if (failure === null) return endpoint
-      await endpoints.detach(endpoint.id)
-      throw failure
+      await this.#serve(config).catch(async (error) => {
+        await endpoints.detach(endpoint.id)
+        throw error
+      })
+      return endpoint
     } finally {
-      reserved?.release()
+      release()
     }
   }
 
-  /**
-   * Repeats the attach of an existing client. Its record gets the server address and key of the new configuration file.
-   */
-  async #confirm(endpoint: EndpointRecord, client: ClientSpec, spec: NamedSpec): Promise<EndpointRecord> {
-    const { cluster, replica, keys, clientNamespaces } = this.#deps
+  /** Repeats the attach of an existing client, which keeps its addresses and whatever the request leaves out. */
+  async #update(endpoint: EndpointRecord, client: ClientSpec, spec: NamedSpec): Promise<EndpointRecord> {
+    const { cluster, replica, endpoints, configs, clientNamespaces } = this.#deps
     const { id, name, networkId } = endpoint
     const differing = differingOption(endpoint, client, spec)
-    if (differing)
-      throw new OvlError("wireguard_differs", `WireGuard client ${name} exists, and differs in ${differing}`, {
-        hint: `leave out ${differing} to print its file again, or run \`ovl detach ${name}\` first`,
-      })
-    const server = withRequested(endpoint.owner!.server!, client, keys.ensure(networkId).publicKey)
-    const owner = { ...endpoint.owner!, server }
-    if (!Bun.deepEquals(owner, endpoint.owner))
-      await replica.waitForRevision((await cluster.updateEndpoints([{ id, owner }])).revision)
-    const failure = await clientNamespaces.sync(networkId)
-    if (failure) throw failure
-    return { ...endpoint, owner }
-  }
-
-  #firstServer(port: number): Omit<Server, "publicKey"> {
-    const node = this.#deps.clusterState.nodes.get(this.#deps.nodeId)!
-    return { port, publicAddress: node.publicName ?? outsideAddresses(node)[0] ?? node.address, publicPort: port }
-  }
-
-  #reservePort(network: NetworkRecord, workload: string, requested: number | undefined) {
-    const { clusterState, endpoints } = this.#deps
-    const reserve = (port: number) => {
-      // The mapping goes through the parser, because the parser refuses VXLAN's port.
-      const ports = [parsePortMapping(`${port}:${port}/udp`)]
-      return { port, ...endpoints.allocator.reservePorts({ workload, networks: [network], ports }, false) }
+    if (differing) throw clientDiffers(name, differing)
+    const before = endpoint.owner!
+    const known = await configs.recover(networkId)
+    if (!known) throw notFound("endpoint", name)
+    const config = this.#configFor(client, known, before.server!.port)
+    const server = this.#serverOf(config)
+    const publicKey = client.replacesKey ? client.publicKey : before.id
+    if (publicKey !== before.id) checkKeyIsFree(name, publicKey, server, clientNamespaces.clientsOn(networkId))
+    const owner = { ...before, id: publicKey, server, ...this.#settingsOf(client) }
+    // A repeated attach that names only some of the client's labels keeps the others, as it does in version 0.4.
+    const hasNewLabel = Object.entries(spec.labels ?? {}).some(([key, value]) => endpoint.labels?.[key] !== value)
+    const labels = hasNewLabel ? spec.labels : endpoint.labels
+    if (hasNewLabel || !Bun.deepEquals(owner, before)) {
+      const { revision } = await cluster.updateEndpoints([{ id, owner, labelsAndHealth: { labels } }])
+      await replica.waitForRevision(revision)
+      if (hasNewLabel) await endpoints.allocator.records.awaitOtherNodes([endpoint], revision)
     }
+    await this.#serve(config)
+    return { ...endpoint, owner, labels }
+  }
+
+  /** Saves the config, and brings the network's device in step with the config and the clients. */
+  async #serve(config: ServerConfig): Promise<void> {
+    this.#deps.configs.set(config)
+    const failure = await this.#deps.clientNamespaces.sync(config.networkId)
+    if (failure) throw failure
+  }
+
+  get #node(): NodeRecord {
+    return this.#deps.clusterState.get("nodes", this.#deps.nodeId)
+  }
+
+  /** Returns the config after this request. A forwarded public port is kept only while the node's port stays. */
+  #configFor(client: ClientSpec, known: KnownConfig, port: number): ServerConfig {
+    const publicPort = known.port === port ? known.publicPort! : port
+    return withPublicAddress({ ...known, port, publicPort }, client, this.#node)
+  }
+
+  #serverOf(config: ServerConfig): Server {
+    const { privateKey, port, publicPort } = config
+    const { publicKey } = keyPairOf(privateKey)
+    return { publicKey, port, publicAddress: publicAddressOf(config, this.#node), publicPort }
+  }
+
+  #settingsOf({ nameServers, mtu, ttlMs }: ClientSpec): ClientSettings {
+    return {
+      ...(nameServers && { nameServers }),
+      ...(mtu && { mtu }),
+      ...(ttlMs && { expires: new Date(this.#deps.clock.now() + ttlMs).toISOString() }),
+    }
+  }
+
+  /** Returns the ports for a network's first client in order of preference, which begins with its former port. */
+  #portsToTry({ publicPort }: ClientSpec, known: ServerConfig | undefined): number[] {
+    const { clusterState, configs } = this.#deps
     const servicePorts = [...clusterState.publishedServices.values()].flatMap(({ publish }) => publish)
-    for (let port = requested ?? FIRST_PORT; ; port++) {
-      const isLast = requested !== undefined || port === FIRST_PORT + PORTS_TRIED_MAX
-      if (!isLast && servicePorts.some((each) => mappingsOverlap(each, udpPort(port)))) continue
+    const isFree = (port: number) => !servicePorts.some((each) => mappingsOverlap(each, udpPort(port)))
+    const former = known && isFree(known.port) ? [known.port] : []
+    if (publicPort !== undefined) return publicPort === known?.publicPort ? [...former, publicPort] : [publicPort]
+    const kept = configs.ports()
+    const customary = Array.from({ length: PORTS_TRIED_MAX }, (_, index) => FIRST_PORT + index)
+    return [...former, ...customary.filter((port) => isFree(port) && !kept.includes(port))]
+  }
+
+  /** Reserves the first of the ports that is free. Errors: port_taken. */
+  #reservePort(network: NetworkRecord, workload: string, candidates: readonly number[]) {
+    let why = `no free UDP port from ${FIRST_PORT} on`
+    for (const port of candidates) {
       try {
-        return reserve(port)
+        // The mapping goes through the parser, because the parser refuses VXLAN's port.
+        const ports = [parsePortMapping(`${port}:${port}/udp`)]
+        return { port, ...this.#deps.endpoints.allocator.reservePorts({ workload, networks: [network], ports }, false) }
       } catch (error) {
         const { code, message } = asOvlError(error)
         if (code !== "port_taken") throw error
-        if (isLast) throw new OvlError(code, message, { hint: "choose another port with --public-address HOST:PORT" })
+        why = message
       }
     }
+    throw new OvlError("port_taken", why, { hint: "choose another port with --public-address HOST:PORT" })
   }
 }
 
@@ -165,28 +237,43 @@ function checkSpec(spec: AttachSpec, network: NetworkRecord): NamedSpec {
   return { ...spec, name: spec.name }
 }
 
-function hasKey(publicKey: string) {
-  return ({ owner }: EndpointRecord) => owner?.id === publicKey
+function checkMtu({ mtu }: ClientSpec, { name, subnets }: NetworkRecord): void {
+  if (mtu === undefined || mtu >= IPV6_MTU_MIN_BYTES || subnets.every(({ subnet }) => familyOf(subnet) === 4)) return
+  throw new OvlError("options_conflict", `cannot attach: --mtu ${mtu} is too low for IPv6, which network ${name} has`, {
+    hint: `use at least ${IPV6_MTU_MIN_BYTES}`,
+  })
 }
 
-/**
- * Returns the server settings with the requested public address. An address without a port means the node's own port.
- */
-function withRequested(before: Omit<Server, "publicKey">, client: ClientSpec, publicKey: string): Server {
-  const { publicAddress = before.publicAddress, publicPort = client.publicAddress ? before.port : before.publicPort } =
-    client
-  return { publicKey, port: before.port, publicAddress, publicPort }
+function checkKeyIsFree(name: string, publicKey: string, server: Server, clients: readonly EndpointRecord[]): void {
+  const holder =
+    publicKey === server.publicKey ? "this node" : clients.find(({ owner }) => owner?.id === publicKey)?.name
+  if (holder === undefined) return
+  throw new OvlError("wireguard_key_taken", `cannot attach ${name}: ${holder} has that public key`, {
+    hint: "give each client a key of its own, or leave out --public-key",
+  })
+}
+
+function tooManyClients({ name }: NetworkRecord): OvlError {
+  return new OvlError("wireguard_full", `network ${name} has ${CLIENTS_MAX} WireGuard clients on this node`, {
+    hint: "attach the client on another node",
+  })
+}
+
+function clientDiffers(name: string, option: string): OvlError {
+  const change = option === "--public-key" ? "add --new-key to replace its key" : `run \`ovl detach ${name}\` first`
+  return new OvlError("wireguard_differs", `WireGuard client ${name} exists, and differs in ${option}`, {
+    hint: `leave out ${option} to print its file again, or ${change}`,
+  })
 }
 
 function differingOption(endpoint: EndpointRecord, client: ClientSpec, spec: AttachSpec): string | undefined {
   const addresses = addressesOf(endpoint).map(bareIp)
   const isOther = (address?: string) => address !== undefined && !addresses.includes(canonicalIp(bareIp(address)) ?? "")
   const differs = {
-    "--public-key": !client.isGenerated && client.publicKey !== endpoint.owner?.id,
+    "--public-key": !client.isGenerated && !client.replacesKey && client.publicKey !== endpoint.owner?.id,
     "--ip": isOther(spec.ip),
     "--ip6": isOther(spec.ip6),
     "--mac": spec.mac !== undefined && spec.mac.toLowerCase() !== endpoint.mac,
-    "--label": Object.entries(spec.labels ?? {}).some(([key, value]) => endpoint.labels?.[key] !== value),
   }
   return Object.entries(differs).find(([, isDifferent]) => isDifferent)?.[0]
 }

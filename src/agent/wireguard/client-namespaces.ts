@@ -4,20 +4,22 @@
  * background.
  */
 import { Timer } from "../../base/clock.ts"
-import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { clientNamespacePath } from "../../model/endpoints/daemon-namespaces.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
+import { expiryOf } from "../../model/wireguard/client-access.ts"
 import { clientDeviceName, type ClientNamespaceState } from "../../model/wireguard/client-namespace.ts"
 import { desiredClientNamespace } from "../../overlay/desired-wireguard.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
 import type { DaemonNamespaces } from "../namespaces/daemon-namespaces.ts"
-import type { ServerKeys } from "./server-keys.ts"
+import { outdatedServers } from "./outdated-servers.ts"
+import type { ServerConfigs } from "./server-configs.ts"
 
 /** How often the devices are checked. The kernel reports neither a change of peers nor the exit of wireguard-go. */
 const CHECK_INTERVAL_MS = 10_000
@@ -27,7 +29,9 @@ export interface ClientNamespacesOptions
   kernel: Pick<Kernel, "clientNamespaces">
   dataplane: Pick<DataPlane, "isReconcileDeferred">
   daemonNamespaces: DaemonNamespaces
-  keys: ServerKeys
+  configs: ServerConfigs
+  /** Resolves when this node's copy of the cluster state is on disk. */
+  saveClusterState(): Promise<void>
 }
 
 interface ClientNamespace {
@@ -58,8 +62,24 @@ export class ClientNamespaces {
     return [...this.#clients.get(networkId)]
   }
 
+  allClients(): EndpointRecord[] {
+    return [...this.#clients.keys()].flatMap((networkId) => this.clientsOn(networkId))
+  }
+
   /**
-   * Runs `attach` with the path of the network's client namespace, and keeps the namespace and its key meanwhile. Calls
+   * Ends the access of all clients while the cluster refuses this node as removed. The clients' records stay, because a
+   * cluster that was restored from too old a backup refuses the node in the same way.
+   */
+  setRemoved(isRemoved: boolean): void {
+    const { configs, log } = this.#deps
+    if (configs.isSuspended === isRemoved) return
+    configs.setSuspended(isRemoved)
+    if (isRemoved && this.#clients.size > 0) log.warn("WireGuard clients disconnected: this node is not in the cluster")
+    this.applyBatch()
+  }
+
+  /**
+   * Runs `attach` with the path of the network's client namespace, and keeps the namespace meanwhile. Calls
    * for one network must not overlap.
    */
   async holding<T>(networkId: string, attach: (netns: string) => Promise<T>): Promise<T> {
@@ -88,7 +108,7 @@ export class ClientNamespaces {
     // Prevent recursion: restoring a client namespace causes a reconcile, which calls `check` again.
     if (this.#isRestoring || this.#timer.isClosed) return
     this.#isRestoring = true
-    this.#deps.daemonNamespaces.restore([...this.#clients.keys()].flatMap((networkId) => this.clientsOn(networkId)))
+    this.#deps.daemonNamespaces.restore(this.allClients())
     this.#isRestoring = false
     for (const networkId of this.#networkIds()) void this.sync(networkId)
   }
@@ -112,22 +132,15 @@ export class ClientNamespaces {
     const isMeant = (client: EndpointRecord) => client.id === reference || isOfWorkload(client, reference)
     const networkIds = [...this.#clients.keys()].filter((networkId) => this.clientsOn(networkId).some(isMeant))
     await remove()
+    // A reboot without a server must not bring the client back.
+    if (networkIds.length > 0) await this.#deps.saveClusterState()
     await this.#settled(networkIds)
   }
 
-  /**
-   * Removes the namespaces and keys that a former daemon left without a client. Call when the cluster state has caught
-   * up.
-   */
+  /** Removes the namespaces that a former daemon left without a client. Call when the cluster state has caught up. */
   removeUnused(): void {
-    const { daemonNamespaces, keys, log } = this.#deps
     const held = Array.from(this.#held, clientNamespacePath)
-    daemonNamespaces.removeUnused("wireguard", (ns) => held.includes(ns))
-    try {
-      keys.keep((networkId) => this.#held.has(networkId) || this.#clients.count(networkId) > 0)
-    } catch (error) {
-      log.error("cannot delete this node's key for a network's WireGuard clients", { why: messageOf(error) })
-    }
+    this.#deps.daemonNamespaces.removeUnused("wireguard", (ns) => held.includes(ns))
   }
 
   /**
@@ -152,9 +165,10 @@ export class ClientNamespaces {
     return [...this.#namespaces].flatMap(([networkId, { failure }]) => {
       const network = this.#deps.clusterState.networks.get(networkId)
       if (!network) return []
-      const key = this.#deps.keys.find(networkId)?.publicKey
-      const outdated = this.clientsOn(networkId).filter(({ owner }) => key && owner!.server!.publicKey !== key)
-      const problems = outdated.map(({ name }) => outdatedFile(name, network.name))
+      const config = this.#deps.configs.find(networkId)
+      const node = this.#deps.clusterState.nodes.get(this.#deps.nodeId)
+      const clients = this.clientsOn(networkId)
+      const problems = config && node ? outdatedServers(clients, { config, node, network: network.name }) : []
       if (failure) {
         const message = `WireGuard clients of network ${network.name}: ${failure.message}`
         problems.push({ code: "wireguard_failed", message, hint: failure.hint, level: "error" })
@@ -183,7 +197,9 @@ export class ClientNamespaces {
   }
 
   #desired(networkId: string): ClientNamespaceState | null {
-    return desiredClientNamespace(this.#deps.clusterState, this.#deps.nodeId, networkId)
+    const { clusterState, nodeId, configs, clock } = this.#deps
+    const hasAccess = (client: EndpointRecord) => !configs.isSuspended && clock.now() < expiryOf(client)
+    return desiredClientNamespace(clusterState, nodeId, networkId, hasAccess)
   }
 
   async #pass(networkId: string): Promise<OvlError | null> {
@@ -204,18 +220,17 @@ export class ClientNamespaces {
   }
 
   async #program(networkId: string, namespace: ClientNamespace): Promise<void> {
-    const { kernel, keys, daemonNamespaces, dataplane, events } = this.#deps
+    const { kernel, configs, daemonNamespaces, dataplane, events } = this.#deps
     // The deferred reconcile restores the client namespace and ends with another check, so this sync can stop.
     if (dataplane.isReconcileDeferred && this.clientsOn(networkId).some((each) => daemonNamespaces.isLost(each))) return
     const written = await kernel.clientNamespaces.ensureDevice(deviceOf(networkId))
-    // If the key file was lost but the device remains, adopt the device's key, which its clients know.
-    if (!keys.find(networkId))
-      keys.ensure(networkId, (await kernel.clientNamespaces.read(deviceOf(networkId))).privateKey)
+    // An attach that holds the namespace sets the config itself, and then asks for another reconcile.
+    const config = this.#held.has(networkId) ? configs.find(networkId) : await configs.recover(networkId)
     // Read the cluster state only now, after the awaits. Routing is written before the peers, so no peer lacks it.
     const state = this.#desired(networkId)
-    if (state === null) return
+    if (state === null || !config) return
     written.push(...this.#route(namespace, state))
-    written.push(...(await kernel.clientNamespaces.configure(state, keys.ensure(networkId).privateKey)))
+    written.push(...(await kernel.clientNamespaces.configure(state, config.privateKey)))
     if (Bun.deepEquals(namespace.complete, state) && !this.#held.has(networkId)) {
       const found = "missing or changed"
       const findings = written.map((name) => ({ object: `${name} in ${state.ns}`, expected: "as attached", found }))
@@ -230,9 +245,8 @@ export class ClientNamespaces {
   }
 
   async #remove(networkId: string): Promise<void> {
-    const { daemonNamespaces, keys, kernel } = this.#deps
+    const { daemonNamespaces, kernel } = this.#deps
     daemonNamespaces.removeUnused("wireguard", (ns) => ns !== clientNamespacePath(networkId))
-    keys.keep((each) => each !== networkId)
     await kernel.clientNamespaces.awaitRemoval(deviceOf(networkId))
     this.#namespaces.delete(networkId)
   }
@@ -253,15 +267,12 @@ export class ClientNamespaces {
   }
 }
 
-function deviceOf(networkId: string) {
-  return { ns: clientNamespacePath(networkId), device: clientDeviceName(networkId) }
+/** Resolves with the private key of a network's running WireGuard device, or with null. Never rejects. */
+export async function keyOfDevice(kernel: Pick<Kernel, "clientNamespaces">, networkId: string): Promise<string | null> {
+  const device = await kernel.clientNamespaces.read(deviceOf(networkId)).catch(() => null)
+  return device?.privateKey ?? null
 }
 
-function outdatedFile(name: string, network: string): Problem {
-  return {
-    code: "wireguard_key_lost",
-    message: `the file of WireGuard client ${name} has a key that this node has lost`,
-    hint: `ovl attach --network ${network} --wireguard ${name}`,
-    level: "warning",
-  }
+function deviceOf(networkId: string) {
+  return { ns: clientNamespacePath(networkId), device: clientDeviceName(networkId) }
 }

@@ -14,7 +14,9 @@ import { isSilent, NO_FINDINGS } from "../../model/services/findings.ts"
 import { type ApiRoute, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { withProblems } from "./settle.ts"
-import { withClients } from "./wireguard-clients.ts"
+import { detachRemoteClient, withClients } from "./wireguard-clients.ts"
+import { asOvlError } from "../../base/errors.ts"
+import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
 
 const { list, create, get, remove } = standardRoutes("endpoints")
 
@@ -73,11 +75,23 @@ export const endpointRoutes: ApiRoute[] = [
   route({
     ...remove,
     operationId: "detachEndpoint",
-    summary: "Detach an endpoint of this node",
+    summary: "Detach an endpoint of this node, or a WireGuard client of any node",
+    answer: { status: 204, mayWarn: true },
     requirement: "write",
     change: "detach",
-    handle: ({ dataplane, endpoints, params, tenant }) =>
-      dataplane.closingPorts(() => endpoints.detach(params.ref!, tenant)),
+    async handle(call) {
+      const { node, dataplane, endpoints, params, tenant } = call
+      try {
+        await dataplane.closingPorts(() => endpoints.detach(params.ref!, tenant))
+        return []
+      } catch (error) {
+        if (asOvlError(error).code !== "endpoint_elsewhere") throw error
+        const known = node.clusterState.findEndpoint(params.ref!)
+        const remote = known ?? (await node.completeClusterState(null)).findEndpoint(params.ref!)
+        if (!remote || !isWireguardClient(remote)) throw error
+        return detachRemoteClient(call, remote)
+      }
+    },
   }),
   route({
     method: "POST",

@@ -1,8 +1,12 @@
-/** Adds the settings and the last handshakes of WireGuard clients to the views of their endpoints. */
+/** WireGuard clients in the API: their settings and last handshakes in views, and their end from another node. */
 import type { NodeApi } from "../../agent/node-api.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
-import type { EndpointView } from "../../model/endpoints/endpoint.ts"
+import type { EndpointRecord, EndpointView } from "../../model/endpoints/endpoint.ts"
 import { clientView } from "../../model/wireguard/client-view.ts"
+import type { Problem } from "../../model/nodes/node.ts"
+import { requireFeature } from "../../model/versions/features.ts"
+import type { RouteCall } from "../route.ts"
+import { limitedNode } from "../../cluster/nodes/errors.ts"
 
 /**
  * How long a node may take to report handshakes. It is short, so that a node that has just failed delays no list for
@@ -10,6 +14,9 @@ import { clientView } from "../../model/wireguard/client-view.ts"
  */
 const HANDSHAKES_TIMEOUT_MS = 2_000
 const NODES_AT_ONCE_MAX = 8
+/** How long a detach waits until the client's node has confirmed it. */
+const CONFIRMATION_WAIT_MS = 5_000
+const POLL_MS = 20
 
 interface Caller extends Pick<NodeApi, "requests"> {
   share: string
@@ -39,4 +46,33 @@ export async function withClients(
     const handshake = time !== undefined && { lastHandshake: time === 0 ? null : new Date(time).toISOString() }
     return wireguard ? { ...view, wireguard: { ...wireguard, ...handshake } } : view
   })
+}
+
+/**
+ * Ends a client of another node, and returns a warning unless that node confirms it. Errors: nodes_too_old,
+ * node_limited.
+ */
+export async function detachRemoteClient(
+  { node, endpoints, waitFor }: Pick<RouteCall<unknown, unknown>, "node" | "endpoints" | "waitFor">,
+  client: EndpointRecord,
+): Promise<Problem[]> {
+  const { clusterState } = node
+  const { id, name, nodeId } = client
+  const owner = clusterState.nameOf("nodes", nodeId)
+  if (clusterState.nodes.get(node.id)?.tenants) throw limitedNode(node.name, `detach a client of node ${owner}`)
+  const instead = `run the command on ${owner}; if that node has failed: \`ovl endpoint rm ${name}\` frees the endpoint`
+  requireFeature(clusterState, "wireguard_revocation", `detaching ${name} of node ${owner}`, instead)
+  const { revision } = await node.cluster.revokeClient({ id, by: node.id })
+  await waitFor(revision)
+  const end = performance.now() + CONFIRMATION_WAIT_MS
+  await endpoints.awaitOtherNodes([client], revision)
+  while (clusterState.alive.has(nodeId)) {
+    // The node acknowledges the takeover when its kernel and its disk no longer have the client.
+    if (!clusterState.records("takeovers").has(id)) return []
+    if (performance.now() >= end) break
+    await Bun.sleep(POLL_MS)
+  }
+  const message = `WireGuard client ${name} is detached, but its node ${owner} has not confirmed that`
+  const hint = `until the daemon of ${owner} reaches a server, the client may reach the workloads and routes of that host`
+  return [{ code: "wireguard_still_served", message, hint, level: "warning" }]
 }

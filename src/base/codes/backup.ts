@@ -68,10 +68,11 @@ export const BACKUP_CODES = {
   access_restored: {
     kinds: [],
     problem: "warning",
-    means: "Tokens and nodes of a restored backup have access, also those that were removed or narrowed after it.",
+    means:
+      "Tokens, nodes and WireGuard clients of a restored backup have access, also those that were removed or narrowed after it.",
     causes: "A backup was restored in the last 24 hours.",
     remedy:
-      "Repeat `ovl token rm`, `ovl node rm` and `ovl node update` where they were run after the backup. A removed node loses its endpoints.",
+      "Repeat `ovl token rm`, `ovl detach`, `ovl attach --new-key`, `ovl node rm` and `ovl node update` where they were run after the backup. A removed node loses its endpoints.",
   },
   backup_authority_replaced: {
     kinds: [],

@@ -4,9 +4,9 @@ import type { CodeTable } from "./row.ts"
 export const WIREGUARD_CODES = {
   wireguard_differs: {
     kinds: ["conflict"],
-    means: "The network has a WireGuard client of this name on this node, with another key, address or label.",
-    causes: "A repeated `attach --wireguard` only prints the file again.",
-    remedy: "Leave the option out, or detach the client first.",
+    means: "The network has a WireGuard client of this name on this node, with another key or address.",
+    causes: "A repeated `attach --wireguard` changes no address, and the key only with `--new-key`.",
+    remedy: "Leave the option out, add `--new-key`, or detach the client first.",
   },
   wireguard_key_taken: {
     kinds: ["conflict"],
@@ -24,14 +24,38 @@ export const WIREGUARD_CODES = {
     kinds: ["failed"],
     problem: "error",
     means: "The node cannot set up the WireGuard device of a network's clients, or their routing.",
-    causes: "Another program has taken the port, or wireguard-go does not start or answer.",
+    causes:
+      "Another program has taken the port, wireguard-go does not start or answer, or the node needs its key from a server.",
     remedy: "Remove the cause that the message names. The daemon retries every 10 seconds.",
   },
   wireguard_key_lost: {
     kinds: [],
     problem: "warning",
     means: "A WireGuard client cannot connect, because the node has another key than the client's file.",
-    causes: "`wireguard-clients.json` was lost together with the device, as by a restore on another host.",
+    causes:
+      "`wireguard-clients.json` was lost together with the device, and the store had no copy, as in a backup of 0.4.0.",
     remedy: "Repeat `ovl attach --wireguard NAME`, and copy `PublicKey` into the client's file.",
+  },
+  wireguard_endpoint_differs: {
+    kinds: [],
+    problem: "warning",
+    means: "The files of WireGuard clients have another address or port of their node than a new file gets.",
+    causes: "The node has another address, or `--public-address` has changed.",
+    remedy: "Repeat `ovl attach --wireguard NAME`, and copy `Endpoint` into the client's file.",
+  },
+  wireguard_key_unsaved: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "A backup has WireGuard clients without the key of their node. If that node's disk is lost, they need new files.",
+    causes: "The node, or the server to which it was connected, ran 0.4.0.",
+    remedy: "Upgrade all nodes, and save a new backup.",
+  },
+  wireguard_still_served: {
+    kinds: [],
+    problem: "warning",
+    means: "A WireGuard client has ended in the cluster, but may still reach the workloads and routes of its own node.",
+    causes: "The daemon of that node is stopped or reaches no server, or the node was removed.",
+    remedy: "Start that daemon, switch the host off, or block the clients' UDP port in front of it.",
   },
 } as const satisfies CodeTable

@@ -1,4 +1,5 @@
 import { resolve } from "node:path"
+import { CLIENT_MTU_MIN_BYTES, MTU_MAX_BYTES, TTL_MAX_MS } from "../../base/limits.ts"
 import type { AttachSpec } from "../../model/endpoints/endpoint.ts"
 import { parseExposedPorts } from "../../model/endpoints/host-device.ts"
 import { checkTapName, CONTAINER_PATTERN } from "../../model/name-rule.ts"
@@ -81,7 +82,35 @@ const OPTIONS = {
     value: "HOST[:PORT]",
     variable: "OVL_ATTACH_PUBLIC_ADDRESS",
     description:
-      "With --wireguard: where the client reaches this node (default: as for the last one, or the node's address)",
+      "With --wireguard: where the client reaches this node (default: the last one given, or the node's address)",
+  },
+  "new-key": {
+    kind: "flag",
+    variable: "OVL_ATTACH_NEW_KEY",
+    description: "With --wireguard: replace the key of an existing client, whose former file stops working",
+  },
+  ttl: {
+    kind: "duration",
+    value: "DURATION",
+    min: 1,
+    max: TTL_MAX_MS,
+    variable: "OVL_ATTACH_TTL",
+    description: "With --wireguard: detach the client after this time (default: never)",
+  },
+  dns: {
+    kind: "list",
+    value: "ADDRESS",
+    format: "address",
+    variable: "OVL_ATTACH_DNS",
+    description: "With --wireguard: a name server for the client's file (default: the network's)",
+  },
+  mtu: {
+    kind: "integer",
+    value: "N",
+    min: CLIENT_MTU_MIN_BYTES,
+    max: MTU_MAX_BYTES,
+    variable: "OVL_ATTACH_MTU",
+    description: "With --wireguard: the MTU in the client's file",
   },
   publish: {
     kind: "list",
@@ -111,7 +140,7 @@ export const attach = defineCommand({
   task: "Workloads on this node",
   summary: "Connect a namespace, container, VM, WireGuard client or this host to a network",
   details:
-    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC; devices with the same --name are interfaces of one guest. With --host the interface is ovlh-NET on this host, which workloads reach only by ping and on the ports of --expose. Prints the endpoint's name, which `ovl detach` takes. With --wireguard it prints the client's file instead, on a terminal also as a QR code; a repeated call prints it without the private key.",
+    "Creates an interface in the namespace: the first free ethN unless --ifname names it. If the namespace has no default route, it also gets an egress interface with one; --egress adds it in any case, --no-egress never. With --tap it creates a tap device instead, whose guest is configured by DHCP and must have the endpoint's MAC; devices with the same --name are interfaces of one guest. With --host the interface is ovlh-NET on this host, which workloads reach only by ping and on the ports of --expose. Prints the endpoint's name, which `ovl detach` takes. With --wireguard it prints the client's file instead, on a terminal also as a QR code; a repeated call changes the options that it names, and prints a private key only with --new-key.",
   examples: [
     {
       what: "A namespace made with ip netns",
@@ -127,6 +156,7 @@ export const attach = defineCommand({
     },
     { what: "This host, with one port open to the workloads", line: "ovl attach --network red --host --expose 9100" },
     { what: "A laptop with WireGuard", line: "ovl attach --network red --wireguard laptop > laptop.conf" },
+    { what: "A guest's phone, for a day", line: "ovl attach --network red --wireguard guest --ttl 24h" },
   ],
   options: OPTIONS,
   async run(context) {
@@ -191,8 +221,9 @@ function checkTarget(options: OptionValues<typeof OPTIONS>): void {
     throw usageError("netns_and_pid", `attach: ${targets.join(" and ")}: only one can be used`, "leave one of them out")
   if (parseExposedPorts(expose).length > 0 && !host)
     throw usageError("options_conflict", "attach: --expose needs --host", "leave out --expose")
-  for (const name of ["public-key", "public-address"] as const)
-    if (options[name] !== undefined && wireguard === undefined)
+  const ofClient = { ...options, dns: options.dns[0], "new-key": options["new-key"] || undefined }
+  for (const name of ["public-key", "public-address", "new-key", "ttl", "dns", "mtu"] as const)
+    if (ofClient[name] !== undefined && wireguard === undefined)
       throw usageError("options_conflict", `attach: --${name} needs --wireguard`, `leave out --${name}`)
   if (wireguard !== undefined && (options.name ?? wireguard) !== wireguard)
     throw usageError("options_conflict", "attach: --wireguard gives the name", "leave out --name")

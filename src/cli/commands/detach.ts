@@ -10,10 +10,16 @@ export const detach = defineCommand({
     { what: "Only its interface on one network", line: "ovl detach h1.green" },
   ],
   arguments: {
-    names: { name: "NAME", description: "An endpoint of this node", takes: "many", format: "endpoint" },
+    names: {
+      name: "NAME",
+      description: "An endpoint of this node, or a WireGuard client of any node",
+      takes: "many",
+      format: "endpoint",
+    },
   },
   async run(context) {
     const client = await context.client()
-    return forEachName(context, context.arguments.names, (name) => client.detach(name), NAMES_AT_ONCE_MAX)
+    const access = { remaining: async () => [] }
+    return forEachName(context, context.arguments.names, (name) => client.detach(name), NAMES_AT_ONCE_MAX, access)
   },
 })

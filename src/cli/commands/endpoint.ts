@@ -37,6 +37,11 @@ function handshakeColumn(nowMs: number): Column<EndpointView> {
   }
 }
 
+/** The EXPIRES column, shown only if a WireGuard client with `--ttl` is listed. */
+function expiresColumn(nowMs: number): Column<EndpointView> {
+  return { title: "EXPIRES", text: ({ owner }) => (owner?.expires ? relativeTime(owner.expires, nowMs) : "") }
+}
+
 const COLUMNS: readonly Column<EndpointView>[] = [
   { title: "NAME", text: (endpoint) => endpoint.name },
   { title: "NETWORK", text: (endpoint) => endpoint.network },
@@ -61,6 +66,7 @@ export const endpointLs = listCommand(ENDPOINTS, {
     ...COLUMNS,
     ...(endpoints.some(({ owner, host }) => owner ?? host) ? [OWNER] : []),
     ...(endpoints.some(({ wireguard }) => wireguard) ? [handshakeColumn(nowMs)] : []),
+    ...(endpoints.some(({ owner }) => owner?.expires) ? [expiresColumn(nowMs)] : []),
   ],
   word: ({ name }) => name,
   notes(endpoints) {

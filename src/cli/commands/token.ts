@@ -1,5 +1,5 @@
 /** `token create`, `ls` and `rm`. */
-import { TOKEN_TTL_DEFAULT_MS } from "../../base/limits.ts"
+import { TOKEN_TTL_DEFAULT_MS, TTL_MAX_MS } from "../../base/limits.ts"
 import { listOf } from "../../base/name-list.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../../model/name-rule.ts"
 import type { TokenSpec, TokenView } from "../../model/nodes/node.ts"
@@ -15,9 +15,6 @@ import { relativeTime } from "../render/text.ts"
 import { listCommand, referenceTo } from "../resource-commands.ts"
 
 const TOKENS = { plural: "tokens", kind: "token", task: "Nodes" } as const
-
-/** The longest validity of a token: ten years. */
-const TOKEN_TTL_MAX_MS = 315_576_000_000
 
 export const tokenCreate = defineCommand({
   path: ["token", "create"],
@@ -56,7 +53,7 @@ export const tokenCreate = defineCommand({
       kind: "duration",
       value: "DURATION",
       min: 1,
-      max: TOKEN_TTL_MAX_MS,
+      max: TTL_MAX_MS,
       default: TOKEN_TTL_DEFAULT_MS,
       description: "Period of validity",
     },

@@ -88,11 +88,11 @@ export function takeoverLocks({ endpoints }: Pick<Taken, "endpoints">): string[]
  * conflict).
  */
 export function takeover(store: Store, taken: Taken, created: string): Changes {
-  const records = recordsOf(store, taken, created)
+  const records = takeoverRecords(store, taken, created)
   const alive = records.find(({ nodeId }) => !hasFailed(store, nodeId))
   if (alive) throw nodeNotFailed(alive)
   requireFeature({ nodes: nodeRecords(store) }, "takeovers", `taking over ${records[0]!.workload}`)
-  checkRoom(store, records)
+  if (!hasRoomFor(store, records)) throw takeoversExhausted(store)
   const { compare, operations } = removal(store, taken.endpoints)
   for (const id of new Set(records.map(({ nodeId }) => nodeId)))
     compare.push(
@@ -111,7 +111,11 @@ export function takeover(store: Store, taken: Taken, created: string): Changes {
   return { compare, operations: [...operations, ...records.flatMap((each) => writeRecord("takeovers", each))] }
 }
 
-function recordsOf(store: Store, { endpoints, reservations, by }: Taken, created: string): TakeoverRecord[] {
+export function takeoverRecords(
+  store: Store,
+  { endpoints, reservations, by }: Taken,
+  created: string,
+): TakeoverRecord[] {
   const lost = [
     ...endpoints.map((each) => ({ ...each, addresses: addressesOf(each).map(bareIp) })),
     ...reservations.map((each) => ({ ...each, workload: each.container, mac: macOfAddress(each.addresses[0]!) })),
@@ -124,7 +128,8 @@ function recordsOf(store: Store, { endpoints, reservations, by }: Taken, created
   }))
 }
 
-function checkRoom(store: Store, added: TakeoverRecord[]): void {
+/** Whether the limit on takeovers, and the share of their tenant, allow these further records. */
+export function hasRoomFor(store: Store, added: TakeoverRecord[]): boolean {
   const present = [...allRecords(store, "takeovers")]
   const tenantOfLost = ({ networkId }: TakeoverRecord) => readRecord(store, "networks", networkId)?.tenant
   const tenant = tenantOfLost(added[0]!) ?? ""
@@ -133,8 +138,12 @@ function checkRoom(store: Store, added: TakeoverRecord[]): void {
     (tenantOfLost(each) ?? tenantsOfNode(store, each.nodeId)?.find((served) => served === tenant)) === tenant
   const own = () => present.filter(isOwn).length + added.length
   const share = fairShare(TAKEOVERS_MAX, changeCount(store, "tenants", 0).value)
-  if (isWithinShare({ total: present.length + added.length, limit: TAKEOVERS_MAX, own, share })) return
-  throw new OvlError("takeovers_exhausted", `cannot take over: failed nodes have lost ${present.length} endpoints`, {
+  return isWithinShare({ total: present.length + added.length, limit: TAKEOVERS_MAX, own, share })
+}
+
+function takeoversExhausted(store: Store): OvlError {
+  const present = [...allRecords(store, "takeovers")]
+  return new OvlError("takeovers_exhausted", `cannot take over: failed nodes have lost ${present.length} endpoints`, {
     hint: `start those nodes again, or remove them with their other endpoints: \`ovl node rm ${present[0]!.node}\``,
   })
 }

@@ -8,7 +8,7 @@ import { stoppedContainer } from "../endpoints/errors.ts"
 import { removeReservations, reservationsOn } from "../endpoints/reservations.ts"
 import * as keys from "../../model/store/keys.ts"
 import { type Decision, networkLock, NETWORKS_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
-import { decode, deleteRecord, put, readVersioned, remove, versionedRecord } from "../records.ts"
+import { decode, deleteRecord, entriesWithPrefix, put, readVersioned, remove, versionedRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { NEW_NETWORKS_CURSOR, type NetworksCursor } from "./creation.ts"
 import { rememberCursor } from "./former-cursors.ts"
@@ -108,6 +108,7 @@ function networkRemoval(store: Records, network: NetworkRecord): { compare: Comp
       remove(keys.formerVipsKey(network.id)),
       remove(keys.formerGuestsKey(network.id)),
       remove(keys.formerWorkloadsKey(network.id)),
+      ...Array.from(entriesWithPrefix(store, keys.serverConfigsPrefix(network.id)), ({ key }) => remove(key)),
       put(keys.NETWORKS_CURSOR_KEY, { ...cursor, count: cursor.count - 1 }),
       remove(keys.dockerKey(kvPrefix, network.id)),
     ],

@@ -21,6 +21,7 @@ import { claimOfKnownNode } from "./address-claims.ts"
 import { limitedNode } from "./errors.ts"
 import { nodeRecords } from "./node-records.ts"
 import { versionedNodeInCluster, servesNetwork } from "./nodes.ts"
+import { removeUnusedServerConfigs } from "../wireguard/server-configs.ts"
 
 /**
  * Sets a node's tenants, then removes its records of other tenants. The access changes first, so that the node cannot
@@ -107,6 +108,7 @@ async function removeForeignRecords(context: ClusterContext, node: NodeRecord): 
     await reserveAddresses(context, { nodeId: node.id, add: [], remove, list: false })
   }
   await removeTakeovers(context, node.id, isForeign)
+  await removeUnusedServerConfigs(context)
   if (!mayServe(node, DEFAULT_TENANT)) await removeAllEntries(context, node)
   return endpoints.length
 }

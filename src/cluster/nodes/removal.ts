@@ -17,6 +17,7 @@ import { ignoreUnknownLease } from "./heartbeat.ts"
 import { nodeRecords } from "./node-records.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
+import { removeUnusedServerConfigs } from "../wireguard/server-configs.ts"
 
 /**
  * Removes a node in these steps, each a commit of its own, so that an interrupted call can be repeated:
@@ -38,6 +39,7 @@ export async function removeNode(
   await withdrawEndpoints(context, id)
   await removeReservations(context, keys.nodeReservationsPrefix(id))
   await removeTakeovers(context, id)
+  await removeUnusedServerConfigs(context)
   await removeAllEntries(context, node)
   if (!leave) await transactions.run([NODES_LOCK], () => decideDeletion(store, id))
   await store.revokeLease(keys.nodeLease(id)).catch(ignoreUnknownLease)

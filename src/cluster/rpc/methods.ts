@@ -25,6 +25,7 @@ import { NODE_METHODS } from "../nodes/methods.ts"
 import { SERVER_METHODS } from "../servers/methods.ts"
 import { TENANT_METHODS } from "../tenants/methods.ts"
 import { TOKEN_METHODS } from "../nodes/token-methods.ts"
+import { WIREGUARD_METHODS } from "../wireguard/methods.ts"
 
 /**
  * The table of all calls. Every write answers with the revision of its commit: wait for a node's cluster state to reach
@@ -56,6 +57,7 @@ export const METHODS = {
   ...AUTHORITY_METHODS,
   ...BACKUP_METHODS,
   ...LOSS_METHODS,
+  ...WIREGUARD_METHODS,
 }
 
 export type MethodName = keyof typeof METHODS

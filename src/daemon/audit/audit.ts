@@ -142,7 +142,8 @@ export function auditTakeovers(audit: Audit, self: { name: string; role: Role })
     applyBatch({ snapshot, changes, revision }) {
       for (const { type, value } of snapshot ? [] : changes) {
         if (type !== "takeover" || !value || (self.role !== "server" && value.by !== self.name)) continue
-        const change = { what: "endpoint takeover", object: `${takenText(value)} from node ${value.node}` }
+        const what = value.isRevoked ? "detach" : "endpoint takeover"
+        const change = { what, object: `${takenText(value)} from node ${value.node}` }
         audit.write({ who: `node/${value.by}`, from: value.by }, change, { revision }, null)
       }
     },

@@ -137,7 +137,9 @@ test("the tokens and nodes that return are logged, and are a warning for a day",
   await restore({ log: { ...silentLog, warn: (message) => void logged.push(message) } })
   const { store, replication } = await openEmbeddedStore({ ...where, dir: dataDir, self: S1, joined: false })
   const after = (ms: number) =>
-    restoreWarnings(store, { now: () => Date.now() + ms }).problems!().map(({ message }) => message)
+    restoreWarnings(store, { endpoints: new Map() }, { now: () => Date.now() + ms }).problems!().map(
+      ({ message }) => message,
+    )
   const open = openCluster({ ...where, store, replication, self: S1 })
   await Bun.sleep(2)
   await open.createToken({ name: "later" })

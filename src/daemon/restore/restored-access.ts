@@ -1,6 +1,6 @@
 /**
- * A restore brings back the tokens and nodes that were removed after the backup was saved. This file lists the restored
- * tokens and nodes, and removes them on request.
+ * A restore brings back the tokens, nodes and WireGuard clients that were removed after the backup was saved. This file
+ * lists them, and removes them on request.
  */
 import type { Component } from "../../agent/components.ts"
 import type { Clock } from "../../base/clock.ts"
@@ -8,14 +8,19 @@ import { OvlError } from "../../base/errors.ts"
 import { listOf } from "../../base/name-list.ts"
 import type { OpenClusterOptions } from "../../cluster/local-cluster.ts"
 import { nodeRecords } from "../../cluster/nodes/node-records.ts"
+import { nodeName } from "../../cluster/nodes/nodes.ts"
 import { validTokens } from "../../cluster/nodes/tokens.ts"
-import { put, read } from "../../cluster/records.ts"
+import { allRecords, put, read } from "../../cluster/records.ts"
 import { RESTORED_KEY } from "../../model/store/keys.ts"
 import { foldName } from "../../model/names.ts"
 import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
 import { recordsPrefix } from "../../model/resources.ts"
 import { describeToken } from "../../model/nodes/tokens.ts"
 import type { Store } from "../../store/store.ts"
+import type { ClusterState } from "../../model/cluster-state.ts"
+import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
+import { describeClient, expiryOf } from "../../model/wireguard/client-access.ts"
 
 /** How long `ovl status` warns after a restore. */
 export const RESTORE_WARNING_MS = 86_400_000
@@ -31,6 +36,7 @@ interface LastRestore {
 }
 
 export interface EndedAccess {
+  /** Whether the restore ends all tokens and WireGuard clients of the backup. */
   revokeTokens?: boolean
   /** Names of the backup's nodes that the restore removes. */
   removeNodes?: readonly string[]
@@ -60,8 +66,8 @@ interface ReviewOptions extends OpenClusterOptions {
 }
 
 /**
- * Revokes the tokens and removes the nodes that the options name, and logs the access that remains. Call before any
- * listener opens.
+ * Revokes the tokens and WireGuard clients, and removes the nodes, as the options say. Logs the access that remains.
+ * Call before any listener opens.
  */
 export async function reviewRestoredAccess(options: ReviewOptions): Promise<void> {
   const { store, clock, log, self, removed } = options
@@ -74,6 +80,12 @@ export async function reviewRestoredAccess(options: ReviewOptions): Promise<void
   const cluster = openCluster(options)
   try {
     for (const { id } of removed) await cluster.removeNode({ id, leave: false })
+    const clients = options.revokeTokens ? [...allRecords(store, "endpoints")].filter(isWireguardClient) : []
+    for (const { id } of clients) await cluster.revokeClient({ id, by: self })
+    if (clients.length > 0)
+      log.info("detached the WireGuard clients of the backup", {
+        clients: listOf(describeClients(store, clients), LOGGED_MAX),
+      })
   } finally {
     cluster.close()
   }
@@ -85,21 +97,28 @@ export async function reviewRestoredAccess(options: ReviewOptions): Promise<void
     })
   const restore: LastRestore = { time: new Date(Math.max(clock.now(), options.backupTime)).toISOString(), nodeId: self }
   await store.transact({ operations: [put(RESTORED_KEY, restore)] })
-  for (const { code, message, hint } of restoredAccess(store, clock.now(), LOGGED_MAX))
+  for (const { code, message, hint } of restoredAccess(store, allRecords(store, "endpoints"), clock.now(), LOGGED_MAX))
     log.warn(message, { code, hint })
 }
 
-/** Returns the component that warns in a server's status about the tokens and nodes that a restore brought back. */
-export function restoreWarnings(store: Store, clock: Pick<Clock, "now">): Component {
-  return { problems: () => restoredAccess(store, clock.now()) }
+/** Returns the component that warns in a server's status about the access that a restore brought back. */
+export function restoreWarnings(
+  store: Store,
+  clusterState: Pick<ClusterState, "endpoints">,
+  clock: Pick<Clock, "now">,
+): Component {
+  return { problems: () => restoredAccess(store, clusterState.endpoints.values(), clock.now()) }
 }
 
-function restoredAccess(store: Store, now: number, namedMax?: number): Problem[] {
+function restoredAccess(store: Store, endpoints: Iterable<EndpointRecord>, now: number, namedMax?: number): Problem[] {
   const restore = read<LastRestore>(store, RESTORED_KEY)
   if (!restore || now - Date.parse(restore.time) >= RESTORE_WARNING_MS) return []
   const tokens = validTokens(store, now).filter(({ created }) => created <= restore.time)
   const nodes = [...nodeRecords(store).values()].filter(
     ({ id, state, joined }) => id !== restore.nodeId && state === "member" && joined <= restore.time,
+  )
+  const clients = [...endpoints].filter(
+    (each) => isWireguardClient(each) && each.created <= restore.time && now < expiryOf(each),
   )
   const warning = (what: string, texts: string[], hint: string): Problem[] => {
     const message = `the restore of ${restore.time} brought back ${what}: ${listOf(texts, namedMax)}`
@@ -116,7 +135,16 @@ function restoredAccess(store: Store, now: number, namedMax?: number): Problem[]
       nodes.map(describeNode).sort(),
       "repeat each `ovl node rm` and `ovl node update` that was run after the backup; a removed node loses its endpoints",
     ),
+    ...warning(
+      "WireGuard clients",
+      describeClients(store, clients),
+      "repeat each `ovl detach NAME`, and each change by --new-key, --label or --ttl, that was made after the backup",
+    ),
   ]
+}
+
+function describeClients(store: Store, clients: readonly EndpointRecord[]): string[] {
+  return clients.map((each) => describeClient(each, nodeName(store, each.nodeId))).sort()
 }
 
 function describeNode({ name, role, tenants }: NodeRecord): string {

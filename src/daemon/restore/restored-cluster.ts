@@ -21,6 +21,7 @@ import { systemClock } from "../../linux/system-clock.ts"
 import { allRecords, put, read, remove } from "../../cluster/records.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { hiddenNamespace, mark } from "../../model/kernel/dataplane.ts"
+import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
 import { hostVethMac } from "../../model/addresses/mac.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { Operation, Store } from "../../store/store.ts"
@@ -66,7 +67,8 @@ export async function adjustRestoredCluster(store: Store, options: AdjustOptions
 /**
  * Removes this node's endpoints on unencrypted networks whose bridge ports the kernel no longer has. The workload of
  * such an endpoint may have moved to a secure network since the backup, and the daemon would connect it to the
- * unencrypted network again. The host's own endpoint stays, because nothing else would bring it back.
+ * unencrypted network again. The host's own endpoint and WireGuard clients stay, because nothing else would bring them
+ * back.
  */
 export async function removeUnpluggedEndpoints(
   store: Store,
@@ -78,7 +80,7 @@ export async function removeUnpluggedEndpoints(
   const plain = new Set(networks.flatMap(({ id, secure }) => (secure ? [] : id)))
   for (const endpoint of [...allRecords(store, "endpoints")]) {
     const { id, nodeId, networkId, host } = endpoint
-    if (nodeId !== self || host || !plain.has(networkId)) continue
+    if (nodeId !== self || host || isWireguardClient(endpoint) || !plain.has(networkId)) continue
     if (!kernel.observeMarked(hiddenNamespace(networkId), mark(id), hostVethMac(id)))
       await store.transact(removal(store, [endpoint]))
   }

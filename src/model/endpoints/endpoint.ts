@@ -12,7 +12,7 @@ import { foldName, nameSchema } from "../names.ts"
 import { problemSchema } from "../nodes/node.ts"
 import { portMappingSchema } from "../ports/port-mapping-schema.ts"
 import { bareIp } from "../addresses/ip.ts"
-import { clientSpecSchema, clientViewSchema, serverSchema } from "../wireguard/schemas.ts"
+import { clientSettingsSchema, clientSpecSchema, clientViewSchema, serverSchema } from "../wireguard/schemas.ts"
 
 export const egressSchema = z.object({
   ifname: z.string(),
@@ -53,6 +53,7 @@ export const endpointOwnerSchema = z.object({
    * `wireguard_clients`.
    */
   server: serverSchema.optional(),
+  ...clientSettingsSchema.shape,
 })
 export type EndpointOwner = z.infer<typeof endpointOwnerSchema>
 

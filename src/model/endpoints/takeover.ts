@@ -25,6 +25,8 @@ export const takeoverRecordSchema = z.object({
   node: z.string(),
   by: z.string(),
   created: z.string(),
+  /** Set if the endpoint is a WireGuard client whose access was ended. Its node need not have failed. */
+  isRevoked: z.boolean().optional(),
 })
 export type TakeoverRecord = z.infer<typeof takeoverRecordSchema>
 

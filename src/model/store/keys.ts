@@ -112,6 +112,11 @@ export const nodeEndpointsPrefix = (nodeId: string): string => `ovl/node-endpoin
 export const nodeEndpointKey = (nodeId: string, endpointId: string): string =>
   `${nodeEndpointsPrefix(nodeId)}${endpointId}`
 
+/** The prefix of the nodes' `ServerConfig` records for WireGuard clients, which contain private keys. */
+export const SERVER_CONFIGS_PREFIX = "ovl/wireguard-servers/"
+export const serverConfigsPrefix = (networkId: string): string => `${SERVER_CONFIGS_PREFIX}${networkId}/`
+export const serverConfigKey = (networkId: string, nodeId: string): string => serverConfigsPrefix(networkId) + nodeId
+
 export const PORTS_PREFIX = "ovl/ports/"
 /**
  * The prefix of a node's published ports, with one key for each mapping, such as `tcp/127.0.0.1:8080/<endpoint id>`.

@@ -125,6 +125,10 @@ export const FEATURES = {
   link_faults: "0.4.0",
   /** The option `attach --wireguard`. */
   wireguard_clients: "0.4.0",
+  /** WireGuard clients with `--ttl`, `--dns` or `--mtu`. */
+  wireguard_settings: "0.5.0",
+  /** A WireGuard client is detached from another node, and a removed node stops serving its clients. */
+  wireguard_revocation: "0.5.0",
   /** The kernel answers the probe that a node limited to tenants sends over the network for published service ports. */
   limited_probes: "0.4.0",
 } as const

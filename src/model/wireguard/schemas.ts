@@ -1,6 +1,12 @@
 /** A WireGuard client: the request for one, what its endpoint stores, and the JSON of the API. */
 import * as z from "zod"
-import { PORT_MAX } from "../../base/limits.ts"
+import {
+  CLIENT_MTU_MIN_BYTES,
+  CLIENT_NAME_SERVERS_MAX,
+  MTU_MAX_BYTES,
+  PORT_MAX,
+  TTL_MAX_MS,
+} from "../../base/limits.ts"
 import { keySchema } from "../tunnel/schemas.ts"
 
 const portSchema = z.int().min(1).max(PORT_MAX)
@@ -10,19 +16,42 @@ const portSchema = z.int().min(1).max(PORT_MAX)
  */
 const hostSchema = z.string().regex(/^[A-Za-z0-9.:-]{1,254}$/)
 
+/** The options of a client that its endpoint stores. Each needs the feature `wireguard_settings`. */
+export const clientSettingsSchema = z.object({
+  /** The addresses of `--dns`. */
+  nameServers: z
+    .array(z.union([z.ipv4(), z.ipv6()]))
+    .min(1)
+    .max(CLIENT_NAME_SERVERS_MAX)
+    .optional(),
+  mtu: z.int().min(CLIENT_MTU_MIN_BYTES).max(MTU_MAX_BYTES).optional(),
+  /** The end of the client's access, in RFC 3339. */
+  expires: z.iso.datetime().optional(),
+})
+export type ClientSettings = z.infer<typeof clientSettingsSchema>
+
 export const clientSpecSchema = z.strictObject({
   publicKey: keySchema,
   /**
    * True if the key was generated: an existing client then keeps its own key. Otherwise a differing key is a conflict.
    */
   isGenerated: z.boolean().optional(),
+  /**
+   * True if `publicKey` replaces the key of an existing client. With a network's first client on a node, the node's key
+   * is replaced too.
+   */
+  replacesKey: z.boolean().optional(),
+  /** The time from now until the client expires. An existing client keeps this and the next two if they are absent. */
+  ttlMs: z.int().positive().max(TTL_MAX_MS).optional(),
+  nameServers: clientSettingsSchema.shape.nameServers,
+  mtu: clientSettingsSchema.shape.mtu,
   /** The address and port at which the client reaches this node. A network's first client also sets the node's port. */
   publicAddress: hostSchema.optional(),
   publicPort: portSchema.optional(),
 })
 export type ClientSpec = z.infer<typeof clientSpecSchema>
 
-/** The node's end of a client's tunnel, as the client's configuration file has it. */
+/** The node's end of a client's tunnel, as the client's last printed file has it. */
 export const serverSchema = z.object({
   publicKey: keySchema,
   /** The UDP port of the node, the same for all its clients on the network. */

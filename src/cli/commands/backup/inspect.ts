@@ -43,6 +43,8 @@ export const backupInspect = defineCommand({
     const content = await openBackup(blob, await readSecret(context.io, secretFile))
     const info = await inspectContents(content())
     const clients = info.nodesInCluster.filter(({ role }) => role === "client").map(({ name }) => name)
+    const { describeClient } = await import("../../../model/wireguard/client-access.ts")
+    const wireguard = info.wireguardClients.map((each) => describeClient(each, each.node))
     context.writeResult({ ...sealed, ...backupDocument(info) }, () =>
       alignedFacts([
         ["cluster", info.cluster.id],
@@ -53,6 +55,7 @@ export const backupInspect = defineCommand({
         ...(["nodes", "networks", "endpoints", ...PART_PLURALS, "tokens", "keys", "sessions"] as const).map(
           (kind): [string, string] => [kind, String(info[kind])],
         ),
+        ["wireguard", wireguard.join(", ") || "none"],
         ["registry", `instances: ${info.instances}, checks: ${info.checks}, external nodes: ${info.externalNodes}`],
         ["sealed", `with a ${sealedWith}`],
         ["checksum", context.style.good("right")],

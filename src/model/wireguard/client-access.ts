@@ -1,0 +1,21 @@
+/** A WireGuard client as a credential: its expiry, its name in lists of access, and the versions that honour it. */
+import type { EndpointRecord } from "../endpoints/endpoint.ts"
+import type { FeatureUse } from "../versions/features.ts"
+import type { ClientSettings } from "./schemas.ts"
+
+/** Returns the time at which the client expires, in milliseconds since the epoch, or infinity. */
+export function expiryOf({ owner }: Pick<EndpointRecord, "owner">): number {
+  return owner?.expires === undefined ? Number.POSITIVE_INFINITY : Date.parse(owner.expires)
+}
+
+/** Returns the feature that every node needs for a client with these settings. */
+export function featureOfClient({ expires, nameServers, mtu }: ClientSettings): FeatureUse {
+  const option = (expires && "--ttl") || (nameServers && "--dns") || (mtu && "--mtu")
+  if (!option) return { feature: "wireguard_clients", what: "a WireGuard client" }
+  return { feature: "wireguard_settings", what: `a WireGuard client with ${option}` }
+}
+
+/** Describes a client, such as `phone (on vps)` or `phone (tenant acme, on vps)`. */
+export function describeClient({ name, tenant }: Pick<EndpointRecord, "name" | "tenant">, node: string): string {
+  return `${name} (${tenant === undefined ? "" : `tenant ${tenant}, `}on ${node})`
+}
