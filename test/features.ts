@@ -76,7 +76,7 @@ export const FEATURES: readonly Feature[] = [
     commands: "status, doctor, ping, events, wait, graph, metrics",
     pages: "operate/troubleshooting, operate/metrics",
   }),
-  feature("the web page", "e2e/page, e2e/page-errands", { commands: "ui", pages: "topics/page" }),
+  feature("the web page", "e2e/page", { commands: "ui", pages: "topics/page" }),
   feature("joining and leaving", "e2e/membership, e2e/down, e2e/bad-input, e2e/client-failover", {
     commands: "serve, join, leave, down, token, node ls, node inspect, node rm",
   }),
@@ -84,7 +84,7 @@ export const FEATURES: readonly Feature[] = [
     commands: "raft",
     pages: "operate/servers",
   }),
-  feature("a full disk", "e2e/disk-reserve, e2e/full-disk"),
+  feature("a full disk", "e2e/full-disk"),
   feature("the store in etcd", "e2e/etcd", { pages: "operate/etcd" }),
   feature("keys and snapshots", "e2e/kv, e2e/servers-snapshot", {
     commands: "kv, snapshot",

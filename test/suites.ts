@@ -112,7 +112,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/compat",
         `closed-networks containers data data-format earlier-tenant-data edge-data egress firewall join-only mixed-cluster
-        mixed-edges mixed-tenants option-forms publish-from secure segments workload-consul`,
+        option-forms publish-from segments workload-consul`,
       ),
       ...named(
         "test/netns",
@@ -122,9 +122,9 @@ export const SUITES: readonly Suite[] = [
       ),
       ...named(
         "test/e2e",
-        `access apply authority backup bad-input capture client client-failover closed-egress cni disk-reserve docker docker-egress docker-life
+        `access apply authority backup bad-input capture client client-failover closed-egress cni docker docker-egress docker-life
         doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history json-output kv limited-nodes
-        listeners membership merger nat node-routes other-routing outside-rules overlay page page-errands paths ping podman probe
+        listeners membership merger nat node-routes other-routing outside-rules overlay page paths ping podman probe
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         egress-lost-network egress-trace service-changes service-connections service-health
         fast-path stale subnets takeover tenant-removal trace underlay vtep6 wireguard workload-consul
@@ -136,24 +136,31 @@ export const SUITES: readonly Suite[] = [
     name: "rare",
     about: "rarer situations of the features in `ci`: replaced servers, crashes, odd hosts, options of Docker and CNI",
     level: "long",
-    minutes: 6,
+    minutes: 9,
     prepare: [CURRENT_PROGRAMS],
     env: { OVL_TEST_DOCKER: "current" },
     needsRoot: true,
     files: [
       "test/sim/big-cluster",
-      "test/compat/history",
-      "test/compat/routing-rules",
-      "test/long/recovery-chores",
+      ...named("test/long", "recovery-chores workload-chores"),
       ...named("test/netns", "crash-steps first-packet"),
       ...named(
         "test/e2e",
         `backup-records bad-start cni-chains cni-default cni-runtimes docker-engines docker-images docker-names docker-networks
-        docker-options failing-programs guest-appliances hints jumbo-frames link-faults missing-disk neighbours odd-hosts reservations
+        disk-reserve docker-options failing-programs guest-appliances hints jumbo-frames link-faults missing-disk neighbours odd-hosts reservations
         secure-replaced servers-apart servers-move servers-replace servers-restart servers-return slow-disk spare-supervisor
         trace-routers untracked vxlan-taken wrong-clocks`,
       ),
     ],
+  },
+  {
+    name: "releases",
+    about: "mixed clusters with every release; run it after a change of records or of messages between nodes",
+    level: "long",
+    minutes: 4,
+    prepare: [CURRENT_PROGRAMS],
+    needsRoot: true,
+    files: named("test/compat", "earlier-mixed-cluster history mixed-edges mixed-tenants routing-rules secure"),
   },
   {
     name: "samples",
@@ -230,7 +237,7 @@ export const SUITES: readonly Suite[] = [
     level: "long",
     minutes: 2,
     needsRoot: true,
-    files: ["test/long/page/*", "test/e2e/page-changes"],
+    files: ["test/long/page/*", "test/e2e/page-changes", "test/e2e/page-errands"],
   },
   {
     name: "limits",
