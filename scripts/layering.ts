@@ -62,6 +62,7 @@ const COMPILED_IN = [
   "age-encryption",
   "cac",
   "hono",
+  "jsonc-parser",
   "lmdb",
   "netlink",
   "re2js",

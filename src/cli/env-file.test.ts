@@ -36,3 +36,10 @@ test.each([
 ])("%j is refused with its line", (content, message) => {
   expect(() => parse(Buffer.from(content, "latin1"))).toThrow(message)
 })
+
+test("a variable stays as in Docker, with a warning", () => {
+  expect(parse("A=$SET/bin")).toEqual({
+    variables: ["A=$SET/bin"],
+    warnings: ["db.env: line 1: the variable $SET is not expanded, as with docker run"],
+  })
+})

@@ -4,6 +4,7 @@
  */
 import type { Warn } from "../base/byte-text.ts"
 import { decodeTextFile } from "../base/text-file.ts"
+import { unexpandedVariable } from "../model/file/variables.ts"
 import type { Io } from "./io/io.ts"
 import { readInput, sourceName } from "./io/read-input.ts"
 import { usageError } from "./usage-error.ts"
@@ -34,6 +35,8 @@ export function parseEnvFile(name: string, bytes: Uint8Array, callerEnv: Io["env
 function variableOf(line: string, place: string, callerEnv: Io["env"], warn: Warn): string | null {
   if (line === "" || line.startsWith("#")) return null
   const plain = PLAIN_LINE.exec(line)
+  const variable = unexpandedVariable(line)
+  if (variable) warn(`${place}: ${variable}, as with docker run`)
   if (plain) {
     if (/^["']/.test(plain[2]!)) warn(`${place}: the quotes are part of the value of ${plain[1]}, as with docker run`)
     return line

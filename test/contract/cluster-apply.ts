@@ -56,6 +56,17 @@ export function applyContract(harness: () => Harness): void {
     expect(await refusal({ red: RED, RED })).toContain("the file has it twice")
   })
 
+  test.each(["default", "acme"])("a dry run of tenant %s gives the warnings of the real run", async (tenant) => {
+    const { cluster } = await upgraded(harness())
+    await cluster.createTenant({ name: "acme" })
+    const request = { tenant, networks: { red: { rules: [WEB_TO_DB] }, wire: { "allow-spoof": true } } }
+    const dry = await cluster.applyFile({ ...request, dryRun: true })
+    const real = await cluster.applyFile(request)
+    const codesOf = ({ problems = [] }: typeof real): string[] => problems.map(({ code }) => code)
+    const codes = ["spoof_without_multicast", "network_open"]
+    expect({ dry: codesOf(dry), real: codesOf(real) }).toEqual({ dry: codes, real: codes })
+  })
+
   test("a replaced network stays secure unless its entry says otherwise", async () => {
     const { apply, exported } = await upgraded(harness())
     await apply({ red: { secure: true } })
@@ -123,7 +134,10 @@ export function applyContract(harness: () => Harness): void {
     await apply({ red: { closed: true } })
     const problemsOf = async (red: NetworkEntry) =>
       (await cluster.applyFile({ name: "shop", networks: { red }, dryRun: true })).problems
-    expect(await problemsOf({ rules: [WEB_TO_DB] })).toMatchObject([{ code: "network_open" }])
+    expect(await problemsOf({ rules: [WEB_TO_DB] })).toMatchObject([
+      { code: "network_open", message: expect.stringContaining("the file opens it") },
+      { code: "network_open", message: expect.stringContaining("has no effect") },
+    ])
     expect([await problemsOf({ closed: false }), await problemsOf({ closed: true, flows: true })]).toEqual([[], []])
   })
 

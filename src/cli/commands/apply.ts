@@ -55,6 +55,7 @@ export const apply = defineCommand({
     const { name = NAMELESS.test(path) ? undefined : parse(path).name, networks } = readClusterFile(
       sourceName(path),
       text,
+      (warnings) => context.warnOf(warnings),
     )
     // `adopt` is sent only if it is set, because an older daemon refuses the field.
     const request = { name, networks, prune, dryRun, ...(adopt && { adopt }) }

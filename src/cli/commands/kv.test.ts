@@ -250,6 +250,8 @@ test("import writes transactions with limits of number and size", async () => {
 
 test.each([
   ["[", "it is not JSON"],
+  ["[\n{}\n{}]", "it is not JSON: line 3, column 1: comma expected"],
+  ["[ // a comment\n7,]", "it is not an object"],
   ["{}", "it is not an array"],
   ["[1]", "it is not an object"],
   ['[{"key":"a","value":""},{"value":""}]', "entry 2"],

@@ -7,6 +7,7 @@ import { STORE_VALUE_MAX_BYTES } from "../../base/limits.ts"
 import { decodeTextFile } from "../../base/text-file.ts"
 import type { KvEntry, KvWrite } from "../../client/kv.ts"
 import { exactNumber, parseExact } from "../../client/kv-json.ts"
+import { strictJson } from "../../model/file/json-text.ts"
 import { type Option, NO_CONFIG_KEY } from "../option.ts"
 import { checkStoredKey, prefixOf, UINT64_MAX } from "./checks.ts"
 import { textFromBytes } from "../../base/byte-text.ts"
@@ -87,12 +88,16 @@ export function parseImport(bytes: Uint8Array, source: string, prefix: string): 
 }
 
 function parse(bytes: Uint8Array, source: string): unknown {
+  const text = decodeTextFile(source, bytes)
   try {
-    return parseExact(decodeTextFile(source, bytes), "flags")
+    return parseExact(text, "flags")
   } catch (thrown) {
     if (!(thrown instanceof SyntaxError)) throw thrown
-    throw invalid(source, `it is not JSON: ${thrown.message}`, "`ovl kv export` writes the expected format")
   }
+  const json = strictJson(text)
+  if (typeof json === "string") return parseExact(json, "flags")
+  const why = `it is not JSON: line ${json.line}, column ${json.column}: ${json.why}`
+  throw invalid(source, why, "`ovl kv export` writes the expected format")
 }
 
 const FIELDS = ["key", "flags", "value", "namespace", "partition"]

@@ -31,13 +31,18 @@ export async function loadConfiguration(
   if (/^([ \t]*(#.*)?\n)*([ \t]*(#.*)?)?$/.test(text)) return new Map()
   const { parseConfiguration } = await import("./parse-config.ts")
   const named = new Set([...NODE_COMMANDS, ...(text.match(/^[\w-]+/gm) ?? [])])
+  let configuration: Configuration
   try {
-    return parseConfiguration(path, text, await keys((word) => named.has(word)))
+    configuration = parseConfiguration(path, text, await keys((word) => named.has(word)))
   } catch {
     // Parse again with the keys of all commands. The hint of an error needs them, and so does a key that does not begin
     // its line.
-    return parseConfiguration(path, text, await keys(() => true))
+    configuration = parseConfiguration(path, text, await keys(() => true))
   }
+  const { variableMistake } = await import("../../model/file/variables.ts")
+  for (const { given, texts } of configuration.values())
+    for (const why of texts.map(variableMistake)) if (why) warn(`${given}: ${why}`)
+  return configuration
 }
 
 function readFile(path: string, isRequired: boolean): Uint8Array | null {

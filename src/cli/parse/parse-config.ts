@@ -5,6 +5,8 @@
 import { isAlias, isMap, isScalar, isSeq, LineCounter, type Node, type Pair, parseDocument } from "yaml"
 import { excerpt, type TextPlace, unusualBlank, visiblePlace } from "../../base/excerpt.ts"
 import type { OvlError } from "../../base/errors.ts"
+import { withoutJsonComments } from "../../model/file/json-text.ts"
+import { syntaxAdvice } from "../../model/file/syntax-advice.ts"
 import type { GivenTexts, Option } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
 
@@ -17,7 +19,7 @@ export function parseConfiguration(
   text: string,
   keys: ReadonlyMap<string, Option>,
 ): Map<string, GivenTexts> {
-  return new ConfigParser(path, text, keys).parse()
+  return new ConfigParser(path, withoutJsonComments(text), keys).parse()
 }
 
 class ConfigParser {
@@ -40,7 +42,9 @@ class ConfigParser {
       throw this.#error(this.#placeOf(syntax.pos), "the file must have a single YAML document", "remove the separator")
     if (syntax) {
       const why = syntax.message.split("\n")[0]!.replace(/ at line \d+, column \d+:?$/, "")
-      throw this.#error(this.#placeOf(syntax.pos), why, "correct the YAML in this line")
+      const place = this.#placeOf(syntax.pos)
+      const advice = syntaxAdvice(this.#text.split("\n")[place.line - 1] ?? "")
+      throw this.#error(place, why, advice ?? "correct the YAML in this line")
     }
     this.#readMap(document.contents, "")
     return this.#found

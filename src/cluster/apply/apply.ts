@@ -27,6 +27,7 @@ import {
   unlistedWarning,
   warningsOf,
 } from "./outcome.ts"
+import { predictedState } from "./predicted-state.ts"
 import { stagesOf } from "./stages.ts"
 
 /**
@@ -54,7 +55,8 @@ export async function applyFile(
     RULES_LOCK,
     ...new Set(networks.map(({ id }) => networkLock(id))),
   ]
-  const { result: steps, revision } = await context.transactions.run(locks, () => decide(context, current(), request))
+  const { result, revision } = await context.transactions.run(locks, () => decide(context, current(), request))
+  const { steps, operations } = result
   for (const { kind, action, found } of request.dryRun ? [] : steps)
     if (kind === "network" && (action === "remove" || action === "replace"))
       await removeReservations(context, keys.networkReservationsPrefix(found!.id))
@@ -71,7 +73,8 @@ export async function applyFile(
     ...openedWarnings(request, steps),
     ...droppedWarnings(request, steps, undo),
     ...unlistedWarning(request, steps, sorted),
-    ...(await (request.dryRun ? expectedLosses(current(), request, steps) : warningsOf(current(), steps))),
+    ...(await warningsOf(request.dryRun ? await predictedState(current(), operations) : current(), steps)),
+    ...(request.dryRun ? await expectedLosses(current(), request, steps) : []),
   ]
   return { ...answer, ...(sorted.length > 0 && { unlisted: sorted }), ...(undo && { undo }), problems }
 }
@@ -84,7 +87,7 @@ async function decide(
   context: ClusterContext,
   clusterState: ClusterState,
   request: Params<"applyFile">,
-): Promise<Decision<Step[]>> {
+): Promise<Decision<{ steps: Step[]; operations: Operation[] }>> {
   const { store } = context
   requireFeatures(clusterState, request)
   const draft = new Draft(store)
@@ -106,7 +109,7 @@ async function decide(
   await forEachInSlices(draft.operations(), (operation) => operations.push(operation))
   const transaction = { compare: draft.compare, operations }
   checkFits(transaction)
-  return { ...transaction, ...(request.dryRun && { operations: [] }), result: steps }
+  return { ...transaction, ...(request.dryRun && { operations: [] }), result: { steps, operations } }
 }
 
 /**

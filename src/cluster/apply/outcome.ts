@@ -157,7 +157,6 @@ export async function expectedLosses(
   const visit = (step: Step) => {
     const networkId = clusterState.findNetwork(step.network)?.id
     warnings.push(...expectedBehindRouter(clusterState, file, step))
-    if (step.kind === "network") warnings.push(...expectedGaps(clusterState, step, stepsOf.get(step.network)!))
     if (step.kind !== "service" || networkId === undefined) return
     const rules = rulesLeft.getOrInsertComputed(
       networkId,
@@ -176,19 +175,6 @@ export async function expectedLosses(
   }
   await forEachInSlices(steps, visit, 1)
   return warnings
-}
-
-/** Predicts the warnings of `egressGapWarnings` for a network that changes, or whose routes do. */
-function expectedGaps(clusterState: ClusterState, step: Step & { kind: "network" }, steps: readonly Step[]): Problem[] {
-  const settings = step.action === "foreign" ? step.found! : (step.wanted ?? step.found!)
-  const isChanged = ({ kind, action }: Step) =>
-    (kind === "network" || kind === "route") && ["create", "replace", "update"].includes(action)
-  if (!settings.closedEgress || !steps.some(isChanged)) return []
-  const id = step.found?.id ?? ""
-  const routes = steps.flatMap((each) =>
-    each.kind === "route" && each.action !== "remove" ? (each.wanted ?? each.found!) : [],
-  )
-  return egressGapWarnings(clusterState, { ...settings, id }, { routes, rules: rulesAfter(clusterState, id, steps) })
 }
 
 function expectedBehindRouter(clusterState: ClusterState, file: ClusterFile, step: Step): Problem[] {

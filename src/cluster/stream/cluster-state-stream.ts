@@ -261,7 +261,7 @@ function readClusterState(store: Store): ChangeBatch {
 }
 
 /** Converts a change of a store key into a change of the cluster state. Returns null if the key is not replicated. */
-function changeAt(key: string, entry: Entry | null): Change | null {
+export function changeAt(key: string, entry: Pick<Entry, "value"> | null): Change | null {
   const source = CLUSTER_STATE_PREFIXES.find(({ prefix }) => key.startsWith(prefix))
   if (source === undefined) return null
   const id = idOf(key, source.prefix)

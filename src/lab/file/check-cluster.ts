@@ -1,9 +1,11 @@
 /** Finds what the cluster of a lab would refuse: MTUs, subnets, published ports and what exceeds a tenant's quotas. */
 import { OvlError, tryOr } from "../../base/errors.ts"
+import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import { validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
 import type { MistakeReport } from "../../model/file/file-error.ts"
 import { checkEgressClash, checkMtuFits } from "../../model/networks/network-fit.ts"
+import { vxlanOverhead } from "../../model/views.ts"
 import { networkSettings } from "../../model/networks/network-settings.ts"
 import { isIpv6Only, mappingsOverlap, parsePortMapping, type PortMapping } from "../../model/ports/port-mapping.ts"
 import { EGRESS_BRIDGE_ADDRESS, nodeRecord } from "../cluster/predicted-cluster-state.ts"
@@ -35,15 +37,30 @@ function checkNetworks(lab: Lab, report: MistakeReport): void {
   const nodes = lab.hosts.map((host) => nodeRecord(lab, host))
   for (const spec of lab.networks) {
     const path = ["networks", spec.name]
-    const refuse = (key: string, remedy: string | null, check: () => void) => {
+    const refuse = (key: string, remedy: () => string, check: () => void) => {
       const error = refusalOf(check)
-      if (error) report.add([...path, key], `${error.message}: ${remedy ?? error.hint}`)
+      if (error) report.add([...path, key], `${error.message}: ${remedy()}`)
     }
-    refuse("mtu", null, () => checkMtuFits(spec.mtu, nodes, spec.secure ?? false))
+    refuse(
+      "mtu",
+      () => mtuRemedy(lab, spec, report),
+      () => checkMtuFits(spec.mtu, nodes, spec.secure ?? false),
+    )
     const settings = tryOr(null, () => networkSettings(spec, validateSubnets(spec) ?? withDefaultSubnet(spec)))
-    const remedy = "choose another subnet, or add `internal: true`"
+    const remedy = () => "choose another subnet, or add `internal: true`"
     if (settings) refuse("subnet", remedy, () => checkEgressClash(settings, settings.subnets, nodes))
   }
+}
+
+/** Says how to make room for a network's MTU. The `mtu` of a node overrides that of the underlay. */
+function mtuRemedy(lab: Lab, { mtu = 0, secure = false }: Lab["networks"][number], report: MistakeReport): string {
+  const overhead = vxlanOverhead(nodeRecord(lab, lab.hosts[0]!), secure)
+  const smaller = `write \`mtu: ${Math.min(...lab.hosts.map((host) => host.mtu)) - overhead}\``
+  const needed = mtu + overhead
+  if (needed > MTU_MAX_BYTES) return `${smaller}; underlay.mtu is at most ${MTU_MAX_BYTES}`
+  const narrow = lab.hosts.filter((host) => host.mtu < needed)
+  const keys = narrow.map(({ name }) => (report.text(["nodes", name, "mtu"]) ? `nodes.${name}.mtu` : "underlay.mtu"))
+  return `set ${[...new Set(keys)].join(" and ")} to ${needed}, or ${smaller}`
 }
 
 function refusalOf(check: () => void): OvlError | null {

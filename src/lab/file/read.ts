@@ -4,12 +4,14 @@ import { tryOr } from "../../base/errors.ts"
 import { parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { checkName, DEFAULT_TENANT } from "../../model/names.ts"
 import { type LabTenant, runsPrograms, type Topology } from "../topology.ts"
-import { type FileFormat, parseFile } from "../../model/file/parse.ts"
+import type { FileFormat } from "../../model/file/file-format.ts"
+import { parseFile } from "../../model/file/parse.ts"
 import { resolveNetworks } from "../../model/file/resolve-networks.ts"
 import { LAB_FILE_MAX_BYTES, LAB_NETWORKS_MAX, LAB_NODES_MAX, LAB_SITES_MAX, LAB_WORKLOADS_MAX } from "../limits.ts"
 import { type FileWarning, type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import { resolveFaults } from "./resolve-faults.ts"
 import { checkOnCluster } from "./check-cluster.ts"
+import { adviceOnKey, isReadByShell, isScript } from "./key-advice.ts"
 import type { Machine } from "./machine.ts"
 import { withNetworkDefaults } from "./resolve-routers.ts"
 import { addWarnings } from "./warnings.ts"
@@ -45,6 +47,9 @@ const LAB_FORMAT: FileFormat<LabFile> = {
   },
   examples: KEY_EXAMPLES,
   synonyms: KEY_SYNONYMS,
+  adviceOnKey,
+  isScript,
+  isReadByShell,
   code: "lab_file_invalid",
   hint: "correct the file; `ovl lab validate FILE` checks it without creating anything",
 }
@@ -71,8 +76,7 @@ export function readLabFile(path: string, text: string, options: ReadOptions = {
     const result = resolve(withNetworkDefaults(file, report), report, known?.(name ?? file.name) ?? null, options)
     if (result === null || report.mistakes.length > 0 || !warn) return result
     addWarnings(result, file, report)
-    const sorted = report.warnings.toSorted((a, b) => a.line - b.line)
-    warn(sorted.map((each) => ({ ...each, message: `${path}:${each.line}: ${each.message}` })))
+    warn(report.warningsIn(path))
     return result
   })
   return name === undefined ? topology : { ...topology, name }

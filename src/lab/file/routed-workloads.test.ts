@@ -88,7 +88,7 @@ test.each([
     "5:32 workloads.r.ports: a workload whose default",
   ],
   ["network: lan, sysctls: { vm.swappiness: 1 }", 'sysctl "vm.swappiness": not a key below net'],
-  ["network: lan, exec: [echo a: b]", 'not a mapping: put a command with ": " in quotes'],
+  ["network: lan, exec: [echo a: b]", "not a mapping: write `'echo a: b'`"],
 ])("mistake: %s", (keys, expected) => {
   expect(mistakesOf(fileWith(keys))).toEqual([expect.stringContaining(expected)])
 })

@@ -69,7 +69,7 @@ test.each([
   [LAN, "network: lan, ports: [8300:80]", "the daemon of n1 has this port"],
   [LAN, "network: lan, ports: [10.9.9.9:80:80]", "not an address of n1: use 192.168.1.1"],
   [LAN, 'network: lan, ports: ["[::]:80:80"]', "no network with an IPv6 subnet"],
-  ["lan: { mtu: 1500 }", "network: lan", "the largest that every node can carry is 1450"],
+  ["lan: { mtu: 1500 }", "network: lan", "set underlay.mtu to 1550"],
   ["lan: { subnet: 10.1.0.0/31 }", "network: lan, ports: [80:80]", "needs a network with ovl's gateway"],
   ["a: , lan: { subnet: 10.1.0.0/30 }", "networks: [a, lan]", "no free address: choose a larger subnet"],
 ])("mistake with %s and %s", (networks, keys, expected) => {
@@ -92,16 +92,16 @@ workloads:
   pc: { network: lan, ip: 10.2.0.9, restart: true }
 `
   expect(mistakesOf(attempt).map((line) => line.replace(/^\S+ /, ""))).toEqual([
-    ": name is missing: write `name: mine`",
+    ": name is missing; example: `name: mine`",
     "networks.lan: unknown key subnt: did you mean subnet?",
-    "workloads.r1: unknown key kind: use `router: true`",
+    "workloads.r1: unknown key kind: write `router: true`",
     "workloads.r1.networks.lan.ip: 10.1.0.1 is used by the gateway on lan: choose another address, or give the network `gateway: none`",
     "workloads.r1.networks.p2p: unknown network p2p: known are lan (a new one needs an entry in the file's `networks`)",
     "workloads.r1: unknown key sysctl: did you mean sysctls?",
     'workloads.r1.sysctls.vm.swappiness: sysctl "vm.swappiness": not a key below net',
-    "workloads.r1: unknown key binds: use `files: [r1.conf:/etc/bird/bird.conf]`",
+    "workloads.r1: unknown key binds: use `files`",
     "workloads.pc.ip: 10.2.0.9: outside the subnet 10.1.0.0/24",
-    "workloads.pc.restart: must be a string, not a boolean: write `restart: on-failure`",
+    "workloads.pc.restart: true is not one of no, on-failure, on-failure:N, always, unless-stopped",
   ])
 })
 

@@ -252,7 +252,9 @@ export function interfaceEntry({ networks }: WorkloadEntry, network: string): z.
 /** Examples for the error message about a key that is missing or has a value of the wrong type. */
 export const KEY_EXAMPLES = {
   name: "name: mine",
-  router: "router: true",
+  workloads: "workloads: {a: {network: lan}}",
+  env: "env: {STAGE: prod}",
+  ports: "ports: [8080:80]",
   files: "files: [r1.conf:/etc/bird/bird.conf]",
   restart: "restart: on-failure",
   routes: "routes: [default via 10.1.0.254]",
@@ -269,17 +271,13 @@ export const KEY_SYNONYMS = {
   environment: "env",
   "restart-policy": "restart",
   stop_grace_period: "stop-timeout",
-  kind: "router",
-  role: "router",
-  type: "router",
   forward: "router",
-  gateway: "routes",
+  publish: "ports",
   address: "ip",
   lo: "loopback",
   host: "node",
-  links: "networks",
+  hosts: "nodes",
   routers: "workloads",
-  services: "workloads",
 }
 
 // Generates `schemas/lab.schema.json`, with which editors complete and validate lab files.
@@ -296,6 +294,7 @@ export function labJsonSchema(): string {
     // An entry may have no value: `red:`.
     if (entries.additionalProperties) entries.additionalProperties.type = ["object", "null"]
   }
+  schema.properties!.$schema = { type: "string", description: "Path or address of this schema, for an editor" }
   // The document has only this `$schema`: the one that zod adds is dropped above.
   const document = { $schema: DIALECT, title: "A lab of ovl", ...schema }
   return `${JSON.stringify(document, null, 2)}\n`

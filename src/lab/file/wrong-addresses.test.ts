@@ -52,7 +52,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "a rate without unit",
     withLine(4, "  n2: { rate: 10 }"),
-    ["4:15 nodes.n2.rate: must be a string, not a number: put it in quotes"],
+    ["4:15 nodes.n2.rate: 10: must be a rate such as 512kbit, 10mbit or 1gbit"],
   ],
   [
     "a rate in other words",

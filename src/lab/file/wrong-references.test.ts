@@ -86,7 +86,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "a bad MAC",
     withLine(12, "  b: { node: n2, network: red, mac: 1 }"),
-    ["12:37 workloads.b.mac: must be a string, not a number: put it in quotes"],
+    ["12:37 workloads.b.mac: MAC 1: not an Ethernet address: write it as 02:42:0a:41:0a:02"],
   ],
   [
     "a list in a command",

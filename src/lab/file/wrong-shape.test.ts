@@ -19,7 +19,7 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   ],
   ["a tab", "name: lab\nnodes:\n\tn1:\n", ["3:1 : invalid YAML: tabs are not allowed as indentation"]],
   ["a no-break space", "name:\u00a0lab\nnodes:\n  n1:\n", ["1:6 : a no-break space (U+00A0): write a plain space"]],
-  ["no name", "nodes: { n1: }\n", ["1:1 : name is missing: write `name: mine`"]],
+  ["no name", "nodes: { n1: }\n", ["1:1 : name is missing; example: `name: mine`"]],
   ["a key twice", withLine(4, "  n1:"), ["4:3 nodes.n1: the key is defined twice"]],
   ["two documents", `${GOOD}---\n${GOOD}`, ["15:1 : the file must have a single YAML document"]],
   [
@@ -41,11 +41,11 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
       "6:33 networks.red: unknown key tenant: `ovl apply` takes --tenant, and a lab file names the network <name>.<tenant>",
     ],
   ],
-  ["a number for a text", withLine(1, "name: 5"), ["1:7 name: must be a string, not a number: put it in quotes"]],
+  ["a list for a text", withLine(1, "name: [a]"), ["1:1 name: must be a single value, not a list: write `name: a`"]],
   [
     "a text for a number",
     withLine(6, "  red: { subnet: 10.65.10.0/24, mtu: big }"),
-    ["6:38 networks.red.mtu: must be a number, not a string"],
+    ["6:38 networks.red.mtu: must be a number, not big"],
   ],
   [
     "half a number",
@@ -61,18 +61,22 @@ const WRONG: [what: string, text: string, expected: string[]][] = [
   [
     "neither true nor false",
     withLine(8, "  vault: { internal: yes }"),
-    ["8:22 networks.vault.internal: must be true or false, not yes"],
+    ["8:22 networks.vault.internal: must be true or false, not yes: write `internal: true`"],
   ],
   [
     "a word that is none of those",
     withLine(4, "  n2: { role: sever }"),
     ["4:15 nodes.n2.role: sever is not one of server, client: did you mean server?"],
   ],
-  ["a list for keys", withLine(6, "  red: [1]"), ["6:3 networks.red: must be a mapping, not a list"]],
+  [
+    "a list for keys",
+    withLine(6, "  red: [1]"),
+    [expect.stringContaining("6:3 networks.red: must be a mapping, not a list: known keys: subnet, ")],
+  ],
   [
     "a list of names for keys",
     "name: t\nnodes:\n  - n1\n",
-    ['2:1 nodes: must be a mapping, not a list: write "n1:" instead of "- n1"'],
+    ["2:1 nodes: must be a mapping, not a list: write `n1:` instead of `- n1`"],
   ],
   [
     "a bad name",

@@ -51,7 +51,7 @@ test.each([
 
 test("a network that allows spoofing cannot be closed", () => {
   expect(mistakesOf("networks:\n  red: { allow-spoof: true, closed: true }")).toEqual([
-    "2:37 networks.red.closed: network red: --closed and --allow-spoof exclude each other",
+    "2:37 networks.red.closed: network red: `closed` and `allow-spoof` exclude each other",
   ])
 })
 
@@ -66,4 +66,20 @@ test("a file at the limit is read, and one more network or rule is refused", () 
     "the limit of one apply is 256 networks with 1024 rules, routes and services",
   )
   expect(() => read(fileOf(1, 1_025))).toThrow("1025 rules, routes and services")
+})
+
+test("a lab file is named as one", () => {
+  expect(mistakesOf("name: t\nworkloads: {a: }\nexpect: []")).toEqual([
+    "2:1 : unknown key workloads: this is a lab file, for `ovl lab up`",
+  ])
+})
+
+test("a variable in a label stays, with a warning", () => {
+  const warnings: string[] = []
+  const text = "networks: {red: {labels: {stage: $STAGE}}}"
+  const file = readClusterFile("f", text, (all) => warnings.push(...all.map(({ message }) => message)))
+  expect({ labels: file.networks!.red!.labels, warnings }).toEqual({
+    labels: { stage: "$STAGE" },
+    warnings: ["f:1: networks.red.labels.stage: the variable $STAGE is not expanded"],
+  })
 })

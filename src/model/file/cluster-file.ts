@@ -1,7 +1,9 @@
 /** The text of the file of `ovl apply` and `ovl export`. */
 import { Document, isMap, visit } from "yaml"
 import { checkSize } from "./apply.ts"
-import { type FileFormat, parseFile } from "./parse.ts"
+import type { FileWarning } from "./file-error.ts"
+import type { FileFormat } from "./file-format.ts"
+import { parseFile } from "./parse.ts"
 import { resolveNetworks } from "./resolve-networks.ts"
 import { type ClusterFile, clusterFileSchema } from "./schema.ts"
 
@@ -19,13 +21,14 @@ const FORMAT: FileFormat<ClusterFile> = {
  * Parses and validates a file of `ovl apply`. `path` is the file name for error messages. Errors: FileError (usage),
  * apply_too_large.
  */
-export function readClusterFile(path: string, text: string): ClusterFile {
+export function readClusterFile(path: string, text: string, warn?: (warnings: FileWarning[]) => void): ClusterFile {
   return parseFile(FORMAT, path, text, (file, report) => {
     checkSize(file)
     // Take the labels from the resolved networks, which keep the source text: YAML reads `version: 1.10` as the number
     // 1.1.
     for (const { name, labels } of resolveNetworks(file, report, []).networks)
       if (labels) file.networks![name]!.labels = labels
+    if (report.mistakes.length === 0) warn?.(report.warningsIn(path))
     return file
   })
 }

@@ -7,6 +7,7 @@ import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
 import { type Labels, labelsSchema } from "../labels.ts"
 import { excerpt, withoutControls } from "../../base/excerpt.ts"
 import { foldName } from "../names.ts"
+import { variableMistake } from "./variables.ts"
 import { type FileMistake, type Path, pathText, type YamlSource } from "./yaml-source.ts"
 
 /** Maximum number of mistakes listed in one error. */
@@ -68,7 +69,7 @@ function summary(file: string, { line, column, what, why }: FileMistake): string
 
 export class MistakeReport {
   readonly mistakes: FileMistake[]
-  readonly warnings: FileWarning[] = []
+  readonly #warnings: FileWarning[] = []
   readonly #source: YamlSource
 
   /** `earlier` has the mistakes that the schema check has already found. */
@@ -79,7 +80,10 @@ export class MistakeReport {
 
   /** Reports the value at this path, or its parent if it is missing. */
   add(path: Path, why: string): void {
-    this.mistakes.push({ ...this.#source.place(path), what: pathText(path), why })
+    // A message that quotes a value with a variable would otherwise advise on a value that nobody has meant.
+    const text = this.text(path)
+    const cause = (why.includes(text) && variableMistake(text)) || why
+    this.mistakes.push({ ...this.#source.place(path), what: pathText(path), why: cause })
   }
 
   /** Reports the key at this path. */
@@ -89,7 +93,13 @@ export class MistakeReport {
 
   /** Records a warning about the entry at this path. The file stays valid. */
   warn(path: Path, { code, message, hint }: Omit<FileWarning, "line">): void {
-    this.warnings.push({ line: this.#source.keyPlace(path).line, code, message: withoutControls(message), hint })
+    this.#warnings.push({ line: this.#source.keyPlace(path).line, code, message: withoutControls(message), hint })
+  }
+
+  /** Returns the warnings in the order of the file. Each message begins with the file's name and the line. */
+  warningsIn(file: string): FileWarning[] {
+    const sorted = this.#warnings.toSorted((a, b) => a.line - b.line)
+    return sorted.map((each) => ({ ...each, message: `${file}:${each.line}: ${each.message}` }))
   }
 
   /** Returns the result of `check`; if that throws an OvlError, reports its message and returns null. */
@@ -99,7 +109,7 @@ export class MistakeReport {
     } catch (error) {
       if (!(error instanceof OvlError)) throw error
       // Only a hint that corrects the value is appended, because other hints name options of the command line.
-      this.add(path, error.isHintCorrection ? `${error.message}: ${error.hint}` : error.message)
+      this.add(path, inFileTerms(error.isHintCorrection ? `${error.message}: ${error.hint}` : error.message))
       return null
     }
   }
@@ -122,6 +132,13 @@ export class MistakeReport {
   text(path: Path): string {
     return this.#source.textOf(path) ?? ""
   }
+}
+
+/** Replaces the options in a message of a command by the keys of a file, which have the same names. */
+function inFileTerms(message: string): string {
+  return message
+    .replace(/: write --.*/, (advice) => advice.replace(/--([a-z-]+) (\S+)/g, "`$1: $2`").replaceAll("` `", "` and `"))
+    .replace(/(?<=^| )--([a-z][a-z-]+)/g, "`$1`")
 }
 
 /** Values that must be unique, such as names and addresses, and their owners. Case is ignored. */

@@ -1,8 +1,14 @@
 /** Validates a file against its schema and translates zod's issues to messages with a position. */
-import * as z from "zod"
+import type * as z from "zod"
 import { nearest } from "../../base/nearest.ts"
-import { FileError, type FileErrorKind, MistakeReport, REPORTED_MISTAKES_MAX } from "./file-error.ts"
+import { FileError, MistakeReport, REPORTED_MISTAKES_MAX } from "./file-error.ts"
+import type { FileFormat } from "./file-format.ts"
+import { otherFormat } from "./other-formats.ts"
 import { repair } from "./repair.ts"
+import { isObject, keysAt, typesAt, valueAt } from "./schema-lookup.ts"
+import { bareKey, type ReadFile, unknownKey, valueAdvice } from "./shape-advice.ts"
+import { warnOfSuspects, warnOfVariables } from "./value-warnings.ts"
+import { variableMistake } from "./variables.ts"
 import { type FileMistake, type Path, pathText, YamlSource } from "./yaml-source.ts"
 
 type Issue = z.core.$ZodIssue
@@ -16,20 +22,10 @@ interface SchemaMistake extends FileMistake {
   meantKey?: string
 }
 
-export interface FileFormat<File> extends FileErrorKind {
-  schema: z.ZodType<File>
-  maxBytes: number
-  /** The top-level keys that map names to entries, each with its maximum number of entries. */
-  sections: Record<string, number>
-  /** An example of how each key of the file or of a workload is written, for error messages. */
-  examples?: Record<string, string>
-  /** Maps an unknown key to the known key that has the same purpose. */
-  synonyms?: Record<string, string>
-}
-
 /** Top-level keys with this prefix are ignored, as in Docker Compose. They hold YAML anchors. */
 const EXTENSION_PREFIX = "x-"
-const NO_TENANT_KEY = "unknown key tenant: `ovl apply` takes --tenant, and a lab file names the network <name>.<tenant>"
+/** The key by which a JSON file names its schema for an editor. */
+const SCHEMA_KEY = "$schema"
 /** Keys of a network that are left without a value when their last entry is deleted. */
 const COLLECTIONS = ["rules", "routes", "services", "labels"]
 
@@ -47,6 +43,8 @@ export function parseFile<File, Result>(
   const mistakes = [...source.mistakes]
   const { file, doubtful } = (mistakes.length === 0 && checkShape(format, source, mistakes)) || NO_FILE
   const report = new MistakeReport(source, mistakes)
+  warnOfVariables(format, file, report)
+  warnOfSuspects(format, source, report)
   const result = file === null ? null : resolve(file, report)
   if (result !== null && report.mistakes.length === 0) return result
   const isConsequence = (each: FileMistake) => !mistakes.includes(each) && doubtful.some((covers) => covers(each.what))
@@ -69,6 +67,11 @@ function checkShape<File>(format: FileFormat<File>, source: YamlSource, mistakes
     mistakes.push({ ...source.place([]), what: "", why })
     return null
   }
+  const other = otherFormat(data, keysAt(schema, []))
+  if (other) {
+    mistakes.push({ ...source.keyPlace([other.key]), what: "", why: other.why })
+    return null
+  }
   const filled = normalizeEmptyEntries(data, Object.keys(sections))
   for (const [section, limit] of Object.entries(sections)) {
     const count = isObject(filled[section]) ? Object.keys(filled[section]).length : 0
@@ -80,11 +83,15 @@ function checkShape<File>(format: FileFormat<File>, source: YamlSource, mistakes
     })
   }
   if (mistakes.length > 0) return null
-  const result = schema.safeParse(filled)
+  const file = { format, source, data: filled }
+  const first = schema.safeParse(filled)
+  const retyped = (first.error?.issues ?? []).flatMap(innermost).filter(({ path }) => retype(file, path as Path))
+  const result = retyped.length > 0 ? schema.safeParse(filled) : first
   if (result.success) return { file: result.data, doubtful: [] }
-  const found = result.error.issues.flatMap((issue) => mistakesOf(issue, { source, schema, data: filled }))
-  const causes = found.filter((mistake) => !isMisspelt(mistake, found)).map((each) => withAdvice(each, format))
-  mistakes.push(...causes)
+  const found = result.error.issues.flatMap(innermost).flatMap((issue) => mistakesOf(issue, file))
+  const causes = found.filter((mistake) => !isMisspelt(mistake, found))
+  // A value with several commas leaves several keys, which have the same message.
+  mistakes.push(...causes.filter(({ what, why }, at) => what !== causes[at - 1]?.what || why !== causes[at - 1]?.why))
   const repairs = causes.map(({ path, meantKey, missingKey }) => ({
     path,
     meantKey,
@@ -95,18 +102,19 @@ function checkShape<File>(format: FileFormat<File>, source: YamlSource, mistakes
   return again?.success ? { file: again.data, doubtful: repaired!.doubtful } : null
 }
 
-function withAdvice(mistake: SchemaMistake, { schema, examples = {}, synonyms = {} }: FileFormat<unknown>) {
-  const { path, why } = mistake
-  if (path.length !== 1 && (path.length !== 3 || path[0] !== "workloads")) return mistake
-  const key = String(path.at(-1))
-  const known = keysAt(schema, path.slice(0, -1))
-  if (known.includes(key))
-    return examples[key] && /must be(?!.*not a number)|is missing/.test(why)
-      ? { ...mistake, why: `${why.replace(/: put it in quotes$/, "")}: write \`${examples[key]}\`` }
-      : mistake
-  const other = known.find((each) => each === synonyms[key])
-  if (other === undefined) return mistake
-  return { ...mistake, meantKey: undefined, why: `unknown key ${key}: use \`${examples[other] ?? other}\`` }
+/**
+ * Gives a scalar the type that the schema has for it, if only quotes make the difference: templates write `"true"`, and
+ * people write `name: 7`. Returns whether the value was changed.
+ */
+function retype({ format, source, data }: ReadFile, path: Path): boolean {
+  const [value, text, types] = [valueAt(data, path), source.textOf(path), typesAt(format.schema, path)]
+  if (text === null) return false
+  const parent = valueAt(data, path.slice(0, -1)) as Record<string | number, unknown>
+  const key = path.at(-1)!
+  if (types.includes("string")) parent[key] = text
+  else if (types.includes("boolean") && /^(true|false)$/i.test(text)) parent[key] = text.toLowerCase() === "true"
+  else if (types.includes("number") && /^\d+$/.test(text)) parent[key] = Number(text)
+  return parent[key] !== value
 }
 
 /** Whether a missing key is explained by a misspelt key beside it. Only the unknown key is then reported. */
@@ -120,7 +128,7 @@ function normalizeEmptyEntries(data: Record<string, unknown>, sections: string[]
     Object.fromEntries(Object.entries(entry).filter(([key, value]) => !isDropped(key, value)))
   const complete = (entry: unknown) =>
     isObject(entry) ? without(entry, (key, value) => value === null && COLLECTIONS.includes(key)) : (entry ?? {})
-  const filled = without(data, (key, value) => value === null || key.startsWith(EXTENSION_PREFIX))
+  const filled = without(data, (key, value) => value === null || key === SCHEMA_KEY || key.startsWith(EXTENSION_PREFIX))
   for (const section of sections) {
     const entries = filled[section]
     if (!isObject(entries)) continue
@@ -129,58 +137,48 @@ function normalizeEmptyEntries(data: Record<string, unknown>, sections: string[]
   return filled
 }
 
-function mistakesOf(issue: Issue, file: { source: YamlSource; schema: z.ZodType; data: unknown }): SchemaMistake[] {
-  const { source, schema, data } = file
+/** Replaces the issue of a union by the issues of the alternative whose outer type matches. */
+function innermost(issue: Issue): Issue[] {
+  if (issue.code !== "invalid_union") return [issue]
+  const matching = issue.errors.find((each) =>
+    each.every(({ path, code }) => path.length > 0 || code !== "invalid_type"),
+  )
+  return matching?.flatMap((each) => innermost({ ...each, path: [...issue.path, ...each.path] })) ?? [issue]
+}
+
+function mistakesOf(issue: Issue, file: ReadFile): SchemaMistake[] {
+  const { source, data } = file
   const path = issue.path as Path
   if (issue.code === "unrecognized_keys") {
     return issue.keys.map((key) => {
+      const own = [...path, key]
+      const why = bareKey(file, own)
       return {
-        ...source.keyPlace([...path, key]),
+        ...source.keyPlace(own),
         what: pathText(path),
-        path: [...path, key],
-        ...unknownKey(schema, path, key),
+        path: own,
+        ...(why ? { why } : unknownKey(file, path, key)),
       }
     })
   }
+  const whyBare = bareKey(file, path)
+  if (whyBare) return [{ ...source.keyPlace(path), what: pathText(path.slice(0, -1)), why: whyBare, path }]
   if (issue.code === "invalid_key") {
-    const why = issue.issues.map((each) => describeIssue(each, String(path.at(-1)))).join("; ")
+    const key = String(path.at(-1))
+    const why = variableMistake(key) ?? issue.issues.map((each) => describeIssue(each, key)).join("; ")
     return [{ ...source.keyPlace(path), what: pathText(path), why, path }]
   }
-  if (issue.code === "invalid_union") {
-    // Report the issues of the alternative whose outer type matches.
-    const matching = issue.errors.find((each) =>
-      each.every(({ path: inner, code }) => inner.length > 0 || code !== "invalid_type"),
-    )
-    if (matching) return matching.flatMap((each) => mistakesOf({ ...each, path: [...path, ...each.path] }, file))
-  }
   const value = valueAt(data, path)
+  const advice = ["invalid_type", "invalid_union"].includes(issue.code) ? valueAdvice(file, path) : ""
   if (value === undefined) {
     // A missing key is reported at its parent.
     const parent = path.slice(0, -1)
     const missingKey = String(path.at(-1))
-    return [{ ...source.keyPlace(parent), what: pathText(parent), why: `${missingKey} is missing`, missingKey, path }]
+    const why = `${missingKey} is missing${advice}`
+    return [{ ...source.keyPlace(parent), what: pathText(parent), why, missingKey, path }]
   }
-  return [{ ...source.place(path), what: pathText(path), why: describeIssue(issue, value), path }]
-}
-
-function unknownKey(schema: z.ZodType, path: Path, key: string): Pick<SchemaMistake, "why" | "meantKey"> {
-  if (path[0] === "networks" && key === "tenant") return { why: NO_TENANT_KEY }
-  const known = keysAt(schema, path)
-  const meantKey = nearest(key, known)
-  const advice = meantKey ? `did you mean ${meantKey}?` : `known keys: ${known.join(", ")}`
-  return { why: `unknown key ${key}: ${advice}`, meantKey }
-}
-
-/** The keys of the object that the schema has at this path. */
-function keysAt(schema: unknown, path: Path): string[] {
-  const [first, ...rest] = path
-  if (schema instanceof z.ZodOptional || schema instanceof z.ZodNullable) return keysAt(schema.unwrap(), path)
-  if (schema instanceof z.ZodDefault) return keysAt(schema.unwrap(), path)
-  if (schema instanceof z.ZodUnion) return schema.options.flatMap((each) => keysAt(each, path))
-  if (schema instanceof z.ZodArray) return keysAt(schema.element, rest)
-  if (schema instanceof z.ZodRecord) return keysAt(schema.valueType, rest)
-  if (!(schema instanceof z.ZodObject)) return []
-  return first === undefined ? Object.keys(schema.shape) : keysAt(schema.shape[first], rest)
+  const why = variableMistake(source.textOf(path) ?? "") ?? describeIssue(issue, value) + advice
+  return [{ ...source.place(path), what: pathText(path), why, path }]
 }
 
 function describeIssue(issue: Issue, value: unknown): string {
@@ -188,12 +186,12 @@ function describeIssue(issue: Issue, value: unknown): string {
     case "invalid_type":
       if (issue.expected === "int") return `${describeValue(value)} is not an integer`
       if (issue.expected === "record" || issue.expected === "object")
-        return `must be a mapping, not ${describeType(value)}${isNameList(value) ? `: write "${toYamlEntry(value[0]!)}" instead of "- ${value[0]}"` : ""}`
+        return `must be a mapping, not ${describeType(value)}`
       if (issue.expected === "array" || issue.expected === "tuple") return `must be a list, not ${describeType(value)}`
       if (issue.expected === "boolean") return `must be true or false, not ${describeValue(value)}`
       if (issue.expected === "number" && typeof value === "number") return `${value} is not a valid number`
-      if (issue.expected === "number") return `must be a number, not ${describeType(value)}`
-      return value === null ? "has no value" : `must be a string, not ${describeType(value)}: put it in quotes`
+      if (issue.expected === "number") return `must be a number, not ${describeValue(value)}`
+      return value === null ? "has no value" : `must be a single value, not ${describeType(value)}`
     case "invalid_value": {
       const words = issue.values.map(String)
       const suggestion = nearest(String(value), words)
@@ -206,7 +204,7 @@ function describeIssue(issue: Issue, value: unknown): string {
     case "invalid_union":
       if (takes(issue.errors, "object")) return `must be an address or a mapping, not ${describeType(value)}`
       if (takes(issue.errors, "record")) return `must be a list or a mapping, not ${describeType(value)}`
-      return `must be a single value${takes(issue.errors, "array") ? " or a list" : ""}, not ${describeType(value)}${isObject(value) && issue.path.includes("exec") ? ': put a command with ": " in quotes' : ""}`
+      return `must be a single value${takes(issue.errors, "array") ? " or a list" : ""}, not ${describeType(value)}`
     case "invalid_format":
       return `${describeValue(value)}: ${issue.message}`
     default:
@@ -224,19 +222,6 @@ function describeBound(origin: string, bound: number, comparison: string): strin
   return `must be ${comparison} ${bound}`
 }
 
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && !Array.isArray(value)
-}
-
-function valueAt(data: unknown, path: Path): unknown {
-  let value = data
-  for (const part of path) {
-    if (typeof value !== "object" || value === null) return undefined
-    value = (value as Record<string | number, unknown>)[part]
-  }
-  return value
-}
-
 function describeValue(value: unknown): string {
   return typeof value === "object" ? describeType(value) : String(value)
 }
@@ -246,17 +231,4 @@ function describeType(value: unknown): string {
   if (Array.isArray(value)) return "a list"
   if (typeof value === "object") return "a mapping"
   return { number: "a number", boolean: "a boolean", string: "a string" }[typeof value as string] ?? typeof value
-}
-
-/** Whether the value is a list of names, the form that other tools use where the file has a mapping. */
-function isNameList(value: unknown): value is string[] {
-  return Array.isArray(value) && typeof value[0] === "string"
-}
-
-/**
- * Converts a list item, such as the `KEY=VALUE` that Compose accepts for labels and variables, to an entry of a
- * mapping.
- */
-function toYamlEntry(item: string): string {
-  return item.includes("=") ? item.replace("=", ": ") : `${item}:`
 }

@@ -18,6 +18,8 @@ import {
 } from "yaml"
 import { tryOr } from "../../base/errors.ts"
 import { type TextPlace, unusualBlank } from "../../base/excerpt.ts"
+import { jsonMistake, withoutJsonComments } from "./json-text.ts"
+import { syntaxAdvice } from "./syntax-advice.ts"
 
 /** One validation error and its position. The field names are part of the `--json` output. */
 export interface FileMistake extends TextPlace {
@@ -34,6 +36,13 @@ const MERGE_KEY = "<<"
 
 export type Path = readonly (string | number)[]
 
+/** A key in braces that has no colon. `previous` is the last key with a value, and the text up to the next such key. */
+interface BareKey {
+  previous?: { key: string; text: string }
+}
+
+/** Matches a comment of JSON that YAML has read as a value, or as a part of one. */
+const JSON_COMMENT = /(?:^|\s)(?:\/\/(?:["' ]|.*\n)|\/\*\s.*\*\/)/
 const TOO_DEEP = `nested deeper than ${MAX_DEPTH} levels`
 const START: TextPlace = { line: 1, column: 1, length: 1 }
 
@@ -42,6 +51,10 @@ export class YamlSource {
   readonly data: unknown
   /** Syntax errors and unsupported constructs. */
   readonly mistakes: FileMistake[] = []
+  /** The paths of the values in brackets or braces that probably are not what their author meant. */
+  readonly suspects: { path: Path; kind: "comment" | "comma" }[] = []
+  readonly #text: string
+  readonly #bareKeys = new Map<string, BareKey>()
   readonly #counter = new LineCounter()
   readonly #values = new Map<string, Node>()
   readonly #keys = new Map<string, Node>()
@@ -51,7 +64,10 @@ export class YamlSource {
 
   constructor(text: string, maxBytes: number) {
     const isTooLarge = Buffer.byteLength(text) > maxBytes
-    this.data = isTooLarge ? this.#mistake(null, [], `the file is larger than ${maxBytes} bytes`) : this.#read(text)
+    this.#text = isTooLarge ? "" : withoutJsonComments(text)
+    this.data = isTooLarge
+      ? this.#mistake(null, [], `the file is larger than ${maxBytes} bytes`)
+      : this.#read(this.#text)
   }
 
   #read(text: string): unknown {
@@ -60,11 +76,14 @@ export class YamlSource {
     if (documents === null) return this.#mistake(null, [], TOO_DEEP)
     const errors = "empty" in documents ? documents.errors : documents.flatMap((each) => each.errors)
     if (errors.length > 0) {
-      const blank = unusualBlank(text)
+      const cause = unusualBlank(text) ?? jsonMistake(text)
       // If the file is indented with tabs, only those errors are reported, because a tab makes the parser misread the
       // lines around it.
       const tabs = errors.filter(({ code }) => code === "TAB_AS_INDENT")
-      if (blank !== null) this.mistakes.push({ ...blank, what: "" })
+      const place = this.#placeOf({ range: [...errors[0]!.pos, 0] })
+      const advice = tabs.length > 0 ? null : syntaxAdvice(this.#line(place.line))
+      if (cause !== null) this.mistakes.push({ ...cause, what: "" })
+      else if (advice !== null) this.mistakes.push({ ...place, what: "", why: `invalid YAML: ${advice}` })
       else for (const error of tabs.length > 0 ? tabs : errors) this.#syntaxError(text, error)
       return null
     }
@@ -74,6 +93,10 @@ export class YamlSource {
     if (!document) return null
     if (text.includes("*")) this.#findAnchors(document)
     return this.#value(document.contents, [])
+  }
+
+  #line(number: number): string {
+    return this.#text.slice(this.#counter.lineStarts[number - 1], this.#counter.lineStarts[number])
   }
 
   /** Resolves all aliases in one pass. The library's `Alias.resolve` would read the whole document for each alias. */
@@ -111,9 +134,40 @@ export class YamlSource {
     if (own === null) return null
     this.#values.set(keyOf(path), own)
     if (own.tag !== undefined) return this.#mistake(own, path, `the tag ${own.tag} is not supported`)
+    if (isSeq(own) && own.flow) this.#findSuspects(own.items, path)
+    if (isMap(own) && own.flow) this.#findBareKeys(own.items as Pair[], path)
     if (isSeq(own)) return own.items.map((item, at) => this.#value(item, [...path, at]))
     if (isMap(own)) return this.#map(this.#merged(own.items as Pair[], path, path.length), path)
     return isScalar(own) ? own.value : null
+  }
+
+  /** Finds comments of JSON in a list in brackets, and a comma without a space among commas that have one. */
+  #findSuspects(items: unknown[], path: Path): void {
+    const ranges = items.map((item) => (item as Node | null)?.range ?? ([0, 0] as const))
+    const isPlain = (item: unknown) => isScalar(item) && item.type === "PLAIN"
+    const gaps = ranges.slice(1).map(([start], at) => start - ranges[at]![1])
+    const comment = ranges.findIndex(
+      ([start, end], at) => isPlain(items[at]) && JSON_COMMENT.test(this.#text.slice(start, end)),
+    )
+    const comma = gaps.findIndex((gap, at) => gap === 1 && isPlain(items[at]) && isPlain(items[at + 1]))
+    if (comment >= 0) this.suspects.push({ path: [...path, comment], kind: "comment" })
+    if (comma >= 0 && gaps.some((gap) => gap > 1)) this.suspects.push({ path: [...path, comma], kind: "comma" })
+  }
+
+  #findBareKeys(pairs: Pair[], path: Path): void {
+    let previous: BareKey["previous"]
+    let start = 0
+    for (const { key, value } of pairs) {
+      if (!isScalar(key) || !key.range) continue
+      const name = nameOf({ key })!
+      if (value === null) {
+        if (previous) previous.text = this.#text.slice(start, key.range[1])
+        this.#bareKeys.set(keyOf([...path, name]), { previous })
+      } else {
+        previous = isScalar(value) && value.type === "PLAIN" && value.source ? { key: name, text: "" } : undefined
+        start = (value as Node).range?.[0] ?? 0
+      }
+    }
   }
 
   /**
@@ -141,7 +195,8 @@ export class YamlSource {
     for (const { key, value } of items) {
       const name = nameOf({ key })
       if (name === null) {
-        this.#mistake(key as Node, path, "a key must be a scalar")
+        const advice = syntaxAdvice(this.#line(this.#placeOf(key as Node).line))
+        this.#mistake(key as Node, path, advice ?? "a key must be a scalar")
         continue
       }
       if (name === "__proto__") {
@@ -178,7 +233,9 @@ export class YamlSource {
       const value = this.#values.get(key)
       // A mapping or list is shown by its key, not underlined as a whole.
       const isBlock = value && !isScalar(value)
-      const node = isBlock || length < path.length || !value?.range ? (this.#keys.get(key) ?? value) : value
+      // A single value may stand for a list, and is then that list's first entry.
+      const isMissing = length < path.length && path[length] !== 0
+      const node = isBlock || isMissing || !value?.range ? (this.#keys.get(key) ?? value) : value
       if (node) return this.#placeOf(node)
     }
     return START
@@ -200,6 +257,16 @@ export class YamlSource {
   /** The keys of a mapping in the order of the file. A JavaScript object would list numeric keys first. */
   keysOf(path: Path): string[] {
     return this.#keyOrder.get(keyOf(path)) ?? []
+  }
+
+  bareKeyAt(path: Path): BareKey | undefined {
+    return this.#bareKeys.get(keyOf(path))
+  }
+
+  /** Returns the part of the file that has this value, as it is written. */
+  sourceOf(path: Path): string | null {
+    const range = this.#values.get(keyOf(path))?.range
+    return range ? this.#text.slice(range[0], range[1]).trim() : null
   }
 
   /** Source text of a scalar: `010`, `1e3`, `yes`. */

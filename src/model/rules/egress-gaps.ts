@@ -8,7 +8,6 @@ import type { Problem } from "../nodes/node.ts"
 import { hasDefaultRoute } from "../routing/router-routes.ts"
 import { closingNetworks, isExemptFromEgressRules } from "./egress.ts"
 
-/** A network and its parts, as they are stored or as a dry run predicts them. */
 type Network = { id: string } & Pick<
   NetworkSpec,
   "name" | "closed" | "closedEgress" | "internal" | "allowSpoof" | "routers"
@@ -16,11 +15,7 @@ type Network = { id: string } & Pick<
 type Parts = { routes: readonly { to: string }[]; rules: readonly { id: string; to: string }[] }
 
 /** Returns the warnings for a network with closed egress. The cluster state must have the endpoints of all networks. */
-export function egressGapWarnings(
-  clusterState: ClusterState,
-  network: Network,
-  parts = partsOf(clusterState, network),
-): Problem[] {
+export function egressGapWarnings(clusterState: ClusterState, network: Network): Problem[] {
   if (!network.closedEgress) return []
   const endpoints = [...clusterState.endpointsOf(network.id)]
   const workloads = endpoints
@@ -35,7 +30,7 @@ export function egressGapWarnings(
       : [gap(network, `${what}: ${listOf([...new Set(some.map(({ workload }) => workload))])}`, hint)]
   return [
     ...internalWarning(network),
-    ...crossingWarning(network, network, parts),
+    ...crossingWarning(network, network, partsOf(clusterState, network)),
     ...others.flatMap((each) => crossingWarning(network, each, partsOf(clusterState, each))),
     ...named("attached hosts", endpoints.filter(isHost), "limit them in their own firewalls"),
     ...named("WireGuard clients", endpoints.filter(isWireguardClient), "limit them in their own firewalls"),

@@ -284,7 +284,8 @@ async function answerOf(
   )
   // The path MTU is read after the request: the kernel fragments a packet that a router on the path has refused.
   const mtu = bytes === null ? null : pathMtu(from, address)
-  if (mtu !== null && bytes! > mtu) return { name: null, text: `${bytes} bytes do not fit: the path carries ${mtu}` }
+  if (mtu !== null && bytes! > mtu)
+    return { name: null, text: `${bytes} bytes do not fit: the path carries ${mtu}; see the keys mtu and underlay.mtu` }
   const where = `${port === null ? "" : ` at udp ${port.number}`}${bytes === null ? "" : ` with ${bytes} bytes`}`
   if (answer === null && (await isDelivered?.(marker))) return { name: "", text: `delivered${where}` }
   return { name: answer?.name ?? null, text: `${answer === null ? "no reply" : answer.name || "a reply"}${where}` }
