@@ -117,7 +117,10 @@ export function assembleAgent(options: AgentOptions, components = new Components
     clusterStateParts,
     kernelParts,
     (ids): Promise<void> => agent.paths.settle(ids),
-    (endpoints): Promise<() => void> => serviceHealth.memberWithdrawals.withdrawWorkload(endpoints),
+    {
+      leaveServices: (endpoints): Promise<() => void> => serviceHealth.memberWithdrawals.withdrawWorkload(endpoints),
+      pauseChanged: (endpoints): Promise<void> => serviceHealth.memberWithdrawals.pauseChanged(endpoints),
+    },
   )
   const checkParts = createCheckParts(common)
   endpointParts.workloads.watchRestricted(checkParts.downgradeGuard.restrictedChanged)
@@ -125,6 +128,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     stateFiles,
     dataplane: kernelParts.dataplane,
     checker: checkParts.checker,
+    workloads: endpointParts.workloads,
     contact: clusterStateParts.contact,
     components,
     canReceive: (address) => agent.prober.canReceive(address),

@@ -43,7 +43,7 @@ export function createEndpointParts(
   clusterStateParts: ClusterStateParts,
   { dataplane, tunnel, ownRoutes }: KernelParts,
   settlePaths: SettlePaths,
-  leaveServices: WorkloadOptions["leaveServices"],
+  serviceHooks: Pick<WorkloadOptions, "leaveServices" | "pauseChanged">,
 ) {
   const { cache, contact, unreported, withdrawals: pendingRemovals } = clusterStateParts
   const former = new FormerAddresses(common)
@@ -66,7 +66,7 @@ export function createEndpointParts(
     hasWorkload: (workload) => workloads.has(workload),
   })
   const workloads = new WorkloadManager({
-    ...{ ...common, endpoints, restoredEndpoints, taken, searchDomains, saveClusterState, leaveServices },
+    ...{ ...common, endpoints, restoredEndpoints, taken, searchDomains, saveClusterState, ...serviceHooks },
     nodeName: common.identity.name,
     synced: common.replica.synced,
     catchUp: () => catchUp({ ...common, contact }),

@@ -14,6 +14,7 @@ import { MemberChecks } from "../agent/services/member-checks.ts"
 import { PeerWatch } from "../agent/services/peer-watch.ts"
 import { TransitWatch } from "../agent/services/transit-watch.ts"
 import { MemberWithdrawals } from "../agent/services/withdrawal.ts"
+import type { WorkloadManager } from "../agent/workload/workload-manager.ts"
 import { Timer } from "../base/clock.ts"
 import type { ChangeBatch } from "../model/cluster-state.ts"
 import type { Findings } from "../model/services/findings.ts"
@@ -25,6 +26,7 @@ const MEMBERS_PER_TURN_MAX = 768
 interface Parts {
   dataplane: Pick<DataPlane, "presence" | "transits" | "servicePorts">
   checker: Checker
+  workloads: Pick<WorkloadManager, "isPaused">
   stateFiles: StateFiles
   contact: Pick<LeaderContact, "isClusterStateCurrent">
   components: Pick<Components, "applyBatch">
@@ -77,6 +79,7 @@ export function assembleServiceHealth(context: Common, parts: Parts) {
     diagnostics,
     isAttaching,
     hasNamespace,
+    whyPaused: (endpoint): string | null => memberWithdrawals.whyPaused(endpoint),
   })
   const peerWatch = new PeerWatch({
     ...common,
@@ -97,7 +100,10 @@ export function assembleServiceHealth(context: Common, parts: Parts) {
   })
   const blockedFamilies = () => transitWatch.blockedFamilies
   const answers = new HealthAnswers({ nodeId, clusterState, memberChecks, blockedFamilies, send })
-  const memberWithdrawals = new MemberWithdrawals({ nodeId, clusterState, cluster, clock, log, memberChecks, answers })
+  const memberWithdrawals = new MemberWithdrawals({
+    ...{ nodeId, clusterState, cluster, clock, log, memberChecks, answers },
+    isWorkloadPaused: ({ workload, tenant }) => parts.workloads.isPaused({ name: workload, tenant }),
+  })
   const onHealth: ProberOptions["onHealth"] = (packet, sender, source) =>
     packet.kind === "healthAsk" ? answers.answer(packet, sender, source) : peerWatch.receive(packet, source)
   const findings: Findings = {

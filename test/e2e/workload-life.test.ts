@@ -152,6 +152,22 @@ describeAsRoot("the life of a workload", () => {
     expect(refusal("kill -s NOPE web")).toBe("2 signal_invalid")
   })
 
+  test("a paused member without a check is critical until unpause, also after a restart of the daemon", async () => {
+    await run("")
+    one.ovl("service create before --network red --port 80 --select web --check none")
+    two.ovl("pause web")
+    await healthBecomes(one, "before", "web critical")
+    expect(one.ovl("service ls")).toContain("the workload is paused")
+    await two.stop("SIGKILL")
+    await two.resume()
+    one.ovl("service create after --network red --port 80 --select web --check none")
+    await healthBecomes(one, "after", "web critical")
+    await healthBecomes(one, "before", "web critical")
+    two.ovl("unpause web")
+    await healthBecomes(one, "before", "web passing")
+    one.ovl("service rm before after")
+  })
+
   test("pause stops every process until unpause, also across a restart of the daemon", async () => {
     await run("--restart unless-stopped")
     expect(refusal("unpause web")).toBe("4 workload_not_paused")

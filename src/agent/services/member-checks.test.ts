@@ -4,7 +4,13 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import type { ListeningPort } from "../../linux/listening-sockets.ts"
 import { ClusterState, type Change } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { CONTAINER_STOPPING, healthIn, membersOf, WORKLOAD_STOPPING } from "../../model/services/members.ts"
+import {
+  CONTAINER_STOPPING,
+  healthIn,
+  membersOf,
+  WORKLOAD_PAUSED,
+  WORKLOAD_STOPPING,
+} from "../../model/services/members.ts"
 import { memberId, type ServiceRecord } from "../../model/services/service.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 import { serviceRecord } from "../../model/services/fixture.ts"
@@ -45,6 +51,7 @@ function world(...first: Change[]) {
     waiting: [] as { id: string; ageMs: number }[],
     sockets: [] as ListeningPort[],
     isLate: false,
+    isPaused: false,
     output: "",
     calls: [] as boolean[][],
   }
@@ -62,6 +69,7 @@ function world(...first: Change[]) {
     ...{ nodeId: NODE_1, clusterState, serviceTracker, clock, log: { debug() {} } as unknown as Log },
     ...{ cluster: { reportChecks }, checker: new Checker(clock), isAttaching: () => state.isAttaching },
     hasNamespace: () => state.hasNamespace,
+    whyPaused: () => (state.isPaused ? WORKLOAD_PAUSED : null),
     diagnostics: {
       acceptQueue: () => ({ waiting: state.waiting.length, isFull: false }),
       unaccepted: () => state.waiting,
@@ -277,3 +285,22 @@ test("a stopping container is a last resort only while its check passes", async 
   await pass(2 * INTERVAL_MS)
   expect(isLastResort()).toBe(false)
 })
+
+test.each(["tcp", "http:/", "none"])(
+  "with the check %s, a member is a last resort while it is paused",
+  async (check) => {
+    const { state, pass, checks, shown } = world(service({ ...web, check }), endpoint(own))
+    await pass(INTERVAL_MS)
+    const paused = { health: "critical", isTried: true, output: expect.stringContaining(WORKLOAD_PAUSED) }
+    state.isPaused = true
+    await checks.recheck([own]).report()
+    expect(shown()).toMatchObject(paused)
+    state.isLate = true
+    await pass(2 * INTERVAL_MS)
+    expect({ member: shown(), problems: checks.problems() }).toMatchObject({ member: paused, problems: [] })
+    // The pause ends without a call of `recheck`, as when a restart policy replaces the command.
+    Object.assign(state, { isPaused: false, isLate: false })
+    await pass(2 * INTERVAL_MS)
+    expect(shown().health).toBe("passing")
+  },
+)

@@ -11,7 +11,7 @@ import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { nodesWithout } from "../../model/versions/features.ts"
 import { isSameVerdict, type Verdict } from "../../model/services/findings.ts"
-import { isWithdrawn, selectorOf, selects, whyNotReady } from "../../model/services/members.ts"
+import { isWithdrawn, selectorOf, selects, whyNotReady, WORKLOAD_PAUSED } from "../../model/services/members.ts"
 import {
   type CheckResult,
   memberId,
@@ -51,6 +51,8 @@ export interface MemberChecksOptions
   /** True while the endpoint's interface is being created. */
   isAttaching: (endpoint: EndpointRecord) => boolean
   hasNamespace: (endpoint: EndpointRecord) => boolean
+  /** Returns the output for a member whose program is paused, or null. Call `recheck` when a pause begins. */
+  whyPaused: (endpoint: EndpointRecord) => string | null
   /** Called when `verdictOf` may have changed for a member of this service. */
   onFinding: (serviceId: string) => void
 }
@@ -88,11 +90,14 @@ interface WithdrawalCause {
   isLastResort?: boolean
 }
 
-export interface Withdrawal {
+export interface HealthChange {
   /** The services that may have sent connections to the endpoints until now. */
   services: ServiceRecord[]
-  /** Stores the withdrawal, and resolves to its revision. Throws the cluster's errors. */
+  /** Stores the members' health, and resolves to the revision. Throws the cluster's errors. */
   report: () => Promise<number>
+}
+
+export interface Withdrawal extends HealthChange {
   /** Lets the members return with their next passing check, unless they were withdrawn again meanwhile. */
   end: () => void
 }
@@ -178,20 +183,30 @@ export class MemberChecks {
   /** Marks the endpoints as failed in all their services. Each call needs a `cause` object of its own. */
   withdraw(endpoints: readonly EndpointRecord[], cause: WithdrawalCause): Withdrawal {
     const ids = new Set(endpoints.map(({ id }) => id))
-    const members = () => [...this.#members].filter(([, { endpoint }]) => ids.has(endpoint.id))
+    const members = [...this.#members].filter(([, { endpoint }]) => ids.has(endpoint.id))
     // An earlier withdrawal for the same cause may not have reached all nodes yet.
-    const serving = members().filter(
+    const serving = members.filter(
       ([, { result }]) => !result || result.isPassing || result.isStalled || result.output === cause.output,
     )
     for (const id of ids) this.#withdrawn.set(id, cause)
-    for (const [id, member] of members()) this.#update(id, member)
     return {
+      ...this.recheck(endpoints),
       services: serving.map(([, { service }]) => service),
-      report: () => this.#reportNow(members().map(([, member]) => member)),
       end: () => {
         for (const id of ids) if (this.#withdrawn.get(id) === cause) this.#withdrawn.delete(id)
-        for (const [id, member] of members()) this.#update(id, member)
+        this.recheck(endpoints)
       },
+    }
+  }
+
+  /** Judges the endpoints again in all their services, without waiting for their next probes. */
+  recheck(endpoints: readonly EndpointRecord[]): HealthChange {
+    const ids = new Set(endpoints.map(({ id }) => id))
+    const members = () => [...this.#members].filter(([, { endpoint }]) => ids.has(endpoint.id))
+    for (const [id, member] of members()) this.#update(id, member)
+    return {
+      services: members().map(([, { service }]) => service),
+      report: () => this.#reportNow(members().map(([, member]) => member)),
     }
   }
 
@@ -204,7 +219,9 @@ export class MemberChecks {
   }
 
   problems(): Problem[] {
-    const stalled = this.#members.values().filter(({ result }) => result?.isStalled && !isWithdrawn(result))
+    // A paused workload has a problem of its own.
+    const isExplained = (result: Verdict) => isWithdrawn(result) || result.output === WORKLOAD_PAUSED
+    const stalled = this.#members.values().filter(({ result }) => result?.isStalled && !isExplained(result))
     return Array.from(stalled.take(PROBLEMS_MAX), ({ service, endpoint, result }) => {
       const { clusterState } = this.#deps
       const network = clusterState.nameOf("networks", service.networkId)
@@ -305,10 +322,13 @@ export class MemberChecks {
 
   #watch(member: LocalMember, settings: MemberSettings, listener: (result: Verdict) => void) {
     const { service, endpoint, unwatch } = member
-    const { clusterState, checker, isAttaching, hasNamespace } = this.#deps
+    const { clusterState, checker, isAttaching, hasNamespace, whyPaused } = this.#deps
     const cause = this.#withdrawn.get(endpoint.id)
     if (cause && !cause.isLastResort) return listener({ isPassing: false, output: cause.output })
-    const onResult = (result: Verdict) => listener(cause && this.#findsStalls ? asLastResort(result, cause) : result)
+    const onResult = (result: Verdict) => {
+      const output = cause?.output ?? whyPaused(endpoint)
+      listener(output !== null && this.#findsStalls ? asLastResort(result, output) : result)
+    }
     const { intervalMs, checkFailures = 1 } = service
     const timeoutMs = checkTimeoutMs(service)
     const watch = (subject: unknown, probeOnce: Check["probe"]) => {
@@ -331,8 +351,10 @@ export class MemberChecks {
     }
     // After a reboot the cluster state has the members of the last boot, until a server has stored their removal.
     const hasVanished = all.isPassing && endpoint.netns !== null && !isAttaching(endpoint) && !hasNamespace(endpoint)
-    if (hasVanished) watch("namespace", async () => (hasNamespace(endpoint) ? all : VANISHED))
-    else onResult(all)
+    if (hasVanished) return watch("namespace", async () => (hasNamespace(endpoint) ? all : VANISHED))
+    onResult(all)
+    // A pause is polled, because it also ends unannounced: a restart policy replaces a paused command that was killed.
+    if (whyPaused(endpoint) !== null) watch(all, async () => all)
   }
 
   /** Returns the result of the member's last stored check, unless its namespace has ended since. */
@@ -400,9 +422,9 @@ export class MemberChecks {
   }
 }
 
-/** Turns a passing verdict into that of a stalled member, which all nodes use only if no other member passes. */
-function asLastResort(verdict: Verdict, { output }: WithdrawalCause): Verdict {
-  return verdict.isPassing ? { ...verdict, isPassing: false, isStalled: true, output } : verdict
+/** Marks a passing or late member as stalled for this reason. All nodes then use it only if no other member passes. */
+function asLastResort(verdict: Verdict, output: string): Verdict {
+  return verdict.isPassing || verdict.isStalled ? { ...verdict, isPassing: false, isStalled: true, output } : verdict
 }
 
 function reportOf({ service, endpoint, result, next }: LocalMember) {

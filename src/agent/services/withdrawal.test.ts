@@ -13,7 +13,8 @@ async function withdraw(report: () => Promise<number>, services = [serviceRecord
   const withdrawals = new MemberWithdrawals({
     ...{ nodeId: NODE_1, clusterState: new ClusterState(), clock, log: { info() {} } as unknown as Log },
     cluster: { awaitChange: async ({ revision }) => ({ lagging: [], failed: [], revision }) },
-    memberChecks: { withdraw: () => ({ services, report, end() {} }) },
+    memberChecks: { withdraw: () => ({ services, report, end() {} }), recheck: () => ({ services, report }) },
+    isWorkloadPaused: () => false,
     answers: { announce: () => void outcome.announcements++ },
   })
   void withdrawals.withdrawWorkload([]).then(() => Object.assign(outcome, { isDone: true }))

@@ -1,11 +1,18 @@
-/** Makes all nodes stop sending new connections to service members of this node, before the members end. */
+/** Makes all nodes stop sending new connections to service members of this node that are paused or about to end. */
 import { sleep, waitAtMost } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { CONTAINER_STOPPING, GOING_DOWN, WORKLOAD_STOPPING } from "../../model/services/members.ts"
+import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
+import {
+  CONTAINER_PAUSED,
+  CONTAINER_STOPPING,
+  GOING_DOWN,
+  WORKLOAD_PAUSED,
+  WORKLOAD_STOPPING,
+} from "../../model/services/members.ts"
 import type { AgentContext } from "../components.ts"
 import type { HealthAnswers } from "./health-answers.ts"
-import type { MemberChecks, Withdrawal } from "./member-checks.ts"
+import type { HealthChange, MemberChecks, Withdrawal } from "./member-checks.ts"
 
 /** The longest wait of a node that goes down. Even without a server, the other nodes have polled it twice by then. */
 const NODE_WAIT_MAX_MS = 2_750
@@ -20,8 +27,9 @@ const WITHDRAWN_MAX_MS = 60_000
 
 export interface MemberWithdrawalsOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "clock" | "log"> {
   cluster: Pick<AgentContext["cluster"], "awaitChange">
-  memberChecks: Pick<MemberChecks, "withdraw">
+  memberChecks: Pick<MemberChecks, "withdraw" | "recheck">
   answers: Pick<HealthAnswers, "announce">
+  isWorkloadPaused: (endpoint: EndpointRecord) => boolean
 }
 
 /** No method of this class rejects: a member must be stoppable whatever the cluster's state. */
@@ -29,6 +37,7 @@ export class MemberWithdrawals {
   readonly #deps: MemberWithdrawalsOptions
   /** The withdrawals with a time limit, by the id of the node or container. `cancel` stops the timer. */
   readonly #expiring = new Map<string, { end: () => void; cancel: () => void }>()
+  #pausedContainers: ReadonlySet<string> = new Set()
 
   constructor(options: MemberWithdrawalsOptions) {
     this.#deps = options
@@ -71,6 +80,25 @@ export class MemberWithdrawals {
     this.#expire(containerId)
   }
 
+  /** Returns the output for a member whose workload or container is paused, or null. */
+  whyPaused(endpoint: EndpointRecord): string | null {
+    if (this.#pausedContainers.has(containerIdOf(endpoint))) return CONTAINER_PAUSED
+    return kindOf(endpoint) === "workload" && this.#deps.isWorkloadPaused(endpoint) ? WORKLOAD_PAUSED : null
+  }
+
+  /** Call after the endpoints' program was paused or unpaused. Waits a limited time for the other nodes to follow. */
+  pauseChanged(endpoints: readonly EndpointRecord[]): Promise<void> {
+    return this.#propagate(this.#deps.memberChecks.recheck(endpoints), WORKLOAD_WAIT_MAX_MS)
+  }
+
+  setPausedContainers(ids: ReadonlySet<string>): void {
+    const { nodeId, clusterState } = this.#deps
+    const changed = ids.symmetricDifference(this.#pausedContainers)
+    if (changed.size === 0) return
+    this.#pausedContainers = new Set(ids)
+    void this.pauseChanged(clusterState.endpointsOfNode(nodeId).filter((each) => changed.has(containerIdOf(each))))
+  }
+
   close(): void {
     for (const { cancel } of this.#expiring.values()) cancel()
   }
@@ -87,13 +115,13 @@ export class MemberWithdrawals {
     withdrawal?.end()
   }
 
-  /** Resolves when all nodes have the withdrawal in their kernels, or after `maxMs`. */
-  async #propagate(withdrawal: Withdrawal, maxMs: number): Promise<void> {
+  /** Resolves when all nodes have the change in their kernels, or after `maxMs`. */
+  async #propagate(change: HealthChange, maxMs: number): Promise<void> {
     const { answers, clock, log } = this.#deps
-    if (withdrawal.services.length === 0) return
+    if (change.services.length === 0) return
     const deadline = clock.monotonic() + maxMs
     const remainingMs = () => Math.max(0, deadline - clock.monotonic())
-    const isConfirmed = this.#confirm(withdrawal, maxMs).catch((error) => {
+    const isConfirmed = this.#confirm(change, maxMs).catch((error) => {
       log.info("no server confirms the withdrawal of members", { why: messageOf(error) })
       return false
     })
@@ -103,7 +131,7 @@ export class MemberWithdrawals {
     if (!(await waitAtMost(clock, remainingMs(), isConfirmed))) await sleep(clock, remainingMs())
   }
 
-  async #confirm({ services, report }: Withdrawal, timeoutMs: number): Promise<boolean> {
+  async #confirm({ services, report }: HealthChange, timeoutMs: number): Promise<boolean> {
     const { nodeId, clusterState, cluster } = this.#deps
     const revision = await report()
     // A node that is limited to tenants is not allowed to call `awaitChange`.
@@ -113,4 +141,9 @@ export class MemberWithdrawals {
     const { lagging } = await cluster.awaitChange({ networkIds, serviceIds: [], revision, timeoutMs })
     return lagging.length === 0
   }
+}
+
+/** Returns the id of the endpoint's container, or "". For `attach --container`, the owner's `id` is only a name. */
+function containerIdOf({ owner }: EndpointRecord): string {
+  return owner?.containerId ?? owner?.id ?? ""
 }

@@ -229,12 +229,14 @@ export class WorkloadLifecycle {
     record.paused = true
     await this.ends.processes.pause(record)
     this.table.emit("workload_paused", record, "paused")
+    await this.options.pauseChanged(this.options.restoredEndpoints.of(record))
   }
 
-  unpause(record: WorkloadRecord): void {
+  async unpause(record: WorkloadRecord): Promise<void> {
     unpause(record)
     saveRecord(this.options.runDir, record)
     this.table.emit("workload_resumed", record, "unpaused")
+    await this.options.pauseChanged(this.options.restoredEndpoints.of(record))
   }
 
   /**

@@ -271,7 +271,7 @@ export class WorkloadManager {
   unpause(workload: WorkloadName): Promise<void> {
     return this.#inTurn(workload, async (record) => {
       if (!record.paused) throw workloadNotPaused(record)
-      this.lifecycle.unpause(record)
+      await this.lifecycle.unpause(record)
     })
   }
 
@@ -289,6 +289,11 @@ export class WorkloadManager {
   isRunning(workload: WorkloadName): boolean {
     const record = this.#table.get(workload)
     return record !== undefined && this.#table.stateOf(record).is("up") && !this.#isPaused(record)
+  }
+
+  isPaused(workload: WorkloadName): boolean {
+    const record = this.#table.get(workload)
+    return record !== undefined && this.#isPaused(record)
   }
 
   #isPaused(record: WorkloadRecord): boolean {

@@ -22,6 +22,7 @@ export interface WorkloadOptions extends Omit<AgentContext, "clusterId" | "dataD
   /** Resolves when this node's copy of the cluster state is on disk. */
   saveClusterState: () => Promise<void>
   leaveServices: MemberWithdrawals["withdrawWorkload"]
+  pauseChanged: MemberWithdrawals["pauseChanged"]
   /** Returns the host's search domains. */
   searchDomains: () => readonly string[]
 }

@@ -6,7 +6,8 @@ export const pause = defineCommand({
   path: ["pause"],
   task: "Workloads on this node",
   summary: "Suspend all processes of workloads",
-  details: "The processes get SIGSTOP. The kernel still answers pings and accepts connections.",
+  details:
+    "The processes get SIGSTOP. The kernel still answers pings and accepts connections. Services prefer their other members.",
   examples: [
     { what: "One", line: "ovl pause db" },
     { what: "On another node", line: "ovl pause --node swarm-02 db" },

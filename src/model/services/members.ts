@@ -44,6 +44,8 @@ export const NOT_CHECKED = "not checked yet"
 export const GOING_DOWN = "its node is going down"
 export const WORKLOAD_STOPPING = "the workload is stopping"
 export const CONTAINER_STOPPING = "the container is stopping"
+export const WORKLOAD_PAUSED = "the workload is paused"
+export const CONTAINER_PAUSED = "the container is paused"
 
 /** Whether a member fails only because it is about to end. */
 export function isWithdrawn({ output }: Pick<Verdict, "output">): boolean {

@@ -235,7 +235,18 @@ export class DockerApi {
     const filters = encodeURIComponent(
       JSON.stringify({
         type: ["network", "container"],
-        event: ["create", "destroy", "rename", "connect", "disconnect", "health_status", "kill", "start"],
+        event: [
+          "create",
+          "destroy",
+          "rename",
+          "connect",
+          "disconnect",
+          "health_status",
+          "kill",
+          "start",
+          "pause",
+          "unpause",
+        ],
       }),
     )
     this.#engineLost = new AbortController()

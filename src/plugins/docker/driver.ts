@@ -30,6 +30,7 @@ import { NetworkMirror } from "./networks/network-mirror.ts"
 import { ContainerRoutes } from "./options/container-routes.ts"
 import { ContainerEgress } from "./options/container-egress.ts"
 import { ContainerOptions } from "./options/container-options.ts"
+import { PausedContainers } from "./paused-containers.ts"
 import { CONSTANT_CALLS, type PluginCalls } from "./plugin-socket.ts"
 import { StoppedContainers } from "./stopped-containers.ts"
 
@@ -50,6 +51,7 @@ export class DockerDriver {
   readonly #mirror: NetworkMirror
   readonly #endpoints: ContainerEndpoints
   readonly #stopped: StoppedContainers
+  readonly #paused = new PausedContainers((ids) => this.#c.memberWithdrawals.setPausedContainers(ids))
   readonly #egress: ContainerEgress
   readonly #routes: ContainerRoutes
   readonly #options: ContainerOptions
@@ -143,6 +145,9 @@ export class DockerDriver {
     this.#endpoints.leases.forgetCreated()
     void this.#compare()
     void this.#endpoints.resolvers.containers.load()
+    this.#paused
+      .load(() => this.#c.api.containers())
+      .catch((error) => this.#c.log.warn("cannot list Docker's paused containers", { why: messageOf(error) }))
     this.#readEngine().catch((error) => this.#c.log.warn("cannot read Docker's settings", { why: messageOf(error) }))
   }
 
@@ -165,6 +170,7 @@ export class DockerDriver {
   handle({ Type, Action, Actor }: DockerEvent): void {
     const { records } = this.#endpoints
     const { containers } = this.#endpoints.resolvers
+    if (Type === "container") this.#paused.handle(Action, Actor.ID)
     if (Action === "connect" || Action === "disconnect") return this.#reconnected(Actor.Attributes?.container ?? "")
     if (Action === "kill") return this.#signalled(Actor.ID, Number(Actor.Attributes?.signal))
     if (Action === "start") return this.#c.memberWithdrawals.containerStarted(Actor.ID)

@@ -26,7 +26,7 @@ export interface PluginHost {
     EndpointManager,
     "createPlaced" | "recordPlacement" | "recordReturn" | "rename" | "detach" | "allocator" | "hasOtherTenant"
   >
-  memberWithdrawals: Pick<MemberWithdrawals, "containerStopping" | "containerStarted">
+  memberWithdrawals: Pick<MemberWithdrawals, "containerStopping" | "containerStarted" | "setPausedContainers">
   former: FormerAddresses
   contact: Pick<LeaderContact, "isUp" | "isOutage">
   events: Events

@@ -100,6 +100,22 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
     two.docker(`rm -f ${name}`)
   })
 
+  test.each(["red", "none"])("with --network %s, a container is critical while it is paused", async (network) => {
+    const name = `paused-${network}`
+    one.node.ovl(`service create ${name} --network red --port 80 --check none`)
+    two.run(name, `--network ${network}`)
+    if (network === "none") two.node.ovl(`attach --network red --container ${name}`)
+    await healthBecomes(one.node, name, `${name} passing`)
+    two.docker(`pause ${name}`)
+    await healthBecomes(one.node, name, `${name} critical`)
+    await two.node.resume()
+    const isReported = () => warningsOf(two.node, "service_member_stalled").join().includes("the container is paused")
+    await until(isReported, "a new daemon reports the pause")
+    two.docker(`unpause ${name}`)
+    await healthBecomes(one.node, name, `${name} passing`)
+    two.docker(`rm -f ${name}`)
+  })
+
   test("labels that are too long or wrong fail no start, and are warnings also after a restart", async () => {
     two.run("odd", `--network red --label traefik.rule=${"x".repeat(2_000)} --label ovl.service.port=0`)
     const warnings = () => ["labels_omitted", "service_labels_ignored"].flatMap((code) => warningsOf(two.node, code))
