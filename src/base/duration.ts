@@ -19,3 +19,16 @@ export function durationMs(text: string): number | null {
   for (const [, count, unit] of text.matchAll(/(\d+(?:\.\d+)?)(ms|[smhdw])/g)) total += Number(count) * UNIT_MS[unit!]!
   return Math.round(total)
 }
+
+/**
+ * Formats a duration in the largest unit that gives a whole number, such as `24h` for 86400000. Days are used only
+ * above 72 hours.
+ */
+export function durationText(ms: number): string {
+  for (const unit of ["h", "m", "s"]) {
+    const count = ms / UNIT_MS[unit]!
+    if (Number.isInteger(count) && count > 0)
+      return count > 72 && count % 24 === 0 && unit === "h" ? `${count / 24}d` : `${count}${unit}`
+  }
+  return `${ms}ms`
+}

@@ -178,7 +178,7 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
     await user.ask("Create a token")
     await button("Confirm: create a token").dblclick()
     await see("The token is not shown again")
-    await button("Close").click()
+    await button("Done").click()
     await go("Endpoints")
     await user.ask("Run a workload", { Network: "red" })
     await confirmationIsReady()

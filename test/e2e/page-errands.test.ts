@@ -189,7 +189,7 @@ describeUnless(NOT_ROOT, ...["chromium-headless-shell", "busybox", "wg", "zbarim
       const key = /PrivateKey = (\S+)/.exec(file)![1]!
       expect(n1.machine.run("wg pubkey", { input: key }).trim()).toBe(n1.endpoint("phone").owner!.id)
       expect(file).toContain("Endpoint = 203.0.113.9:5182")
-      await user.button("Close").click()
+      await user.button("Done").click()
       await user.row("phone").waitFor()
       const kept = await user.page.evaluate(() =>
         JSON.stringify([sessionStorage, localStorage, document.body.innerHTML]),

@@ -1,6 +1,9 @@
 /** What a user does on the page, by the names that a screen reader would tell. */
 import type { Page } from "playwright-core"
 
+/** The tabs of the screen Map, apart from the one that the menu opens. */
+const MAP_TABS = ["Topology", "Packet"]
+
 export class PageUser {
   constructor(readonly page: Page) {}
 
@@ -21,13 +24,20 @@ export class PageUser {
     return this.page.getByText(text).first().waitFor()
   }
 
-  /** The titles in the navigation. */
+  /** The titles in the menu, and those of the further tabs. */
   async screens(): Promise<string[]> {
     await this.page.locator("#screens").waitFor()
-    return (await this.page.locator("#screens a").allTextContents()).map((text) => text.replace(/\d+$/, ""))
+    const entries = await this.page.locator("#screens a").allTextContents()
+    return [...entries.map((text) => text.replace(/\d+$/, "")), ...MAP_TABS]
+  }
+
+  async tab(title: string): Promise<void> {
+    await this.page.locator(".screen-tabs a", { hasText: title }).click()
+    await this.page.locator(".screen-tabs a[aria-current]", { hasText: title }).waitFor()
   }
 
   async go(screen: string): Promise<void> {
+    if (MAP_TABS.includes(screen)) return this.go("Map").then(() => this.tab(screen))
     if (await this.page.locator(".menu").isVisible()) await this.page.locator(".menu").click()
     await this.page.locator("#screens a", { hasText: screen }).click()
     await this.page.locator("#screens a[aria-current]", { hasText: screen }).waitFor({ state: "attached" })

@@ -5,6 +5,7 @@ import type { TraceHop } from "../../model/diagnostics/trace.ts"
 import { CONSUL_PORT } from "../../model/networks/consul-mode.ts"
 import { gatewaysOf } from "../../model/networks/network.ts"
 import { consulClients } from "../../model/rules/consul-clients.ts"
+import { ruleAddCommand } from "../../model/rules/settings.ts"
 import { CONSUL_SELECTOR } from "../../model/services/selector.ts"
 import type { TracePlan } from "./trace-plan.ts"
 
@@ -24,7 +25,7 @@ export function withConsulRules(clusterState: ClusterState, plan: TracePlan, hop
     ok: false,
     detail: `the connection opens, and requests get 403: no rule allows ${source.workload} to use Consul's API`,
     code: "rule_missing",
-    hint: `ovl rule add ${network.name} --from ${source.workload} --to ${CONSUL_SELECTOR}`,
+    hint: ruleAddCommand(network.name, { from: source.workload, to: CONSUL_SELECTOR, ports: [] }),
     direction: "there",
     why: "On a closed network, the daemon answers only the workloads that have a rule to net:consul.",
     headers: [],

@@ -83,7 +83,7 @@ class PortPath {
       const hop = this.#hop(this.#entryName, "underlay", WHY.underlay, arrival)
       this.#pass(hop, `${addresses(arrival)} arrives on ${arrival.device}`)
     }
-    const translation = this.#hop(this.#entryName, "service", WHY.entry, toTransit)
+    const translation = this.#serviceHop(this.#entryName, WHY.entry, toTransit)
     if (!toTransit) return this.#break(translation, this.#whyNotTranslated(entry, arrival))
     const nodeId = this.#nodeBehind(toTransit)
     const leads = `${task.port}/${task.protocol} of service ${service.name} leads to node ${this.#nameOf(nodeId)}`
@@ -102,12 +102,12 @@ class PortPath {
     const crossing = this.#hop(node, transit, WHY.transit, fromTransit)
     if (!fromTransit) return this.#break(crossing, lostOnTransit("packet", this.#entryName, node))
     this.#pass(crossing, `${addresses(fromTransit)} arrives from ${this.#entryName}`)
-    const translation = this.#hop(node, "service", WHY.member, delivery)
+    const member = clusterState.endpoints.get(report.memberId ?? "")
+    const translation = this.#serviceHop(node, WHY.member, delivery, member?.name)
     if (!delivery) {
       const detail = `${node} passes the packet to no member of ${service.name}: it has none that passes, its firewall drops the packet, or the member does not answer ARP`
       return this.#break(translation, { code: "trace_service", detail, hint: "ovl doctor" })
     }
-    const member = clusterState.endpoints.get(report.memberId ?? "")
     const [name, port] = [member?.workload ?? delivery.to, delivery.port!]
     this.#pass(translation, `${service.name} leads to ${member?.name ?? "no member"} at ${delivery.to} port ${port}`)
     const last = this.#hop(node, delivery.device, WHY.port, delivery)
@@ -182,6 +182,12 @@ class PortPath {
     const leg = this.#hops.at(-1)?.leg
     const place = { node, at, why, headers: sighting?.headers ?? [], ...(leg && { leg }) }
     return { ...place, ok: true, detail: "", code: null, hint: null, direction: "there" }
+  }
+
+  #serviceHop(node: string, why: string, sighting?: PortSighting, member?: string): TraceHop {
+    const { clusterState, service } = this.#facts
+    const network = clusterState.nameOf("networks", service.networkId)
+    return { ...this.#hop(node, "service", why, sighting), service: { name: service.name, network, member } }
   }
 
   #pass(hop: TraceHop, detail: string): void {

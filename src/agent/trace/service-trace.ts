@@ -105,8 +105,9 @@ function throughMember(trace: ServiceTrace, { to, port }: { to: string; port: nu
   const member = members.find(({ endpoint }) => ownerOf([endpoint], to))
   const chosen = `${member?.endpoint.name ?? "no member"} at ${to} port ${port}`
   const translation = serviceHop(
-    source.node,
+    trace,
     `${service.name} at ${plan.to} port ${plan.ports!.called} leads to ${chosen}`,
+    member?.endpoint.name ?? to,
   )
   // Drop the hops that both traces have. A workload reaches its own address by `lo`, so its port is not among them.
   const repeated = member?.endpoint.id === plan.source.id ? 1 : HOPS_BEFORE
@@ -118,7 +119,7 @@ function throughMember(trace: ServiceTrace, { to, port }: { to: string; port: nu
   const isAnsweredDirectly = later.every(({ ok }) => ok) && later.at(-1)?.direction === "back"
   if (!isAnswered && isAnsweredDirectly)
     hops.push({
-      ...broken(source.node, [`${chosen} answers, but not through ${plan.to}`, "ovl status"]),
+      ...broken(trace, [`${chosen} answers, but not through ${plan.to}`, "ovl status"]),
       direction: "back",
     })
   if (trace.refusal) {
@@ -144,10 +145,7 @@ function withoutMember(trace: ServiceTrace): Omit<Path, "to"> {
   const hasLeft = facts.source.sightings.some(({ place, kind }) => place === "port" && kind === "request")
   // The packet was stopped by a fault of the source's own interface or port, so the ordinary diagnosis applies.
   if (!hasLeft && findCause(facts, stepsOf(facts))?.faults) return diagnosis
-  const hops = [
-    ...hopsOf(facts).slice(0, hasLeft ? HOPS_BEFORE : 0),
-    broken(facts.source.node, whyNoMember(trace, hasLeft)),
-  ]
+  const hops = [...hopsOf(facts).slice(0, hasLeft ? HOPS_BEFORE : 0), broken(trace, whyNoMember(trace, hasLeft))]
   return { hops, warnings: diagnosis.warnings }
 }
 
@@ -182,11 +180,12 @@ function listed(members: readonly string[]): string {
   return members.slice(0, MEMBERS_NAMED_MAX).join(", ") + (more > 0 ? `, and ${more} more` : "")
 }
 
-function serviceHop(node: string, detail: string): TraceHop {
+function serviceHop({ facts, service, network }: ServiceTrace, detail: string, member?: string): TraceHop {
   const why = "The client's own node replaces the service's address by that of a passing member, in turn (NAT)."
-  return { node, at: "service", ok: true, detail, code: null, hint: null, direction: "there", why, headers: [] }
+  const place = { node: facts.source.node, at: "service", service: { name: service.name, network, member } }
+  return { ...place, ok: true, detail, code: null, hint: null, direction: "there", why, headers: [] }
 }
 
-function broken(node: string, [detail, hint, code = "trace_service"]: Fault): TraceHop {
-  return { ...serviceHop(node, detail), ok: false, code, hint }
+function broken(trace: ServiceTrace, [detail, hint, code = "trace_service"]: Fault): TraceHop {
+  return { ...serviceHop(trace, detail), ok: false, code, hint }
 }

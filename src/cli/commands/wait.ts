@@ -1,10 +1,10 @@
+import { durationText } from "../../base/duration.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import { defineCommand } from "../command.ts"
 import type { Context } from "../context.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 import { optionMissing } from "../usage-error.ts"
-import { durationText } from "../parse/convert.ts"
 import { CONDITIONS, type Condition, parseCondition, type Seen } from "../wait/conditions.ts"
 
 /** Polling interval for changes that cause no local event, such as those of endpoints on other nodes. */

@@ -1,4 +1,5 @@
 /** The help pages: an overview on one screen, a page for each group such as `ovl network`, and one for each command. */
+import { durationText } from "../../base/duration.ts"
 import { VERSION } from "../../base/version.ts"
 import { invocationOf, type Command, type Task, TASKS } from "../command.ts"
 import { type Argument, type Option, type OptionTable, variableOf } from "../option.ts"
@@ -6,7 +7,6 @@ import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { COMMANDS, commandAt, commandsBelow } from "../all-commands.ts"
 import { PAGE_COLUMNS, wrap } from "../render/text.ts"
 import type { Style } from "../render/style.ts"
-import { durationText } from "../parse/convert.ts"
 import { GROUPS } from "../command-table.ts"
 
 /** Commands that share a line of the first page, so that it fits on one screen. */

@@ -1,10 +1,11 @@
 /** The arguments of the daemon in the unit: `serve` or `join`, and the options given to `ovl install`, without secrets. */
 import { resolve } from "node:path"
+import { durationText } from "../../base/duration.ts"
 import type { OptionTable, Origin } from "../option.ts"
 import { DAEMON_OPTIONS, KV_PREFIX_OPTION, splitServers } from "../daemon/options.ts"
 import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { usageError } from "../usage-error.ts"
-import { durationText, isPath } from "../parse/convert.ts"
+import { isPath } from "../parse/convert.ts"
 import { JOIN_TOKEN_PATH } from "./unit-files.ts"
 
 /** The options of `ovl install` that are passed to the daemon. */

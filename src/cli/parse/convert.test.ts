@@ -1,9 +1,10 @@
 import { expect, test } from "bun:test"
+import { durationText } from "../../base/duration.ts"
 import { OvlError } from "../../base/errors.ts"
 import type { Option } from "../option.ts"
 import { checkDaemonOptions, DAEMON_OPTIONS, type DaemonValues, JOIN_OPTIONS } from "../daemon/options.ts"
 import { GLOBAL_OPTIONS } from "../global-options.ts"
-import { addressAndPort, convert, durationText } from "./convert.ts"
+import { addressAndPort, convert } from "./convert.ts"
 
 function value(option: Partial<Option> & { kind: Option["kind"] }, ...texts: string[]): unknown {
   const whole = { value: "X", description: "", ...option } as Option

@@ -1,6 +1,6 @@
 /** Converts the text of an option to its value. Errors name the source: `--vni`, `OVL_VNI`, `config.yaml:3: vni`. */
 import { replaceForeignBytes, type Warn } from "../../base/byte-text.ts"
-import { durationMs, UNIT_MS } from "../../base/duration.ts"
+import { durationMs, durationText } from "../../base/duration.ts"
 import type { OvlError } from "../../base/errors.ts"
 import type { GivenTexts, NumberOption, Option, TextOption } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
@@ -134,19 +134,6 @@ function pair(source: string, text: string, inherit: boolean, env: Record<string
   if (!inherit) throw invalidValue(source, `"${text}" has no value`, "write KEY=VALUE")
   const inherited = env[text]
   return inherited === undefined ? [] : [`${text}=${inherited}`]
-}
-
-/**
- * Formats a duration in the largest unit that gives a whole number, such as `24h` for 86400000. Days are used only
- * above 72 hours.
- */
-export function durationText(ms: number): string {
-  for (const unit of ["h", "m", "s"]) {
-    const count = ms / UNIT_MS[unit]!
-    if (Number.isInteger(count) && count > 0)
-      return count > 72 && count % 24 === 0 && unit === "h" ? `${count / 24}d` : `${count}${unit}`
-  }
-  return `${ms}ms`
 }
 
 /** Splits `127.0.0.1:8500` or `[::1]:8500`; the hint of the error shows `example`. Errors: option_value_invalid. */

@@ -49,6 +49,8 @@ export const traceHopSchema = z.object({
    * The part of a routed path that has the hop, such as `pc1 > r1 on west`. It is set only on a path through routers.
    */
   leg: z.string().optional(),
+  /** The service of a hop at `service`. `member` is the endpoint or address that the hop has chosen, if any. */
+  service: z.object({ name: z.string(), network: z.string(), member: z.string().optional() }).optional(),
 })
 export type TraceHop = z.infer<typeof traceHopSchema>
 

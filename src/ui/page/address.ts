@@ -35,10 +35,10 @@ export function linkTo(screen: string, params: Params = {}): string {
   return formatAddress(screen, { tenant: param("tenant"), ...params })
 }
 
-/** The `href` of the present view with these parameters changed. */
-export function linkWith(changed: Params): string {
+/** The `href` of the present view with these parameters changed. `otherScreen` replaces its screen. */
+export function linkWith(changed: Params, otherScreen?: string): string {
   const { screen, params } = parseAddress(location.hash)
-  return formatAddress(screen, { ...Object.fromEntries(params), ...changed })
+  return formatAddress(otherScreen ?? screen, { ...Object.fromEntries(params), ...changed })
 }
 
 /** Goes to `href`. The mode `replace` adds no entry to the browser's history, which suits text that is being typed. */

@@ -71,11 +71,11 @@ function Frame({ cluster, activity, follower, connected, logOut }: FrameProps) {
     setChanges((count) => count + 1)
   }
   const screens = SCREENS.filter(({ needs = "read" }) => may(cluster, needs))
-  const screen = screens.find(({ id, formerId }) => [id, formerId].includes(address.screen)) ?? screens[0]!
+  const screen = screens.find(({ id, otherIds = [] }) => [id, ...otherIds].includes(address.screen)) ?? screens[0]!
   // Put the screen's id into the URL, so that a copied link does not depend on which screen is the first.
   if (address.screen === "")
     history.replaceState(null, "", formatAddress(screen.id, Object.fromEntries(address.params)))
-  useLayoutEffect(() => void scrollTo(0, 0), [screen.id])
+  useLayoutEffect(() => void scrollTo(0, 0), [address.screen])
   const view = useView({ cluster, connected, activity, changes, draw })
   follower.opened = view.selection ? hostOf(cluster, view.selection) : undefined
   const { labExec, tenant, isAdministrator, mayWrite, isLimited, status } = cluster

@@ -179,7 +179,7 @@ function crashed(workload: WorkloadView): Cause {
 }
 
 function paused({ name, node }: WorkloadView): Cause {
-  const text = `on ${node} answers nothing, though its kernel accepts connections and passes a TCP check`
+  const text = `on ${node} answers nothing, though its kernel accepts connections`
   return {
     level: "warning",
     title: `Workload ${name} is paused`,

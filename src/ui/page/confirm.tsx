@@ -48,12 +48,15 @@ export interface Plan {
   run(): Promise<Outcome>
 }
 
+/** The plan of a form that still has the present settings. */
+export const NO_CHANGE: Plan = { effect: "Nothing changes.", commands: [], run: async () => undefined }
+
 interface ActionProps<Key extends string> {
   /** The text of the button, such as `Remove`. */
   verb: string
   /** The object of the verb, such as `web`, for the dialog's title and for screen readers. */
   name: string
-  /** Replaces the verb on the button that opens the dialog. */
+  /** Replaces the text of the buttons that open and confirm the dialog. */
   label?: string
   /** A caller without this right sees no button. */
   needs: Need
@@ -125,7 +128,7 @@ function Dialog({ action, onChange, onClose }: DialogProps) {
           <Notes problems={outcome.problems ?? []} />
           <footer>
             <button type="button" class="once" onClick={close}>
-              Close
+              Done
             </button>
           </footer>
         </div>
@@ -142,7 +145,8 @@ interface FormProps extends DialogProps {
 }
 
 function ActionForm({ action, request, onChange, onDone, onClose }: FormProps) {
-  const { verb, name, look, fields = {} } = action
+  // The confirming button names its object, because a bare verb such as Close, Stop or End could mean the dialog.
+  const { verb, name, label = `${verb} ${name}`, look, fields = {} } = action
   const [typed, changeTyped] = useDraft<Record<string, string>>(`${useContext(Session).tenant} ${verb} ${name}`, {})
   const specs = Object.entries<FieldSpec>(fields)
   const values = Object.fromEntries(specs.map(([key, spec]) => [key, valueOfField(spec, typed[key])]))
@@ -199,7 +203,7 @@ function ActionForm({ action, request, onChange, onDone, onClose }: FormProps) {
           aria-disabled={isReady && !busy ? undefined : "true"}
           aria-label={`Confirm: ${verb.toLowerCase()} ${name}`}
         >
-          {busy ? "Working" : verb}
+          {busy ? "Working" : label}
         </button>
       </footer>
     </form>

@@ -40,7 +40,7 @@ export function Details({ view, selection }: { view: View; selection: Selection 
       <header>
         <small>{selection.kind}</small>
         <h2>{selection.kind === "tunnel" ? `${selection.network} on ${selection.name}` : selection.name}</h2>
-        <button type="button" onClick={() => view.select(null)} aria-label="Close details (Escape)">
+        <button type="button" onClick={() => view.select(null)} aria-label="Hide details (Escape)">
           ✕
         </button>
       </header>

@@ -57,7 +57,7 @@ export function NetworkAccess({ network, report, rules }: AccessProps) {
         )}
         <Action
           verb={closed ? "Open" : "Close"}
-          name={name}
+          name={`the network ${name}`}
           label={closed ? "Open the network" : "Close the network"}
           needs="write"
           look="danger"

@@ -3,7 +3,7 @@
 import type { NetworkView } from "../../model/networks/network.ts"
 import { request } from "./api.ts"
 import { commandLine } from "./command-line.ts"
-import { Action, type Plan } from "./confirm.tsx"
+import { Action, NO_CHANGE, type Plan } from "./confirm.tsx"
 
 const CONSUL_EFFECTS: Record<string, string> = {
   off: "Its workloads lose Consul's API.",
@@ -48,7 +48,7 @@ function planToChange(network: NetworkView, values: Record<"consul" | "prefix" |
     labelRules === true && "The labels of its Docker containers add rules, also where it is closed.",
     labelRules === false && "The rules from labels end.",
   ].filter(Boolean)
-  if (effects.length === 0) return { effect: "Nothing changes.", commands: [], run: async () => undefined }
+  if (effects.length === 0) return NO_CHANGE
   const options = {
     consul,
     "consul-prefix": consulPrefix,

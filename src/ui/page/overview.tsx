@@ -3,6 +3,7 @@
 import { linkTo } from "./address.ts"
 import { isFault } from "./causes.ts"
 import type { View } from "./cluster.ts"
+import { statusOfEndpoint } from "./endpoint-rows.ts"
 import { Causes, Unknowns } from "./health.tsx"
 import { NodeTable } from "./nodes.tsx"
 import { ServiceTable } from "./services.tsx"
@@ -36,7 +37,7 @@ export function Overview({ view }: { view: View }) {
   )
 }
 
-function Figures({ view: { services, cluster } }: { view: View }) {
+function Figures({ view: { services, cluster, memberships, workloadOf } }: { view: View }) {
   const { nodes, networks } = cluster
   const endpoints = networks.flatMap((network) => network.endpoints)
   const figures = [
@@ -44,7 +45,7 @@ function Figures({ view: { services, cluster } }: { view: View }) {
     [
       "endpoints",
       "endpoints up",
-      endpoints.filter(({ state, nodeFailed }) => state === "up" && !nodeFailed),
+      endpoints.filter((each) => statusOfEndpoint(each, memberships, workloadOf(each)).level === "ok"),
       endpoints,
     ],
     ["nodes", "nodes alive", nodes.filter(({ state }) => state === "alive"), nodes],

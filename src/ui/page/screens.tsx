@@ -7,7 +7,7 @@ import { Flows } from "./flows.tsx"
 import { Health } from "./health.tsx"
 import { Keys } from "./keys.tsx"
 import { Lesson } from "./lesson.tsx"
-import { ClusterMap } from "./map.tsx"
+import { MAP_TABS, MapTabs } from "./map-tabs.tsx"
 import { Networks } from "./networks.tsx"
 import { Nodes } from "./nodes.tsx"
 import { Overview } from "./overview.tsx"
@@ -17,14 +17,12 @@ import { Rules } from "./rules.tsx"
 import { Services } from "./services.tsx"
 import { Tenants } from "./tenants.tsx"
 import { Tokens } from "./tokens.tsx"
-import { Topology } from "./topology/topology.tsx"
-import { Trace } from "./trace.tsx"
 
 export interface Screen {
   /** The screen's id in the page's URL. Ids that a release has used must keep working. */
   id: string
-  /** The id of a released screen that this screen replaces. */
-  formerId?: string
+  /** The ids of the screen's tabs, and of the released screens that it replaces. */
+  otherIds?: string[]
   title: string
   /** The heading under which the navigation lists the screen. */
   group: "Application" | "Network" | "Cluster"
@@ -37,10 +35,20 @@ export const SCREENS: readonly Screen[] = [
   { id: "overview", title: "Overview", group: "Application", draw: (view) => <Overview view={view} /> },
   { id: "services", title: "Services", group: "Application", draw: (view) => <Services view={view} /> },
   { id: "endpoints", title: "Endpoints", group: "Application", draw: (view) => <Endpoints view={view} /> },
-  { id: "map", title: "Map", group: "Network", draw: (view) => <ClusterMap view={view} /> },
-  { id: "topology", title: "Topology", group: "Network", draw: (view) => <Topology view={view} /> },
-  { id: "trace", title: "Packet", group: "Network", draw: ({ cluster }) => <Trace networks={cluster.networks} /> },
-  { id: "networks", formerId: "manage", title: "Networks", group: "Network", draw: (view) => <Networks view={view} /> },
+  {
+    id: "map",
+    otherIds: Object.keys(MAP_TABS),
+    title: "Map",
+    group: "Network",
+    draw: (view) => <MapTabs view={view} />,
+  },
+  {
+    id: "networks",
+    otherIds: ["manage"],
+    title: "Networks",
+    group: "Network",
+    draw: (view) => <Networks view={view} />,
+  },
   { id: "flows", title: "Flows", group: "Network", draw: (view) => <Flows view={view} /> },
   { id: "rules", title: "Rules", group: "Network", draw: (view) => <Rules view={view} /> },
   { id: "routes", title: "Routes", group: "Network", draw: (view) => <Routes view={view} /> },

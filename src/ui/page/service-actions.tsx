@@ -1,5 +1,5 @@
 /** @jsxImportSource hono/jsx/dom */
-/** Creates and removes services, publishes their ports, and drains their members. */
+/** Creates, edits and removes services, publishes their ports, and drains their members. */
 import { shellWord } from "../../base/shell-word.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
 import { publishOption } from "../../model/ports/port-mapping-text.ts"
@@ -7,9 +7,10 @@ import type { ServiceView } from "../../model/services/service.ts"
 import { removeById, request } from "./api.ts"
 import type { View } from "./cluster.ts"
 import { commandLine } from "./command-line.ts"
-import { Action } from "./confirm.tsx"
+import { Action, NO_CHANGE } from "./confirm.tsx"
 import { networkField, wordsOf } from "./form.tsx"
 import { countOf } from "./parts.tsx"
+import { changedValues, serviceFields, updateCommand, updateEffect, updateRequest } from "./service-edit.ts"
 import { isServing, type Member, type Service } from "./service-model.ts"
 import { clientsText, sourcesField } from "./publish-from.ts"
 
@@ -37,6 +38,26 @@ export function CreateService({ networks }: { networks: readonly NetworkView[] }
           effect: `The service gets an address on ${network}, and passes connections to the members that pass its check.`,
           commands: [commandLine("ovl service create", [name || "NAME"], { network, port: body.ports, select, check })],
           run: () => request("POST", "/api/v1/services", body),
+        }
+      }}
+    />
+  )
+}
+
+export function EditService({ service }: { service: ServiceView }) {
+  return (
+    <Action
+      verb="Edit"
+      name={titleOf(service)}
+      needs="write"
+      fields={serviceFields(service)}
+      plan={(values) => {
+        const changed = changedValues(service, values)
+        if (Object.keys(changed).length === 0) return NO_CHANGE
+        return {
+          effect: updateEffect(service, changed),
+          commands: [updateCommand(titleOf(service), changed)],
+          run: async () => request("POST", `/api/v1/services/${service.id}/update`, updateRequest(changed)),
         }
       }}
     />

@@ -1,11 +1,12 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Services with the health of their members: their table and their details. */
+import type { Child } from "hono/jsx"
 import { formatPublished } from "../../model/ports/port-mapping-text.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
 import type { View } from "./cluster.ts"
 import { Command, DetailsLink, ErrorNote, Facts, type Level, ScreenHeader, Status } from "./parts.tsx"
-import { CreateService, DrainMember, PublishPorts, RemoveService } from "./service-actions.tsx"
+import { CreateService, DrainMember, EditService, PublishPorts, RemoveService } from "./service-actions.tsx"
 import { isFailing, isServing, type Member, memberKey, type Service, STATES } from "./service-model.ts"
 import { selectionText } from "./selection.ts"
 import { type Column, Table } from "./table.tsx"
@@ -71,13 +72,20 @@ export function Services({ view }: { view: View }) {
         <CreateService networks={view.cluster.networks} />
       </ScreenHeader>
       <ErrorNote failure={view.registry.failure} about="The services of the registry are not known" />
-      <ServiceTable view={view} />
+      <ServiceTable view={view} actions={({ own }) => own && !own.fromLabels && <EditService service={own} />} />
       <Command line="ovl service ls" />
     </div>
   )
 }
 
-export function ServiceTable({ view, ...table }: { view: View; prefix?: string; pageRows?: number }) {
+interface ServiceTableProps {
+  view: View
+  prefix?: string
+  pageRows?: number
+  actions?(service: Service): Child
+}
+
+export function ServiceTable({ view, ...table }: ServiceTableProps) {
   return (
     <Table
       noun="service"
@@ -170,6 +178,7 @@ export function ServiceDetails({ view, service }: { view: View; service: Service
       />
       {own && !own.fromLabels && (
         <div class="actions">
+          <EditService service={own} />
           <PublishPorts service={own} />
           <RemoveService service={own} />
         </div>

@@ -6,20 +6,25 @@ import type { TraceView } from "../../model/diagnostics/trace.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
 import { linkWith, navigate, param } from "./address.ts"
 import { request } from "./api.ts"
+import type { Cluster } from "./cluster.ts"
+import { Action } from "./confirm.tsx"
 import { Field, useAction } from "./form.tsx"
 import { useState } from "./hooks.ts"
 import { compareNames } from "./map-model.ts"
 import { Command, ErrorNote, type Failure, Hint, timeOf } from "./parts.tsx"
-import { isCommandLine, isLabCommand } from "./trace-hints.ts"
+import { planToAllow } from "./rules.tsx"
+import { isCommandLine, isLabCommand, ruleOfHint } from "./trace-hints.ts"
 
 /** The source, destination and port of a trace. An empty text means that nothing is chosen. */
 export type Ends = { from: string; to: string; port: string }
 
 /** A trace with its time, which is shown because the trace stays on the screen while the network changes. */
-export type Traced = TraceView & { tracedAt: number }
+export type Traced = TraceView & { tracedAt: number; ends: Ends }
 
 export interface Tracer {
+  /** The names that are offered as the source. `targets` has those for the destination. */
   names: string[]
+  targets: string[]
   ends: Ends
   choose(ends: Ends): void
   send(ends: Ends): void
@@ -39,23 +44,25 @@ function suggestedEnds(networks: readonly NetworkView[], { from, to, port }: End
   return { from, to, port }
 }
 
-/**
- * Holds the state of the trace form. `usual` is the source and destination to offer while the page's URL names none.
- */
-export function useTrace(networks: readonly NetworkView[], usual?: Ends): Tracer {
+/** Holds the state of the trace form. While the page's URL names no source, a lab's first expectation is offered. */
+export function useTrace({ networks, services, lab }: Cluster): Tracer {
   const inAddress = { from: param("from"), to: param("to"), port: param("port") }
-  const [typed, setTyped] = useState(() => suggestedEnds(networks, inAddress.from ? inAddress : (usual ?? inAddress)))
+  const usual = lab?.expectations.find(({ trace }) => trace)?.trace ?? inAddress
+  const [typed, setTyped] = useState<Ends | null>(null)
+  const [traced, setTraced] = useState<Traced | null>(null)
   // Follow the page's URL when one is pasted into the tab, or the user goes back or forward in the browser.
   useLayoutEffect(() => {
-    const isTyped = inAddress.from === typed.from && inAddress.to === typed.to && inAddress.port === typed.port
-    if (inAddress.from !== "" && !isTyped) setTyped(suggestedEnds(networks, inAddress))
+    const isTyped = inAddress.from === typed?.from && inAddress.to === typed.to && inAddress.port === typed.port
+    if (inAddress.from === "" || isTyped) return
+    setTyped(null)
+    setTraced(null)
   }, [JSON.stringify(inAddress)])
-  const [traced, setTraced] = useState<Traced | null>(null)
   const { busy, failure, run } = useAction()
   const names = useMemo(
     () => networks.flatMap(({ endpoints }) => endpoints.map(({ name }) => name)).sort(compareNames),
     [networks],
   )
+  const targets = useMemo(() => [...new Set([...services.map(({ name }) => name), ...names])], [services, names])
   const choose = (ends: Ends) => {
     setTyped(ends)
     navigate(linkWith(ends), "replace")
@@ -67,13 +74,14 @@ export function useTrace(networks: readonly NetworkView[], usual?: Ends): Tracer
     const body = { from: ends.from.trim(), to: ends.to.trim(), ...called }
     void run(async () => {
       setTraced(null)
-      setTraced({ ...(await request<TraceView>("POST", "/api/v1/trace", body)), tracedAt: Date.now() })
+      setTraced({ ...(await request<TraceView>("POST", "/api/v1/trace", body)), tracedAt: Date.now(), ends })
     })
   }
-  return { names, ends: typed, choose, send, busy, failure, traced }
+  const ends = typed ?? suggestedEnds(networks, inAddress.from ? inAddress : usual)
+  return { names, targets, ends, choose, send, busy, failure, traced }
 }
 
-export function TraceForm({ tracer: { names, ends, choose, send, failure } }: { tracer: Tracer }) {
+export function TraceForm({ tracer: { names, targets, ends, choose, send, failure } }: { tracer: Tracer }) {
   const [from, to, port] = [ends.from.trim(), ends.to.trim(), ends.port.trim()]
   const field = (name: keyof Ends) => ({
     value: ends[name],
@@ -87,7 +95,7 @@ export function TraceForm({ tracer: { names, ends, choose, send, failure } }: { 
     <section class="panel" aria-label="Follow a packet">
       <form class="fields" onSubmit={submit}>
         <Field label="From" {...field("from")} suggests={names} placeholder="workload" required />
-        <Field label="To" {...field("to")} suggests={names} placeholder="workload or address" required />
+        <Field label="To" {...field("to")} suggests={targets} placeholder="workload, service or address" required />
         <Field label="Port" {...field("port")} placeholder="none, 80 or 53/udp" pattern=" *[0-9]{1,5}(/(tcp|udp))? *" />
         <button type="submit" class="primary">
           {port === "" ? "Ping" : "Connect"}
@@ -114,17 +122,37 @@ export function Verdict({ trace: { hops, ok, from, to, tracedAt } }: { trace: Tr
   )
 }
 
-export function Remedy({ hint, node }: { hint: string; node: string }) {
-  return isCommandLine(hint) ? <Command line={hint} host={isLabCommand(hint) ? null : node} /> : <Hint text={hint} />
-}
-
-export function TraceWarnings({ trace }: { trace: TraceView }) {
+/** Shows the hint of a hop or a warning of the tracer's last trace. */
+export function Remedy({ hint, node, tracer }: { hint: string; node: string; tracer: Tracer }) {
+  if (!isCommandLine(hint)) return <Hint text={hint} />
   return (
     <>
-      {trace.warnings.map(({ node, detail, hint }) => (
+      <Command line={hint} host={isLabCommand(hint) ? null : node} />
+      <AddMissingRule hint={hint} tracer={tracer} />
+    </>
+  )
+}
+
+/** If the hint adds a rule, shows a button that does so and then repeats the trace. */
+function AddMissingRule({ hint, tracer: { traced, send } }: { hint: string; tracer: Tracer }) {
+  const missing = ruleOfHint(hint)
+  if (!missing || !traced) return null
+  const allowing = planToAllow(missing.network, [missing.rule])
+  const run = async () => {
+    const outcome = await allowing.run()
+    send(traced.ends)
+    return outcome
+  }
+  return <Action verb="Add" name="this rule" label="Add this rule" needs="write" plan={() => ({ ...allowing, run })} />
+}
+
+export function TraceWarnings({ tracer }: { tracer: Tracer }) {
+  return (
+    <>
+      {tracer.traced?.warnings.map(({ node, detail, hint }) => (
         <div class="note warning" key={detail}>
           <span>{`On ${node}: ${detail}`}</span>
-          {hint && <Remedy hint={hint} node={node} />}
+          {hint && <Remedy hint={hint} node={node} tracer={tracer} />}
         </div>
       ))}
     </>

@@ -1,18 +1,16 @@
 /** @jsxImportSource hono/jsx/dom */
 /** The hops of a trace, one at a time. */
 import type { TraceHop } from "../../model/diagnostics/trace.ts"
-import type { NetworkView } from "../../model/networks/network.ts"
 import { classes } from "./parts.tsx"
 import { PlaybackButtons, usePlayback } from "./playback.tsx"
-import { Remedy, type Traced, TraceForm, TraceWarnings, useTrace, Verdict } from "./trace-form.tsx"
+import { Remedy, type Traced, TraceForm, type Tracer, TraceWarnings, Verdict } from "./trace-form.tsx"
 
-export function Trace({ networks }: { networks: NetworkView[] }) {
-  const tracer = useTrace(networks)
+export function Trace({ tracer }: { tracer: Tracer }) {
   return (
     <div class="screen wide">
       <TraceForm tracer={tracer} />
       {tracer.traced ? (
-        <Journey trace={tracer.traced} />
+        <Journey trace={tracer.traced} tracer={tracer} />
       ) : (
         <p class="empty">
           {tracer.busy
@@ -27,7 +25,7 @@ export function Trace({ networks }: { networks: NetworkView[] }) {
 const KEYS: Record<string, number> = { ArrowLeft: -1, ArrowRight: 1 }
 
 /** The hops of a trace: down through the sender's host, across the underlay, up through the other. One hop is shown in full. */
-function Journey({ trace }: { trace: Traced }) {
+function Journey({ trace, tracer }: { trace: Traced; tracer: Tracer }) {
   const { hops } = trace
   const playback = usePlayback(hops.length, trace.ok)
   const { at, go } = playback
@@ -45,8 +43,8 @@ function Journey({ trace }: { trace: Traced }) {
       </div>
       {hop.leg !== undefined && <Legs hops={hops} at={at} go={go} />}
       <Way hops={hops} at={at} go={go} />
-      <HopDetails hop={hop} />
-      <TraceWarnings trace={trace} />
+      <HopDetails hop={hop} tracer={tracer} />
+      <TraceWarnings tracer={tracer} />
     </section>
   )
 }
@@ -96,7 +94,7 @@ function Way({ hops, at, go }: { hops: TraceHop[]; at: number; go(index: number)
   )
 }
 
-function HopDetails({ hop: { node, at, ok, why, detail, hint, headers } }: { hop: TraceHop }) {
+function HopDetails({ hop: { node, at, ok, why, detail, hint, headers }, tracer }: { hop: TraceHop; tracer: Tracer }) {
   return (
     <div class="panel hop-details">
       <h2>
@@ -105,7 +103,7 @@ function HopDetails({ hop: { node, at, ok, why, detail, hint, headers } }: { hop
       <p class={ok ? "" : "empty"}>{ok ? why : `What should happen: ${why}`}</p>
       <div class={ok ? "note ok" : "note bad"}>
         {ok ? <code>{detail}</code> : <strong>{detail}</strong>}
-        {hint && <Remedy hint={hint} node={node} />}
+        {hint && <Remedy hint={hint} node={node} tracer={tracer} />}
       </div>
       {headers.length > 0 && <Headers headers={headers} />}
     </div>

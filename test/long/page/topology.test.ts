@@ -8,6 +8,7 @@ import { ovlCommand } from "../../support/cluster.ts"
 import { TestHost } from "../../support/host.ts"
 import { MARKUP, mockLargeCluster } from "../../support/large-cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../../support/needs.ts"
+import { PageUser } from "../../support/page-user.ts"
 
 const TIMEOUT_MS = 240_000
 setDefaultTimeout(TIMEOUT_MS)
@@ -46,7 +47,7 @@ describeUnless(
   const open = async () => {
     page = await browser.open()
     await page.goto(sh("ovl ui"))
-    await page.getByRole("link", { name: "Topology" }).click()
+    await new PageUser(page).go("Topology")
   }
   /** In light, in dark and on a phone. Nothing makes the page wider than the phone. */
   const look = async (name: string) => {

@@ -58,9 +58,11 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("the verdict o
     await headline("All is well")
   })
 
-  test("a paused workload is a warning, is marked in both pictures, and can be continued", async () => {
+  test("a paused member does not count as up, is marked in both pictures, and can be continued", async () => {
     n2.ovl("pause web")
-    await user.see("Workload web is paused")
+    await user.see("is critical: the workload is paused")
+    await user.see("0 of 1 serving")
+    await user.link("0 of 1 endpoints up").waitFor()
     await user.go("Map")
     await user.button(/^web.*paused/).waitFor()
     await user.go("Topology")

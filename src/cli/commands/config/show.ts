@@ -1,9 +1,9 @@
+import { durationText } from "../../../base/duration.ts"
 import { type Command, defineCommand } from "../../command.ts"
 import { configKeyOf, type GivenOption, type Option, type OptionTable, type Origin, variableOf } from "../../option.ts"
 import { configKeys, type Configuration, loadConfiguration } from "../../parse/config-file.ts"
 import { GLOBAL_OPTIONS } from "../../global-options.ts"
 import { type Column, table } from "../../render/text.ts"
-import { durationText } from "../../parse/convert.ts"
 import { type Environment, resolveOptions } from "../../parse/resolve-options.ts"
 
 /**

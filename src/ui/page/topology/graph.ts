@@ -2,12 +2,14 @@
  * Builds the boxes of the topology and the lines between them. A network is a frame around the workloads that are only
  * on it. A network that merely joins a router to one other workload is a line.
  */
-import type { EndpointView } from "../../../model/endpoints/endpoint.ts"
 import type { FlowView } from "../../../model/flows/flow.ts"
 import { flowPortText, isStillRefused } from "../../../model/flows/text.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
+import { type Box, boxId, type Line, serviceId } from "./elements.ts"
+import type { Step } from "./trace-steps.ts"
+import { type Way, withTrace } from "./trace-ways.ts"
 import { forwardsFor, type Sources, type Workload, workloadName } from "./workloads.ts"
 
 /** The most lines that are drawn. The time of a layout grows faster than the number of its lines. */
@@ -19,27 +21,6 @@ const SERVICE_LINES_MAX = 8
 /** The most ports that the line of a flow names. */
 const PORTS_MAX = 3
 
-export type Box = { id: string; frame?: string } & (
-  | { kind: "workload"; workload: Workload }
-  /**
-   * A network's frame. `members` are its workloads without a line, which stand in rows below its name. `drawn` counts
-   * its endpoints that are drawn.
-   */
-  | { kind: "network"; network: NetworkView; members: Workload[]; drawn: number }
-  | { kind: "service"; service: ServiceView }
-  /** The destination of a route, or an end of a flow that is no workload. */
-  | { kind: "address"; address: string }
-)
-
-export type Line = { id: string; from: string; to: string } & (
-  | { kind: "link"; network: NetworkView; ends: EndpointView[] }
-  /** A line from a workload with several networks to one of those networks. */
-  | { kind: "interface"; endpoint: EndpointView }
-  | { kind: "route"; route: RouteView }
-  | { kind: "member" }
-  | { kind: "flow"; text: string; isRefused: boolean }
-)
-
 export interface Part {
   boxes: Box[]
   lines: Line[]
@@ -48,16 +29,8 @@ export interface Part {
 export interface Graph extends Part {
   /** The number of lines that were left out because of the limits. */
   omitted: number
-}
-
-/** Returns the network of a link or interface line, or null for any other kind of line. */
-export function networkOf(line: Line): string | null {
-  if (line.kind === "link") return line.network.name
-  return line.kind === "interface" ? line.endpoint.network : null
-}
-
-export function boxId(kind: Box["kind"], name: string): string {
-  return `${kind} ${name}`
+  /** The way of each step of the trace. */
+  ways: Way[]
 }
 
 /** Builds the graph of the given workloads, which are all drawn. `flows` is keyed by network name. */
@@ -65,6 +38,7 @@ export function graphOf(
   workloads: readonly Workload[],
   { networks, services, routes }: Sources,
   flows: ReadonlyMap<string, readonly FlowView[]>,
+  steps: readonly Step[] = [],
 ): Graph {
   const byName = new Map(workloads.map((each) => [each.name, each]))
   const used = new Set([...services, ...routes].map(({ network }) => network))
@@ -87,8 +61,9 @@ export function graphOf(
   const isDrawn = (id: string) => boxes.has(id) || id.startsWith(boxId("address", ""))
   const drawable = wanted.filter(({ from, to }) => from !== to && isDrawn(from) && isDrawn(to))
   const surplus = new Set(drawable.filter(({ kind }) => kind === "flow").slice(FLOW_LINES_MAX))
-  const lines = drawable.filter((line) => !surplus.has(line)).slice(0, LINES_MAX)
-  return { boxes: arranged(boxes, lines), lines, omitted: drawable.length - lines.length }
+  const kept = drawable.filter((line) => !surplus.has(line)).slice(0, LINES_MAX)
+  const { lines, ways } = withTrace(steps, [...boxes.values()], kept)
+  return { boxes: arranged(boxes, lines), lines, ways, omitted: drawable.length - kept.length }
 }
 
 function boxesOf(
@@ -119,13 +94,6 @@ function boxesOf(
       return { kind: "workload", id: boxId("workload", workload.name), workload, frame }
     }),
   ]
-}
-
-/**
- * Returns the id of a service's box. It includes the network, because two networks may have services of the same name.
- */
-export function serviceId(name: string, network: string): string {
-  return boxId("service", `${name} ${network}`)
 }
 
 /**

@@ -8,8 +8,9 @@ import type { RouteView } from "../../../model/routing/route.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
 import { membershipsOf, servicesOf } from "../service-model.ts"
 import { FLOW_LINES_MAX, graphOf, partsOf } from "./graph.ts"
-import { type Layout, layOut, type Rect } from "./layout.ts"
-import { stepsOf, wayOf } from "./trace-steps.ts"
+import { type Layout, layOut, type Point, type Rect } from "./layout.ts"
+import { type Step, stepsOf, stepText } from "./trace-steps.ts"
+import { pointsOf } from "./trace-ways.ts"
 import { choose, NETWORKS_MAX, type Sources, WORKLOADS_MAX, workloadsOf } from "./workloads.ts"
 
 /** Builds networks with their endpoints. `members` has the names of each network's workloads. */
@@ -43,17 +44,24 @@ const healthOf = (services: readonly ServiceView[] = []) => ({
   workloadOf: () => undefined,
 })
 
-function draw(members: Record<string, string[]>, more: Partial<Sources> = {}, flows = new Map<string, FlowView[]>()) {
+function draw(
+  members: Record<string, string[]>,
+  more: Partial<Sources> = {},
+  flows = new Map<string, FlowView[]>(),
+  steps: Step[] = [],
+  widthMax = 1_200,
+) {
   const sources = { networks: networksOf(members), services: [], routes: [], ...more }
   const graph = graphOf(
     choose(workloadsOf(sources.networks, healthOf(sources.services)), sources.networks, ALL).workloads,
     sources,
     flows,
+    steps,
   )
   const labelSize = () => ({ width: 80, height: 40 })
   return {
     graph,
-    parts: partsOf(graph).map((part) => ({ ...part, ...{ layout: layOut({ ...part, labelSize, widthMax: 1_200 }) } })),
+    parts: partsOf(graph).map((part) => ({ ...part, ...{ layout: layOut({ ...part, labelSize, widthMax }) } })),
   }
 }
 
@@ -168,22 +176,95 @@ test("the steps of a trace: without routers, to the outside and back, and lost i
   expect(texts("a", "b", hops(["a > r on x", "there"], ["r", "there", false]))).toEqual(["a r true", "r r false"])
 })
 
-test("a step follows the line of its network, in its own direction", () => {
-  const part = draw({ ...TRIANGLE, second: ["r1", "r2"] }).parts[0]!
-  const way = (from: string, to: string, network: string) =>
-    wayOf({ from, to, network, direction: "there", ok: true }, part, part.layout)?.points.slice(1, -1)
-  const { points } = part.layout.lines.get("network second")!
-  expect(way("r1", "r2", "second")).toEqual(points)
-  expect(way("r2", "r1", "second")).toEqual(points.toReversed())
-  expect(way("r1", "elsewhere", "a")).toBeUndefined()
+const stepsTo = (to: string, given: Partial<TraceHop>[]) => {
+  const all = given.map((hop) => ({ direction: "there", ok: true, ...hop }) as TraceHop)
+  return stepsOf({ from: "web", to, ok: true, warnings: [], hops: all })
+}
+const API = { name: "api", network: "red" }
+const TO_MEMBER = { service: { ...API, member: "api1" } }
+const BACK = { direction: "back" } as const
+
+test.each<[string, string, Partial<TraceHop>[], string]>([
+  ["a service", "api1", [{}, TO_MEMBER, {}, BACK], "→ service api → api1 → service api → web"],
+  [
+    "a published port",
+    "192.0.2.1",
+    [{}, { service: API }, TO_MEMBER, BACK],
+    "→ service api → api1 → service api → web",
+  ],
+  ["a service without a member", "api", [{}, { service: API, ok: false }], "✕ to service api"],
+  ["a service without a rule", "api1", [{}, TO_MEMBER, { ok: false, code: "rule_missing" }], "✕ to service api"],
+  ["a member that refuses", "api1", [{}, TO_MEMBER, { ok: false }], "→ service api ✕ to api1"],
+  [
+    "a member whose answer is lost",
+    "api1",
+    [TO_MEMBER, { ...BACK, ok: false }],
+    "→ service api → api1 ✕ to service api",
+  ],
+  ["a name behind a router", "192.0.2.1", [{}, { leg: "web > r on red" }, { leg: "r > 192.0.2.1" }], "→ r → 192.0.2.1"],
+])("the steps of a trace to %s", (_, to, given, expected) => {
+  expect(stepsTo(to, given).map(stepText).join(" ")).toBe(expected)
 })
 
-test("a step to the member of a service follows the flow, and its answer goes the same way back", () => {
-  const services = [{ name: "api", network: "red", members: [{ name: "api1" }] }] as ServiceView[]
-  const flows = new Map([["red", [flow("web", "api", 80, "allowed", "service")]]])
-  const part = draw({ red: ["web", "api1"] }, { services }, flows).parts[0]!
-  const points = part.lines.flatMap(({ id }) => part.layout.lines.get(id)!.points)
-  const way = (from: string, to: string, direction: "there" | "back") =>
-    wayOf({ from, to, network: null, direction, ok: true }, part, part.layout)?.points.slice(1, -1)
-  expect([way("web", "api1", "there"), way("api1", "web", "back")]).toEqual([points, points.toReversed()])
+const step = (from: string, to: string, network: string | null = null): Step => ({
+  from,
+  to,
+  network,
+  direction: "there",
+  ok: true,
+})
+
+test("a step follows the line of its network, in its own direction", () => {
+  const steps = [step("r1", "r2", "second"), step("r2", "r1", "second")]
+  const { graph, parts } = draw({ ...TRIANGLE, second: ["r1", "r2"] }, {}, new Map(), steps)
+  const { layout } = parts[0]!
+  const { points } = layout.lines.get("network second")!
+  expect(graph.ways.map((way) => pointsOf(way, layout).slice(1, -1))).toEqual([points, points.toReversed()])
+})
+
+test.each([
+  ["flow", [flow("web", "api", 80, "allowed", "service")]],
+  ["trace", [flow("web", "api", 81, "refused", "service")]],
+  ["trace", []],
+])("a trace passes its service by a %s line, also if the member has the service's name", (kind, flows) => {
+  const services = [{ ...API, members: [{ name: "api" }] }] as ServiceView[]
+  const steps = stepsTo("api", [{ service: { ...API, member: "api" } }, BACK])
+  const { graph } = draw({ red: ["web", "api"] }, { services }, new Map([["red", [...flows]]]), steps)
+  expect(graph.ways.map(({ line, to }) => `${line?.kind} to ${to}`)).toEqual([
+    `${kind} to service api red`,
+    "member to workload api",
+    "member to service api red",
+    `${kind} to workload web`,
+  ])
+})
+
+/** Whether the straight lines between the points enter the rectangle. Each line is tried at 50 places. */
+function enters(points: readonly Point[], { x, y, width, height }: Rect): boolean {
+  const shares = Array.from({ length: 50 }, (_, index) => index / 50)
+  return points.slice(1).some((end, index) =>
+    shares.some((share) => {
+      const start = points[index]!
+      const [left, top] = [start.x + share * (end.x - start.x) - x, start.y + share * (end.y - start.y) - y]
+      return left > 0 && left < width && top > 0 && top < height
+    }),
+  )
+}
+
+test("in any graph, a trace runs behind no box but its own ends", () => {
+  const name = fc.nat(15).map((n) => `w${n}`)
+  const members = fc.array(fc.uniqueArray(name, { maxLength: 12 }), { minLength: 1, maxLength: 3 })
+  const flows = fc.array(fc.tuple(name, name), { maxLength: 6 })
+  const stops = fc.uniqueArray(name, { minLength: 2, maxLength: 4 })
+  const check = (lists: string[][], pairs: [string, string][], names: string[], widthMax: number) => {
+    const networks = Object.fromEntries(lists.map((list, n) => [`net${n}`, list]))
+    const steps = names.slice(1).map((to, index) => step(names[index]!, to))
+    const recorded = new Map([["net0", pairs.map(([a, b]) => flow(a, b, 80))]])
+    const { graph, parts } = draw(networks, {}, recorded, steps, widthMax)
+    for (const way of graph.ways) {
+      const { layout } = parts.find((part) => part.layout.boxes.has(way.from))!
+      const entered = [...layout.boxes].filter(([, rect]) => enters(pointsOf(way, layout), rect))
+      expect(entered.map(([id]) => id).sort()).toEqual([way.from, way.to].sort())
+    }
+  }
+  fc.assert(fc.property(members, flows, stops, fc.constantFrom(360, 1_200), check), { seed: 1, numRuns: 30 })
 })

@@ -1,6 +1,6 @@
 /** Places one connected part of the graph with dagre. All sizes are in CSS pixels. */
 import { type EdgeLabel, Graph, type GraphLabel, layout, type NodeLabel, type Point } from "@dagrejs/dagre"
-import { type Box, boxId, type Line } from "./graph.ts"
+import { type Box, boxId, type Line } from "./elements.ts"
 
 export type { Point }
 
@@ -34,6 +34,8 @@ export interface LayoutRequest {
 const BOX: Size = { width: 124, height: 48 }
 const NAME_HEIGHT = 40
 const GAP = 8
+/** The length of the straight piece at each end of a line, which holds its arrow. */
+const STUB = 9
 const COLUMNS_MAX = 8
 
 /** Lays the graph out from left to right, or from top to bottom where that fits better. */
@@ -46,7 +48,7 @@ export function layOut(request: LayoutRequest): Layout {
 
 function layOutIn({ boxes, lines, labelSize, widthMax }: LayoutRequest, rankdir: "LR" | "TB"): Layout {
   const graph = new Graph<GraphLabel, NodeLabel, EdgeLabel>({ compound: true, multigraph: true })
-  graph.setGraph({ rankdir, nodesep: 28, edgesep: 16, ranksep: 36, marginx: 4, marginy: 12 })
+  graph.setGraph({ rankdir, nodesep: 28, edgesep: 16, ranksep: 48, marginx: 4, marginy: 12 })
   const columnsMax = Math.min(COLUMNS_MAX, Math.floor((widthMax - 3 * GAP) / (BOX.width + GAP)))
   for (const box of boxes) graph.setNode(box.id, { ...(box.kind === "network" ? rowsOf(box, columnsMax) : BOX) })
   for (const { id, frame } of boxes) {
@@ -74,12 +76,42 @@ function layOutIn({ boxes, lines, labelSize, widthMax }: LayoutRequest, rankdir:
       result.boxes.set(boxId("workload", name), { x, y, ...BOX })
     }
   }
+  const labels = lines.map((line) => graph.edge(edgeOf(line)))
+  const courseOf = rankCrossing([...boxes.map(({ id }) => graph.node(id)), ...labels], rankdir)
   for (const line of lines) {
+    const { v, w } = edgeOf(line)
     const edge = graph.edge(edgeOf(line))
-    const points = edge.points ?? []
+    const points = courseOf(graph.node(v), edge.points?.slice(1, -1) ?? [], graph.node(w))
     result.lines.set(line.id, { points: isReversed(line) ? points.toReversed() : points, label: rectOf(edge) })
   }
   return result
+}
+
+/** A box or a label as dagre places it, by its centre. */
+type Placed = Partial<Rect>
+
+/**
+ * Returns a function that computes a line's course from dagre's points. dagre keeps one point free for a line in each
+ * rank, but the straight way between two such points may cut a box. So a line crosses each rank at a right angle, and
+ * moves sideways only in the gaps between the ranks.
+ */
+function rankCrossing(placed: readonly Placed[], rankdir: "LR" | "TB") {
+  const [axis, extent] = rankdir === "LR" ? (["x", "width"] as const) : (["y", "height"] as const)
+  const ranks = Map.groupBy(placed, (each) => each[axis])
+  const depthOfRank = (place: Placed) => Math.max(0, ...(ranks.get(place[axis]) ?? []).map((each) => each[extent] ?? 0))
+  return (start: Placed, between: readonly Point[], end: Placed): Point[] => {
+    const sign = Math.sign(end[axis]! - start[axis]!)
+    const moved = (place: Placed, by: number) => ({ x: place.x!, y: place.y!, [axis]: place[axis]! + sign * by })
+    const entry = (place: Placed) => moved(place, -depthOfRank(place) / 2)
+    const exit = (place: Placed) => moved(place, depthOfRank(place) / 2)
+    return [
+      moved(start, start[extent]! / 2),
+      moved(exit(start), STUB),
+      ...between.flatMap((point) => (depthOfRank(point) > 0 ? [entry(point), exit(point)] : [point])),
+      moved(entry(end), -STUB),
+      moved(end, -end[extent]! / 2),
+    ]
+  }
 }
 
 function clusterOf(network: string): string {

@@ -4,7 +4,7 @@ import type { Inside } from "../../../model/diagnostics/trace.ts"
 import type { EndpointView } from "../../../model/endpoints/endpoint.ts"
 import { qualifiedName } from "../../../model/name-rule.ts"
 import type { ShownFault } from "../../lab-facts.ts"
-import type { Line } from "./graph.ts"
+import type { Line } from "./elements.ts"
 import { type Workload, workloadName } from "./workloads.ts"
 
 export interface Marks {
@@ -83,6 +83,7 @@ export function labelOf(line: Line, marks: Pick<Marks, "insides">): string[] {
     case "flow":
       return [line.isRefused ? `refused ${line.text}` : line.text]
     case "member":
+    case "trace":
       return []
   }
 }

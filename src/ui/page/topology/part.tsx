@@ -4,10 +4,11 @@ import { useMemo } from "hono/jsx/dom"
 import type { View } from "../cluster.ts"
 import { classes, hueStyle } from "../parts.tsx"
 import { linkToDetails, type Selection } from "../selection.ts"
-import { type Box, boxId, type Line, networkOf, type Part as GraphPart } from "./graph.ts"
+import { type Box, boxId, type Line, networkOf } from "./elements.ts"
+import type { Part as GraphPart } from "./graph.ts"
 import { layOut, type Point, type Rect, type Size } from "./layout.ts"
 import { addressesInUse, faultsAt, faultsBetween, isRouter, labelOf, type Marks } from "./marks.ts"
-import { type Step, wayOf } from "./trace-steps.ts"
+import { pointsOf, type Way } from "./trace-ways.ts"
 import type { Workload } from "./workloads.ts"
 
 /** The width of a character in the font of labels, in CSS pixels. */
@@ -16,13 +17,15 @@ const ROW_HEIGHT = 15
 const LABEL_CHARS_MAX = 28
 /** The smallest scale. A picture that does not fit at this scale scrolls. */
 const SCALE_MIN = 0.6
+/** How far from a corner a line begins to bend. A wider bend could touch a box. */
+const BEND_MAX = 20
 
 interface PartProps {
   part: GraphPart
   view: View
   marks: Marks
-  /** The steps of a trace, up to the current step. */
-  steps: readonly Step[]
+  /** The ways of a trace's steps in the current direction, up to the current step. */
+  ways: readonly Way[]
   /**
    * `full` is the width for which the picture is laid out, and `now` the width that it has. An open details panel
    * shrinks the picture without changing its layout.
@@ -30,17 +33,16 @@ interface PartProps {
   room: { full: number; now: number }
 }
 
-export function Part({ part, view, marks, steps, room }: PartProps) {
+export function Part({ part, view, marks, ways, room }: PartProps) {
   const labelSize = (line: Line) => sizeOf(labelOf(line, marks))
   const shape = JSON.stringify([
     part.boxes.map((box) => [box.id, box.kind === "network" && box.members.map(({ name }) => name)]),
     part.lines.map((line) => [line.id, line.from, line.to, labelSize(line)]),
   ])
   const layout = useMemo(() => layOut({ ...part, labelSize, widthMax: room.full }), [shape, room.full])
-  const ways = steps.map((step) => wayOf(step, part, layout))
-  const paths = ways.map((way) => pathOf(way?.points ?? []))
-  const [current, path] = [steps.at(-1), paths.at(-1)]
-  const reached = new Set(ways.flatMap((way, index) => way?.ends.slice(0, steps[index]!.ok ? 2 : 1) ?? []))
+  const paths = ways.map((way) => pathOf(pointsOf(way, layout)))
+  const [current, path] = [ways.at(-1), paths.at(-1)]
+  const reached = new Set(ways.flatMap(({ from, to, ok }) => (ok ? [from, to] : [from])))
   const zoom = Math.max(SCALE_MIN, Math.min(1, room.now / layout.width))
   const hueOf = (network: string) => hueStyle(view.hues.get(network))
   const workloadBox = (workload: Workload) => (
@@ -80,22 +82,20 @@ export function Part({ part, view, marks, steps, room }: PartProps) {
               </g>
             )
           })}
-          <path class="passed" d={paths.filter((_, index) => steps[index]!.ok).join("")} />
+          <path class="passed" d={paths.filter((_, index) => ways[index]!.ok).join("")} />
         </svg>
         {part.boxes.flatMap((box) => {
           if (box.kind === "workload") return workloadBox(box.workload)
-          const other = <OtherBox key={box.id} box={box} rect={layout.boxes.get(box.id)!} />
+          const other = (
+            <OtherBox key={box.id} box={box} isReached={reached.has(box.id)} rect={layout.boxes.get(box.id)!} />
+          )
           return box.kind === "network" ? [other, ...box.members.map(workloadBox)] : other
         })}
         {part.lines.map((line) => (
           <Label key={line.id} line={line} marks={marks} rect={layout.lines.get(line.id)!.label} />
         ))}
         {current && path && (
-          <i
-            key={steps.length}
-            class={classes("packet", !current.ok && "lost")}
-            style={{ offsetPath: `path("${path}")` }}
-          />
+          <i key={path} class={classes("packet", !current.ok && "lost")} style={{ offsetPath: `path("${path}")` }} />
         )}
       </div>
     </div>
@@ -135,9 +135,18 @@ function WorkloadBox({ workload, view, marks, lines, isReached, rect }: Workload
   )
 }
 
-function OtherBox({ box, rect }: { box: Exclude<Box, { kind: "workload" }>; rect: Rect }) {
+interface OtherBoxProps extends Pick<WorkloadBoxProps, "isReached" | "rect"> {
+  box: Exclude<Box, { kind: "workload" }>
+}
+
+function OtherBox({ box, isReached, rect }: OtherBoxProps) {
   const link = (look: string, href: string, name: string, more: string) => (
-    <a class={`box ${look}`} style={placeOf(rect)} href={href} title={`${name}\n${more}`}>
+    <a
+      class={classes("box", look, isReached && "reached")}
+      style={placeOf(rect)}
+      href={href}
+      title={`${name}\n${more}`}
+    >
       <b>{name}</b> <small>{more}</small>
     </a>
   )
@@ -160,7 +169,7 @@ function OtherBox({ box, rect }: { box: Exclude<Box, { kind: "workload" }>; rect
     )
   }
   return (
-    <span class="box outside" style={placeOf(rect)} title={box.address}>
+    <span class={classes("box outside", isReached && "reached")} style={placeOf(rect)} title={box.address}>
       <b>{box.address}</b>
     </span>
   )
@@ -211,11 +220,14 @@ function placeOf({ x, y, width, height }: Rect): Record<string, string> {
 /** Returns an SVG path through the points that is straight at both ends and has rounded bends. */
 function pathOf(points: readonly Point[]): string {
   const text = ({ x, y }: Point) => `${x.toFixed(1)} ${y.toFixed(1)}`
-  const between = (a: Point, b: Point) => ({ x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 })
+  const towards = (corner: Point, { x, y }: Point) => {
+    const share = Math.min(0.5, BEND_MAX / Math.hypot(x - corner.x, y - corner.y))
+    return { x: corner.x + share * (x - corner.x), y: corner.y + share * (y - corner.y) }
+  }
   const pieces = points.map((point, index) => {
     const [before, after] = [points[index - 1], points[index + 1]]
     if (!before || !after) return `${before ? "L" : "M"}${text(point)}`
-    return `L${text(between(before, point))}Q${text(point)} ${text(between(point, after))}`
+    return `L${text(towards(point, before))}Q${text(point)} ${text(towards(point, after))}`
   })
   return pieces.join("")
 }

@@ -7,7 +7,7 @@ import type { NetworkView } from "../../../model/networks/network.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
 import { hasCrashed } from "../../../model/workloads/workload-status.ts"
-import { linkTo, useParam } from "../address.ts"
+import { linkTo, linkWith, useParam } from "../address.ts"
 import { request } from "../api.ts"
 import type { View } from "../cluster.ts"
 import { statusOfWorkload } from "../endpoint-rows.ts"
@@ -17,18 +17,18 @@ import { recordsFlows } from "../network-access.tsx"
 import { classes, countOf, DetailsLink, ErrorNote, Notes, Status } from "../parts.tsx"
 import { PlaybackButtons, usePlayback } from "../playback.tsx"
 import { usePolled } from "../polled.ts"
-import { Remedy, TraceForm, type Traced, type Tracer, TraceWarnings, useTrace, Verdict } from "../trace-form.tsx"
+import { Remedy, TraceForm, type Traced, type Tracer, TraceWarnings, Verdict } from "../trace-form.tsx"
 import { graphOf, partsOf } from "./graph.ts"
 import { Expectations, Faults } from "./lab.tsx"
 import { Part } from "./part.tsx"
-import { type Step, stepsOf } from "./trace-steps.ts"
+import { type Step, stepsOf, stepText } from "./trace-steps.ts"
 import { choose, type Workload, workloadsOf } from "./workloads.ts"
 
 /** The most networks whose flows are loaded. Each load sends a request to all nodes of the network. */
 const FLOW_NETWORKS_MAX = 8
 const ENDED_MAX = 12
 
-export function Topology({ view }: { view: View }) {
+export function Topology({ view, tracer }: { view: View; tracer: Tracer }) {
   const { cluster } = view
   const { services, lab } = cluster
   const [search, setSearch] = useParam("q", "replace")
@@ -38,12 +38,13 @@ export function Topology({ view }: { view: View }) {
   const { workloads: drawn, networks, omitted } = chosen
   const recording = networks.filter(recordsFlows)
   const [live, failure] = usePolled(() => loadLive(drawn, networks, recording.slice(0, FLOW_NETWORKS_MAX)), [drawn])
+  const steps = useMemo(() => (tracer.traced ? stepsOf(tracer.traced) : []), [tracer.traced])
   const graph = useMemo(
-    () => graphOf(drawn, { networks, services, routes: live?.routes ?? [] }, live?.flows ?? new Map()),
-    [drawn, live],
+    () => graphOf(drawn, { networks, services, routes: live?.routes ?? [] }, live?.flows ?? new Map(), steps),
+    [drawn, live, steps],
   )
-  const tracer = useTrace(cluster.networks, lab?.expectations.find(({ trace }) => trace)?.trace ?? undefined)
-  const [steps, setSteps] = useState<Step[]>([])
+  const [at, setAt] = useState(0)
+  const ways = graph.ways.slice(0, at + 1).filter(({ direction }) => direction === steps[at]?.direction)
   const [picture, room] = useRoom()
   const marks = { insides: live?.insides ?? new Map(), faults: lab?.faults.filter(({ inForce }) => inForce) ?? [] }
   const omissions = [
@@ -76,12 +77,10 @@ export function Topology({ view }: { view: View }) {
           <p class="empty">{all.length === 0 ? "There is no workload yet." : "No workload matches."}</p>
         )}
         {room.full > 0 &&
-          partsOf(graph).map((part) => (
-            <Part key={part.boxes[0]!.id} {...{ part, view, marks, room }} steps={tracer.traced ? steps : []} />
-          ))}
+          partsOf(graph).map((part) => <Part key={part.boxes[0]!.id} {...{ part, view, marks, ways, room }} />)}
       </section>
       <Ended view={view} network={network} />
-      {tracer.traced && <Steps trace={tracer.traced} tracer={tracer} onSteps={setSteps} />}
+      {tracer.traced && <Steps trace={tracer.traced} tracer={tracer} steps={steps} onStep={setAt} />}
       <TraceForm tracer={tracer} />
       {lab && (
         <div class="lab-panels">
@@ -164,30 +163,36 @@ function useRoom() {
   return [element, room] as const
 }
 
-/** Shows the way of a packet in words. `onSteps` gets the steps of the current direction, up to the current step. */
-function Steps({ trace, tracer, onSteps }: { trace: Traced; tracer: Tracer; onSteps(steps: Step[]): void }) {
-  const steps = useMemo(() => stepsOf(trace), [trace])
+interface StepsProps {
+  trace: Traced
+  tracer: Tracer
+  steps: Step[]
+  /** Called with the index of the current step. */
+  onStep(index: number): void
+}
+
+/** Shows the way of a packet in words. */
+function Steps({ trace, tracer, steps, onStep }: StepsProps) {
   const playback = usePlayback(
     steps.length,
     trace.ok,
     steps.findLastIndex(({ direction }) => direction === "there"),
   )
   const { at, go } = playback
-  const { direction } = steps[at]!
-  useLayoutEffect(() => onSteps(steps.slice(0, at + 1).filter((step) => step.direction === direction)), [at])
+  useLayoutEffect(() => onStep(at), [at])
   const broken = trace.hops.find(({ ok }) => !ok)
   return (
     <section class="panel" aria-label="Steps">
       <div class="toolbar">
         <Verdict trace={trace} />
-        <a href={linkTo("trace", tracer.ends)}>Every hop</a>
+        <a href={linkWith({}, "trace")}>Every hop</a>
         <PlaybackButtons playback={playback} noun="step" />
       </div>
       {[...Map.groupBy(steps.keys(), (index) => steps[index]!.direction)].map(([way, indexes]) => (
         <div key={way} class={`legs steps-${way}`}>
           <span class="count">{`The way ${way}: ${steps[indexes[0]!]!.from}`}</span>
           {indexes.map((index) => {
-            const { from, to, ok } = steps[index]!
+            const { ok } = steps[index]!
             return (
               <button
                 type="button"
@@ -196,7 +201,7 @@ function Steps({ trace, tracer, onSteps }: { trace: Traced; tracer: Tracer; onSt
                 aria-current={index === at ? "step" : "false"}
                 onClick={() => go(index)}
               >
-                {ok ? `→ ${to}` : from === to ? `✕ in ${to}` : `✕ to ${to}`}
+                {stepText(steps[index]!)}
               </button>
             )
           })}
@@ -205,10 +210,10 @@ function Steps({ trace, tracer, onSteps }: { trace: Traced; tracer: Tracer; onSt
       {broken && (
         <div class="note bad">
           <strong>{`${broken.at} on ${broken.node}: ${broken.detail}`}</strong>
-          {broken.hint && <Remedy hint={broken.hint} node={broken.node} />}
+          {broken.hint && <Remedy hint={broken.hint} node={broken.node} tracer={tracer} />}
         </div>
       )}
-      <TraceWarnings trace={trace} />
+      <TraceWarnings tracer={tracer} />
     </section>
   )
 }
