@@ -157,7 +157,7 @@ describeAsRoot("the life of a workload", () => {
     one.ovl("service create before --network red --port 80 --select web --check none")
     two.ovl("pause web")
     await healthBecomes(one, "before", "web critical")
-    expect(one.ovl("service ls")).toContain("the workload is paused")
+    expect(one.try("service ls").stderr).toContain("the workload is paused")
     await two.stop("SIGKILL")
     await two.resume()
     one.ovl("service create after --network red --port 80 --select web --check none")

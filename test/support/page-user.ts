@@ -28,7 +28,7 @@ export class PageUser {
   async screens(): Promise<string[]> {
     await this.page.locator("#screens").waitFor()
     const entries = await this.page.locator("#screens a").allTextContents()
-    return [...entries.map((text) => text.replace(/\d+$/, "")), ...MAP_TABS]
+    return entries.flatMap((text) => (text === "Map" ? [text, ...MAP_TABS] : text.replace(/\d+$/, "")))
   }
 
   async tab(title: string): Promise<void> {
@@ -37,7 +37,10 @@ export class PageUser {
   }
 
   async go(screen: string): Promise<void> {
-    if (MAP_TABS.includes(screen)) return this.go("Map").then(() => this.tab(screen))
+    if (MAP_TABS.includes(screen)) {
+      if (!(await this.page.locator(".screen-tabs").isVisible())) await this.go("Map")
+      return this.tab(screen)
+    }
     if (await this.page.locator(".menu").isVisible()) await this.page.locator(".menu").click()
     await this.page.locator("#screens a", { hasText: screen }).click()
     await this.page.locator("#screens a[aria-current]", { hasText: screen }).waitFor({ state: "attached" })
