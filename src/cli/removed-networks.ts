@@ -42,12 +42,13 @@ export async function previewRemovals(context: RemovalContext, names: readonly s
   return refusals[0]?.exitStatus ?? 0
 }
 
-function objectsOf({ network, rules, routes, services, endpoints, reservations }: NetworkRemoval): string[] {
+function objectsOf({ network, rules, routes, services, names, endpoints, reservations }: NetworkRemoval): string[] {
   return [
     `network ${network}`,
     ...rules.map((rule) => `rule of ${network}: ${rule}`),
     ...routes.map((route) => `route of ${network}: ${route}`),
     ...services.map((service) => `service of ${network}: ${service}`),
+    ...names.map((name) => `name of ${network}: ${name}`),
     ...endpoints.map((endpoint) => `endpoint of ${network}: ${endpoint}`),
     ...reservations.map((reservation) => `reservation of ${network}: ${reservation}`),
   ]

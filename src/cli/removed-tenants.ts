@@ -48,14 +48,15 @@ async function preview(client: Client, reference: string, force: boolean): Promi
   const tenant = await client.get("tenants", reference)
   const { name } = tenant
   const own = client.of(name)
-  const [nodes, networks, endpoints, services, rules, routes] = await Promise.all([
+  const [nodes, networks, endpoints, services, rules, routes, names] = await Promise.all([
     client.list("nodes"),
     own.list("networks"),
     own.list("endpoints"),
     own.list("services"),
     own.list("rules"),
-    // An older daemon has no routes.
+    // An older daemon has no routes or names.
     own.list("routes").catch(nullIfNotFound),
+    own.list("names").catch(nullIfNotFound),
   ])
   const inCluster = nodes.filter(({ state }) => state !== "left")
   const limited = inCluster.filter(({ tenants }) => tenants?.includes(name))
@@ -72,6 +73,7 @@ async function preview(client: Client, reference: string, force: boolean): Promi
     ...services.map((service) => `service ${service.name} on ${service.network}.${name}`),
     ...rules.map((rule) => `rule ${rule.id} on ${rule.network}.${name}`),
     ...(routes ?? []).map((route) => `route ${route.id} on ${route.network}.${name}`),
+    ...(names ?? []).map((each) => `name ${each.name} on ${each.network}.${name}`),
   ]
 }
 

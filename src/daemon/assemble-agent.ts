@@ -174,6 +174,7 @@ function addComponents(common: Common, agent: Agent): void {
     flowRecorder: agent.flowRecorder,
     egressLookups: agent.egressLookups,
     outsideNames: agent.outsideNames,
+    zones: agent.zones,
     names: agent.names,
     containerAliases: agent.containerAliases,
     containerLabels: agent.containerLabels,

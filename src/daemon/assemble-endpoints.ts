@@ -33,6 +33,8 @@ import { DnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import type { Common } from "./agent-options.ts"
 import type { ClusterStateParts } from "./assemble-cluster-state.ts"
 import type { KernelParts } from "./assemble-kernel.ts"
+import { ForwardedZones } from "../agent/dns/forwarded-zones.ts"
+import { askZoneServer } from "../agent/dns/zone-sockets.ts"
 
 type SettlePaths = (networkIds: readonly string[]) => Promise<void>
 export type EndpointParts = ReturnType<typeof createEndpointParts>
@@ -142,6 +144,11 @@ function createNameParts(common: Common, dataplane: KernelParts["dataplane"], up
   const learntAddresses = new LearntAddresses({ ...common, edge })
   const searchDomains = () => upstreams.searchDomains()
   const egressLookups = new EgressLookups({ ...common, edge, learntAddresses, searchDomains })
+  const zones = new ForwardedZones({
+    ...common,
+    ask: askZoneServer,
+    hasNamespace: (endpoint) => dataplane.presence.hasNamespace(endpoint),
+  })
   const names = new NameServers({
     ...common,
     localNetworks: () => dataplane.localNetworks(),
@@ -150,7 +157,8 @@ function createNameParts(common: Common, dataplane: KernelParts["dataplane"], up
     upstreams,
     outsideNames,
     egressLookups,
+    zones,
     probeTools: { ask: askResolver, hasForeignTable, causes },
   })
-  return { names, outsideNames, learntAddresses, egressLookups }
+  return { names, outsideNames, zones, learntAddresses, egressLookups }
 }

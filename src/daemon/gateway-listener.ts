@@ -2,12 +2,13 @@
  * Opens the DNS listener on a gateway address, with nftables rules that make clients wait, instead of being refused,
  * while the daemon restarts.
  */
-import { DNS_PORT, type OpenDnsListener, openDnsListener } from "../agent/dns/dns-listener.ts"
+import { type OpenDnsListener, openDnsListener } from "../agent/dns/dns-listener.ts"
 import { messageOf } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { leaseTable } from "../kernel/firewall/listener-lease.ts"
 import { familyOf } from "../model/addresses/ip.ts"
 import { OwnedTable } from "../kernel/tables/owned-table.ts"
+import { DNS_PORT } from "../model/dns/queries.ts"
 
 export function gatewayListener(log: Log): OpenDnsListener {
   return async (options) => {

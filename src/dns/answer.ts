@@ -1,6 +1,6 @@
 /**
- * Decides how a query is answered: from the names of workloads, or by the host's resolvers. Queries for a workload's
- * name are never forwarded: a missing record type gets an empty answer.
+ * Decides how a query is answered: from the names of workloads, by a record or zone of `ovl name`, or by the host's
+ * resolvers. Queries for a workload's name are never forwarded: a missing record type gets an empty answer.
  */
 import { namesOfNetwork } from "../model/networks/network.ts"
 import {
@@ -26,6 +26,10 @@ import {
 } from "./message.ts"
 import type { SearchListQueries } from "./resolv-conf.ts"
 import type { ServiceTarget } from "./service-names.ts"
+import type { OwnNames } from "./own-names.ts"
+import { askedName } from "./response.ts"
+import type { NameRecord } from "../model/dns/name.ts"
+import { parseIp } from "../model/addresses/ip.ts"
 
 /** The TTL of answers about workloads. It is short, because an address may be reassigned. */
 const DNS_TTL_SECONDS = 1
@@ -38,8 +42,14 @@ export type DnsTransport = "udp" | "tcp"
 /** The longest DNS message over TCP, which its two-byte length prefix limits. */
 export const TCP_MESSAGE_MAX_BYTES = 65_535
 
-/** What to do with a query: send `reply` (nothing if it is null), or forward the endpoint's query. */
-export type Resolution = { reply: Uint8Array | null } | { forward: Query; endpointId: string }
+/** The answer of a record, or the zone whose servers are to be asked. `hasFixedAddress` is true for `--to ADDRESS`. */
+export type OwnAnswer = { message: Uint8Array; hasFixedAddress: boolean } | { zone: NameRecord }
+
+/** What to do with an endpoint's query: send `reply` (nothing if it is null), forward it, or use a record or zone. */
+export type Resolution =
+  | { reply: Uint8Array | null }
+  | { forward: Query; endpointId: string }
+  | { own: OwnAnswer; query: Query; endpointId: string }
 
 /** Record types for which a single-label name means a top-level domain; only resolvers send such queries. */
 const TOP_LEVEL_TYPES = [TYPE.NS, TYPE.SOA, TYPE.DS, TYPE.DNSKEY]
@@ -48,6 +58,7 @@ export const TRANSFERS = [TYPE.AXFR, TYPE.IXFR]
 
 export interface AnswerContext {
   names: WorkloadNames
+  ownNames: OwnNames
   search: SearchListQueries
 }
 
@@ -97,18 +108,16 @@ export function answerIfKnown(
   return typeof found === "object" ? replyTo(query, transport, RCODE.ok, found.known) : null
 }
 
-function answerQuestion(
-  { names, search }: AnswerContext,
-  client: DnsClient,
-  query: Query,
-  transport: DnsTransport,
-): Resolution {
+function answerQuestion(context: AnswerContext, client: DnsClient, query: Query, transport: DnsTransport): Resolution {
+  const { names, search } = context
   const { name, type } = query
   const found = lookUp(names, client, query, transport)
   const records = typeof found === "object" ? found.known : []
   if (name !== null && records.length === 0 && (typeof found === "object" || found === "ended"))
     search.noteEmptyAnswer(client.workload, name, type)
   if (typeof found === "object") return { reply: replyTo(query, transport, RCODE.ok, records) }
+  const own = answerOwnName(context, client, query, transport)
+  if (own) return { own, query, endpointId: client.endpointId! }
   if (client.isHost) {
     const isOfNetwork =
       found !== "elsewhere" || client.networks.flatMap(namesOfNetwork).some((each) => name?.endsWith(`.${each}`))
@@ -121,6 +130,53 @@ function answerQuestion(
   const isFollowUp = name !== null && search.isFollowUp(client.workload, name, type)
   if (found !== "elsewhere" || isInternal || isFollowUp) return { reply: replyTo(query, transport, RCODE.nameError) }
   return { forward: query, endpointId: client.endpointId! }
+}
+
+/**
+ * Applies the records and zones of the client's networks, and returns null if none covers the name. Call it only for a
+ * name that no workload or service has.
+ */
+export function answerOwnName(
+  context: AnswerContext,
+  client: DnsClient,
+  query: Query,
+  transport: DnsTransport,
+): OwnAnswer | null {
+  const { names, ownNames, search } = context
+  if (!ownNames.hasAny(client)) return null
+  const answer = (rcode: number, records: AnswerRecord[] = [], hasFixedAddress = false) => ({
+    message: replyTo(query, transport, rcode, records),
+    hasFixedAddress,
+  })
+  const name = askedName(query)
+  const address = reversedAddress(name)
+  const owners = address === null ? [] : ownNames.namesAt(client, address)
+  if (owners.length > 0) return answer(RCODE.ok, matchesType(query.type, TYPE.PTR) ? owners.flatMap(pointer) : [])
+  const exact = ownNames.exactRecord(client, name)
+  const found = exact ?? ownNames.covering(client, name)
+  if (!found) return null
+  const isFreeAddress = address !== null && names.namesOf(client, address) === "unknown"
+  if (!exact && (isFreeAddress || search.isFollowUp(client.workload, name, query.type))) return answer(RCODE.nameError)
+  if (found.to === undefined) return client.isHost ? null : { zone: found }
+  const addresses = addressesOfRecord(names, client, found, query.type)
+  const records = addresses.flatMap((each) => addressRecord(each, query.type))
+  if (records.length === 0) search.noteEmptyAnswer(client.workload, name, query.type)
+  return answer(
+    addresses.length > 0 ? RCODE.ok : RCODE.nameError,
+    records,
+    found.to.some((each) => parseIp(each)),
+  )
+}
+
+/** Returns the addresses of a record's targets. Workloads and services count only on the record's own network. */
+function addressesOfRecord(names: WorkloadNames, client: DnsClient, record: NameRecord, type: number): string[] {
+  const neighbour = { workload: "", networks: client.networks.filter(({ id }) => id === record.networkId) }
+  const addresses = record.to!.flatMap((target) => {
+    if (parseIp(target)) return target
+    const found = names.find(neighbour, target)
+    return typeof found === "object" ? names.addressesOf(found.known, type) : []
+  })
+  return [...new Set(addresses)]
 }
 
 function lookUp(

@@ -7,6 +7,7 @@ import { answerMessage, type DnsTransport } from "./answer.ts"
 import { type QuestionOptions, question, readable, type TypeName } from "./test-messages.ts"
 import { SearchListQueries } from "./resolv-conf.ts"
 import { WorkloadNames } from "./workload-names.ts"
+import { OwnNames } from "./own-names.ts"
 
 export const [RED, GREEN, BLUE] = ["r", "g", "b"].map((letter) => letter.repeat(64)) as [string, string, string]
 export const NODE = "n1"
@@ -27,6 +28,7 @@ export class World {
   readonly clusterState = new ClusterState()
   readonly clock = new ManualClock()
   readonly names = new WorkloadNames(this.clusterState, NODE, this.clock)
+  readonly ownNames = new OwnNames(this.clusterState)
   readonly search = new SearchListQueries(this.clock, () => ["corp.example", "Example.org."])
 
   constructor(networks: NetworkRecord[], endpoints: EndpointRecord[], open: string[]) {
@@ -41,11 +43,13 @@ export class World {
     const batch = { revision: this.clusterState.revision + 1, snapshot: false, changes }
     this.clusterState.apply(batch)
     this.names.applyBatch(batch)
+    this.ownNames.applyBatch(batch)
   }
 
   message(from: string, bytes: Uint8Array, transport: DnsTransport = "udp", through = RED): string {
     const outcome = answerMessage(this, through, from, bytes, transport)
     if ("forward" in outcome) return "forwarded"
+    if ("own" in outcome) return "zone" in outcome.own ? `zone ${outcome.own.zone.name}` : readable(outcome.own.message)
     return outcome.reply === null ? "nothing" : readable(outcome.reply)
   }
 

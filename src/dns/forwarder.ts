@@ -1,5 +1,5 @@
 /**
- * Forwards queries to the host's resolvers, one after the other, each with a new id and source port, until one gives a
+ * Forwards queries to resolvers, one after the other, each with a new id and source port, until one gives a
  * usable answer. The client always gets an answer in time, and sooner if no resolver answered recently.
  */
 import { type Clock, Timer } from "../base/clock.ts"
@@ -46,9 +46,13 @@ export interface Upstreams {
 }
 
 export interface ForwarderOptions {
-  upstreams: Upstreams
+  upstreams: Pick<Upstreams, "servers" | "query">
   clock: Clock
   random: Random
+  /** The number of pending queries by client. Forwarders that get the same map share their limits. */
+  pending?: Map<string, number>
+  /** Is called for a resolver that is still silent when the client gets a failure, or a later resolver's answer. */
+  onOverdue?: (server: string) => void
 }
 
 type OnOutcome = (server: string, outcome: ResolverOutcome) => void
@@ -56,7 +60,7 @@ type OnOutcome = (server: string, outcome: ResolverOutcome) => void
 export class Forwarder {
   readonly #deps: ForwarderOptions
   readonly #open = new Set<Exchange>()
-  readonly #perClient = new Map<string, number>()
+  readonly #perClient: Map<string, number>
   /** Resolvers that have not answered since they were last queried. */
   readonly #silent = new Set<string>()
   /** When each resolver last answered. */
@@ -68,6 +72,7 @@ export class Forwarder {
 
   constructor(options: ForwarderOptions) {
     this.#deps = options
+    this.#perClient = options.pending ?? new Map()
     this.#failures = new RecentKeys(options.clock, DNS_FAILURE_KEPT_MS, DNS_FAILURES_MAX)
   }
 
@@ -86,7 +91,8 @@ export class Forwarder {
     const pending = this.#perClient.get(client) ?? 0
     const servers = this.#inOrder()
     const key = `${client} ${transport} ${Buffer.from(query.question).toString("latin1")}`
-    const isBusy = this.#open.size >= DNS_FORWARDS_MAX || pending >= DNS_FORWARDS_PER_CLIENT_MAX
+    const total = this.#perClient.values().reduce((sum, count) => sum + count, 0)
+    const isBusy = total >= DNS_FORWARDS_MAX || pending >= DNS_FORWARDS_PER_CLIENT_MAX
     if (isBusy || servers.length === 0 || this.#failures.has(key))
       return reply(replyTo(query, transport, RCODE.serverFailure))
     this.#perClient.set(client, pending + 1)
@@ -226,6 +232,10 @@ class Exchange {
     // A resolver that serves no TCP still resolves nearly all names.
     if (message !== null || transport === "udp") onOutcome(server, message === null ? "unreachable" : outcomeOf(rcode))
     if (message !== null && rcode !== RCODE.serverFailure && rcode !== RCODE.refused) {
+      const overtaken = this.#queried
+        .slice(0, this.#queried.indexOf(server))
+        .filter((each) => this.#waitingFor.has(each))
+      for (const each of overtaken) this.#deps.onOverdue?.(each)
       if (!this.#replied) reply(forwardedAnswer(query, message, replyLimit(query, transport)))
       this.#replied = true
       return this.end()
@@ -236,6 +246,7 @@ class Exchange {
 
   #timeOut(): void {
     this.#deps.onTimeout(this.#waitingFor)
+    for (const server of this.#waitingFor.keys()) this.#deps.onOverdue?.(server)
     this.#replyFailure()
   }
 

@@ -396,7 +396,7 @@ interface Reading {
   networks: NetworkRecord[]
 }
 
-function readingsOf(client: DnsClient, name: string): Reading[] {
+export function readingsOf(client: DnsClient, name: string): Reading[] {
   return [{ name, networks: client.networks }, ...qualifiedReadingsOf(client, name)]
 }
 

@@ -27,6 +27,8 @@ export const labStateSchema = z.strictObject({
   rules: z.array(z.strictObject({ name: z.string() })).optional(),
   /** The lab's routes, named by `routeName`. The key is left out if empty, because older releases refuse it. */
   routes: z.array(z.strictObject({ name: z.string() })).optional(),
+  /** The lab's records and zones, as `<network> <name>`. The key is left out if empty, as `routes` is. */
+  names: z.array(z.strictObject({ name: z.string() })).optional(),
   /** The lab's tenants. The key is left out if empty, because older releases refuse it. */
   tenants: z.array(z.strictObject({ name: z.string() })).optional(),
 })

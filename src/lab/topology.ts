@@ -15,6 +15,7 @@ import { expectationSchema } from "./expectation.ts"
 import { directionsOf, type Fault, faultSchema, newFault, obstructsCluster, SWITCH_NAME } from "./faults/fault.ts"
 import { type NetworksByWorkload, withEndsIn } from "./faults/ends.ts"
 import { siteSchema, trafficSchema } from "./sites/site.ts"
+import { nameSpecSchema } from "../model/dns/name.ts"
 
 const labNameSchema = z.string().regex(NAME_PATTERN)
 
@@ -169,10 +170,11 @@ export const topologySchema = z.strictObject({
   /** The file's faults other than `cuts` and unplugged cables. The key is left out if there are none. */
   faults: z.array(faultSchema).optional(),
   networks: z.array(networkSpecSchema),
-  /** `tenants`, `rules`, `routes` and `services` are each left out if they are empty. */
+  /** `tenants`, `rules`, `routes`, `names` and `services` are each left out if they are empty. */
   tenants: z.array(labTenantSchema).optional(),
   rules: z.array(labRuleSchema).optional(),
   routes: z.array(networkRouteSchema).optional(),
+  names: z.array(nameSpecSchema).optional(),
   services: z.array(serviceSpecSchema).optional(),
   workloads: z.array(workloadSchema),
   expect: z.array(expectationSchema),

@@ -14,9 +14,11 @@ export const SOCK_CLOEXEC = 0o2000000
 export const SOCK_NONBLOCK = 0o4000
 export const SOL_SOCKET = 1
 export const SO_RCVBUF = 8
+export const SO_LINGER = 13
 export const SO_BINDTODEVICE = 25
 export const SO_SNDBUFFORCE = 32
 export const SO_RCVBUFFORCE = 33
+export const SO_MARK = 36
 export const MSG_DONTWAIT = 0x40
 export const MSG_TRUNC = 0x20
 
@@ -47,6 +49,11 @@ export function openSocket<T>({ family, type, protocol, namespace }: SocketSpec,
 
 export function bind(fd: number, address: Uint8Array): void {
   check(libc().calls.bind(fd, address, address.length), `bind descriptor ${fd}`)
+}
+
+/** Sets the peer of a datagram socket. */
+export function connect(fd: number, address: Uint8Array): void {
+  check(libc().calls.connect(fd, address, address.length), `connect descriptor ${fd}`)
 }
 
 /** Sends the first `length` bytes of `bytes`; returns how many the kernel took. */

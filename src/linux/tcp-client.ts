@@ -24,10 +24,13 @@ export class TcpClient {
   readonly #peer: Uint8Array
 
   /** `address` has four or sixteen bytes. Without `namespace`, the socket is in this thread's own. */
-  constructor(address: Uint8Array, port: number, namespace?: NamespaceRef) {
+  constructor(address: Uint8Array, port: number, namespace?: NamespaceRef, setUp?: (fd: number) => void) {
     const family = address.length === 4 ? AF_INET : AF_INET6
     this.#peer = socketAddress(address, port)
-    this.#fd = openSocket({ family, type: SOCK_STREAM | SOCK_NONBLOCK, protocol: 0, namespace }, (fd) => fd)
+    this.#fd = openSocket({ family, type: SOCK_STREAM | SOCK_NONBLOCK, protocol: 0, namespace }, (fd) => {
+      setUp?.(fd)
+      return fd
+    })
   }
 
   /**

@@ -9,6 +9,7 @@ const NOT_FOUND_CODES = [
   "service_not_found",
   "rule_not_found",
   "route_not_found",
+  "name_not_found",
   "tenant_not_found",
 ] as const
 

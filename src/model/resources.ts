@@ -9,7 +9,7 @@ import { rotationRecordSchema } from "./nodes/authority.ts"
 import { addressesOf, endpointRecordSchema, endpointViewSchema } from "./endpoints/endpoint.ts"
 import { isWireguardClient } from "./endpoints/endpoint-kind.ts"
 import type { Feature, FeatureUse } from "./versions/features.ts"
-import { entryOfNetwork, entryOfRoute, entryOfRule, entryOfService } from "./file/entries.ts"
+import { entryOfName, entryOfNetwork, entryOfRoute, entryOfRule, entryOfService } from "./file/entries.ts"
 import * as keys from "./store/keys.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./networks/network.ts"
 import { featureOfHost } from "./endpoints/host-device.ts"
@@ -35,6 +35,8 @@ import {
   tenantViewSchema,
 } from "./tenants/tenant.ts"
 import { featureOfClient } from "./wireguard/client-access.ts"
+import { nameRecordSchema, nameSpecSchema, nameViewSchema } from "./dns/name.ts"
+import { describeName } from "./dns/settings.ts"
 
 export interface Identified {
   id: string
@@ -329,6 +331,24 @@ export const RESOURCES = {
       return { type: "route_added", message: `route ${id} of ${fields.network} leads ${describeRoute(route)}`, fields }
     },
   }),
+  // Every node has all names, so that it has a network's names before its first endpoint on that network.
+  names: networkPart({
+    kind: "name",
+    since: "network_names",
+    record: nameRecordSchema,
+    view: nameViewSchema,
+    spec: nameSpecSchema,
+    indexKeys: ({ id, networkId }) => [keys.ownNamesPrefix(networkId) + id],
+    replicate: "all",
+    rights: TENANT_RIGHTS,
+    inFile: { form: "map", name: ({ name }: { name: string }) => name, entry: (record) => entryOfName(record) },
+    event(id, record, nameOfNetwork): ResourceEvent {
+      if (!record) return { type: "name_removed", message: `name ${id} removed`, fields: { id } }
+      const fields = { network: nameOfNetwork(record.networkId), name: record.name, id }
+      const message = `name ${id} of ${fields.network}: ${describeName(record)}`
+      return { type: record.updated ? "name_updated" : "name_added", message, fields }
+    },
+  }),
   // The running replacement of the certificate authority, of which there is at most one. The API shows it as a problem
   // in the status.
   rotations: resource({
@@ -388,10 +408,10 @@ export function pluralOf(kind: string): Plural | undefined {
   return undefined
 }
 
-/** The plural names of rules, routes and services. Quotas, counts, pruning and the audit treat them all alike. */
+/** The plural names of the parts of a network. Quotas, counts, pruning and the audit treat them all alike. */
 export const PART_PLURALS = plurals().filter((plural): plural is PartPlural => "isPart" in RESOURCES[plural])
 
-/** Returns an object with one computed value each for `rules`, `routes` and `services`. */
+/** Returns an object with one computed value for each kind of part. */
 export function byPart<T>(compute: (plural: PartPlural) => T): Record<PartPlural, T> {
   return Object.fromEntries(PART_PLURALS.map((plural) => [plural, compute(plural)])) as Record<PartPlural, T>
 }

@@ -37,6 +37,7 @@ export interface Objects {
   publishedService: string
   rule: string
   route: string
+  name: string
   /** Of the node `other`. */
   reservation: string
   token: { id: string; token: string }
@@ -73,7 +74,7 @@ export async function seed(): Promise<Seed> {
   const entries = Array.from(entriesWithPrefix(store, "ovl/"), ({ key, value }) => ({ op: "put", key, value }) as const)
   local.close()
   await store.close()
-  const markers = ["zebra", "10.2.0.", foreign.rule, foreign.route, foreign.token.id, ...idsIn(foreign)]
+  const markers = ["zebra", "10.2.0.", foreign.rule, foreign.route, foreign.name, foreign.token.id, ...idsIn(foreign)]
   return { ids, own, foreign, missing: withOtherIds(foreign), markers, entries }
 }
 
@@ -104,6 +105,7 @@ async function objectsOf(local: LocalCluster, ids: Seed["ids"], tenant: string, 
     publishedService: await service("public", { fromLabels: true, publish: [`${8_000 + number}:80`] }),
     rule: (await local.addRule({ networkId, from: `${tenant}-client`, to: "any" })).rule.id,
     route: (await local.addRoute({ networkId, to: "192.0.2.0/24", via: `${tenant}-router` })).route.id,
+    name: (await local.addName({ networkId, name: `${tenant}.lan`, to: ["192.0.2.1"] })).record.id,
     token: await local.createToken({ access: "read", tenant }),
   }
 }

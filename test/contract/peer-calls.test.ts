@@ -116,6 +116,8 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
   removeRule: { params: ({ rule: id }) => ({ id }), limited: REFUSED },
   addRoute: { params: ({ networkId }) => ({ networkId, to: "default", via: "a" }), limited: REFUSED },
   removeRoute: { params: ({ route: id }) => ({ id }), limited: REFUSED },
+  addName: { params: ({ networkId }) => ({ networkId, name: "lan", forward: ["192.0.2.1"] }), limited: REFUSED },
+  removeName: { params: ({ name: id }) => ({ id }), limited: REFUSED },
   applyFile: {
     params: ({ tenant }) => ({ tenant, name: "a", networks: {}, dryRun: false, prune: false }),
     limited: REFUSED,

@@ -66,7 +66,7 @@ const NETWORK_ROWS: Row<Records>[] = [
     },
   },
   {
-    text: "removes it with its rules, routes and reserved addresses",
+    text: "removes it with its rules, routes, names and reserved addresses",
     situation: async (world) => ({
       printed: await refusalOf(world.api.client.remove("networks", "red", { prune: true })),
       follow: (command) => world.run(command("ovl network rm")),

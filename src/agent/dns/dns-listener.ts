@@ -8,6 +8,7 @@ import { LISTENER_LEASE_MS, LISTENER_RENEWAL_MS } from "../../base/limits.ts"
 import type { DnsTransport } from "../../dns/answer.ts"
 import { withLengthPrefix, TcpMessageReader } from "../../dns/tcp-framing.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
+import { DNS_PORT } from "../../model/dns/queries.ts"
 
 /** The most UDP queries that are answered for one address within one window. Further queries are dropped. */
 export const QUERIES_PER_WINDOW_MAX = 5_000
@@ -24,7 +25,6 @@ const QUERY_MAX_BYTES = 4_096
 const CONNECTION_QUERIES_MAX = 64
 const CONNECTION_BACKLOG_MAX_BYTES = 262_144
 
-export const DNS_PORT = 53
 /** The datagram that a listener sends to itself to renew its lease in the firewall (see `leaseTable`). */
 const RENEWAL = Uint8Array.of(0)
 

@@ -5,7 +5,7 @@ import { parsed, question, readable, responseTo } from "../../dns/test-messages.
 import { GREEN, networkRecord, RED } from "../../overlay/fixture.ts"
 import type { AnswerQuery } from "./dns-listener.ts"
 import { EgressLookups } from "./egress-lookups.ts"
-import { APP, EgressWorld } from "./fixture.ts"
+import { APP, EgressWorld, NO_ZONES } from "./fixture.ts"
 import { LearntAddresses } from "./learnt-addresses.ts"
 import { NameServers } from "./name-servers.ts"
 
@@ -38,6 +38,7 @@ beforeEach(() => {
   edge.change({ type: "network", id: GREEN, value: green }, { type: "endpoint", id: second.id, value: second })
   names = new NameServers({
     ...edge.context,
+    zones: NO_ZONES,
     egressLookups,
     kernel: { identify: () => "1:1" },
     localNetworks: () => [RED, GREEN],

@@ -16,12 +16,15 @@ import { endpointRecord, NODE_1, networkRecord, RED } from "../../overlay/fixtur
 import type { Edge } from "../dataplane/edge/edge.ts"
 import { StateFiles } from "../host/state-file.ts"
 import type { NameServersOptions } from "./name-servers.ts"
+import { assert } from "../../base/assert.ts"
 
 export const OPEN_EGRESS: NameServersOptions["egressLookups"] = {
   isClosed: () => false,
   judge: ({ query }) => ({ forward: query }),
   admit: (_, response) => response,
 }
+
+export const NO_ZONES: NameServersOptions["zones"] = { forward: () => assert(false, "the test has no zone") }
 
 function withEgress(host: number, workload: string): EndpointRecord {
   const egress = { ifname: "egress0", ip: `172.31.0.${host}/16`, gateway: "172.31.0.1" }

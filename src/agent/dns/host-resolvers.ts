@@ -10,7 +10,7 @@ import { withLengthPrefix, TcpMessageReader } from "../../dns/tcp-framing.ts"
 import { parseResolvConf, type ResolvConf } from "../../dns/resolv-conf.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
-import { DNS_PORT } from "./dns-listener.ts"
+import { DNS_PORT } from "../../model/dns/queries.ts"
 
 /** Shortest time between two checks of resolv.conf for changes. */
 export const RESOLV_CONF_CHECK_MS = 500
@@ -21,7 +21,7 @@ const RESOLV_CONF = "/etc/resolv.conf"
 const DEFAULT_SERVER = "127.0.0.1"
 
 /** `sendError` is set if the query could not be sent at all. */
-type OnAnswer = (message: Uint8Array | null, sendError?: unknown) => void
+export type OnAnswer = (message: Uint8Array | null, sendError?: unknown) => void
 
 /** Reads the host's resolv.conf again when it has changed; checked at most every RESOLV_CONF_CHECK_MS. */
 export class HostResolvers implements Upstreams {
@@ -148,7 +148,7 @@ function askByTcp({ from, ...resolver }: Resolver, message: Uint8Array, onAnswer
 }
 
 /** Runs `open` asynchronously. The returned function cancels; a connection that opens after that is closed at once. */
-function cancellable(onAnswer: OnAnswer, open: (answer: OnAnswer) => Promise<() => void>): () => void {
+export function cancellable(onAnswer: OnAnswer, open: (answer: OnAnswer) => Promise<() => void>): () => void {
   let isOver = false
   let close: (() => void) | null = null
   const answer: OnAnswer = (message, sendError) => {

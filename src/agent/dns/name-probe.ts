@@ -18,8 +18,8 @@ import type { AgentContext } from "../components.ts"
 import type { CauseSearch } from "../observations/cause-search.ts"
 import { inconclusive, Monitor, type ProbeResult } from "../observations/monitor.ts"
 import { awaitAnswer } from "../observations/probe-timeout.ts"
-import { DNS_PORT } from "./dns-listener.ts"
 import type { askResolver } from "./host-resolvers.ts"
+import { DNS_PORT } from "../../model/dns/queries.ts"
 
 export const ANSWER_TIMEOUT_MS = 700
 /** The most workloads from which a query is sent. One answer is enough, since a workload's own firewall may drop it. */

@@ -5,7 +5,7 @@ import { REPORT_FAILURE_AFTER_MS } from "./name-servers.ts"
 import { question, readable, type TypeName } from "../../dns/test-messages.ts"
 import { clusterStateOf, endpointRecord, GREEN, NODE_1, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
-import { OPEN_EGRESS } from "./fixture.ts"
+import { OPEN_EGRESS, NO_ZONES } from "./fixture.ts"
 import { NameServers, type NameServersOptions } from "./name-servers.ts"
 import type { DnsListenerOptions } from "./dns-listener.ts"
 
@@ -39,6 +39,7 @@ beforeEach(() => {
       endpoints: [endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { workload: "web" })],
     }),
     nodeId: NODE_1,
+    zones: NO_ZONES,
     egressLookups: OPEN_EGRESS,
     kernel: { identify: (netns) => namespaces.get(netns) ?? null },
     localNetworks: () => local,

@@ -5,7 +5,16 @@
 import { aligned, Timer, waitAtMost } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
-import { answerIfKnown, answerMessage, type DnsTransport, isServed, replyTo } from "../../dns/answer.ts"
+import {
+  type AnswerContext,
+  answerIfKnown,
+  answerMessage,
+  answerOwnName,
+  type DnsTransport,
+  isServed,
+  type OwnAnswer,
+  replyTo,
+} from "../../dns/answer.ts"
 import { labelsOf, parseQuery, type Query, RCODE, responseCode, u16, writeUpstreamQuery } from "../../dns/message.ts"
 import { DnsMetrics } from "../../dns/metrics.ts"
 import { Forwarder, type Upstreams } from "../../dns/forwarder.ts"
@@ -23,8 +32,10 @@ import { hintFor, withCause } from "../observations/cause-search.ts"
 import { notObserved } from "../observations/monitor.ts"
 import { NameProbe, type NameProbeTools, namesSubject } from "./name-probe.ts"
 import type { OutsideNames } from "./outside-names.ts"
-import { gatewaysOf } from "../../model/networks/network.ts"
+import { gatewaysOf, type NetworkRecord } from "../../model/networks/network.ts"
 import { DEFAULT_TENANT, problemOfTenant } from "../../model/tenants/tenant.ts"
+import { OwnNames } from "../../dns/own-names.ts"
+import type { ForwardedZones, ZoneQuery } from "./forwarded-zones.ts"
 
 const LISTEN_RETRY_MS = 200
 /** After a start, queries wait at most this long for current cluster state: the cached state may lack new names. */
@@ -50,6 +61,7 @@ export interface NameServersOptions extends Pick<AgentContext, "nodeId" | "clust
   listen: OpenDnsListener | null
   upstreams: Upstreams
   egressLookups: Pick<EgressLookups, "isClosed" | "judge" | "admit">
+  zones: Pick<ForwardedZones, "forward">
   /** Receives the outcomes of forwarded queries. */
   outsideNames?: Pick<OutsideNames, "add">
   /** Without these tools the listeners are not probed. */
@@ -88,7 +100,7 @@ interface ServedNetwork {
 export class NameServers {
   readonly #deps: NameServersOptions
   readonly #names: WorkloadNames
-  readonly #search: SearchListQueries
+  readonly #context: AnswerContext
   readonly #forwarder: Forwarder
   readonly #served = new Map<string, ServedNetwork>()
   /** Failures to listen, by network. They are reported only after REPORT_FAILURE_AFTER_MS. */
@@ -104,7 +116,8 @@ export class NameServers {
     this.#retry = new Timer(options.clock, () => this.#listenAgain())
     this.#firstProbes = new Timer(options.clock, () => this.#startProbes())
     this.#names = new WorkloadNames(options.clusterState, options.nodeId, options.clock, options.serviceTracker)
-    this.#search = new SearchListQueries(options.clock, () => options.upstreams.searchDomains())
+    const search = new SearchListQueries(options.clock, () => options.upstreams.searchDomains())
+    this.#context = { names: this.#names, ownNames: new OwnNames(options.clusterState), search }
     this.#forwarder = new Forwarder(options)
     if (options.synced && options.listen)
       this.catchingUp = waitAtMost(options.clock, CATCH_UP_MAX_MS, options.synced).then(() => {
@@ -182,6 +195,16 @@ export class NameServers {
   }
 
   /**
+   * Answers a container's query by a record or zone of these networks, or returns null if none covers the name. Call it
+   * only for a name that no workload, service or neighbouring container has.
+   */
+  answerOwnName(networks: NetworkRecord[], lookup: Lookup & { netns: string }): Promise<Uint8Array> | null {
+    const { netns, query, transport } = lookup
+    const own = isServed(query) && answerOwnName(this.#context, { workload: netns, networks }, query, transport)
+    return own ? new Promise((resolve) => this.#sendOwn(own, lookup, resolve)) : null
+  }
+
+  /**
    * Resolves an outside name for a listener in a container, under the container's egress rules. With closed egress,
    * `send` gets only the question of the message. Null stands for SERVFAIL.
    */
@@ -203,6 +226,7 @@ export class NameServers {
   /** Updates the names and listeners. Call after the data plane has applied the batch to the kernel. */
   applyBatch(batch: ChangeBatch): void {
     this.#names.applyBatch(batch)
+    this.#context.ownNames.applyBatch(batch)
     this.networksChanged()
   }
 
@@ -343,21 +367,32 @@ export class NameServers {
     )
   }
 
+  /** Sends a record's answer, or asks a zone's servers. For closed egress, a zone's names are outside names. */
+  #sendOwn(own: OwnAnswer, lookup: Omit<ZoneQuery, "zone">, reply: (bytes: Uint8Array) => void): void {
+    const { egressLookups, zones } = this.#deps
+    const send = (bytes: Uint8Array) => {
+      this.#counts.countAnswer(lookup.transport, bytes, false)
+      reply(bytes)
+    }
+    if ("message" in own) return send(own.hasFixedAddress ? egressLookups.admit(lookup, own.message) : own.message)
+    const verdict = egressLookups.judge(lookup)
+    if ("reply" in verdict) return send(verdict.reply)
+    zones.forward({ ...lookup, ...own, query: verdict.forward }, (response) =>
+      send(egressLookups.admit(lookup, response)),
+    )
+  }
+
   #answerFor(networkId: string, gateway: string): AnswerQuery {
     return async (address, message, transport, reply) => {
       if (this.catchingUp) await this.catchingUp
       const served = this.#served.get(networkId)
       if (!served) return
       if (served.probes.get(gateway)?.recognises(message)) return this.#answerProbe(networkId, message, reply)
-      const outcome = answerMessage(
-        { names: this.#names, search: this.#search },
-        networkId,
-        address,
-        message,
-        transport,
-      )
+      const outcome = answerMessage(this.#context, networkId, address, message, transport)
       if ("forward" in outcome)
         return this.#forward({ endpointIds: [outcome.endpointId], query: outcome.forward, transport }, reply)
+      if ("own" in outcome)
+        return this.#sendOwn(outcome.own, { endpointIds: [outcome.endpointId], query: outcome.query, transport }, reply)
       if (outcome.reply === null) return this.#counts.countDropped(transport)
       this.#counts.countAnswer(transport, outcome.reply, false)
       reply(outcome.reply)

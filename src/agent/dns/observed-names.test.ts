@@ -9,7 +9,7 @@ import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import { clusterStateOf, endpointRecord, NODE_1, networkRecord, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { passTime } from "../observations/test-time.ts"
 import type { AnswerQuery } from "./dns-listener.ts"
-import { OPEN_EGRESS } from "./fixture.ts"
+import { OPEN_EGRESS, NO_ZONES } from "./fixture.ts"
 import { NameServers } from "./name-servers.ts"
 import { OutsideNames } from "./outside-names.ts"
 
@@ -68,6 +68,7 @@ beforeEach(async () => {
       endpoints: [endpointRecord(1, RED, NODE_1, `${WEB}/24`, { workload: "web", netns: "/run/netns/web" })],
     }),
     nodeId: NODE_1,
+    zones: NO_ZONES,
     egressLookups: OPEN_EGRESS,
     kernel: { identify: () => "1:1" },
     localNetworks: () => [RED],

@@ -7,13 +7,13 @@ import type { Observation } from "../../model/nodes/observation.ts"
 import type { AgentContext } from "../components.ts"
 import { type CauseSearch, hintFor, withCause } from "../observations/cause-search.ts"
 import { CAUSE_MAX_AGE_MS, Monitor, type ProbeResult } from "../observations/monitor.ts"
-import { DNS_PORT } from "./dns-listener.ts"
+import { DNS_PORT } from "../../model/dns/queries.ts"
 
 /** The time between two judgements without new evidence. A judgement sends nothing. */
 const IDLE_MS = 60_000
 const UNUSED = "no query was forwarded to it lately"
 
-const SYMPTOMS: Record<Exclude<ResolverOutcome, "answered">, string> = {
+export const SYMPTOMS: Record<Exclude<ResolverOutcome, "answered">, string> = {
   unreachable: "is unreachable, or nothing listens there",
   silent: "does not answer",
   refused: "refuses queries",

@@ -22,8 +22,8 @@ import { flowPortText, LOOKUP } from "../../model/flows/text.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { sortedRules } from "../../model/rules/resolve.ts"
 import { describeRule, ruleAddCommand, type RuleSettings } from "../../model/rules/settings.ts"
-import { DNS_PORT } from "../dns/dns-listener.ts"
 import { type Collected, type CollectOptions, collectFlows } from "./collect.ts"
+import { DNS_PORT } from "../../model/dns/queries.ts"
 
 const FLOWS_NAMED_MAX = 3
 

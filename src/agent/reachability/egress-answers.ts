@@ -10,11 +10,11 @@ import type { Verdict } from "../../model/rules/verdict.ts"
 import type { AgentContext } from "../components.ts"
 import { unfilteredInterfaces } from "../dataplane/containers/unfiltered-interfaces.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
-import { DNS_PORT } from "../dns/dns-listener.ts"
 import { askResolver } from "../dns/host-resolvers.ts"
 import { awaitAnswer } from "../observations/probe-timeout.ts"
 import { LOOK_UP_WAIT_MS } from "./limits.ts"
 import { answeredAddresses } from "../../dns/response.ts"
+import { DNS_PORT } from "../../model/dns/queries.ts"
 
 type Host = Pick<AgentContext, "nodeId" | "clusterState" | "kernel" | "clock"> & { dataplane: Pick<DataPlane, "edge"> }
 

@@ -6,6 +6,7 @@ import { refuseIfUsed } from "../../cluster/networks/errors.ts"
 import { limitedNode } from "../../cluster/nodes/errors.ts"
 import {
   endpointTexts,
+  nameTexts,
   type NetworkRemoval,
   networkRemovalSchema,
   routeTexts,
@@ -30,6 +31,7 @@ export const networkRemovalRoutes: ApiRoute[] = [
       const { id, name, closed, closedEgress } = node.clusterState.get("networks", params.ref!)
       const rules = ruleTexts(node.clusterState, id)
       const routes = routeTexts(node.clusterState, id)
+      const names = nameTexts(node.clusterState, id)
       const opened = closedEgress && query.force ? await egressOpenedBy(node, id) : []
       const { revision, undo } = await node.cluster.removeNetwork({
         id,
@@ -41,6 +43,7 @@ export const networkRemovalRoutes: ApiRoute[] = [
       const warnings = [
         ...removedWith(name, "rule", rules, closed || closedEgress ? "open, and without rules" : "without rules"),
         ...removedWith(name, "route", routes, "without routes"),
+        ...removedWith(name, "name", names, "without records and zones"),
       ]
       const last = warnings.at(-1)
       if (last && undo) last.hint += `; \`${undo}\` brings it back as it was`
@@ -86,6 +89,7 @@ async function previewRemoval(node: LocalNode, reference: string, force: boolean
     rules: ruleTexts(clusterState, id),
     routes: routeTexts(clusterState, id),
     services: serviceTexts(clusterState, id),
+    names: nameTexts(clusterState, id),
     endpoints: endpointTexts(clusterState, id),
     reservations: reservations
       .map(({ container, nodeId, addresses }) => `${container} on ${nameOfNode(nodeId)} (${addresses.join(", ")})`)
@@ -94,13 +98,13 @@ async function previewRemoval(node: LocalNode, reference: string, force: boolean
 }
 
 /**
- * Returns a warning that lists the rules or routes that were removed with a network. `successor` says how a new network
+ * Returns a warning that lists the parts of one kind that were removed with a network. `successor` says how a new network
  * of the same name starts.
  */
-function removedWith(network: string, kind: "rule" | "route", texts: string[], successor: string): Problem[] {
+function removedWith(network: string, kind: "rule" | "route" | "name", texts: string[], successor: string): Problem[] {
   const count = `${texts.length} ${kind}${texts.length === 1 ? "" : "s"}`
   const message = `network ${network}: ${count} removed with it: ${texts.join("; ")}`
   const hint = `a new network of this name starts ${successor}`
-  const code = kind === "rule" ? "rules_removed" : "routes_removed"
+  const code = `${kind}s_removed` as const
   return texts.length === 0 ? [] : [{ code, message, hint, level: "warning" }]
 }

@@ -20,6 +20,7 @@ import { tenantRoutes } from "./tenants.ts"
 import { tokenRoutes } from "./tokens.ts"
 import { workloadRoutes } from "./workloads.ts"
 import type { ApiRoute } from "../route.ts"
+import { nameRoutes } from "./names.ts"
 
 export const ROUTES: ApiRoute[] = [
   ...tenantRoutes,
@@ -28,6 +29,7 @@ export const ROUTES: ApiRoute[] = [
   ...serviceRoutes,
   ...ruleRoutes,
   ...networkRouteRoutes,
+  ...nameRoutes,
   ...applyRoutes,
   ...historyRoutes,
   ...flowRoutes,

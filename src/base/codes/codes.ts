@@ -28,6 +28,7 @@ import { TUNNEL_CODES } from "./tunnel.ts"
 import { VALUE_CODES } from "./values.ts"
 import { WIREGUARD_CODES } from "./wireguard.ts"
 import { WORKLOAD_CODES } from "./workloads.ts"
+import { NAME_CODES } from "./names.ts"
 
 export type { CodeRow } from "./row.ts"
 
@@ -47,6 +48,7 @@ const SUBJECTS = [
   { title: "Services", codes: SERVICE_CODES },
   { title: "Rules and flows", codes: RULE_CODES },
   { title: "Routes", codes: ROUTE_CODES },
+  { title: "Records and zones", codes: NAME_CODES },
   { title: "WireGuard clients", codes: WIREGUARD_CODES },
   { title: "Docker", codes: DOCKER_CODES },
   { title: "Container runtimes", codes: CONTAINER_CODES },

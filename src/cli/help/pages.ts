@@ -15,7 +15,7 @@ const SHARED_LINES: readonly { words: readonly string[]; about: string }[] = [
   { words: ["leave", "down"], about: "Leave the cluster; remove ovl's state from this host" },
   { words: ["install", "uninstall"], about: "Install ovl as a systemd service; remove it again" },
   { words: ["backup", "authority"], about: "Save or inspect the whole cluster; rotate its authority" },
-  { words: ["rule", "route"], about: "What may connect in a closed network; ways beyond one" },
+  { words: ["rule", "route", "name"], about: "What may connect; ways beyond a network; DNS records" },
   { words: ["apply", "export", "history"], about: "Set networks from a file; write it; list changes" },
   { words: ["flows", "reservation"], about: "Who connects to whom; addresses of stopped containers" },
   { words: ["run", "exec"], about: "Run a command on networks; run another one beside it" },

@@ -26,6 +26,7 @@ import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { egressTargetOf } from "../../model/rules/egress.ts"
 import { sourcesLiftedByFile } from "../../model/ports/sources.ts"
+import { nameWarnings } from "../../model/dns/view.ts"
 
 /** The limit on warnings about selectors that match no endpoint, in one answer. */
 const SELECTOR_WARNINGS_MAX = 10
@@ -246,6 +247,7 @@ export async function warningsOf(clusterState: ClusterState, steps: readonly Ste
     const network = clusterState.findNetwork(step.network)
     if (!network || !["create", "replace", "update"].includes(step.action)) return
     const hasRoom = clusterState.endpointCount(network.id) > 0 && selectors.length < SELECTOR_WARNINGS_MAX
+    if (step.kind === "name" && hasRoom) selectors.push(...nameWarnings(clusterState, network, step.wanted!))
     if (step.kind === "route" && hasRoom) {
       const route = [...clusterState.routesOf(network.id)].find((each) => describeRoute(each) === step.name)
       // A route through a node is not reported as down here: its router namespace starts after this answer, and the

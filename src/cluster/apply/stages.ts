@@ -25,6 +25,7 @@ import { decideRule, newRule, ruleRemoval } from "../rules/rules.ts"
 import { decideService, decideServiceUpdate, newService, serviceRemoval } from "../services/services.ts"
 import { defaultConsulPrefix } from "../../model/networks/consul-access.ts"
 import { egressChanges } from "../../model/networks/egress-settings.ts"
+import { decideName, nameChange, nameRemoval, newName } from "../dns/names.ts"
 
 const REMOVALS_PER_STAGE = 64
 
@@ -56,6 +57,7 @@ export function* stagesOf(
   const vnis = new Set(steps.flatMap((step) => (step.kind === "network" && step.wanted?.vni) || []))
   yield* each("rule", ["remove", "replace"], ({ found }) => ruleRemoval(draft, [found!]))
   yield* each("route", ["remove", "replace"], ({ found }) => routeRemoval(draft, [found!]))
+  yield* each("name", ["remove", "replace"], ({ found }) => nameRemoval(draft, [found!]))
   yield* serviceRemovals(draft, steps)
   yield* each("service", ["update"], release)
   yield* each("network", ["remove", "replace"], (step) => removeNetwork(draft, step))
@@ -93,6 +95,11 @@ export function* stagesOf(
     const route = { ...newRoute(clusterState, idOf(network), wanted!, now), origin }
     if (action !== "update") return decideRoute(draft, clusterState, route)
     return routerChange(draft, clusterState, { ...route, created: found!.created, updated: now })
+  })
+  yield* each("name", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
+    const record = { ...newName(idOf(network), wanted!, now), origin }
+    if (action !== "update") return decideName(draft, context.clusterState(), record)
+    return nameChange(draft, { ...record, created: found!.created, updated: now })
   })
   for (const { kind, found, isAdopted } of steps)
     if (isAdopted) yield () => draft.add(adoption(draft, `${kind}s`, found!.id, { origin, updated: now }))

@@ -15,6 +15,7 @@ import { listHistory, undoOfCall } from "./listing.ts"
 import { RECORDED_CALLS, type RecordedCall } from "./methods.ts"
 import { exportAt } from "./past-file.ts"
 import type { ChangingCall, HistoryRecorder } from "./recorder.ts"
+import { addName, removeName } from "../dns/names.ts"
 
 /**
  * The implementation of a call whose changes are recorded in the history. `undo` returns the command that undoes what
@@ -49,6 +50,8 @@ export function historyCalls(
     removeRule: (params) => recorded("removeRule", params, removeRule),
     addRoute: (params) => recorded("addRoute", params, addRoute),
     removeRoute: (params) => recorded("removeRoute", params, removeRoute),
+    addName: (params) => recorded("addName", params, addName),
+    removeName: (params) => recorded("removeName", params, removeName),
     applyFile: (params) => recorded("applyFile", params, applyFile),
     removeTenant: (params) => recorded("removeTenant", params, removeTenant),
     listHistory: (params) => listHistory(context, gaps, params),

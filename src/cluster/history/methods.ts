@@ -58,6 +58,8 @@ export const RECORDED_CALLS = {
   removeRule: "rule rm",
   addRoute: "route add",
   removeRoute: "route rm",
+  addName: "name add",
+  removeName: "name rm",
   applyFile: "apply",
   removeTenant: "tenant rm",
 } as const

@@ -86,12 +86,16 @@ export function networkHasRoutes(network: NetworkRecord): OvlError {
   return keptByPrune(network, "has routes")
 }
 
+export function networkHasNames(network: NetworkRecord): OvlError {
+  return keptByPrune(network, "has DNS records or zones")
+}
+
 export function networkHasRules(network: NetworkRecord): OvlError {
   return keptByPrune(network, "is closed or has rules")
 }
 
 function keptByPrune({ name }: NetworkRecord, why: string): OvlError {
   return new OvlError("network_in_use", `network ${name}: ${why}`, {
-    hint: `\`ovl network rm ${name}\` removes it with its rules, routes and reserved addresses; --dry-run lists them`,
+    hint: `\`ovl network rm ${name}\` removes it with its rules, routes, names and reserved addresses; --dry-run lists them`,
   })
 }

@@ -1,4 +1,4 @@
-/** Removes a network's record, index entries, rules and routes, and with `force` its endpoints and services. */
+/** Removes a network's record, index entries, rules, routes and names, and with `force` its endpoints and services. */
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { hasNoSubnet, type NetworkRecord } from "../../model/networks/network.ts"
 import type { Compare, Operation } from "../../store/store.ts"
@@ -15,12 +15,13 @@ import { rememberCursor } from "./former-cursors.ts"
 import { routeRemoval, routesOn } from "../routing/routes.ts"
 import { hasLastingRules, ruleRemoval, someRulesOn } from "../rules/rules.ts"
 import { serviceRemoval, someServicesOn } from "../services/services.ts"
-import { networkHasRoutes, networkHasRules, networkReserved, refuseIfUsed } from "./errors.ts"
+import { networkHasNames, networkHasRoutes, networkHasRules, networkReserved, refuseIfUsed } from "./errors.ts"
 import { recordKey } from "../../model/resources.ts"
 import { nodeName } from "../nodes/nodes.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { Records } from "../draft.ts"
 import { isClosedBeyondOptions } from "../../model/networks/closing-options.ts"
+import { nameRemoval, namesOn } from "../dns/names.ts"
 
 /**
  * Removes a network. If `force` is set, as many endpoints as fit are removed in the same commit, and any others in
@@ -44,7 +45,7 @@ export async function removeNetwork(
 
 /**
  * Decides the next commit of a network's removal. The result `more` means that the commit removes only some of the
- * network's services, rules, endpoints or routes, and the caller must decide again.
+ * network's services, rules, names, endpoints or routes, and the caller must decide again.
  */
 export function decideRemoval(
   store: Records,
@@ -67,12 +68,16 @@ export function decideRemoval(
   const routes = routeRemoval(store, routesOn(store, id))
   const hasRoutes = routes.operations.length > 0
   if (prune && hasRoutes) throw networkHasRoutes(network)
+  const names = nameRemoval(store, namesOn(store, id))
+  const hasNames = names.operations.length > 0
+  if (prune && hasNames) throw networkHasNames(network)
   // A prune keeps a network that has rules or is closed: after `compose down`, the next `compose up` would create the
   // network open. Driver options and labels do not keep it, because they come back with the project.
   if (prune && (hasLastingRules(store, id) || (isClosedBeyondOptions(network) && prune.exceptNode !== null)))
     throw networkHasRules(network)
   if (services.length > 0) return { ...serviceRemoval(store, services), result: "more" }
   if (hasRules) return { ...rules, result: "more" }
+  if (hasNames) return { ...names, result: "more" }
   const first = removableAtOnce(endpoints)
   const more = page.more || first.length < endpoints.length || (hasRoutes && endpoints.length > 0)
   const emptied = removal(store, first, more ? [] : [id])
@@ -82,7 +87,7 @@ export function decideRemoval(
   if (hasRoutes) return { ...routes, result: "more" }
   const removed = networkRemoval(store, network)
   return {
-    compare: [...compare, ...rules.compare, ...routes.compare, ...removed.compare],
+    compare: [...compare, ...rules.compare, ...routes.compare, ...names.compare, ...removed.compare],
     operations: [...emptied.operations, ...removed.operations, ...(force ? rememberCursor(store, network, first) : [])],
     result: "removed",
   }

@@ -26,6 +26,7 @@ import { SERVER_METHODS } from "../servers/methods.ts"
 import { TENANT_METHODS } from "../tenants/methods.ts"
 import { TOKEN_METHODS } from "../nodes/token-methods.ts"
 import { WIREGUARD_METHODS } from "../wireguard/methods.ts"
+import { NAME_METHODS } from "../dns/methods.ts"
 
 /**
  * The table of all calls. Every write answers with the revision of its commit: wait for a node's cluster state to reach
@@ -44,6 +45,7 @@ export const METHODS = {
   ...SERVICE_METHODS,
   ...RULE_METHODS,
   ...ROUTE_METHODS,
+  ...NAME_METHODS,
   ...APPLY_METHODS,
   ...HISTORY_METHODS,
   ...CONVERGENCE_METHODS,

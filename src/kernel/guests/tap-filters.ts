@@ -23,6 +23,7 @@ import {
   PROTOCOL,
   UDP_HEADER_BYTES,
 } from "../../packets/fields.ts"
+import { DNS_PORT, GUEST_QUERY_PORTS } from "../../model/dns/queries.ts"
 
 /** Offsets from the network header. */
 const ETHERNET = { destination: -14, source: -8, type: -2 } as const
@@ -89,8 +90,8 @@ function routingFilters(lease: GuestLease, own: GuestAddress, overlay: number): 
 }
 
 /**
- * Returns the filters for frames from the overlay. `ovl ping` and `ovl trace` send from the tap namespace, so it gets a
- * copy of the replies.
+ * Returns the filters for frames from the overlay. `ovl ping`, `ovl trace` and the queries of zones are sent from the
+ * tap namespace, so it gets a copy of the replies. It gets those by TCP alone, because the guest would reset them.
  */
 export function filtersFromOverlay(lease: GuestLease, guest: number): IngressFilter[] {
   const arpReply = [...field(ETHERNET.type, uint16(ETHERTYPE.arp)), ...field(ARP_OPERATION, uint16(ARP_REPLY))]
@@ -99,9 +100,28 @@ export function filtersFromOverlay(lease: GuestLease, guest: number): IngressFil
     // Only echo replies to the guest's own address are copied. The tap namespace would answer replies to hosts behind a
     // routing guest with an error.
     const echoReply = [...icmp(family, ECHO_REPLY[family]), ...field(IP[family].destination, ipBytes(address))]
-    return [family === 4 ? arpReply : icmp(6, NEIGHBOUR_ADVERTISEMENT), echoReply]
+    return [family === 4 ? arpReply : icmp(6, NEIGHBOUR_ADVERTISEMENT), echoReply, dnsReply(address, PROTOCOL.udp)]
   })
-  return [...replies.map((keys): IngressFilter => ({ keys, action: "mirror", to: guest })), redirectAll(guest)]
+  const { first, count } = GUEST_QUERY_PORTS
+  const byTcp = guestAddresses(lease).map(({ address }) =>
+    pass(dnsReply(address, PROTOCOL.tcp, first, 0x1_0000 - count)),
+  )
+  return [
+    ...byTcp,
+    ...replies.map((keys): IngressFilter => ({ keys, action: "mirror", to: guest })),
+    redirectAll(guest),
+  ]
+}
+
+/** Matches what a DNS server sends to the address. The bits of `portMask` in the destination port must equal `port`. */
+function dnsReply(address: string, protocol: number, port = 0, portMask = 0): U32Key[] {
+  const family = familyOf(address)
+  const ports = field(
+    IP_HEADER_BYTES[family],
+    [...uint16(DNS_PORT), ...uint16(port)],
+    [0xff, 0xff, ...uint16(portMask)],
+  )
+  return [...transport(family, protocol), ...ports, ...field(IP[family].destination, ipBytes(address))]
 }
 
 function pass(keys: U32Key[]): IngressFilter {

@@ -18,10 +18,20 @@ import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
 import { IP_PRIORITY, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { routerAddress } from "../../packets/dhcp/frames.ts"
 import { IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../packets/fields.ts"
-import { iif, l4proto, network, not, oif, TCP_SYN } from "../firewall/matches.ts"
+import { ctMark, iif, IS_REPLY, l4proto, metaMark, network, not, oif, TCP_SYN } from "../firewall/matches.ts"
 import type { Chain, Table } from "../tables/table.ts"
-import { clampMss, dnat, DROP, MASQUERADE, type FirewallRule, rule } from "../firewall/rule.ts"
+import {
+  ACCEPT,
+  clampMss,
+  dnat,
+  DROP,
+  MASQUERADE,
+  type FirewallRule,
+  rule,
+  setConnectionMark,
+} from "../firewall/rule.ts"
 import { type NamespaceObject, sysctlObject, tableObject } from "../namespaces/objects.ts"
+import { ZONE_QUERY_MARK } from "../../model/dns/queries.ts"
 
 const NFT_TABLE = "ovl"
 const GUEST_TABLE = 100
@@ -133,13 +143,16 @@ export function mssTable(rules: FirewallRule[]): Table {
 
 /**
  * Builds the chains that keep the tap namespace from resetting the guest's connections while a tc filter is missing,
- * and from routing packets that come from the overlay.
+ * and from routing packets that come from the overlay. Its sockets get only the replies to the queries of zones.
  */
 function filterChains({ overlayDevice: overlay, mtu }: GuestState): Chain[] {
-  const input = (["tcp", "udp"] as const).map((name) => rule([l4proto(name)], DROP, `${name} drop`))
+  const dropped = (["tcp", "udp"] as const).map((name) => rule([l4proto(name)], DROP, `${name} drop`))
+  const input = [rule([ctMark(ZONE_QUERY_MARK), IS_REPLY], ACCEPT), ...dropped]
+  const output = [rule([metaMark(ZONE_QUERY_MARK)], setConnectionMark(ZONE_QUERY_MARK))]
   const forward = [rule([iif(overlay)], DROP), rule([oif(overlay), not(iif(GUEST_DEVICE))], DROP), ...mssRules(mtu)]
   return [
     { name: "input", hook: "input", priority: IP_PRIORITY.filter, rules: input },
+    { name: "output", hook: "output", priority: IP_PRIORITY.filter, rules: output },
     { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: forward },
   ]
 }

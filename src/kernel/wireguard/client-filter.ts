@@ -3,17 +3,34 @@
  * its own IP stack. This file does no I/O.
  */
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
-import { ctMark, ctState, ICMP, icmpType, iif, IS_REPLY, l4proto, metaMark, not, oif } from "../firewall/matches.ts"
+import {
+  ctMark,
+  ctState,
+  ICMP,
+  icmpType,
+  iif,
+  IS_REPLY,
+  l4proto,
+  metaMark,
+  not,
+  oif,
+  sport,
+} from "../firewall/matches.ts"
 import { ACCEPT, DROP, NOTRACK, rule, setConnectionMark, setMark } from "../firewall/rule.ts"
 import type { Table } from "../tables/table.ts"
+import { DNS_PORT } from "../../model/dns/queries.ts"
 
 /** The mark of a packet from the network that is for a client, and not for the namespace's own IP stack. */
 export const FOR_CLIENT = 1
-/** The mark of a connection that `ovl ping` or `ovl trace` has begun in the clients' namespace. */
+/** The mark of a connection that `ovl ping`, `ovl trace` or a zone's query has begun in the clients' namespace. */
 const OWN_CONNECTION = 1
 
 export function clientTable(device: string): Table {
-  const untracked = (["tcp", "udp"] as const).map((name) => rule([l4proto(name)], NOTRACK))
+  // The replies of DNS servers are tracked, since only their connection tells those for the daemon from a client's.
+  const untracked = (["tcp", "udp"] as const).flatMap((name) => [
+    rule([not(iif(device)), sport(name, DNS_PORT)], ACCEPT),
+    rule([l4proto(name)], NOTRACK),
+  ])
   const kept = [[icmpType(6, ICMP[6].neighbourSolicit)], [icmpType(6, ICMP[6].neighbourAdvert)]]
   const sorting = [
     ...[[iif(device)], [ctMark(OWN_CONNECTION), IS_REPLY], ...kept].map((matches) => rule(matches, ACCEPT)),

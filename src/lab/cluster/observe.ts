@@ -67,6 +67,7 @@ const IN_LAB: { [P in Listed]: (view: ViewOf<P>) => ViewOf<P> } = {
   endpoints: (view) => ({ ...view, name: qualifiedName(view), network: networkOf(view) }),
   rules: (view) => ({ ...view, network: networkOf(view) }),
   routes: (view) => ({ ...view, network: networkOf(view) }),
+  names: (view) => ({ ...view, network: networkOf(view) }),
   services: (view) => {
     const members = view.members.map((each) => ({ ...each, name: qualifiedName({ ...each, tenant: view.tenant }) }))
     return { ...view, network: networkOf(view), members }

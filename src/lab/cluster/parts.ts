@@ -10,6 +10,7 @@ import { ruleOptions } from "../../model/rules/settings.ts"
 import type { ServiceSpec } from "../../model/services/service.ts"
 import { newSettings, vipsOf, withDefaults } from "../../model/services/settings.ts"
 import { interfacesOf, qualifiedName, routeName, routerWords, ruleName, type Topology } from "../topology.ts"
+import { nameAddWords } from "../../model/dns/settings.ts"
 
 /** A rule, route or service of a lab file. `network` is the lab's name of the network, which ends in its tenant. */
 export type LabPart<K extends PartKind> = RequestedPart<K> & { network: string }
@@ -70,6 +71,8 @@ interface LabPartRow<K extends PartKind> {
   update?(part: LabPart<K>, found: ObservedPart<K>): PartCommand
   /** Returns the argument of `ovl KIND rm` for the part. The default is the part's id. */
   reference?(found: ObservedPart<K>): string
+  /** Returns the arguments of `ovl KIND rm`, if the command does not take the reference of the API. */
+  removalArguments?(found: ObservedPart<K>): string[]
 }
 
 export const LAB_PARTS: { [K in PartKind]: LabPartRow<K> } = {
@@ -126,6 +129,16 @@ export const LAB_PARTS: { [K in PartKind]: LabPartRow<K> } = {
       }
     },
     reference: qualifiedName,
+  },
+  name: {
+    listed: ({ names = [] }) => names,
+    observe: (list) => list("names"),
+    savedName: ({ network, name }) => `${network} ${name}`,
+    created: (spec) => spec,
+    stageOfCreation: () => "change",
+    stageOfRemoval: "change",
+    create: (spec) => ({ words: nameAddWords(spec.network, spec), perform: (client) => client.create("names", spec) }),
+    removalArguments: ({ network, name }) => [network, name],
   },
 }
 

@@ -82,7 +82,7 @@ function removal<K extends PartKind>(kind: K, found: ObservedPart<K>, change: La
     do: "part",
     stage: LAB_PARTS[kind].stageOfRemoval,
     tenant,
-    words: [kind, "rm", reference],
+    words: [kind, "rm", ...(LAB_PARTS[kind].removalArguments?.(part) ?? [reference])],
     perform: (client) => client.remove(PARTS[kind].plural, reference),
   }
 }

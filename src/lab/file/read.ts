@@ -95,7 +95,7 @@ function resolve(
   const published = Object.entries(file.workloads ?? {}).flatMap(([owner, { ports = [] }]) =>
     ports.flatMap((text) => tryOr([], () => ({ owner, mapping: parsePortMapping(text) }))),
   )
-  const { networks, rules, routes, services } = resolveNetworks(file, report, published)
+  const { networks, rules, routes, services, ownNames } = resolveNetworks(file, report, published)
   const tenants = resolveTenants(file, report)
   if (underlay === null) return null
   const defined = {
@@ -105,6 +105,7 @@ function resolve(
     ...(rules.length > 0 && { rules }),
     ...(routes.length > 0 && { routes }),
     ...(services.length > 0 && { services }),
+    ...(ownNames.length > 0 && { names: ownNames }),
   }
   const objects = {
     ...defined,

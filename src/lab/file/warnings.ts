@@ -1,6 +1,6 @@
 /** The warnings that the commands for a file's networks, rules, routes, services and workloads would give. */
 import type { ClusterState } from "../../model/cluster-state.ts"
-import { ruleOfEntry, routeOfEntry } from "../../model/file/entries.ts"
+import { nameOfEntry, ruleOfEntry, routeOfEntry } from "../../model/file/entries.ts"
 import type { MistakeReport } from "../../model/file/file-error.ts"
 import { pathOfService } from "../../model/file/resolve-networks.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
@@ -22,6 +22,7 @@ import { ownName } from "../tenants.ts"
 import type { Topology } from "../topology.ts"
 import type { LabFile } from "./schema.ts"
 import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
+import { nameWarnings } from "../../model/dns/view.ts"
 
 /** Hints in terms of the lab file's keys, which replace the hints that name options and commands. */
 const FILE_HINTS: Partial<Record<Problem["code"], string>> = {
@@ -35,6 +36,7 @@ const FILE_HINTS: Partial<Record<Problem["code"], string>> = {
   route_down: "name a workload of that network in `via`",
   route_selects_nothing: "correct `from`",
   service_cut_off: "add the port to the service",
+  zone_unreachable: "add what is missing to the `routes` or `rules` of the network",
 }
 
 /** A record with the place of its entry in the file. */
@@ -97,6 +99,9 @@ export function addWarnings(topology: Topology, file: LabFile, report: MistakeRe
       routeWarnings(clusterState, record).filter(({ code }) => record.via || code !== "route_down"),
     )
   for (const { path, record } of services) warn(path, serviceWarnings(clusterState, record))
+  for (const network of networks)
+    for (const [name, entry] of Object.entries(file.networks?.[network.name]?.names ?? {}))
+      warn(["networks", network.name, "names", name], nameWarnings(clusterState, network, nameOfEntry(name, entry)))
   for (const { name, networks, routes = [] } of topology.workloads) {
     const joined = networks.map((network) => clusterState.networks.get(networkId(network))!)
     warn(["workloads", name, "routes"], droppedRouteWarnings(name, joined, routes))

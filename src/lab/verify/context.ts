@@ -24,6 +24,7 @@ import type { Fault } from "../faults/fault.ts"
 import { loadFaults } from "../faults/saved-faults.ts"
 import { Tracer } from "./causes.ts"
 import { ECHO_PORT } from "./test-listeners.ts"
+import type { NameView } from "../../model/dns/name.ts"
 
 export interface VerifiedWorkload {
   name: string
@@ -67,6 +68,7 @@ export interface VerifiedHost {
   endpoints: EndpointView[]
   rules: RuleView[]
   routes: RouteView[]
+  names: NameView[]
   services: ServiceView[]
   /** Translates a path inside the host to one for this process. */
   pathInside(path: string): string
@@ -147,7 +149,7 @@ function incomplete(why: string): OvlError {
   return new OvlError("lab_incomplete", `the lab is incomplete: ${why}`, { hint: "repair it with `ovl lab up`" })
 }
 
-type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints" | "rules" | "routes" | "services">
+type ClusterObjects = Pick<VerifiedHost, "networks" | "endpoints" | "rules" | "routes" | "services" | "names">
 
 /**
  * Reads each node's view. A node that cannot reach a leader cannot list cluster objects, so its lists are taken from
@@ -191,14 +193,15 @@ function askNode<T>(node: string, request: Promise<T>): Promise<T> {
 }
 
 async function listClusterObjects(client: Client): Promise<ClusterObjects> {
-  const [networks, endpoints, rules, routes, services] = await Promise.all([
+  const [networks, endpoints, rules, routes, services, names] = await Promise.all([
     listInLab(client, "networks"),
     listInLab(client, "endpoints"),
     listInLab(client, "rules"),
     listInLab(client, "routes"),
     listInLab(client, "services"),
+    listInLab(client, "names"),
   ])
-  return { networks, endpoints, rules, routes, services }
+  return { networks, endpoints, rules, routes, services, names }
 }
 
 /** Derives `local` of each network for `host` from its endpoints. */

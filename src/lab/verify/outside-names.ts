@@ -24,11 +24,11 @@ import { namesIn } from "../expectation.ts"
 import type { VerifiedHost, VerifiedWorkload, VerifyContext } from "./context.ts"
 import { exchangeByUdp, startResponder, trySend } from "./test-listeners.ts"
 import { answeredAddresses } from "../../dns/response.ts"
+import { DNS_PORT } from "../../model/dns/queries.ts"
 
 /** The range for tests of network devices (RFC 2544), which counts as outside. */
 const NAME_RANGE = parseSubnet("198.18.0.0/15")
 const LOOPBACK_INDEX = 1
-const DNS_PORT = 53
 const QUERY_ID = 1
 
 type NamedHost = VerifyContext["plainHosts"][number]

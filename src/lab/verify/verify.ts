@@ -26,6 +26,7 @@ import { settleExpectations } from "./convergence.ts"
 import type { VerifyContext } from "./context.ts"
 import { checkClosedEgress, networksWithClosedEgress } from "./checks/closed-egress.ts"
 import { serveOutsideNames } from "./outside-names.ts"
+import { nameChecks } from "./checks/names.ts"
 
 /**
  * Runs all checks on a lab. `lab` may be undefined if only one lab is up. Defects of the lab are failed checks, not
@@ -66,7 +67,9 @@ async function allChecks(paths: LabPaths, progress: CheckProgress): Promise<LabC
     await run("reachability and VXLAN", () => runChecks([...pathChecks(context), ...wireChecks(context)]))
     await run("isolation, kernel state and egress", () =>
       runChecks(
-        [isolationChecks, workloadChecks, kernelChecks, routeChecks, egressChecks].flatMap((checks) => checks(context)),
+        [isolationChecks, workloadChecks, kernelChecks, routeChecks, nameChecks, egressChecks].flatMap((checks) =>
+          checks(context),
+        ),
       ),
     )
     await run("health and store", () => runChecks(recordChecks(context)))

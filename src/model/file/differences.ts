@@ -11,7 +11,8 @@ import type { NetworkRecord, NetworkSpec } from "../networks/network.ts"
 import type { RouteSettings } from "../routing/settings.ts"
 import type { ServiceSpec } from "../services/service.ts"
 import { newSettings, type ServiceSettings, vipsOf } from "../services/settings.ts"
-import { entryOfNetwork, entryOfRoute, entryOfService } from "./entries.ts"
+import { entryOfName, entryOfNetwork, entryOfRoute, entryOfService } from "./entries.ts"
+import type { NameSettings } from "../dns/name.ts"
 
 export interface Difference {
   key: string
@@ -64,6 +65,11 @@ export function routeDifferences(
     found: each.found ?? NONE,
     wanted: each.wanted ?? NONE,
   }))
+}
+
+export function nameDifferences(wanted: NameSettings, found: NameSettings): Difference[] {
+  const absent = { to: NONE, forward: NONE }
+  return differences({ ...absent, ...entryOfName(found) }, { ...absent, ...entryOfName(wanted) })
 }
 
 /**

@@ -16,8 +16,10 @@ import {
   type ServiceSettings,
   type SettingsRequest,
 } from "../services/settings.ts"
-import type { NetworkEntry, RouteEntry, RuleEntry, ServiceEntry } from "./schema.ts"
+import type { NameEntry, NetworkEntry, RouteEntry, RuleEntry, ServiceEntry } from "./schema.ts"
 import { type EgressRequest, egressSettings } from "../networks/egress-settings.ts"
+import type { NameSettings } from "../dns/name.ts"
+import { nameSettings } from "../dns/settings.ts"
 
 /**
  * Converts a network's entry to a request. Keys that the entry lacks are left out, because labs compare requests as
@@ -53,6 +55,11 @@ export function egressOfEntry(entry: NetworkEntry): EgressRequest {
 /** Converts a rule's entry to its settings. Errors: those of `ruleSettings`. */
 export function ruleOfEntry({ from, to, port = [] }: RuleEntry): RuleSettings {
   return ruleSettings({ from, to, ports: [port].flat() })
+}
+
+/** Converts a name's entry to its settings. Errors: those of `nameSettings`. */
+export function nameOfEntry(name: string, { to = [], forward = [] }: NameEntry): NameSettings {
+  return nameSettings({ name, to: [to].flat(), forward: [forward].flat() })
 }
 
 /** Converts a route's entry to its settings. Errors: those of `routeSettings`. */
@@ -131,6 +138,10 @@ export function entryOfRule({ from, to, ports }: RuleSettings): RuleEntry {
 /** Converts a route to its entry in a file. A key that has its default is undefined. */
 export function entryOfRoute({ to, from, via, nodes = [], device }: RouteSettings): RouteEntry {
   return { to, from: from === "any" ? undefined : from, via, node: oneOrList(nodes), device }
+}
+
+export function entryOfName({ to = [], forward }: NameSettings): NameEntry {
+  return forward ? { forward: oneOrList(forward) } : { to: oneOrList(to) }
 }
 
 export function entryOfService(service: ServiceSettings & { vips: readonly string[] }): ServiceEntry {

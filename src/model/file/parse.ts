@@ -27,7 +27,7 @@ const EXTENSION_PREFIX = "x-"
 /** The key by which a JSON file names its schema for an editor. */
 const SCHEMA_KEY = "$schema"
 /** Keys of a network that are left without a value when their last entry is deleted. */
-const COLLECTIONS = ["rules", "routes", "services", "labels"]
+const COLLECTIONS = ["rules", "routes", "services", "names", "labels"]
 
 /**
  * Parses and validates a file, and returns the result of `resolve`. `resolve` gets a file that matches the schema, and

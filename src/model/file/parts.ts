@@ -1,5 +1,5 @@
 /**
- * The parts of a network are its rules, routes and services. This table says how a file lists each kind, and how a
+ * The parts of a network are its rules, routes, services and names. This table says how a file lists each kind, and how a
  * requested part is compared with an existing one. `ovl apply` and `ovl lab up` both plan from it.
  */
 import { OvlError, tryOr } from "../../base/errors.ts"
@@ -11,18 +11,28 @@ import { describeRoute, type RouteSettings } from "../routing/settings.ts"
 import { featureOfRule, ruleKey, type RuleSettings } from "../rules/settings.ts"
 import type { ServiceSpec } from "../services/service.ts"
 import { featureOfOptions, type ServiceSettings } from "../services/settings.ts"
-import { type Difference, routeDifferences, serviceDifferences } from "./differences.ts"
-import { entryOfRoute, requestOfEntry, routeOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
+import { type Difference, nameDifferences, routeDifferences, serviceDifferences } from "./differences.ts"
+import {
+  entryOfName,
+  entryOfRoute,
+  nameOfEntry,
+  requestOfEntry,
+  routeOfEntry,
+  ruleOfEntry,
+  serviceOfEntry,
+} from "./entries.ts"
 import type { NetworkEntry } from "./schema.ts"
+import type { NameSettings } from "../dns/name.ts"
 
 /**
- * The types of each kind of network part: rule, route and service. `requested` is what a file asks for. `existing` is
+ * The types of each kind of network part. `requested` is what a file asks for. `existing` is
  * what a stored record and the API's view of it have in common.
  */
 interface PartTypes {
   rule: { requested: RuleSettings; existing: RuleSettings }
   route: { requested: RouteSettings; existing: RouteSettings & { nodeIds?: string[] } }
   service: { requested: ServiceSpec; existing: ServiceSettings & { name: string; vips: readonly string[] } }
+  name: { requested: NameSettings; existing: NameSettings }
 }
 
 export type PartKind = KindOf<PartPlural>
@@ -32,30 +42,30 @@ export type StoredPart<K extends PartKind> = { [P in PartKind]: RecordOf<`${P}s`
 
 interface Part<K extends PartKind> {
   /**
-   * The key under which a network's entry lists its rules, routes or services, which is also the name of their row in
+   * The key under which a network's entry lists its parts, which is also the name of their row in
    * `RESOURCES`.
    */
   plural: `${K}s`
-  /** Converts the rules, routes or services that a network's entry in the file lists to requests. */
+  /** Converts the parts that a network's entry in the file lists to requests. */
   requested(network: string, entry: NetworkEntry): Iterable<RequestedPart<K>>
-  /** Returns the stored rules, routes or services of one network. */
+  /** Returns the stored parts of one network. */
   stored(clusterState: ClusterState, networkId: string): Iterable<StoredPart<K>>
-  /** Returns the name of a rule, route or service in messages, which is also its name in the history. */
+  /** Returns the name of a part in messages, which is also its name in the history. */
   nameOf(part: RequestedPart<K> | ExistingPart<K>): string
-  /** Returns the key that identifies a rule, route or service among those of its kind on one network. */
+  /** Returns the key that identifies a part among those of its kind on one network. */
   keyOf(part: RequestedPart<K> | ExistingPart<K>): string
   /**
-   * Compares a requested rule, route or service with an existing one. Absent if `keyOf` covers all settings.
+   * Compares a requested part with an existing one. Absent if `keyOf` covers all settings.
    * `clusterState` is needed to compare a stored record's references.
    */
   differences?(wanted: RequestedPart<K>, found: ExistingPart<K>, clusterState?: ClusterState): Difference[]
-  /** Returns the settings that a plan prints for a new rule, route or service, beside its name. */
+  /** Returns the settings that a plan prints for a new part, beside its name. */
   details(wanted: RequestedPart<K>, entry: NetworkEntry): Record<string, unknown>
-  /** Returns the features that all nodes must have for the rules, routes or services that a network's entry lists. */
+  /** Returns the features that all nodes must have for the parts that a network's entry lists. */
   features(entry: NetworkEntry): (FeatureUse | undefined)[]
 }
 
-/** How a file lists and compares rules, routes and services. Plans list the kinds in this order. */
+/** How a file lists and compares each kind of part. Plans list the kinds in this order. */
 export const PARTS: { [K in PartKind]: Part<K> } = {
   rule: {
     plural: "rules",
@@ -96,6 +106,16 @@ export const PARTS: { [K in PartKind]: Part<K> } = {
         tryOr(undefined, () => featureOfOptions(requestOfEntry(name, entry))),
       ),
   },
+  name: {
+    plural: "names",
+    requested: (_network, { names = {} }) => Object.entries(names).map(([name, entry]) => nameOfEntry(name, entry)),
+    stored: (clusterState, networkId) => clusterState.partsOf("names", networkId),
+    nameOf: RESOURCES.names.inFile.name,
+    keyOf: ({ name }) => name,
+    differences: nameDifferences,
+    details: entryOfName,
+    features: ({ names }) => (names ? [{ feature: "network_names", what: "the key names" }] : []),
+  },
 }
 
 export const PART_KINDS = Object.keys(PARTS) as PartKind[]
@@ -107,7 +127,7 @@ export function withoutParts(entry: NetworkEntry): NetworkEntry {
   return settings
 }
 
-/** A rule, route or service that a file requests, and the existing one with the same key if the network has one. */
+/** A part that a file requests, and the existing one with the same key if the network has one. */
 export interface PartMatch<Wanted, Found> {
   name: string
   wanted: Wanted
@@ -116,7 +136,7 @@ export interface PartMatch<Wanted, Found> {
 }
 
 /**
- * Pairs the rules, routes or services that a file requests for one network with the existing ones, in the order of the
+ * Pairs the parts that a file requests for one network with the existing ones, in the order of the
  * requests. A request that is repeated with the same settings counts once. Errors: request_invalid if it is repeated
  * with other settings.
  */

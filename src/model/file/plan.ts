@@ -22,6 +22,7 @@ import {
   withoutParts,
 } from "./parts.ts"
 import type { NetworkEntry } from "./schema.ts"
+import { nameRemovalCommand } from "../dns/settings.ts"
 
 interface Match<Kind extends FileChange["kind"], Wanted, Found> extends Pick<FileChange, "network" | "name"> {
   kind: Kind
@@ -211,7 +212,8 @@ export class FilePlan {
         const lost = part.found!
         if (this.#request.isByTenant && isByNode(part)) throw forAdministrators(part)
         if (this.#isOwn(lost)) throw networkStays(step, `the file no longer has ${titleOf(part)}`, PRUNE_HINT)
-        throw networkStays(step, `${titleOf(part)} ${originText(lost)}`, `remove it first: ovl ${kind} rm ${lost.id}`)
+        const removal = kind === "name" ? nameRemovalCommand(part.network, part.name) : `ovl ${kind} rm ${lost.id}`
+        throw networkStays(step, `${titleOf(part)} ${originText(lost)}`, `remove it first: ${removal}`)
       }
   }
 }

@@ -9,11 +9,13 @@ import { parseRouters } from "../routing/router-routes.ts"
 import { checkRouteOn, describeRoute, type RouteSettings } from "../routing/settings.ts"
 import { canonicalSide, type RuleSettings } from "../rules/settings.ts"
 import type { ServiceSpec } from "../services/service.ts"
-import { networkOfEntry, routeOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
+import { nameOfEntry, networkOfEntry, routeOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
 import { type MistakeReport, UniqueValues } from "./file-error.ts"
 import type { ClusterFile, NetworkEntry } from "./schema.ts"
 import type { Path } from "./yaml-source.ts"
 import { consulSettings } from "../networks/consul-access.ts"
+import type { NameSpec } from "../dns/name.ts"
+import { checkNameOn } from "../dns/settings.ts"
 
 interface PublishedPort {
   owner: string
@@ -42,7 +44,8 @@ export function resolveNetworks(
   const rules = entries.flatMap(([name, entry]) => resolveRules(name, entry, report))
   const routes = entries.flatMap(([, entry], at) => resolveRoutes(networks[at]!, entry, report))
   const services = entries.flatMap(([name, entry]) => resolveServices(name, entry, report, taken))
-  return { networks, rules, routes, services }
+  const ownNames = entries.flatMap(([, entry], at) => resolveNames(networks[at]!, entry, report))
+  return { networks, rules, routes, services, ownNames }
 }
 
 function claimName(names: UniqueValues, path: Path, name: string, report: MistakeReport): void {
@@ -117,6 +120,21 @@ function resolveRoutes(spec: NetworkSpec, { routes = [] }: NetworkEntry, report:
       report.add(path, `the network already has a route ${describeRoute(route)}, by another router`)
   }
   return [...resolved.values()]
+}
+
+/** Converts a network's records and zones to requests. They are checked only against subnets that the file states. */
+function resolveNames(spec: NetworkSpec, { names = {} }: NetworkEntry, report: MistakeReport): NameSpec[] {
+  const network = spec.name
+  const subnets = tryOr(undefined, () => validateSubnets(spec)?.subnets)
+  const seen = new UniqueValues()
+  return Object.entries(names).flatMap(([name, entry]) => {
+    const path = ["networks", network, "names", name]
+    const settings = report.validate(path, () => nameOfEntry(name, entry))
+    if (settings === null) return []
+    claimName(seen, path, settings.name, report)
+    if (subnets) report.validate(path, () => checkNameOn({ name: network, subnets }, settings))
+    return { network, ...settings }
+  })
 }
 
 export function pathOfService({ name, network }: Pick<ServiceSpec, "name" | "network">): Path {

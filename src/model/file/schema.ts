@@ -70,6 +70,14 @@ const routeEntrySchema = z.strictObject({
 })
 export type RouteEntry = z.infer<typeof routeEntrySchema>
 
+const texts = z.union([text, z.array(text).min(1)])
+
+const nameEntrySchema = z.strictObject({
+  to: texts.describe("The answer of a record: addresses, workloads or services").optional(),
+  forward: texts.describe("Instead of to: the addresses of the DNS servers for this zone").optional(),
+})
+export type NameEntry = z.infer<typeof nameEntrySchema>
+
 export const networkEntrySchema = z.strictObject({
   subnet: described(
     z.union([text, z.array(text).min(1).max(SUBNETS_PER_NETWORK_MAX)]),
@@ -111,6 +119,10 @@ export const networkEntrySchema = z.strictObject({
   services: described(
     z.record(name, serviceEntrySchema),
     "Its services, as `ovl service create` makes them",
+  ).optional(),
+  names: described(
+    z.record(text, nameEntrySchema),
+    "Its DNS records and zones, as `ovl name add` makes them",
   ).optional(),
 })
 export type NetworkEntry = z.infer<typeof networkEntrySchema>

@@ -19,7 +19,7 @@ const entrySchema = z.record(z.string(), z.unknown())
 
 const objectChangeSchema = z.object({
   action: z.enum(["create", "update", "remove"]),
-  /** `network`, `rule`, `route` or `service`. */
+  /** `network`, `rule`, `route`, `service` or `name`. */
   kind: z.string(),
   id: z.string(),
   network: z.string(),

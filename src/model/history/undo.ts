@@ -5,6 +5,7 @@
 import { foldName } from "../names.ts"
 import { PART_KINDS } from "../file/parts.ts"
 import type { ObjectChange } from "./change.ts"
+import { nameRemovalCommand } from "../dns/settings.ts"
 
 /** The limit on names and ids in one undo command. A user could not check a longer command before running it. */
 const UNDO_NAMES_MAX = 64
@@ -23,8 +24,9 @@ export function undoCommand(change: number, objects: readonly ObjectChange[]): s
   const networks = [...new Set(lost.map(({ network }) => network))].sort()
   if (created.length + networks.length > UNDO_NAMES_MAX) return null
   const commands = REMOVAL_ORDER.flatMap((kind) => {
-    const references = created.filter((object) => object.kind === kind).map(referenceTo)
-    return references.length > 0 ? `ovl ${kind} rm ${references.join(" ")}` : []
+    const ofKind = created.filter((object) => object.kind === kind)
+    if (kind === "name") return nameRemovals(ofKind)
+    return ofKind.length > 0 ? `ovl ${kind} rm ${ofKind.map(referenceTo).join(" ")}` : []
   })
   const exported = `ovl export ${networks.join(" ")} --at ${change}`
   // An update is undone through a file instead of a pipe, because only a file with a name may change an existing
@@ -39,6 +41,11 @@ export function undoCommand(change: number, objects: readonly ObjectChange[]): s
 /** Whether the change removed the object or replaced one of its settings. An adoption alone does neither. */
 function isLoss({ before, after }: ObjectChange): boolean {
   return before !== null && JSON.stringify(before) !== JSON.stringify(after)
+}
+
+function nameRemovals(names: readonly ObjectChange[]): string[] {
+  const byNetwork = Map.groupBy(names, ({ network }) => network)
+  return Array.from(byNetwork, ([network, own]) => nameRemovalCommand(network, ...own.map(({ name }) => name)))
 }
 
 function referenceTo({ kind, id, name, network }: ObjectChange): string {

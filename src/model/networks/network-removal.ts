@@ -9,6 +9,7 @@ import { describeRoute } from "../routing/settings.ts"
 import { describeRule } from "../rules/settings.ts"
 import type { ServiceRecord } from "../services/service.ts"
 import { formatServicePort } from "../services/settings.ts"
+import { describeName } from "../dns/settings.ts"
 
 /** The answer of `GET /api/v1/networks/:ref/removal`. Each list is sorted, and has one text for each object. */
 export const networkRemovalSchema = z.object({
@@ -16,6 +17,7 @@ export const networkRemovalSchema = z.object({
   rules: z.array(z.string()),
   routes: z.array(z.string()),
   services: z.array(z.string()),
+  names: z.array(z.string()),
   endpoints: z.array(z.string()),
   /** The addresses that stopped containers keep. */
   reservations: z.array(z.string()),
@@ -31,6 +33,10 @@ export function routeTexts(clusterState: ClusterState, networkId: string): strin
     clusterState.routesOf(networkId),
     (route) => `${describeRoute(route)} ${wayOf(clusterState, route)}`,
   ).sort()
+}
+
+export function nameTexts(clusterState: ClusterState, networkId: string): string[] {
+  return Array.from(clusterState.partsOf("names", networkId), describeName).sort()
 }
 
 export function serviceTexts(clusterState: ClusterState, networkId: string): string[] {

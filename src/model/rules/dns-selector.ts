@@ -4,11 +4,8 @@ import { shellWord } from "../../base/shell-word.ts"
 import { bareIp, parseIp } from "../addresses/ip.ts"
 import { foldName } from "../name-rule.ts"
 import { DNS_PREFIX } from "../services/selector.ts"
+import { canonicalDomain, parentDomains, WILDCARD, whyNotDomain, withoutWildcard } from "../dns/domain.ts"
 
-const WILDCARD = "*."
-/** The longest domain name as text, and its longest label (RFC 1035 2.3.4). */
-const NAME_MAX_CHARS = 253
-const LABEL_MAX_CHARS = 63
 const USUAL_FORMS = "write dns:NAME or dns:*.SUFFIX, such as dns:api.example.com"
 /** Matches a host with any of the other parts of a URL around it. */
 const URL_PATTERN = /^(?:(?<scheme>[a-z][a-z\d+]*):\/\/)?(?:[^/@]*@)?(?<host>[^/:?#@]+)(?::(?<port>\d+))?(?:[/?#].*)?$/
@@ -29,11 +26,10 @@ export function canonicalDnsSelector(text: string): string {
   if (parseIp(bareIp(written))) throw invalid(text, "an address is not a name", `write ${written} without dns:`)
   if (/^\*+\.?$/.test(written)) throw invalid(text, "a wildcard needs a suffix", "net:outside allows every public name")
   refuseUrl(text, written.startsWith("//") ? DNS_PREFIX + written : written)
-  const wildcard = written.startsWith(WILDCARD) ? WILDCARD : ""
-  const name = toAscii(written.slice(wildcard.length)).replace(/\.$/, "")
-  const why = whyNotName(name)
+  const name = canonicalDomain(written)
+  const why = name.includes(",") ? "a rule has one name" : whyNotDomain(withoutWildcard(name))
   if (why) throw invalid(text, why, USUAL_FORMS)
-  return DNS_PREFIX + wildcard + name
+  return DNS_PREFIX + name
 }
 
 /** Refuses a URL, a host with a port and a wildcard that lack `dns:`. Errors: selector_invalid (usage). */
@@ -65,37 +61,18 @@ export function hostNameOf(text: string): string {
 /** Returns the selector that allows exactly this name, or null if no rule can have the name. */
 export function selectorOfName(name: string): string | null {
   const plain = plainName(name)
-  return whyNotName(plain) ? null : DNS_PREFIX + plain
+  return whyNotDomain(plain) ? null : DNS_PREFIX + plain
 }
 
 /** Returns every selector that matches the name: the exact one, then the wildcards from the longest suffix on. */
 export function selectorsMatching(name: string): string[] {
   const plain = plainName(name)
-  const suffixes = Array.from(plain.matchAll(/\./g), ({ index }) => WILDCARD + plain.slice(index + 1))
+  const suffixes = parentDomains(plain).map((each) => WILDCARD + each)
   return [plain, ...suffixes].map((each) => DNS_PREFIX + each)
 }
 
 function plainName(name: string): string {
   return foldName(name).replace(/\.$/, "")
-}
-
-/** Converts an international name as browsers do (UTS 46). A name that cannot be converted is returned as it is. */
-function toAscii(name: string): string {
-  const isInternational = /\P{ASCII}/u.test(name) && /^[\w.\P{ASCII}-]+$/u.test(name)
-  return isInternational ? (URL.parse(`http://${name}`)?.hostname ?? name) : name
-}
-
-function whyNotName(name: string): string | null {
-  const labels = name.split(".")
-  if (name === "") return "the name is missing"
-  if (name.includes(",")) return "a rule has one name"
-  if (name.includes("*")) return "only the whole first label can be a wildcard"
-  if (!/^[\w.-]+$/.test(name)) return "a name has only letters, digits, hyphens, underscores and dots"
-  if (labels.includes("")) return "the name has an empty label"
-  if (name.length > NAME_MAX_CHARS) return `the name is longer than ${NAME_MAX_CHARS} characters`
-  if (labels.some(({ length }) => length > LABEL_MAX_CHARS))
-    return `a label is longer than ${LABEL_MAX_CHARS} characters`
-  return /^[\d.]+$/.test(name) ? "an address is not a name" : null
 }
 
 function invalid(text: string, why: string, correction: string): OvlError {

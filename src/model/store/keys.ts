@@ -92,6 +92,8 @@ export const PUBLISHED_SERVICES_PREFIX = "ovl/published-services/"
 export const NETWORK_RULES_PREFIX = "ovl/network-rules/"
 export const networkRulesPrefix = (networkId: string): string => `${NETWORK_RULES_PREFIX}${networkId}/`
 export const networkRoutesPrefix = (networkId: string): string => `ovl/network-routes/${networkId}/`
+/** The index of a network's DNS records and zones. */
+export const ownNamesPrefix = (networkId: string): string => `ovl/own-names/${networkId}/`
 
 /** The key that records an address that was taken over from the node, until the node has acknowledged that. */
 export const takenAddressKey = (nodeId: string, networkId: string, address: string): string =>

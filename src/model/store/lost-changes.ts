@@ -90,6 +90,7 @@ export function differencesOf(histories: Histories): string[] {
       (each, clusterState) => `route${on(each, clusterState)} ${describeRoute(each)}`,
       otherUpdate,
     ),
+    ...compare(histories, "names", (each, clusterState) => `name ${each.name}${on(each, clusterState)}`, otherUpdate),
   ].map((text) => text.slice(0, DIFFERENCE_MAX_CHARS))
   if (all.length <= DIFFERENCES_MAX) return all
   return [...all.slice(0, DIFFERENCES_MAX - 1), `${all.length - DIFFERENCES_MAX + 1} further records differ`]

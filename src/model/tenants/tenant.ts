@@ -65,6 +65,8 @@ export const tenantViewSchema = tenantRecordSchema.extend({
   rules: z.int(),
   /** The number of the tenant's routes. A daemon older than version 0.4 omits it. */
   routes: z.int().optional(),
+  /** The number of the tenant's DNS records and zones. A daemon older than version 0.5 omits it. */
+  names: z.int().optional(),
   /**
    * The usage of keys and sessions is absent for the tenant `default`, and while no server of version 0.4 or later
    * answers.

@@ -113,6 +113,8 @@ export const FEATURES = {
   big_cluster: "0.4.0",
   /** The command `route add`. */
   network_routes: "0.4.0",
+  /** The command `name add`. */
+  network_names: "0.5.0",
   /** Rules with the selector `net:outside`. */
   outside_selector: "0.4.0",
   /** Networks with `--consul` or `--consul-prefix`, and rules with the selector `net:consul`. */

@@ -48,7 +48,7 @@ export interface PluginHost {
     Kernel,
     "diagnostics" | "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload" | "tunnel"
   >
-  names: Pick<NameServers, "answerIfKnown" | "catchingUp" | "relay">
+  names: Pick<NameServers, "answerIfKnown" | "answerOwnName" | "catchingUp" | "relay">
   containerAliases: Pick<ContainerAliases, "fit" | "isSupported">
   containerLabels: Pick<ContainerLabels, "fit" | "origins" | "onNewSelector">
   dnsRedirects: Pick<DnsRedirects, "toListener">

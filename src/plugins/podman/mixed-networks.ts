@@ -40,7 +40,7 @@ const REREAD_INTERVAL_MS = 5_000
 
 interface Options extends Pick<AgentContext, "nodeId" | "clusterState" | "clock" | "kernel"> {
   dataplane: Pick<DataPlane, "edge">
-  names: Pick<NameServers, "answerIfKnown" | "catchingUp" | "relay">
+  names: Pick<NameServers, "answerIfKnown" | "answerOwnName" | "catchingUp" | "relay">
   dnsRedirects: Pick<DnsRedirects, "toListener">
   storage: Pick<PodmanStorage, "runFolderOf">
 }
@@ -181,6 +181,8 @@ export class MixedNetworks {
     const ids = networks.map(({ id }) => id)
     const known = query && this.#deps.names.answerIfKnown(ids, { ...query, name }, transport)
     if (known) return known
+    const own = query && this.#deps.names.answerOwnName(networks, { netns, endpointIds, query, transport })
+    if (own) return own
     const permitted = permittedServers(this.#deps.dataplane.edge, endpointIds[0] ?? "", chosen)
     if (permitted.length > 0) return this.#relay(asked, permitted)
     // aardvark-dns forwards to the servers of `--dns`, and has the reverse names of its networks.

@@ -8,6 +8,7 @@ import { Health } from "./health.tsx"
 import { Keys } from "./keys.tsx"
 import { Lesson } from "./lesson.tsx"
 import { MAP_TABS, MapTabs } from "./map-tabs.tsx"
+import { Names } from "./names.tsx"
 import { Networks } from "./networks.tsx"
 import { Nodes } from "./nodes.tsx"
 import { Overview } from "./overview.tsx"
@@ -52,6 +53,7 @@ export const SCREENS: readonly Screen[] = [
   { id: "flows", title: "Flows", group: "Network", draw: (view) => <Flows view={view} /> },
   { id: "rules", title: "Rules", group: "Network", draw: (view) => <Rules view={view} /> },
   { id: "routes", title: "Routes", group: "Network", draw: (view) => <Routes view={view} /> },
+  { id: "names", title: "Names", group: "Network", draw: (view) => <Names view={view} /> },
   { id: "nodes", title: "Nodes", group: "Cluster", draw: (view) => <Nodes view={view} /> },
   { id: "health", title: "Health", group: "Cluster", draw: (view) => <Health view={view} /> },
   { id: "tenants", title: "Tenants", group: "Cluster", draw: (view) => <Tenants view={view} /> },

@@ -19,7 +19,7 @@ export const labValidate = defineCommand({
   async run(context) {
     const { file } = context.arguments
     const topology = await labOfFile(context, file, context.options.name)
-    const { name, hosts, sites, networks, rules, routes, services, workloads, expect } = topology
+    const { name, hosts, sites, networks, rules, routes, services, names, workloads, expect } = topology
     context.writeResult(topology, () => {
       const parts = [
         plural(hosts.length, "node"),
@@ -28,6 +28,7 @@ export const labValidate = defineCommand({
         ...(rules ? [plural(rules.length, "rule")] : []),
         ...(routes ? [plural(routes.length, "route")] : []),
         ...(services ? [plural(services.length, "service")] : []),
+        ...(names ? [plural(names.length, "name")] : []),
         plural(workloads.length, "workload"),
         plural(expect.length, "expectation"),
       ]

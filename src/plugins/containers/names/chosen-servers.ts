@@ -8,8 +8,8 @@ import type { NetworkRecord } from "../../../model/networks/network.ts"
 import type { ContainerQuery } from "./container-listeners.ts"
 import { isLoopback } from "./dns-tables.ts"
 import type { Edge } from "../../../agent/dataplane/edge/edge.ts"
-import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
 import { allowingEgressRule } from "../../../model/rules/egress.ts"
+import { DNS_PORT } from "../../../model/dns/queries.ts"
 
 /** How long a name server may take before the next is asked. Docker's resolver waits as long. */
 const NEXT_SERVER_AFTER_MS = 4_000

@@ -2,7 +2,7 @@
  * DNS listeners inside containers whose engine has a name server of its own. They intercept the queries for that
  * server, and ovl's plugin for the engine decides for each query whether ovl or the server answers.
  */
-import { type AnswerQuery, DNS_PORT, type DnsListener, openDnsListener } from "../../../agent/dns/dns-listener.ts"
+import { type AnswerQuery, type DnsListener, openDnsListener } from "../../../agent/dns/dns-listener.ts"
 import { askResolver } from "../../../agent/dns/host-resolvers.ts"
 import { messageOf, tryOr } from "../../../base/errors.ts"
 import { type DnsTransport, replyTo } from "../../../dns/answer.ts"
@@ -17,6 +17,7 @@ import type { Observation } from "../../../model/nodes/observation.ts"
 import type { DnsRedirects } from "./dns-redirects.ts"
 import { LISTENER_ADDRESSES, LISTENER_PORT, listenerTables, forwardTarget, resolverGuard } from "./dns-tables.ts"
 import { OwnedTable } from "../../../kernel/tables/owned-table.ts"
+import { DNS_PORT } from "../../../model/dns/queries.ts"
 
 /**
  * The time between polls for a container's namespace. Up to Docker 27 the namespace appears after Join, some ten

@@ -4,7 +4,6 @@
  */
 import * as z from "zod"
 import type { AgentContext } from "../../../agent/components.ts"
-import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
 import { STATE_FILES } from "../../../agent/host/data-files.ts"
 import type { StateFiles } from "../../../agent/host/state-file.ts"
 import { aligned, Timer } from "../../../base/clock.ts"
@@ -25,6 +24,7 @@ import { lastPort } from "../../../model/services/settings.ts"
 import { ContainerFiles } from "./container-files.ts"
 import { gatewayTables, LISTENER_PORT, NO_TABLES } from "./dns-tables.ts"
 import { OwnedTable } from "../../../kernel/tables/owned-table.ts"
+import { DNS_PORT } from "../../../model/dns/queries.ts"
 
 /**
  * The time between two checks that the containers' `ovl_dns` tables are intact. Each check covers only some containers,

@@ -1,7 +1,6 @@
 /** The nf_tables tables `ovl_dns`, which redirect the DNS queries of a container. Pure. */
-import { DNS_PORT } from "../../../agent/dns/dns-listener.ts"
 import { DNS_TABLE, leaseTable, WHILE_LEASED } from "../../../kernel/firewall/listener-lease.ts"
-import { ADDRESS_FIELDS, daddr, dport, iif, not, payload, saddr } from "../../../kernel/firewall/matches.ts"
+import { ADDRESS_FIELDS, daddr, dport, iif, metaMark, not, payload, saddr } from "../../../kernel/firewall/matches.ts"
 import type { Chain, Table } from "../../../kernel/tables/table.ts"
 import {
   ACCEPT,
@@ -15,6 +14,7 @@ import {
 } from "../../../kernel/firewall/rule.ts"
 import { type Family, familyOf } from "../../../model/addresses/ip.ts"
 import { IP_PRIORITY } from "../../../netlink/nft-rules.ts"
+import { DNS_PORT, ZONE_QUERY_MARK } from "../../../model/dns/queries.ts"
 
 export const DOCKER_RESOLVER = "127.0.0.11"
 export const LISTENER_ADDRESSES = { 4: "127.0.0.12", 6: "::1" }
@@ -32,6 +32,8 @@ const PROTOCOLS = ["udp", "tcp"] as const
 const TO_LOOPBACK = payload("network", ADDRESS_FIELDS.daddr[4].offset, [127])
 /** Exempts queries to ::1. IPv6 has no route_localnet, so they would time out instead of being refused at once. */
 const NOT_TO_IPV6_LOOPBACK = not(daddr("::1"))
+/** Exempts the queries that the daemon sends to the server of a zone, which would otherwise return to the daemon. */
+const NOT_OF_ZONE = not(metaMark(ZONE_QUERY_MARK))
 
 /** All tables, without chains. Writing them removes the tables. */
 export const NO_TABLES: readonly Table[] = [absent(4), absent(6), resolverGuard(false)]
@@ -72,7 +74,9 @@ function loopbackGuard(): Chain {
 
 function natChains(gateway: string, services: readonly string[], only: Match[] = []): Chain[] {
   const queries = (action: Action) =>
-    PROTOCOLS.map((name) => rule([dport(name, DNS_PORT), ...only], action, `${name} dport 53 ${action.text}`))
+    PROTOCOLS.map((name) =>
+      rule([dport(name, DNS_PORT), NOT_OF_ZONE, ...only], action, `${name} dport 53 ${action.text}`),
+    )
   const exempt = services.filter((address) => familyOf(address) === familyOf(gateway))
   const destinations = [...exempt.map((address) => rule([daddr(address)], ACCEPT)), ...queries(dnat(gateway))]
   return [
@@ -113,7 +117,7 @@ function serverRules(server: string, protocol: "udp" | "tcp"): FirewallRule[] {
     )
   if (isLoopback(server)) return [redirect(not(saddr(listener)))]
   const forwarded = [daddr(server), dport(protocol, FORWARD_PORT)]
-  return [redirect(), rule(forwarded, dnat(server, DNS_PORT), `${protocol} to ${server}: relayed by ovl`)]
+  return [redirect(NOT_OF_ZONE), rule(forwarded, dnat(server, DNS_PORT), `${protocol} to ${server}: relayed by ovl`)]
 }
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Answers the queries of a Docker container for names that no network of ovl has. Docker's resolver gets none of a
+ * Answers the queries of a Docker container for names that no workload of ovl has. Docker's resolver gets none of a
  * closed container, because it forwards what it does not know, from the host's namespace and so past the filter.
  */
 import { addressRecord, replyTo } from "../../../dns/answer.ts"
@@ -36,6 +36,8 @@ export class OutsideQueries {
 
   /** Resolves to the answer, or to null for SERVFAIL. */
   async answer(asked: ContainerQuery, client: Client): Promise<Uint8Array | null> {
+    const own = this.#answerOwnName(asked, client)
+    if (own) return own
     if (!client.networks.some(recordsEgress)) return asked.forward(DOCKER_RESOLVER)
     if (client.networks.some(({ closedEgress }) => closedEgress)) return this.#withoutDocker(asked, client)
     // A recording takes the same path where it can. Docker's own queries would be listed as flows of the container,
@@ -45,6 +47,12 @@ export class OutsideQueries {
     if (!isFailure(answer) && !mayBeDockers) return answer
     const send = (message: Uint8Array) => asked.forward(DOCKER_RESOLVER, { message })
     return this.deps.names.relay({ ...asked, endpointIds: client.endpointIds, send })
+  }
+
+  /** Applies the records and zones of `ovl name`, unless a container on another network of this host has the name. */
+  #answerOwnName({ netns, query, transport }: ContainerQuery, { networks, endpointIds }: Client) {
+    if (!query || this.#recordsOfNeighbour(query, this.containers.attachmentsOf(netns) ?? [])) return null
+    return this.deps.names.answerOwnName(networks, { netns, endpointIds, query, transport })
   }
 
   async #withoutDocker(asked: ContainerQuery, client: Client): Promise<Uint8Array | null> {

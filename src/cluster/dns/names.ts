@@ -1,0 +1,104 @@
+/** Adds and removes names. Names use RULES_LOCK, under which `apply` and the removal of a network also change them. */
+import { createHash } from "node:crypto"
+import { OvlError } from "../../base/errors.ts"
+import type { ClusterState } from "../../model/cluster-state.ts"
+import { NAME_ID_CHARS, type NameRecord, type NameSettings } from "../../model/dns/name.ts"
+import {
+  checkNameOn,
+  describeName,
+  nameRemovalCommand,
+  NAMES_MAX,
+  nameSettings,
+  NETWORK_NAMES_MAX,
+} from "../../model/dns/settings.ts"
+import { notFound } from "../../model/lookup.ts"
+import { recordKey } from "../../model/resources.ts"
+import * as keys from "../../model/store/keys.ts"
+import { type ClusterContext, timestamp } from "../context.ts"
+import type { Records } from "../draft.ts"
+import type { Changes } from "../endpoints/removal.ts"
+import { requireOfAllNodes } from "../nodes/node-records.ts"
+import { changeCount, recordsExhausted } from "../record-limits.ts"
+import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
+import type { Answer, Params } from "../rpc/methods.ts"
+import { hasRoom } from "../tenants/quotas.ts"
+import { type Decision, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
+
+/** Builds a name's record. Its id is a hash of the network and the name, so a network has each name only once. */
+export function newName(networkId: string, settings: NameSettings, created: string): NameRecord {
+  const id = createHash("sha256").update(`${networkId} ${settings.name}`).digest("hex").slice(0, NAME_ID_CHARS)
+  return { id, networkId, ...settings, created }
+}
+
+/**
+ * Adds a name, or returns an equal name that already exists. Errors: network_not_found, name_exists, records_exhausted,
+ * nodes_too_old, dns_name_invalid.
+ */
+export async function addName(
+  { store, clusterState, transactions, clock }: ClusterContext,
+  { networkId, ...request }: Params<"addName">,
+): Promise<Answer<"addName">> {
+  const record = newName(networkId, nameSettings(request), timestamp(clock))
+  // NODES_LOCK keeps an older node from joining between the feature check and the commit.
+  const { result, revision } = await transactions.run([NODES_LOCK, RULES_LOCK], () =>
+    decideName(store, clusterState(), record),
+  )
+  return { record: result, revision }
+}
+
+export function decideName(store: Records, clusterState: ClusterState, record: NameRecord): Decision<NameRecord> {
+  requireOfAllNodes(store, "network_names", "name add")
+  const network = readRecord(store, "networks", record.networkId)
+  if (!network) throw notFound("network", record.networkId)
+  const present = readRecord(store, "names", record.id)
+  if (present && describeName(present) !== describeName(record)) throw nameExists(network.name, present)
+  if (present) return { compare: [], operations: [], result: present }
+  checkNameOn(network, record)
+  if (!hasRoom({ store, clusterState, tenant: network.tenant }, "names", NAMES_MAX))
+    throw recordsExhausted("name", `${NAMES_MAX} names`)
+  const { entries } = store.range(keys.ownNamesPrefix(network.id), { limit: NETWORK_NAMES_MAX })
+  if (entries.length >= NETWORK_NAMES_MAX)
+    throw recordsExhausted("name", `${NETWORK_NAMES_MAX} names`, `network ${network.name}`)
+  const count = changeCount(store, "names", 1)
+  return {
+    compare: [{ key: recordKey("networks", network.id), exists: true }, count.compare],
+    operations: [...writeRecord("names", record), count.operation],
+    result: record,
+  }
+}
+
+/** Returns the changes that overwrite a stored name, so that no revision lacks the name. Errors: dns_name_invalid. */
+export function nameChange(store: Records, record: NameRecord): Changes {
+  checkNameOn(readRecord(store, "networks", record.networkId)!, record)
+  const count = changeCount(store, "names", 0)
+  return { compare: [count.compare], operations: [...writeRecord("names", record), count.operation] }
+}
+
+function nameExists(network: string, present: NameRecord): OvlError {
+  return new OvlError("name_exists", `network ${network}: already has the name ${describeName(present)}`, {
+    hint: `\`${nameRemovalCommand(network, present.name)}\` removes only that name; \`ovl apply\` changes it in one step`,
+  })
+}
+
+/** Removes the name with this id. Errors: name_not_found. */
+export function removeName(
+  { store, transactions }: ClusterContext,
+  { id }: Params<"removeName">,
+): Promise<Answer<"removeName">> {
+  return transactions.change([RULES_LOCK], () => {
+    const record = readRecord(store, "names", id)
+    if (!record) throw notFound("name", id)
+    return { ...nameRemoval(store, [record]), result: null }
+  })
+}
+
+/** Returns the changes that delete names. They compare only the name count, which every change of a name rewrites. */
+export function nameRemoval(store: Records, records: readonly NameRecord[]): Changes {
+  const count = changeCount(store, "names", -records.length)
+  const operations = records.flatMap((each) => deleteRecord("names", each))
+  return { compare: [count.compare], operations: records.length > 0 ? [...operations, count.operation] : [] }
+}
+
+export function namesOn(store: Records, networkId: string): NameRecord[] {
+  return recordsByIndex(store, "names", keys.ownNamesPrefix(networkId)).toArray()
+}

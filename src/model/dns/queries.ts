@@ -1,0 +1,12 @@
+/** How the kernel recognises the queries that the daemon sends to a zone's server from a workload's namespace. */
+
+export const DNS_PORT = 53
+
+/** The socket mark of a zone's query. The kernel clears it when the packet leaves the workload's namespace. */
+export const ZONE_QUERY_MARK = 4_798
+
+/**
+ * The source ports of a zone's queries by TCP for a guest. The filters of a tap namespace keep no state, so they need
+ * ports that no system gives to its clients. One bit mask must match the range.
+ */
+export const GUEST_QUERY_PORTS = { first: 768, count: 256 } as const
