@@ -117,6 +117,13 @@ export const SOFTWARE: readonly Software[] = [
     runs: ["tenants"],
     probe: ".cache/current/usr/bin/wireguard-go --version",
   },
+  {
+    name: "dnsmasq",
+    version: "2.90",
+    origin: "Debian 12",
+    runs: ["edges"],
+    probe: ".cache/dnsmasq/usr/sbin/dnsmasq --version",
+  },
   ofDebian13("systemd", "257", "systemd"),
   ofDebian13("Docker", "26.1", "docker.io"),
   ofDebian13("Podman", "5.4", "podman"),

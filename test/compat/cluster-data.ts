@@ -43,7 +43,7 @@ const ADDED_FIELDS: Record<string, Record<string, string[]>> = {
     "/api/v1/tenants": ["maxServices", "maxKvBytes", "services", "rules", "routes", "keys", "kvBytes", "sessions"],
     "/api/v1/tokens": ["createdBy", "lastUsed", "nodes", "nodesIncomplete"],
   },
-  "0.5.0": { "/api/v1/status": ["authority", "observations"] },
+  "0.5.0": { "/api/v1/status": ["authority", "observations"], "/api/v1/tenants": ["names"] },
 }
 
 function fieldsAddedAfter(release: Release, target: string): string[] {

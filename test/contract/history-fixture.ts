@@ -14,6 +14,7 @@ import { clusterFileSchema } from "../../src/model/file/schema.ts"
 import type { Point } from "../../src/model/history/change.ts"
 import type { Store } from "../../src/store/store.ts"
 import { SERVER_ID } from "./cluster-harness.ts"
+import { shellWord } from "../../src/base/shell-word.ts"
 
 const textOf = (entries: [string, unknown][]) =>
   fileText(clusterFileSchema.parse({ networks: JSON.parse(JSON.stringify(Object.fromEntries(entries))) }))
@@ -60,7 +61,8 @@ export async function runUndo(cluster: LocalCluster, line: string): Promise<void
     } else if (noun === "apply") {
       const adoption = words.includes("--adopt") && { name: words[0]!.replace(".yaml", ""), adopt: true }
       await cluster.applyFile({ ...readClusterFile("-", exported), tenant, ...adoption })
-    } else for (const reference of words.slice(1)) await remove(cluster, tenant, noun!, reference)
+    } else if (noun === "name") await removeNames(cluster, tenant, words.slice(1))
+    else for (const reference of words.slice(1)) await remove(cluster, tenant, noun!, reference)
   }
 }
 
@@ -70,4 +72,10 @@ function remove(cluster: LocalCluster, tenant: string, kind: string, reference: 
   if (kind === "service") return cluster.removeService({ id: clusterState.get("services", reference).id })
   if (kind === "rule") return cluster.removeRule({ id: clusterState.get("rules", reference).id })
   return cluster.removeRoute({ id: clusterState.get("routes", reference).id })
+}
+
+async function removeNames(cluster: LocalCluster, tenant: string, [network, ...words]: string[]): Promise<void> {
+  const clusterState = cluster.storedClusterState().of(tenant)
+  const names = [...clusterState.partsOf("names", clusterState.get("networks", network!).id)]
+  for (const word of words) await cluster.removeName({ id: names.find(({ name }) => shellWord(name) === word)!.id })
 }

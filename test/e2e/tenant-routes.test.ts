@@ -48,6 +48,7 @@ interface Names {
   service: string
   rule: string
   route: string
+  name: string
 }
 
 /** A path with `{network}` and the like, or that with a body. */
@@ -76,6 +77,8 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
   "GET /api/v1/routes": ["read", "/api/v1/routes"],
   "GET /api/v1/routes/:ref": ["read", "/api/v1/routes/{route}"],
   "GET /api/v1/rules/:ref": ["read", "/api/v1/rules/{rule}"],
+  "GET /api/v1/names": ["read", "/api/v1/names"],
+  "GET /api/v1/names/:ref": ["read", "/api/v1/names/{name}"],
   "GET /api/v1/history": ["read", "/api/v1/history"],
   "GET /api/v1/export": ["read", "/api/v1/export"],
   "GET /api/v1/flows": ["read", "/api/v1/flows?network={network}"],
@@ -107,6 +110,7 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
   ],
   "POST /api/v1/routes": ["write", ["/api/v1/routes", ({ network }) => ({ network, to: "192.0.2.9", via: "db" })]],
   "POST /api/v1/rules": ["write", ["/api/v1/rules", ({ network }) => ({ network, from: "db", to: "any" })]],
+  "POST /api/v1/names": ["write", ["/api/v1/names", ({ network }) => ({ network, name: "db.lan", to: ["db"] })]],
   "POST /api/v1/services": [
     "write",
     ["/api/v1/services", ({ network }) => ({ network, name: "db", ports: ["80"], check: "none" })],
@@ -116,6 +120,7 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
   "DELETE /api/v1/services/:ref": ["write", "/api/v1/services/{service}"],
   "DELETE /api/v1/routes/:ref": ["write", "/api/v1/routes/{route}"],
   "DELETE /api/v1/rules/:ref": ["write", "/api/v1/rules/{rule}"],
+  "DELETE /api/v1/names/:ref": ["write", "/api/v1/names/{name}"],
   "POST /api/v1/endpoints/:ref/free": ["write", null],
   "DELETE /api/v1/endpoints/:ref": ["write", null],
   "POST /api/v1/workloads/:name/pause": ["write", "/api/v1/workloads/{workload}/pause"],
@@ -184,8 +189,9 @@ describeAsRoot("the routes, for two tenants", () => {
     })
     const rule = (await create(`rules${of}`, { network, from: "any", to: workload })).id
     const route = (await create(`routes${of}`, { network, to: "192.0.2.0/24", via: workload })).id
+    const name = (await create(`names${of}`, { network, name: "nas.lan", to: [workload] })).id
     return [
-      { tenant, network: network!, workload: workload!, service: service!, rule, route },
+      { tenant, network: network!, workload: workload!, service: service!, rule, route, name },
       {
         tenant,
         network: id,
@@ -193,6 +199,7 @@ describeAsRoot("the routes, for two tenants", () => {
         service: made.id,
         rule: rule.slice(0, 6),
         route: route.slice(0, 6),
+        name: "nas.lan",
       },
     ]
   }
@@ -292,9 +299,9 @@ describeAsRoot("the routes, for two tenants", () => {
       const all = JSON.parse((await ask("socket", "GET", `/api/v1/${plural}?tenant=*`)).body) as { tenant?: string }[]
       return all.filter(({ tenant }) => tenant !== "acme")
     }
-    const others = () => Promise.all(["networks", "services", "rules", "routes", "workloads"].map(othersOf))
+    const others = () => Promise.all(["networks", "services", "rules", "routes", "names", "workloads"].map(othersOf))
     const before = await others()
-    expect(before.map((each) => each.length)).toEqual([4, 3, 3, 3, 3])
+    expect(before.map((each) => each.length)).toEqual([4, 3, 3, 3, 3, 3])
     const detach = "/api/v1/endpoints/{workload}"
     const onlyForeign = {
       "DELETE /api/v1/endpoints/:ref": detach,

@@ -108,6 +108,14 @@ const NETWORK_ROWS: Row<Records>[] = [
     { text: "replaces it without a moment in between" },
     { line: "ovl route add red --to 192.168.7.0/24 --via other", remedy: "ovl route rm" },
   ),
+  refused(
+    { text: "ovl name rm " },
+    {
+      prepare: (world) => world.run("ovl name add red nas.lan --to 192.168.7.1"),
+      line: "ovl name add red nas.lan --to 192.168.7.2",
+      remedy: "ovl name rm",
+    },
+  ),
   {
     text: "remove some with ovl ",
     source: "record-limits.ts",

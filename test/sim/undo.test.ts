@@ -128,7 +128,7 @@ class Life {
   async #change(tenant: string): Promise<unknown> {
     const [{ random }, cluster] = [this, this.#cluster]
     const clusterState = cluster.storedClusterState().of(tenant)
-    const any = (plural: "networks" | "rules" | "routes" | "services") =>
+    const any = (plural: "networks" | "rules" | "routes" | "services" | "names") =>
       random.sample([...clusterState.records(plural).keys()], 1)[0] ?? "none"
     const [networkId, name, port] = [any("networks"), random.pick(NAMES), `${random.whole(80, 82)}`]
     return random.pick<() => Promise<unknown>>([
@@ -139,6 +139,8 @@ class Life {
       () => cluster.removeRule({ id: any("rules") }),
       () => cluster.addRoute({ networkId, to: `192.0.2.${port}`, via: name }),
       () => cluster.removeRoute({ id: any("routes") }),
+      () => cluster.addName({ networkId, name: `*.${name}.lan`, to: [name] }),
+      () => cluster.removeName({ id: any("names") }),
       () => cluster.createService({ networkId, name, ports: [port] }),
       () => cluster.updateService({ id: any("services"), ports: [port], select: name }),
       () => cluster.removeService({ id: any("services") }),
@@ -156,6 +158,7 @@ class Life {
       rules: some().map((from) => ({ from, to: "db" })),
       routes: some().map((via, n) => ({ to: `198.51.100.${n + 1}`, via })),
       services: Object.fromEntries(some().map((name) => [name, { port: random.whole(80, 82) }])),
+      names: Object.fromEntries(some().map((name) => [name, { forward: `192.0.2.${random.whole(1, 2)}` }])),
     })
     const networks = Object.fromEntries(random.sample(NETWORKS, random.below(3)).map((name) => [name, entry()]))
     return { name: "shop", networks, adopt: true, prune: random.happens(0.7) }

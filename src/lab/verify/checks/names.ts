@@ -6,7 +6,7 @@ import { describeName } from "../../../model/dns/settings.ts"
 import { DNS_PREFIX } from "../../../model/services/selector.ts"
 import type { Check, Findings } from "../check.ts"
 import type { VerifyContext } from "../context.ts"
-import { lookUp } from "../outside-names.ts"
+import { lookUpFrom } from "../outside-names.ts"
 
 const ANSWER_TIMEOUT_MS = 5_000
 
@@ -27,7 +27,7 @@ async function checkName({ hosts, workloads }: VerifyContext, wanted: NameSpec, 
     ({ network, endpoints, hasFirewall }) => network.name === found.network && endpoints.length === 1 && !hasFirewall,
   )
   if (!client || !found.addresses?.some((each) => familyOf(each) === 4)) return
-  const answer = await lookUp(client, DNS_PREFIX + found.name.replace(WILDCARD, "_."), ANSWER_TIMEOUT_MS)
+  const answer = await lookUpFrom(client, DNS_PREFIX + found.name.replace(WILDCARD, "_."), ANSWER_TIMEOUT_MS)
   const address = answer?.address ?? "no address"
   const outcome = `${client.name} gets ${address}`
   findings.expect(found.addresses.includes(address), outcome, `${outcome}, not ${found.addresses.join(", ")}`)

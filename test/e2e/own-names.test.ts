@@ -1,0 +1,45 @@
+/** `ovl name` with real daemons. `make test SUITE=edges` has dnsmasq, loops, and every kind of client. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { addressesIn, ask } from "../support/dns.ts"
+import { describeAsRoot } from "../support/needs.ts"
+import { NAS, Outside, RESOLVER } from "../support/outside.ts"
+import { until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+
+const APP = "10.65.10.2"
+
+describeAsRoot("the records and zones of an internal network", () => {
+  let cluster: TestCluster
+  let outside: Outside
+  let node: TestNode
+  const lookUp = (name: string, way: "udp" | "tcp" = "udp") =>
+    ask(node.machine.file("/run/netns/ovl-app"), "10.65.10.1", name, "A", { way, timeoutMs: WAIT_TIMEOUT_MS })
+
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1"], start: false })
+    outside = await Outside.start(cluster, { "nas.lan": [NAS] })
+    node = cluster.node("n1")
+    await node.serve()
+    node.ovl("network create red --subnet 10.65.10.0/24 --internal")
+    node.ovl(`run -d --network red --name app --ip ${APP}`)
+  })
+  afterAll(() => cluster.close())
+
+  test("a record answers from its addition to its removal", async () => {
+    node.ovl("name add red *.apps.test --to app")
+    expect(addressesIn(await lookUp("wiki.apps.test"))).toEqual([APP])
+    expect(node.ovl("name ls red")).toContain(APP)
+    node.ovl("name rm red *.apps.test")
+    expect(await lookUp("wiki.apps.test")).toContain("NXDOMAIN")
+  })
+
+  test("a zone's server that only the host reaches is not asked until the network has a route to it", async () => {
+    node.ovl(`name add red lan --forward ${RESOLVER}`)
+    for (const way of ["udp", "tcp"] as const) expect(await lookUp("nas.lan", way)).toContain("SERVFAIL")
+    expect(outside.askedNames()).not.toContain("nas.lan")
+    expect(node.status().problems).toContainEqual(expect.objectContaining({ code: "zone_failing", level: "warning" }))
+    node.ovl(`route add red --to ${RESOLVER} --node n1`)
+    for (const way of ["udp", "tcp"] as const)
+      await until(async () => addressesIn(await lookUp("nas.lan", way)).includes(NAS))
+  })
+})
