@@ -35,6 +35,7 @@ import { WORKLOAD_LIFE_CHORES } from "./steps/workload-life.ts"
 import { WORKLOAD_CHORES } from "./steps/workloads.ts"
 import { fitsTenants } from "./tenancy.ts"
 import { WORKLOAD_CONSUL_CHORES } from "./steps/workload-consul.ts"
+import { NAME_CHORES } from "./steps/own-names.ts"
 
 export const CHORES: readonly Chore[] = [
   ...NETWORK_CHORES,
@@ -47,6 +48,7 @@ export const CHORES: readonly Chore[] = [
   ...PERIMETER_CHORES,
   ...UNDO_CHORES,
   ...ROUTE_CHORES,
+  ...NAME_CHORES,
   ...EDGE_CHORES,
   ...WORKLOAD_CONSUL_CHORES,
   ...AVOIDANCE_CHORES,

@@ -140,6 +140,13 @@ export interface Service {
   drained: Record<string, number | null>
 }
 
+/** A record or a zone of `ovl name add`, with the address of its target or server. */
+export interface OwnName {
+  network: string
+  name: string
+  address: string
+}
+
 /** Of `ovl route add`. `from` is a workload's name or `any`. */
 export interface EndpointRoute {
   network: string
@@ -185,6 +192,7 @@ type Saved =
   | "drainedHosts"
   | "rules"
   | "routes"
+  | "ownNames"
   | "closed"
   | "closedEgress"
   | "hostMembers"
@@ -208,6 +216,7 @@ export interface Model {
   hostMembers: HostMember[]
   rules: Rule[]
   routes: EndpointRoute[]
+  ownNames: OwnName[]
   /** The names of the closed networks. */
   closed: string[]
   /** The names of the networks with closed egress, and the last step that closed or opened one. */
@@ -262,6 +271,7 @@ export function emptyModel(): Model {
     hostMembers: [],
     rules: [],
     routes: [],
+    ownNames: [],
     closed: [],
     closedEgress: [],
     egressChangedAt: 0,
@@ -310,6 +320,7 @@ export function keepsOldOut(model: Model): boolean {
     routes,
     closed,
     model.closedEgress,
+    model.ownNames,
     hostMembers,
     registrations,
     tenants,

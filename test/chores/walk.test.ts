@@ -28,6 +28,7 @@ const LISTED_STEPS = [
   "rule",
   "route add",
   "remove-route",
+  "ovl name",
   "use-edges",
   "use-consul",
   "-egress",

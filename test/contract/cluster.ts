@@ -17,6 +17,7 @@ import { takeoversContract } from "./cluster-takeovers.ts"
 import { formerAddressesContract } from "./cluster-former-addresses.ts"
 import { tenantsContract } from "./cluster-tenants.ts"
 import { tunnelsContract } from "./cluster-tunnels.ts"
+import { ownNamesContract } from "./cluster-names.ts"
 
 /** `servers`: the implementation under test uses the harness's fake `Replication`. */
 export function clusterContract(name: string, open: () => Promise<Harness>, { servers = true } = {}): void {
@@ -39,6 +40,7 @@ export function clusterContract(name: string, open: () => Promise<Harness>, { se
     applyContract(() => h)
     rulesContract(() => h)
     routesContract(() => h)
+    ownNamesContract(() => h)
     tenantsContract(() => h)
     if (servers) serversContract(() => h)
     propertiesContract(() => h)

@@ -173,6 +173,16 @@ describeUnless(NOT_ROOT, ...["chromium-headless-shell", "busybox", "wg", "zbarim
       await user.see(/^3 of \d+ events$/)
     })
 
+    test("add a record and a zone, and remove the record", async () => {
+      await user.go("Names")
+      await user.act("Add a record", { Name: "*.apps.lan", To: "192.0.2.7" })
+      await paste("Forward a zone", { Zone: "lan", Servers: "192.0.2.53" })
+      await user.row(/lan.*zone.*192.0.2.53/).waitFor()
+      await user.act("Remove *.apps.lan of shop")
+      expect(n1.ovl("name ls -q")).toBe("lan")
+      n1.ovl("name rm shop lan")
+    })
+
     test("add a WireGuard client: the QR code is its file, and the private key stays in the dialog", async () => {
       const sent: string[] = []
       user.page.on("request", (request) => sent.push(request.url() + request.postData()))

@@ -1,4 +1,4 @@
-/** `/api/v1/apply`: creates and changes the networks, rules, routes and services of a file. */
+/** `/api/v1/apply`: creates and changes the networks, rules, routes, services and names of a file. */
 import { serversKnow } from "../../model/versions/features.ts"
 import {
   type ApplyRequest,
@@ -27,7 +27,7 @@ export const applyRoutes: ApiRoute[] = [
     method: "POST",
     path: "/api/v1/apply",
     operationId: "applyFile",
-    summary: "Create and change the networks, rules, routes and services of a file in one transaction",
+    summary: "Create and change the networks, rules, routes, services and names of a file in one transaction",
     requirement: "write",
     body: applyRequestSchema,
     bodyMaxBytes: APPLY_BODY_MAX_BYTES,

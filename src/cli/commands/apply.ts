@@ -19,7 +19,7 @@ const NAMELESS = /^(-|\/dev\/stdin|\/dev\/fd\/\d+|\/proc\/\w+\/fd\/\d+)$/
 export const apply = defineCommand({
   path: ["apply"],
   task: "Networks",
-  summary: "Create and change the networks, rules, routes and services of a file",
+  summary: "Set the networks, rules, routes, services and names of a file",
   details:
     "The file applies whole or not at all, and a second run changes nothing. What it creates records the file's `name`, by default its base name. Other objects are changed only with --adopt: without it, one that differs from the file is a conflict, and one on its networks that it lacks is named. docs/reference/apply-file.md has the format.",
   examples: [
@@ -41,7 +41,7 @@ export const apply = defineCommand({
     adopt: {
       kind: "flag",
       commandLineOnly: true,
-      description: "Take over the file's networks, and the rules, routes and services on them",
+      description: "Take over the file's networks, and the rules, routes, services and names on them",
     },
   },
   async run(context) {
@@ -79,7 +79,7 @@ export const apply = defineCommand({
 export const exportFile = defineCommand({
   path: ["export"],
   task: "Networks",
-  summary: "Print networks, rules, routes and services as a file for `ovl apply`",
+  summary: "Print networks, rules, routes, services and names as a file for `ovl apply`",
   details:
     "YAML, or with --json JSON. It has the subnets, VNIs and addresses that the cluster chose, and no `name`. Services that labels define are left out. --at CHANGE gives the state just before that change of `ovl history`, so `ovl apply` brings back what the change removed. A time without a zone is local. A point that the history does not cover is refused.",
   examples: [

@@ -16,7 +16,7 @@ const BOUND = `the last ${HISTORY_MAX_CHANGES} changes of each tenant, up to ${H
 export const history = defineCommand({
   path: ["history"],
   task: "Networks",
-  summary: "List the changes of networks, rules, routes and services, and how to undo them",
+  summary: "List the changes of networks and their parts, and how to undo them",
   details: `Oldest first, each with its number, the local time, who asked for it, and what it created (+), changed (~) and removed (-). The line \`undo\` has a command that undoes that change alone; it is missing where later changes build on it. \`ovl export --at CHANGE\` prints the file as it was just before any change. The cluster keeps ${BOUND}. Services that labels define are left out.`,
   examples: [
     { what: "What happened to a network, also a removed one", line: "ovl history red" },

@@ -60,7 +60,7 @@ export function refuseIfUsed(
   { endpoints, more, services }: NetworkUsers,
   nameOfNode: (nodeId: string) => string,
 ): void {
-  const byForce = `--force removes it with its endpoints, services, rules and routes: \`ovl network rm ${name} --force --dry-run\` lists all`
+  const byForce = `--force removes it with its endpoints, services, names, rules and routes: \`ovl network rm ${name} --force --dry-run\` lists all`
   // The endpoint of a route's router namespace does not count, because it is removed with the route.
   const users = endpoints.filter((each) => !isRouterEndpoint(each))
   if (users.length > 0) {

@@ -11,7 +11,7 @@ import { featureOfEgress } from "../networks/egress-settings.ts"
 import { egressOfEntry } from "./entries.ts"
 
 export const FILE_NETWORKS_MAX = 256
-/** The most rules, routes and services in all networks of a file together. */
+/** The most rules, routes, services and names in all networks of a file together. */
 export const FILE_PARTS_MAX = 1_024
 
 /**
@@ -20,7 +20,7 @@ export const FILE_PARTS_MAX = 1_024
  */
 export const applyRequestSchema = clusterFileSchema.extend({
   prune: z.boolean().optional(),
-  /** Whether the file becomes the origin of its networks, and of the rules, routes and services on them. */
+  /** Whether the file becomes the origin of its networks, and of the rules, routes, services and names on them. */
   adopt: z.boolean().optional(),
   dryRun: z.boolean().optional(),
 })
@@ -67,8 +67,8 @@ export function checkSize({ networks = {} }: ClusterFile): void {
   const lists = entries.flatMap((entry) => PART_PLURALS.map((plural) => entry[plural] ?? []))
   const parts = lists.reduce((sum, list) => sum + Object.keys(list).length, 0)
   if (entries.length <= FILE_NETWORKS_MAX && parts <= FILE_PARTS_MAX) return
-  const limit = `${FILE_NETWORKS_MAX} networks with ${FILE_PARTS_MAX} rules, routes and services in all`
-  const why = `the file has ${entries.length} networks with ${parts} rules, routes and services; the limit of one apply is ${limit}`
+  const limit = `${FILE_NETWORKS_MAX} networks with ${FILE_PARTS_MAX} rules, routes, services and names in all`
+  const why = `the file has ${entries.length} networks with ${parts} rules, routes, services and names; the limit of one apply is ${limit}`
   throw new OvlError("apply_too_large", why, { hint: "split it into files with different names" })
 }
 

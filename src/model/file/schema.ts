@@ -1,6 +1,6 @@
 /**
  * Schema of the file of `ovl apply`. Lab files have the same networks. The keys are the options of the commands that
- * create networks, rules, routes and services.
+ * create networks, rules, routes, services and names.
  */
 import * as z from "zod"
 import { MTU_MAX_BYTES, MTU_MIN_BYTES, SUBNETS_PER_NETWORK_MAX, VNI_MAX } from "../../base/limits.ts"
@@ -131,7 +131,7 @@ export const clusterFileSchema = z.strictObject({
   name: described(originSchema, "The origin of what the file creates; default: its base name").optional(),
   networks: described(
     z.record(name, networkEntrySchema),
-    "The networks, with their rules, routes and services",
+    "The networks, with their rules, routes, services and names",
   ).optional(),
 })
 export type ClusterFile = z.infer<typeof clusterFileSchema>

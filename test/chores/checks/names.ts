@@ -1,9 +1,10 @@
-/** Each workload asks its name server for every name and alias that the walk uses. */
+/** Each workload asks its name server for every name, alias and record that the walk uses. Every node lists the records. */
 import { readFileSync } from "node:fs"
 import { canonicalIp } from "../../../src/model/addresses/ip.ts"
-import { ask } from "../../support/dns.ts"
+import { addressesIn, ask } from "../../support/dns.ts"
 import {
   endpointsOf,
+  hasQuorum,
   hostOf,
   isContainer,
   isOn,
@@ -23,6 +24,8 @@ import { ALIASES, WORKLOAD_NAMES } from "../steps/workloads.ts"
 import { bareName } from "../tenancy.ts"
 import { type Check, differences, keepsLostRecordsMs, namespaceOf, type Problem, processDirectory } from "./check.ts"
 import { isSettled } from "./services.ts"
+import { NAME_ADDRESSES, RECORD_NAMES } from "../steps/own-names.ts"
+import type { NameView } from "../../../src/model/dns/name.ts"
 
 const NAMES = [...WORKLOAD_NAMES, ...NAMESPACE_NAMES, ...CONTAINER_NAMES, ...ALIASES]
 const DOCKER_RESOLVER = "127.0.0.11"
@@ -74,8 +77,24 @@ async function queriesOf(site: Site, model: Model, from: Workload): Promise<Prob
     const expected = selectedBy(model, service).map(({ name }) => `${bareName(name)}.${domain}`)
     return differences("SRV targets", from.name, expected, answer.match(/(?<= SRV 1 1 \d+ )[^;]+/g) ?? [])
   }
+  const queryRecord = async (name: string): Promise<Problem[]> => {
+    const records = model.ownNames.filter((each) => each.name === name)
+    if (records.length === 0 || !hasQuorum(model)) return []
+    const answer = await ask(namespace, server, name.replace("*", "wiki"), "A", { timeoutMs: TIMEOUT_MS })
+    const found = addressesIn(answer).filter((each) => NAME_ADDRESSES.includes(each))
+    const own = records.filter(({ network }) => isOn(from, network)).map(({ address }) => address)
+    // The model does not know which of a workload's networks comes first.
+    const expected = own.find((each) => found.includes(each)) ?? own[0]
+    return differences(`addresses of ${name}`, from.name, expected ? [expected] : [], found)
+  }
   const queries = NAMES.flatMap((name) => [query(name, "A"), query(name, "AAAA")])
-  return (await Promise.all([...queries, ...settledServicesOf(model, from).map(queryMembers)])).flat()
+  return (
+    await Promise.all([
+      ...queries,
+      ...RECORD_NAMES.map(queryRecord),
+      ...settledServicesOf(model, from).map(queryMembers),
+    ])
+  ).flat()
 }
 
 /** Returns the services that a workload can resolve, as far as the model is certain of their members. */
@@ -87,7 +106,18 @@ function settledServicesOf(model: Model, from: Workload): Service[] {
     .filter((service) => selectedBy(model, service).every((each) => live.includes(each)))
 }
 
+function listedNames(site: Site, model: Model): Problem[] {
+  const expected = model.ownNames.map(({ network, name, address }) => `${network} ${name} ${address}`)
+  const lineOf = ({ network, name, to, forward }: NameView) => `${network} ${name} ${to ?? forward}`
+  return model.hosts
+    .filter((host) => hasQuorum(model) && isRunning(host) && !host.isOld && host.tenants === null)
+    .flatMap(({ name }) =>
+      differences("records and zones", name, expected, site.node(name).get<NameView[]>("names").map(lineOf)),
+    )
+}
+
 export const names: Check = async (site, model) => {
   const clients = liveWorkloads(model).filter((each) => isRunning(hostOf(model, each)) && endpointsOf(each).length > 0)
-  return (await Promise.all(clients.map((from) => queriesOf(site, model, from)))).flat()
+  const answers = await Promise.all(clients.map((from) => queriesOf(site, model, from)))
+  return [...answers.flat(), ...listedNames(site, model)]
 }

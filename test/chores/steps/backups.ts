@@ -31,6 +31,7 @@ const saveBackup: Chore = {
       drainedHosts,
       rules,
       routes,
+      ownNames: [...model.ownNames],
       closed,
       closedEgress,
       hostMembers,
@@ -94,6 +95,7 @@ const restoreBackup: Chore = {
     model.closedEgress = [...model.backup!.closedEgress, ...model.closedEgress.filter(isReported)]
     model.rules = [...rules]
     model.routes = [...routes]
+    model.ownNames = [...model.backup!.ownNames]
     model.keys = { ...keys }
     model.tokens = [...tokens]
     model.restoredAt = model.now

@@ -168,6 +168,7 @@ const remove: Chore = {
     model.services = model.services.filter((each) => each.network !== name)
     model.rules = model.rules.filter((each) => each.network !== name)
     model.routes = model.routes.filter((each) => each.network !== name)
+    model.ownNames = model.ownNames.filter((each) => each.network !== name)
     noteLostNetworks(model, model.closed)
     model.closedEgress = model.closedEgress.filter((each) => each !== name)
     model.closed = model.closed.filter((each) => each !== name)

@@ -15,6 +15,9 @@ const STEPS = parseSteps(`
   h2: ovl run -d --name=w2 --network=blue --restart=always --publish=8001:7 --publish=8001:7/udp -- chores-service w2
   h1: ovl route add red --to=198.18.1.0/24 --via=nobody
   h2: ovl route add blue --to=198.18.2.0/24 --via=nobody --from=w2
+  h1: ovl name add red nas.lan --to=198.18.9.1
+  h2: ovl name add blue *.apps.lan --to=198.18.9.2
+  h2: ovl name add blue home.arpa --forward=198.18.9.1
   h2: ovl network connect red w2
   h2: use-edges red --node=h1
   h1: apply-export
@@ -22,6 +25,8 @@ const STEPS = parseSteps(`
   h2: reboot
   h2: stop-daemon
   h1: remove-route blue --to=198.18.2.0/24 --from=w2
+  h1: ovl name rm blue *.apps.lan
+  h1: ovl name add red *.apps.lan --to=198.18.9.1
   h2: start-daemon
   h1: restore-backup
   h1: use-edges blue --node=h2
@@ -31,7 +36,7 @@ const STEPS = parseSteps(`
 `)
 
 testUnless(NOT_ROOT)(
-  "routes follow their members through reboots, a missed removal and a restore",
+  "routes and records follow their members through reboots, a missed removal and a restore",
   async () => {
     const { steps, failure } = await walk(STEPS, { programs: programsOf() })
     expect(failure && describeFailure({ steps, failure })).toBeNull()

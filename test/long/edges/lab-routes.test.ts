@@ -63,6 +63,17 @@ describeAsRoot("a lab with routes", () => {
     expect(done(await lab("up", LAB))).toBe("done")
   })
 
+  test("records and zones follow the file, and a missing one fails", async () => {
+    const withTarget = (to: string) =>
+      LAB.replace("  blue:", `    names: {"*.lan": {to: ${to}}, home: {forward: 10.2.0.9}}\n  blue:`)
+    expect(done(await lab("up", withTarget("gw")))).toBe("done")
+    expect(await stepsFor(withTarget("app"))).toEqual(["ovl name rm red '*.lan'", "ovl name add red '*.lan' --to app"])
+    expect(done(await machine.on("n1", "ovl name rm red home"))).toBe("done")
+    expect(await machine.failures()).toEqual([expect.stringContaining("the name home")])
+    expect(done(await lab("up", LAB))).toBe("done")
+    expect((await machine.on("n1", "ovl name ls -q")).stdout).toBe("")
+  })
+
   test("on a closed network, net:outside allows neither a member nor a private address", async () => {
     const closed = LAB.replace("  blue:", "    closed: true\n    rules: [{from: app, to: net:outside}]\n  blue:")
     expect(done(await lab("up", closed.replace("app reaches", "app does not reach")))).toBe("done")

@@ -82,7 +82,7 @@ describeUnless(
     clients.container = edge.inside("container")
     node.ovl(`attach --network red --tap vm1 --name guest --mac ${DEVICE.mac}`)
     await (await TapGuest.start(node.machine, DEVICE)).lease(4)
-const withResolver = `echo nameserver ${GATEWAY} > /run/vm1.conf; mount --bind /run/vm1.conf /etc/resolv.conf; exec "$@"`
+    const withResolver = `echo nameserver ${GATEWAY} > /run/vm1.conf; mount --bind /run/vm1.conf /etc/resolv.conf; exec "$@"`
     clients.guest = {
       machine: node.machine,
       prefix: ["ip", "netns", "exec", "in-vm1", "sh", "-c", withResolver, "sh"],
@@ -124,8 +124,9 @@ const withResolver = `echo nameserver ${GATEWAY} > /run/vm1.conf; mount --bind /
       using undo = new DisposableStack()
       node.ovl("network update red --closed")
       undo.defer(() => void node.ovl("network update red --open"))
-      for (const transport of ["+notcp", "+tcp"]) expect(dig(clients[kind], `${transport} ${kind}.lan`)).toBe("SERVFAIL")
-expect(await hasArrived(`${kind}.lan`)).toBe(false)
+      for (const transport of ["+notcp", "+tcp"])
+        expect(dig(clients[kind], `${transport} ${kind}.lan`)).toBe("SERVFAIL")
+      expect(await hasArrived(`${kind}.lan`)).toBe(false)
       node.ovl(`rule add red --from ${kind} --to ${NAS} --port 53/udp`)
       await until(() => dig(clients[kind], "printer.lan") === PRINTER)
     })
@@ -139,11 +140,11 @@ expect(await hasArrived(`${kind}.lan`)).toBe(false)
     node.ovl(`name add shut api.test --to ${API}`)
     for (const name of ["printer.lan", "secret.lan"]) node.ovl(`rule add shut --from job --to dns:${name}`)
     expect(dig(job, "secret.lan")).toBe("SERVFAIL")
-expect(await hasArrived("secret.lan")).toBe(false)
+    expect(await hasArrived("secret.lan")).toBe(false)
     node.ovl(`rule add shut --from job --to ${NAS} --port 53/udp`)
     expect(dig(job, "secret-2.lan")).toBe("NXDOMAIN")
     expect(await hasArrived("secret-2.lan")).toBe(false)
-await until(() => dig(job, "printer.lan") === PRINTER)
+    await until(() => dig(job, "printer.lan") === PRINTER)
     expect(answering(job, [], ["api.test:80"])).toEqual([])
     node.ovl("rule add shut --from job --to dns:api.test")
     expect(answering(job, ["api.test:80"])).toEqual(["api.test:80"])

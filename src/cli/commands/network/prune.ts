@@ -58,7 +58,9 @@ export const networkPrune = defineCommand({
     }
     if (context.settings.json) context.writeJson({ removed })
     else if (removed.length === 0 && failed === null)
-      context.notice("nothing to remove: every network has endpoints, services, rules, routes or stopped containers")
+      context.notice(
+        "nothing to remove: every network has endpoints, services, rules, routes, names or stopped containers",
+      )
     return failed?.exitStatus ?? 0
   },
 })
