@@ -225,7 +225,7 @@ const APPLY_ROWS: Row<Records>[] = [
     },
   },
   refused(
-    { text: "remove it first: ovl " },
+    { text: "remove it first: ovl ", source: "const removal = kind" },
     {
       async prepare(world) {
         await edit(world, (text) => text.replace("10.2.", "10.9."))

@@ -22,6 +22,7 @@ function setUp() {
     "list services": async () => [{ name: "web", network: "served" }],
     "list rules": async () => [{ id: "1", network: "ruled" }],
     "list routes": async () => [],
+    "list names": async () => [],
     "remove networks": async (id: string, options?: unknown) => {
       if (id === "id-busy") throw new OvlError("network_in_use", "it has endpoints now")
       removed.push([id, options])
@@ -100,6 +101,7 @@ test("nothing to remove: exit 0; an error does not stop the others", async () =>
     "list services": async () => [],
     "list rules": async () => [],
     "list routes": async () => [],
+    "list names": async () => [],
   }
   expect(await ovl(line("network prune"), { client: none })).toEqual({
     status: 0,
