@@ -9,6 +9,7 @@ import type { NetworkRecord } from "../model/networks/network.ts"
 import { hasDefaultRoute, isDefaultRoute } from "../model/routing/router-routes.ts"
 import { routesOfEndpoint } from "../model/routing/workload-routes.ts"
 import { networkBase } from "./desired-network.ts"
+import { hasZones } from "../model/dns/queries.ts"
 
 /** Returns the guest's wanted state, or null if the endpoint is not a guest or its network or node is unknown. */
 export function desiredGuest(
@@ -38,6 +39,7 @@ export function desiredGuest(
     gatewayMac: base.bridge.mac,
     hasDhcp: !network.noDhcp,
     allowSpoof: network.allowSpoof ?? false,
+    ...(hasZones(clusterState, network.id) && { hasZones: true }),
     multicast: network.multicast,
     searchDomains,
     ipv4: withRoutes(addressOf(endpoint, network, 4, hasNames)),

@@ -11,6 +11,7 @@ import type { RouteRecord } from "../model/routing/route.ts"
 import { routerOf } from "../model/routing/routers.ts"
 import { type WorkloadRoute, workloadRoutes } from "../model/routing/workload-routes.ts"
 import { clientDeviceName, type ClientNamespaceState } from "../model/wireguard/client-namespace.ts"
+import { hasZones } from "../model/dns/queries.ts"
 
 /**
  * Returns the state of a network's client namespace, or null if the node has no WireGuard client on that network. Only
@@ -34,6 +35,7 @@ export function desiredClientNamespace(
     port: endpoints[0]!.owner!.server!.port,
     subnets: network.subnets.map(({ subnet }) => subnet),
     errorSources: Array.from(byFamily.values(), ([first]) => first!.gateway ?? bareIp(first!.subnet)),
+    ...(hasZones(clusterState, networkId) && { hasZones: true }),
     clients: endpoints.filter(hasAccess).map((endpoint) => ({
       publicKey: endpoint.owner!.id,
       ifname: endpoint.ifname,

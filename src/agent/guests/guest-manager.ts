@@ -126,7 +126,8 @@ export class GuestManager {
       this.#removeInBackground(guest)
     }
     // A changed route may affect guests: a guest's tap namespace forwards to the network while the guest is a router.
-    if (this.#guests.size > 0 && (snapshot || changes.some(({ type }) => type === "route")))
+    // The first zone of a network, and the end of its last, change that namespace's filters.
+    if (this.#guests.size > 0 && (snapshot || changes.some(({ type }) => type === "route" || type === "name")))
       this.#check(this.#endpoints().filter((each) => this.#guests.has(each.id) && this.#isOutdated(each)))
   }
 

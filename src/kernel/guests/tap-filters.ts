@@ -93,19 +93,19 @@ function routingFilters(lease: GuestLease, own: GuestAddress, overlay: number): 
  * Returns the filters for frames from the overlay. `ovl ping`, `ovl trace` and the queries of zones are sent from the
  * tap namespace, so it gets a copy of the replies. It gets those by TCP alone, because the guest would reset them.
  */
-export function filtersFromOverlay(lease: GuestLease, guest: number): IngressFilter[] {
+export function filtersFromOverlay(lease: GuestLink, guest: number): IngressFilter[] {
   const arpReply = [...field(ETHERNET.type, uint16(ETHERTYPE.arp)), ...field(ARP_OPERATION, uint16(ARP_REPLY))]
   const replies = guestAddresses(lease).flatMap(({ address }) => {
     const family = familyOf(address)
     // Only echo replies to the guest's own address are copied. The tap namespace would answer replies to hosts behind a
     // routing guest with an error.
     const echoReply = [...icmp(family, ECHO_REPLY[family]), ...field(IP[family].destination, ipBytes(address))]
-    return [family === 4 ? arpReply : icmp(6, NEIGHBOUR_ADVERTISEMENT), echoReply, dnsReply(address, PROTOCOL.udp)]
+    return [family === 4 ? arpReply : icmp(6, NEIGHBOUR_ADVERTISEMENT), echoReply]
   })
   const { first, count } = GUEST_QUERY_PORTS
-  const byTcp = guestAddresses(lease).map(({ address }) =>
-    pass(dnsReply(address, PROTOCOL.tcp, first, 0x1_0000 - count)),
-  )
+  const asking = lease.hasZones ? guestAddresses(lease) : []
+  replies.push(...asking.map(({ address }) => dnsReply(address, PROTOCOL.udp)))
+  const byTcp = asking.map(({ address }) => pass(dnsReply(address, PROTOCOL.tcp, first, 0x1_0000 - count)))
   return [
     ...byTcp,
     ...replies.map((keys): IngressFilter => ({ keys, action: "mirror", to: guest })),

@@ -145,14 +145,14 @@ export function mssTable(rules: FirewallRule[]): Table {
  * Builds the chains that keep the tap namespace from resetting the guest's connections while a tc filter is missing,
  * and from routing packets that come from the overlay. Its sockets get only the replies to the queries of zones.
  */
-function filterChains({ overlayDevice: overlay, mtu }: GuestState): Chain[] {
+function filterChains({ overlayDevice: overlay, mtu, hasZones }: GuestState): Chain[] {
   const dropped = (["tcp", "udp"] as const).map((name) => rule([l4proto(name)], DROP, `${name} drop`))
-  const input = [rule([ctMark(ZONE_QUERY_MARK), IS_REPLY], ACCEPT), ...dropped]
+  const input = hasZones ? [rule([ctMark(ZONE_QUERY_MARK), IS_REPLY], ACCEPT), ...dropped] : dropped
   const output = [rule([metaMark(ZONE_QUERY_MARK)], setConnectionMark(ZONE_QUERY_MARK))]
   const forward = [rule([iif(overlay)], DROP), rule([oif(overlay), not(iif(GUEST_DEVICE))], DROP), ...mssRules(mtu)]
   return [
     { name: "input", hook: "input", priority: IP_PRIORITY.filter, rules: input },
-    { name: "output", hook: "output", priority: IP_PRIORITY.filter, rules: output },
+    ...(hasZones ? [{ name: "output", hook: "output", priority: IP_PRIORITY.filter, rules: output } as const] : []),
     { name: "forward", hook: "forward", priority: IP_PRIORITY.filter, rules: forward },
   ]
 }

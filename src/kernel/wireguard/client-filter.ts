@@ -19,16 +19,17 @@ import {
 import { ACCEPT, DROP, NOTRACK, rule, setConnectionMark, setMark } from "../firewall/rule.ts"
 import type { Table } from "../tables/table.ts"
 import { DNS_PORT } from "../../model/dns/queries.ts"
+import type { ClientNamespaceState } from "../../model/wireguard/client-namespace.ts"
 
 /** The mark of a packet from the network that is for a client, and not for the namespace's own IP stack. */
 export const FOR_CLIENT = 1
 /** The mark of a connection that `ovl ping`, `ovl trace` or a zone's query has begun in the clients' namespace. */
 const OWN_CONNECTION = 1
 
-export function clientTable(device: string): Table {
+export function clientTable({ device, hasZones }: ClientNamespaceState): Table {
   // The replies of DNS servers are tracked, since only their connection tells those for the daemon from a client's.
   const untracked = (["tcp", "udp"] as const).flatMap((name) => [
-    rule([not(iif(device)), sport(name, DNS_PORT)], ACCEPT),
+    ...(hasZones ? [rule([not(iif(device)), sport(name, DNS_PORT)], ACCEPT)] : []),
     rule([l4proto(name)], NOTRACK),
   ])
   const kept = [[icmpType(6, ICMP[6].neighbourSolicit)], [icmpType(6, ICMP[6].neighbourAdvert)]]

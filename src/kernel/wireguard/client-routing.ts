@@ -36,7 +36,7 @@ export function ensureRouting(state: ClientNamespaceState): string[] {
   const device = links.get(state.device)
   const families = state.errorSources.map(familyOf)
   const written = ensureObjects([
-    tableObject(state.ns, clientTable(state.device)),
+    tableObject(state.ns, clientTable(state)),
     ...sysctls(families, device, clients).map(([key, value]) => sysctlObject(state.ns, key, value)),
     ...(device ? state.errorSources.map((address) => addressObject(socket, device.index, address)) : []),
   ])

@@ -1,4 +1,5 @@
 /** How the kernel recognises the queries that the daemon sends to a zone's server from a workload's namespace. */
+import type { ClusterState } from "../cluster-state.ts"
 
 export const DNS_PORT = 53
 
@@ -10,3 +11,8 @@ export const ZONE_QUERY_MARK = 4_798
  * ports that no system gives to its clients. One bit mask must match the range.
  */
 export const GUEST_QUERY_PORTS = { first: 768, count: 256 } as const
+
+/** Whether the network has a zone. Only then do the namespaces of its guests and WireGuard clients take DNS replies. */
+export function hasZones(clusterState: ClusterState, networkId: string): boolean {
+  return Iterator.from(clusterState.partsOf("names", networkId)).some(({ forward }) => forward !== undefined)
+}

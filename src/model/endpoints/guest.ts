@@ -48,6 +48,8 @@ export interface GuestLink extends GuestLease {
   /** Whether ovl answers DHCP requests and router solicitations. */
   hasDhcp: boolean
   allowSpoof: boolean
+  /** Set if the network has a zone, whose queries the daemon sends from the tap namespace. */
+  hasZones?: true
   egressMtu: number
 }
 

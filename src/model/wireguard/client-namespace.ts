@@ -35,6 +35,8 @@ export interface ClientNamespaceState extends ClientDevice {
   subnets: string[]
   /** The source addresses of ICMP errors to clients, one per family. A client ignores errors from its own address. */
   errorSources: string[]
+  /** Set if the network has a zone, whose queries the daemon sends from the client namespace. */
+  hasZones?: true
   clients: RoutedClient[]
 }
 

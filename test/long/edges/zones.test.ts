@@ -7,10 +7,11 @@ import { whyNoDocker } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../../support/docker-lab.ts"
 import type { Background } from "../../support/host.ts"
 import { describeUnless, notInstalled } from "../../support/needs.ts"
-import { answering, API, inWorkload, NAS, NAS6, type Place } from "../../support/outside.ts"
+import { answering, API, inNamespace, inWorkload, NAS, NAS6, type Place } from "../../support/outside.ts"
 import { TapGuest } from "../../support/tap-guest.ts"
 import { until } from "../../support/wait.ts"
 import { NO_WG_QUICK, WireguardDevice } from "../../support/wireguard-device.ts"
+import { CniNetwork } from "../../support/libcni.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 const DNSMASQ = join(import.meta.dir, "../../../.cache/dnsmasq/usr/sbin/dnsmasq")
@@ -65,12 +66,12 @@ describeUnless(
       inWorkload(pi, "hole"),
       `--listen-address=${HOLE},${HOLE6} --host-record=a.six,a.back,a.spare,${PRINTER} --server=${GATEWAY} --server=/round/${RELAY}`,
     )
+    await startClients()
     const zones = { lan: NAS, "1.168.192.in-addr.arpa": NAS, far: API, six: HOLE6, back: HOLE, round: HOLE }
     for (const [zone, server] of Object.entries(zones)) node.ovl(`name add red ${zone} --forward ${server}`)
     node.ovl(`name add red nas.lan --to ${NAS} --to ${NAS6}`)
     node.ovl(`name add red *.red --to ${API}`)
     node.ovl("name add red *.apps.lan --to hole")
-    await startClients()
   })
   afterAll(() => edge?.close())
 
@@ -203,6 +204,15 @@ describeUnless(
     edge.engine.docker("run -d --stop-signal KILL --name cache --network local --ip 10.66.0.9 busybox sleep 9999")
     edge.engine.docker("network connect local container")
     await until(() => dig(clients.container, "cache") === "10.66.0.9")
+  })
+
+  test("a CNI container, whose queries are all redirected to ovl, gets a zone's answers", () => {
+    node.machine.sh("mount -t tmpfs cni /etc/cni && mount -t tmpfs opt /opt && ip netns add box")
+    node.ovl("install cni")
+    const config = { cniVersion: "1.0.0", name: "red", plugins: [{ type: "ovl", redirectDns: true }] }
+    new CniNetwork(node.machine, JSON.stringify(config)).add({ id: "box", netns: "/run/netns/box", ifname: "eth0" })
+    for (const transport of ["+notcp", "+tcp"])
+      expect(dig(inNamespace(node, "/run/netns/box"), `${transport} printer.lan`)).toBe(PRINTER)
   })
 
   test("every kind of client has its zones after the daemon was killed", async () => {

@@ -33,7 +33,7 @@ const TO_LOOPBACK = payload("network", ADDRESS_FIELDS.daddr[4].offset, [127])
 /** Exempts queries to ::1. IPv6 has no route_localnet, so they would time out instead of being refused at once. */
 const NOT_TO_IPV6_LOOPBACK = not(daddr("::1"))
 /** Exempts the queries that the daemon sends to the server of a zone, which would otherwise return to the daemon. */
-const NOT_OF_ZONE = not(metaMark(ZONE_QUERY_MARK))
+const PASS_ZONE_QUERIES = rule([metaMark(ZONE_QUERY_MARK)], ACCEPT)
 
 /** All tables, without chains. Writing them removes the tables. */
 export const NO_TABLES: readonly Table[] = [absent(4), absent(6), resolverGuard(false)]
@@ -74,11 +74,13 @@ function loopbackGuard(): Chain {
 
 function natChains(gateway: string, services: readonly string[], only: Match[] = []): Chain[] {
   const queries = (action: Action) =>
-    PROTOCOLS.map((name) =>
-      rule([dport(name, DNS_PORT), NOT_OF_ZONE, ...only], action, `${name} dport 53 ${action.text}`),
-    )
+    PROTOCOLS.map((name) => rule([dport(name, DNS_PORT), ...only], action, `${name} dport 53 ${action.text}`))
   const exempt = services.filter((address) => familyOf(address) === familyOf(gateway))
-  const destinations = [...exempt.map((address) => rule([daddr(address)], ACCEPT)), ...queries(dnat(gateway))]
+  const destinations = [
+    PASS_ZONE_QUERIES,
+    ...exempt.map((address) => rule([daddr(address)], ACCEPT)),
+    ...queries(dnat(gateway)),
+  ]
   return [
     { name: "destination", type: "nat", hook: "output", priority: IP_PRIORITY.dnat, rules: destinations },
     { name: "source", type: "nat", hook: "postrouting", priority: IP_PRIORITY.snat, rules: queries(MASQUERADE) },
@@ -92,6 +94,8 @@ function natChains(gateway: string, services: readonly string[], only: Match[] =
 export function listenerTables(servers: readonly string[]): Table[] {
   return byFamily(servers, (family, own) => {
     const rules = own.flatMap((server) => PROTOCOLS.flatMap((protocol) => serverRules(server, protocol)))
+    // A zone's server is never on loopback.
+    if (!own.every(isLoopback)) rules.unshift(PASS_ZONE_QUERIES)
     const chain: Chain = { name: "destination", type: "nat", hook: "output", priority: LISTENER_PRIORITY, rules }
     return leaseTable(family, { port: LISTENER_PORT }, [chain])
   })
@@ -117,7 +121,7 @@ function serverRules(server: string, protocol: "udp" | "tcp"): FirewallRule[] {
     )
   if (isLoopback(server)) return [redirect(not(saddr(listener)))]
   const forwarded = [daddr(server), dport(protocol, FORWARD_PORT)]
-  return [redirect(NOT_OF_ZONE), rule(forwarded, dnat(server, DNS_PORT), `${protocol} to ${server}: relayed by ovl`)]
+  return [redirect(), rule(forwarded, dnat(server, DNS_PORT), `${protocol} to ${server}: relayed by ovl`)]
 }
 
 /**
