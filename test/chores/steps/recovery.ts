@@ -62,7 +62,7 @@ const recover: Chore = {
 /** `ovl serve` founds a cluster in the empty directory, which must report the others' calls. The next boot has the disk. */
 const bootWithoutDisk: Chore = {
   command: "boot-without-disk",
-  weight: 1,
+  weight: 3,
   possible: (situation) =>
     isCalm(situation) &&
     members(situation.model).length > 1 &&
