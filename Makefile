@@ -6,20 +6,19 @@
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
 INSTALL := sh scripts/install.sh
-comma := ,
 # The Bun that runs the scripts would obey these variables, which a user sets for other programs.
 unexport BUN_OPTIONS BUN_INSPECT BUN_INSPECT_CONNECT_TO BUN_INSPECT_PRELOAD
 
 define need-root
 	@if [ "$$(id -u)" != 0 ]; then \
 	  echo "make $@: not permitted: root is required for $(1)" >&2; \
-	  echo "hint: sudo make $@; make build, make check and make test work without root (kernel tests are skipped)" >&2; \
+	  echo "hint: sudo make $@; make lab, make build, make check and make test work without root (kernel tests are skipped)" >&2; \
 	  exit 1; \
 	fi
 endef
 
 help:
-	@echo "make lab            start and verify a lab: two hosts, two networks with the same subnet (root)"
+	@echo "make lab            start and verify a lab: two hosts, two networks with the same subnet"
 	@echo "make test           run the checks and the quick tests; kernel tests need root; SUITE=NAME runs another suite"
 	@echo "make ci             run what each change must pass: make test, then the suite ci"
 	@echo "make test-all       run every suite and proof, for hours; continues after an interruption (root); SHARD=2/6, ARGS='services sim'"
@@ -61,7 +60,6 @@ dist: build
 	@$(BUN) scripts/dist.ts $(ARGS)
 
 lab:
-	$(call need-root,network namespaces$(comma) links and firewall rules)
 	@$(INSTALL) lab
 	@$(BUN) scripts/build.ts
 	@dist/ovl lab up -q

@@ -40,10 +40,10 @@ if [ "$(id -u)" = 0 ]; then
     say "a lab may be up, and dist/ovl is gone: building it again to take the lab down"
     node_modules/.bin/bun scripts/build.ts
   fi
-  if [ -x "$program" ]; then "$program" lab down --all >&2; fi
 else
   say "not root: labs and processes of root are left alone; run: sudo make clean"
 fi
+if [ -x "$program" ]; then "$program" lab down --all >&2; fi
 
 left_over=$(running)
 if [ -n "$left_over" ]; then

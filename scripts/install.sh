@@ -99,7 +99,7 @@ install_packages() {
   fi
 }
 
-# What the build needs is refused where it cannot be installed; without the rest there is still work that can be done.
+# What the build or a lab needs is refused where it cannot be installed; without the rest there is still work that can be done.
 need_packages() {
   needed=$(missing_packages "$build_tools")
   [ -f "$stamp" ] || needed="$needed$(missing_certificates)"
@@ -109,6 +109,7 @@ need_packages() {
     [ -z "$needed$wanted" ] || install_packages "$needed$wanted"
     return 0
   fi
+  [ "$group" != lab ] || needed="$needed$wanted"
   [ -z "$needed" ] || refuse "needs root to install Debian packages:$needed" "run: sudo sh scripts/install.sh $group"
   [ -z "$wanted" ] || say "not root, so not installed:$wanted (what needs them is skipped)"
 }

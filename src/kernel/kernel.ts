@@ -28,7 +28,7 @@ import type {
 } from "../model/kernel/observed.ts"
 import type { Operation } from "../model/kernel/operation.ts"
 import type { Family } from "../model/addresses/ip.ts"
-import type { ServicePortState, TransitState } from "../model/services/ports.ts"
+import type { ServicePortState, TransitLinks } from "../model/services/ports.ts"
 import type {
   TunnelDriver,
   ContainerPortsDriver,
@@ -270,7 +270,7 @@ export interface Kernel {
    * Writes the steering rules, routes and sysctls of a transit network, which carries connections to services'
    * published ports between nodes. Its links must exist. Returns the names of the objects that it wrote.
    */
-  ensureTransit(transit: TransitState): string[]
+  ensureTransit(transit: TransitLinks): string[]
   /** True if the anti-spoof rules of a bridge's ports match; false if the namespace does not exist. */
   antiSpoofMatches(ns: NamespacePath, state: AntiSpoofState): boolean
   /** True if the namespace has an anti-spoof table, whatever its rules are. */

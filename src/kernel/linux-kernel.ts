@@ -50,7 +50,7 @@ import {
   type NamespacePath,
 } from "../model/kernel/dataplane.ts"
 import type { Operation } from "../model/kernel/operation.ts"
-import type { ServicePortState, TransitState } from "../model/services/ports.ts"
+import type { ServicePortState, TransitLinks } from "../model/services/ports.ts"
 import { link, NetlinkSocket } from "../netlink/index.ts"
 import { deleteLinksInBackground } from "./apply/delete-links.ts"
 import { OperationRunner } from "./apply/operation-runner.ts"
@@ -391,7 +391,7 @@ export class LinuxKernel implements Kernel {
 
   readonly servicePortsRefusal = servicePortsRefusal
 
-  ensureTransit(transit: TransitState): string[] {
+  ensureTransit(transit: TransitLinks): string[] {
     return ensureTransit(this.namespaces.host, transit)
   }
 

@@ -16,7 +16,7 @@
  *     /var/lib/ovl-lab/<lab>/.workloads/<name>/    see workload/workload-dir.ts
  *     /var/lib/ovl-lab/<lab>/.logs/<name>          the log of a workload while it is replaced
  */
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
+import { mkdirSync, readdirSync, readFileSync, renameSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError, tryOr } from "../base/errors.ts"
 import { type UsedAddresses, usedAddressesSchema } from "./cluster/addresses.ts"
@@ -36,6 +36,7 @@ export const HOST_RUN_DIR = "/run/ovl"
 export const SWITCH_NAMESPACE = SWITCH_NAME
 /** Marks a root directory that ovl created and therefore removes with the last lab. */
 const ROOT_MARKER_FILE = ".made-by-ovl"
+const CREATE_ATTEMPTS_MAX = 3
 const FILE_PATH_FILE = ".file.json"
 
 export function hostMarker(lab: string, host: string): string {
@@ -105,16 +106,14 @@ export class LabPaths {
 
   /** Creates the directory that `lockLab` locks. Errors: lab_directory_failed. */
   createRunDir(): void {
-    createRoot(LAB_RUN_ROOT)
-    createDirectory(this.runDir)
+    createInRoot(LAB_RUN_ROOT, this.runDir)
   }
 
   /** Creates the lab's run, namespace and data directories. Errors: lab_directory_failed. */
   createDirectories(): void {
     this.createRunDir()
     createDirectory(this.namespaceDir)
-    createRoot(LAB_DATA_ROOT)
-    createDirectory(this.dataDir)
+    createInRoot(LAB_DATA_ROOT, this.dataDir)
   }
 
   /** Removes the lab's directories; with the last lab also the root directories that ovl created. */
@@ -161,9 +160,10 @@ export function saveJson(path: string, value: unknown): void {
   renameSync(`${path}.new`, path)
 }
 
-function createDirectory(path: string): void {
+/** Creates a directory with its parents, and returns the first one that was missing. */
+function createDirectory(path: string): string | undefined {
   try {
-    mkdirSync(path, { recursive: true, mode: 0o700 })
+    return mkdirSync(path, { recursive: true, mode: 0o700 })
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
     throw new OvlError("lab_directory_failed", `cannot create ${path}: ${why}`, {
@@ -175,17 +175,30 @@ function createDirectory(path: string): void {
   }
 }
 
-function createRoot(root: string): void {
-  if (existsSync(root)) return
-  createDirectory(root)
+/** Creates a lab's directory, and again if the removal of the last other lab has deleted the root meanwhile. */
+function createInRoot(root: string, directory: string): void {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      if (createDirectory(directory) === root) markRoot(root)
+      return
+    } catch (error) {
+      if (attempt === CREATE_ATTEMPTS_MAX) throw error
+    }
+  }
+}
+
+function markRoot(root: string): void {
   writeFileSync(join(root, ROOT_MARKER_FILE), "", { mode: 0o600 })
 }
 
 function removeRoot(root: string): void {
-  const mark = join(root, ROOT_MARKER_FILE)
-  if (!existsSync(mark) || readdirSync(root).length > 1) return
-  rmSync(mark)
-  rmdirSync(root)
+  // ENOENT means that ovl has not created the root, or that another lab's removal has deleted it.
+  nullOnErrno(["ENOENT"], () => {
+    if (readdirSync(root).length > 1) return
+    rmSync(join(root, ROOT_MARKER_FILE))
+    const hasNewLab = nullOnErrno(["ENOTEMPTY"], () => rmdirSync(root)) === null
+    if (hasNewLab) markRoot(root)
+  })
 }
 
 /** Returns the names of the caller's labs, including incomplete labs and labs of which only data is left. */

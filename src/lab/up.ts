@@ -37,6 +37,9 @@ import { killProcesses } from "./host/processes.ts"
 import { ensureImage } from "./workload/engines.ts"
 import { keepLog } from "./workload/kept-logs.ts"
 import { namesIn } from "./expectation.ts"
+import { requireNamespaces } from "./host/create-namespaces.ts"
+import { isUserLab } from "./user/keeper-record.ts"
+import { refuseObstacles } from "./user/obstacles.ts"
 
 /** How long the nodes that should have a leader despite the faults may take to find it. */
 const LEADER_WAIT_MS = 10_000
@@ -54,11 +57,13 @@ export interface LabUp {
 /**
  * Brings the lab to the topology. It is idempotent, and after an interruption the next call continues.
  * Errors: lab_busy, lab_differs, lab_network_in_use (conflict), lab_inside, lab_host_failed, lab_node_failed,
- * lab_not_ready, lab_rate_refused, lab_exec_failed, lab_command_failed, lab_image_missing, wireguard_missing, and the
- * errors of `setFaults` and of the API.
+ * lab_not_ready, lab_rate_refused, lab_exec_failed, lab_command_failed, lab_image_missing, wireguard_missing,
+ * not_root, not_permitted, and the errors of `setFaults` and of the API.
  */
 export async function labUp(topology: Topology, progress: UpProgress): Promise<LabUp> {
   const paths = new LabPaths(checkName(topology.name, "lab"))
+  requireNamespaces()
+  if (isUserLab()) refuseObstacles(topology)
   if (topology.sites && availableImplementation() === null) throw wireguardMissing(`lab ${paths.lab} has sites`)
   const secure = topology.networks.find((network) => network.secure)
   if (secure && availableImplementation() === null) throw wireguardMissing(`network ${secure.name} is secure`)

@@ -3,6 +3,7 @@ import { accessSync, constants, existsSync, statSync } from "node:fs"
 import { OvlError, type OvlErrorOptions } from "../base/errors.ts"
 import { errnoName, errnoText } from "./errno.ts"
 import { check, cstring, lastErrno, libc, ptr } from "./ffi.ts"
+import { maySetGroups } from "./user-namespace.ts"
 
 /** The system call number of close_range(2), for which older C libraries have no wrapper. */
 const SYS_CLOSE_RANGE = 436
@@ -119,7 +120,7 @@ function execve(file: string, argv: readonly string[], env: readonly string[]): 
 export function becomeUser({ uid, gid, groups }: { uid: number; gid: number; groups: readonly number[] }): void {
   const { calls } = libc()
   const list = new Uint32Array(groups.length > 0 ? groups : [gid])
-  check(calls.setgroups(list.length, list), "setgroups")
+  if (maySetGroups()) check(calls.setgroups(list.length, list), "setgroups")
   check(calls.setgid(gid), `setgid ${gid}`)
   check(calls.setuid(uid), `setuid ${uid}`)
 }

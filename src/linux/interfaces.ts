@@ -7,6 +7,7 @@ import { errnoName } from "./errno.ts"
 import { close, closeAfter, ioctl, O_NONBLOCK, O_RDWR, open, tryIoctl } from "./libc.ts"
 import { isNamespace, withNamespace } from "./namespaces.ts"
 import { tryBindToInterface } from "./sockets.ts"
+import { tryOr } from "../base/errors.ts"
 
 /** SIOCGIFINDEX of include/uapi/linux/sockios.h. */
 const SIOCGIFINDEX = 0x8933
@@ -141,4 +142,9 @@ function attach(fd: number, name: string, flags: number): void {
   request.write(name, 0, NAME_BYTES - 1)
   request.writeUInt16LE(IFF_NO_PI | IFF_TUN_EXCL | flags, NAME_BYTES)
   ioctl(fd, TUNSETIFF, request, "TUNSETIFF")
+}
+
+/** Returns whether this process cannot open the device that creates tun and tap interfaces. */
+export function isTunClosed(): boolean {
+  return tryOr(true, () => closeAfter(open("/dev/net/tun", O_RDWR), () => false))
 }

@@ -13,10 +13,11 @@ export const SOCK_RAW = 3
 export const SOCK_CLOEXEC = 0o2000000
 export const SOCK_NONBLOCK = 0o4000
 export const SOL_SOCKET = 1
+const SO_SNDBUF = 7
 export const SO_RCVBUF = 8
 export const SO_LINGER = 13
 export const SO_BINDTODEVICE = 25
-export const SO_SNDBUFFORCE = 32
+const SO_SNDBUFFORCE = 32
 export const SO_RCVBUFFORCE = 33
 export const SO_MARK = 36
 export const MSG_DONTWAIT = 0x40
@@ -149,4 +150,9 @@ export function getsockopt(fd: number, level: number, option: number, length: nu
 /** Sets a socket's receive buffer size, beyond net.core.rmem_max if this process has the privilege. */
 export function forceReceiveBuffer(fd: number, bytes: number): void {
   if (!trySetsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, bytes)) setsockopt(fd, SOL_SOCKET, SO_RCVBUF, bytes)
+}
+
+/** Sets the size of the send buffer. In a user namespace, net.core.wmem_max limits it. */
+export function forceSendBuffer(fd: number, bytes: number): void {
+  if (!trySetsockopt(fd, SOL_SOCKET, SO_SNDBUFFORCE, bytes)) setsockopt(fd, SOL_SOCKET, SO_SNDBUF, bytes)
 }

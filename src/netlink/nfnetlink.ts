@@ -7,7 +7,7 @@ import { close as closeInThread, read, write } from "node:fs"
 import { assert } from "../base/assert.ts"
 import { LinuxError, nullOnErrno } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
-import { MSG_DONTWAIT, recv, SO_SNDBUFFORCE, SOL_SOCKET, send, setsockopt, trySetsockopt } from "../linux/sockets.ts"
+import { forceSendBuffer, MSG_DONTWAIT, recv, send, setsockopt } from "../linux/sockets.ts"
 import { slowCall, type Steps } from "../base/steps.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
@@ -284,7 +284,7 @@ export class NetfilterSocket {
     const batch = encodeRequests([edge(NFNL_MSG_BATCH_BEGIN), ...changes.map(requestOf), edge(NFNL_MSG_BATCH_END)])
     // The send buffer must hold the whole batch, or the send fails with EMSGSIZE. The kernel doubles the requested
     // size.
-    if (batch.length > SEND_BYTES) trySetsockopt(this.#fd, SOL_SOCKET, SO_SNDBUFFORCE, batch.length)
+    if (batch.length > SEND_BYTES) forceSendBuffer(this.#fd, batch.length)
     send(this.#fd, batch, batch.length)
     if (changes.some(({ type }) => DELETIONS.has(type))) lastDeletion = performance.now()
     const errno = this.#firstRefusal()

@@ -438,6 +438,10 @@ export function setMss(mss: number): Attribute[] {
   return [immediate(REGISTER_0, [mss >> 8, mss & 0xff]), expression("exthdr", [...option, number(7, REGISTER_0)])]
 }
 
+export function dnatToField(field: Field, port: number): Attribute[] {
+  return [load(field, REGISTER_0), immediate(PORT_REGISTER[4], [port >> 8, port & 0xff]), nat(NFT_NAT_DNAT, 4, true)]
+}
+
 export function dnat(address: Uint8Array, port?: number): Attribute[] {
   const family = address.length === 4 ? 4 : 6
   const toPort = port === undefined ? [] : [immediate(PORT_REGISTER[family], [port >> 8, port & 0xff])]
@@ -454,7 +458,7 @@ export function dnatByPortMap(address: Uint8Array, port: Field, id: number): Att
   return [immediate(REGISTER_0, address), load(port, register), lookup, nat(NFT_NAT_DNAT, family, true)]
 }
 
-function expression(name: string, attributes: readonly Attribute[]): Attribute {
+export function expression(name: string, attributes: readonly Attribute[]): Attribute {
   return nested(LIST_ELEMENT, [text(1, name), nested(2, attributes)])
 }
 

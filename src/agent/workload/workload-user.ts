@@ -2,6 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import type { WorkloadUser } from "../../model/workloads/workload.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
+import { outerId } from "../../linux/user-namespace.ts"
 
 export interface UserFiles {
   passwd: string
@@ -21,6 +22,14 @@ function hostFiles(): UserFiles {
  * own groups. Errors: `user_unknown` (not_found).
  */
 export function resolveUser(text: string, files: UserFiles = hostFiles()): WorkloadUser {
+  const user = lookUpUser(text, files)
+  if (outerId("uid", user.uid) !== null && outerId("gid", user.gid) !== null) return user
+  throw new OvlError("user_unknown", `--user ${text}: this host's user namespace has no ${user.uid}:${user.gid}`, {
+    hint: "leave out --user; a lab has other users only if it is started with sudo",
+  })
+}
+
+function lookUpUser(text: string, files: UserFiles): WorkloadUser {
   const [user = "", group, ...rest] = text.split(":")
   if (user === "" || group === "" || rest.length > 0) throw unknownUser(text, "not in the form USER[:GROUP]")
   const entry = lines(files.passwd).find(([name, , uid]) => name === user || uid === user)

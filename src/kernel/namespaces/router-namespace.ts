@@ -31,6 +31,7 @@ import type { Table } from "../tables/table.ts"
 import { ensureLan } from "./lan-device.ts"
 import { ensureObjects, sysctlObject, tableObject } from "./objects.ts"
 import { CONTACT_SETS, contactRules, ROUTER_TABLE } from "./router-contacts.ts"
+import { mayWritePayload } from "../tables/payload-writes.ts"
 
 /**
  * The ICMP rate limits, which are switched off. With the default of one error a second, most refused connections would
@@ -51,7 +52,7 @@ function filterTable({ families, translated, refused, lan }: RouterNamespaceStat
   const narrowestFirst = [...translated, ...refused].sort((a, b) => parseSubnet(b).prefix - parseSubnet(a).prefix)
   const [fromOverlay, toOverlay] = [iif(OVERLAY_DEVICE), oif(OVERLAY_DEVICE)]
   const forward = [
-    errorsFromDestination(),
+    ...(mayWritePayload() ? [errorsFromDestination()] : []),
     ...contactRules(families),
     // The router's bridge port may only send from the routes' destinations, so the replies need no test of their
     // source.

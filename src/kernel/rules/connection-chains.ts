@@ -43,6 +43,7 @@ import {
   setMark,
 } from "../firewall/rule.ts"
 import { ALLOWED_MARK, REFUSAL_PRIORITY, REFUSED_MARK } from "./marks.ts"
+import { mayWritePayload } from "../tables/payload-writes.ts"
 
 /**
  * The names of each direction's chains: `rules` has the network's rules, which go to `allowed` for a packet that they
@@ -60,6 +61,10 @@ export const SELECTED = { 4: "selected4", 6: "selected6" } as const
 const SWAPPED = 1
 export const IS_SWAPPED = ctMarkBits(SWAPPED)
 
+/** The mark of a connection that `resetChains` is to reset. Epochs are higher. */
+export const ENDED = 2
+const RESET_CHAIN = { name: "reset", hook: "prerouting", priority: nft.IP_PRIORITY.mangle, rules: [] } as const
+
 const PASS = sequence(setMark(ALLOWED_MARK), ACCEPT)
 const AS_REQUEST = goto(DIRECTIONS.request.rules)
 const TRY_AS_REPLY = jump(DIRECTIONS.reply.rules)
@@ -72,6 +77,7 @@ export function baseTable(): Table {
   const chains = [
     { name: "forward", hook: "forward", priority: nft.IP_PRIORITY.filter, rules: [] },
     { name: "refuse", hook: "forward", priority: REFUSAL_PRIORITY, rules: [] },
+    ...(mayWritePayload() ? [] : [RESET_CHAIN]),
   ] as const
   const sets = { [SELECTED[4]]: ["mark", "ipv4_addr"], [SELECTED[6]]: ["mark", "ipv6_addr"] } as const
   return { family: "inet", name: "ovl_rules", chains, sets }
@@ -83,12 +89,10 @@ export function baseTable(): Table {
  */
 export function refusalChain(): [string, FirewallRule[]] {
   const hasEnded = [metaMark(REFUSED_MARK), not(ctMark(0)), TCP_ANSWER]
-  const rules = [
-    rule([metaMark(ALLOWED_MARK)], ACCEPT),
-    ...([4, 6] as const).map((family) => restoreDestination(family, hasEnded)),
-    rule(hasEnded, REJECT_TCP),
-    rule([], DROP),
-  ]
+  const forServices = mayWritePayload()
+    ? ([4, 6] as const).map((family) => restoreDestination(family, hasEnded))
+    : [rule([...hasEnded, not(IS_REPLY), ctState("DNAT")], sequence(setConnectionMark(ENDED), DROP))]
+  const rules = [rule([metaMark(ALLOWED_MARK)], ACCEPT), ...forServices, rule(hasEnded, REJECT_TCP), rule([], DROP)]
   return ["refuse", rules]
 }
 
@@ -103,6 +107,14 @@ function restoreDestination(family: Family, matches: readonly Match[]): Firewall
     ...nft.setPayload(DESTINATION_PORT, { ct: "dport" }, { checksum: CHECKSUM_OFFSETS.tcp }),
   ]
   return rule([network(family), ...matches, not(IS_REPLY)], { text: "restore the destination", netlink })
+}
+
+/**
+ * Returns the chain that stands in for `restoreDestination` where the kernel refuses that rule. The refused segment is
+ * dropped, and this chain rejects its retransmission before the destination NAT.
+ */
+export function resetChains(): [string, FirewallRule[]][] {
+  return mayWritePayload() ? [] : [[RESET_CHAIN.name, [rule([ctMark(ENDED), not(IS_REPLY), TCP_ANSWER], REJECT_TCP)]]]
 }
 
 /** Returns the chains that decide whether a packet is checked as a request or as a reply, and jump to those rules. */

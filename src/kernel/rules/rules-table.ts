@@ -27,7 +27,15 @@ import {
   ruleCreations,
   wantedComments,
 } from "../tables/table.ts"
-import { baseTable, DIRECTIONS, directionChains, epochChains, refusalChain } from "./connection-chains.ts"
+import {
+  baseTable,
+  DIRECTIONS,
+  directionChains,
+  ENDED,
+  epochChains,
+  refusalChain,
+  resetChains,
+} from "./connection-chains.ts"
 import { type Chains, elementsOf, groupChains, groupCost, groupNames, jumpChains, usedGroups } from "./rules.ts"
 
 /** The work of one time slice, in the unit of `groupCost`. This much takes 10 to 20 ms. */
@@ -172,7 +180,7 @@ export function* removeRules(table: OwnedTable): Steps<void> {
  */
 function fixedChains(state: RulesState, epoch: number): Chains {
   const { allowed, forward } = epochChains(epoch)
-  return [...allowed, ...jumpChains(state), ...directionChains(), ...forward]
+  return [...allowed, ...jumpChains(state), ...directionChains(), ...forward, ...resetChains()]
 }
 
 /**
@@ -180,7 +188,7 @@ function fixedChains(state: RulesState, epoch: number): Chains {
  * because connection marks outlast the daemon, and a restored cluster repeats its revisions.
  */
 export function newEpoch(): number {
-  return 2 * randomInt(1, 2 ** 31)
+  return ENDED + 2 * randomInt(1, 2 ** 31 - 1)
 }
 
 function groupPieces<T>(state: RulesState, groups: number[], use: (chains: Chains, at: number) => T[]): Piece<T>[] {

@@ -116,7 +116,7 @@ function noticesOf({ name, sites, routes, services, networks }: Topology, change
     notices.push("the daemons' tables for rules and flows are not shown")
   if (routes && !sites) notices.push("the daemons' work for the routes of networks is not shown")
   if (!isRoot && existsSync(LAB_RUN_ROOT))
-    notices.push("existing labs are visible to root only: this is the plan for a new lab")
+    notices.push("the labs of root are visible to root only: this is the plan for a new lab")
   return notices
 }
 

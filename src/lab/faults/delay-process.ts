@@ -6,7 +6,7 @@
 import { setPriority } from "node:os"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
-import { openTunTap } from "../../linux/interfaces.ts"
+import { isTunClosed, openTunTap } from "../../linux/interfaces.ts"
 import { POLLERR, POLLIN, pollReadable, tryRead, tryWrite } from "../../linux/libc.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
 import { pidAlive } from "../../linux/process.ts"
@@ -15,6 +15,8 @@ import { link, NetlinkSocket } from "../../netlink/index.ts"
 import { FAULTS_POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
 import { DelayQueue } from "./delay-queue.ts"
 import type { Impairment } from "./fault.ts"
+import { isUserLab } from "../user/keeper-record.ts"
+import { NO_DELAY, rootNeeded } from "../user/refusals.ts"
 
 /** The number of frames that one device reads or writes before the other devices have their turn. */
 const TURN_MAX_FRAMES = 64
@@ -25,8 +27,12 @@ const FRAME_MAX_BYTES = MTU_MAX_BYTES + 64
 
 type DelayedTap = Omit<Impairment, "rateBits"> & { tap: string }
 
-/** Starts a detached delay process in a namespace, and blocks until its devices exist. Errors: lab_fault_refused. */
+/**
+ * Starts a detached delay process in a namespace, and blocks until its devices exist. Errors: lab_fault_refused,
+ * not_root.
+ */
 export function startDelayProcess(netns: string, taps: readonly DelayedTap[]): void {
+  if (isUserLab() && isTunClosed()) throw rootNeeded(NO_DELAY)
   const words = taps.map(({ tap, delayMs, jitterMs, lossPercent }) => [tap, delayMs, jitterMs, lossPercent].join())
   const options = { stdin: "ignore", stdout: "ignore", stderr: "ignore", cwd: "/", env: {}, detached: true } as const
   const child = withNamespace(netns, () => Bun.spawn(selfCommand(["__relay", ...words]), options))

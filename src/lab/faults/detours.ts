@@ -121,12 +121,12 @@ export function addDetours(home: string, paths: readonly FaultPath[]): void {
   }
 }
 
-function needsNetem({ fault }: FaultPath): boolean {
+export function needsNetem({ fault }: Pick<FaultPath, "fault">): boolean {
   return fault.delayMs > 0 || fault.lossPercent > 0
 }
 
 /** Tests for netem by adding the qdisc to the switch's unused loopback interface, which also loads the module. */
-function hasNetem(socket: NetlinkSocket): boolean {
+export function hasNetem(socket: NetlinkSocket): boolean {
   const index = link.indexOf(socket, "lo")!
   const spec = { index, delayMs: 0, jitterMs: 0, lossPercent: 0, limitFrames: 1 }
   if (nullOnErrno(["ENOENT"], () => qdisc.replaceNetem(socket, spec)) === null) return false

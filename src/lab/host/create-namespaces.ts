@@ -4,6 +4,7 @@ import { isErrno } from "../../linux/errno.ts"
 import { close, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
 import { mount, mountTmpfs, setPropagation, unmount } from "../../linux/mounts.ts"
 import {
+  CLONE_NEWNET,
   CLONE_NEWNS,
   CLONE_NEWUTS,
   ensureNamespaceDirectory,
@@ -13,7 +14,10 @@ import {
 } from "../../linux/namespaces.ts"
 import { HOST_RUN_DIR, hostMarker, LabPaths, listLabNames } from "../paths.ts"
 import { HOST_MARKER_FILE } from "./marker.ts"
-import { runAndReturn } from "./enter.ts"
+import { checkReturn, runAndReturn } from "./enter.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
+import { isUserLab } from "../user/keeper-record.ts"
+import { namespacesRefused } from "../user/refusals.ts"
 
 /** How often `unshare` is repeated to get a mount namespace with a large enough id. */
 const UNSHARE_ATTEMPTS_MAX = 8
@@ -28,6 +32,29 @@ const IDS_PER_BATCH = 4096
 export interface NewHostNamespaces {
   mnt: number
   uts: number
+}
+
+/**
+ * Checks that this process can create a host and return from it. Root of a container or of a bare `unshare --user`
+ * cannot, and a user cannot mount a sysfs where a container hides parts of /sys. Errors: not_root, not_permitted.
+ */
+export function requireNamespaces(): void {
+  try {
+    checkReturn()
+    if (isUserLab()) runAndReturn(mountScratchSysfs)
+  } catch (error) {
+    if (isUserLab()) throw namespacesRefused(messageOf(error))
+    throw new OvlError("not_permitted", "a lab needs namespaces, and root has no right to them here", {
+      kind: "forbidden",
+      hint: "start the lab on the machine itself, as an ordinary user or with sudo, or in a privileged container",
+      cause: error,
+    })
+  }
+}
+
+function mountScratchSysfs(): void {
+  unshare(CLONE_NEWNET | CLONE_NEWNS)
+  mount("sysfs", "/sys", "sysfs", 0)
 }
 
 /** Creates the mount and UTS namespaces of a lab host. The host's network namespace must already exist. */

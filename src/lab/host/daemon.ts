@@ -22,6 +22,7 @@ import { HOST_MARKER_FILE } from "./marker.ts"
 import { waitUntil } from "../wait-until.ts"
 import { HOST_NAMESPACES, hostEnvironment, withHost } from "./enter.ts"
 import { processesOnHost } from "./processes.ts"
+import { isUserLab } from "../user/keeper-record.ts"
 
 /** The size above which a daemon's log is truncated when the daemon starts. */
 const LOG_MAX_BYTES = 1_048_576
@@ -181,9 +182,10 @@ export async function waitForDaemon(paths: LabPaths, host: string): Promise<Clie
     }
   }
   const why = daemonPid(paths, host) === null ? "it exited" : "it does not answer"
-  const tail = (readOrNull(paths.nodeLog(host)) ?? "").trim().split("\n").slice(-3).join(" | ")
+  const log = paths.nodeLog(host)
+  const tail = (readOrNull(log) ?? "").trim().split("\n").slice(-3).join(" | ")
   throw new OvlError("lab_node_failed", `the daemon of ${host} did not become ready: ${why}: ${tail}`, {
-    hint: `see ${paths.nodeLog(host)}`,
+    hint: isUserLab() ? `\`ovl lab exec --name ${paths.lab} ${host} -- cat ${log}\` prints its log` : `see ${log}`,
   })
 }
 

@@ -10,7 +10,7 @@ import { CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUTS, setns } from "../../linux/name
 import { HOST_RUN_DIR, type LabPaths, type NamespaceKind } from "../paths.ts"
 import { delimiter, dirname } from "node:path"
 import { DEFAULT_PATH } from "../../linux/exec.ts"
-import { isUserLab } from "../user/keeper-record.ts"
+import { isUserLab, namespaceOf } from "../user/keeper-record.ts"
 
 const FLAGS: Record<NamespaceKind, number> = { net: CLONE_NEWNET, uts: CLONE_NEWUTS, mnt: CLONE_NEWNS }
 /** A host's namespaces in the order of entry. `mnt` is last: entering it hides the other namespace files. */
@@ -71,7 +71,12 @@ export function onMachine<T>(paths: LabPaths, host: string, outside: () => T): T
 export function onMachinePrefix(paths: LabPaths, host: string): string[] {
   const device = (path: string) => tryOr(0, () => statSync(path).dev)
   const nsfs = device("/proc/thread-self/ns/mnt")
-  const pid = listPids().find((each) => device(`/proc/${each}/root${paths.namespaceFile(host, "mnt")}`) === nsfs)
+  // An ordinary user may have a lab of the same name, in another user namespace.
+  const users = namespaceOf(process.pid, "user")
+  const pid = listPids().find(
+    (each) =>
+      namespaceOf(each, "user") === users && device(`/proc/${each}/root${paths.namespaceFile(host, "mnt")}`) === nsfs,
+  )
   if (pid === undefined) throw new OvlError("lab_incomplete", `no process has the namespaces of lab ${paths.lab}`)
   return ["nsenter", `--target=${pid}`, "--mount", "--net", "--uts"]
 }
@@ -95,6 +100,13 @@ export function runAndReturn<T>(inside: () => T): T {
       process.abort()
     }
   }
+}
+
+/** Enters this thread's own namespaces, which throws a `LinuxError` wherever `runAndReturn` could not return. */
+export function checkReturn(): void {
+  const directory = process.cwd()
+  switchTo(openNamespaces(HOST_NAMESPACES, (kind) => `/proc/thread-self/ns/${kind}`))
+  restoreDirectory(directory)
 }
 
 interface OpenNamespace {

@@ -1,4 +1,4 @@
-/** The errors for a machine that does not give a lab its namespaces. */
+/** The errors for what a lab cannot have without root. */
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { readSysctl } from "../../kernel/sysctl.ts"
 
@@ -9,6 +9,9 @@ const RESTRICTIONS = [
   { key: "user.max_net_namespaces", value: "0", effect: "network namespaces are switched off" },
   { key: "kernel.apparmor_restrict_unprivileged_userns", value: "1", effect: "AppArmor restricts user namespaces" },
 ]
+
+export const TUN_CLOSED = "this user cannot open /dev/net/tun"
+export const NO_DELAY = `a link has delay or loss, but the kernel has no netem, and ${TUN_CLOSED}`
 
 export function rootNeeded(cause: string): OvlError {
   return new OvlError("not_root", `${cause}: start the lab with sudo`)

@@ -8,7 +8,7 @@ import { sysctlPath } from "../../kernel/sysctl.ts"
 import { isErrno } from "../../linux/errno.ts"
 import { checkProgram } from "../../linux/exec.ts"
 import { nearestExisting } from "../../linux/mounts.ts"
-import { withNewNamespace } from "../../linux/namespaces.ts"
+import { enterNetwork, OWN_NETWORK, withNewNamespace } from "../../linux/namespaces.ts"
 import type { Machine } from "../file/machine.ts"
 import { engineWith, whyNoEngine } from "./engines.ts"
 import { readSource } from "./sources.ts"
@@ -68,7 +68,12 @@ function trySysctls(sysctls: Readonly<Record<string, string>>, isRoot: boolean):
       }),
     )
   // Without a scratch namespace the keys are only looked up: root in a container may be unable to create one.
-  return (isRoot ? tryOr(null, () => withNewNamespace(() => tryAll(true))) : null) ?? tryAll(false)
+  const tryInScratch = () => {
+    // Entering the own namespace fails wherever the return from a scratch namespace would.
+    enterNetwork(OWN_NETWORK)
+    return withNewNamespace(() => tryAll(true))
+  }
+  return (isRoot ? tryOr(null, tryInScratch) : null) ?? tryAll(false)
 }
 
 function whyRefused(key: string, value: string, mayWrite: boolean): string | null {

@@ -107,6 +107,11 @@ export function transitMac({ secure }: Transit, number: number): string {
   return `${MAC_PREFIX}${digits.slice(0, 2)}:${digits.slice(2)}`
 }
 
+/** Returns the node's number that `transitMac` has put into a MAC. */
+export function numberOfMac(mac: string): number {
+  return Number.parseInt(mac.slice(MAC_PREFIX.length).replace(":", ""), 16) % TRANSIT_SIZE
+}
+
 export function isTransitMac(mac: string): boolean {
   return mac.startsWith(MAC_PREFIX)
 }

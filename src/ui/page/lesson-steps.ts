@@ -37,7 +37,7 @@ function firstNetwork(one: string, two: string): LessonStep[] {
   return [
     {
       title: "A network is a record",
-      task: "The picture shows only what this lesson makes, so the hosts are empty. Create a network: run this in a root shell, and watch the page.",
+      task: "The picture shows only what this lesson makes, so the hosts are empty. Create a network: run this in a shell (as root, unless you started the lab without it), and watch the page.",
       result:
         "The network has a subnet and a number, its VNI. Both are in the cluster's store, and no kernel has changed: a host builds a network only when a workload there needs it.",
       commands: [{ host: one, line: `ovl network create teal --subnet ${SUBNET}` }],

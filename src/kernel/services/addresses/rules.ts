@@ -40,9 +40,11 @@ import {
 } from "../../firewall/rule.ts"
 import { type Contents, setOf } from "../../tables/contents.ts"
 import { clientHash } from "../client-hash.ts"
+import { mayWritePayload } from "../../tables/payload-writes.ts"
 
 const FAMILIES = [4, 6] as const
 const CLEAR_MARK = setMark(0)
+const RESERVED_PORT = 1_023
 const COUNTER_RULES_KEPT_MAX = 1_024
 const counterRules = new Map<string, FirewallRule>()
 
@@ -69,6 +71,7 @@ function baseChains(): Chain[] {
     // member 0.
     rule([], CLEAR_MARK),
     ...FAMILIES.flatMap(translations),
+    ...(mayWritePayload() ? [] : [errorSourceByNat()]),
   ]
   const refuse = [
     // Nearly all packets match this first rule.
@@ -81,7 +84,7 @@ function baseChains(): Chain[] {
     { name: "balance", type: "nat", hook: "prerouting", priority: dnat, rules: balance },
     { name: "refuse", hook: "prerouting", priority: dnat + 10, rules: refuse },
     { name: "hairpin", type: "nat", hook: "postrouting", priority: snat, rules: FAMILIES.map(hairpin) },
-    { name: "errors", hook: "output", priority: filter, rules: [errorSource()] },
+    { name: "errors", hook: "output", priority: filter, rules: mayWritePayload() ? [errorSource()] : [] },
   ]
 }
 
@@ -138,6 +141,19 @@ function errorSource(): FirewallRule {
   const netlink = () => nft.setPayload(ADDRESS_FIELDS.saddr[4], vip, { checksum: CHECKSUM_OFFSETS.ipv4 })
   const action = { text: "ip saddr set ct original ip daddr", netlink }
   return rule([icmpType(4, ICMP[4].unreachable), memberOf("vips4", vip)], action)
+}
+
+/**
+ * Stands in for `errorSource` by translating the port of a datagram that will be refused. The kernel gives an error
+ * about a translated packet its original destination as source (nf_nat_icmp_reply_translation).
+ */
+function errorSourceByNat(): FirewallRule {
+  const daddr = ADDRESS_FIELDS.daddr[4]
+  const action = {
+    text: `dnat ip to ip daddr : ${RESERVED_PORT}`,
+    netlink: () => nft.dnatToField(daddr, RESERVED_PORT),
+  }
+  return rule([l4proto("udp"), { ...memberOf("vips4", daddr), network: 4 }], action)
 }
 
 /** Returns the chains and elements of the table that depend on the services. */

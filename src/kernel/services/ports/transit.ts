@@ -4,16 +4,26 @@
  */
 import type { Family } from "../../../model/addresses/ip.ts"
 import { deviceSysctl, hiddenNamespace, HOST_NAMESPACE, VXLAN_NAME } from "../../../model/kernel/dataplane.ts"
-import type { TransitState } from "../../../model/services/ports.ts"
-import { GATEWAY_NUMBER, gatewayAddress, pairSubnet, transitMac } from "../../../model/services/transit.ts"
+import type { TransitLinks, TransitState } from "../../../model/services/ports.ts"
+import {
+  GATEWAY_NUMBER,
+  gatewayAddress,
+  numberOfMac,
+  pairAddress,
+  pairSubnet,
+  transitMac,
+  transitOf,
+} from "../../../model/services/transit.ts"
 import { link, neigh, type NetlinkSocket, route } from "../../../netlink/index.ts"
 import * as nft from "../../../netlink/nft-rules.ts"
-import { uint16 } from "../../../packets/fields.ts"
+import { macBytes, uint16 } from "../../../packets/fields.ts"
 import { ADDRESS_FIELDS, daddr, iif, saddr } from "../../firewall/matches.ts"
 import type { Table } from "../../tables/table.ts"
-import { ACCEPT, type Action, DROP, hex, rule } from "../../firewall/rule.ts"
+import { ACCEPT, type Action, DROP, type FirewallRule, hex, rule } from "../../firewall/rule.ts"
 import { readSysctl, writeSysctl } from "../../sysctl.ts"
 import { OwnedTable } from "../../tables/owned-table.ts"
+import { mayWritePayload } from "../../tables/payload-writes.ts"
+import { dnatMac, MAC_NAT_TABLE } from "../../../netlink/nft-compat.ts"
 
 /** The last two bytes of a frame's destination MAC. */
 const MAC_END = { offset: 4, bytes: 2 }
@@ -31,8 +41,9 @@ const IPV4_SETTINGS = {
 }
 
 /** Implements `Kernel.ensureTransit`. */
-export function ensureTransit(host: NetlinkSocket, transit: TransitState): string[] {
-  const table = new OwnedTable(hiddenNamespace(transit.id), steeringTable(transit))
+export function ensureTransit(host: NetlinkSocket, transit: TransitLinks): string[] {
+  const peers = [...transit.network.peers.keys()].map(numberOfMac)
+  const table = new OwnedTable(hiddenNamespace(transit.id), steeringTable(transit, peers))
   const written = table.ensure() ? [`table ${table.name} of ${transit.device}`] : []
   for (const [setting, value] of Object.entries(IPV4_SETTINGS)) {
     const key = deviceSysctl(4, transit.device, setting)
@@ -60,11 +71,10 @@ function ensureGateway(host: NetlinkSocket, transit: TransitState, family: Famil
  * Builds the bridge table that gives each frame the destination MAC of the node that the packet's `pairAddress` stands
  * for. The host sends everything to one gateway, so a packet meets the same rules with any number of nodes.
  */
-function steeringTable(transit: TransitState): Table {
-  const steering = transit.families.flatMap((family) => [
-    rule([daddr(pairSubnet(transit, family))], steerBy(ADDRESS_FIELDS.daddr[family], transit.number)),
-    rule([saddr(pairSubnet(transit, family))], steerBy(ADDRESS_FIELDS.saddr[family], transit.number)),
-  ])
+function steeringTable(transit: TransitState, peers: readonly number[]): Table {
+  const steering = transit.families.flatMap((family) =>
+    mayWritePayload() ? computedSteering(transit, family) : listedSteering(transit, family, peers),
+  )
   const fromOthers = iif(VXLAN_NAME)
   const rules = [
     rule([fromOthers, daddr("127.0.0.0/8")], DROP),
@@ -73,7 +83,31 @@ function steeringTable(transit: TransitState): Table {
     rule([], DROP),
   ]
   const chain = { name: "steer", hook: "prerouting", priority: nft.PRIORITY_FILTER_BRIDGED, rules } as const
-  return { family: "bridge", name: "ovl_ingress", chains: [chain] }
+  return { family: "bridge", name: mayWritePayload() ? "ovl_ingress" : MAC_NAT_TABLE, chains: [chain] }
+}
+
+function computedSteering(transit: TransitState, family: Family): FirewallRule[] {
+  return [
+    rule([daddr(pairSubnet(transit, family))], steerBy(ADDRESS_FIELDS.daddr[family], transit.number)),
+    rule([saddr(pairSubnet(transit, family))], steerBy(ADDRESS_FIELDS.saddr[family], transit.number)),
+  ]
+}
+
+/** Stands in for `computedSteering` with the MAC translation of ebtables, which takes two rules for each node. */
+function listedSteering(transit: TransitState, family: Family, peers: readonly number[]): FirewallRule[] {
+  return [daddr, saddr].flatMap((address) =>
+    [transit.number, ...peers].map((number) => {
+      const mac = transitMac(transit, number)
+      const action = { text: `dnat to ${mac}`, netlink: () => dnatMac(macBytes(mac)) }
+      return rule([address(pairAddress(transit, family, transit.number, number))], action)
+    }),
+  )
+}
+
+/** Writes a steering table as a test. Call it in a temporary namespace. Throws `LinuxError`. */
+export function trySteering(): void {
+  const transit = { ...transitOf({ secure: false }), number: 2, families: [4] as const, vni: 1, mtu: 1_450 }
+  new OwnedTable(HOST_NAMESPACE, steeringTable(transit, [])).replace()
 }
 
 function steerBy(address: { offset: number; bytes: number }, ownNumber: number): Action {
