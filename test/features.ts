@@ -115,6 +115,7 @@ export const FEATURES: readonly Feature[] = [
     commands: "lab up, lab verify, lab exec, lab ls, lab down, lab validate",
     pages: "start/first-day, start/what-is-ovl, labs/routed-lab",
   }),
+  feature("labs without root", "e2e/user-labs"),
   feature("faults in labs", "netns/lab-faults, e2e/json-output", {
     commands: "lab link, lab partition, lab heal",
     pages: "labs/failures",

@@ -77,6 +77,11 @@ test("installed packages are not installed again, without output", () => {
   for (const id of [0, 1000]) expect(install("lab", id)).toEqual({ status: 0, out: "", err: "", asked: [] })
 })
 
+test("a user who lacks a package of the lab is told how root installs it", () => {
+  for (const name of ["node", "npm", "ip", "iptables"]) command(name, "")
+  expect(install("lab", 1000)).toMatchObject({ status: 1, err: expect.stringMatching(/ping\nhint: run: sudo /) })
+})
+
 test("root gets what is missing, by one update and one installation", () => {
   for (const name of ["npm", "ip", "iptables"]) command(name, "")
   expect(install("lab", 0)).toEqual({

@@ -128,7 +128,7 @@ export const SUITES: readonly Suite[] = [
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         egress-lost-network egress-trace service-changes service-connections service-health
         fast-path stale subnets takeover tenant-removal trace underlay vtep6 own-names wireguard workload-consul
-        publish-from user-rules without-iptables workload-files workload-life workload-limits workload-restarts server-programs stopping-members`,
+        publish-from user-labs user-rules without-iptables workload-files workload-life workload-limits workload-restarts server-programs stopping-members`,
       ),
     ],
   },

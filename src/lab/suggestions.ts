@@ -7,7 +7,7 @@ import type { LabWorkload, Topology } from "./topology.ts"
 const DOCKER_KV_PREFIX = "swarm"
 
 /** Returns commands to try in the lab. They name the lab, so that they also work while other labs run. */
-export function suggestedCommands(topology: Topology): string[] {
+export function suggestedCommands(topology: Topology, isOfUser = false): string[] {
   const { hosts, sites, workloads, kvPrefix } = topology
   const name = ` --name ${topology.name}`
   const inside = (host: string, command: string) => `ovl lab exec${name} ${host} -- ${command}`
@@ -25,7 +25,9 @@ export function suggestedCommands(topology: Topology): string[] {
     lines.push(inside(host, `curl -s 'localhost:8500/v1/kv/${kvPrefix}/docker/network/v1.0/overlay/network/?recurse'`))
   if (topology.services) lines.push(inside(host, "ovl service ls"))
   if (topology.rules) lines.push(inside(host, "ovl rule ls"))
-  if (sites) lines.push(inside(sites[0]!.name, "tcpdump -ni eth0"))
+  // tcpdump changes its user, which it cannot do in a lab without root.
+  if (isOfUser) lines.push(inside(host, `ovl capture ${host} --outer`))
+  else if (sites) lines.push(inside(sites[0]!.name, "tcpdump -ni eth0"))
   else if (!router && source?.host !== target?.host) lines.push(inside(host, "tcpdump -ni eth0 udp port 4789"))
   return [...lines, `ovl lab down${name}`]
 }

@@ -410,7 +410,7 @@ export function setPayload(
   return [...loadValue(value), expression("payload", place)]
 }
 
-function loadValue(value: Field | MapLookup | readonly number[]): Attribute[] {
+function loadValue(value: Field | MapLookup | Uint8Array | readonly number[]): Attribute[] {
   if ("map" in value && "key" in value) return lookUp(value, REGISTER_0)
   return ["length" in value ? immediate(REGISTER_0, value) : load(value, REGISTER_0)]
 }
@@ -438,14 +438,10 @@ export function setMss(mss: number): Attribute[] {
   return [immediate(REGISTER_0, [mss >> 8, mss & 0xff]), expression("exthdr", [...option, number(7, REGISTER_0)])]
 }
 
-export function dnatToField(field: Field, port: number): Attribute[] {
-  return [load(field, REGISTER_0), immediate(PORT_REGISTER[4], [port >> 8, port & 0xff]), nat(NFT_NAT_DNAT, 4, true)]
-}
-
-export function dnat(address: Uint8Array, port?: number): Attribute[] {
-  const family = address.length === 4 ? 4 : 6
+export function dnat(address: Uint8Array | Field, port?: number): Attribute[] {
+  const family = ("length" in address ? address.length : widthOf(address)) === 4 ? 4 : 6
   const toPort = port === undefined ? [] : [immediate(PORT_REGISTER[family], [port >> 8, port & 0xff])]
-  return [immediate(REGISTER_0, address), ...toPort, nat(NFT_NAT_DNAT, family, port !== undefined)]
+  return [...loadValue(address), ...toPort, nat(NFT_NAT_DNAT, family, port !== undefined)]
 }
 
 /**

@@ -30,3 +30,9 @@ export function describeUnless(...obstacles: Obstacle[]) {
 }
 
 export const describeAsRoot = describeUnless(NOT_ROOT)
+
+/** Returns an obstacle unless an ordinary user may create namespaces and mount a sysfs in them. Call it as root. */
+export function noUserNamespaces(): Obstacle {
+  const probe = "setpriv --reuid=65534 --regid=65534 --clear-groups unshare -Urnm mount -t sysfs sysfs /sys"
+  return isRoot && Bun.spawnSync(probe.split(" ")).success ? null : "needs root, and user namespaces for other users"
+}

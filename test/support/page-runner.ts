@@ -4,6 +4,7 @@ import { dirname, join, resolve } from "node:path"
 import type { ConsolePage, HiddenCommand, PageCommand } from "./console-page.ts"
 import { type Background, TestHost, scratchDirectory } from "./host.ts"
 import { isAsShown, masked } from "./masks.ts"
+import { asUser } from "./users.ts"
 
 const ROOT = resolve(import.meta.dir, "../..")
 /** Paths on the machine. */
@@ -39,13 +40,14 @@ const PRIVATE_DIRECTORIES = [
   `mount --rbind "$0" ${HOME}`,
 ].join(" && ")
 
-/** A prompt that names a host stands for a shell on that host of the page's lab. */
-export async function runPage({ steps }: ConsolePage): Promise<PageResult[]> {
+/** A prompt that names a host stands for a shell on that host of the page's lab. The reader is root, or `uid`. */
+export async function runPage({ steps }: ConsolePage, uid?: number): Promise<PageResult[]> {
   if (!existsSync(join(ROOT, "dist/ovl"))) throw new Error("dist/ovl is missing: run make build first")
   using scratch = scratchDirectory()
   await using machine = await TestHost.start("laptop")
   prepare(machine, scratch.path)
-  const shell = new PageShell(machine, CLONE)
+  if (uid) machine.sh(`touch ${OUTPUT} && chown ${uid} ${OUTPUT} ${HOME} ${CLONE}`)
+  const shell = new PageShell(machine, CLONE, uid)
   await shell.runHidden({ kind: "hidden", line: 0, text: `export PATH=${CLONE}/dist:$PATH` })
   const results: PageResult[] = []
   for (const step of steps) {
@@ -83,9 +85,9 @@ export class PageShell {
   readonly #bash: Background
   #commands = 0
 
-  constructor(machine: TestHost, directory: string) {
+  constructor(machine: TestHost, directory: string, uid?: number) {
     this.#machine = machine
-    this.#bash = machine.start(["bash", "--norc"])
+    this.#bash = machine.start([...(uid ? asUser(uid) : []), "bash", "--norc"])
     this.#bash.write(`cd ${directory}\n`)
   }
 

@@ -83,7 +83,8 @@ export const COMMAND_LINE_CODES = {
   not_root: {
     kinds: ["forbidden"],
     means: "The command requires root.",
-    causes: "It creates or removes namespaces, interfaces or firewall rules.",
+    causes:
+      "It creates or removes namespaces, interfaces or firewall rules; or a lab needs what a user namespace lacks.",
     remedy: "Run the same command with sudo.",
   },
   not_a_terminal: {

@@ -53,8 +53,8 @@ export const LAB_CODES = {
   lab_directory_failed: {
     kinds: ["failed"],
     means: "A directory of the lab cannot be created.",
-    causes: "No space in /run or /var/lib.",
-    remedy: "Free some space.",
+    causes: "/run or /var/lib is full or not writable.",
+    remedy: "Free some space, or make it writable.",
   },
   lab_host_failed: {
     kinds: ["failed"],

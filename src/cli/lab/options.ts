@@ -66,7 +66,8 @@ export async function recordFile(io: Io, lab: string, file: string | undefined):
 /** Suggested commands for a running lab, without those whose tool is not installed. `program` is how ovl is called here. */
 export async function tryNext(topology: Topology, program: string, verified: boolean): Promise<string> {
   const { suggestedCommands } = await import("../../lab/suggestions.ts")
-  const lines = suggestedCommands(topology)
+  const { isUserLab } = await import("../../lab/user/keeper-record.ts")
+  const lines = suggestedCommands(topology, isUserLab())
     .filter((line) => !(verified && line.startsWith("ovl lab verify")))
     .filter((line) => isInstalled(/ -- (\S+)/.exec(line)?.[1] ?? "ovl"))
     .map((line) => `  ${program}${line.slice("ovl".length)}`)

@@ -6,7 +6,7 @@ import { isErrno } from "../../linux/errno.ts"
 import { hasAllIds } from "../../linux/user-namespace.ts"
 import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { setPayload } from "../../netlink/nft-rules.ts"
-import { OWN_NETWORK } from "../../linux/namespaces.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { DESTINATION_PORT } from "../firewall/matches.ts"
 import { rule } from "../firewall/rule.ts"
 import { creationOf, deletionOf, type Table } from "./table.ts"
@@ -25,7 +25,7 @@ function isRefused(): boolean {
   const table: Table = { family: "inet", name: "ovl-payload-probe", chains: [chain] }
   const changes = [...creationOf(table), deletionOf(table)]
   try {
-    NetfilterSocket.useIfSupported(OWN_NETWORK, (socket) => socket.commit(changes, FAMILY_INET))
+    NetfilterSocket.useIfSupported(HOST_NAMESPACE, (socket) => socket.commit(changes, FAMILY_INET))
     return false
   } catch (error) {
     return isErrno(error, "EPERM")

@@ -8,7 +8,6 @@ import { hasBridgeFilters } from "../../kernel/sysctl.ts"
 import { availableImplementation } from "../../kernel/tunnel/wireguard.ts"
 import { isTunClosed } from "../../linux/interfaces.ts"
 import { withNewNamespace } from "../../linux/namespaces.ts"
-import { recordsFlows } from "../../model/networks/network.ts"
 import { NetlinkSocket } from "../../netlink/index.ts"
 import { hasNetem, needsNetem } from "../faults/detours.ts"
 import { simpleCommands } from "../file/shell-script.ts"
@@ -48,7 +47,7 @@ function obstacleOfTun({ name, sites, networks, faults = [] }: Topology): string
 
 /** Writes the lab's kinds of tables in a scratch namespace, since a kernel may refuse more in a user namespace. */
 function obstacleOfTables({ networks, services = [] }: Topology): string | null {
-  if ((services.length > 0 || networks.some(recordsFlows)) && !hasBridgeFilters())
+  if ((services.length > 0 || networks.some(({ closed, flows }) => closed || flows)) && !hasBridgeFilters())
     return "services, closed networks and flows need the kernel module br_netfilter, which only root can load"
   const kinds = [
     { name: "closed networks", isUsed: networks.some(({ closed }) => closed), write: tryRules },

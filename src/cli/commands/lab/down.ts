@@ -10,7 +10,7 @@ export const labDown = defineCommand({
   summary: "Stop a lab and remove everything it created",
   examples: [
     { what: "The red/green lab", line: "ovl lab down" },
-    { what: "All labs of this machine", line: "ovl lab down --all" },
+    { what: "All your labs", line: "ovl lab down --all" },
     { what: "Show what it would remove", line: "ovl lab down --dry-run" },
   ],
   options: { ...LAB_OPTIONS, all: { kind: "flag", description: "All labs" }, "dry-run": DRY_RUN_OPTION },

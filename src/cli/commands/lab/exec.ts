@@ -10,7 +10,7 @@ export const labExec = defineCommand({
   isStream: true,
   examples: [
     { what: "Ping across hosts", line: "ovl lab exec namespace_03 -- ping -c1 namespace_01" },
-    { what: "Show the VXLAN packets between the hosts", line: "ovl lab exec swarm-01 tcpdump -ni eth0 udp port 4789" },
+    { what: "Show the VXLAN packets between the hosts", line: "ovl lab exec swarm-01 ovl capture red --outer" },
   ],
   arguments: {
     host: {

@@ -6,7 +6,7 @@ import { type Column, table } from "../../render/text.ts"
 export const labLs = defineCommand({
   path: ["lab", "ls"],
   task: "Labs on this machine",
-  summary: "List the labs of this machine, with their hosts and faults",
+  summary: "List your labs, with their hosts and faults",
   examples: [
     { what: "Labs and their hosts", line: "ovl lab ls" },
     { what: "Names only", line: "ovl lab ls -q" },

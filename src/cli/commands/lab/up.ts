@@ -10,7 +10,7 @@ export const labUp = defineCommand({
   task: "Labs on this machine",
   summary: "Start a lab: several nodes on this machine, with networks and workloads",
   details:
-    "Each host of a lab has its own namespaces. The name of a running lab stands for its file. Without either, starts the red/green lab: two hosts, and two networks that both use the subnet 10.65.10.0/24. Run again, it repairs the lab and applies changes of the file; what was created by hand stays. The deb and the rpm have sample labs in /usr/share/ovl/labs, the other packages in their folder labs.",
+    "Each host of a lab has its own namespaces. Without root, the lab runs in a user namespace and is visible only to you. The name of a running lab stands for its file. Without either, starts the red/green lab: two hosts, and two networks that both use the subnet 10.65.10.0/24. Run again, it repairs the lab and applies changes of the file; what was created by hand stays. The deb and the rpm have sample labs in /usr/share/ovl/labs, the other packages in their folder labs.",
   examples: [
     { what: "Start it, verify it, and remove it", line: "ovl lab up && ovl lab verify; ovl lab down" },
     {

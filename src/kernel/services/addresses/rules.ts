@@ -151,7 +151,7 @@ function errorSourceByNat(): FirewallRule {
   const daddr = ADDRESS_FIELDS.daddr[4]
   const action = {
     text: `dnat ip to ip daddr : ${RESERVED_PORT}`,
-    netlink: () => nft.dnatToField(daddr, RESERVED_PORT),
+    netlink: () => nft.dnat(daddr, RESERVED_PORT),
   }
   return rule([l4proto("udp"), { ...memberOf("vips4", daddr), network: 4 }], action)
 }
