@@ -1,4 +1,4 @@
-/** `ovl lab up` and `ovl lab verify` on a machine of its own. */
+/** `ovl lab up`, `ovl lab verify` and `ovl lab run` on a machine of its own. */
 import { ovlCommand } from "../test/support/cluster.ts"
 import { TestHost, scratchDirectory } from "../test/support/host.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
@@ -23,7 +23,9 @@ async function run(): Promise<Row[]> {
       seconds.push(ms / 1000)
       ovl(machine, "lab down")
     }
-    return [medianRow("`ovl lab up` and `ovl lab verify`", "s", seconds)]
+    const runs: number[] = []
+    for (let round = 0; round < ROUNDS; round++) runs.push((await timed(() => ovl(machine, "lab run -- true"))) / 1000)
+    return [medianRow("`ovl lab up` and `ovl lab verify`", "s", seconds), medianRow("`ovl lab run -- true`", "s", runs)]
   } finally {
     await machine.close()
     scratch.remove()

@@ -123,7 +123,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/e2e",
         `access apply authority backup bad-input capture client client-failover closed-egress cni docker docker-egress docker-life
-        doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history json-output kv limited-nodes
+        doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history json-output kv lab-run limited-nodes
         listeners membership merger nat node-routes other-routing outside-rules overlay page paths ping podman probe
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         egress-lost-network egress-trace service-changes service-connections service-health
@@ -229,7 +229,10 @@ export const SUITES: readonly Suite[] = [
     minutes: 3,
     needsRoot: true,
     files: ["test/long/labs/*"],
-    prepare: ["sh scripts/unpack-packages.sh .cache/frr frr"],
+    prepare: [
+      "sh scripts/unpack-packages.sh .cache/frr frr",
+      "sh scripts/unpack-packages.sh .cache/pytest python3-pytest",
+    ],
   },
   {
     name: "page",

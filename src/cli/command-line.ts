@@ -4,6 +4,7 @@
  */
 import type { Warn } from "../base/byte-text.ts"
 import { asOvlError } from "../base/errors.ts"
+import { RUN_SOCKET_VARIABLE } from "../base/lab-run-variables.ts"
 import { type Command, nameOf } from "./command.ts"
 import type { GivenOption } from "./option.ts"
 import { configKeys, type Configuration, loadConfiguration } from "./parse/config-file.ts"
@@ -58,6 +59,11 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
   }
   const commandAt = positionalsBeforeCommand(command)
   if (isOn(found.before, "help") || hasFlag(found.rest, HELP, commandAt)) return showHelp()
+  const runSocket = runtime.io.env[RUN_SOCKET_VARIABLE]
+  if (runSocket && command.path[0] === "lab") {
+    const { delegate } = await import("../lab/run/delegation-client.ts")
+    return delegate(runSocket, { argv, env: runtime.io.env, cwd: runtime.io.cwd() })
+  }
   // The command starts again before its line is read, because reading the line may consume standard input.
   if (command.path[0] === "lab" && !runtime.io.isRoot) await runtime.enterUserLabs?.(false)
   const line = await readLine(command, found.rest, runtime.io)

@@ -21,7 +21,8 @@ rule add, rule ls, rule suggest, rule rm, route add, route ls, route rm, name ad
 apply, export, history, flows,
 kv get, kv put, kv del, kv ls, kv watch, kv export, kv import,
 snapshot save, snapshot restore, snapshot inspect, trace, capture, ui, backup save, backup inspect, backup accept-loss, lab up, lab ls, lab exec, lab verify, lab down,
-lab validate, lab link down, lab link up, lab link set, lab partition, lab heal`
+lab validate, lab link down, lab link up, lab link set, lab partition, lab heal,
+lab run, lab logs, lab kill, lab start, lab pause, lab unpause, lab power off, lab power on`
 
 function names(list: string): string[] {
   return list.split(/,\s+/)

@@ -9,6 +9,14 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   "lab up": async () => (await import("./commands/lab/up.ts")).labUp,
   "lab verify": async () => (await import("./commands/lab/verify.ts")).labVerify,
   "lab exec": async () => (await import("./commands/lab/exec.ts")).labExec,
+  "lab run": async () => (await import("./commands/lab/run.ts")).labRun,
+  "lab logs": async () => (await import("./commands/lab/logs.ts")).labLogs,
+  "lab kill": async () => (await import("./commands/lab/workloads.ts")).labKill,
+  "lab start": async () => (await import("./commands/lab/workloads.ts")).labStart,
+  "lab pause": async () => (await import("./commands/lab/workloads.ts")).labPause,
+  "lab unpause": async () => (await import("./commands/lab/workloads.ts")).labUnpause,
+  "lab power off": async () => (await import("./commands/lab/power.ts")).labPowerOff,
+  "lab power on": async () => (await import("./commands/lab/power.ts")).labPowerOn,
   "lab link down": async () => (await import("./commands/lab/link.ts")).labLinkDown,
   "lab link up": async () => (await import("./commands/lab/link.ts")).labLinkUp,
   "lab link set": async () => (await import("./commands/lab/faults.ts")).labLinkSet,
@@ -119,6 +127,7 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
 /** Descriptions of the command groups. */
 export const GROUPS: Record<string, string> = {
   lab: "several nodes on this machine",
+  "lab power": "the power of a lab's hosts",
   "lab link": "links between the nodes or workloads of a lab",
   config: "effective options and their origin",
   token: "tokens for new nodes and for the API",

@@ -14,6 +14,9 @@ const HIDDEN: Record<string, InternalCommand> = {
   __capture: async () => (await import("../agent/capture/program/capture-program.ts")).captureProgram(),
   __relay: async (words) => (await import("../lab/faults/delay-process.ts")).runDelayProcess(words),
   "__lab-start": async (words) => (await import("../lab/workload/start.ts")).startWorkload(words),
+  "__lab-command": async ([lab = ""]) => (await import("./lab/enter-command.ts")).becomeCommand(lab),
+  "__lab-delegated": async (words) => (await import("./program.ts")).runProgram(words.map((word) => JSON.parse(word))),
+  "__lab-remove": async (words) => (await import("../lab/run/removal.ts")).runRemoval(words),
   "__lab-keeper": async ([starter]) => (await import("../lab/user/keeper.ts")).runKeeper(Number(starter)),
   "__lab-user": async ([directory = "/", ...argv]) => {
     const { runProgram } = await import("./program.ts")

@@ -13,7 +13,7 @@ export const NO_CONFIG_KEY = ""
  */
 export type ValueFormat =
   | `new ${KindOf<Plural> | "workload"}`
-  | (KindOf<Plural> | "workload" | "lab" | "host" | "link end")
+  | (KindOf<Plural> | "workload" | "lab" | "host" | "link end" | "lab workload")
   | ("address" | "ipv6" | "source" | "mac" | "ifname" | "key" | "uint64" | "code")
   | PortFormat
   | ("restart policy" | "signal" | "memory" | "cpus" | "workload route" | "sysctl" | "quota" | "size quota")

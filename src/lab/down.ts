@@ -5,7 +5,7 @@ import { runOnHost, stopDaemon } from "./host/daemon.ts"
 import { HOST_NAMESPACES } from "./host/enter.ts"
 import { listHosts, unmountNamespaceDir } from "./host/namespaces.ts"
 import { lockLab } from "./lock.ts"
-import { LabPaths, SWITCH_NAMESPACE } from "./paths.ts"
+import { LabPaths, RUN_NAMESPACE, SWITCH_NAMESPACE } from "./paths.ts"
 import { killProcesses } from "./host/processes.ts"
 import { resolveLabName } from "./list.ts"
 import { plainHosts } from "./sites/site.ts"
@@ -35,7 +35,7 @@ export async function labDown(lab: string, progress: Progress): Promise<void> {
   const isNode = (host: string) => ![outside, ...sites, ...plainHosts({ sites })].some((each) => each?.name === host)
   await Promise.all(hosts.filter(isNode).map((host) => takeDownNode(paths, host)))
   // The delay processes run in the namespace of the switch.
-  await killProcesses(paths, [...hosts, SWITCH_NAMESPACE])
+  await killProcesses(paths, [...hosts, SWITCH_NAMESPACE, RUN_NAMESPACE])
   removeWorkloadDirs(paths)
   progress("namespaces and links")
   deleteCables(paths)

@@ -6,10 +6,13 @@ export const READY_TIMEOUT_MS = 60_000
 export const STOP_TIMEOUT_MS = 10_000
 /** The poll interval of the waits for daemons and processes. */
 export const POLL_MS = 10
-/** How long `lab down` waits for a daemon to list its workloads. */
+/** How long `lab down` and `lab ls` wait for a daemon to list its workloads. */
 export const LIST_TIMEOUT_MS = 3_000
 /** How long one command of a workload's `exec` may run. */
 export const EXEC_TIMEOUT_MS = 30_000
+/** The default and the limit of a workload's `ready-timeout`. */
+export const WORKLOAD_READY_DEFAULT_MS = 60_000
+export const WORKLOAD_READY_MAX_MS = 3_600_000
 /** How long `lab up` watches a `command` for a failure. */
 export const COMMAND_WATCH_MS = 500
 /** How long Docker or Podman may take to answer, or to start a container; and to pull an image. */

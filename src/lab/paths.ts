@@ -9,6 +9,9 @@
  *     /run/ovl-lab/<lab>/exec/<workload id>        the commands of `exec` that were started, and those that have
  * finished
  *     /run/ovl-lab/<lab>/cluster-exempt            exists while the cluster's own traffic passes the faults
+ *     /run/ovl-lab/<lab>/powered-off/<host>        see host/power-state.ts
+ *     /run/ovl-lab/<lab>/command.json              the command of `lab run`, until it starts
+ *     /var/lib/ovl-lab/<lab>/.run                  see run/run-record.ts
  *     /var/lib/ovl-lab/<lab>/<host>/               the node's --data-dir
  *     /var/lib/ovl-lab/<lab>/<host>.log            output of its daemon
  *     /var/lib/ovl-lab/<lab>/.file.json            the path of the file that it was started from
@@ -34,6 +37,8 @@ export const LAB_DATA_ROOT = "/var/lib/ovl-lab"
 export const HOST_RUN_DIR = "/run/ovl"
 /** Network namespace of the switch. Reserved: no host may have this name. */
 export const SWITCH_NAMESPACE = SWITCH_NAME
+/** The UTS namespace of the command of `lab run`. The name is not valid for a host. */
+export const RUN_NAMESPACE = ".run"
 /** Marks a root directory that ovl created and therefore removes with the last lab. */
 const ROOT_MARKER_FILE = ".made-by-ovl"
 const CREATE_ATTEMPTS_MAX = 3
@@ -87,6 +92,15 @@ export class LabPaths {
   }
   get exemptionFile(): string {
     return join(this.runDir, "cluster-exempt")
+  }
+  get poweredOffDir(): string {
+    return join(this.runDir, "powered-off")
+  }
+  get commandTaskFile(): string {
+    return join(this.runDir, "command.json")
+  }
+  get runRecordFile(): string {
+    return join(this.dataDir, ".run")
   }
   get faultsFile(): string {
     return join(this.dataDir, ".faults.json")

@@ -48,8 +48,9 @@ export function savedNetworks({ networks }: Topology): LabState["networks"] {
   })
 }
 
+/** Returns the workloads for lab.json. `asked` omits `ready`, whose change replaces no workload. */
 export function savedWorkloads({ workloads }: Topology): LabState["workloads"] {
-  return workloads.map((workload) => ({
+  return workloads.map(({ ready, ...workload }) => ({
     name: workload.name,
     host: workload.host,
     asked: JSON.stringify(workload),

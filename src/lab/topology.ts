@@ -74,6 +74,14 @@ export type LabWorkloadFile = z.infer<typeof fileSchema>
 const ownAddressSchema = z.strictObject({ dev: z.string(), address: z.string() })
 export type OwnAddress = z.infer<typeof ownAddressSchema>
 
+/** A workload is ready when it listens on a port, when a command succeeds in it, or when it has exited with status 0. */
+const readyConditionSchema = z.discriminatedUnion("kind", [
+  z.strictObject({ kind: z.literal("port"), port: z.int(), protocol: z.enum(["tcp", "udp"]) }),
+  z.strictObject({ kind: z.literal("command"), command: z.array(z.string()) }),
+  z.strictObject({ kind: z.literal("exited") }),
+])
+export type ReadyCondition = z.infer<typeof readyConditionSchema>
+
 /**
  * A workload of a lab. Optional fields are left out unless the file has them, because a workload is replaced when its
  * JSON differs from the saved JSON, which an older release may have written.
@@ -111,6 +119,9 @@ const workloadSchema = z.strictObject({
   stopSignal: z.string().optional(),
   stopTimeoutMs: z.int().optional(),
   image: z.string().optional(),
+  ready: z.strictObject({ condition: readyConditionSchema, timeoutMs: z.int() }).optional(),
+  /** The workloads that must be ready before this workload's `exec` and `command` start. */
+  after: z.array(z.string()).optional(),
 })
 export type LabWorkload = z.infer<typeof workloadSchema>
 
@@ -138,6 +149,11 @@ export function runsPrograms(workload: LabWorkload): boolean {
 /** Returns whether the workload runs a command. A workload with an image always does. */
 export function hasCommand({ command, image }: LabWorkload): boolean {
   return command.length > 0 || image !== undefined
+}
+
+/** Returns whether a new workload waits for `lab up` to run its `exec`, or to let its command start. */
+export function isHeldAtStart(workload: LabWorkload): boolean {
+  return workload.exec !== undefined || (workload.after !== undefined && hasCommand(workload))
 }
 
 /** Returns the route as arguments of `ip route`. */

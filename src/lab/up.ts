@@ -1,4 +1,5 @@
 /** `ovl lab up`: creates a lab, repairs it, or applies a changed file to it. */
+import { rmSync } from "node:fs"
 import { tryOr } from "../base/errors.ts"
 import { setStandardUmask } from "../linux/umask.ts"
 import { checkName } from "../model/names.ts"
@@ -154,6 +155,7 @@ async function makeLab(
   // lab.json is saved before the workloads' commands can fail, so that the next `up` does not take the new workloads
   // for old ones.
   paths.saveState(stateOf(topology, null))
+  rmSync(paths.poweredOffDir, { recursive: true, force: true })
   const started = (steps ?? []).flatMap((step) => (step.do === "workload-run" ? [step.workload.name] : []))
   const changed = (await finishWorkloads(paths, topology, started, progress.step)) || steps !== null
   return nodes.removed.length + gone.size > 0 || hostsChanged || faultsChanged || changed
@@ -198,8 +200,13 @@ async function removeNodes(
 }
 
 /** Creates namespaces, cables and addresses; does not remove hosts. Returns true if anything was changed. */
-async function makeHosts(paths: LabPaths, topology: Topology): Promise<boolean> {
-  const wanted = desiredUnderlay(topology)
+export async function makeHosts(
+  paths: LabPaths,
+  topology: Topology,
+  isWanted = (_host: string) => true,
+): Promise<boolean> {
+  const whole = desiredUnderlay(topology)
+  const wanted = { ...whole, hosts: whole.hosts.filter(({ name }) => isWanted(name)) }
   const steps = planUnderlay(wanted, observeUnderlay(paths))
   // A host that gets a new cable restarts its daemon, which applies its interface settings only at start.
   for (const step of steps) if (step.do === "cable-add") await stopDaemon(paths, step.host)
@@ -207,7 +214,7 @@ async function makeHosts(paths: LabPaths, topology: Topology): Promise<boolean> 
   for (const { name } of wanted.hosts) ensureHostNamespaces(paths, name)
   // `lab verify` answers the domain names of expectations on each node's loopback, the default of an empty resolv.conf.
   const resolving = namesIn(topology.expect).length > 0 ? topology.hosts : []
-  for (const { name } of [...plainHosts(topology), ...resolving]) ensureOwnResolvConf(paths, name)
+  for (const { name } of [...plainHosts(topology), ...resolving]) if (isWanted(name)) ensureOwnResolvConf(paths, name)
   return steps.length > 0
 }
 

@@ -3,14 +3,14 @@
  * pid, terminal and exit status stay the caller's. This separates networks; it is not a sandbox.
  */
 import { existsSync, writeSync } from "node:fs"
-import { constants as system } from "node:os"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { close, dup2, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
 import { becomeUser, checkProgram, ExecError, execProgram } from "../../linux/exec.ts"
+import { exitStatusOf, spawnInForeground } from "../../linux/foreground.ts"
 import { mount, mountTmpfs, unmount } from "../../linux/mounts.ts"
 import { enterNetwork, sethostname } from "../../linux/namespaces.ts"
-import { enterProcess, ignoresHangup, newNamespaces } from "../../linux/process.ts"
+import { enterProcess, newNamespaces } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import { inheritedVariables } from "../../model/workloads/workload-options.ts"
@@ -133,34 +133,10 @@ export interface ForegroundOptions {
 /** Runs the command as a child process on this terminal. Resolves to its exit status, 128 + n for signal n. */
 export async function runForeground(enter: EnterSpec, command: string[], options: ForegroundOptions): Promise<number> {
   const { argv, env } = enterCommand({ enter, command, cwd: process.cwd() })
-  // Under nohup(1) this process ignores SIGHUP. Bun resets the signals of a child, so a shell ignores the hangup again
-  // for the command.
-  const isImmune = ignoresHangup()
-  const forward = (signal: NodeJS.Signals) => child.kill(signal)
-  // On a terminal, ^C and ^\ reach the whole foreground process group, so they are not forwarded.
-  const own: NodeJS.Signals[] = ["SIGINT", "SIGQUIT"]
-  const passed: NodeJS.Signals[] = ["SIGTERM", "SIGUSR1", "SIGUSR2"]
-  if (!isImmune) passed.push("SIGHUP")
-  const ignore = () => {}
-  for (const signal of own) process.on(signal, process.stdin.isTTY ? ignore : forward)
-  for (const signal of passed) process.on(signal, forward)
-  // The handlers come first, because the command may run, and its caller may react, before this process continues.
-  const child = Bun.spawn(isImmune ? ["/bin/sh", "-c", 'trap "" HUP; exec "$@"', "sh", ...argv] : argv, {
-    env,
-    stdin: options.interactive ? "inherit" : "ignore",
-    stdout: "inherit",
-    stderr: "inherit",
-  })
+  const child = spawnInForeground(argv, env, options.interactive ? "inherit" : "ignore")
   await options.started(child.pid)
   await child.exited
   return exitStatusOf(child)
-}
-
-/** The exit status as a shell reports it. */
-export function exitStatusOf(child: Pick<Bun.Subprocess, "exitCode" | "signalCode">): number {
-  if (child.signalCode === null) return child.exitCode ?? 255
-  const signal = child.signalCode
-  return 128 + (typeof signal === "number" ? signal : (system.signals[signal] ?? 0))
 }
 
 /** Replaces this process by the command inside. Throws ExecError (status 126 or 127) if the command cannot start. */

@@ -138,6 +138,7 @@ export const LAB_CODES = {
   },
   lab_not_ready: {
     kinds: ["unavailable"],
+    problem: "warning",
     means: "The nodes of the lab did not all connect in time.",
     causes: "An overloaded machine, or links that are down.",
     remedy: "Check one of them with `ovl lab exec HOST -- ovl status`, then run `ovl lab up` again.",
@@ -153,6 +154,30 @@ export const LAB_CODES = {
     means: "The `command` of a workload failed right after its start.",
     causes: "The message has its exit status and last lines.",
     remedy: "Correct it and run `ovl lab up` again.",
+  },
+  lab_workload_not_ready: {
+    kinds: ["failed"],
+    means: "The `ready` of a workload has not held in time, or the workload has ended before.",
+    causes: "A program that fails, starts slowly or listens elsewhere, or a fault that separates it from its peers.",
+    remedy: "Read its output with `ovl lab logs WORKLOAD`. Give a slow program a longer `ready-timeout`.",
+  },
+  lab_host_off: {
+    kinds: ["unavailable"],
+    means: "The host of the lab is powered off.",
+    causes: "`ovl lab power off`.",
+    remedy: "Start it with `ovl lab power on HOST`.",
+  },
+  lab_run_inside: {
+    kinds: ["conflict"],
+    means: "The action would also end or suspend the command of `ovl lab run`.",
+    causes: "The workload of --in is killed or paused, or its host is powered off.",
+    remedy: "Give --in a workload without a command, on a node that stays on.",
+  },
+  lab_run_unreachable: {
+    kinds: ["unavailable"],
+    means: "A lab command cannot reach the `ovl lab run` that its variables name.",
+    causes: "The run has ended, or the process has another user, network or UTS namespace than the run's command.",
+    remedy: "Run lab commands from the run's command, or unset OVL_LAB_RUN_SOCKET.",
   },
   lab_image_missing: {
     kinds: ["not_found"],

@@ -4,6 +4,18 @@ import { forEachName } from "../for-each-name.ts"
 import { nodeOption, WORKLOAD_NAMES } from "../node-option.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 
+export const SIGNAL_OPTION = {
+  kind: "text",
+  short: "s",
+  value: "SIGNAL",
+  format: "signal",
+  suggests: SIGNAL_NAMES,
+  default: "KILL",
+  config: NO_CONFIG_KEY,
+  variable: "OVL_KILL_SIGNAL",
+  description: "A name such as HUP or SIGHUP, or a number",
+} as const
+
 export const kill = defineCommand({
   path: ["kill"],
   task: "Workloads on this node",
@@ -16,17 +28,7 @@ export const kill = defineCommand({
   ],
   arguments: WORKLOAD_NAMES,
   options: {
-    signal: {
-      kind: "text",
-      short: "s",
-      value: "SIGNAL",
-      format: "signal",
-      suggests: SIGNAL_NAMES,
-      default: "KILL",
-      config: NO_CONFIG_KEY,
-      variable: "OVL_KILL_SIGNAL",
-      description: "A name such as HUP or SIGHUP, or a number",
-    },
+    signal: SIGNAL_OPTION,
     ...nodeOption("kill"),
   },
   async run(context) {

@@ -8,6 +8,17 @@ import type { Context } from "../context.ts"
 import { nodeOption } from "../node-option.ts"
 import { usageError } from "../usage-error.ts"
 
+export const LOG_OPTIONS = {
+  follow: { kind: "flag", short: "f", description: "Show new output until the workload ends" },
+  tail: {
+    kind: "integer",
+    short: "n",
+    value: "N",
+    max: 999_999_999,
+    description: "Start with the last N lines",
+  },
+} as const
+
 export const logs = defineCommand({
   path: ["logs"],
   task: "Workloads on this node",
@@ -23,14 +34,7 @@ export const logs = defineCommand({
     name: { name: "NAME", description: "A workload's name or id", format: "workload" },
   },
   options: {
-    follow: { kind: "flag", short: "f", description: "Show new output until the workload ends" },
-    tail: {
-      kind: "integer",
-      short: "n",
-      value: "N",
-      max: 999_999_999,
-      description: "Start with the last N lines",
-    },
+    ...LOG_OPTIONS,
     ...nodeOption("logs"),
   },
   async run(context) {

@@ -52,6 +52,6 @@ async function labsHere(): ReturnType<LiveSources["labs"]> {
   return listLabHosts().map(({ name, hosts }) => {
     const workloads = new LabPaths(name).loadTopology()?.workloads ?? []
     const others = workloads.flatMap((each) => [each.name, ...each.networks])
-    return { name, hosts: hosts.map((host) => host.name), others }
+    return { name, hosts: hosts.map((host) => host.name), others, workloads: workloads.map((each) => each.name) }
   })
 }

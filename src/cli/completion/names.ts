@@ -50,7 +50,7 @@ export interface LiveSources {
   node?: string | undefined
   sleep(ms: number): Promise<void>
   /** Lists the running labs. `others` has the names of the workloads and networks in a lab's file. */
-  labs(): Promise<{ name: string; hosts: readonly string[]; others?: readonly string[] }[]>
+  labs(): Promise<{ name: string; hosts: readonly string[]; workloads?: string[]; others?: readonly string[] }[]>
 }
 
 /** Lists names with descriptions; `typed` is the beginning of the word. */
@@ -102,6 +102,12 @@ const LISTERS: Partial<Record<ValueFormat, Lister>> = {
       hosts.map((host) => [host, `host of lab ${name}`] as const),
     )
     return [...new Map(hosts)].map(([word, description]) => ({ word, description }))
+  },
+  "lab workload": async ({ labs }) => {
+    const all = (await labs()).flatMap(({ name, workloads = [] }) =>
+      workloads.map((workload) => [workload, `workload of lab ${name}`] as const),
+    )
+    return [...new Map(all)].map(([word, description]) => ({ word, description }))
   },
   "link end": async ({ labs }) => {
     const ends = (await labs()).flatMap(({ name, hosts, others = [] }) =>

@@ -126,7 +126,9 @@ describe("a network", () => {
 
 describe("a lab", () => {
   const FORMS = [["mine"], ["/labs/mine.yaml"], ["--name", "mine"], ["--name", "/labs/mine.yaml"]]
-  const isOfLab = ({ path, options }: Command) => path[0] === "lab" || options.name?.format === "lab"
+  // `lab run` always starts a new lab.
+  const isOfLab = ({ path, options }: Command) =>
+    (path[0] === "lab" && path[1] !== "run") || options.name?.format === "lab"
 
   test.each(where((command) => isOfLab(command) && !("file" in command.arguments)))(
     "ovl %s takes its name and its file, bare and after --name",
@@ -255,7 +257,20 @@ describe("--json", () => {
       where(({ isStream }) => isStream === true)
         .map(([name]) => name)
         .sort(),
-    ).toEqual(["capture", "completion", "events", "exec", "join", "kv watch", "lab exec", "logs", "run", "serve"])
+    ).toEqual([
+      "capture",
+      "completion",
+      "events",
+      "exec",
+      "join",
+      "kv watch",
+      "lab exec",
+      "lab logs",
+      "lab run",
+      "logs",
+      "run",
+      "serve",
+    ])
   })
 
   test("a command that has written nothing says that it is done", async () => {

@@ -5,6 +5,7 @@ import { decodeTextFile } from "../../base/text-file.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { LAB_FILE_MAX_BYTES } from "../../lab/limits.ts"
 import { LabPaths, listLabNames } from "../../lab/paths.ts"
+import { RUN_LAB_VARIABLE } from "../../base/lab-run-variables.ts"
 import { plainHosts } from "../../lab/sites/site.ts"
 import { type Command, invocationOf, nameOf } from "../command.ts"
 import type { Io } from "../io/io.ts"
@@ -49,7 +50,25 @@ export async function withDeclaredLab(
   io: Io,
   labs = LABS_OF_MACHINE,
 ): Promise<SplitLine> {
-  if ("file" in command.arguments) return withFile(command, line, io, labs)
+  if (!("file" in command.arguments)) return withLabOfRun(await withLab(command, line, withOneMore, io, labs), io)
+  if (line.positionals.length === 0) return withFile(command, withLabOfRun(line, io), io, labs)
+  return withLabOfRun(withFile(command, line, io, labs), io)
+}
+
+/** In the command of `lab run`, a line that names no lab means the run's lab, whatever OVL_NAME says. */
+function withLabOfRun(line: SplitLine, { env }: Io): SplitLine {
+  const lab = env[RUN_LAB_VARIABLE]
+  return lab && !line.options.has("name") && !line.options.has("all") ? withName(line, lab) : line
+}
+
+/** Rewrites the line of a command that acts on a running lab. */
+async function withLab(
+  command: Command,
+  line: SplitLine,
+  withOneMore: () => Promise<SplitLine>,
+  io: Io,
+  labs: KnownLabs,
+): Promise<SplitLine> {
   const [first] = line.positionals
   const hasArguments = Object.keys(command.arguments).length > 0
   if (!first || (hasArguments && !isLab(first, labs))) {
@@ -98,8 +117,8 @@ function isReadable(file: string, io: Io): boolean {
 }
 
 /**
- * Returns the name that `lab up FILE` gives the lab. The environment variable of `--name` overrides the name in the
- * file.
+ * Returns the name that `lab up FILE` gives the lab. The lab of `lab run` and the environment variable of `--name`
+ * override the name in the file.
  */
 async function nameInFile(file: string, io: Io): Promise<string> {
   let bytes: Uint8Array
@@ -110,7 +129,7 @@ async function nameInFile(file: string, io: Io): Promise<string> {
   }
   const { labNameOf } = await import("../../lab/file/lab-name.ts")
   const name = labNameOf(decodeTextFile(sourceName(file), bytes, () => {}))
-  if (name !== null) return io.env[variableOf("name")] || name
+  if (name !== null) return io.env[RUN_LAB_VARIABLE] || io.env[variableOf("name")] || name
   throw new OvlError("lab_file_invalid", `${sourceName(file)} has no lab's name`, {
     hint: "choose the lab with --name; `ovl lab ls` lists the names",
   })

@@ -33,6 +33,7 @@ async function checkSizeQuota(text: string): Promise<void> {
 const CHECKS: Partial<Record<ValueFormat, (text: string) => unknown>> = {
   lab: (text) => checkName(text, "lab"),
   host: (text) => checkName(text, "host"),
+  "lab workload": (text) => checkName(text, "workload"),
   "link end": (text) => /^[0-9a-f]{64}$/.test(text) || checkName(text.replace(/^network:/, ""), "host"),
   ifname: checkIfname,
   "new tenant": checkTenantName,

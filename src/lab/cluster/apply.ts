@@ -1,5 +1,5 @@
 /** Applies the planned steps for networks and workloads and waits until every node lists the result. */
-import { OvlError } from "../../base/errors.ts"
+import { nullIfNotFound, OvlError } from "../../base/errors.ts"
 import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
 import type { Client } from "../../client/client.ts"
 import { qualifiedName, tenantOf } from "../../model/tenants/tenant.ts"
@@ -15,7 +15,7 @@ import { rmSync } from "node:fs"
 import { clientOf, findDaemon, stopDaemon, waitForExit } from "../host/daemon.ts"
 import { killProcesses } from "../host/processes.ts"
 import type { LabPaths } from "../paths.ts"
-import { endpointNameOf } from "../tenants.ts"
+import { endpointNameOf, ownName } from "../tenants.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { START_WORD } from "../../model/workloads/lab-start.ts"
 import { removeWorkloadDir, removeWorkloadDirs } from "../workload/container.ts"
@@ -76,10 +76,18 @@ export async function applyCluster(
   const runs = planned.filter((step) => step.do === "workload-run")
   // Hosts start their workloads in parallel; each host starts its own in the order of the file.
   await runLimited([...clients.keys()], STARTS_AT_ONCE_MAX, async (host) => {
-    for (const step of runs) if (step.workload.host === host) started(await run(paths, clients.get(host)!, step))
+    for (const { workload } of runs.filter((step) => step.workload.host === host)) {
+      writeWorkloadDir(paths, workload)
+      started(await run(paths, clients.get(host)!, workload))
+    }
   })
   await changeParts("allocate")
   await changeParts("last")
+  await waitForEndpoints(topology, clients)
+}
+
+/** Resolves when every node lists the endpoints of the topology's workloads. Errors: lab_not_ready. */
+export async function waitForEndpoints(topology: Topology, clients: Clients): Promise<void> {
   await everyNodeSees(topology, clients, topology.workloads.flatMap(endpointNames), async (client) => [
     ...(await listInLab(client, "endpoints")).filter((each) => each.state === "up").map(nameOf),
     ...(await endedWorkloads(topology, clients)).flatMap(endpointNames),
@@ -129,14 +137,14 @@ async function removeNetwork(client: Client, name: string): Promise<void> {
  * Starts a workload, and returns the warnings about its attach. A start that timed out on a busy machine is repeated,
  * after its leftovers are removed.
  */
-async function run(paths: LabPaths, ofHost: Client, planned: StepOf<"workload-run">): Promise<Problem[]> {
-  const { workload } = localized(planned) as typeof planned
+async function run(paths: LabPaths, ofHost: Client, planned: LabWorkload): Promise<Problem[]> {
+  const { workload } = localized({ do: "workload-run", workload: planned }) as StepOf<"workload-run">
   const client = ofHost.of(tenantOf(workload))
-  const command = prepare(paths, planned.workload)
+  const command = startCommandOf(paths, planned)
   const until = performance.now() + READY_TIMEOUT_MS
   for (let hasTimedOut = false; ; ) {
     try {
-      return await withKeptLog(paths, planned.workload, () => runOnce(client, workload, command))
+      return await withKeptLog(paths, planned, () => runOnce(client, workload, command))
     } catch (error) {
       if (!(error instanceof OvlError) || performance.now() > until) throw error
       hasTimedOut ||= error.kind === "unavailable"
@@ -148,13 +156,25 @@ async function run(paths: LabPaths, ofHost: Client, planned: StepOf<"workload-ru
   }
 }
 
-/** Writes the workload's directory, if it needs one. Returns the command to run. */
-function prepare(paths: LabPaths, workload: LabWorkload): string[] {
-  const { name, image, command } = workload
-  const dir = new WorkloadDir(paths, name)
+/**
+ * Starts a workload on a host that has booted, with the files that it had before. A workload that its restart policy
+ * has brought back is replaced. Until then, `markExecPending` holds it before its `exec` and its `after`.
+ */
+export async function restoreWorkload(paths: LabPaths, ofHost: Client, workload: LabWorkload): Promise<void> {
+  await ofHost.of(tenantOf(workload)).removeWorkload(ownName(workload), { force: true }).catch(nullIfNotFound)
+  await run(paths, ofHost, workload)
+}
+
+/** Writes the workload's directory afresh, if it needs one. */
+function writeWorkloadDir(paths: LabPaths, workload: LabWorkload): void {
+  const dir = new WorkloadDir(paths, workload.name)
   removeWorkloadDir(dir)
+  if (needsPreparation(workload)) dir.create(workload)
+}
+
+function startCommandOf(paths: LabPaths, workload: LabWorkload): string[] {
+  const { name, image, command } = workload
   if (!needsPreparation(workload)) return command
-  dir.create(workload)
   return selfCommand([START_WORD, paths.lab, name, ...(image ? [image] : []), ...command])
 }
 

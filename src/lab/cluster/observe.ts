@@ -8,7 +8,7 @@ import { bareIp, formatSubnet, subnetOfInterface } from "../../model/addresses/i
 import type { ViewOf } from "../../model/resources.ts"
 import { ALL_TENANTS, qualifiedName } from "../../model/tenants/tenant.ts"
 import type { WorkloadView } from "../../model/workloads/workload.ts"
-import { clientOf } from "../host/daemon.ts"
+import { clientOf, requireAwakeDaemon } from "../host/daemon.ts"
 import { listHosts } from "../host/namespaces.ts"
 import { LIST_TIMEOUT_MS } from "../limits.ts"
 import type { LabPaths } from "../paths.ts"
@@ -91,9 +91,20 @@ export async function workloadsInLab(client: Client): Promise<WorkloadView[]> {
 }
 
 /** Returns the workloads of all hosts whose daemon answers in time. */
-export async function listedWorkloads(paths: LabPaths): Promise<WorkloadView[]> {
+export function listedWorkloads(paths: LabPaths): Promise<WorkloadView[]> {
+  return listOnHosts(paths, workloadsInLab)
+}
+
+/** Joins the lists of all hosts whose daemon answers in time. */
+export async function listOnHosts<T>(
+  paths: LabPaths,
+  list: (client: Client, host: string) => Promise<T[]>,
+): Promise<T[]> {
   const timeout = Bun.sleep(LIST_TIMEOUT_MS).then(() => [])
-  const ask = async (host: string) => workloadsInLab(clientOf(paths, host))
+  const ask = async (host: string) => {
+    requireAwakeDaemon(paths, host)
+    return list(clientOf(paths, host), host)
+  }
   const listed = await Promise.all(listHosts(paths).map((host) => Promise.race([ask(host).catch(() => []), timeout])))
   return listed.flat()
 }

@@ -8,7 +8,7 @@ import { findDaemon, startDaemon, stopDaemon, waitForDaemon } from "../host/daem
 import { HOST_RUN_DIR, type LabPaths } from "../paths.ts"
 import { runLimited } from "../run-limited.ts"
 import { obstacleTo } from "../sites/reach.ts"
-import type { LabHost, Topology } from "../topology.ts"
+import { firstServer, type LabHost, type Topology } from "../topology.ts"
 import type { Clients } from "./observe.ts"
 import { nodeArguments } from "./steps.ts"
 import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
@@ -42,6 +42,23 @@ export async function startNodes(
 ): Promise<{ clients: Clients; hasStarted: boolean }> {
   const starter = new NodeStarter(paths, topology, server, reconnect)
   return { clients: await starter.startAll(hosts), hasStarted: starter.hasStarted }
+}
+
+/** Starts the daemon of a node that has its data, unless it runs, and waits for its answer. Errors: lab_node_failed. */
+export async function resumeNode(paths: LabPaths, topology: Topology, host: LabHost): Promise<void> {
+  if (findDaemon(paths, host.name) === null) startNode(paths, topology, host, firstServer(topology), null)
+  await waitForDaemon(paths, host.name)
+}
+
+function startNode(
+  paths: LabPaths,
+  topology: Topology,
+  host: LabHost,
+  server: LabHost,
+  token: Promise<string> | null,
+): void {
+  const directories = ["--run-dir", HOST_RUN_DIR, "--data-dir", paths.nodeDataDir(host.name)]
+  startDaemon(paths, host.name, [...nodeArguments(topology, host, server), ...directories], token)
 }
 
 class NodeStarter {
@@ -126,8 +143,7 @@ class NodeStarter {
 
   #start(host: LabHost, server: LabHost, token: Promise<string> | null): void {
     this.hasStarted = true
-    const directories = ["--run-dir", HOST_RUN_DIR, "--data-dir", this.#paths.nodeDataDir(host.name)]
-    startDaemon(this.#paths, host.name, [...nodeArguments(this.#topology, host, server), ...directories], token)
+    startNode(this.#paths, this.#topology, host, server, token)
   }
 
   /** Returns a join token for the host. A node of the same name, which has lost its data, is removed first. */

@@ -86,6 +86,14 @@ export function execLines({ execFile }: ObservedWorkload): string[] {
   return tryOr("", () => readFileSync(execFile, "utf8")).split("\n")
 }
 
+/** The line of a workload's `execFile` that records that the workload has been ready. */
+export const READY_LINE = "ready"
+
+/** Returns whether the workload has a `ready` that has not held yet. */
+export function awaitsReady(observed: ObservedWorkload): boolean {
+  return observed.workload.ready !== undefined && !execLines(observed).includes(READY_LINE)
+}
+
 /** Formats a workload's command as the lab file has it, cut to one short line. */
 export function commandText(command: readonly string[]): string {
   const isScript = command.length === 3 && command[0] === "sh" && command[1] === "-c"
@@ -124,3 +132,7 @@ export async function describeExit(observed: ObservedWorkload): Promise<{ text: 
 
 /** The prefix of the lines that `lab up` writes to a workload's log around each command of `exec`. */
 export const EXEC_LOG_PREFIX = `${LAB_LOG_PREFIX}exec`
+
+export function withOutput(text: string, lines: readonly string[]): string {
+  return lines.length === 0 ? text : [`${text}:`, ...lines].join("\n    ")
+}

@@ -1,6 +1,6 @@
 /**
  * The last part of `lab up`, when all workloads exist: runs their `exec`, sets the routes and sysctls that they lack,
- * lets their `command` start, and watches that command for a moment.
+ * lets their `command` start, and waits for their `ready`, or else watches that command for a moment.
  */
 import { appendFileSync, closeSync, mkdirSync, openSync, readdirSync, rmSync, writeSync } from "node:fs"
 import { join } from "node:path"
@@ -14,14 +14,17 @@ import { COMMAND_WATCH_MS, ENGINE_TIMEOUT_MS, EXEC_TIMEOUT_MS, STOP_TIMEOUT_MS }
 import type { LabPaths } from "../paths.ts"
 import type { Progress } from "../progress.ts"
 import { runLimited } from "../run-limited.ts"
+import { inStartOrder } from "../start-order.ts"
 import { ownName } from "../tenants.ts"
-import { hasCommand, type Topology } from "../topology.ts"
+import { hasCommand, isHeldAtStart, type Topology } from "../topology.ts"
 import { waitUntil } from "../wait-until.ts"
 import { hasContainer, pidOf } from "../workload/container.ts"
 import { WorkloadDir } from "../workload/workload-dir.ts"
+import { waitForReady } from "./readiness.ts"
 import { applySetting } from "./settings.ts"
 import { needsPreparation } from "./steps.ts"
 import {
+  awaitsReady,
   commandLineOf,
   commandText,
   describeExit,
@@ -32,6 +35,8 @@ import {
   type ObservedWorkload,
   observeWorkloads,
   pendingSteps,
+  READY_LINE,
+  withOutput,
 } from "./startup-state.ts"
 
 /**
@@ -51,11 +56,11 @@ const RECORD_SUCCESS = '"$@" 3>&- && echo done >&3'
 
 /**
  * Runs the pending start-up steps of all workloads. `started` names the workloads that this `up` has started. Returns
- * true if anything was done. Errors: lab_exec_failed, lab_command_failed.
+ * true if anything was done. Errors: lab_exec_failed, lab_command_failed, lab_workload_not_ready.
  */
 export async function finishWorkloads(
   paths: LabPaths,
-  { workloads }: Topology,
+  { workloads }: Pick<Topology, "workloads">,
   started: readonly string[],
   progress: Progress,
   timeoutMs = EXEC_TIMEOUT_MS,
@@ -64,19 +69,61 @@ export async function finishWorkloads(
   for (const each of observed) await waitForPreparation(paths, each)
   const pending = observed.filter((each) => pendingSteps(each).length > 0)
   mkdirSync(paths.execDir, { recursive: true })
-  for (const id of readdirSync(paths.execDir))
-    if (!observed.some(({ view }) => view.id === id)) rmSync(join(paths.execDir, id))
-  if (pending.length > 0) progress("commands in the workloads")
-  const failures: Failure[] = []
-  await runLimited(pending, EXECS_AT_ONCE_MAX, async (each) => {
-    await finish(paths, each, timeoutMs).catch((error) => failures.push({ ...each, text: messageOf(error) }))
+  if (workloads.length === paths.loadTopology()?.workloads.length) removeOldExecFiles(paths, observed)
+  if (pending.length > 0 || observed.some(awaitsReady)) progress("commands in the workloads")
+  const { failed, unready } = await startInOrder(paths, observed, async (each) => {
+    if (pending.includes(each)) await finish(paths, each, timeoutMs)
   })
-  if (failures.length > 0) throw errorOf(paths, "lab_exec_failed", failures)
+  if (failed.length > 0) throw errorOf(paths, "lab_exec_failed", failed)
   const isFresh = (each: ObservedWorkload) =>
     started.includes(each.view.name) || pending.includes(each) || each.view.restarting
-  const watched = observed.filter((each) => (hasCommand(each.workload) || hasEnded(each)) && isFresh(each))
+  const watched = observed.filter(
+    (each) => !each.workload.ready && (hasCommand(each.workload) || hasEnded(each)) && isFresh(each),
+  )
+  // A failed command is reported first, because it may be the reason why another workload is not ready.
   if (watched.length > 0) await watchCommands(paths, watched)
+  if (unready.length > 0) throw errorOf(paths, "lab_workload_not_ready", unready)
   return pending.length > 0
+}
+
+function removeOldExecFiles({ execDir }: LabPaths, all: readonly ObservedWorkload[]): void {
+  for (const id of readdirSync(execDir)) if (!all.some(({ view }) => view.id === id)) rmSync(join(execDir, id))
+}
+
+/**
+ * Calls `start` for each workload when the workloads of its `after` are ready, and waits until all are ready. The first
+ * failure ends all waits, and workloads that still wait for others stay held.
+ */
+async function startInOrder(
+  paths: LabPaths,
+  observed: readonly ObservedWorkload[],
+  start: (workload: ObservedWorkload) => Promise<void>,
+): Promise<{ failed: Failure[]; unready: Failure[] }> {
+  const failed: Failure[] = []
+  const unready: Failure[] = []
+  const cancel = new AbortController()
+  const settled = new Map(observed.map(({ workload }) => [workload.name, Promise.withResolvers<void>()]))
+  const fail = (failures: Failure[], each: ObservedWorkload, text: string) => {
+    failures.push({ ...each, text })
+    cancel.abort()
+  }
+  const becomeReady = async (each: ObservedWorkload) => {
+    if (!awaitsReady(each)) return
+    const why = await waitForReady(paths, each.workload, cancel.signal).catch(messageOf)
+    if (why === null) appendFileSync(each.execFile, `${READY_LINE}\n`, { mode: 0o600 })
+    else if (!cancel.signal.aborted) fail(unready, each, why)
+  }
+  const ordered = inStartOrder(observed.map(({ workload }) => workload))
+  await runLimited(ordered, EXECS_AT_ONCE_MAX, async ({ name, after = [] }) => {
+    const each = observed.find(({ workload }) => workload.name === name)!
+    await Promise.all(after.map((other) => settled.get(other)?.promise))
+    const staysHeld = after.length > 0 && cancel.signal.aborted
+    if (!staysHeld) await start(each).catch((error) => fail(failed, each, messageOf(error)))
+    // The wait does not count against the limit, because members of a cluster become ready only together.
+    settled.get(name)!.resolve(becomeReady(each))
+  })
+  await Promise.all([...settled.values()].map(({ promise }) => promise))
+  return { failed, unready }
 }
 
 async function finish(paths: LabPaths, observed: ObservedWorkload, timeoutMs: number): Promise<void> {
@@ -93,7 +140,7 @@ async function finish(paths: LabPaths, observed: ObservedWorkload, timeoutMs: nu
     if (hasEnded(observed)) return
     throw error
   }
-  if (workload.exec) new WorkloadDir(paths, workload.name).markExecDone(netns)
+  if (isHeldAtStart(workload)) new WorkloadDir(paths, workload.name).markExecDone(netns)
   if (!steps.some((step) => step.do === "workload-continue")) return
   await waitUntil(() => isStopped(view.pid!), STOP_TIMEOUT_MS)
   kill(view.pid!, SIGCONT)
@@ -198,20 +245,20 @@ async function earlyEnd(paths: LabPaths, first: ObservedWorkload): Promise<Obser
   }
 }
 
-function withOutput(text: string, lines: readonly string[]): string {
-  return lines.length === 0 ? text : [`${text}:`, ...lines].join("\n    ")
-}
-
 type Failure = ObservedWorkload & { text: string }
 
-function errorOf({ lab }: LabPaths, code: "lab_exec_failed" | "lab_command_failed", failures: Failure[]): OvlError {
+function errorOf(
+  { lab }: LabPaths,
+  code: "lab_exec_failed" | "lab_command_failed" | "lab_workload_not_ready",
+  failures: Failure[],
+): OvlError {
   const sorted = failures.toSorted((a, b) => a.view.name.localeCompare(b.view.name))
   const parts = sorted.slice(0, SHOWN_FAILURES_MAX).map(({ view, text }) => `workload ${view.name}: ${text}`)
   if (sorted.length > parts.length) parts.push(`and ${sorted.length - parts.length} more`)
   const { workload } = sorted[0]!
-  const ovl = (verb: string) =>
+  const onNode = (verb: string) =>
     `ovl lab exec --name ${lab} ${workload.host} -- ${commandIn(workload.tenant, `${verb} ${ownName(workload)}`)}`
-  const again = `correct it and run \`ovl lab up\` again; \`${ovl("logs")}\` has all output`
-  const hint = code === "lab_exec_failed" ? `${again}; after \`${ovl("rm --force")}\`, exec starts over` : again
+  const again = `correct it and run \`ovl lab up\` again; \`ovl lab logs --name ${lab} ${workload.name}\` has all output`
+  const hint = code === "lab_exec_failed" ? `${again}; after \`${onNode("rm --force")}\`, exec starts over` : again
   return new OvlError(code, `lab ${lab}: ${parts.join("\n")}`, { hint })
 }

@@ -8,6 +8,7 @@ import { shellWord } from "../../base/shell-word.ts"
 import { unreachable } from "../../base/assert.ts"
 import type { NetworkSpec } from "../../model/networks/network.ts"
 import {
+  isHeldAtStart,
   type LabHost,
   type LabRoute,
   type LabTenant,
@@ -59,8 +60,9 @@ export type SettingStep =
 export const IDLE_COMMAND = ["sleep", "infinity"]
 
 /** Whether the workload starts as `ovl __lab-start`. */
-export function needsPreparation({ exec, files, ownAddresses, image }: LabWorkload): boolean {
-  return (exec ?? files ?? ownAddresses ?? image) !== undefined
+export function needsPreparation(workload: LabWorkload): boolean {
+  const { files, ownAddresses, image } = workload
+  return isHeldAtStart(workload) || (files ?? ownAddresses ?? image) !== undefined
 }
 
 /** Returns the command that `--dry-run` prints for a workload, for a user who runs its start-up steps by hand. */

@@ -14,6 +14,7 @@ import { endingCommand, type Fault, faultCommand } from "../faults/fault.ts"
 import { loadFaults } from "../faults/saved-faults.ts"
 import { refuseOnLabHost } from "../lock.ts"
 import { LAB_RUN_ROOT, LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
+import { inStartOrder } from "../start-order.ts"
 import type { LabState } from "../saved-state.ts"
 import { faultsOfFile, type LabWorkload, type Topology } from "../topology.ts"
 import { readCurrentState, NO_LAB } from "../current-state.ts"
@@ -83,7 +84,7 @@ async function startupSteps(
   const kept = topology.workloads.filter((workload) => !isNew(workload) && running.has(workload.host))
   const observed = await observeWorkloads(new LabPaths(topology.name), kept)
   return [
-    ...started.flatMap((workload) => stepsOfNew(workload).map((step) => ({ ...step, workload }))),
+    ...inStartOrder(started).flatMap((workload) => stepsOfNew(workload).map((step) => ({ ...step, workload }))),
     ...observed.flatMap((each) => pendingSteps(each).map((step) => ({ ...step, workload: each.workload }))),
   ]
 }

@@ -6,6 +6,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { findByIdPrefix } from "../../model/lookup.ts"
 import { listHosts } from "../host/namespaces.ts"
+import { poweredOffHosts } from "../host/power-state.ts"
 import { lockLab } from "../lock.ts"
 import { LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { faultsOfFile } from "../topology.ts"
@@ -149,7 +150,8 @@ function resolve(paths: LabPaths, bridges: LabBridges, request: FaultRequest, ea
       `${SWITCH_NAMESPACE} is the switch: only \`lab link down\` and \`lab link up\` take it`,
       "name the node at the other end",
     )
-  const hosts = [...listHosts(paths), SWITCH_NAMESPACE]
+  const off = poweredOffHosts(paths)
+  const hosts = [...listHosts(paths), ...off, SWITCH_NAMESPACE]
   const workloads = [...bridges.networksByWorkload.keys()].sort()
   const known = [...hosts, ...workloads, ...earlier.flatMap(endsOf)]
   const networks = [...bridges.networks.values()]
@@ -162,7 +164,8 @@ function resolve(paths: LabPaths, bridges: LabBridges, request: FaultRequest, ea
         hint: `its hosts: ${hosts.join(", ")}; its workloads: ${workloads.join(", ") || "none"}`,
       })
     const hasCable = name === SWITCH_NAMESPACE || bridges.switch?.ports.some(({ end }) => end === name)
-    if (hosts.includes(name) && !hasCable) throw incomplete(`lab ${paths.lab}: the cable of ${name} is missing`)
+    if (hosts.includes(name) && !hasCable && !off.includes(name))
+      throw incomplete(`lab ${paths.lab}: the cable of ${name} is missing`)
   }
   if (request.kind !== "partition" && names[0] === names[1])
     throw new OvlError("lab_link_invalid", `lab link: ${names[0]} is named twice: a link has two different ends`, {

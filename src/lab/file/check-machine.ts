@@ -46,6 +46,9 @@ export function checkOnMachine(workload: LabWorkload, machine: Machine, report: 
     checkCommand([...path, "exec", at], each, exec.slice(0, at), workload, machine, report)
   if (image === undefined) checkCommand([...path, "command"], command, exec, workload, machine, report)
   else checkImage([...path, "image"], image, machine, report)
+  const condition = workload.ready?.condition
+  if (image === undefined && condition?.kind === "command")
+    checkCommand([...path, "ready"], condition.command, [...exec, command], workload, machine, report)
 }
 
 function checkImage(path: Path, image: string, machine: Machine, report: MistakeReport): void {

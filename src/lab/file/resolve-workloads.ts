@@ -47,6 +47,7 @@ import { type AddressedLab, assignAddresses } from "../cluster/addresses.ts"
 import { checkOnMachine } from "./check-machine.ts"
 import type { Machine } from "./machine.ts"
 import { resolveFiles } from "./resolve-files.ts"
+import { checkStartOrder, withReadiness } from "./resolve-readiness.ts"
 import { addressAsRouter, hasPublishedPorts } from "./resolve-routers.ts"
 import { commandOf, type FileNetwork, resolveStartup } from "./resolve-startup.ts"
 import { unknownName } from "./resolve-underlay.ts"
@@ -87,10 +88,12 @@ export function resolveWorkloads(
     networks.map((spec) => [spec.name, addressSpaceOf(spec, hasPublishedPorts(file, spec.name, report))]),
   )
   const workloads = Object.entries(file.workloads ?? {}).map(([name, entry]) => {
-    const workload = resolveWorkload(name, entry, { file, hosts, spaces, names, machine }, report)
+    const resolved = resolveWorkload(name, entry, { file, hosts, spaces, names, machine }, report)
+    const workload = withReadiness(resolved, entry, report)
     if (machine) checkOnMachine(workload, machine, report)
     return withTenant(workload, tenants, report)
   })
+  checkStartOrder(workloads, report)
   for (const service of services)
     for (const vip of vipsOf(service))
       addressOf([...pathOfService(service), "vip"], vip, spaces.get(service.network), `service ${service.name}`, report)

@@ -15,6 +15,7 @@ import {
 } from "../../base/limits.ts"
 import { described, name, networkEntrySchema, scalar, text } from "../../model/file/schema.ts"
 import { tenantNameSchema } from "../../model/tenants/tenant.ts"
+import { LAB_WORKLOADS_MAX } from "../limits.ts"
 import { SITE_BRIDGE_PREFIX } from "../sites/site.ts"
 
 const EXPECTATIONS_MAX = 512
@@ -192,6 +193,15 @@ const workloadSchema = z.strictObject({
     z.union([text, words]),
     "Command: a list of arguments, or a string for `sh -c`; default: that of the image, else none",
   ).optional(),
+  ready: described(
+    z.union([text, z.int(), words]),
+    "When it is ready: a port that it listens on (80, 53/udp), a command that succeeds in it, or `exited` for a job",
+  ).optional(),
+  "ready-timeout": described(z.union([text, z.int()]), "How long to wait for `ready`; default 60s").optional(),
+  after: described(
+    z.union([name, z.array(name).max(LAB_WORKLOADS_MAX)]),
+    "Workloads that must be ready before its `exec` and `command` start",
+  ).optional(),
   env: described(
     z.record(z.string().regex(/^[^=\s]+$/, "must not contain = or white space"), scalar),
     "Environment variables",
@@ -256,6 +266,8 @@ export const KEY_EXAMPLES = {
   env: "env: {STAGE: prod}",
   ports: "ports: [8080:80]",
   files: "files: [r1.conf:/etc/bird/bird.conf]",
+  ready: "ready: 8080",
+  after: "after: [db]",
   restart: "restart: on-failure",
   routes: "routes: [default via 10.1.0.254]",
 }
@@ -268,6 +280,9 @@ export const KEY_SYNONYMS = {
   config: "files",
   "startup-config": "files",
   cmd: "command",
+  depends_on: "after",
+  "wait-for": "after",
+  healthcheck: "ready",
   environment: "env",
   "restart-policy": "restart",
   stop_grace_period: "stop-timeout",

@@ -21,6 +21,7 @@ import { HOST_RUN_DIR, hostMarker, type LabPaths } from "../paths.ts"
 import { HOST_MARKER_FILE } from "./marker.ts"
 import { waitUntil } from "../wait-until.ts"
 import { HOST_NAMESPACES, hostEnvironment, withHost } from "./enter.ts"
+import { requirePower } from "./power-state.ts"
 import { processesOnHost } from "./processes.ts"
 import { isUserLab } from "../user/keeper-record.ts"
 
@@ -124,6 +125,7 @@ export function pathInsideHost(paths: LabPaths, host: string, path: string): str
   const pid = daemonPid(paths, host)
   const root = pid === null ? null : hostRoot(paths.lab, host, pid)
   if (root !== null) return `${root}${path}`
+  requirePower(paths, host)
   throw new OvlError("lab_node_down", `the daemon of ${host} ${pid === null ? "does not run" : "is starting"}`, {
     hint: "`ovl lab up` starts it again",
   })

@@ -7,16 +7,16 @@ import { OvlError } from "../../base/errors.ts"
 import { isMountPoint } from "../../linux/mounts.ts"
 import { execProgram } from "../../linux/exec.ts"
 import { selfCommand } from "../../linux/self-command.ts"
-import { commandIn, tenantOf } from "../../model/tenants/tenant.ts"
-import type { WorkloadName } from "../../model/workloads/workload-name.ts"
-import { listedWorkloads } from "../cluster/observe.ts"
+import { tenantOf } from "../../model/tenants/tenant.ts"
 import { describeExit, observeWorkloads } from "../cluster/startup-state.ts"
 import { ownName } from "../tenants.ts"
 import { hasContainer } from "../workload/container.ts"
+import { findWorkload } from "../workload/find.ts"
 import { WorkloadDir } from "../workload/workload-dir.ts"
 import { refuseOnLabHost } from "../lock.ts"
 import { LabPaths, listLabNames } from "../paths.ts"
 import { enterHost, HOST_NAMESPACES, hostEnvironment } from "./enter.ts"
+import { requirePower } from "./power-state.ts"
 import { listHosts } from "./namespaces.ts"
 
 /**
@@ -27,6 +27,7 @@ export async function execInLab(lab: string, name: string, argv: readonly string
   const paths = new LabPaths(lab)
   const workload = listHosts(paths).includes(name) ? undefined : await findWorkload(paths, name)
   if (!workload) return execInLabHost(lab, name, argv)
+  requirePower(paths, workload.host)
   await refuseExited(paths, name)
   const task = new WorkloadDir(paths, name).loadTask()
   if (hasContainer(task)) {
@@ -46,26 +47,10 @@ async function refuseExited(paths: LabPaths, name: string): Promise<void> {
   const inFile = paths.loadTopology()?.workloads.filter((each) => each.name === name) ?? []
   const [observed] = await observeWorkloads(paths, inFile).catch(() => [])
   if (observed?.view.status !== "exited") return
-  const { workload } = observed
-  const logs = `ovl lab exec --name ${paths.lab} ${workload.host} -- ${commandIn(workload.tenant, `logs ${ownName(workload)}`)}`
+  const words = `--name ${paths.lab} ${name}`
   throw new OvlError("workload_exited", `cannot enter ${name}: ${(await describeExit(observed)).text}`, {
-    hint: `\`ovl lab up\` with its file starts it again; \`${logs}\` has its output`,
+    hint: `\`ovl lab start ${words}\` starts it again; \`ovl lab logs ${words}\` has its output`,
   })
-}
-
-/** Finds a workload by name: in the lab's file, or else among the workloads that were started by hand. */
-async function findWorkload(paths: LabPaths, name: string): Promise<(WorkloadName & { host: string }) | undefined> {
-  const inFile = paths.loadTopology()?.workloads.find((each) => each.name === name)
-  if (inFile) return inFile
-  const found = (await listedWorkloads(paths)).filter((each) => each.name === name)
-  if (found.length < 2) return found[0] && { ...found[0], host: found[0].node }
-  throw new OvlError(
-    "lab_ambiguous",
-    `several nodes have a workload ${name}: ${found.map(({ node }) => node).join(", ")}`,
-    {
-      hint: `name the node: \`ovl lab exec --name ${paths.lab} ${found[0]!.node} -- ovl exec ${name} CMD\``,
-    },
-  )
 }
 
 /**
@@ -88,6 +73,7 @@ function existingHost(lab: string, host: string): LabPaths {
   if (!listLabNames().includes(lab))
     throw new OvlError("lab_not_found", `no lab ${lab}`, { hint: "`ovl lab ls` lists them" })
   const paths = new LabPaths(lab)
+  requirePower(paths, host)
   const hosts = listHosts(paths)
   if (!hosts.includes(host)) {
     const workloads = paths.loadTopology()?.workloads.map(({ name }) => name) ?? []

@@ -62,7 +62,7 @@ export function removeHostNamespaces(paths: LabPaths, host: string): void {
   rmSync(paths.pidFile(host), { force: true })
 }
 
-function bindNamespace(fd: number, path: string): void {
+export function bindNamespace(fd: number, path: string): void {
   unbindNamespace(path)
   closeSync(openSync(path, "w", 0o400))
   mount(`/proc/self/fd/${fd}`, path, "none", MS_BIND)

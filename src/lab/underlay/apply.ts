@@ -135,13 +135,20 @@ export function setRate(socket: NetlinkSocket, index: number, rateBits: number, 
 
 /** Removes a host's cables and namespaces and, for a router, its site's bridge. No process may be left on the host. */
 export function removeHost(paths: LabPaths, name: string): void {
-  if (isNamespace(paths.namespaceFile(SWITCH_NAMESPACE, "net"))) {
-    using underlay = openHostNetlink(paths, SWITCH_NAMESPACE)
-    for (const device of [name, ROUTER_PORT_PREFIX + name, SITE_BRIDGE_PREFIX + name])
-      if (link.indexOf(underlay, device) !== null) link.del(underlay, device)
-  }
+  removeCables(paths, name)
+  removeFromSwitch(paths, [SITE_BRIDGE_PREFIX + name])
   removeHostNamespaces(paths, name)
   deleteNamespace(paths.namespaceFile(name, "net"))
+}
+
+export function removeCables(paths: LabPaths, host: string): void {
+  removeFromSwitch(paths, [host, ROUTER_PORT_PREFIX + host])
+}
+
+function removeFromSwitch(paths: LabPaths, devices: readonly string[]): void {
+  if (!isNamespace(paths.namespaceFile(SWITCH_NAMESPACE, "net"))) return
+  using underlay = openHostNetlink(paths, SWITCH_NAMESPACE)
+  for (const device of devices) if (link.indexOf(underlay, device) !== null) link.del(underlay, device)
 }
 
 /** Deletes all cables in one batch. The kernel would delete them with their namespaces, but later and slowly. */

@@ -9,6 +9,7 @@ import { nullOnErrno } from "../../linux/errno.ts"
 import { DEFAULT_PATH, execProgram } from "../../linux/exec.ts"
 import { close, O_RDONLY, open, tryLock } from "../../linux/libc.ts"
 import { selfCommand } from "../../linux/self-command.ts"
+import { outerId } from "../../linux/user-namespace.ts"
 import { restoreDirectory } from "../host/enter.ts"
 import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
 import { refuseOnLabHost } from "../lock.ts"
@@ -68,9 +69,19 @@ export async function runEntered(directory: string, run: () => Promise<number>):
   if (process.getegid?.() !== 0) process.setgid?.(0)
   restoreDirectory(directory)
   const status = await run()
-  for (const { fd, target } of descriptorsOf("self")) if (target === ENTRY_FILE) close(Number(fd))
+  for (const fd of entryLocks()) close(fd)
   endIfUnused()
   return status
+}
+
+/** Returns the descriptors by which this process keeps the namespaces from ending. */
+export function entryLocks(): number[] {
+  return descriptorsOf("self").flatMap(({ fd, target }) => (target === ENTRY_FILE ? [Number(fd)] : []))
+}
+
+/** Returns the words that run a command from the namespaces with the user's own ids, and without capabilities. */
+export function ownIdsPrefix(): [string, ...string[]] {
+  return [utility("unshare"), `--map-user=${outerId("uid", 0)}`, `--map-group=${outerId("gid", 0)}`, "--"]
 }
 
 async function startKeeper(): Promise<KeeperRecord> {

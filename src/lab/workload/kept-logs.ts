@@ -1,7 +1,7 @@
 /**
  * Carries the log of a workload over to the one that replaces it, also on another node or after an interrupted `up`.
  */
-import { appendFileSync, copyFileSync, existsSync, mkdirSync, rmSync } from "node:fs"
+import { appendFileSync, copyFileSync, existsSync, mkdirSync, readFileSync, rmSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
 import { localName } from "../../model/workloads/workload-name.ts"
@@ -20,13 +20,19 @@ function logOnHost(paths: LabPaths, workload: LabWorkload, host: string): string
 }
 
 /** Saves a copy of the workload's log for its replacement. Call it before the workload is removed from `host`. */
-export function keepLog(paths: LabPaths, workload: LabWorkload, host: string): void {
+export function keepLog(paths: LabPaths, workload: LabWorkload, host: string, event = "replaced"): void {
   const log = tryOr(null, () => logOnHost(paths, workload, host))
   if (log === null || !existsSync(log)) return
   const kept = join(paths.keptLogsDir, workload.name)
   mkdirSync(paths.keptLogsDir, { recursive: true })
   copyFileSync(log, kept)
-  appendFileSync(kept, `${LAB_LOG_PREFIX}replaced at ${new Date().toISOString()}\n`)
+  appendFileSync(kept, `${LAB_LOG_PREFIX}${event} at ${new Date().toISOString()}\n`)
+}
+
+/** Yields the saved log of a workload, or its last `tail` lines. */
+export async function* readKeptLog(paths: LabPaths, name: string, tail = Infinity): AsyncGenerator<Uint8Array> {
+  const lines = tryOr("", () => readFileSync(join(paths.keptLogsDir, name), "latin1")).split(/(?<=\n)/)
+  yield Buffer.from(lines.slice(Math.max(lines.length - tail, 0)).join(""), "latin1")
 }
 
 /** Puts the saved log of the replaced workload in place, runs `start`, and deletes the saved copy. */

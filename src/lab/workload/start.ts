@@ -1,6 +1,6 @@
 /**
- * `ovl __lab-start LAB NAME COMMAND...`: the first program of a workload that has files, addresses of its own, `exec`
- * or an image. It prepares the workload at each start, also at one by its restart policy or by `ovl restart`.
+ * `ovl __lab-start LAB NAME COMMAND...`: the first program of a workload that has files, addresses of its own, `exec`,
+ * `after` or an image. It prepares the workload at each start, also at one by its restart policy or by `ovl restart`.
  */
 import { OvlError } from "../../base/errors.ts"
 import { execProgram } from "../../linux/exec.ts"
@@ -10,7 +10,7 @@ import { HOLD_SCRIPT, START_WORD } from "../../model/workloads/lab-start.ts"
 import { applySetting, missingSettings } from "../cluster/settings.ts"
 import { IDLE_COMMAND } from "../cluster/steps.ts"
 import { LabPaths } from "../paths.ts"
-import { hasCommand, type LabWorkload } from "../topology.ts"
+import { hasCommand, isHeldAtStart, type LabWorkload } from "../topology.ts"
 import { hasContainer, runContainer } from "./container.ts"
 import { mountOwnFiles } from "./own-files.ts"
 import { WorkloadDir } from "./workload-dir.ts"
@@ -24,11 +24,11 @@ export async function startWorkload([lab = "", name = "", ...shown]: string[]): 
   const task = dir.loadTask()
   if (task === null) throw new OvlError("lab_incomplete", `${dir.path} is missing`, { hint: "run `ovl lab up` again" })
   const { workload } = task
-  const state = workload.exec ? dir.execState(OWN_NETWORK) : "done"
+  const state = isHeldAtStart(workload) ? dir.execState(OWN_NETWORK) : "done"
   if (!hasContainer(task)) mountOwnFiles(dir, workload.files ?? [])
   setMissing(workload, "workload-address")
   const command = hasContainer(task) ? selfCommand([START_WORD, lab, name, ...shown]) : workload.command
-  // At the first start the workload waits here: `lab up` runs the commands of `exec` once all workloads exist.
+  // At the first start the workload waits here for `lab up`, which first sees to its `after` and its `exec`.
   if (state === "pending") become(hasCommand(workload) ? ["sh", "-c", HOLD_SCRIPT, "sh", ...command] : IDLE_COMMAND)
   if (state === "done earlier") {
     repeatExec(workload)

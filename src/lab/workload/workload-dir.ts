@@ -95,6 +95,11 @@ export class WorkloadDir {
     return saved === identityOf(netns) ? "done" : "done earlier"
   }
 
+  /** Has the workload's next start wait for `lab up`, as its first one did. */
+  markExecPending(): void {
+    rmSync(join(this.path, "exec-done"), { force: true })
+  }
+
   markExecDone(netns: string): void {
     if (existsSync(this.path)) writeFileSync(join(this.path, "exec-done"), identityOf(netns))
   }

@@ -164,7 +164,7 @@ describeAsRoot("a lab that is edited", () => {
     const failing = [1, 2, 3, 4, 5].map((at) => `  f${at}: { ${keys} }\n`)
     const { stderr } = await up(LAB.replace("expect:", `${failing.join("")}expect:`))
     expect([stderr, stderr.match(/exited with status 3/g)?.length]).toEqual([expect.any(String), 5])
-    expect(await output("f1", "true")).toMatch(/exited with status 3\nhint: `ovl lab up` with its file starts it/)
+    expect(await output("f1", "true")).toMatch(/exited with status 3\nhint: `ovl lab start .* f1` starts it/)
   })
 
   test("a router whose command goes to the background fails up and verify", async () => {

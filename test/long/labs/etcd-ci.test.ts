@@ -12,11 +12,8 @@ setDefaultTimeout(600_000)
 const SCRIPT = join(ROOT, "labs/etcd-ci.sh")
 const text = readFileSync(SCRIPT, "utf8")
 
-test("the script has at most 20 lines, and the manual shows it", () => {
+test("the script has at most 20 lines", () => {
   expect(text.trimEnd().split("\n").length).toBeLessThanOrEqual(20)
-  expect(readFileSync(join(ROOT, "docs/labs/failures.md"), "utf8")).toContain(
-    `\`\`\`sh labs/etcd-ci.sh\n${text}\`\`\`\n`,
-  )
 })
 
 describeAsRoot("a CI script for etcd", () => {

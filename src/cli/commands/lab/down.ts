@@ -1,4 +1,5 @@
 import type { LabView } from "../../../lab/list.ts"
+import { RUN_LAB_VARIABLE } from "../../../base/lab-run-variables.ts"
 import { defineCommand } from "../../command.ts"
 import { announceEnd, DRY_RUN_OPTION } from "../../ended-objects.ts"
 import { LAB_OPTIONS } from "../../lab/options.ts"
@@ -19,7 +20,11 @@ export const labDown = defineCommand({
     if (all) context.warnIgnored(["name"], "--all removes every lab")
     const { labDown: takeApart, labsDown, workloadsOfLab } = await import("../../../lab/down.ts")
     const { resolveLabName, listLabs } = await import("../../../lab/list.ts")
-    const names = all ? listLabs().map((lab) => lab.name) : [resolveLabName(name)]
+    const chosen = all ? listLabs().map((lab) => lab.name) : [resolveLabName(name)]
+    // Removing the lab of `lab run` from inside would kill its command, and so lose the command's exit status.
+    const ofRun = chosen.find((lab) => lab === context.io.env[RUN_LAB_VARIABLE])
+    if (ofRun) context.notice(`lab ${ofRun} is removed when the command of \`lab run\` ends`)
+    const names = chosen.filter((lab) => lab !== ofRun)
     const labs = listLabs().filter((lab) => names.includes(lab.name))
     const ended = (await Promise.all(labs.map(async (lab) => objectsOfLab(lab, await workloadsOfLab(lab.name))))).flat()
     if (!announceEnd(context, context.options["dry-run"], ended)) return
@@ -29,7 +34,8 @@ export const labDown = defineCommand({
     else await progress.track(labsDown(names, progress.step))
     if (context.settings.json) context.writeJson({ down: names })
     else if (names.length > 1) context.notice(`labs ${names.join(", ")} are down`)
-    else context.notice(names.length === 0 ? "no lab is up" : `lab ${names[0]} is down`)
+    else if (only !== undefined) context.notice(`lab ${only} is down`)
+    else if (!ofRun) context.notice("no lab is up")
   },
 })
 

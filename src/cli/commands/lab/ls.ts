@@ -7,6 +7,7 @@ export const labLs = defineCommand({
   path: ["lab", "ls"],
   task: "Labs on this machine",
   summary: "List your labs, with their hosts and faults",
+  details: "With --json, it also lists the workloads, and the addresses of hosts and workloads.",
   examples: [
     { what: "Labs and their hosts", line: "ovl lab ls" },
     { what: "Names only", line: "ovl lab ls -q" },
@@ -17,7 +18,7 @@ export const labLs = defineCommand({
     const only = context.options.name && resolveLabName(context.options.name)
     const labs = listLabs().filter(({ name }) => !only || name === only)
     const faults = await faultTable(labs)
-    context.writeResult(labs, () => {
+    context.writeResult(context.settings.json ? await withWorkloads(labs) : labs, () => {
       if (context.settings.quiet) return labs.map((lab) => `${lab.name}\n`).join("")
       return labTable(labs) + faults
     })
@@ -25,6 +26,12 @@ export const labLs = defineCommand({
       context.notice("hint: `ovl lab up FILE` restores the faults that are not in force")
   },
 })
+
+async function withWorkloads(labs: readonly LabView[]) {
+  const { listWorkloads } = await import("../../../lab/workload/list.ts")
+  const { LabPaths } = await import("../../../lab/paths.ts")
+  return Promise.all(labs.map(async (lab) => ({ ...lab, workloads: await listWorkloads(new LabPaths(lab.name)) })))
+}
 
 export function labTable(labs: readonly Pick<LabView, "name" | "hosts">[]): string {
   const rows = labs.flatMap((lab) => {
@@ -40,7 +47,7 @@ export function labTable(labs: readonly Pick<LabView, "name" | "hosts">[]): stri
     [
       { title: "LAB", text: (row) => row.lab },
       { title: "HOST", text: (row) => row.name },
-      { title: "DAEMON", text: (row) => (row.daemon === null ? "-" : String(row.daemon)) },
+      { title: "DAEMON", text: (row) => (row.power === "off" ? "powered off" : String(row.daemon ?? "-")) },
       ...(rows.some((row) => row.site) ? [site] : []),
     ],
     rows,

@@ -17,6 +17,7 @@ import {
   hasDoneItsJob,
   type ObservedWorkload,
   pendingSteps,
+  awaitsReady,
 } from "../../cluster/startup-state.ts"
 import { type Inside, readInside } from "../../host/inside.ts"
 import { hasCommand, routeWords, runsPrograms } from "../../topology.ts"
@@ -42,18 +43,16 @@ export function workloadChecks(context: VerifyContext): Check[] {
     run: (findings: Findings) => checkInterfaces(context, workload, findings),
   }))
   const startups = context.observed.flatMap((observed): Check[] => {
-    const { name, command, exec, routes, sysctls, ownAddresses: addresses, image } = observed.workload
+    const { name, command, exec, routes, sysctls, ownAddresses: addresses, image, after, ready } = observed.workload
     if (observed.view.status === "exited" || observed.view.restarting)
       return [{ name: `${name}: has exited`, run: (findings) => checkExit(observed, findings) }]
     if (observed.view.paused)
-      return [
-        { name: `${name}: is paused`, run: (findings) => findings.fail("`ovl unpause` on its node continues it") },
-      ]
-    const keys = Object.entries({ addresses, exec, routes, sysctls, image, command: command[0] }).filter(
+      return [{ name: `${name}: is paused`, run: (findings) => findings.fail("`ovl lab unpause` continues it") }]
+    const keys = Object.entries({ addresses, exec, routes, sysctls, image, command: command[0], after, ready }).filter(
       ([, value]) => value,
     )
     const title = `${name}: ${keys.map(([key]) => key).join(", ")} of the file`
-    return (addresses ?? exec ?? routes ?? sysctls ?? image)
+    return (addresses ?? exec ?? routes ?? sysctls ?? image ?? after ?? ready)
       ? [{ name: title, run: (findings) => checkStartup(observed, findings) }]
       : []
   })
@@ -76,6 +75,8 @@ function checkStartup(observed: ObservedWorkload, findings: Findings): void {
     else if (step.do === "workload-continue") findings.fail("the command has not started")
     else findings.fail(`${step.key} is ${sysctlOf(netns, step.key) || "missing"}, not ${step.value}`)
   }
+  if (awaitsReady(observed)) findings.fail("it has not become ready; `ovl lab up` waits for it again")
+  else if (workload.ready) findings.pass("it has become ready")
   if (workload.exec) findings.pass("exec has succeeded")
   if (hasCommand(workload)) findings.pass("the command runs")
   const inside = readInside(netns)
