@@ -39,13 +39,12 @@ export class LabListener {
   }
 
   async #start(pid: number): Promise<ApiListener> {
-    const { isUserLab, KEEPER_DIR } = await import("../lab/user/keeper-record.ts")
+    const { isUserLab } = await import("../lab/user/keeper-record.ts")
     if (!isUserLab()) return withNamespace(`/proc/${pid}/ns/net`, () => this.#listen(PAGE_PORTS))
-    const { forwardPage } = await import("../lab/user/page-forwarding.ts")
-    const path = `${KEEPER_DIR}/page-${process.pid}.sock`
-    const forwarding = await forwardPage(path)
-    const listener = listenForwarded(this.app, path)
-    return { address: `127.0.0.1:${forwarding.port}`, close: () => listener.close().finally(forwarding.close) }
+    const { forwardPage, pageSocket } = await import("../lab/user/page-forwarding.ts")
+    const { paths, host } = (await import("../lab/host/own-lab.ts")).ownLab()!
+    const port = await forwardPage(paths.lab, host)
+    return { ...listenForwarded(this.app, pageSocket(paths.lab, host)), address: `127.0.0.1:${port}` }
   }
 
   #listen([port = 0, ...others]: readonly number[]): ApiListener {

@@ -13,9 +13,9 @@ import { selfCommand } from "../../linux/self-command.ts"
 import { LAB_DATA_ROOT, LAB_RUN_ROOT, saveJson } from "../paths.ts"
 import { endIfUnused, endUserLabs } from "./end.ts"
 import { ENTRY_FILE, KEEPER_DIR, type KeeperRecord, namespaceOf, RECORD_FILE } from "./keeper-record.ts"
-import { servePageForwarding } from "./page-forwarding.ts"
+import { PageForwarder } from "./page-forwarding.ts"
 
-/** The interval at which the keeper checks that it is still needed, in case the last command was killed. */
+/** The interval at which the keeper checks that it, and each port of a page, is still needed. */
 const UNUSED_CHECK_MS = 1_000
 /** The guard reports its start, waits until the keeper's end closes its standard input, and runs its arguments. */
 const GUARD_SCRIPT = 'echo; read -r line; exec "$@"'
@@ -48,7 +48,9 @@ async function prepare() {
   const guard = Bun.spawn(command, { stdin: "pipe", stdout: "pipe", stderr: "pipe", detached: true })
   const { done: hasFailed } = await guard.stdout.getReader().read()
   if (hasFailed) throw new Error(await new Response(guard.stderr).text())
-  await servePageForwarding()
+  const pages = new PageForwarder()
+  await pages.start()
+  setInterval(() => pages.closePortsOfRemovedLabs(), UNUSED_CHECK_MS)
   saveJson(RECORD_FILE, {
     keeper: process.pid,
     guard: guard.pid,

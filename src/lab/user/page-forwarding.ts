@@ -1,42 +1,64 @@
 /**
  * Brings the page of a user's lab to a loopback port of the machine, whose network namespace the lab's daemons cannot
  * enter. A daemon serves the page on a Unix socket, and the keeper forwards a port to it. The request and the answer are
- * one line each, and the port stays open as long as their connection.
+ * one line each.
  */
 import { once } from "node:events"
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net"
 import { createInterface } from "node:readline"
 import { OvlError } from "../../base/errors.ts"
 import { PAGE_PORTS } from "../limits.ts"
+import { hostMarker, listLabNames } from "../paths.ts"
 import { KEEPER_DIR } from "./keeper-record.ts"
 
 const CONTROL_SOCKET = `${KEEPER_DIR}/pages.sock`
 /** Every user of the machine can connect to the port, and must not use up the keeper's descriptors. */
 const CONNECTIONS_MAX = 256
 
-/** Asks the keeper to forward a port to the Unix socket at `path`. Errors: address_unavailable. */
-export async function forwardPage(path: string): Promise<{ port: number; close(): void }> {
+/** Returns the Unix socket of a host's page. The names are hashed, because together they may not fit a socket's path. */
+export function pageSocket(lab: string, host: string): string {
+  return `${KEEPER_DIR}/${Bun.SHA256.hash(hostMarker(lab, host), "hex")}`
+}
+
+/** Asks the keeper to forward a port to the host's `pageSocket`, and returns the port. Errors: address_unavailable. */
+export async function forwardPage(lab: string, host: string): Promise<number> {
   const control = connect(CONTROL_SOCKET)
-  control.write(`${path}\n`)
+  control.write(hostMarker(lab, host))
   const port = await firstLine(control)
+  control.destroy()
   if (port === null) throw new OvlError("address_unavailable", "cannot listen on 127.0.0.1 of this machine")
-  return { port: Number(port), close: () => control.destroy() }
+  return Number(port)
 }
 
-/** Answers `forwardPage` in the keeper, until the process ends. */
-export async function servePageForwarding(): Promise<void> {
-  const server = createServer((control) => void answer(control).catch(() => control.destroy()))
-  await once(server.listen(CONTROL_SOCKET), "listening")
-}
+/**
+ * Answers `forwardPage` in the keeper. A port stays open as long as its lab exists, also while the daemon is down:
+ * another user could otherwise listen there, and receive the token of an open page.
+ */
+export class PageForwarder {
+  readonly #bySocket = new Map<string, { lab: string; server: Server }>()
 
-async function answer(control: Socket): Promise<void> {
-  const closed = new Promise((resolve) => control.once("close", resolve))
-  const path = await firstLine(control)
-  if (path === null) return
-  const server = await listen(path, PAGE_PORTS)
-  control.write(`${(server.address() as AddressInfo).port}\n`)
-  await closed
-  server.close()
+  async start(): Promise<void> {
+    const server = createServer((control) => void this.#answer(control).catch(() => control.destroy()))
+    await once(server.listen(CONTROL_SOCKET), "listening")
+  }
+
+  closePortsOfRemovedLabs(): void {
+    const labs = listLabNames()
+    for (const [path, { lab, server }] of this.#bySocket) {
+      if (labs.includes(lab)) continue
+      server.close()
+      this.#bySocket.delete(path)
+    }
+  }
+
+  async #answer(control: Socket): Promise<void> {
+    const [lab, host] = (await firstLine(control))?.split(" ") ?? []
+    if (!lab || !host) return
+    const path = pageSocket(lab, host)
+    const server = this.#bySocket.get(path)?.server ?? (await listen(path, PAGE_PORTS))
+    this.#bySocket.set(path, { lab, server })
+    control.end(`${(server.address() as AddressInfo).port}\n`)
+  }
 }
 
 async function listen(path: string, [port = 0, ...others]: readonly number[]): Promise<Server> {

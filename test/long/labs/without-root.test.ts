@@ -93,6 +93,19 @@ describeForUsers("on a shared machine", () => {
     expect(owners).toEqual(["0", "1", "2"])
   })
 
+  test("the port of a page stays taken while its daemon is down, and ends with its lab", async () => {
+    await using machine = await startSharedMachine("closed")
+    const user = new User(machine)
+    const isListening = () => machine.run("ss -ltn").includes("127.0.0.1:8520")
+    const page = "curl -sf http://127.0.0.1:8520/ui/"
+    user.sh(`${UP}; ovl ui; ovl lab exec n1 sh -c 'kill -KILL $(cat /run/ovl/ovl.pid)'`)
+    await until(() => user.try(page).status !== 0, "the page ends")
+    user.sh(`${UP} --name other`)
+    expect(isListening()).toBe(true)
+    user.sh(`${UP}; ovl ui --name small; ${page}; ovl lab down --name small`)
+    await until(() => !isListening(), "the port is closed")
+  })
+
   test("labs that start at the same time share one keeper, which ends with the last", async () => {
     await using machine = await startSharedMachine("closed")
     const user = new User(machine)
