@@ -322,7 +322,8 @@ export const RESOURCES = {
     inFile: {
       form: "list",
       name: describeRoute,
-      entry: (route, nameOfNode) => entryOfRoute({ ...route, nodes: route.nodeIds?.map(nameOfNode) }),
+      entry: (route, nameOfNode) =>
+        entryOfRoute({ ...route, nodes: route.nodeNames ?? route.nodeIds?.map(nameOfNode) }),
     },
     event(id, route, nameOfNetwork): ResourceEvent {
       if (!route) return { type: "route_removed", message: `route ${id} removed`, fields: { id } }

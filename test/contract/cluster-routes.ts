@@ -1,7 +1,7 @@
 /** The contract of `Cluster`: the routes of networks, by commands and in files. */
 import { expect, test } from "bun:test"
 import { trialName } from "../../src/model/routing/router-namespace.ts"
-import { allRecords } from "../../src/cluster/records.ts"
+import { allRecords, writeRecord } from "../../src/cluster/records.ts"
 import { unlistedText } from "../../src/model/file/apply.ts"
 import type { RouteEntry } from "../../src/model/file/schema.ts"
 import { NETWORK_ROUTES_MAX } from "../../src/model/routing/settings.ts"
@@ -21,7 +21,79 @@ async function withRoutes(harness: Harness) {
   return { ...world, add, nodeName, stored: () => [...allRecords(store, "routes")] }
 }
 
+/** Has the node `pi`, which a test can remove and join again. */
+async function withPi(harness: Harness) {
+  const world = await withRoutes(harness)
+  const { local, store } = world
+  const idOfPi = () => allRecords(store, "nodes").find(({ name }) => name === "pi")!.id
+  const join = async () =>
+    local.join(await joinRequest(local, { name: "pi", address: "192.168.1.60", version: "0.4.0" }))
+  await join()
+  return { ...world, idOfPi, join, remove: (leave = false) => local.removeNode({ id: idOfPi(), leave }) }
+}
+
 export function routesContract(harness: () => Harness): void {
+  test("repeating a route binds it to the node that has its removed node's name, and to no other", async () => {
+    const { cluster, apply, idOf, stored, nodeName, node, idOfPi, join, remove } = await withPi(harness())
+    await apply(red({ to: LAN, node: [nodeName, "pi"] }))
+    const { id, created } = stored()[0]!
+    const add = (...nodes: string[]) => outcome(cluster.addRoute({ networkId: idOf("red"), to: LAN, nodes }))
+    await remove(true)
+    await join()
+    expect(await add(nodeName)).toContain("route_exists")
+    expect(await add(nodeName, "PI")).toBe("ok")
+    expect(stored()).toMatchObject([{ id, created, origin: "shop", nodeIds: [node, idOfPi()] }])
+  })
+
+  test("an export names the removed node of a route of 0.4.0, and binds the route once that has joined", async () => {
+    const { cluster, store, apply, exported, idOf, stored, idOfPi, join, remove } = await withPi(harness())
+    await apply(red())
+    const { route } = await cluster.addRoute({ networkId: idOf("red"), to: LAN, nodes: ["pi"] })
+    await store.transact({ operations: writeRecord("routes", { ...route, nodeNames: undefined }) })
+    await remove()
+    const file = exported()
+    expect({ routes: file.red!.routes, changes: await apply(file) }).toEqual({
+      routes: [{ to: LAN, node: "pi" }],
+      changes: [],
+    })
+    await join()
+    expect(await apply(file, { isByTenant: true } as object)).toEqual([])
+    expect(await apply(file)).toEqual([`~ route to ${LAN} in red (node: pi (removed) -> pi)`])
+    expect(stored().map(({ nodeIds, origin }) => ({ nodeIds, origin }))).toEqual([
+      { nodeIds: [idOfPi()], origin: undefined },
+    ])
+  })
+
+  test("a file's default route by a node warns of the LAN, unless the rules keep it closed", async () => {
+    const { cluster, nodeName } = await withRoutes(harness())
+    const routes = [{ to: "default", node: nodeName }]
+    const closed = (to: string) => ({ routes, closed: true, rules: [{ from: "any", to }] })
+    const networks = { open: { routes }, wide: closed("0.0.0.0/0"), tight: closed("net:outside") }
+    const { problems } = await cluster.applyFile({ name: "shop", networks })
+    expect(problems!.filter(({ code }) => code === "route_opens_lan").map(({ hint }) => hint)).toEqual([
+      expect.stringContaining("rule add open --from any --to net:outside`, then `ovl network update open --closed`"),
+      expect.stringContaining("rule add wide --from any --to net:outside`, then narrow rule "),
+    ])
+  })
+
+  test("a file's services warn of addresses that can never be members", async () => {
+    const { cluster } = await withRoutes(harness())
+    const selecting = (select: string) => ({ port: 80, select })
+    const services = {
+      later: { ...selecting("10.1.0.77"), vip: "10.1.0.200" },
+      wide: selecting("10.0.0.0/8"),
+      nas: selecting("192.168.7.20"),
+      gateway: selecting("10.1.0.1"),
+      chained: selecting("10.1.0.200"),
+    }
+    const { problems } = await cluster.applyFile({ name: "shop", networks: { red: { ...red().red, services } } })
+    expect(problems!.map(({ message }) => message)).toEqual([
+      "service nas on red: 192.168.7.20 cannot be a member: it is outside the network",
+      "service gateway on red: 10.1.0.1 cannot be a member: it is the network's gateway",
+      "service chained on red: 10.1.0.200 cannot be a member: it is the address of service later",
+    ])
+  })
+
   test("of routes to one destination that are added at the same time, one router wins", async () => {
     const { cluster, apply, add, stored } = await withRoutes(harness())
     await apply(red())
@@ -126,7 +198,7 @@ export function routesContract(harness: () => Harness): void {
     expect(await apply(red({ to: LAN, via: "gw" }, routes[1]!))).toEqual([
       `~ route to ${LAN} in red (via: none -> gw, node: ${nodeName} -> none)`,
     ])
-    const { nodeIds, relay, ...same } = before
+    const { nodeIds, nodeNames, relay, ...same } = before
     expect(stored()).toContainEqual({ ...same, via: "gw", updated: expect.any(String) })
     expect(store.revision).toBe(revision + 1)
     expect(await apply(red(routes[1]!))).toEqual([expect.stringContaining(`! route to ${LAN} in red`)])

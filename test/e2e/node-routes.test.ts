@@ -97,10 +97,19 @@ describeUnless(NOT_ROOT, notInstalled("python3", "nft"))("a route by a node", ()
     expect(one.ovl("endpoint ls")).not.toContain("route-")
   })
 
+  test("a node that would send a private destination to its default gateway is named", () => {
+    const { problems } = one.json<RouteView>(`route add red --to ${LAN} --node n1`)
+    removeRoutes(one)
+    expect(problems).toMatchObject([
+      { code: "route_by_default_gateway", message: expect.stringContaining("node n1 sends") },
+    ])
+  })
+
   test("a default route leaves by the node's address, refuses the family that it lacks, and keeps the host closed", () => {
     const { state, problems } = one.json<RouteView>("route add red --to default --node n2")
     expect(fromApp(OUTSIDE)).toBe(`outside ${two.address} 1`)
     expect([state, problems?.[0]?.message]).toEqual(["up", expect.stringMatching(/refuses IPv6: node n2 has no IPv6/)])
+    expect(problems?.at(-1)).toMatchObject({ code: "route_opens_lan", hint: expect.stringContaining("net:outside") })
     expect(fromApp("2001:db8::1")).toMatch(/^E(HOST|NET)UNREACH$/)
     expect(ask(inside(one, "app"), two.address, 80, { waitSeconds: 0.5 })).toBe("timeout")
     expect(two.status().problems.map(({ code }) => code)).not.toContain("route_down")

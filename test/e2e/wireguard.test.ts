@@ -92,6 +92,13 @@ PersistentKeepalive = 25`)
     expect(one.try("trace web phone").stderr).toContain("the WireGuard client phone does not answer")
   })
 
+  test("adding and removing a route names the clients whose files that outdates", () => {
+    const added = two.try("route add red --to 192.168.7.0/24 --via web --from label:role=admin")
+    const removed = two.try(`route rm ${added.stdout.trim()}`)
+    expect(added.stderr).toContain("file of WireGuard client laptop is outdated: AllowedIPs lacks 192.168.7.0/24")
+    expect(removed.stderr).toContain("client laptop is outdated: AllowedIPs still has 192.168.7.0/24")
+  })
+
   test("a client that widens its AllowedIPs reaches nothing beyond the network", () => {
     laptop.machine.sh(`wg set wg0 peer ${settingOf(file, "PublicKey")} allowed-ips 0.0.0.0/0,::/0
       ip route add ${OUTSIDE} dev wg0; ip route add ${two.address} dev wg0`)

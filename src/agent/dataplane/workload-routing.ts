@@ -6,7 +6,7 @@ import type { Problem } from "../../model/nodes/node.ts"
 import { isDaemonNamespace } from "../../model/endpoints/daemon-namespaces.ts"
 import type { RouteRecord } from "../../model/routing/route.ts"
 import { routerOf } from "../../model/routing/routers.ts"
-import { routeProblem } from "../../model/routing/view.ts"
+import { removedStandbyProblem, routeProblem } from "../../model/routing/view.ts"
 import { type WorkloadRoutes, workloadRoutes } from "../../model/routing/workload-routes.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { AntiSpoofing } from "./anti-spoof.ts"
@@ -80,12 +80,18 @@ export class WorkloadRouting implements Part {
     this.#check([...before.values(), ...starting.values()])
   }
 
-  /** Reports the routes that are down, in the networks on which this node has endpoints. */
+  /** Reports the routes that are down or have lost a node, in the networks on which this node has endpoints. */
   problems(): Problem[] {
     const { clusterState } = this.deps
     return [...this.#routers.keys()].flatMap((id) =>
       [...clusterState.routesOf(id)]
-        .flatMap((route) => routeProblem(clusterState, route) ?? this.#forwardingProblem(route) ?? [])
+        .flatMap(
+          (route) =>
+            routeProblem(clusterState, route) ??
+            this.#forwardingProblem(route) ??
+            removedStandbyProblem(clusterState, route) ??
+            [],
+        )
         .map((problem) => problemOfTenant(problem, clusterState.networks.get(id)?.tenant)),
     )
   }

@@ -49,6 +49,12 @@ export class RouteObstacles {
     return { carried: [...carried], obstacles, hostAddresses }
   }
 
+  /** Whether the host sends the packets of a route to a subnet by its default route. Throws the kernel's errors. */
+  usesDefaultGateway({ id, to, device }: RouteRecord): boolean {
+    if (to === DEFAULT_DESTINATION || device !== undefined || this.#deps.ownRoutes.ids.has(id)) return false
+    return this.#deps.kernel.routerNamespaces.hostRoute(to)?.isDefault === true
+  }
+
   /**
    * Returns why the egress bridge's subnet conflicts with the prefix or the network, or null. The router namespace has
    * an interface on that bridge, whose subnet an internal network may overlap.

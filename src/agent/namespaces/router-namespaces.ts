@@ -1,6 +1,6 @@
 /** Runs the router namespaces of the routes that name this node, or stands by to take them over. */
 import { Timer } from "../../base/clock.ts"
-import { asOvlError } from "../../base/errors.ts"
+import { asOvlError, tryOr } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { RequestAnswer, RequestParams } from "../../model/diagnostics/requests.ts"
@@ -98,7 +98,10 @@ export class RouterNamespaces {
       router.group.relay === takeover?.relay ? router.obstaclesToTakeover(takeover) : router.obstacles(),
     )
     if (takeover) this.#placing.request()
-    return { revision: this.#deps.clusterState.revision, obstacles }
+    const byGateway = meant()
+      .flatMap(({ group }) => group.routes)
+      .filter((route) => tryOr(false, () => this.#host.usesDefaultGateway(route)))
+    return { revision: this.#deps.clusterState.revision, obstacles, byGateway: byGateway.map(({ id }) => id) }
   }
 
   problems(): Problem[] {

@@ -13,6 +13,7 @@ import type { ServiceChange, TrackedService } from "../../model/services/tracker
 import { tenantField } from "../../model/tenants/tenant.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { AgentContext, BatchSource, Component } from "../components.ts"
+import { impossibleSelectorWarning } from "../../model/services/unusable-members.ts"
 
 /** The most services that get a problem of their own in the status. */
 const PROBLEMS_MAX = 10
@@ -93,7 +94,20 @@ export class ServiceReporter implements Component {
   }
 
   problems(): Problem[] {
-    return [...this.#unavailableProblems(), ...this.#misboundProblems()]
+    return [...this.#unavailableProblems(), ...this.#misboundProblems(), ...this.#selectorProblems()]
+  }
+
+  #selectorProblems(): Problem[] {
+    const problems = this.#followed()
+      .values()
+      .filter(({ members }) => members.length === 0)
+      .flatMap(({ service }) =>
+        impossibleSelectorWarning(this.#deps.clusterState, service).map((each) => ({
+          ...each,
+          tenant: this.#tenantOf(service),
+        })),
+      )
+    return problems.take(PROBLEMS_MAX).toArray()
   }
 
   /** A port without any listener is not reported in the status, because programs open some ports only on demand. */

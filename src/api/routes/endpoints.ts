@@ -17,6 +17,7 @@ import { withProblems } from "./settle.ts"
 import { detachRemoteClient, withClients } from "./wireguard-clients.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
+import { newMemberWarnings } from "../../model/services/unusable-members.ts"
 
 const { list, create, get, remove } = standardRoutes("endpoints")
 
@@ -58,7 +59,10 @@ export const endpointRoutes: ApiRoute[] = [
       const [view] = await withClients({ requests, share }, node.clusterState, [
         endpointView(node.clusterState, endpoint),
       ])
-      return withProblems(view!, await endpoints.attachProblems(endpoint))
+      return withProblems(view!, [
+        ...(await endpoints.attachProblems(endpoint)),
+        ...newMemberWarnings(node.clusterState, endpoint),
+      ])
     },
   }),
   route({

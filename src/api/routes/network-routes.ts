@@ -12,9 +12,11 @@ import { routeView, routeWarnings, sortedRoutes } from "../../model/routing/view
 import { admit } from "../access.ts"
 import { type ApiRoute, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
-import { askRouterNodes, routerNodeFault, settleRouterNodes, standbyWarnings } from "./router-nodes.ts"
+import { askRouterNodes, gatewayWarnings, routerNodeFault, settleRouterNodes, standbyWarnings } from "./router-nodes.ts"
 import { settle, withProblems } from "./settle.ts"
 import { crossingWarning } from "../../model/rules/egress-gaps.ts"
+import { openLanWarning } from "../../model/routing/reach-warnings.ts"
+import { outdatedByRoutes } from "../../model/wireguard/outdated-files.ts"
 
 const { list, create, get, remove } = standardRoutes("routes")
 const BY_NODE = "a route by a node"
@@ -47,6 +49,7 @@ export const networkRouteRoutes: ApiRoute[] = [
       // The leader checks the feature too, but an older leader does not know this call.
       requireFeature(node.clusterState, "network_routes", "route add")
       const networkId = node.clusterState.get("networks", network).id
+      const before = [...node.clusterState.routesOf(networkId)]
       const { route: added, revision } = await node.cluster.addRoute({ ...request, networkId, author: call.author() })
       const problems = await settle(call, { what: `route ${added.id}`, revision, networkIds: [networkId] })
       const routerNodes = await settleRouterNodes(call, [added])
@@ -58,6 +61,9 @@ export const networkRouteRoutes: ApiRoute[] = [
         ...routeWarnings(clusterState, added, faultOf(clusterState, added, answers)?.problem),
         ...crossingWarning(home, home, { routes: [added], rules: [...clusterState.rulesOf(networkId)] }),
         ...(await standbyWarnings(call, clusterState, added, routerNodes.obstacles)),
+        ...gatewayWarnings(clusterState, added, routerNodes.byGateway),
+        ...openLanWarning(clusterState, added),
+        ...outdatedByRoutes(clusterState, networkId, before),
       ]
       return withProblems(viewOf(clusterState, added, answers), warnings)
     },
@@ -77,12 +83,14 @@ export const networkRouteRoutes: ApiRoute[] = [
     async handle(call) {
       const found = call.node.clusterState.get("routes", call.params.ref!)
       if (found.nodeIds) admit(call.caller, "full", BY_NODE)
+      const before = [...call.node.clusterState.routesOf(found.networkId)]
       const { revision } = await call.node.cluster.removeRoute({ id: found.id, author: call.author() })
       const ifUnconfirmed = "the route is removed, but workloads there may still have it; see `ovl status` there"
       const change = { what: `route ${found.id}`, revision, networkIds: [found.networkId], ifUnconfirmed }
       const problems = await settle(call, change)
       await settleRouterNodes(call, [found])
-      return problems
+      const clusterState = await call.node.completeClusterState([found.networkId])
+      return [...problems, ...outdatedByRoutes(clusterState, found.networkId, before)]
     },
   }),
 ]

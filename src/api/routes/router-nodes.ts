@@ -11,6 +11,7 @@ import { routerOf } from "../../model/routing/routers.ts"
 import { majorityProblem, obstacleProblem, routeProblem } from "../../model/routing/view.ts"
 import type { RouteCall } from "../route.ts"
 import { settle } from "./settle.ts"
+import { defaultGatewayWarning } from "../../model/routing/reach-warnings.ts"
 
 /**
  * How long a node may take to create a router namespace. The creation waits for the other nodes, and on a secure
@@ -20,6 +21,12 @@ const PLACE_WAIT_MS = 15_000
 
 type Call = Pick<RouteCall<unknown, unknown>, "node" | "waitFor" | "requests" | "share">
 
+interface NodeAnswers {
+  obstacles: Obstacles
+  /** The ids of the routes whose packets a node sends to its default gateway, by node id. */
+  byGateway: ReadonlyMap<string, readonly string[]>
+}
+
 /**
  * Asks the live nodes of these routes what keeps them from carrying the routes. If `places` is set, the nodes first
  * create and remove router namespaces to match the routes in this node's cluster state. Never rejects.
@@ -28,12 +35,13 @@ export async function askRouterNodes(
   { node, requests, share }: Omit<Call, "waitFor">,
   routes: readonly RouteRecord[],
   places = false,
-): Promise<{ obstacles: Obstacles; revision: number }> {
+): Promise<NodeAnswers & { revision: number }> {
   const { clusterState } = node
   const named = routes.flatMap(({ networkId, nodeIds = [] }) =>
     liveNodes(clusterState, { nodeIds }).map((nodeId) => ({ nodeId, networkId })),
   )
   const obstacles = new Map<string, readonly Obstacle[]>()
+  const byGateway = new Map<string, readonly string[]>()
   let { revision } = clusterState
   // Each node gets a call of its own, because a limited node may be asked only about its own tenants.
   const calls = [...Map.groupBy(named, ({ nodeId }) => nodeId)].map(async ([nodeId, own]) => {
@@ -42,10 +50,11 @@ export async function askRouterNodes(
     const result = (await requests.call([nodeId], "routeRelays", params, options)).get(nodeId)!
     if (!("answer" in result)) return
     obstacles.set(nodeId, result.answer.obstacles)
+    byGateway.set(nodeId, result.answer.byGateway ?? [])
     revision = Math.max(revision, result.answer.revision)
   })
   await Promise.all(calls)
-  return { obstacles, revision }
+  return { obstacles, byGateway, revision }
 }
 
 /**
@@ -55,17 +64,17 @@ export async function askRouterNodes(
 export async function settleRouterNodes(
   call: Call,
   routes: readonly RouteRecord[],
-): Promise<{ obstacles: Obstacles; problems: Problem[] }> {
+): Promise<NodeAnswers & { problems: Problem[] }> {
   const byNodes = routes.filter(({ nodeIds }) => nodeIds)
-  if (byNodes.length === 0) return { obstacles: new Map(), problems: [] }
+  if (byNodes.length === 0) return { obstacles: new Map(), byGateway: new Map(), problems: [] }
   const networkIds = [...new Set(byNodes.map(({ networkId }) => networkId))]
   // If a node cannot create the router namespace, the route's next node tries in the next iteration.
   for (let rounds = Math.max(...byNodes.map(({ nodeIds }) => nodeIds!.length)); ; rounds--) {
-    const { obstacles, revision } = await askRouterNodes(call, byNodes, true)
+    const { revision, ...answers } = await askRouterNodes(call, byNodes, true)
     const problems = await settle(call, { what: `the router of route ${byNodes[0]!.id}`, revision, networkIds })
     const clusterState = await call.node.completeClusterState(networkIds)
     const stored = byNodes.flatMap(({ id }) => clusterState.records("routes").get(id) ?? [])
-    if (rounds === 1 || stored.every((route) => routerOf(clusterState, route))) return { obstacles, problems }
+    if (rounds === 1 || stored.every((route) => routerOf(clusterState, route))) return { ...answers, problems }
   }
 }
 
@@ -78,13 +87,25 @@ export async function routerNodeWarnings(call: Call, earlier: ReadonlyMap<string
   const onlyIn = (all: typeof earlier, others: typeof earlier) =>
     [...all.values()].filter((each) => each.nodeIds && !Bun.deepEquals(each, others.get(each.id)))
   const changed = onlyIn(present, earlier)
-  const { obstacles, problems } = await settleRouterNodes(call, [...changed, ...onlyIn(earlier, present)])
+  const { obstacles, byGateway, problems } = await settleRouterNodes(call, [...changed, ...onlyIn(earlier, present)])
   const clusterState = await call.node.completeClusterState([...new Set(changed.map(({ networkId }) => networkId))])
   for (const route of changed) {
     const down = routerNodeFault(clusterState, route, obstacles)?.problem ?? routeProblem(clusterState, route)
     problems.push(...(down ? [down] : []), ...(await standbyWarnings(call, clusterState, route, obstacles)))
+    problems.push(...gatewayWarnings(clusterState, route, byGateway))
   }
   return problems
+}
+
+/** Warns of each of the route's nodes that sends a private destination to its default gateway. */
+export function gatewayWarnings(
+  clusterState: ClusterState,
+  route: RouteRecord,
+  byGateway: NodeAnswers["byGateway"],
+): Problem[] {
+  return (route.nodeIds ?? [])
+    .filter((nodeId) => byGateway.get(nodeId)?.includes(route.id))
+    .flatMap((nodeId) => defaultGatewayWarning(clusterState, route, nodeId))
 }
 
 /**

@@ -35,6 +35,7 @@ import { type ApiRoute, flagSchema, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { connectionsOf } from "./service-connections.ts"
 import { settle, withProblems } from "./settle.ts"
+import { unusableMemberWarnings } from "../../model/services/unusable-members.ts"
 
 const SOURCES_UNCONFIRMED = "the list is stored, but those nodes may still admit other clients; see `ovl status` there"
 
@@ -82,7 +83,7 @@ export const serviceRoutes: ApiRoute[] = [
       checkNewPorts(call, request.publish)
       const { service, revision } = await cluster.createService({ ...request, networkId, author: call.author() })
       const lags = await settleService(call, [service], revision)
-      return show(call, service, [...lags, ...(await lossWarnings(call, [service.id]))])
+      return showChanged(call, service, [...lags, ...(await lossWarnings(call, [service.id]))])
     },
   }),
   route({
@@ -128,7 +129,10 @@ export const serviceRoutes: ApiRoute[] = [
         revision,
         isRestricting ? SOURCES_UNCONFIRMED : undefined,
       )
-      return show(call, service, [...lags, ...(await lossWarnings(call, [before.id], new Map([[before.id, before]])))])
+      return showChanged(call, service, [
+        ...lags,
+        ...(await lossWarnings(call, [before.id], new Map([[before.id, before]]))),
+      ])
     },
   }),
   route({
@@ -282,6 +286,14 @@ async function show({ node }: Call, service: ServiceRecord, problems: Problem[] 
   const clusterState = await node.completeClusterState([service.networkId])
   const present = clusterState.records("services").get(service.id) ?? service
   return withProblems(serviceView(clusterState, present, node.findings), problems)
+}
+
+/** Returns the view of a service that was created or changed, and adds the warnings about what it selects. */
+async function showChanged({ node }: Call, service: ServiceRecord, problems: Problem[]): Promise<ServiceView> {
+  const clusterState = await node.completeClusterState([service.networkId])
+  const present = clusterState.records("services").get(service.id) ?? service
+  const view = serviceView(clusterState, present, node.findings)
+  return withProblems(view, [...problems, ...unusableMemberWarnings(clusterState, present)])
 }
 
 async function showCounted({ node, ...call }: Call, service: ServiceRecord): Promise<ServiceView> {

@@ -24,7 +24,8 @@ export const ROUTE_CODES = {
     kinds: [],
     problem: "warning",
     means: "A route carries nothing. Its packets are refused, and take no other path.",
-    causes: "Its workload does not run or does not forward, or its node has failed or does not reach the destination.",
+    causes:
+      "Its workload does not run or does not forward, or its node has failed, was removed or does not reach the destination.",
     remedy: "`ovl route ls` has the reason.",
   },
   route_blocked: {
@@ -45,7 +46,8 @@ export const ROUTE_CODES = {
     kinds: [],
     problem: "warning",
     means: "A route has several nodes, but may not move when the active one fails.",
-    causes: "Another node does not reach the destination, or the cluster has no leader without the active one.",
+    causes:
+      "Another node was removed or does not reach the destination, or the cluster has no leader without the active one.",
     remedy: "Connect that node, or use three servers.",
   },
   endpoint_of_route: {
@@ -60,6 +62,20 @@ export const ROUTE_CODES = {
     means: "The route is stored, but its `--from` matches no workload at present.",
     causes: "The workload does not exist yet, or the selector is mistyped.",
     remedy: "Start the workload, or remove the route with `ovl route rm`.",
+  },
+  route_opens_lan: {
+    kinds: [],
+    problem: "warning",
+    means: "A default route by a node leads to the internet, and also to the private networks that this node reaches.",
+    causes: "The network is open, or one of its rules allows every address.",
+    remedy: "Close the network, and allow the internet by a rule with `--to net:outside`.",
+  },
+  route_by_default_gateway: {
+    kinds: [],
+    problem: "warning",
+    means: "A route's destination is private, and its node would send the packets to its default gateway.",
+    causes: "`--node` names a host outside that LAN. In a cloud or with several VLANs, the gateway may lead there.",
+    remedy: "Name a node in that LAN, unless the gateway leads there.",
   },
   routes_removed: {
     kinds: [],

@@ -123,9 +123,17 @@ export const SERVICE_CODES = {
     means:
       "A member gets no connections from the published ports of its service, or from another port that the message names.",
     causes:
-      "Its program listens only on some of its addresses. Or its replies would not return through its host: it has no egress, or a default route by a router. Or its host does not forward them, and it is used only if no other member passes. Or the service has more than 16,384 members, the most that its ports reach.",
+      "Its program listens only on some of its addresses. Or its replies would not return through its host: it is a WireGuard client or an attached host, or has no egress, or a default route by a router. Or its host does not forward them, and it is used only if no other member passes. Or the service has more than 16,384 members, the most that its ports reach.",
     remedy:
       "Give it a default route by its host, such as ovl's egress, or follow the problem's hint. Split a service that is too large.",
+  },
+  service_selects_nothing: {
+    kinds: [],
+    problem: "warning",
+    means: "The service is stored, but no endpoint can match its selector. Connections are refused.",
+    causes:
+      "`--select` has an address outside the network, as in a LAN behind a route, or that of a gateway or service.",
+    remedy: "`ovl name add` gives any address a name. For a port, select a workload that is a proxy to that address.",
   },
   service_member_stalled: {
     kinds: [],

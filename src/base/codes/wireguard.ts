@@ -14,6 +14,13 @@ export const WIREGUARD_CODES = {
     causes: "`--public-key` with the key of another client, or with that under `[Peer]` in a client's file.",
     remedy: "Give each client a key of its own.",
   },
+  wireguard_file_outdated: {
+    kinds: [],
+    problem: "warning",
+    means: "The file on a WireGuard client's device differs from the one that it would get now.",
+    causes: "A route that selects the client was added or removed.",
+    remedy: "Repeat `ovl attach --wireguard NAME`, and copy the changed lines. `--new-key` gives a whole new file.",
+  },
   wireguard_full: {
     kinds: ["conflict"],
     means: "The network has as many WireGuard clients on this node as one node serves.",

@@ -1,6 +1,6 @@
 /** The commands `route add`, `ls` and `rm`. */
 import type { RouteView } from "../../model/routing/route.ts"
-import { routeSettings } from "../../model/routing/settings.ts"
+import { routeSettings, viaText } from "../../model/routing/settings.ts"
 import { defineCommand } from "../command.ts"
 import { withProgress } from "../render/progress.ts"
 import type { Column } from "../render/text.ts"
@@ -19,7 +19,7 @@ export const routeAdd = defineCommand({
   task: "Networks",
   summary: "Add a route to a destination beyond a network and print its id",
   details:
-    "While the route cannot carry a packet, the packet is refused and leaves no other way. Returns when all live nodes of the network have the route, and warns of those that do not. Adding a route again changes nothing.",
+    "While the route cannot carry a packet, the packet is refused and leaves no other way. Returns when all live nodes of the network have the route, and warns of those that do not. Adding a route again changes nothing, unless one of its nodes was removed and has joined again: the route is then bound to the new node.",
   examples: [
     { what: "To the LAN behind a node", line: "ovl route add red --to 192.168.7.0/24 --node nas" },
     {
@@ -70,10 +70,7 @@ const COLUMNS: readonly Column<RouteView>[] = [
   { title: "NETWORK", text: ({ network }) => network },
   { title: "TO", text: ({ to }) => to },
   { title: "FROM", text: ({ from }) => from },
-  {
-    title: "VIA",
-    text: ({ via, nodes = [], device }) => via ?? `node ${nodes.join(", ")}${device ? ` on ${device}` : ""}`,
-  },
+  { title: "VIA", text: viaText },
   { title: "NODE", text: ({ node }) => node ?? "-" },
   { title: "STATE", text: stateText },
 ]

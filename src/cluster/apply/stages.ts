@@ -94,7 +94,7 @@ export function* stagesOf(
     const clusterState = context.clusterState()
     const route = { ...newRoute(clusterState, idOf(network), wanted!, now), origin }
     if (action !== "update") return decideRoute(draft, clusterState, route)
-    return routerChange(draft, clusterState, { ...route, created: found!.created, updated: now })
+    return routerChange(draft, clusterState, found!, route)
   })
   yield* each("name", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
     const record = { ...newName(idOf(network), wanted!, now), origin }

@@ -18,6 +18,7 @@ import { nodeRecords } from "./node-records.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 import { removeUnusedServerConfigs } from "../wireguard/server-configs.ts"
+import { keepNodeNames } from "../routing/routes.ts"
 
 /**
  * Removes a node in these steps, each a commit of its own, so that an interrupted call can be repeated:
@@ -41,6 +42,7 @@ export async function removeNode(
   await removeTakeovers(context, id)
   await removeUnusedServerConfigs(context)
   await removeAllEntries(context, node)
+  await keepNodeNames(context, id)
   if (!leave) await transactions.run([NODES_LOCK], () => decideDeletion(store, id))
   await store.revokeLease(keys.nodeLease(id)).catch(ignoreUnknownLease)
   context.log.info(leave ? "node left" : "node removed", { node: node.name })

@@ -29,8 +29,9 @@ import { changeCount, recordsExhausted } from "../record-limits.ts"
 import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
-import { type Decision, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
+import { type Decision, NO_CHANGE, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
 import { checkRouters } from "./router-networks.ts"
+import { namesSameNodes, nodesOfRoute } from "../../model/routing/route-nodes.ts"
 
 const ROUTER_ID_CHARS = 8
 
@@ -48,7 +49,8 @@ export function newRoute(
   const common = { id: digest([networkId, rest.to, rest.from], ROUTE_ID_CHARS), networkId, ...rest, created }
   if (nodes === undefined) return common
   const nodeIds = [...new Set(nodes.map((each) => clusterState.get("nodes", each).id))]
-  return { ...common, nodeIds, relay: `route-${digest([networkId, nodeIds.toSorted(), rest.device], ROUTER_ID_CHARS)}` }
+  const relay = `route-${digest([networkId, nodeIds.toSorted(), rest.device], ROUTER_ID_CHARS)}`
+  return { ...common, nodeIds, nodeNames: nodeIds.map((id) => clusterState.nameOf("nodes", id)), relay }
 }
 
 function digest(values: readonly unknown[], chars: number): string {
@@ -56,8 +58,9 @@ function digest(values: readonly unknown[], chars: number): string {
 }
 
 /**
- * Adds a route, or returns an equal route that already exists. Errors: network_not_found, node_not_found, route_exists,
- * records_exhausted, nodes_too_old, and the errors of `routeSettings`.
+ * Adds a route, or returns an equal route that already exists, bound to the nodes that have its nodes' names now.
+ * Errors: network_not_found, node_not_found, route_exists, records_exhausted, nodes_too_old, and the errors
+ * of `routeSettings`.
  */
 export async function addRoute(
   { store, clusterState, transactions, clock }: ClusterContext,
@@ -76,8 +79,12 @@ export function decideRoute(store: Records, clusterState: ClusterState, route: R
   const network = readRecord(store, "networks", route.networkId)
   if (!network) throw notFound("network", route.networkId)
   const present = readRecord(store, "routes", route.id)
-  if (present && !hasSameRouter(present, route)) throw routeExists(network, present)
-  if (present) return { compare: [], operations: [], result: present }
+  if (present && hasSameRouter(present, route)) return { compare: [], operations: [], result: present }
+  if (present) {
+    const isRebound = present.device === route.device && namesSameNodes(clusterState, present, route.nodeIds ?? [])
+    if (!isRebound) throw routeExists(network, present)
+    return routerChange(store, clusterState, present, route)
+  }
   checkRoute(clusterState, network, route)
   const count = changeCount(store, "routes", 1)
   if (!hasRoom({ store, clusterState, tenant: network.tenant }, "routes", ROUTES_MAX))
@@ -95,10 +102,33 @@ export function decideRoute(store: Records, clusterState: ClusterState, route: R
  * Returns the changes that give a stored route another router. The record is overwritten, so that no revision lacks the
  * route. Errors: see `checkRoute`.
  */
-export function routerChange(store: Records, clusterState: ClusterState, route: RouteRecord): Changes {
+export function routerChange(
+  store: Records,
+  clusterState: ClusterState,
+  present: RouteRecord,
+  wanted: RouteRecord,
+): Decision<RouteRecord> {
+  const route = { ...wanted, origin: present.origin, created: present.created, updated: wanted.created }
   checkRoute(clusterState, readRecord(store, "networks", route.networkId)!, route)
   const count = changeCount(store, "routes", 0)
-  return { compare: [count.compare], operations: [...writeRecord("routes", route), count.operation] }
+  return { compare: [count.compare], operations: [...writeRecord("routes", route), count.operation], result: route }
+}
+
+/** Writes the nodes' names into this node's routes that version 0.4.0 has stored. Call it before removing the node. */
+export async function keepNodeNames(
+  { store, clusterState, transactions }: ClusterContext,
+  nodeId: string,
+): Promise<void> {
+  const lacksNames = ({ nodeIds, nodeNames }: RouteRecord) => nodeIds?.includes(nodeId) && nodeNames === undefined
+  for (const { id } of [...clusterState().records("routes").values()].filter(lacksNames))
+    await transactions.run([RULES_LOCK], () => {
+      const route = readRecord(store, "routes", id)
+      if (!route || !lacksNames(route)) return NO_CHANGE
+      const nodeNames = nodesOfRoute(clusterState(), route).map(({ name }) => name)
+      const count = changeCount(store, "routes", 0)
+      const operations = [...writeRecord("routes", { ...route, nodeNames }), count.operation]
+      return { compare: [count.compare], operations, result: null }
+    })
 }
 
 /**

@@ -274,7 +274,12 @@ export const REQUESTS = {
       places: z.boolean(),
       takeover: takeoverQuestionSchema.optional(),
     }),
-    answer: z.object({ revision: z.int(), obstacles: z.array(obstacleSchema) }),
+    answer: z.object({
+      revision: z.int(),
+      obstacles: z.array(obstacleSchema),
+      /** The ids of the routes whose destination the host reaches only by its default route. Version 0.4.0 omits them. */
+      byGateway: z.array(z.string()).optional(),
+    }),
     about: ({ networkIds }) => ({ networks: networkIds }),
   }),
   /** The node's workloads of a tenant, or of ALL_TENANTS. */

@@ -2,17 +2,17 @@
  * Compares a request with a stored record, and names the differences by the keys of the file. A value that the cluster
  * has chosen for the record does not count as a difference.
  */
-import { tryOr } from "../../base/errors.ts"
 import { familyOf } from "../addresses/ip.ts"
 import { NONE, validateSubnets, withDefaultSubnet } from "../addresses/network-subnets.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { networkSettings } from "../networks/network-settings.ts"
 import type { NetworkRecord, NetworkSpec } from "../networks/network.ts"
-import type { RouteSettings } from "../routing/settings.ts"
+import { nodeTexts, type RouteSettings } from "../routing/settings.ts"
 import type { ServiceSpec } from "../services/service.ts"
 import { newSettings, type ServiceSettings, vipsOf } from "../services/settings.ts"
 import { entryOfName, entryOfNetwork, entryOfRoute, entryOfService } from "./entries.ts"
 import type { NameSettings } from "../dns/name.ts"
+import { type BoundRoute, nodesOfRoute } from "../routing/route-nodes.ts"
 
 export interface Difference {
   key: string
@@ -43,23 +43,29 @@ export function serviceDifferences(
   return differences(entryOfService(found), entryOfService({ ...newSettings(spec.name, spec), vips }))
 }
 
+/** A stored route, which has the ids of its nodes, or the API's view of it, which has their names. */
+export type ExistingRoute = RouteSettings & BoundRoute & { removedNodes?: string[] }
+
 /**
- * Compares a requested route with the existing one. A stored route has the ids of its nodes, which `clusterState`
- * resolves; the API's view has their names. A node that has joined again under its name is another node, so the former
- * one is shown by its id.
+ * Compares a requested route with the existing one. A stored route needs `clusterState`. Its removed node counts as a
+ * difference once another node has that name.
  */
 export function routeDifferences(
   wanted: RouteSettings,
-  found: RouteSettings & { nodeIds?: string[] },
+  found: ExistingRoute,
   clusterState?: ClusterState,
 ): Difference[] {
-  const nodeOf = (reference: string) => tryOr(undefined, () => clusterState?.get("nodes", reference))
-  const shownAs = (id: string) => {
-    const name = clusterState?.nameOf("nodes", id) ?? id
-    return nodeOf(name)?.id === id ? name : id
-  }
-  const present = found.nodes ?? found.nodeIds?.map(shownAs)
-  const nodes = [...new Set(wanted.nodes?.map((reference) => nodeOf(reference)?.name ?? reference))]
+  const bound = clusterState ? nodesOfRoute(clusterState, found) : []
+  const replaced = bound.filter(
+    ({ name, isRemoved }) => isRemoved && clusterState?.find("nodes", name)?.state === "member",
+  )
+  const present = nodeTexts({
+    nodes: found.nodes ?? bound.map(({ name }) => name),
+    removedNodes: found.removedNodes ?? replaced.map(({ name }) => name),
+  })
+  const shownAs = (reference: string) =>
+    present[bound.findIndex(({ id }) => id === reference)] ?? clusterState?.find("nodes", reference)?.name ?? reference
+  const nodes = [...new Set(wanted.nodes?.map(shownAs))]
   return differences(entryOfRoute({ ...found, nodes: present }), entryOfRoute({ ...wanted, nodes })).map((each) => ({
     key: each.key,
     found: each.found ?? NONE,

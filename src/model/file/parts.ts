@@ -11,7 +11,7 @@ import { describeRoute, type RouteSettings } from "../routing/settings.ts"
 import { featureOfRule, ruleKey, type RuleSettings } from "../rules/settings.ts"
 import type { ServiceSpec } from "../services/service.ts"
 import { featureOfOptions, type ServiceSettings } from "../services/settings.ts"
-import { type Difference, nameDifferences, routeDifferences, serviceDifferences } from "./differences.ts"
+import { type Difference, type ExistingRoute, nameDifferences, routeDifferences, serviceDifferences } from "./differences.ts"
 import {
   entryOfName,
   entryOfRoute,
@@ -30,7 +30,7 @@ import type { NameSettings } from "../dns/name.ts"
  */
 interface PartTypes {
   rule: { requested: RuleSettings; existing: RuleSettings }
-  route: { requested: RouteSettings; existing: RouteSettings & { nodeIds?: string[] } }
+  route: { requested: RouteSettings; existing: ExistingRoute }
   service: { requested: ServiceSpec; existing: ServiceSettings & { name: string; vips: readonly string[] } }
   name: { requested: NameSettings; existing: NameSettings }
 }

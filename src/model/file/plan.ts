@@ -23,6 +23,7 @@ import {
 } from "./parts.ts"
 import type { NetworkEntry } from "./schema.ts"
 import { nameRemovalCommand } from "../dns/settings.ts"
+import { namesSameNodes } from "../routing/route-nodes.ts"
 
 interface Match<Kind extends FileChange["kind"], Wanted, Found> extends Pick<FileChange, "network" | "name"> {
   kind: Kind
@@ -121,11 +122,20 @@ export class FilePlan {
 
   #step<M extends AnyMatch>(match: M, isNetworkReplaced = false): M & Pick<Step, "action" | "isAdopted"> {
     const isBarred = this.#request.isByTenant && isByNode(match)
+    // A tenant's file that names a replaced node stays valid, but only an administrator binds the route to that node.
+    if (isBarred && this.#onlyRebinds(match)) return this.#step({ ...match, differences: [] }, isNetworkReplaced)
     if (isBarred && match.differences.length > 0) throw forAdministrators(match)
     const action = this.#actionFor(match, isNetworkReplaced)
     if (isBarred && ["create", "replace", "remove"].includes(action)) throw forAdministrators(match)
-    const isAdopted = ["none", "update", "keep"].includes(action) && !this.#hasOrigin(match.found!)
+    const isAdopted =
+      ["none", "update", "keep"].includes(action) && this.#isOwn(match.found!) && !this.#hasOrigin(match.found!)
     return { ...match, action, isAdopted }
+  }
+
+  /** Whether a route differs only in nodes that have joined again. Its text stays the same, so any file may bind it. */
+  #onlyRebinds(match: AnyMatch): boolean {
+    if (match.kind !== "route" || match.differences.length !== 1 || match.differences[0]!.key !== "node") return false
+    return namesSameNodes(this.#clusterState, match.found!, match.wanted!.nodes ?? [])
   }
 
   #actionFor(match: AnyMatch, isNetworkReplaced: boolean): Step["action"] {
@@ -135,6 +145,7 @@ export class FilePlan {
     if (this.#matched.has(found.id)) throw listedTwice(match)
     this.#matched.add(found.id)
     if (!this.#isOwn(found)) {
+      if (this.#onlyRebinds(match)) return "update"
       if (differences.length > 0) throw conflict(match)
       return "foreign"
     }

@@ -10,6 +10,7 @@ import { describeRule } from "../rules/settings.ts"
 import type { ServiceRecord } from "../services/service.ts"
 import { formatServicePort } from "../services/settings.ts"
 import { describeName } from "../dns/settings.ts"
+import { nodesOfRoute } from "../routing/route-nodes.ts"
 
 /** The answer of `GET /api/v1/networks/:ref/removal`. Each list is sorted, and has one text for each object. */
 export const networkRemovalSchema = z.object({
@@ -56,9 +57,11 @@ export function endpointTexts(clusterState: ClusterState, networkId: string): st
     .sort()
 }
 
-function wayOf(clusterState: ClusterState, { via, nodeIds = [], device }: RouteRecord): string {
+function wayOf(clusterState: ClusterState, { via, device, ...route }: RouteRecord): string {
   if (via !== undefined) return `via ${via}`
-  const nodes = nodeIds.map((id) => clusterState.nameOf("nodes", id)).join(" or ")
+  const nodes = nodesOfRoute(clusterState, route)
+    .map(({ name }) => name)
+    .join(" or ")
   return `by node ${nodes}${device === undefined ? "" : ` on ${device}`}`
 }
 

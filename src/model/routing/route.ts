@@ -35,6 +35,8 @@ export const routeRecordSchema = z.object({
   from: z.string(),
   via: z.string().optional(),
   nodeIds: z.array(z.string()).optional(),
+  /** The names of `nodeIds`, which outlast the nodes' records. Version 0.4.0 does not write them. */
+  nodeNames: z.array(z.string()).optional(),
   /**
    * The name of the router namespace's endpoint, for a route with `nodeIds`. The routes of a network with the same
    * nodes and device share it. The field keeps the name `relay`, under which releases store and print it.
@@ -44,16 +46,18 @@ export const routeRecordSchema = z.object({
   /** The `name` of the `ovl apply` file that created or adopted the route. */
   origin: z.string().optional(),
   created: z.string(),
-  /** The time of the last change by `ovl apply`. */
+  /** The time of the last change of its router or origin. */
   updated: z.string().optional(),
 })
 export type RouteRecord = z.infer<typeof routeRecordSchema>
 
-export const routeViewSchema = routeRecordSchema.omit({ networkId: true, nodeIds: true }).extend({
+export const routeViewSchema = routeRecordSchema.omit({ networkId: true, nodeIds: true, nodeNames: true }).extend({
   network: z.string(),
   /** The network's tenant; left out for `default`. */
   tenant: z.string().optional(),
   nodes: z.array(z.string()).optional(),
+  /** The `nodes` that were removed from the cluster. A later node of such a name does not carry the route. */
+  removedNodes: z.array(z.string()).optional(),
   /** The node of the endpoint that forwards now; null without one. */
   node: z.string().nullable(),
   /** The route's state. While it is `down`, its packets are refused, or lost with a failed node. */

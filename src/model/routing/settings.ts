@@ -4,7 +4,7 @@ import { ADDRESS_BITS, formatSubnet, parseIp, parseSubnet, type Subnet, subnetsO
 import { checkIfname } from "../name-rule.ts"
 import type { NetworkRecord } from "../networks/network.ts"
 import { formatSelector, parseSelector } from "../services/selector.ts"
-import type { RouteRecord, RouteSpec } from "./route.ts"
+import type { RouteRecord, RouteSpec, RouteView } from "./route.ts"
 
 /** The most routes in a cluster. */
 export const ROUTES_MAX = 4_096
@@ -103,6 +103,16 @@ export function checkRouteOn(
 /** Describes a route for messages: `to 192.168.7.0/24`, plus `from label:mail=out` unless it is for all workloads. */
 export function describeRoute({ to, from }: Pick<RouteRecord, "to" | "from">): string {
   return `to ${to}${from === "any" ? "" : ` from ${from}`}`
+}
+
+/** Returns the names of a route's nodes, as in `nas` and `pi (removed)`. */
+export function nodeTexts({ nodes = [], removedNodes = [] }: Pick<RouteView, "nodes" | "removedNodes">): string[] {
+  return nodes.map((name) => (removedNodes.includes(name) ? `${name} (removed)` : name))
+}
+
+/** Describes a route's router for listings: a workload's name, or `node nas, pi on eth0`. */
+export function viaText(route: RouteView): string {
+  return route.via ?? `node ${nodeTexts(route).join(", ")}${route.device ? ` on ${route.device}` : ""}`
 }
 
 export function routeInvalid(to: string, why: string, hint: string): OvlError {

@@ -9,10 +9,12 @@ import type { Obstacle } from "./router-namespace.ts"
 import type { RouteRecord, RouteView } from "./route.ts"
 import { mayBeVia, routerOf } from "./routers.ts"
 import { describeRoute } from "./settings.ts"
+import { nodesOfRoute, removedNodesOf } from "./route-nodes.ts"
 
 /** Builds the API's view of a route. All functions of this file need the network's endpoints in the cluster state. */
 export function routeView(clusterState: ClusterState, route: RouteRecord): RouteView {
-  const { id, networkId, nodeIds, ...rest } = route
+  const { id, networkId, nodeIds, nodeNames, ...rest } = route
+  const removedNodes = removedNodesOf(clusterState, route)
   const router = routerOf(clusterState, route)
   const reason = whyDown(clusterState, route)
   return {
@@ -20,7 +22,8 @@ export function routeView(clusterState: ClusterState, route: RouteRecord): Route
     network: clusterState.nameOf("networks", networkId),
     ...tenantField(clusterState.networks.get(networkId)?.tenant),
     ...rest,
-    ...(nodeIds && { nodes: nodeIds.map((each) => clusterState.nameOf("nodes", each)) }),
+    ...(nodeIds && { nodes: nodesOfRoute(clusterState, route).map(({ name }) => name) }),
+    ...(removedNodes.length > 0 && { removedNodes }),
     node: router && clusterState.nameOf("nodes", router.nodeId),
     ...(reason === null ? { state: "up" } : { state: "down", reason }),
   }
@@ -28,8 +31,8 @@ export function routeView(clusterState: ClusterState, route: RouteRecord): Route
 
 function whyDown(clusterState: ClusterState, route: RouteRecord): string | null {
   const router = routerOf(clusterState, route)
-  if (route.nodeIds?.every((id) => clusterState.nodes.get(id)?.state !== "member"))
-    return "its nodes have left the cluster"
+  const removed = removedNodesOf(clusterState, route)
+  if (removed.length === route.nodeIds?.length) return removalText(clusterState, removed)
   if (router === null && hasUnsafeRouter(clusterState, route))
     return `${route.via} is between a secure and an unencrypted network, or two with overlapping subnets`
   if (router === null && namesNoWorkload(clusterState, route))
@@ -38,6 +41,36 @@ function whyDown(clusterState: ClusterState, route: RouteRecord): string | null 
     return route.via ? `no workload ${route.via} runs on the network` : "none of its nodes forwards for it"
   if (!clusterState.alive.has(router.nodeId)) return `node ${clusterState.nameOf("nodes", router.nodeId)} has failed`
   return null
+}
+
+function isMember(clusterState: ClusterState, name: string): boolean {
+  return clusterState.find("nodes", name)?.state === "member"
+}
+
+function removalText(clusterState: ClusterState, names: readonly string[]): string {
+  const textOf = (name: string) =>
+    `node ${name} ${isMember(clusterState, name) ? "has joined again since the route was added" : "has left the cluster"}`
+  return names.map(textOf).join(", and ")
+}
+
+/** Returns the hint that binds a route to the nodes that have the names of its removed nodes. */
+function bindingHint(clusterState: ClusterState, route: RouteRecord): string {
+  const { networkId, to, from, device } = route
+  const names = nodesOfRoute(clusterState, route).map(({ id, name }) => (name === id ? "NODE" : name))
+  const words = [clusterState.nameOf("networks", networkId), "--to", to, ...names.flatMap((name) => ["--node", name])]
+  if (device !== undefined) words.push("--device", device)
+  if (from !== "any") words.push("--from", from)
+  const missing = names.filter((name) => !isMember(clusterState, name))
+  const first = missing.length > 0 ? `join ${missing.join(" and ")}, then ` : ""
+  return `${first}bind the route again: \`ovl route add ${words.map(shellWord).join(" ")}\``
+}
+
+/** Returns a warning if some of the route's nodes are no longer in the cluster, and otherwise null. */
+export function removedStandbyProblem(clusterState: ClusterState, route: RouteRecord): Problem | null {
+  const removed = removedNodesOf(clusterState, route)
+  if (removed.length === 0) return null
+  const message = `${titleOf(clusterState, route)} lacks a standby: ${removalText(clusterState, removed)}`
+  return { code: "route_no_standby", message, hint: bindingHint(clusterState, route), level: "warning" }
 }
 
 function hasUnsafeRouter(clusterState: ClusterState, { networkId, via }: RouteRecord): boolean {
@@ -50,6 +83,7 @@ function namesNoWorkload(clusterState: ClusterState, { networkId, via }: RouteRe
 }
 
 function remedyOf(clusterState: ClusterState, route: RouteRecord): string {
+  if (removedNodesOf(clusterState, route).length > 0) return bindingHint(clusterState, route)
   if (!route.via) return "see `ovl status` on its nodes"
   if (hasUnsafeRouter(clusterState, route)) return `disconnect ${route.via} from the other network`
   if (namesNoWorkload(clusterState, route)) return "name a workload in --via, or a node in --node"

@@ -48,9 +48,13 @@ export function isRouteOf(route: RouteRecord, endpoint: EndpointRecord): boolean
  * Returns the routes that an endpoint gets. Among routes with the same destination, the one with the narrowest kind of
  * selector wins, then the oldest.
  */
-export function routesOfEndpoint(clusterState: ClusterState, endpoint: EndpointRecord): RouteRecord[] {
+export function routesOfEndpoint(
+  clusterState: ClusterState,
+  endpoint: EndpointRecord,
+  routes: Iterable<RouteRecord> = clusterState.routesOf(endpoint.networkId),
+): RouteRecord[] {
   const rank = ({ from }: RouteRecord) => PRECEDENCE.indexOf(parseSelector(from).kind)
-  const own = sortedRoutes(clusterState.routesOf(endpoint.networkId)).filter((route) => isRouteOf(route, endpoint))
+  const own = sortedRoutes(routes).filter((route) => isRouteOf(route, endpoint))
   const byDestination = Map.groupBy(
     own.sort((a, b) => rank(a) - rank(b)),
     ({ to }) => to,

@@ -5,6 +5,7 @@ import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import type { NetworkRecord } from "../networks/network.ts"
 import type { Problem } from "../nodes/node.ts"
 import { isDefaultRoute, isRouter } from "../routing/router-routes.ts"
+import { unpublishableKind } from "./unusable-members.ts"
 
 /** The most members that one warning names. */
 const NAMED_MAX = 3
@@ -22,7 +23,7 @@ export function behindRouterWarnings(
   const isBehind = ({ ip, ip6, routes = [], owner, egress }: EndpointRecord) =>
     routes.some(isDefaultRoute) || (owner !== undefined && !egress && !isRouter(network, [ip, ip6]))
   const names = members
-    .filter(isBehind)
+    .filter((member) => isBehind(member) && unpublishableKind(member) === null)
     .map(({ name }) => name)
     .sort()
   if (members.length > 0 && names.length === 0) return []

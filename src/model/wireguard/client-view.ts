@@ -9,15 +9,20 @@ import { routesOfEndpoint } from "../routing/workload-routes.ts"
 import { networkMtu } from "../views.ts"
 import { WIREGUARD_MTU_BYTES } from "./client-namespace.ts"
 import type { ClientView } from "./schemas.ts"
+import type { RouteRecord } from "../routing/route.ts"
 
 const EVERYTHING = ["0.0.0.0/0", "::/0"]
 
 /** Returns the settings of a WireGuard client, or undefined if the endpoint is not one. */
-export function clientView(clusterState: ClusterState, endpoint: EndpointRecord): ClientView | undefined {
+export function clientView(
+  clusterState: ClusterState,
+  endpoint: EndpointRecord,
+  routes?: readonly RouteRecord[],
+): ClientView | undefined {
   const [server, network] = [endpoint.owner?.server, clusterState.networks.get(endpoint.networkId)]
   if (!server || !network) return undefined
   const own = addressesOf(endpoint).map(bareIp)
-  const destinations = routesOfEndpoint(clusterState, endpoint).map(({ to }) => to)
+  const destinations = routesOfEndpoint(clusterState, endpoint, routes).map(({ to }) => to)
   // WireGuard's programs keep the tunnel's own packets out of a default route, but not out of any other route.
   const hasDefault = destinations.includes(DEFAULT_DESTINATION) || routerRoutes({ ...endpoint, network }).length > 0
   const node = parseIp(server.publicAddress)

@@ -7,10 +7,7 @@ import { Action } from "./confirm.tsx"
 import { Command, type Level, ScreenHeader, Status } from "./parts.tsx"
 import { usePolled } from "./polled.ts"
 import { type Column, Table } from "./table.tsx"
-
-function viaText({ via, nodes = [], device }: RouteView): string {
-  return via ?? `node ${nodes.join(", ")}${device ? ` on ${device}` : ""}`
-}
+import { viaText } from "../../model/routing/settings.ts"
 
 function stateOf({ state, reason = "", unverified }: RouteView): { level: Level; text: string; reason: string } {
   if (unverified) return { level: "warning", text: "unknown", reason: "the node of its router does not answer" }

@@ -252,7 +252,9 @@ describeFirewalls("a route by a node", (firewall) => {
   test("when its only node leaves, the route refuses and says why", () => {
     add("red")
     two.ovl("leave")
-    expect(routesOf(one)).toMatchObject([{ state: "down", reason: "its nodes have left the cluster" }])
+    expect(routesOf(one)).toMatchObject([
+      { state: "down", reason: expect.stringMatching(/^node n\d has left the cluster/) },
+    ])
     expect([from("app"), routerNamespacesOn(two)]).toEqual(["EHOSTUNREACH", []])
   })
 })

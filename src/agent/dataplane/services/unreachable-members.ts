@@ -9,6 +9,7 @@ import type { TrackedService } from "../../../model/services/tracker.ts"
 import { familiesOf } from "../../../overlay/services/ports.ts"
 import type { AgentContext } from "../../components.ts"
 import type { MemberRoutes } from "./member-routes.ts"
+import { unpublishableKind, unpublishableWarnings } from "../../../model/services/unusable-members.ts"
 
 interface Finding {
   serviceId: string
@@ -36,10 +37,17 @@ export class UnreachableMembers {
     this.#findings = services.flatMap(({ service, members }) => {
       const families = [...new Set(service.publish.flatMap((mapping) => familiesOf(service, mapping)))].sort()
       const own = members.filter(({ endpoint }) => endpoint.nodeId === nodeId && whyNotReady(endpoint) === null)
+      this.problems.push(
+        ...unpublishableWarnings(
+          service,
+          own.map(({ endpoint }) => endpoint),
+        ),
+      )
       return own.map(({ endpoint }) => {
         const unreachable = families.filter((family) => {
           const route = routeOf(endpoint, family)
-          if (route.address === null) this.problems.push(problemOf(service.name, endpoint.name, family, route.reason))
+          if (route.address === null && unpublishableKind(endpoint) === null)
+            this.problems.push(problemOf(service.name, endpoint.name, family, route.reason))
           return route.address === null
         })
         return { serviceId: service.id, endpointId: endpoint.id, unreachable }

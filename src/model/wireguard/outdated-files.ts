@@ -1,0 +1,57 @@
+/** Names the WireGuard clients whose files a change has outdated. A device keeps the file that it was given. */
+import { listOf } from "../../base/name-list.ts"
+import { parseSubnet } from "../addresses/ip.ts"
+import type { ClusterState } from "../cluster-state.ts"
+import { isWireguardClient } from "../endpoints/endpoint-kind.ts"
+import type { EndpointRecord } from "../endpoints/endpoint.ts"
+import type { Problem } from "../nodes/node.ts"
+import type { RouteRecord } from "../routing/route.ts"
+import { isWithin } from "../routing/settings.ts"
+import { clientView } from "./client-view.ts"
+
+/**
+ * Warns of the clients whose `AllowedIPs` differ from those that the network's routes `before` gave them. The cluster
+ * state must have the network's endpoints.
+ */
+export function outdatedByRoutes(
+  clusterState: ClusterState,
+  networkId: string,
+  before: readonly RouteRecord[],
+): Problem[] {
+  const clients = [...clusterState.endpointsOf(networkId)].filter(isWireguardClient)
+  const byDifference = Map.groupBy(clients, (client) => differenceOf(clusterState, client, before))
+  return [...byDifference].flatMap(([why, outdated]) => (why === "" ? [] : outdatedFiles(clusterState, outdated, why)))
+}
+
+/** Describes what is wrong with a file that was made under the routes `before`. Returns "" if nothing is. */
+function differenceOf(clusterState: ClusterState, client: EndpointRecord, before: readonly RouteRecord[]): string {
+  const former = clientView(clusterState, client, before)?.allowedIps ?? []
+  const present = clientView(clusterState, client)?.allowedIps ?? []
+  const [missing, surplus] = [notCovered(present, former), notCovered(former, present)]
+  const faults: string[] = []
+  if (missing.length > 0) faults.push(`lacks ${listOf(missing)}`)
+  if (surplus.length > 0) faults.push(`still has ${listOf(surplus)}, for which the tunnel has no route`)
+  return faults.length > 0 ? `AllowedIPs ${faults.join(", and ")}` : ""
+}
+
+function notCovered(prefixes: readonly string[], others: readonly string[]): string[] {
+  const isCovered = (prefix: string) =>
+    others.includes(prefix) || others.some((other) => isWithin(parseSubnet(prefix), parseSubnet(other)))
+  return prefixes.filter((prefix) => !isCovered(prefix))
+}
+
+/** Builds the warning for one or more clients of one network whose files are outdated for the same reason. */
+export function outdatedFiles(clusterState: ClusterState, clients: readonly EndpointRecord[], why: string): Problem {
+  const names = clients.map(({ name }) => name).sort()
+  const nodes = [...new Set(clients.map(({ nodeId }) => clusterState.nameOf("nodes", nodeId)))]
+  const network = clusterState.nameOf("networks", clients[0]!.networkId)
+  const subject =
+    names.length === 1 ? `file of WireGuard client ${names[0]} is` : `files of WireGuard clients ${listOf(names)} are`
+  const command = `ovl attach --network ${network} --wireguard ${names.length === 1 ? names[0] : "NAME"}`
+  return {
+    code: "wireguard_file_outdated",
+    message: `the ${subject} outdated: ${why}`,
+    hint: `on ${nodes.length === 1 ? nodes[0] : "each client's node"}, \`${command}\` prints the lines to copy; with --new-key, a whole new file`,
+    level: "warning",
+  }
+}
