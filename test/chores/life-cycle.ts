@@ -8,8 +8,9 @@ import {
   type Link,
   linkTo,
   type Model,
-  type Network,
   named,
+  type Network,
+  routesBy,
   type Workload,
   workloadsOn,
 } from "./model.ts"
@@ -219,6 +220,7 @@ export function startWaiting(model: Model): void {
 /** The host is no longer a member. Containers and namespaces of `ip netns` stay, without interfaces. */
 export function endMembership(model: Model, host: Host): void {
   host.role = null
+  for (const { node } of routesBy(model, host)) node!.isRemoved = true
   model.drainedHosts = model.drainedHosts.filter((name) => name !== host.name)
   host.tenants = null
   host.formerLinks = {}

@@ -152,6 +152,8 @@ export interface EndpointRoute {
   network: string
   to: string
   from: string
+  /** The value of `--node`. `isRemoved`: that host has lost its membership since the last `route add`. */
+  node?: { name: string; isRemoved: boolean }
 }
 
 export interface Rule {
@@ -332,12 +334,18 @@ export const linkTo = (workload: Workload, network: string | undefined) =>
   workload.links.find((link) => link.network.name === network)
 export const isOn = (workload: Workload, network: string) => linkTo(workload, network)?.hasEndpoint === true
 
-/** Those of which the host itself is a member, or has a workload with an endpoint. */
+export const routesBy = (model: Model, host: Host) =>
+  model.routes.filter(({ node }) => node?.name === host.name && !node.isRemoved)
+
+/** Returns the networks on which the host has an endpoint: its own, a router's or a workload's. */
 export function networksUsedBy(model: Model, host: Host): Network[] {
   const isMember = (network: string) =>
     model.hostMembers.some((each) => each.host === host.name && each.network === network)
   return model.networks.filter(
-    ({ name }) => isMember(name) || workloadsOn(model, host).some((each) => isOn(each, name)),
+    ({ name }) =>
+      isMember(name) ||
+      routesBy(model, host).some(({ network }) => network === name) ||
+      workloadsOn(model, host).some((each) => isOn(each, name)),
   )
 }
 

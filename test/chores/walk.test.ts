@@ -29,6 +29,7 @@ const LISTED_STEPS = [
   "route add",
   "remove-route",
   "ovl name",
+  "route-by-node",
   "use-edges",
   "use-consul",
   "-egress",

@@ -15,6 +15,7 @@ import {
 import { addressesOf } from "../reachability.ts"
 import { hasEgressInterface, routesOf } from "../routing.ts"
 import { type Check, differences, namespaceOf } from "./check.ts"
+import { BEHIND_NODE } from "../steps/routes.ts"
 
 interface KernelRoute {
   type?: string
@@ -55,7 +56,10 @@ function foundIn(workload: Workload): string[] {
     return gateway?.includes(".") ? `${dst} via ${EGRESS_ADDRESS.test(gateway) ? "egress" : gateway}` : []
   }
   const sysctl = (key: string) => readFileSync(`/proc/sys/${key.replaceAll(".", "/")}`, "utf8").trim()
-  return [...routes.flatMap(lineOf), ...knownSysctls(workload).map(([key]) => `${key}=${sysctl(key)}`)]
+  return [
+    ...routes.filter(({ dst }) => dst !== BEHIND_NODE).flatMap(lineOf),
+    ...knownSysctls(workload).map(([key]) => `${key}=${sysctl(key)}`),
+  ]
 }
 
 export const inside: Check = (site, model) =>

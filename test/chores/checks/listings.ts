@@ -67,7 +67,9 @@ const withoutLength = (address: string | null) => address?.split("/")[0] ?? null
 
 /** Also records in the model the addresses and interface names that ovl has chosen. */
 const endpoints: Listing = (node, model, host) => {
-  const ofWorkloads = node.get<EndpointView[]>(listOfAll(model, "endpoints")).filter(({ host }) => !host)
+  const ofWorkloads = node
+    .get<EndpointView[]>(listOfAll(model, "endpoints"))
+    .filter(({ host, owner }) => !host && owner?.program !== "route")
   const listed = ofWorkloads.map((each) => ({
     ...each,
     workload: nameIn(each.tenant, each.name.split(".")[0]!),

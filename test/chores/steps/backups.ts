@@ -73,6 +73,8 @@ const restoreBackup: Chore = {
     const hasOldDocker = model.hosts.some((each) => each !== host && each.isOld && each.hasDocker)
     const losesDockerNetwork = model.networks.some(({ name, isOfDocker }) => isOfDocker && !named(kept, name))
     return (
+      // The documentation does not say whether a router alone brings its network back.
+      model.routes.every(({ node, network }) => !node || named(backup.networks, network)) &&
       !(hasOldDocker && losesDockerNetwork) &&
       limited.flatMap((each) => networksUsedBy(model, each)).every(({ name }) => named(backup.networks, name)) &&
       links.every((link) => link.wasRemoved || kept.some((network) => isLinkTo(link, network))) &&
@@ -94,8 +96,8 @@ const restoreBackup: Chore = {
     model.closed = [...closed, ...model.closed.filter(isReported)]
     model.closedEgress = [...model.backup!.closedEgress, ...model.closedEgress.filter(isReported)]
     model.rules = [...rules]
-    model.routes = [...routes]
     model.ownNames = [...model.backup!.ownNames]
+    model.routes = structuredClone(routes)
     model.keys = { ...keys }
     model.tokens = [...tokens]
     model.restoredAt = model.now

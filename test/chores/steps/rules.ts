@@ -4,7 +4,7 @@ import type { RuleView } from "../../../src/model/rules/rule.ts"
 import type { SeededRandom } from "../../support/seeded-random.ts"
 import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.ts"
 import { startWaiting } from "../life-cycle.ts"
-import { hasOldMember, isOn, isReady, type Model, named, type Rule } from "../model.ts"
+import { allRun, hasOldMember, isOn, isReady, members, type Model, named, type Rule } from "../model.ts"
 import { VIP_PORT } from "../rules.ts"
 import { SERVICE_PORT } from "../service.ts"
 
@@ -81,13 +81,26 @@ const applyRule: Chore = {
   },
 }
 
-/** Nothing may change but origins. */
+/** Returns the routes' removed nodes whose hosts have joined again. */
+const rejoinedNodes = (model: Model) =>
+  model.routes.flatMap(({ node }) => (node?.isRemoved && named(members(model), node.name) ? node : []))
+
+/** Nothing may change but origins, and the routes whose nodes have joined again. */
 const applyExport: Chore = {
   command: "apply-export",
   weight: 0.7,
   draw: (random) => [random.happens(0.5) && "--adopt"],
   optional: ["adopt"],
-  possible: ({ model, host }) => isReady(model, host) && !hasOldMember(model) && model.networks.length > 0,
+  possible: ({ model, host }) =>
+    isReady(model, host) &&
+    !hasOldMember(model) &&
+    model.networks.length > 0 &&
+    rejoinedNodes(model).every(
+      ({ name }) => allRun(model) && (host.tenants ?? named(model.hosts, name)!.tenants) === null,
+    ),
+  apply({ model }) {
+    for (const node of rejoinedNodes(model)) node.isRemoved = false
+  },
   async perform(site, { host, step }) {
     const [node, file] = [site.node(host.name), site.file("export.yaml")]
     writeFileSync(file, node.ovl("export"))

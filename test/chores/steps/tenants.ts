@@ -3,7 +3,7 @@ import type { TokenCreated } from "../../../src/model/nodes/node.ts"
 import type { SeededRandom } from "../../support/seeded-random.ts"
 import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.ts"
 import { forget } from "../life-cycle.ts"
-import { allRun, hasOldMember, isReady, type Model, members, named, workloadsOn } from "../model.ts"
+import { allRun, hasOldMember, isReady, members, type Model, named, routesBy, workloadsOn } from "../model.ts"
 import { serves, TENANTS, tenantOf } from "../tenancy.ts"
 
 const TOKEN_NAMES = ["t1", "t2"]
@@ -98,7 +98,12 @@ const removeToken: Chore = {
 function hasOnlyCommands(model: Model, name: string): boolean {
   const host = named(model.hosts, name)!
   const hasMore = [...model.hostMembers, ...model.registrations].some((each) => each.host === name)
-  return !host.hasDocker && !hasMore && workloadsOn(model, host).every(({ kind }) => kind === "command")
+  return (
+    !host.hasDocker &&
+    !hasMore &&
+    routesBy(model, host).length === 0 &&
+    workloadsOn(model, host).every(({ kind }) => kind === "command")
+  )
 }
 
 const updateNode: Chore = {
