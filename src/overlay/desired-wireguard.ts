@@ -12,6 +12,7 @@ import { routerOf } from "../model/routing/routers.ts"
 import { type WorkloadRoute, workloadRoutes } from "../model/routing/workload-routes.ts"
 import { clientDeviceName, type ClientNamespaceState } from "../model/wireguard/client-namespace.ts"
 import { hasZones } from "../model/dns/queries.ts"
+import { clientDeviceMtu } from "../model/wireguard/client-mtu.ts"
 
 /**
  * Returns the state of a network's client namespace, or null if the node has no WireGuard client on that network. Only
@@ -32,6 +33,7 @@ export function desiredClientNamespace(
   return {
     ns: clientNamespacePath(networkId),
     device: clientDeviceName(networkId),
+    mtu: clientDeviceMtu(clusterState, network, nodeId),
     port: endpoints[0]!.owner!.server!.port,
     subnets: network.subnets.map(({ subnet }) => subnet),
     errorSources: Array.from(byFamily.values(), ([first]) => first!.gateway ?? bareIp(first!.subnet)),
@@ -39,6 +41,7 @@ export function desiredClientNamespace(
     clients: endpoints.filter(hasAccess).map((endpoint) => ({
       publicKey: endpoint.owner!.id,
       ifname: endpoint.ifname,
+      mtu: endpoint.owner!.mtu,
       addresses: addressesOf(endpoint).map(bareIp),
       routes: withRouter(workloadRoutes(clusterState, [endpoint], cachedRouter)?.routes ?? [], network, endpoint),
     })),

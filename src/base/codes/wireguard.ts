@@ -14,6 +14,13 @@ export const WIREGUARD_CODES = {
     causes: "`--public-key` with the key of another client, or with that under `[Peer]` in a client's file.",
     remedy: "Give each client a key of its own.",
   },
+  wireguard_file_limited: {
+    kinds: [],
+    problem: "warning",
+    means: "The file of a WireGuard client lacks a route, the search domain, IPv6, or a way to its name server.",
+    causes: "A route contains `Endpoint`, the network's name is no host name, or `--mtu` or `--dns` does not fit.",
+    remedy: "Follow the hint. The rest of the file works.",
+  },
   wireguard_file_outdated: {
     kinds: [],
     problem: "warning",

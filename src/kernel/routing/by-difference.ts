@@ -17,10 +17,10 @@ const NO_FAMILY = ["EOPNOTSUPP", "EAFNOSUPPORT"]
 export type OwnRule = rule.RuleSpec & { family: Family }
 
 /** Converts an installed route into a spec. A default route gets an explicit prefix, which tells its family. */
-function specOf({ family, dst, via, index, source, metric, table, type }: route.KernelRoute): route.RouteSpec {
+function specOf({ family, dst, via, index, source, metric, table, type, mtu }: route.KernelRoute): route.RouteSpec {
   const common = { dst: dst === "default" ? { 4: "0.0.0.0/0", 6: "::/0" }[family] : dst, metric, table }
   if (type === "unreachable") return { ...common, type }
-  return { ...common, via: via ?? undefined, index: index ?? undefined, source: source ?? undefined }
+  return { ...common, via: via ?? undefined, index: index ?? undefined, source: source ?? undefined, mtu }
 }
 
 /**

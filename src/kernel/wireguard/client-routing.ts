@@ -37,6 +37,7 @@ export function ensureRouting(state: ClientNamespaceState): string[] {
   const families = state.errorSources.map(familyOf)
   const written = ensureObjects([
     tableObject(state.ns, clientTable(state)),
+    ...(device ? [mtuObject(socket, device, state.mtu)] : []),
     ...sysctls(families, device, clients).map(([key, value]) => sysctlObject(state.ns, key, value)),
     ...(device ? state.errorSources.map((address) => addressObject(socket, device.index, address)) : []),
   ])
@@ -44,7 +45,7 @@ export function ensureRouting(state: ClientNamespaceState): string[] {
   const routes = [
     ...families.map((family) => unreachable(EVERYTHING[family], TABLE.nowhere)),
     ...clients.flatMap((client) => routesFrom(client, state.subnets)),
-    ...(device?.up ? clients.flatMap((client) => routesTo(client, device.index, state.errorSources)) : []),
+    ...(device?.up ? clients.flatMap((client) => routesTo(client, device.index, state)) : []),
   ]
   const rules = families.flatMap((family) => wantedRules(family, state.device, clients))
   const routeChanges = applyRoutes(socket, installed, routes, () => written.push(...applyRules(socket, rules)))
@@ -65,6 +66,14 @@ function sysctls(families: Family[], device: Link | undefined, clients: LinkedCl
     "net.ipv4.icmp_errors_use_inbound_ifaddr": "1",
     ...(device && families.includes(6) && { [deviceSysctl(6, device.name, "disable_ipv6")]: "0" }),
   })
+}
+
+function mtuObject(socket: NetlinkSocket, device: Link, mtu: number): NamespaceObject {
+  return {
+    name: `MTU of ${device.name}`,
+    isCorrect: () => device.mtu === mtu,
+    write: () => link.set(socket, device.index, { mtu }),
+  }
 }
 
 function addressObject(socket: NetlinkSocket, index: number, address: string): NamespaceObject {
@@ -95,11 +104,12 @@ function routesFrom({ addresses, routes, link, table }: LinkedClient, subnets: r
   return [...(link.up ? usable : []), ...Array.from(refused, (dst) => unreachable(dst, table))].filter(isOwnFamily)
 }
 
-function routesTo({ addresses }: RoutedClient, index: number, sources: readonly string[]): route.RouteSpec[] {
+function routesTo({ addresses, mtu }: RoutedClient, index: number, state: ClientNamespaceState): route.RouteSpec[] {
   return addresses.map((address) => ({
     dst: hostPrefix(address),
     index,
-    source: sources.find((source) => familyOf(source) === familyOf(address)),
+    mtu: mtu !== undefined && mtu < state.mtu ? mtu : undefined,
+    source: state.errorSources.find((source) => familyOf(source) === familyOf(address)),
     metric: METRIC.usable,
     table: TABLE.toClients,
   }))

@@ -58,7 +58,10 @@ export function unpublishableKind(endpoint: EndpointRecord): string | null {
 }
 
 /** Warns of those `members` of a published service that its ports cannot reach because of their kind. */
-export function unpublishableWarnings(service: ServiceRecord, members: readonly EndpointRecord[]): Problem[] {
+export function unpublishableWarnings(
+  service: Pick<ServiceRecord, "name">,
+  members: readonly EndpointRecord[],
+): Problem[] {
   return [...Map.groupBy(members, unpublishableKind)].flatMap(([kind, own]): Problem[] => {
     if (kind === null) return []
     const names = listOf(own.map(({ name }) => name).sort())

@@ -2,18 +2,31 @@
 import type { EndpointView } from "../endpoints/endpoint.ts"
 import { isPrivateAddress } from "../nodes/node-addresses.ts"
 import { formatEndpoint } from "../tunnel/wireguard.ts"
+import { IFNAME_MAX_CHARS } from "../../base/limits.ts"
 
 /** The keepalive interval, which keeps a NAT in front of the client open for connections from workloads. */
 const KEEPALIVE_SECONDS = 25
-/** Matches a usable search domain. The apps refuse any other, and wg-quick mistakes an all-digit one for an address. */
-const SEARCH_DOMAIN = /^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$/i
+const HOST_LABEL = /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/i
+
+/**
+ * Whether every client accepts the name as a search domain. The app for Android refuses a file with anything but a host
+ * name, and wg-quick mistakes digits and dots for an address.
+ */
+export function isSearchDomain(name: string): boolean {
+  return name.split(".").every((label) => HOST_LABEL.test(label)) && !/^[\d.]+$/.test(name)
+}
+
+/** Returns a name for a client's file. wg-quick, NetworkManager and Android name the interface after the file. */
+export function clientFileName(client: string): string {
+  return `${client.slice(0, IFNAME_MAX_CHARS)}.conf`
+}
 
 /** Returns the configuration file for an endpoint, which must be a WireGuard client. */
 export function clientFile({ network, owner, wireguard }: EndpointView, privateKey: string | null): string {
   const { addresses, nameServers, mtu, allowedIps } = wireguard!
   const server = owner!.server!
   // The network's name is added as a search domain, because some resolvers otherwise never query a name without a dot.
-  const dns = [...nameServers, ...(SEARCH_DOMAIN.test(network) ? [network] : [])]
+  const dns = [...nameServers, ...(isSearchDomain(network) ? [network] : [])]
   const lines = [
     "[Interface]",
     privateKey === null ? `# PrivateKey = the one whose public key is ${owner!.id}` : `PrivateKey = ${privateKey}`,
@@ -39,9 +52,14 @@ export function clientNotices({ owner }: EndpointView, isDefault: boolean): stri
   return [reach, `${publicAddress} is a private address; from outside, the client needs --public-address`]
 }
 
-export function clientWarnings({ owner, wireguard }: EndpointView): string[] {
-  const { publicAddress } = owner!.server!
-  return wireguard!.omittedIps.map(
-    (to) => `the route to ${to} is not in the file: it contains ${publicAddress}, the end of the tunnel`,
-  )
+/** Returns notices on what some devices need in order to accept the file. */
+export function deviceNotices({ name, wireguard }: EndpointView): string[] {
+  const notices: string[] = []
+  if (name.length > IFNAME_MAX_CHARS)
+    notices.push(
+      `the name of a tunnel has at most ${IFNAME_MAX_CHARS} characters: save the file as ${clientFileName(name)}`,
+    )
+  if (wireguard!.placeholder?.includes(":"))
+    notices.push(`on a device with IPv6 switched off, delete ${wireguard!.placeholder} and ::/0 from the file`)
+  return notices
 }

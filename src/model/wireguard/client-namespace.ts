@@ -6,8 +6,6 @@ import type { NamespacePath } from "../kernel/dataplane.ts"
 import type { PortMapping } from "../ports/port-mapping-text.ts"
 import type { WorkloadRoute } from "../routing/workload-routes.ts"
 
-/** The default of WireGuard devices, which suits a path of 1,500 bytes in both families. */
-export const WIREGUARD_MTU_BYTES = 1_420
 export const CLIENT_DEVICE_PREFIX = "ovlw"
 
 /**
@@ -23,6 +21,8 @@ export interface RoutedClient {
   /** The client's addresses, without prefix length. */
   addresses: string[]
   routes: WorkloadRoute[]
+  /** The MTU of `--mtu`, which also limits the packets to the client. */
+  mtu: number | undefined
 }
 
 export interface ClientDevice {
@@ -32,6 +32,7 @@ export interface ClientDevice {
 
 export interface ClientNamespaceState extends ClientDevice {
   port: number
+  mtu: number
   subnets: string[]
   /** The source addresses of ICMP errors to clients, one per family. A client ignores errors from its own address. */
   errorSources: string[]

@@ -25,13 +25,16 @@ export function outdatedByRoutes(
 
 /** Describes what is wrong with a file that was made under the routes `before`. Returns "" if nothing is. */
 function differenceOf(clusterState: ClusterState, client: EndpointRecord, before: readonly RouteRecord[]): string {
-  const former = clientView(clusterState, client, before)?.allowedIps ?? []
-  const present = clientView(clusterState, client)?.allowedIps ?? []
-  const [missing, surplus] = [notCovered(present, former), notCovered(former, present)]
+  const [former, present] = [clientView(clusterState, client, before), clientView(clusterState, client)]
+  if (!former || !present) return ""
+  const missing = notCovered(present.allowedIps, former.allowedIps)
+  const surplus = notCovered(former.allowedIps, present.allowedIps)
   const faults: string[] = []
-  if (missing.length > 0) faults.push(`lacks ${listOf(missing)}`)
-  if (surplus.length > 0) faults.push(`still has ${listOf(surplus)}, for which the tunnel has no route`)
-  return faults.length > 0 ? `AllowedIPs ${faults.join(", and ")}` : ""
+  if (missing.length > 0) faults.push(`AllowedIPs lacks ${listOf(missing)}`)
+  if (surplus.length > 0) faults.push(`AllowedIPs still has ${listOf(surplus)}, for which the tunnel has no route`)
+  if (present.placeholder && !former.placeholder) faults.push(`Address lacks ${present.placeholder}`)
+  if (present.mtu > former.mtu) faults.push(`MTU must be ${present.mtu}`)
+  return faults.join("; ")
 }
 
 function notCovered(prefixes: readonly string[], others: readonly string[]): string[] {
@@ -41,7 +44,7 @@ function notCovered(prefixes: readonly string[], others: readonly string[]): str
 }
 
 /** Builds the warning for one or more clients of one network whose files are outdated for the same reason. */
-export function outdatedFiles(clusterState: ClusterState, clients: readonly EndpointRecord[], why: string): Problem {
+function outdatedFiles(clusterState: ClusterState, clients: readonly EndpointRecord[], why: string): Problem {
   const names = clients.map(({ name }) => name).sort()
   const nodes = [...new Set(clients.map(({ nodeId }) => clusterState.nameOf("nodes", nodeId)))]
   const network = clusterState.nameOf("networks", clients[0]!.networkId)

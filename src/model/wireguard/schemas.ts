@@ -58,15 +58,19 @@ export const serverSchema = z.object({
   port: portSchema,
   publicAddress: hostSchema,
   publicPort: portSchema,
+  /** The addresses that a DNS name in `publicAddress` had on the node when the file was printed. */
+  resolved: z.array(z.string()).optional(),
 })
 export type Server = z.infer<typeof serverSchema>
 
 export const clientViewSchema = z.object({
   /** The client's addresses, with the prefix lengths /32 and /128. */
   addresses: z.array(z.string()),
+  /** The one of `addresses` that only makes a full tunnel take the family which the network lacks. */
+  placeholder: z.string().optional(),
   /**
-   * The client's name servers. An internal network has none: its server would get all the client's queries, and answers
-   * no outside name.
+   * The client's name servers. By default an internal network has none: its server would get all the client's queries,
+   * and answers no outside name.
    */
   nameServers: z.array(z.string()),
   mtu: z.int(),
