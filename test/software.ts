@@ -124,6 +124,20 @@ export const SOFTWARE: readonly Software[] = [
     runs: ["edges"],
     probe: ".cache/dnsmasq/usr/sbin/dnsmasq --version",
   },
+  {
+    name: "NetworkManager",
+    version: "1.42",
+    origin: "Debian 12",
+    runs: ["edges"],
+    probe: "ls .cache/laptop/usr/lib/*-gnu/NetworkManager",
+  },
+  {
+    name: "systemd-resolved",
+    version: "252",
+    origin: "Debian 12",
+    runs: ["edges"],
+    probe: ".cache/laptop/usr/bin/resolvectl --version",
+  },
   ofDebian13("systemd", "257", "systemd"),
   ofDebian13("Docker", "26.1", "docker.io"),
   ofDebian13("Podman", "5.4", "podman"),
@@ -177,6 +191,7 @@ export const UNTESTED: readonly Untested[] = [
     name: "Docker 29",
     instead: "its calls of the driver and its nftables table as its source has them, and its image store in Docker 28",
   },
+  { name: "The WireGuard apps", instead: "`wg-quick`, and what the apps' sources accept in a file" },
   { name: "RHEL and Fedora", instead: "Debian's rpm installs, upgrades and erases the rpm on Debian 13" },
   { name: "CRI-O, Multus, nerdctl", instead: "the calls of the CNI plugin that their sources make" },
 ]

@@ -14,11 +14,12 @@ times_out() {
 
 # scan_code FILE: wg-quick in place of the app. It would pass the line DNS to the real machine's resolvconf.
 scan_code() {
+  on phone "[ ! -e /run/wg0.conf ] || wg-quick down /run/wg0.conf; while [ -e /run/wireguard/wg0.sock ]; do sleep 0.02; done"
   on phone "umask 077; sed -n '/^DNS/d; /^\[Interface/,/^Persistent/p' $1 > /run/wg0.conf && wg-quick up /run/wg0.conf" &&
     on phone "sed -n 's/^DNS = \(.*\), /nameserver \1\nsearch /p' $1 > /run/resolv.conf"
 }
 
-reaches_nas() { fetches phone http://192.168.7.20/ photos; }
+reaches_nas() { fetches phone http://nas.lan/ photos; }
 
 reaches_a_service() {
   on vps ovl run -d --network family --alias pages -- "$(web_server recipes)" &&

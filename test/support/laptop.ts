@@ -1,0 +1,72 @@
+/** A laptop with Debian's systemd-resolved, NetworkManager and `wg-quick`. The suite `edges` unpacks the first two. */
+import { join } from "node:path"
+import type { TestCluster } from "./cluster.ts"
+import { ROOT } from "./environment.ts"
+import { mountPackages } from "./unpacked-packages.ts"
+import { until } from "./wait.ts"
+import { WireguardDevice } from "./wireguard-device.ts"
+
+/** A read-only /sys tells both programs that no udev will announce the interfaces. */
+const SETUP = `set -e
+mount -t sysfs -o ro sysfs /sys; mount -t tmpfs state /var/lib
+mkdir -p /run/dbus /run/systemd /etc/wireguard
+rm -f /usr/share/dbus-1/system-services/* /etc/resolv.conf /etc/machine-id
+dbus-uuidgen > /etc/machine-id
+ln -s /run/systemd/resolve/stub-resolv.conf /etc/resolv.conf
+for user in messagebus systemd-resolve; do id $user || useradd --system --no-log-init $user; done
+printf '[Resolve]\\nFallbackDNS=\\nLLMNR=no\\nCache=no\\n' > /etc/systemd/resolved.conf
+printf '[main]\\nplugins=keyfile\\nauth-polkit=root-only\\nno-auto-default=*\\n' > /etc/NetworkManager/NetworkManager.conf
+echo 'hosts: files dns' > /etc/nsswitch.conf`
+
+/**
+ * NetworkManager activates WireGuard only in the kernel, which a test host may lack. The IP settings of the imported
+ * profile are therefore activated on a device of wireguard-go, with the routes that NetworkManager makes of AllowedIPs.
+ */
+const ACTIVATE = `set -e
+wireguard-go tunnel > /dev/null 2>&1; wg-quick strip /run/imported.conf | wg setconf tunnel /dev/stdin
+settings=()
+for key in ipv4.{method,addresses,dns,dns-search,dns-priority} ipv6.method; do
+  settings+=($key "$(nmcli --escape no -g $key connection show imported)")
+done
+nmcli connection add type tun mode tun ifname tunnel con-name tunnel autoconnect no "\${settings[@]}" \\
+  ipv4.routes "$(sed -n 's/^AllowedIPs = //p' /run/imported.conf)"
+nmcli connection up tunnel`
+
+export class Laptop extends WireguardDevice {
+  static override async start(cluster: TestCluster, name: string): Promise<Laptop> {
+    const { machine, address } = await cluster.addNode(name)
+    mountPackages(machine, join(ROOT, ".cache/laptop"))
+    machine.sh(SETUP)
+    await machine.start("dbus-daemon --system --nofork --nopidfile --print-address").waitForOutput("unix:")
+    const resolved = machine.start("/usr/lib/systemd/systemd-resolved")
+    await until(
+      () => machine.try("resolvectl status").status === 0,
+      () => `systemd-resolved answers: ${resolved.stderr}`,
+    )
+    return new Laptop(machine, address)
+  }
+
+  /** Starts NetworkManager, and imports the file as the profile `imported`. */
+  async import(file: string): Promise<void> {
+    const manager = this.machine.start("NetworkManager --debug")
+    await until(
+      () => this.machine.try("nmcli general").status === 0,
+      () => `NetworkManager answers: ${manager.stderr}`,
+    )
+    // On a kernel with WireGuard, the import also activates the profile.
+    const script = `set -e; umask 077; cat > /run/imported.conf
+      nmcli connection import type wireguard file /run/imported.conf
+      nmcli connection modify imported autoconnect no; nmcli connection down imported || true`
+    this.machine.sh(script, { input: `${file}\n` })
+  }
+
+  /** Activates the imported IPv4 settings as the profile `tunnel`. */
+  activateImported(): void {
+    this.machine.sh(ACTIVATE)
+  }
+
+  /** Returns the name's first IPv4 address, or "" if it does not resolve. */
+  resolve(name: string): string {
+    return this.machine.try(`getent ahostsv4 ${name}`).stdout.split(" ")[0]!
+  }
+}
