@@ -220,7 +220,11 @@ export const SUITES: readonly Suite[] = [
     minutes: 6,
     needsRoot: true,
     files: ["test/long/edges/*"],
-    prepare: [CURRENT_PROGRAMS, "sh scripts/unpack-packages.sh .cache/dnsmasq dnsmasq-base"],
+    prepare: [
+      CURRENT_PROGRAMS,
+      "sh scripts/unpack-packages.sh .cache/dnsmasq dnsmasq-base",
+      "sh scripts/unpack-packages.sh .cache/laptop network-manager systemd-resolved dbus-daemon",
+    ],
   },
   {
     name: "labs",

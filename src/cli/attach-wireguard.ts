@@ -3,7 +3,7 @@ import { CLIENT_NAME_SERVERS_MAX } from "../base/limits.ts"
 import { canonicalIp } from "../model/addresses/ip.ts"
 import type { AttachSpec, EndpointView } from "../model/endpoints/endpoint.ts"
 import { keySchema } from "../model/tunnel/schemas.ts"
-import { clientFile, clientNotices, clientWarnings } from "../model/wireguard/client-file.ts"
+import { clientFile, clientNotices, deviceNotices } from "../model/wireguard/client-file.ts"
 import { newKeyPair } from "../transport/wireguard-keys.ts"
 import type { BaseContext } from "./context.ts"
 import { parsePublicAddress } from "./daemon/options.ts"
@@ -51,7 +51,7 @@ export async function attachWireguard(
   if (endpoint.owner?.expires) context.notice(`${endpoint.name} expires at ${endpoint.owner.expires}`)
   warnOfKeptLabels(context, endpoint, spec)
   for (const notice of clientNotices(endpoint, address === undefined)) context.notice(notice)
-  for (const warning of clientWarnings(endpoint)) context.warn(warning)
+  for (const notice of deviceNotices(endpoint)) context.notice(notice)
   context.warnOf(endpoint.problems)
 }
 

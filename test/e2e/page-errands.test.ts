@@ -187,7 +187,12 @@ describeUnless(NOT_ROOT, ...["chromium-headless-shell", "busybox", "wg", "zbarim
       const sent: string[] = []
       user.page.on("request", (request) => sent.push(request.url() + request.postData()))
       await user.go("Endpoints")
-      await user.ask("Add a WireGuard client", { Name: "phone", "Public address": "203.0.113.9:5182" })
+      await user.ask("Add a WireGuard client", {
+        Name: "phone",
+        "Public address": "203.0.113.9:5182",
+        "DNS servers": "203.0.113.53",
+        MTU: "1280",
+      })
       await user.button("Confirm: add a WireGuard client").click()
       const file = (await user.page.locator(".client-file pre").textContent())!
       const folder = scratchDirectory()
@@ -198,6 +203,7 @@ describeUnless(NOT_ROOT, ...["chromium-headless-shell", "busybox", "wg", "zbarim
       expect(scanned.toString().trim()).toBe(file.trim())
       const key = /PrivateKey = (\S+)/.exec(file)![1]!
       expect(n1.machine.run("wg pubkey", { input: key }).trim()).toBe(n1.endpoint("phone").owner!.id)
+      expect(file).toMatch(/^DNS = 203\.0\.113\.53, .*\nMTU = 1280$/m)
       expect(file).toContain("Endpoint = 203.0.113.9:5182")
       await user.button("Done").click()
       await user.row("phone").waitFor()

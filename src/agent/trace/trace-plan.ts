@@ -9,7 +9,7 @@ import type { NodeRecord } from "../../model/nodes/node.ts"
 import { mappingsOverlap } from "../../model/ports/port-mapping.ts"
 import { judgeOf, type Verdict } from "../../model/rules/verdict.ts"
 import { networkMtu } from "../../model/views.ts"
-import { WIREGUARD_MTU_BYTES } from "../../model/wireguard/client-namespace.ts"
+import { mtuToClient } from "../../model/wireguard/client-mtu.ts"
 import { interfaceAddresses } from "../../overlay/services/ports.ts"
 import { TRACE_SIZE_MIN_BYTES } from "../../packets/trace-mark.ts"
 import type { PingPair } from "../reachability/ping-pairs.ts"
@@ -49,8 +49,11 @@ export function planTrace(
   const network = clusterState.networks.get(source.networkId)!
   const owner = sides.to.name === null ? null : (clusterState.findEndpoint(sides.to.name) ?? null)
   const twin = namedTwin ?? (onLink && !owner ? ownerOf(clusterState.endpoints.values(), to) : null)
-  const hasTunnel = isWireguardClient(source) || (owner !== null && isWireguardClient(owner))
-  const mtu = Math.min(networkMtu(clusterState, network), hasTunnel ? WIREGUARD_MTU_BYTES : Number.POSITIVE_INFINITY)
+  const tunnelMtus = [source, owner ?? []]
+    .flat()
+    .filter(isWireguardClient)
+    .map((client) => mtuToClient(clusterState, network, client))
+  const mtu = Math.min(networkMtu(clusterState, network), ...tunnelMtus)
   const large = request.port === undefined ? [request.size ?? mtu] : []
   const { protocol = "tcp" } = request
   const plan: TracePlan = {

@@ -23,12 +23,16 @@ import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import { otherEndpoints } from "./outdated-servers.ts"
 import type { ServerConfigs } from "./server-configs.ts"
 import type { ClientNamespaces } from "./client-namespaces.ts"
+import { waitAtMost } from "../../base/clock.ts"
+import { resolveHost } from "../../transport/resolve.ts"
+import { isReachableAddress } from "../../model/nodes/node-addresses.ts"
 
 /** WireGuard's customary port, and how many are tried from there on. */
 const FIRST_PORT = 51_820
 const PORTS_TRIED_MAX = 1_024
 /** The most WireGuard clients of one network on one node. Each packet passes three routing rules per client in turn. */
 const CLIENTS_MAX = 100
+const RESOLVE_TIMEOUT_MS = 2_000
 const OTHER_FIELDS = [
   "netns",
   "pid",
@@ -117,7 +121,7 @@ export class ClientAttach {
       // The node's key is replaced only while no file depends on it.
       const { privateKey } = !known || (client.replacesKey && others.length === 0) ? newKeyPair() : known
       const config = this.#configFor(client, { ...known, networkId: network.id, privateKey }, port)
-      const server = this.#serverOf(config)
+      const server = await this.#serverOf(config)
       checkKeyIsFree(spec.name, client.publicKey, server, others)
       const owner = {
         program: WIREGUARD_PROGRAM,
@@ -147,7 +151,7 @@ export class ClientAttach {
     const known = await configs.recover(networkId)
     if (!known) throw notFound("endpoint", name)
     const config = this.#configFor(client, known, before.server!.port)
-    const server = this.#serverOf(config)
+    const server = await this.#serverOf(config)
     const publicKey = client.replacesKey ? client.publicKey : before.id
     if (publicKey !== before.id) checkKeyIsFree(name, publicKey, server, clientNamespaces.clientsOn(networkId))
     const owner = { ...before, id: publicKey, server, ...this.#settingsOf(client) }
@@ -180,10 +184,16 @@ export class ClientAttach {
     return withPublicAddress({ ...known, port, publicPort }, client, this.#node)
   }
 
-  #serverOf(config: ServerConfig): Server {
+  async #serverOf(config: ServerConfig): Promise<Server> {
     const { privateKey, port, publicPort } = config
     const { publicKey } = keyPairOf(privateKey)
-    return { publicKey, port, publicAddress: publicAddressOf(config, this.#node), publicPort }
+    const server = { publicKey, port, publicAddress: publicAddressOf(config, this.#node), publicPort }
+    if (canonicalIp(server.publicAddress)) return server
+    // The name need not resolve on this node, or not yet.
+    const lookup = resolveHost(server.publicAddress).catch(() => [])
+    // Debian's /etc/hosts gives a host's own name a loopback address, which no client gets.
+    const resolved = (await waitAtMost(this.#deps.clock, RESOLVE_TIMEOUT_MS, lookup))?.filter(isReachableAddress)
+    return resolved?.length ? { ...server, resolved } : server
   }
 
   #settingsOf({ nameServers, mtu, ttlMs }: ClientSpec): ClientSettings {

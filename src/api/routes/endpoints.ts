@@ -18,6 +18,7 @@ import { detachRemoteClient, withClients } from "./wireguard-clients.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
 import { newMemberWarnings } from "../../model/services/unusable-members.ts"
+import { fileWarnings } from "../../model/wireguard/file-warnings.ts"
 
 const { list, create, get, remove } = standardRoutes("endpoints")
 
@@ -61,6 +62,7 @@ export const endpointRoutes: ApiRoute[] = [
       ])
       return withProblems(view!, [
         ...(await endpoints.attachProblems(endpoint)),
+        ...fileWarnings(view!),
         ...newMemberWarnings(node.clusterState, endpoint),
       ])
     },

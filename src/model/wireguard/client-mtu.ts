@@ -3,6 +3,7 @@ import { familyOf } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import type { NetworkRecord } from "../networks/network.ts"
 import { IPV6_MTU_MIN_BYTES } from "../views.ts"
+import type { EndpointRecord } from "../endpoints/endpoint.ts"
 
 /** The default of WireGuard devices, which suits a path of 1,500 bytes. */
 const WIREGUARD_MTU_BYTES = 1_420
@@ -20,4 +21,13 @@ export function clientDeviceMtu(clusterState: ClusterState, { subnets }: Network
   if (room >= WIREGUARD_MTU_BYTES) return WIREGUARD_MTU_BYTES
   const hasIpv6 = subnets.some(({ subnet }) => familyOf(subnet) === 6)
   return Math.max(room - (room % PADDING_BYTES), hasIpv6 ? IPV6_MTU_MIN_BYTES : 0)
+}
+
+/** Returns the size of the largest packet that a client's node sends into its tunnel. */
+export function mtuToClient(
+  clusterState: ClusterState,
+  network: NetworkRecord,
+  { nodeId, owner }: EndpointRecord,
+): number {
+  return Math.min(clientDeviceMtu(clusterState, network, nodeId), owner?.mtu ?? Infinity)
 }

@@ -1,14 +1,17 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Adds a WireGuard client. Its private key is made in the browser, is sent nowhere, and ends with the dialog. */
 import { encode } from "uqr"
-import type { AttachedView } from "../../model/endpoints/endpoint.ts"
-import { clientFile, clientNotices, clientWarnings } from "../../model/wireguard/client-file.ts"
+import type { AttachedView, EndpointView } from "../../model/endpoints/endpoint.ts"
+import { clientFile, clientFileName, clientNotices, deviceNotices } from "../../model/wireguard/client-file.ts"
 import { isHostPort, parseAddress } from "../../transport/address.ts"
 import { refusal, request } from "./api.ts"
 import type { Cluster } from "./cluster.ts"
 import { commandLine } from "./command-line.ts"
 import { Action, type Outcome } from "./confirm.tsx"
 import { networkField } from "./form.tsx"
+import { durationMs } from "../../base/duration.ts"
+import type { ClientSpec } from "../../model/wireguard/schemas.ts"
+import { foldName } from "../../model/name-rule.ts"
 
 /** The width of the blank border around a QR code, which ISO/IEC 18004 calls the quiet zone. */
 const BORDER_MODULES = 4
@@ -26,27 +29,57 @@ export function AddClient({ cluster: { networks, status } }: { cluster: Cluster 
         name: { label: "Name", placeholder: "laptop", required: true },
         network: networkField(networks),
         address: { label: "Public address", placeholder: `that of ${host}` },
+        dns: { label: "DNS servers", placeholder: "the network's own" },
+        mtu: { label: "MTU", placeholder: "automatic", pattern: "[0-9]+" },
+        ttl: { label: "Valid for", placeholder: "until it is detached" },
       }}
-      plan={({ name, network, address }) => ({
+      plan={({ name, network, address, dns, mtu, ttl }) => ({
         effect: `The device that has the file is attached to ${network}, through a UDP port that ${host} opens. Its private key is made in this browser, and is shown once.`,
-        commands: [commandLine("ovl attach", [], { network, wireguard: name || "NAME", "public-address": address })],
+        commands: [
+          commandLine("ovl attach", [], {
+            network,
+            wireguard: name || "NAME",
+            "public-address": address,
+            dns: addressesIn(dns),
+            mtu,
+            ttl,
+          }),
+        ],
         host,
-        run: () => attach(name, network, address),
+        run: async () => attach(name, network, address, settingsOf(dns, mtu, ttl)),
       })}
     />
   )
 }
 
-async function attach(name: string, network: string, address: string): Promise<Outcome> {
+type Settings = Pick<ClientSpec, "nameServers" | "mtu" | "ttlMs">
+
+function addressesIn(text: string): string[] {
+  return text.split(/[\s,]+/).filter((each) => each !== "")
+}
+
+function settingsOf(dns: string, mtu: string, ttl: string): Settings {
+  const [nameServers, ttlMs] = [addressesIn(dns), durationMs(ttl) || undefined]
+  if (ttl !== "" && !ttlMs) throw refusal(`"${ttl}" is not a duration.`, "Write it as 10m, 24h or 30d.")
+  return { ...(nameServers.length > 0 && { nameServers }), ...(mtu !== "" && { mtu: Number(mtu) }), ttlMs }
+}
+
+async function attach(name: string, network: string, address: string, settings: Settings): Promise<Outcome> {
+  // A repeated attach would change the settings of the existing client.
+  const present = await request<EndpointView[]>("GET", `/api/v1/endpoints?network=${encodeURIComponent(network)}`)
+  if (present.some((each) => each.wireguard && foldName(each.name) === foldName(name))) throw clientExists(name)
   const { publicKey, privateKey } = await newKeyPair()
   const { host, port } = isHostPort(address) ? parseAddress(address) : { host: address, port: undefined }
-  const wireguard = { publicKey, isGenerated: true, publicAddress: host || undefined, publicPort: port }
+  const wireguard = { publicKey, isGenerated: true, publicAddress: host || undefined, publicPort: port, ...settings }
   const endpoint = await request<AttachedView>("POST", "/api/v1/endpoints", { network, name, wireguard })
-  if (endpoint.owner?.id !== publicKey)
-    throw refusal(`${name} exists, and ovl does not have its private key.`, "Choose another name, or detach it first.")
-  const notes = [...clientNotices(endpoint, address === ""), ...clientWarnings(endpoint)]
+  if (endpoint.owner?.id !== publicKey) throw clientExists(name)
+  const notes = [...clientNotices(endpoint, address === ""), ...deviceNotices(endpoint)]
   const shown = <ClientFile name={name} file={clientFile(endpoint, privateKey)} notes={notes} />
   return { shown, problems: endpoint.problems }
+}
+
+function clientExists(name: string) {
+  return refusal(`${name} exists, and ovl does not have its private key.`, "Choose another name, or detach it first.")
 }
 
 /** Generates a WireGuard key pair, in base64 as wg(8) prints keys. */
@@ -65,7 +98,7 @@ function ClientFile({ name, file, notes }: { name: string; file: string; notes: 
   const download = () => {
     // A blob URL is used because the browser would keep a `data:` URL, with the private key, in its list of downloads.
     const href = URL.createObjectURL(new Blob([file], { type: "application/octet-stream" }))
-    Object.assign(document.createElement("a"), { href, download: `${name}.conf` }).click()
+    Object.assign(document.createElement("a"), { href, download: clientFileName(name) }).click()
     setTimeout(() => URL.revokeObjectURL(href))
   }
   return (
@@ -76,7 +109,7 @@ function ClientFile({ name, file, notes }: { name: string; file: string; notes: 
       {notes.map((note) => (
         <p key={note} class="note">{`${note[0]!.toUpperCase()}${note.slice(1)}.`}</p>
       ))}
-      <button type="button" onClick={download}>{`Save ${name}.conf`}</button>
+      <button type="button" onClick={download}>{`Save ${clientFileName(name)}`}</button>
     </div>
   )
 }
