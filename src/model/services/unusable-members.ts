@@ -6,13 +6,13 @@ import { isHost, isWireguardClient } from "../endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import { gatewaysOf, type NetworkRecord } from "../networks/network.ts"
 import type { Problem } from "../nodes/node.ts"
-import { selectedEndpoints, selectorOf, selects } from "./members.ts"
+import { selectedEndpoints, selectEndpoints, selectorOf, selects } from "./members.ts"
 import { containsAny, formatSelector, type Selector } from "./selector.ts"
 import type { ServiceRecord } from "./service.ts"
 
 const PROXY_HINT = "run a proxy such as socat as a workload, and select that"
 
-/** Returns the warnings for a new or changed service. With published ports, it needs the network's endpoints. */
+/** Returns the warnings for a new or changed service. The cluster state must have the network's endpoints. */
 export function unusableMemberWarnings(clusterState: ClusterState, service: ServiceRecord): Problem[] {
   const members = service.publish.length > 0 ? selectedEndpoints(clusterState, service) : []
   return [...impossibleSelectorWarning(clusterState, service), ...unpublishableWarnings(service, members)]
@@ -33,6 +33,8 @@ function whyImpossible(
   network: NetworkRecord,
   selector: Selector,
 ): { why: string; hint: string } | null {
+  if (selector.kind === "name" && isOnlyInDns(clusterState, network.id, selector))
+    return { why: "it is a DNS record, not a workload", hint: `for an address outside the network, ${PROXY_HINT}` }
   if (selector.kind !== "addresses") return null
   const { subnet } = selector
   const isSingle = subnetSize(subnet) === 1n
@@ -46,6 +48,11 @@ function whyImpossible(
   const address = formatSelector(selector)
   const owner = [...clusterState.servicesOf(network.id)].find(({ vips }) => vips.includes(address))
   return owner ? { why: `it is the address of service ${owner.name}`, hint: "select a service by its name" } : null
+}
+
+function isOnlyInDns(clusterState: ClusterState, networkId: string, selector: Selector & { kind: "name" }): boolean {
+  if (selectEndpoints(clusterState, networkId, selector).length > 0) return false
+  return [...clusterState.partsOf("names", networkId)].some(({ name }) => name === selector.name)
 }
 
 /**

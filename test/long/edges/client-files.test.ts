@@ -166,5 +166,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the file of a WireGuard client", () => {
     expect(pi.try(`service create nas --network family --select ${NAS} --port 80`).stderr).toContain(ofNas)
     await until(() => warningsOf(pi, "service_member_unreachable").join().includes(ofClient), ofClient)
     expect(warningsOf(pi, "service_selects_nothing")).toEqual([expect.stringContaining(ofNas)])
+    pi.ovl(`name add family nas.lan --to ${NAS}`)
+    expect(pi.try("service update nas --select nas.lan").stderr).toContain("it is a DNS record")
   })
 })

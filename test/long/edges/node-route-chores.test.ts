@@ -1,9 +1,6 @@
 /** Routes by a node through the steps of the chores. */
-import { expect } from "bun:test"
-import { programsOf } from "../../chores/programs.ts"
-import { describeFailure } from "../../chores/report.ts"
+import { expectToPass } from "../../chores/expect-to-pass.ts"
 import { parseSteps } from "../../chores/step.ts"
-import { walk } from "../../chores/walk.ts"
 import { NOT_ROOT, testUnless } from "../../support/needs.ts"
 
 const STEPS = parseSteps(`
@@ -32,10 +29,6 @@ const STEPS = parseSteps(`
 
 testUnless(NOT_ROOT)(
   "routes by a node carry packets after reboots, a restore and a new installation of the node",
-  async () => {
-    const { steps, failure } = await walk(STEPS, { programs: programsOf() })
-    expect(failure && describeFailure({ steps, failure })).toBeNull()
-    expect(steps).toHaveLength(STEPS.length)
-  },
+  () => expectToPass("node-routes", STEPS),
   600_000,
 )
