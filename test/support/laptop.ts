@@ -24,13 +24,14 @@ echo 'hosts: files dns' > /etc/nsswitch.conf`
  */
 const ACTIVATE = `set -e
 wireguard-go tunnel > /dev/null 2>&1; wg-quick strip /run/imported.conf | wg setconf tunnel /dev/stdin
-settings=()
+until nmcli device show tunnel > /dev/null 2>&1; do sleep 0.1; done
+settings=($(ip -d link show tunnel | sed -nE 's/.* pi (on|off) vnet_hdr (on|off) .*/tun.pi \\1 tun.vnet-hdr \\2/p'))
 for key in ipv4.{method,addresses,dns,dns-search,dns-priority} ipv6.method; do
   settings+=($key "$(nmcli --escape no -g $key connection show imported)")
 done
 nmcli connection add type tun mode tun ifname tunnel con-name tunnel autoconnect no "\${settings[@]}" \\
   ipv4.routes "$(sed -n 's/^AllowedIPs = //p' /run/imported.conf)"
-nmcli connection up tunnel`
+nmcli connection up tunnel ifname tunnel`
 
 export class Laptop extends WireguardDevice {
   static override async start(cluster: TestCluster, name: string): Promise<Laptop> {

@@ -11,7 +11,13 @@ import { describeRoute, type RouteSettings } from "../routing/settings.ts"
 import { featureOfRule, ruleKey, type RuleSettings } from "../rules/settings.ts"
 import type { ServiceSpec } from "../services/service.ts"
 import { featureOfOptions, type ServiceSettings } from "../services/settings.ts"
-import { type Difference, type ExistingRoute, nameDifferences, routeDifferences, serviceDifferences } from "./differences.ts"
+import {
+  type Difference,
+  type ExistingRoute,
+  nameDifferences,
+  routeDifferences,
+  serviceDifferences,
+} from "./differences.ts"
 import {
   entryOfName,
   entryOfRoute,

@@ -12,7 +12,7 @@ const DESTINATIONS = ["198.18.1.0/24", "198.18.2.0/24"]
 
 export const BEHIND_NODE = "198.18.4.1"
 
-export const routeLine = ({ network, to, from }: EndpointRoute) => `${network} ${to} ${from}`
+export const routeLine = ({ network, to, from }: Omit<EndpointRoute, "node">) => `${network} ${to} ${from}`
 
 function routeOf({ step, operands: [network = ""] }: Situation): EndpointRoute {
   const name = step.value("node")
