@@ -48,6 +48,7 @@ const add: Chore = {
 const remove: Chore = {
   command: "ovl name rm",
   weight: 0.7,
+  isFavoured: ({ ownNames }) => ownNames.length > 0,
   draw: (random, model) => random.sample(model.ownNames, 1).flatMap(({ network, name }) => [network, name]),
   possible: (situation) => canChange(situation) && storedName(situation) !== undefined,
   apply(situation) {

@@ -65,19 +65,20 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the file of a WireGuard client", () => {
     expect(laptop.resolve("printer.lan")).toBe("192.168.7.30")
   })
 
-  test("gives NetworkManager the network's names, and all others with the search domain ~.", async () => {
+  test("gives NetworkManager the network's names, which win over the Wi-Fi's with the search domain ~.", async () => {
     pi.ovl(`name add family nas.lan --to ${NAS}`)
+    pi.ovl(`name add family photos.test --to ${NAS}`)
     await runMember(pi, "web", "--network family")
-    await startResolver(cluster.outside, cluster.scratch, OUTSIDE_UNDERLAY, {})
+    await startResolver(cluster.outside, cluster.scratch, OUTSIDE_UNDERLAY, { "photos.test": [OUTSIDE] })
     await laptop.import(attach().stdout)
     laptop.machine.sh(`nmcli connection add type ethernet ifname eth0 con-name wifi ip4 ${laptop.address}/24 \\
       gw4 ${OUTSIDE_UNDERLAY} ipv4.dns ${OUTSIDE_UNDERLAY} ipv6.method disabled && nmcli connection up wifi`)
     laptop.activateImported()
     await until(() => laptop.resolve("web") !== "", "the workload's name resolves")
-    expect(laptop.resolve("nas.lan")).toBe("")
-    laptop.machine.sh("nmcli connection modify tunnel +ipv4.dns-search '~.' && nmcli device reapply tunnel")
-    await until(() => laptop.resolve("nas.lan") === NAS, "nas.lan resolves")
     expect(laptop.ask("nas.lan")).toBe(answerOfNas())
+    expect(laptop.resolve("photos.test")).toBe(OUTSIDE)
+    laptop.machine.sh("nmcli connection modify tunnel +ipv4.dns-search '~.' && nmcli device reapply tunnel")
+    await until(() => laptop.resolve("photos.test") === NAS, "the network's record wins")
   })
 
   test("of a full tunnel keeps IPv6 enabled in NetworkManager, although the network has none", async () => {
