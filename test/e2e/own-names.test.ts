@@ -4,7 +4,7 @@ import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { addressesIn, ask } from "../support/dns.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { NAS, Outside, RESOLVER } from "../support/outside.ts"
-import { until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 const APP = "10.65.10.2"
 
@@ -40,6 +40,10 @@ describeAsRoot("the records and zones of an internal network", () => {
     expect(node.status().problems).toContainEqual(expect.objectContaining({ code: "zone_failing", level: "warning" }))
     node.ovl(`route add red --to ${RESOLVER} --node n1`)
     for (const way of ["udp", "tcp"] as const)
-      await until(async () => addressesIn(await lookUp("nas.lan", way)).includes(NAS))
+      await eventually(
+        `the server answers by ${way}`,
+        async () => addressesIn(await lookUp("nas.lan", way)).includes(NAS),
+        WAIT_TIMEOUT_MS,
+      )
   })
 })

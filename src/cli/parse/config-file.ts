@@ -30,7 +30,8 @@ export async function loadConfiguration(
   // `ovl install` writes a file of comments, which needs no parser.
   if (/^([ \t]*(#.*)?\n)*([ \t]*(#.*)?)?$/.test(text)) return new Map()
   const { parseConfiguration } = await import("./parse-config.ts")
-  const named = new Set([...NODE_COMMANDS, ...(text.match(/^[\w-]+/gm) ?? [])])
+  // A key with a plain value is an option of the node, even if commands begin with the same word, as with `name`.
+  const named = new Set([...NODE_COMMANDS, ...(text.match(/^[\w-]+(?=\.|: *(?:$|[#{]))/gm) ?? [])])
   let configuration: Configuration
   try {
     configuration = parseConfiguration(path, text, await keys((word) => named.has(word)))

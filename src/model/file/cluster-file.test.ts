@@ -63,9 +63,9 @@ test("a file at the limit is read, and one more network or rule is refused", () 
   }
   expect(Object.keys(read(fileOf(256, 1_024)).networks!)).toHaveLength(256)
   expect(() => read(fileOf(257, 0))).toThrow(
-    "the limit of one apply is 256 networks with 1024 rules, routes and services",
+    "the limit of one apply is 256 networks with 1024 rules, routes, services and names",
   )
-  expect(() => read(fileOf(1, 1_025))).toThrow("1025 rules, routes and services")
+  expect(() => read(fileOf(1, 1_025))).toThrow("1025 rules, routes, services and names")
 })
 
 test("a lab file is named as one", () => {
