@@ -4,6 +4,7 @@
  * (`addrconf_init_net`), and TCP's buffer sizes and congestion control (`tcp_sk_init`).
  */
 import { tryOr } from "../base/errors.ts"
+import { outerId } from "../linux/user-namespace.ts"
 import { HOST_NAMESPACE } from "../model/kernel/dataplane.ts"
 import { BRIDGE_FILTER_KEYS, readSysctl, writeSysctl } from "./sysctl.ts"
 
@@ -99,14 +100,15 @@ export function setDefaultSysctls(): void {
     writeSysctl(HOST_NAMESPACE, "net.ipv4.tcp_congestion_control", CONGESTION_CONTROL, null)
 }
 
-/** Docker's settings for a container, with which every user may listen on any port and may ping. */
-const WORKLOAD_SYSCTLS = { "net.ipv4.ip_unprivileged_port_start": "0", "net.ipv4.ping_group_range": "0 2147483647" }
+const PING_GROUP_MAX = 2_147_483_647
 
 /**
- * Writes the defaults of a workload in this thread's namespace. A value that the kernel refuses is skipped: inside a
- * user namespace, the range has groups that are not mapped.
+ * Writes Docker's settings for a container in this thread's namespace, with which every user may listen on any port and
+ * may ping. A value that the kernel refuses is skipped.
  */
 export function setWorkloadSysctls(): void {
-  for (const [key, value] of Object.entries(WORKLOAD_SYSCTLS))
-    tryOr(null, () => writeSysctl(HOST_NAMESPACE, key, value, null))
+  // The kernel refuses a range that ends at a group which the user namespace does not map.
+  const lastGroup = outerId("gid", PING_GROUP_MAX) === null ? 0 : PING_GROUP_MAX
+  const sysctls = { "net.ipv4.ip_unprivileged_port_start": "0", "net.ipv4.ping_group_range": `0 ${lastGroup}` }
+  for (const [key, value] of Object.entries(sysctls)) tryOr(null, () => writeSysctl(HOST_NAMESPACE, key, value, null))
 }

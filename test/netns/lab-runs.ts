@@ -3,6 +3,7 @@ import { afterAll, beforeAll } from "bun:test"
 import { writeFileSync } from "node:fs"
 import { ovlCommand } from "../support/cluster.ts"
 import { type Background, type CommandResult, TestHost } from "../support/host.ts"
+import { asUser, NOBODY } from "../support/users.ts"
 import { LabCommands } from "./lab-commands.ts"
 
 export const WORK_DIR = "/var/lib/work"
@@ -10,8 +11,8 @@ export const WORK_DIR = "/var/lib/work"
 /** The words before `ovl` for each kind of caller, and the uid that the command of `lab run` must have. */
 export const CALLERS = {
   root: { prefix: "", uid: 0 },
-  sudo: { prefix: "env SUDO_UID=65534 SUDO_GID=65534 SUDO_USER=nobody", uid: 65534 },
-  nobody: { prefix: "setpriv --reuid 65534 --regid 65534 --clear-groups", uid: 65534 },
+  sudo: { prefix: `env SUDO_UID=${NOBODY} SUDO_GID=${NOBODY} SUDO_USER=nobody`, uid: NOBODY },
+  nobody: { prefix: asUser(NOBODY).join(" "), uid: NOBODY },
 } as const
 
 export class RunMachine {

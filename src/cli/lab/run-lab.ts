@@ -8,7 +8,8 @@ import { entryOf, runCommand } from "../../lab/run/run-command.ts"
 import { claimLab } from "../../lab/run/run-record.ts"
 import type { LabWorkload, Topology } from "../../lab/topology.ts"
 import { labUp } from "../../lab/up.ts"
-import { ignoresHangup } from "../../linux/process.ts"
+import { programOf } from "../../linux/descriptors.ts"
+import { ignoresHangup, SIGKILL, watchExit } from "../../linux/process.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import type { Context } from "../context.ts"
 import { progressOf } from "../render/progress.ts"
@@ -33,6 +34,8 @@ export async function runLab(context: RunContext, request: RunRequest): Promise<
   const command = callersCommand(request.argv, context.io.env as Record<string, string>)
   const watchdog = new Watchdog(paths.lab)
   const stopAborting = abortOnSignals(context, watchdog)
+  // sudo cannot pass SIGKILL on, and its caller may not signal this process.
+  if (programOf(process.ppid) === "sudo") watchExit(process.ppid, () => watchdog.abort(128 + SIGKILL))
   let status: number
   try {
     claimLab(paths, entered?.name)
@@ -43,7 +46,7 @@ export async function runLab(context: RunContext, request: RunRequest): Promise<
     status = await running
   } catch (thrown) {
     context.reportError(withoutHintAt(paths.lab, thrown))
-    return watchdog.abortStart(asOvlError(thrown).exitStatus)
+    return watchdog.abort(asOvlError(thrown).exitStatus)
   }
   await watchdog.removeLab().catch((thrown) => {
     context.reportError(thrown)
@@ -67,7 +70,7 @@ function abortOnSignals({ io }: RunContext, watchdog: Watchdog): () => void {
   const abort = (signal: NodeJS.Signals) => {
     // The terminal's ^C follows an unfinished line of progress.
     if (signal === "SIGINT" && io.stderrIsTerminal) io.stderr("\n")
-    watchdog.abortStart(128 + constants.signals[signal])
+    watchdog.abort(128 + constants.signals[signal])
   }
   for (const signal of signals) process.on(signal, abort)
   return () => {

@@ -46,7 +46,7 @@ export class Watchdog {
    * Replaces this process by one that removes the lab and exits with `status`. execve(2) ends the steps of a start that
    * are still in progress, and releases their locks.
    */
-  abortStart(status: number): never {
+  abort(status: number): never {
     const [program, ...args] = selfCommand([REMOVE_WORD, this.#lab, String(status), String(this.#shell.pid)])
     return execProgram([program!, ...args], this.#env, [], [this.#pipe, ...entryLocks()])
   }

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { CALLERS, RunMachine } from "../../netns/lab-runs.ts"
 import { ROOT } from "../../support/environment.ts"
-import { describeAsRoot } from "../../support/needs.ts"
+import { describeUnless, noUserNamespaces } from "../../support/needs.ts"
 
 setDefaultTimeout(300_000)
 
@@ -15,7 +15,7 @@ test.each(SAMPLES)("%s has at most 30 lines", (sample) => {
   expect(textOf(sample).trimEnd().split("\n").length).toBeLessThanOrEqual(30)
 })
 
-describeAsRoot("the sample tests", () => {
+describeUnless(noUserNamespaces())("the sample tests", () => {
   const machine = new RunMachine()
   beforeAll(() =>
     machine.output(`cp -r ${ROOT}/labs ${ROOT}/.cache/pytest/usr .

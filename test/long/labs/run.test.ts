@@ -1,7 +1,7 @@
 /** `ovl lab run` for each kind of caller: signals, terminals, parallel runs and failed starts. */
 import { afterEach, describe, expect, setDefaultTimeout, test } from "bun:test"
 import { CALLERS, RunMachine } from "../../netns/lab-runs.ts"
-import { describeAsRoot } from "../../support/needs.ts"
+import { describeUnless, noUserNamespaces } from "../../support/needs.ts"
 import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
@@ -19,7 +19,7 @@ const FILES = {
   "broken.yaml": `${LAB}  db: { network: lan, command: "echo no disk; exit 3", ready: 80 }\n`,
 }
 
-describeAsRoot("lab run", () => {
+describeUnless(noUserNamespaces())("lab run", () => {
   const machine = new RunMachine(FILES)
   const isClean = () => machine.leftovers().length === 0
   afterEach(() => until(isClean, () => `nothing is left of ${machine.leftovers().join("\n")}`, WAIT_MS))
@@ -100,6 +100,15 @@ describeAsRoot("lab run", () => {
     await run.waitForOutput("up", WAIT_MS)
     run.signal("SIGTERM")
     expect((await run.ended).status).toBe(6)
+  })
+
+  test("SIGKILL of sudo ends the run", async () => {
+    machine.write("sudo", `#!/bin/sh\n${CALLERS.sudo.prefix} "$@"\nexit`)
+    const sudo = machine.start("chmod +x sudo; exec ./sudo ovl lab run lab.yaml -- sh -c 'echo up; sleep infinity'")
+    await sudo.waitForOutput("up", WAIT_MS)
+    expect(isClean()).toBe(false)
+    sudo.signal("SIGKILL")
+    await until(isClean, "the lab is removed", WAIT_MS)
   })
 
   test("a process outside the command cannot delegate lab commands", async () => {
