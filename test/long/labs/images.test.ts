@@ -132,6 +132,14 @@ for (const { engine, image, obstacle } of ENGINES)
       expect(containers()).toBe("")
     })
 
+    test("in a run, the container is ready after its start and after a power cut, and is removed", async () => {
+      const ready = "after: pc\n    ready: test -d /www && busybox wget -qO- 127.0.0.1\n    $&"
+      writeFileSync(machine.host.file(`${DIR}/run.yaml`), labWith(image).replace("restart:", ready))
+      const script = "curl -fsS web; ovl lab power off n2; ovl lab power on n2; curl -fsS web"
+      expect(done(await machine.ovl("lab", "run", `${DIR}/run.yaml`, "--in", "pc", "sh", "-ec", script))).toBe("done")
+      expect(containers()).toBe("")
+    })
+
     test("without an engine the file is refused", async () => {
       const { status, stderr } = await machine.run(["sh", "-c", `PATH=/var/lib/bin ovl lab up ${DIR}/lab.yaml`])
       expect([status, stderr]).toEqual([
