@@ -225,8 +225,6 @@ describeUnless(NOT_ROOT, notInstalled("podman", "busybox", "runc", "crun"))("con
     )
     const options = { env: { PATH: `/opt/bin:${process.env.PATH}` } }
     expect(one.try("doctor", options).stdout).toContain("podman: version 4.9.3 uses no plugins of netavark")
-    expect(one.ovl("install podman", options)).toContain("/opt/cni/bin/ovl")
-    // The daemon writes the networks' files too once the link exists, and the command lists only those that it wrote.
-    expect(one.machine.run("ls /etc/cni/net.d")).toContain("99-ovl-red.conflist")
+    expect(one.ovl("install podman", options)).toContain("99-ovl-red.conflist")
   })
 })

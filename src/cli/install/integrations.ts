@@ -39,12 +39,17 @@ export function installIntegration(
   { root, dryRun, socket, given }: IntegrationOptions,
 ): ChangedFile[] {
   setStandardUmask()
-  const changes = linkTo(files, program, { root, dryRun })
-  if (networks === null && given.size === 0) return changes
-  return writing(join(root, files.directory), () => {
-    if (!dryRun) mkdirSync(join(root, files.directory), { recursive: true })
-    return [...changes, ...syncNetworkFiles(files, networks, { root, dryRun, socket, given })]
-  })
+  if (networks === null && given.size === 0) return linkTo(files, program, { root, dryRun })
+  const directory = join(root, files.directory)
+  // The changes are listed before the link exists, because from then on the daemon may write a file first.
+  const planned = writing(directory, () => syncNetworkFiles(files, networks, { root, dryRun: true, socket, given }))
+  const linked = linkTo(files, program, { root, dryRun })
+  if (!dryRun)
+    writing(directory, () => {
+      mkdirSync(directory, { recursive: true })
+      syncNetworkFiles(files, networks, { root, socket, given })
+    })
+  return [...linked, ...planned]
 }
 
 /** Points the links of the installed integrations to `program`. Errors: file_unwritable. */
