@@ -5,7 +5,6 @@
 import { isAlias, isMap, isScalar, isSeq, LineCounter, type Node, type Pair, parseDocument } from "yaml"
 import { excerpt, type TextPlace, unusualBlank, visiblePlace } from "../../base/excerpt.ts"
 import type { OvlError } from "../../base/errors.ts"
-import { withoutJsonComments } from "../../model/file/json-text.ts"
 import { syntaxAdvice } from "../../model/file/syntax-advice.ts"
 import type { GivenTexts, Option } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
@@ -19,7 +18,7 @@ export function parseConfiguration(
   text: string,
   keys: ReadonlyMap<string, Option>,
 ): Map<string, GivenTexts> {
-  return new ConfigParser(path, withoutJsonComments(text), keys).parse()
+  return new ConfigParser(path, text, keys).parse()
 }
 
 class ConfigParser {

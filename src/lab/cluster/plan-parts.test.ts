@@ -63,7 +63,7 @@ test("a service is replaced if the file gives its address or published port to a
 test("a mistyped service in an expectation, and labels in another form, are reported with the right one", () => {
   expect(mistakesOf(fileWith(WEB, "expect: [a reaches wbe]"))[0]).toContain("did you mean web?")
   const withLabels = (labels: string) => mistakesOf(fileWith(WEB).replace("{ version: 1.10 }", labels))[0]
-  expect(withLabels("[app=web]")).toContain('write "app: web" instead of "- app=web"')
+  expect(withLabels("[app=web]")).toContain("write `labels: {app: web}`")
   expect(withLabels('{ "": web }')).toContain("a key has 1 to")
 })
 

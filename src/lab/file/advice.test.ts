@@ -44,6 +44,16 @@ function followAdvice(place: Place, piece: string): string {
 describe("advice leads to what was meant", () => {
   test.each<[string, string, Place]>([
     ["ports: 8080:80", "ports: [8080:80]", workload],
+    ["ports: 81:80, 82:443", "ports: [81:80, 82:443]", workload],
+    ["env:\n      A=1\n      B=2 3", "env: {A: 1, B: 2 3}", workload],
+    ["env:\n      - A: 1.10", "env: {A: '1.10'}", workload],
+    ["labels: a=1,b=2", "labels: {a: 1, b: 2}", workload],
+    ["labels: [a, b=2]", "labels: {a: '', b: 2}", workload],
+    ["sysctls: net.ipv4.ip_forward = 1", "sysctls: {net.ipv4.ip_forward: 1}", workload],
+    ["route: default via 10.1.0.9", "routes: [default via 10.1.0.9]", workload],
+    ["A: x: y  # a remark", 'A: "x: y"', below("env")],
+    ["external: true", "", network],
+    ["nodes: [g, h]", "nodes: {g: , h: }", top],
     ["publish: 81:80", "ports: [81:80]", workload],
     ["ip: [10.1.0.7]", "ip: 10.1.0.7", workload],
     ["ip:10.1.0.7", "ip: 10.1.0.7", workload],

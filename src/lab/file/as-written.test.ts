@@ -48,6 +48,9 @@ test.each([
   [`env: {A: "x-${STAGE}"}`, `env.A: the variable ${STAGE} is not expanded`],
   [`labels: {a: "\${STAGE:-secret}"}`, `labels.a: the variable ${STAGE} is not expanded`],
   ["env: {PATH: /opt/bin:$PATH}", "env.PATH: the variable $PATH is not expanded"],
+  ["env: {A: app-$STAGE.lan}", "env.A: the variable $STAGE is not expanded"],
+  ["command: [sh, run.sh, $STAGE]", "command[2]: the variable $STAGE is not expanded"],
+  [`command: echo ${STAGE}`, "env: the variable STAGE of a command is not set"],
   ["command: [echo, $STAGE]", "command[1]: the variable $STAGE is not expanded"],
   ["exec: [[echo, $STAGE]]", "exec[0][1]: the variable $STAGE is not expanded"],
   ["command: [etcd, --peers, a,b]", "command[2]: the comma ends this argument"],
@@ -57,8 +60,8 @@ test.each([
 })
 
 test.each([
-  `command: echo ${STAGE}`,
-  `exec: ["echo ${STAGE}"]`,
+  `command: echo ${STAGE}\n    env: {STAGE: prod}`,
+  `exec: ["STAGE=a; echo ${STAGE}"]`,
   `command: [nice, /bin/bash, -c, "echo ${STAGE}"]`,
   "command: [awk, '{ print $NF }']",
   "command: [sleep,9]",
@@ -71,6 +74,9 @@ test.each([
   [workload(`ip: ${STAGE}`), "is not expanded"],
   [workload(`router: ${STAGE}`), "is not expanded"],
   [workload(`env: {A: ${STAGE}}`), "is not expanded"],
+  [workload("hostname: *.x.org"), "needs quotes"],
+  [workload('command: [grep, "\\d"]'), "needs single quotes"],
+  ["name: t\nnetworks: {lan: {rules: [{from: *, to: b}]}}", "everything is any"],
   [workload("command: {{ program }}"), "the file is a template"],
   [workload("// a remark\n    router: true"), "a comment begins with #"],
   ["name: t\nmgmt: {}\ntopology: {nodes: {a: {kind: linux}}}", "a file of containerlab"],

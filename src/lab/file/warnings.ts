@@ -20,6 +20,7 @@ import { networkProblems, spoofWithoutMulticast } from "../../model/views.ts"
 import { CREATED, clusterStateOf, idOf, predictRecords } from "../cluster/predicted-cluster-state.ts"
 import { ownName } from "../tenants.ts"
 import type { Topology } from "../topology.ts"
+import { warnOfUnsetVariables } from "./unset-variables.ts"
 import type { LabFile } from "./schema.ts"
 import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
 import { nameWarnings } from "../../model/dns/view.ts"
@@ -107,6 +108,7 @@ export function addWarnings(topology: Topology, file: LabFile, report: MistakeRe
   for (const network of networks)
     for (const [name, entry] of Object.entries(file.networks?.[network.name]?.names ?? {}))
       warn(["networks", network.name, "names", name], nameWarnings(clusterState, network, nameOfEntry(name, entry)))
+  for (const workload of topology.workloads) warnOfUnsetVariables(workload, report)
   for (const { name, networks, routes = [] } of topology.workloads) {
     const joined = networks.map((network) => clusterState.networks.get(networkId(network))!)
     warn(["workloads", name, "routes"], droppedRouteWarnings(name, joined, routes))

@@ -13,7 +13,7 @@ export interface FileFormat<File> extends FileErrorKind {
   /** Maps an unknown key to the known key that has the same purpose. */
   synonyms?: Record<string, string>
   /** Returns the advice for an unknown key of the mapping at `parent` that needs more than another name. */
-  adviceOnKey?(parent: Path, key: string, value: unknown): string | null
+  adviceOnKey?(parent: Path, key: string, mapping: Record<string, unknown>): string | null
   /** Returns whether the value at this path is a command, or a part of one. */
   isScript?(path: Path): boolean
   /** Returns whether a shell reads the text at this path of the file, and so expands its variables. */

@@ -15,7 +15,18 @@ export interface ReadFile {
 }
 
 const NO_TENANT_KEY = "`ovl apply` takes --tenant, and a lab file names the network <name>.<tenant>"
+const PROTOCOL_IN_PORT = "leave it out; the protocol is part of the port, as in 53/udp"
 const NETWORK_SYNONYMS: Record<string, string> = { encrypted: "secure", cidr: "subnet" }
+/** Advice on keys of networks and rules that have no counterpart. A similar name would mean something else. */
+const NETWORK_ADVICE = new Map([
+  ["tenant", NO_TENANT_KEY],
+  ["external", "leave it out"],
+  ["driver", "leave it out"],
+  ["attachable", "leave it out"],
+  ["insecure", "the key `secure` says the opposite"],
+  ["proto", PROTOCOL_IN_PORT],
+  ["protocol", PROTOCOL_IN_PORT],
+])
 const NETWORK_EXAMPLES: Record<string, string> = {
   rules: "rules: [{from: web, to: db, port: 5432}]",
   routes: "routes: [{to: default, via: firewall}]",
@@ -28,20 +39,21 @@ export function unknownKey(file: ReadFile, parent: Path, key: string): { why: st
   const advise = (advice: string) => ({ why: `unknown key ${key}: ${advice}` })
   const value = valueAt(data, [...parent, key])
   if (/^\/[/*]/.test(key)) return { why: "the file is read as YAML, where a comment begins with #" }
-  if (parent[0] === "networks" && key === "tenant") return advise(NO_TENANT_KEY)
-  const special = format.adviceOnKey?.(parent, key, value)
+  const special =
+    (parent[0] === "networks" && NETWORK_ADVICE.get(key)) ||
+    format.adviceOnKey?.(parent, key, valueAt(data, parent) as Record<string, unknown>)
   if (special) return advise(special)
   const known = keysAt(format.schema, parent)
   const synonyms = parent[0] === "networks" ? NETWORK_SYNONYMS : isOfFormat(parent) ? format.synonyms : undefined
   const synonym = known.find((each) => each === synonyms?.[key])
-  const meantKey = synonym ?? nearest(key, known)
+  const meantKey = synonym ?? known.find((each) => each === `${key}s`) ?? nearest(key, known)
   if (!meantKey) return advise(`known keys: ${known.join(", ")}`)
   const meant = [...parent, meantKey]
   if (valueAt(data, meant) !== undefined) return advise(`merge it into ${meantKey}`)
   const isSection = parent.length === 0 && meantKey in format.sections && isObject(value)
   if (isSection || acceptsAt(format.schema, meant, value))
     return synonym ? advise(`use \`${synonym}\``) : { ...advise(`did you mean ${meantKey}?`), meantKey }
-  const rewritten = rewrite(file, meant, value)
+  const rewritten = rewrite(file, meant, asWritten(file.source, [...parent, key], value))
   const example = exampleOf(file, meant)
   const advice = rewritten ?? (example ? `use ${meantKey}; example: \`${example}\`` : `did you mean ${meantKey}?`)
   return { ...advise(advice), meantKey }
@@ -69,7 +81,7 @@ export function bareKey({ format, source }: ReadFile, path: Path): string | null
 
 /** Returns what to append to the message about a value of the wrong type, or about a missing value. */
 export function valueAdvice(file: ReadFile, path: Path): string {
-  const value = valueAt(file.data, path)
+  const value = asWritten(file.source, path, valueAt(file.data, path))
   const rewritten = value === undefined ? null : (rewrite(file, path, value) ?? rewriteFirstItem(file, path, value))
   if (rewritten) return `: ${rewritten}`
   const example = exampleOf(file, path)
@@ -94,6 +106,16 @@ function rewrite({ format, source }: ReadFile, path: Path, value: unknown): stri
     : null
 }
 
+/** Returns the value with the source text of each number that would be printed differently, such as 1.10 or 007. */
+function asWritten(source: YamlSource, path: Path, value: unknown): unknown {
+  if (Array.isArray(value)) return value.map((each, at) => asWritten(source, [...path, at], each))
+  if (isObject(value))
+    return Object.fromEntries(
+      Object.entries(value).map(([key, each]) => [key, asWritten(source, [...path, key], each)]),
+    )
+  return typeof value === "number" && source.textOf(path) !== String(value) ? source.textOf(path) : value
+}
+
 function write(text: string): string | null {
   return text.length > ADVICE_MAX_CHARS || text.includes("\n") ? null : `write \`${text}\``
 }
@@ -108,22 +130,29 @@ function otherForms(value: unknown): unknown[] {
   if (isObject(value)) return [[value]]
   if (/^(y|yes|on|1)$/i.test(String(value))) return [true]
   if (/^(n|no|off|0)$/i.test(String(value))) return [false]
-  return [[value], ...(String(value).includes("=") ? [Object.fromEntries([pairOf(String(value))])] : [])]
+  if (typeof value !== "string") return [[value]]
+  // YAML joins lines of KEY=VALUE with spaces.
+  const pairs = value.includes("=") ? [Object.fromEntries(value.split(/[,\s]\s*(?=[\w.-]+ ?=)/).map(pairOf))] : []
+  return [value.split(/,\s*/), ...pairs]
 }
 
 function pairOf(item: string): [string, string] {
   const [key, ...rest] = item.split("=")
-  return [key!, rest.join("=")]
+  return [key!.trim(), rest.join("=").trim()]
 }
 
 /** Advises on a list of names or of `KEY=VALUE`, the form that other tools have where the file has a mapping. */
-function rewriteFirstItem({ format }: ReadFile, path: Path, value: unknown): string | null {
+function rewriteFirstItem({ format, source }: ReadFile, path: Path, value: unknown): string | null {
   const item: unknown = Array.isArray(value) ? value[0] : null
   if (typeof item !== "string") return null
   const [key, text] = pairOf(item)
   const isSection = path.length === 1 && path[0]! in format.sections
   if (!acceptsAt(format.schema, path, { [key]: isSection ? {} : text })) return null
   if (isSection && format.examples?.[path[0]!]) return null
+  if (source.sourceOf(path)?.startsWith("[")) {
+    const pairs = (value as unknown[]).map((each) => (isSection ? [each, {}] : pairOf(String(each))))
+    return write(`${path.at(-1)}: ${yamlText(Object.fromEntries(pairs))}`)
+  }
   const advice = write(isSection ? `${key}:` : `${key}: ${yamlText(text)}`)
   return advice && `${advice} instead of \`- ${item}\``
 }

@@ -5,7 +5,7 @@ import { variableMistake } from "./variables.ts"
 /** A longer line gets no advice, because advice repeats the line. */
 export const ADVICE_MAX_CHARS = 200
 /** Matches an entry of a list, or a key whose value is free text: a command, a description or a variable. */
-const FREE_TEXT = /^(- |(?:command|exec|ready|description|[A-Z][A-Z\d_]*): )\s*(.+)$/
+const FREE_TEXT = /^(- |(?:command|exec|ready|description|[A-Z][A-Z\d_]*): )\s*(.+?)(?:\s+#[^"']*)?$/
 /** Matches the start of a list, mapping or quoted text that is malformed, which quotes around it would not mend. */
 const MALFORMED_VALUE = /^(?:\{|\[(?!.*\]\s*[&|;])|"[^"]*$|'[^']*$)/
 
@@ -34,9 +34,12 @@ export function syntaxAdvice(sourceLine: string): string | null {
   if (/(^|[:-] )\{[{%]/.test(line)) return "the file is a template: render it first"
   const separator = separatorAdvice(line)
   if (separator) return separator
-  if (parseDocument(line).errors.length === 0) return null
+  if (/\b(from|to|select): \*\s*([,}]|$)/.test(line)) return "the selector for everything is any"
+  const { errors } = parseDocument(line)
+  if (errors.length === 0) return null
   const [, start, value = ""] = FREE_TEXT.exec(line) ?? []
   if (start && !MALFORMED_VALUE.test(value))
     return `the value needs single quotes: write \`${start}${quoted(value.replace(/^"([^"]*)"$/, "$1"))}\``
+  if (errors[0]!.code === "BAD_DQ_ESCAPE") return "a text with a backslash needs single quotes"
   return line.includes("${") ? variableMistake(line) : null
 }

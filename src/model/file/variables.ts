@@ -1,10 +1,10 @@
 /** Finds variables in the values of files. Compose and containerlab expand them, and ovl does not. */
 
 const BRACED = /\$\{[A-Za-z_]\w*(?=[}:?+-])/
-/** Matches `$NAME` as a part of a path or of a list of paths. Elsewhere a `$` is more often part of a password or script. */
-const BARE = /(?<=^|[/:=])\$[A-Z_][A-Z\d_]+(?=$|[/:])/
+/** Matches `$NAME` between separators. Elsewhere a `$` is more often part of a password, or of a script for awk. */
+const BARE = /(?<=^|[/:=@._-])\$[A-Z_][A-Z\d_]+(?=$|[/:@.-])/
 
-export const VARIABLE_HINT = "write the value itself, or expand the file with envsubst first"
+export const VARIABLE_HINT = "write the value itself, or expand the file first: envsubst '$NAME' < FILE"
 
 /** Says that the first variable of a value stays as it is written. Returns null if the value has no variable. */
 export function unexpandedVariable(value: string): string | null {

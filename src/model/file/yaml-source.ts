@@ -114,7 +114,10 @@ export class YamlSource {
     if (this.#valueCount >= VALUES_MAX) return null
     if (depth > MAX_DEPTH) return this.#mistake(node, path, TOO_DEEP)
     if (!isAlias(node)) return node
-    return this.#anchored.get(node) ?? this.#mistake(node, path, `no anchor &${node.source} precedes this alias`)
+    const advice = /^[\w-]+$/.test(node.source) ? "" : ": a text that begins with * needs quotes"
+    return (
+      this.#anchored.get(node) ?? this.#mistake(node, path, `no anchor &${node.source} precedes this alias${advice}`)
+    )
   }
 
   /**

@@ -6,7 +6,7 @@ import { NO_CONFIG_KEY } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
 import { readInput, sourceName } from "../../io/read-input.ts"
 import { fitsInPath, prefixOf } from "../../kv/checks.ts"
-import { EXCLUDE_OPTION, isExcluded, parseImport } from "../../kv/formats.ts"
+import { EXCLUDE_OPTION, isExcluded } from "../../kv/formats.ts"
 import { plural } from "../../render/text.ts"
 
 const KV_IMPORT_MAX_BYTES = 536_870_912
@@ -43,6 +43,7 @@ export const kvImport = defineCommand({
   async run(context) {
     const source = (context.arguments.file ?? "-").replace(/^@/, "")
     const bytes = readInput(context.io, source, KV_IMPORT_MAX_BYTES, "keys to import")
+    const { parseImport } = await import("../../kv/import-file.ts")
     const all = parseImport(bytes, sourceName(source), prefixOf(context.options.prefix))
     const writes = all.filter(({ key }) => !isExcluded(key, context.options.exclude))
     const { kv } = await context.client()
