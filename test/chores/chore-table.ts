@@ -6,6 +6,7 @@ import type { Step } from "./step.ts"
 import { AUTHORITY_CHORES } from "./steps/authority.ts"
 import { AVOIDANCE_CHORES } from "./steps/avoidance.ts"
 import { BACKUP_CHORES } from "./steps/backups.ts"
+import { CLIENT_CHORES } from "./steps/clients.ts"
 import { CONTAINER_CHORES } from "./steps/containers.ts"
 import { DAMAGE_CHORES } from "./steps/damaged-files.ts"
 import { DOCKER_NETWORK_CHORES } from "./steps/docker-networks.ts"
@@ -50,6 +51,7 @@ export const CHORES: readonly Chore[] = [
   ...ROUTE_CHORES,
   ...NAME_CHORES,
   ...EDGE_CHORES,
+  ...CLIENT_CHORES,
   ...WORKLOAD_CONSUL_CHORES,
   ...AVOIDANCE_CHORES,
   ...HOST_MEMBER_CHORES,

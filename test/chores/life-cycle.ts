@@ -224,6 +224,7 @@ export function endMembership(model: Model, host: Host): void {
   model.drainedHosts = model.drainedHosts.filter((name) => name !== host.name)
   host.tenants = null
   host.formerLinks = {}
+  model.clients = model.clients.filter((each) => each.host !== host.name)
   model.hostMembers = model.hostMembers.filter((each) => each.host !== host.name)
   model.registrations = model.registrations.filter((each) => each.host !== host.name)
   model.membersChangedAt = model.now

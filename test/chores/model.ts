@@ -175,6 +175,16 @@ export interface HostMember {
   exposed: string[]
 }
 
+/** A WireGuard client. */
+export interface Client {
+  name: string
+  host: string
+  network: string
+  ip: string
+  /** The step that made its key and its file. */
+  keyedAt: number
+}
+
 /** The underlay drops VXLAN, all UDP, or UDP packets larger than `mtu`. */
 export interface Fault {
   kind: "vxlan" | "udp" | "narrow"
@@ -198,6 +208,7 @@ type Saved =
   | "closed"
   | "closedEgress"
   | "hostMembers"
+  | "clients"
   | "keys"
   | "registrations"
   | "tokens"
@@ -216,6 +227,7 @@ export interface Model {
   /** Of `node drain`. */
   drainedHosts: string[]
   hostMembers: HostMember[]
+  clients: Client[]
   rules: Rule[]
   routes: EndpointRoute[]
   ownNames: OwnName[]
@@ -271,6 +283,7 @@ export function emptyModel(): Model {
     services: [],
     drainedHosts: [],
     hostMembers: [],
+    clients: [],
     rules: [],
     routes: [],
     ownNames: [],
@@ -324,6 +337,7 @@ export function keepsOldOut(model: Model): boolean {
     model.closedEgress,
     model.ownNames,
     hostMembers,
+    model.clients,
     registrations,
     tenants,
   ]
@@ -337,10 +351,10 @@ export const isOn = (workload: Workload, network: string) => linkTo(workload, ne
 export const routesBy = (model: Model, host: Host) =>
   model.routes.filter(({ node }) => node?.name === host.name && !node.isRemoved)
 
-/** Returns the networks on which the host has an endpoint: its own, a router's or a workload's. */
+/** Returns the networks on which the host has an endpoint: its own, a WireGuard client's, a router's or a workload's. */
 export function networksUsedBy(model: Model, host: Host): Network[] {
   const isMember = (network: string) =>
-    model.hostMembers.some((each) => each.host === host.name && each.network === network)
+    [...model.hostMembers, ...model.clients].some((each) => each.host === host.name && each.network === network)
   return model.networks.filter(
     ({ name }) =>
       isMember(name) ||

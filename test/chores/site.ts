@@ -46,6 +46,8 @@ export class Site {
   readonly hasLimits = mayUseControlGroups()
   /** By the step that created each, also after its removal. */
   readonly tokens = new Map<number, TokenCreated>()
+  /** The files of WireGuard clients, by the step that printed each. */
+  readonly clientFiles = new Map<number, { file: string; publicKey: string }>()
   readonly identities: KeptIdentities
   /** The output of daemons that have ended. */
   readonly #logs = new Map<string, string>()

@@ -31,6 +31,8 @@ const LISTED_STEPS = [
   "ovl name",
   "route-by-node",
   "use-edges",
+  "attach-client",
+  "detach-client",
   "use-consul",
   "-egress",
   "limit-sources",

@@ -5,6 +5,7 @@ import { docker } from "./checks/docker.ts"
 import { egressNames } from "./checks/egress-names.ts"
 import { endedAccess } from "./checks/ended-access.ts"
 import { health, leader, lostNetworks, warnings } from "./checks/health.ts"
+import { clients } from "./checks/clients.ts"
 import { hostMembers } from "./checks/host-members.ts"
 import { inside } from "./checks/inside.ts"
 import { inventories, leftovers } from "./checks/leftovers.ts"
@@ -49,6 +50,7 @@ const CHECKS: Check[] = [
   packets,
   services,
   hostMembers,
+  clients,
   framesWithoutSubnet,
   names,
   egressNames,

@@ -1,8 +1,11 @@
 /** A laptop that runs no ovl: a machine beside a cluster with the stock `wg-quick`. */
-import type { TestCluster } from "./cluster.ts"
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
+import type { TestCluster, TestNode } from "./cluster.ts"
 import type { TestHost } from "./host.ts"
 import { notInstalled } from "./needs.ts"
 import { ask, type Request, serveIn } from "./service-ports.ts"
+import { until } from "./wait.ts"
 
 export const NO_WG_QUICK = notInstalled("wg-quick", "wireguard-go", "python3", "nft")
 
@@ -42,6 +45,16 @@ wg-quick down /run/${name}.conf 2> /dev/null; rm /run/${name}.conf
 while [ -e /run/wireguard/${name}.sock ]; do sleep 0.02; done`)
   }
 
+  reaches(address: string): boolean {
+    return this.machine.try(`ping -c1 -W1 ${address}`).status === 0
+  }
+
+  /** Uses the file, and waits until the address answers through the tunnel. */
+  connect(file: string, address: string): Promise<void> {
+    this.up(file)
+    return until(() => this.reaches(address), `${this.machine.name} reaches ${address}`)
+  }
+
   ask(to: string, request: Request = {}): string {
     return ask({ machine: this.machine }, to, 80, request)
   }
@@ -55,4 +68,15 @@ export function settingOf(file: string, key: string): string | undefined {
 /** A file of a repeated attach, completed with the key of the first. */
 export function withKeyOf(first: string, repeated: string): string {
   return repeated.replace(/^# PrivateKey.*$/m, `PrivateKey = ${settingOf(first, "PrivateKey")}`)
+}
+
+/** Returns the public keys that the node's devices for clients accept. */
+export function peersOf({ machine }: TestNode): string[] {
+  const lines = machine.try("ip -all netns exec wg show all peers").stdout.matchAll(/^ovlw[0-9a-f]{11}\t(.+)$/gm)
+  return [...new Set(Array.from(lines, ([, key]) => key!))]
+}
+
+/** Returns the node's private key for the clients of its first network. */
+export function nodeKeyOf({ dataDir }: TestNode): string {
+  return JSON.parse(readFileSync(join(dataDir, "wireguard-clients.json"), "utf8"))[0].privateKey
 }

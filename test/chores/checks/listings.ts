@@ -69,7 +69,7 @@ const withoutLength = (address: string | null) => address?.split("/")[0] ?? null
 const endpoints: Listing = (node, model, host) => {
   const ofWorkloads = node
     .get<EndpointView[]>(listOfAll(model, "endpoints"))
-    .filter(({ host, owner }) => !host && owner?.program !== "route")
+    .filter(({ host, wireguard, owner }) => !host && !wireguard && owner?.program !== "route")
   const listed = ofWorkloads.map((each) => ({
     ...each,
     workload: nameIn(each.tenant, each.name.split(".")[0]!),

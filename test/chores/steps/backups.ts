@@ -35,6 +35,7 @@ const saveBackup: Chore = {
       closed,
       closedEgress,
       hostMembers,
+      clients: [...model.clients],
       keys,
       registrations,
       tokens,
@@ -103,6 +104,7 @@ const restoreBackup: Chore = {
     model.restoredAt = model.now
     forget(model, workloadsOn(model, host))
     const isOwn = (each: { host: string }) => each.host === host.name
+    model.clients = [...model.clients.filter((each) => !isOwn(each)), ...model.backup!.clients.filter(isOwn)]
     model.hostMembers = [...model.hostMembers.filter((each) => !isOwn(each)), ...hostMembers.filter(isOwn)]
     model.registrations = [...model.registrations.filter((each) => !isOwn(each)), ...registrations.filter(isOwn)]
     removeDocker(model, host)

@@ -19,6 +19,7 @@ function filesOf(model: Model, host: Host): string[] {
   return [
     ...(host.hasDocker && allRun ? ["docker.json"] : []),
     ...["withdrawn.json", "unreported.json", KEY_FILE],
+    ...(model.clients.some((each) => each.host === host.name) ? ["wireguard-clients.json"] : []),
     ...(host.role === "client" ? ["catalog.json"] : []),
     ...(hasContainers ? [] : ["addresses.json", "secure-containers.json", "ignored-options.json"]),
     ...saved.map(({ name }) => `workloads/${name}.json`),

@@ -70,7 +70,7 @@ function isPruned({ model, host }: Situation, network: Network): boolean | null 
     each.host !== host.name &&
     hostOf(model, each).hasReservations &&
     each.links.some((link) => isLinkTo(link, network) && link.isRemembered)
-  if (model.hostMembers.some((each) => each.network === network.name)) return false
+  if ([...model.hostMembers, ...model.clients].some((each) => each.network === network.name)) return false
   if (!network.isOfDocker || users.some((each) => isOn(each, network.name) || isReservedElsewhere(each))) return false
   return users.length === 0 ? true : null
 }

@@ -160,7 +160,7 @@ const remove: Chore = {
     if (!named(model.networks, name)) return EXIT.notFound
     const isUsed =
       model.workloads.some((each) => isOn(each, name)) ||
-      [...model.services, ...model.hostMembers].some((each) => each.network === name)
+      [...model.services, ...model.hostMembers, ...model.clients].some((each) => each.network === name)
     return !step.has("force") && isUsed ? EXIT.conflict : EXIT.done
   },
   apply({ model, operands: [name = ""] }) {
@@ -172,6 +172,7 @@ const remove: Chore = {
     noteLostNetworks(model, model.closed)
     model.closedEgress = model.closedEgress.filter((each) => each !== name)
     model.closed = model.closed.filter((each) => each !== name)
+    model.clients = model.clients.filter((each) => each.network !== name)
     model.hostMembers = model.hostMembers.filter((each) => each.network !== name)
     for (const container of model.workloads.filter((each) => isContainer(each) && linkTo(each, name)))
       linkTo(container, name)!.wasRemoved = true

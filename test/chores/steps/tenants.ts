@@ -97,7 +97,7 @@ const removeToken: Chore = {
 /** The model has no other workloads than commands on a limited node. */
 function hasOnlyCommands(model: Model, name: string): boolean {
   const host = named(model.hosts, name)!
-  const hasMore = [...model.hostMembers, ...model.registrations].some((each) => each.host === name)
+  const hasMore = [...model.hostMembers, ...model.clients, ...model.registrations].some((each) => each.host === name)
   return (
     !host.hasDocker &&
     !hasMore &&

@@ -219,7 +219,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
     }
   })
 
-  test("status names a port that another program has taken, and a file whose key the node has lost", async () => {
+  test("status names a port that another program has taken, and a lost key comes from the server", async () => {
     const first = await connect()
     const keyFile = join(two.dataDir, "wireguard-clients.json")
     expect(statSync(keyFile).mode & 0o777).toBe(0o600)
@@ -234,8 +234,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
     expect(two.try("status --json").stdout).toContain("UDP port 0.0.0.0:51820: taken by a program of this host")
     holder.write("\n")
     await until(() => !problems().includes("wireguard_failed"), "the port is opened")
-    expect(problems()).toContain("wireguard_key_lost")
-    laptop.up(withKeyOf(first, printAgain()))
+    laptop.up(first)
     expect(laptop.ask(WEB)).toBe(ANSWER)
     expect(problems()).not.toContain("wireguard_key_lost")
   })
@@ -316,8 +315,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
     await cluster.powerOn(two)
     await two.resume()
     await until(
-      () =>
-        !/wireguard|51820/.test(two.machine.sh(`ip netns; ss -Hlun; ls ${two.dataDir}`).replace("wireguard.json", "")),
+      () => !/wireguard|51820/.test(two.machine.sh("ip netns; ss -Hlun")),
       "the former client namespace is gone",
     )
   })
@@ -362,7 +360,11 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
       [`${attach} phone --egress`]: "2 options_conflict",
       [`${attach} phone --tap vm1`]: "2 netns_and_pid",
       [`${attach} laptop --ip 10.65.10.99`]: "4 wireguard_differs",
-      [`${attach} laptop --label a=b`]: "4 wireguard_differs",
+      [`${attach} laptop --public-key ${settingOf(file, "PublicKey")}`]: "4 wireguard_differs",
+      [`${attach} laptop --new-key --public-key ${settingOf(file, "PublicKey")}`]: "4 wireguard_key_taken",
+      [`${attach} phone --ttl 0s`]: "2 option_value_invalid",
+      [`${attach} phone --mtu 1279`]: "2 options_conflict",
+      "attach --network red --host --ttl 1h": "2 options_conflict",
       [`${attach} web`]: "4 name_taken",
       "attach --network wire --wireguard phone": "2 options_conflict",
       "attach --network red --host --public-address example.org": "2 options_conflict",
