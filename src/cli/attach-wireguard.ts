@@ -1,10 +1,12 @@
 /** Implements `attach --wireguard`. The client's private key is made here, so that it never reaches the daemon. */
+import { asOvlError, nullIfNotFound, OvlError } from "../base/errors.ts"
 import { CLIENT_NAME_SERVERS_MAX } from "../base/limits.ts"
 import { canonicalIp } from "../model/addresses/ip.ts"
 import type { AttachSpec, EndpointView } from "../model/endpoints/endpoint.ts"
 import { keySchema } from "../model/tunnel/schemas.ts"
 import { clientFile, clientNotices, deviceNotices } from "../model/wireguard/client-file.ts"
 import { newKeyPair } from "../transport/wireguard-keys.ts"
+import { clientChanges } from "./client-changes.ts"
 import type { BaseContext } from "./context.ts"
 import { parsePublicAddress } from "./daemon/options.ts"
 import { withProgress } from "./render/progress.ts"
@@ -39,7 +41,11 @@ export async function attachWireguard(
     ...(address !== undefined && parsePublicAddress("--public-address", address)),
   }
   const client = await context.client()
-  const endpoint = await withProgress(context, client.attach({ ...spec, wireguard }), `attaching to ${spec.network}`)
+  const existing = await client.get("endpoints", spec.name!).catch(nullIfNotFound)
+  const attached = client
+    .attach({ ...spec, wireguard })
+    .catch((error) => Promise.reject(withHintOfNode(error, existing)))
+  const endpoint = await withProgress(context, attached, `attaching to ${spec.network}`)
   const privateKey = endpoint.owner?.id === keys.publicKey ? keys.privateKey : null
   const file = clientFile(endpoint, privateKey)
   context.writeResult({ ...endpoint, file }, () => file)
@@ -48,8 +54,9 @@ export async function attachWireguard(
     context.warn(
       `${endpoint.name} exists, and ovl does not have its private key: copy that line from its first file, or use --new-key`,
     )
-  if (endpoint.owner?.expires) context.notice(`${endpoint.name} expires at ${endpoint.owner.expires}`)
-  warnOfKeptLabels(context, endpoint, spec)
+  const { notices, warnings } = clientChanges(existing?.id === endpoint.id ? existing : null, endpoint, replacesKey)
+  for (const notice of notices) context.notice(notice)
+  for (const warning of warnings) context.warn(warning)
   for (const notice of clientNotices(endpoint, address === undefined)) context.notice(notice)
   for (const notice of deviceNotices(endpoint)) context.notice(notice)
   context.warnOf(endpoint.problems)
@@ -67,12 +74,13 @@ function nameServersOf(addresses: readonly string[]): string[] | undefined {
   return unique.length > 0 ? unique : undefined
 }
 
-function warnOfKeptLabels(context: BaseContext, { name, labels = {} }: EndpointView, spec: AttachSpec): void {
-  const kept = Object.keys(labels).filter((key) => spec.labels && !Object.hasOwn(spec.labels, key))
-  if (kept.length > 0)
-    context.warn(
-      `${name} keeps its labels ${kept.join(", ")}: --label replaces them only if it gives a new key or value`,
-    )
+/** Replaces the hint to choose another name, which would leave a lost client's key valid. */
+function withHintOfNode(error: unknown, existing: EndpointView | null): unknown {
+  const { code, message } = asOvlError(error)
+  if (code !== "name_taken" || !existing?.wireguard || existing.nodeFailed) return error
+  const { name, node, network } = existing
+  const hint = `to change that client, run the command on ${node} with --network ${network}; \`ovl detach ${name}\` ends it from any node`
+  return new OvlError(code, message, { hint })
 }
 
 /** Shows the client's file as a QR code, but only on a terminal that displays the private key anyway. */

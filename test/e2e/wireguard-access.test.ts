@@ -10,7 +10,7 @@ import { until } from "../support/wait.ts"
 import { NO_WG_QUICK, nodeKeyOf, peersOf, settingOf, WireguardDevice } from "../support/wireguard-device.ts"
 
 const WEB = "10.65.10.10"
-const OWN_READS = ["endpoints", "networks", "nodes", "status", "history", "export", "events"]
+const OWN_READS = ["endpoints", "networks", "nodes", "status", "history", "export"]
 const READS = ["/v1/kv/?recurse", "/metrics", ...OWN_READS.map((each) => `/api/v1/${each}`)]
 
 describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
@@ -37,7 +37,9 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     const snapshot = join(cluster.scratch, "snapshot")
     other.ovl(`snapshot save ${snapshot}`)
     const texts = new Map([["snapshot", readFileSync(snapshot, "latin1")]])
-    for (const { name, machine, daemon } of [server, other]) {
+    for (const node of [server, other]) {
+      const { name, machine, daemon } = node
+      texts.set(`${name} events`, node.ovl("events --json"))
       texts.set(`${name} log`, daemon!.stderr)
       for (const path of READS) {
         const { status, body } = requestSync(machine.file("/run/ovl/ovl.sock"), "GET", path)

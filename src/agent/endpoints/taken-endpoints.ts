@@ -14,6 +14,7 @@ import { addressesOf, isOfWorkload } from "../../model/endpoints/endpoint.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { TAKEOVERS_MAX, type TakeoverRecord, takenText, takeoverRecordSchema } from "../../model/endpoints/takeover.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
+import { unconfirmedDetach } from "../../model/wireguard/client-access.ts"
 import { workloadKey, type WorkloadName, workloadOf } from "../../model/workloads/workload-name.ts"
 import type { UnreportedEndpoints } from "../cluster-state/unreported-endpoints.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
@@ -125,6 +126,19 @@ export class TakenEndpoints {
   }
 
   problems(): Problem[] {
+    return [...this.#lossProblems(), ...this.#unconfirmedDetaches()]
+  }
+
+  /** Warns of the revoked WireGuard clients of all nodes that have not acknowledged the revocation. */
+  #unconfirmedDetaches(): Problem[] {
+    const { clusterState } = this.#deps
+    return [...clusterState.records("takeovers").values()].flatMap(({ isRevoked, workload, node, networkId }) => {
+      const network = clusterState.networks.get(networkId)
+      return isRevoked && network ? problemOfTenant(unconfirmedDetach(workload, node), network.tenant) : []
+    })
+  }
+
+  #lossProblems(): Problem[] {
     const shown = this.#losses.filter(
       (each) => !each.isDismissed && this.#deps.clusterState.networks.has(each.networkId),
     )

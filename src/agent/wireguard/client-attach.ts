@@ -155,13 +155,12 @@ export class ClientAttach {
     const publicKey = client.replacesKey ? client.publicKey : before.id
     if (publicKey !== before.id) checkKeyIsFree(name, publicKey, server, clientNamespaces.clientsOn(networkId))
     const owner = { ...before, id: publicKey, server, ...this.#settingsOf(client) }
-    // A repeated attach that names only some of the client's labels keeps the others, as it does in version 0.4.
-    const hasNewLabel = Object.entries(spec.labels ?? {}).some(([key, value]) => endpoint.labels?.[key] !== value)
-    const labels = hasNewLabel ? spec.labels : endpoint.labels
-    if (hasNewLabel || !Bun.deepEquals(owner, before)) {
+    const { labels = endpoint.labels } = spec
+    const hasOtherLabels = !Bun.deepEquals(labels, endpoint.labels)
+    if (hasOtherLabels || !Bun.deepEquals(owner, before)) {
       const { revision } = await cluster.updateEndpoints([{ id, owner, labelsAndHealth: { labels } }])
       await replica.waitForRevision(revision)
-      if (hasNewLabel) await endpoints.allocator.records.awaitOtherNodes([endpoint], revision)
+      if (hasOtherLabels) await endpoints.allocator.records.awaitOtherNodes([endpoint], revision)
     }
     await this.#serve(config)
     return { ...endpoint, owner, labels }

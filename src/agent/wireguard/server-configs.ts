@@ -14,7 +14,7 @@ import type { AgentContext, Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
 
-export const COPY_RETRY_MS = 2_000
+const COPY_RETRY_MS = 2_000
 
 /** An entry of version 0.4 has only the network and the key. */
 const entrySchema = serverConfigSchema

@@ -14,7 +14,7 @@ import { isSilent, NO_FINDINGS } from "../../model/services/findings.ts"
 import { type ApiRoute, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { withProblems } from "./settle.ts"
-import { detachRemoteClient, withClients } from "./wireguard-clients.ts"
+import { detachRemoteClient, endedDuringAttach, withClients } from "./wireguard-clients.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
 import { newMemberWarnings } from "../../model/services/unusable-members.ts"
@@ -60,6 +60,7 @@ export const endpointRoutes: ApiRoute[] = [
       const [view] = await withClients({ requests, share }, node.clusterState, [
         endpointView(node.clusterState, endpoint),
       ])
+      if (body.wireguard && !view?.wireguard) throw endedDuringAttach(endpoint)
       return withProblems(view!, [
         ...(await endpoints.attachProblems(endpoint)),
         ...fileWarnings(view!),

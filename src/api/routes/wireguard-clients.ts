@@ -1,5 +1,6 @@
 /** WireGuard clients in the API: their settings and last handshakes in views, and their end from another node. */
 import type { NodeApi } from "../../agent/node-api.ts"
+import { OvlError } from "../../base/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord, EndpointView } from "../../model/endpoints/endpoint.ts"
 import { clientView } from "../../model/wireguard/client-view.ts"
@@ -7,6 +8,7 @@ import type { Problem } from "../../model/nodes/node.ts"
 import { requireFeature } from "../../model/versions/features.ts"
 import type { RouteCall } from "../route.ts"
 import { limitedNode } from "../../cluster/nodes/errors.ts"
+import { unconfirmedDetach } from "../../model/wireguard/client-access.ts"
 
 /**
  * How long a node may take to report handshakes. It is short, so that a node that has just failed delays no list for
@@ -62,17 +64,21 @@ export async function detachRemoteClient(
   if (clusterState.nodes.get(node.id)?.tenants) throw limitedNode(node.name, `detach a client of node ${owner}`)
   const instead = `run the command on ${owner}; if that node has failed: \`ovl endpoint rm ${name}\` frees the endpoint`
   requireFeature(clusterState, "wireguard_revocation", `detaching ${name} of node ${owner}`, instead)
-  const { revision } = await node.cluster.revokeClient({ id, by: node.id })
+  const { revision, lacksTakeover } = await node.cluster.revokeClient({ id, by: node.id })
   await waitFor(revision)
   const end = performance.now() + CONFIRMATION_WAIT_MS
   await endpoints.awaitOtherNodes([client], revision)
-  while (clusterState.alive.has(nodeId)) {
+  while (!lacksTakeover && clusterState.alive.has(nodeId)) {
     // The node acknowledges the takeover when its kernel and its disk no longer have the client.
     if (!clusterState.records("takeovers").has(id)) return []
     if (performance.now() >= end) break
     await Bun.sleep(POLL_MS)
   }
-  const message = `WireGuard client ${name} is detached, but its node ${owner} has not confirmed that`
-  const hint = `until the daemon of ${owner} reaches a server, the client may reach the workloads and routes of that host`
-  return [{ code: "wireguard_still_served", message, hint, level: "warning" }]
+  return [unconfirmedDetach(name, owner)]
+}
+
+export function endedDuringAttach({ name }: EndpointRecord): OvlError {
+  return new OvlError("endpoint_not_found", `WireGuard client ${name}: expired or detached during the attach`, {
+    hint: "attach it again, with a longer --ttl if it had one",
+  })
 }

@@ -87,7 +87,8 @@ const OPTIONS = {
   "new-key": {
     kind: "flag",
     variable: "OVL_ATTACH_NEW_KEY",
-    description: "With --wireguard: replace the key of an existing client, whose former file stops working",
+    description:
+      "With --wireguard: replace an existing client's key; with a network's first client here, the node's key",
   },
   ttl: {
     kind: "duration",

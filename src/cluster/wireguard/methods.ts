@@ -1,7 +1,7 @@
 /** The calls about WireGuard clients: rows of `METHODS`. */
 import * as z from "zod"
 import { serverConfigSchema } from "../../model/wireguard/server-config.ts"
-import { idSchema as id, method, revisionAnswer } from "../rpc/schemas.ts"
+import { idSchema as id, method, revisionAnswer, revisionSchema } from "../rpc/schemas.ts"
 
 export const WIREGUARD_METHODS = {
   /**
@@ -28,12 +28,13 @@ export const WIREGUARD_METHODS = {
   }),
   /**
    * Removes a WireGuard client of any node, and ignores a missing one. Needs the feature `wireguard_revocation`.
+   * `lacksTakeover` is true if the limit on takeovers is reached, so that the node cannot confirm the removal.
    * Errors: forbidden, for an endpoint of another kind.
    */
   revokeClient: method({
     requires: "admin",
     params: z.strictObject({ id, by: id }),
-    answer: revisionAnswer,
+    answer: z.object({ revision: revisionSchema, lacksTakeover: z.boolean() }),
     decidedBy: "leader",
     repeatable: true,
     nodes: ({ by }) => [by],

@@ -15,14 +15,16 @@ import { NO_CHANGE } from "../transactions.ts"
 export async function revokeClient({ store, transactions, clock }: ClusterContext, { id, by }: Params<"revokeClient">) {
   await store.barrier()
   const existing = () => [readRecord(store, "endpoints", id)].filter((each) => each !== undefined)
-  return transactions.change(takeoverLocks({ endpoints: existing() }), () => {
+  const { revision, result } = await transactions.run(takeoverLocks({ endpoints: existing() }), () => {
     const endpoints = existing()
-    if (endpoints.length === 0) return NO_CHANGE
+    if (endpoints.length === 0) return { ...NO_CHANGE, result: { lacksTakeover: false } }
     if (!endpoints.every(isWireguardClient)) throw new OvlError("forbidden", `endpoint ${id}: not a WireGuard client`)
     const { compare, operations } = removal(store, endpoints)
     const records = takeoverRecords(store, { endpoints, reservations: [], by }, timestamp(clock))
     // The limit on takeovers must not keep a lost client in the cluster.
-    if (hasRoomFor(store, records)) operations.push(...writeRecord("takeovers", { ...records[0]!, isRevoked: true }))
-    return { compare, operations, result: null }
+    const lacksTakeover = !hasRoomFor(store, records)
+    if (!lacksTakeover) operations.push(...writeRecord("takeovers", { ...records[0]!, isRevoked: true }))
+    return { compare, operations, result: { lacksTakeover } }
   })
+  return { revision, ...result }
 }

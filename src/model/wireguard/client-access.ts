@@ -2,6 +2,7 @@
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import type { FeatureUse } from "../versions/features.ts"
 import type { ClientSettings } from "./schemas.ts"
+import type { Problem } from "../nodes/node.ts"
 
 /** Returns the time at which the client expires, in milliseconds since the epoch, or infinity. */
 export function expiryOf({ owner }: Pick<EndpointRecord, "owner">): number {
@@ -18,4 +19,13 @@ export function featureOfClient({ expires, nameServers, mtu }: ClientSettings): 
 /** Describes a client, such as `phone (on vps)` or `phone (tenant acme, on vps)`. */
 export function describeClient({ name, tenant }: Pick<EndpointRecord, "name" | "tenant">, node: string): string {
   return `${name} (${tenant === undefined ? "" : `tenant ${tenant}, `}on ${node})`
+}
+
+export function unconfirmedDetach(client: string, node: string): Problem {
+  return {
+    code: "wireguard_still_served",
+    message: `WireGuard client ${client} is detached, but its node ${node} has not confirmed that`,
+    hint: `until the daemon of ${node} reaches a server, the client may reach the workloads and routes of that host`,
+    level: "warning",
+  }
 }

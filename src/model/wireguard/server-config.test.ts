@@ -31,3 +31,7 @@ test("only an IP address that the node does not have is a former one", () => {
   const isFormer = (address: string) => hasFormerAddress(fileWith(address), CONFIG, node({ publicAddress: NEW }))
   expect([LAN, OLD, NEW, "vpn.test"].filter(isFormer)).toEqual([OLD])
 })
+
+test("a node that knows only its private address does not take its router's for a former one", () => {
+  expect(hasFormerAddress(fileWith(OLD), CONFIG, node({}))).toBe(false)
+})

@@ -2,7 +2,7 @@
 import * as z from "zod"
 import { canonicalIp } from "../addresses/ip.ts"
 import type { NodeRecord } from "../nodes/node.ts"
-import { candidateAddresses, outsideAddresses } from "../nodes/node-addresses.ts"
+import { candidateAddresses, isPrivateAddress, outsideAddresses } from "../nodes/node-addresses.ts"
 import { keySchema } from "../tunnel/schemas.ts"
 import { type ClientSpec, type Server, serverSchema } from "./schemas.ts"
 
@@ -50,12 +50,13 @@ export function configOfFile(
 }
 
 /**
- * Whether a file has an IP address that is no longer the node's. The node cannot tell that for a DNS name, or while its
- * clients use an address that was given to `attach`.
+ * Whether a file has an IP address that is no longer the node's. The node cannot tell that for a DNS name, for the public
+ * address of a NAT in front of it, or while its clients use an address that was given to `attach`.
  */
 export function hasFormerAddress(file: Server, config: ServerConfig, node: NodeRecord): boolean {
   const address = canonicalIp(file.publicAddress)
   if (address === null || givenAddress(config, node) !== undefined) return false
+  if (!isPrivateAddress(address) && !daemonAddress(node) && isPrivateAddress(defaultAddress(node))) return false
   return ![...candidateAddresses(node), ...outsideAddresses(node)].includes(address)
 }
 

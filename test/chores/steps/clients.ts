@@ -17,7 +17,7 @@ function addressOn(subnet: string, host: string): string {
 /** Attaches the host's client, or gives the existing one a new key. */
 const attach: Chore = {
   command: "attach-client",
-  weight: 3,
+  weight: 5,
   draw: (random, model) => [anyName(random, model.networks)],
   possible({ model, host, operands: [network = ""] }) {
     const isUsable = !!named(model.networks, network)?.subnet && tenantOf(network) === DEFAULT
@@ -44,7 +44,8 @@ const attach: Chore = {
 
 const detach: Chore = {
   command: "detach-client",
-  weight: 1,
+  weight: 2,
+  isFavoured: ({ clients }) => clients.length > 1,
   draw: (random, model) => [anyName(random, model.clients)],
   possible({ model, host, operands: [name] }) {
     const client = named(model.clients, name)

@@ -97,6 +97,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
       status: 0,
       stderr: expect.stringContaining("n2 has not confirmed"),
     })
+    expect(problemsOf(one)).toContain("wireguard_still_served")
     const received = () => one.exec("web", "grep ^Icmp: /proc/net/snmp").split("\n")[1]!.split(" ")[1]
     const before = received()
     expect(device.reaches(WEB)).toBe(false)
@@ -122,6 +123,9 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
 
   test("a client that has expired while the daemon was stopped ends at its start", async () => {
     await start(one)
+    expect(refusal(one.try("attach --network red --wireguard brief --ttl 1ms --json"))).toMatch(
+      /^(0 |3 endpoint_not_found)/,
+    )
     attach(one, "guest --ttl 10s")
     const expires = Date.parse(one.endpoint("guest").owner!.expires!)
     await one.stop("SIGKILL")
@@ -173,6 +177,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     one.ovl("node update n2 --access limited --tenant default")
     attach(one, "tablet")
     const [file, key] = [attach(two, "phone"), nodeKeyOf(two)]
+    expect(one.try("attach --network red --wireguard phone --new-key").stderr).toContain("run the command on n2")
     expect(refusal(two.try("detach tablet --json"))).toBe("5 node_limited")
     await one.stop()
     rmSync(join(two.dataDir, "wireguard-clients.json"))

@@ -1,9 +1,6 @@
 /** A list of `make chores` with WireGuard clients on a server and on a client node. */
-import { expect } from "bun:test"
-import { programsOf } from "../../chores/programs.ts"
-import { describeFailure } from "../../chores/report.ts"
+import { expectToPass } from "../../chores/expect-to-pass.ts"
 import { parseSteps } from "../../chores/step.ts"
-import { walk } from "../../chores/walk.ts"
 import { NOT_ROOT, testUnless } from "../../support/needs.ts"
 
 const STEPS = parseSteps(`
@@ -29,10 +26,6 @@ const STEPS = parseSteps(`
 
 testUnless(NOT_ROOT)(
   "clients connect with their files through reboots, new keys and restores",
-  async () => {
-    const { steps, failure } = await walk(STEPS, { programs: programsOf() })
-    expect(failure && describeFailure({ steps, failure })).toBeNull()
-    expect(steps).toHaveLength(STEPS.length)
-  },
+  () => expectToPass("clients", STEPS),
   600_000,
 )
