@@ -131,7 +131,7 @@ export class HostRules {
     const before: Applied[] = []
     for (const family of this.familiesOf(state)) before.push(yield* this.applyFamily({ state, family, hasPortMap }))
     const changed = before.filter((installed) => installed !== null)
-    if (changed.length > 0 && state.vxlan === null && state.egress === null && !state.tunnel) this.forget()
+    if (changed.length > 0 && wantsNoRules(state)) this.forget()
     return { wrote: changed.length > 0, sourceNatWasMissing: changed.includes("no-source-nat") }
   }
 
@@ -380,6 +380,10 @@ export class HostRules {
     const nothing = { tables: [], chains: [], rules: {}, ipv6Rules: false, legacyFamilies: [] }
     this.saved.update((state) => Object.assign(state, nothing))
   }
+}
+
+function wantsNoRules({ vxlan, egress, tunnel, hostMembers, wireguard }: FirewallState): boolean {
+  return vxlan === null && egress === null && !tunnel && !hostMembers?.length && !wireguard
 }
 
 function withoutVnis(state: FirewallState): FirewallState {
