@@ -13,7 +13,7 @@ import { mappingsOverlap, parsePortMapping } from "../../model/ports/port-mappin
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { udpPort } from "../../model/wireguard/client-namespace.ts"
 import { IPV6_MTU_MIN_BYTES } from "../../model/views.ts"
-import { expiryOf, featureOfClient } from "../../model/wireguard/client-access.ts"
+import { featureOfClient } from "../../model/wireguard/client-access.ts"
 import type { ClientSettings, ClientSpec, Server } from "../../model/wireguard/schemas.ts"
 import { publicAddressOf, type ServerConfig, withPublicAddress } from "../../model/wireguard/server-config.ts"
 import { keyPairOf, newKeyPair } from "../../transport/wireguard-keys.ts"
@@ -26,6 +26,7 @@ import type { ClientNamespaces } from "./client-namespaces.ts"
 import { waitAtMost } from "../../base/clock.ts"
 import { resolveHost } from "../../transport/resolve.ts"
 import { isReachableAddress } from "../../model/nodes/node-addresses.ts"
+import { expiryOf } from "./client-expiry.ts"
 
 /** WireGuard's customary port, and how many are tried from there on. */
 const FIRST_PORT = 51_820

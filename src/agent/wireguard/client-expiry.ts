@@ -3,16 +3,19 @@ import { steadyTime, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
-import { expiryOf } from "../../model/wireguard/client-access.ts"
 import type { AgentContext, Component } from "../components.ts"
-import type { ClientNamespaces } from "./client-namespaces.ts"
 
 /** The wall clock is read at least this often while a client has an expiry, because timers do not follow its steps. */
 export const EXPIRY_CHECK_MS = 10_000
 
+/** Returns the time at which the client expires, in milliseconds since the epoch, or infinity. */
+export function expiryOf({ owner }: Pick<EndpointRecord, "owner">): number {
+  return owner?.expires === undefined ? Number.POSITIVE_INFINITY : Date.parse(owner.expires)
+}
+
 export interface ClientExpiryOptions extends Pick<AgentContext, "clock" | "log"> {
   events: Pick<AgentContext["events"], "emit">
-  clientNamespaces: Pick<ClientNamespaces, "allClients" | "applyBatch">
+  clientNamespaces: { allClients(): EndpointRecord[]; applyBatch(): void }
   detach(endpointId: string): Promise<void>
 }
 

@@ -11,7 +11,6 @@ import { type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoin
 import type { Problem } from "../../model/nodes/node.ts"
 import { clientNamespacePath } from "../../model/endpoints/daemon-namespaces.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
-import { expiryOf } from "../../model/wireguard/client-access.ts"
 import { clientDeviceName, type ClientNamespaceState } from "../../model/wireguard/client-namespace.ts"
 import { desiredClientNamespace } from "../../overlay/desired-wireguard.ts"
 import type { AgentContext } from "../components.ts"
@@ -20,6 +19,7 @@ import { emitRepairEvents } from "../events/event-bus.ts"
 import type { DaemonNamespaces } from "../namespaces/daemon-namespaces.ts"
 import { outdatedServers } from "./outdated-servers.ts"
 import type { ServerConfigs } from "./server-configs.ts"
+import { expiryOf } from "./client-expiry.ts"
 
 /** How often the devices are checked. The kernel reports neither a change of peers nor the exit of wireguard-go. */
 const CHECK_INTERVAL_MS = 10_000

@@ -20,7 +20,8 @@ import type { Store } from "../../store/store.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
-import { describeClient, expiryOf } from "../../model/wireguard/client-access.ts"
+import { describeClient } from "../../model/wireguard/client-access.ts"
+import { expiryOf } from "../../agent/wireguard/client-expiry.ts"
 
 /** How long `ovl status` warns after a restore. */
 export const RESTORE_WARNING_MS = 86_400_000

@@ -1,13 +1,8 @@
-/** A WireGuard client as a credential: its expiry, its name in lists of access, and the versions that honour it. */
+/** A WireGuard client as a credential: its name in lists and warnings, and the versions that honour it. */
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import type { FeatureUse } from "../versions/features.ts"
 import type { ClientSettings } from "./schemas.ts"
 import type { Problem } from "../nodes/node.ts"
-
-/** Returns the time at which the client expires, in milliseconds since the epoch, or infinity. */
-export function expiryOf({ owner }: Pick<EndpointRecord, "owner">): number {
-  return owner?.expires === undefined ? Number.POSITIVE_INFINITY : Date.parse(owner.expires)
-}
 
 /** Returns the feature that every node needs for a client with these settings. */
 export function featureOfClient({ expires, nameServers, mtu }: ClientSettings): FeatureUse {

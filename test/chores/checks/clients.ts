@@ -30,7 +30,7 @@ async function connection(site: Site, model: Model, device: WireguardDevice, cli
   const { name, host, network, keyedAt } = client
   const { file } = site.clientFiles.get(keyedAt)!
   device.up(file.replace(/^DNS.*\n/m, "").replace(PUBLIC_NAME, site.node(host).address))
-  const hasHandshake = () => !/\s0$/.test(device.machine.run("wg show wg0 latest-handshakes").trim())
+  const hasHandshake = async () => !/\s0$/.test(device.machine.run("wg show wg0 latest-handshakes").trim())
   if (!(await becomesTrue(hasHandshake, HANDSHAKE_WAIT_MS))) return [{ kind: "client", text: `${name}: no handshake` }]
   if (model.closed.includes(network)) return []
   return liveWorkloads(model)
