@@ -17,7 +17,7 @@ function addressOn(subnet: string, host: string): string {
 /** Attaches the host's client, or gives the existing one a new key. */
 const attach: Chore = {
   command: "attach-client",
-  weight: 4,
+  weight: 3,
   draw: (random, model) => [anyName(random, model.networks)],
   possible({ model, host, operands: [network = ""] }) {
     const isUsable = !!named(model.networks, network)?.subnet && tenantOf(network) === DEFAULT
