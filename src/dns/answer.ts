@@ -155,8 +155,9 @@ export function answerOwnName(
   const exact = ownNames.exactRecord(client, name)
   const found = exact ?? ownNames.covering(client, name)
   if (!found) return null
-  const isFreeAddress = address !== null && names.namesOf(client, address) === "unknown"
-  if (!exact && (isFreeAddress || search.isFollowUp(client.workload, name, query.type))) return answer(RCODE.nameError)
+  const claim = exact ? "elsewhere" : claimOfWorkloads(context, client, query, found)
+  if (typeof claim === "object") return answer(RCODE.ok, recordsOf(names, client, claim.known, query, transport))
+  if (claim !== "elsewhere") return answer(RCODE.nameError)
   if (found.to === undefined) return client.isHost ? null : { zone: found }
   const addresses = addressesOfRecord(names, client, found, query.type)
   const records = addresses.flatMap((each) => addressRecord(each, query.type))
@@ -166,6 +167,22 @@ export function answerOwnName(
     records,
     found.to.some((each) => parseIp(each)),
   )
+}
+
+/** Returns `elsewhere` if a wildcard or zone may answer the query, and otherwise what the workloads make of the name. */
+function claimOfWorkloads(
+  { names, search }: AnswerContext,
+  client: DnsClient,
+  { name, type }: Query,
+  covering: NameRecord,
+): LookupResult<Named> {
+  if (name === null) return "elsewhere"
+  const address = reversedAddress(name)
+  if (address !== null) return names.namesOf(client, address) === "unknown" ? "unknown" : "elsewhere"
+  if (search.isFollowUp(client.workload, name, type)) return "unknown"
+  // With `ndots:1`, as in a guest, a lookup of `db` begins with `db.lan`. A wildcard would take every short name.
+  const stems = covering.to && !client.isWireguard ? search.stemsOf(name) : []
+  return [name, ...stems].map((each) => names.find(client, each)).find((each) => each !== "elsewhere") ?? "elsewhere"
 }
 
 /** Returns the addresses of a record's targets. Workloads and services count only on the record's own network. */

@@ -3,6 +3,7 @@ import type { NameSettings } from "../model/dns/name.ts"
 import { endpoint, GREEN, network, RED, World } from "./fixture.ts"
 
 const [APP, DB, HOST] = ["10.1.0.2", "10.1.0.3", "10.1.0.4"]
+const PHONE = "10.1.0.5"
 const FORWARD = ["192.168.1.2"]
 
 function worldWith(...names: (NameSettings & { networkId?: string })[]): World {
@@ -13,6 +14,7 @@ function worldWith(...names: (NameSettings & { networkId?: string })[]): World {
       endpoint(RED, "db", `${DB}/24`),
       endpoint(GREEN, "db", "10.2.0.3/24"),
       endpoint(GREEN, "wiki", "10.2.0.5/24"),
+      endpoint(RED, "phone", `${PHONE}/24`, { owner: { program: "wireguard", id: "key" } }),
       endpoint(RED, "n1", `${HOST}/24`, { host: { expose: [] } }),
     ],
     [RED],
@@ -81,4 +83,21 @@ test("an attached host gets records, and no query is sent for it", () => {
   const world = worldWith({ name: "nas.lan", to: ["192.0.2.4"] }, { name: "lan", forward: FORWARD })
   expect(world.ask(HOST, "nas.lan")).toContain("192.0.2.4")
   expect(world.ask(HOST, "tv.lan")).toContain("REFUSED")
+})
+
+test("a wildcard in a search domain leaves a workload its name, for the clients that have that domain", () => {
+  const world = worldWith({ name: "*.corp.example", to: ["192.0.2.1"] })
+  expect(world.ask(APP, "db.corp.example")).toContain(DB)
+  expect(world.ask(APP, "tv.corp.example")).toContain("192.0.2.1")
+  expect(world.ask(PHONE, "db.corp.example")).toContain("192.0.2.1")
+})
+
+test("the name of an ended workload goes to a record of that name, but not to a wildcard", () => {
+  const answerBeside = (name: string) => {
+    const world = worldWith({ name, to: ["192.0.2.1"] })
+    world.change({ type: "endpoint", id: world.clusterState.get("endpoints", "db.red").id, value: null })
+    return world.ask(APP, "db.red")
+  }
+  expect(answerBeside("db")).toContain("192.0.2.1")
+  expect(answerBeside("*.red")).toContain("NXDOMAIN")
 })

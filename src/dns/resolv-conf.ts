@@ -82,9 +82,14 @@ export class SearchListQueries {
 
   /** Whether the name is that of a recent empty answer to the same client, with a search domain appended. */
   isFollowUp(client: string, name: string, type: number): boolean {
-    return this.#domains().some((domain) => {
+    return this.stemsOf(name).some((stem) => this.#emptyAnswers.has(`${client} ${type} ${stem}`))
+  }
+
+  /** Returns the names from which a resolver library would make this name by appending a search domain. */
+  stemsOf(name: string): string[] {
+    return this.#domains().flatMap((domain) => {
       const suffix = `.${domain.toLowerCase().replace(/\.$/, "")}`
-      return name.endsWith(suffix) && this.#emptyAnswers.has(`${client} ${type} ${name.slice(0, -suffix.length)}`)
+      return name.endsWith(suffix) ? name.slice(0, -suffix.length) : []
     })
   }
 }

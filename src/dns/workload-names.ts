@@ -6,7 +6,7 @@ import type { Clock } from "../base/clock.ts"
 import { canonicalIp, ipBytes, parseIp, parseSubnet, subnetContains } from "../model/addresses/ip.ts"
 import { aliasesOf } from "../model/endpoints/aliases.ts"
 import type { ClusterState, ChangeBatch } from "../model/cluster-state.ts"
-import { isGuest, isHost, kindOf } from "../model/endpoints/endpoint-kind.ts"
+import { isGuest, isHost, isWireguardClient, kindOf } from "../model/endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../model/endpoints/endpoint.ts"
 import { nodesWithout } from "../model/versions/features.ts"
 import { foldName } from "../model/names.ts"
@@ -58,6 +58,8 @@ export interface DnsClient {
    * and could come back.
    */
   isHost?: boolean
+  /** True for a WireGuard client, which does not get the host's search domains. */
+  isWireguard?: boolean
 }
 
 /**
@@ -153,6 +155,7 @@ export class WorkloadNames {
       podNamespace: podOf(own)?.namespace,
       ...(kindOf(own) !== "container" && { endpoints }),
       ...(isHost(own) && { isHost: true }),
+      ...(isWireguardClient(own) && { isWireguard: true }),
     }
   }
 

@@ -13,6 +13,7 @@ beforeAll(async () => {
   await run("network create bare --subnet 10.2.0.0/24 --gateway none")
   await run("network create inner --subnet 10.3.0.0/24 --internal --closed")
   await run("network create shut --subnet 10.4.0.0/24 --closed-egress")
+  await run("rule add inner --from web --to cache")
   await api.client.attach({ network: "red", name: "db", netns: "/run/netns/db" })
 })
 afterAll(() => api.close())
@@ -29,6 +30,7 @@ test.each([
   ["red lan --forward ::ffff:7f00:1", "loopback"],
   ["red lan --forward 10.1.0.1", "queries would loop"],
   ["bare nas.lan --to db", "has no name server"],
+  ["red __proto__ --to db", "is reserved"],
 ])("name add %s is refused", async (words, why) => {
   expect(await run(`name add ${words}`)).toEqual({ status: 2, stdout: "", stderr: expect.stringContaining(why) })
 })
@@ -39,6 +41,8 @@ test.each([
   ["inner far --forward 10.9.0.1", "ovl route add inner --to 10.9.0.1"],
   ["inner near --forward 10.3.0.9", "no rule allows port 53 of 10.3.0.9"],
   ["shut lan --forward 10.4.0.9", "no rule allows lookups"],
+  ["inner six --forward fd00::5", "no IPv6 subnet"],
+  ["red nas.local --to db", "without a name server"],
 ])("name add %s warns", async (words, why) => {
   expect(await run(`name add ${words}`)).toMatchObject({ status: 0, stderr: expect.stringContaining(why) })
 })
@@ -48,4 +52,14 @@ test("name rm takes any spelling, and leaves the same name of another network", 
   expect(await run("name rm inner missing *.Bücher.lan.")).toMatchObject({ status: 3, stdout: "*.Bücher.lan.\n" })
   const left = (await api.client.list("names")).filter(({ name }) => name === "*.xn--bcher-kva.lan")
   expect(left).toMatchObject([{ network: "red" }])
+})
+
+test("a zone whose server a rule allows has no warning", async () => {
+  await run("rule add inner --from any --to 10.3.0.53 --port 53/udp")
+  expect(await run("name add inner good --forward 10.3.0.53")).toEqual({ status: 0, stdout: "good\n", stderr: "" })
+})
+
+test.each(["tv.home", "dns:tv.home"])("a rule to %s is pointed to the record's target", async (to) => {
+  await run("name add inner *.home --to 10.9.0.7")
+  expect((await run(`rule add inner --from any --to ${to}`)).stderr).toContain("write 10.9.0.7")
 })

@@ -55,7 +55,7 @@ describeUnless(NOT_ROOT, NO_ETCD)("two servers on etcd", () => {
 
   test("the other server undoes a removal of more objects than a transaction of etcd may have", () => {
     const rules = Array.from({ length: 300 }, (_, n) => ({ from: `a${n}`, to: "b" }))
-    s1.ovl("apply -", { input: JSON.stringify({ networks: { red: { rules } } }) })
+    s1.ovl("apply -", { input: JSON.stringify({ networks: { red: { rules, names: { "*.lan": { to: "b" } } } } }) })
     const before = s1.ovl("export")
     s1.ovl("network rm red")
     s2.ovl("apply -", { input: s2.ovl("export red --at 2") })

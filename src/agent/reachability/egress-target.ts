@@ -13,6 +13,11 @@ import { REQUEST_TIMEOUT_MS } from "../requests/node-requests.ts"
 import { LOOK_UP_WAIT_MS } from "./limits.ts"
 import { endpointsNamed, type PairRequest } from "./ping-pairs.ts"
 import type { RouteContext } from "./workload-routes.ts"
+import { OwnNames } from "../../dns/own-names.ts"
+import { nameView } from "../../model/dns/view.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
+import { isBehindNamespace } from "../../model/endpoints/endpoint-kind.ts"
+import type { NameRecord } from "../../model/dns/name.ts"
 
 export type NamedTarget = { source: EndpointRecord; name: string } & ({ address: string } | { refusal: Verdict })
 
@@ -28,6 +33,11 @@ export async function namedTarget(
   const [source] = endpointsNamed(clusterState, from)
   const name = source && outsideNameOf(clusterState, source, to)
   if (!name) return null
+  // The daemon cannot look a name up for a guest or a WireGuard client, but a record's addresses are known here.
+  const record = isBehindNamespace(source) ? ownNameOf(clusterState, source, name) : undefined
+  const addresses = (record && nameView(clusterState, record).addresses) ?? []
+  const [address] = (family ? [family] : [4, 6]).flatMap((each) => addresses.filter((ip) => familyOf(ip) === each))
+  if (address) return { source, name, address }
   const task = { endpointId: source.id, name, family }
   const timeoutMs = REQUEST_TIMEOUT_MS + 2 * LOOK_UP_WAIT_MS
   const result = (await requests.call([source.nodeId], "lookUp", task, { timeoutMs })).get(source.nodeId)!
@@ -41,11 +51,13 @@ export async function namedTarget(
 }
 
 /**
- * Returns the domain name that `to` stands for, or null. Without `dns:`, a name counts only for a workload whose egress
- * is closed or recorded: for others it stays an unknown endpoint, which scripts may rely on.
+ * Returns the domain name that `to` stands for, or null. Without `dns:`, a name counts only if a record or zone covers
+ * it, or the workload's egress is closed or recorded. Otherwise it stays an unknown endpoint, which scripts may rely on.
  */
 function outsideNameOf(clusterState: ClusterState, source: EndpointRecord, to: string): string | null {
   if (isDnsSelector(to)) return hostNameOf(to)
+  const isOwn = selectorOfName(to) !== null && ownNameOf(clusterState, source, foldName(to)) !== undefined
+  if (isOwn && clusterState.endpointsNamed(to).length === 0) return foldName(to)
   const selector = to.includes(".") ? selectorOfName(to) : null
   if (!selector || recordingNetworks(clusterState, workloadOf(clusterState, source)).length === 0) return null
   const isOfNetwork = ({ networkId }: EndpointRecord) =>
@@ -67,6 +79,14 @@ export async function egressVerdict(
   const results = await requests.call([source.nodeId], "judgeEgress", { ...connection, endpointId: source.id })
   const result = results.get(source.nodeId)!
   return "answer" in result ? (result.answer ?? undefined) : undefined
+}
+
+function ownNameOf(clusterState: ClusterState, source: EndpointRecord, name: string): NameRecord | undefined {
+  const networks = workloadOf(clusterState, source).flatMap(
+    ({ networkId }) => clusterState.networks.get(networkId) ?? [],
+  )
+  const [ownNames, client] = [new OwnNames(clusterState), { workload: source.workload, networks }]
+  return ownNames.exactRecord(client, name) ?? ownNames.covering(client, name)
 }
 
 function workloadOf(clusterState: ClusterState, { nodeId, workload, tenant }: EndpointRecord): EndpointRecord[] {

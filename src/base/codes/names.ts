@@ -23,8 +23,8 @@ export const NAME_CODES = {
   name_hidden: {
     kinds: [],
     problem: "warning",
-    means: "The record is stored, but a workload or service has its name and keeps the answer.",
-    causes: "A record such as `db` or `db.NETWORK` beside the workload `db`.",
+    means: "The name is stored, but clients get another answer for it.",
+    causes: "A record such as `db` or `db.NETWORK` beside the workload `db`, or the domain `local` of mDNS.",
     remedy: "Choose another name, unless the record is to answer once that workload is gone.",
   },
   name_target_missing: {

@@ -248,7 +248,10 @@ export async function warningsOf(clusterState: ClusterState, steps: readonly Ste
     const network = clusterState.findNetwork(step.network)
     if (!network || !["create", "replace", "update"].includes(step.action)) return
     const hasRoom = clusterState.endpointCount(network.id) > 0 && selectors.length < SELECTOR_WARNINGS_MAX
-    if (step.kind === "name" && hasRoom) selectors.push(...nameWarnings(clusterState, network, step.wanted!))
+    if (step.kind === "name" && selectors.length < SELECTOR_WARNINGS_MAX) {
+      const warnings = nameWarnings(clusterState, network, step.wanted!)
+      selectors.push(...warnings.filter(({ code }) => hasRoom || code !== "name_target_missing"))
+    }
     if (step.kind === "route" && hasRoom) {
       const route = [...clusterState.routesOf(network.id)].find((each) => describeRoute(each) === step.name)
       // A route through a node is not reported as down here: its router namespace starts after this answer, and the

@@ -91,7 +91,7 @@ function routingFilters(lease: GuestLease, own: GuestAddress, overlay: number): 
 
 /**
  * Returns the filters for frames from the overlay. `ovl ping`, `ovl trace` and the queries of zones are sent from the
- * tap namespace, so it gets a copy of the replies. It gets those by TCP alone, because the guest would reset them.
+ * tap namespace, so it gets a copy of the replies. TCP replies are kept from the guest, which would reset them.
  */
 export function filtersFromOverlay(lease: GuestLink, guest: number): IngressFilter[] {
   const arpReply = [...field(ETHERNET.type, uint16(ETHERTYPE.arp)), ...field(ARP_OPERATION, uint16(ARP_REPLY))]

@@ -24,6 +24,8 @@ export function nameSettings({ name: written, to = [], forward = [] }: NameSetti
   const name = canonicalDomain(written)
   const why = ["*", "."].includes(written) ? "cannot stand for all domains" : whyNotDomain(withoutWildcard(name))
   if (why) throw nameInvalid(written, why, "write a domain such as nas.lan or lan, or a wildcard such as '*.apps.lan'")
+  // The schema of a file drops this key, so an export could not be applied.
+  if (name === "__proto__") throw nameInvalid(name, "is reserved", "choose another name")
   if (to.length > 0 === forward.length > 0)
     throw nameInvalid(name, "needs either targets or servers", "give --to for a record, or --forward for a zone")
   if (to.length > TARGETS_MAX) throw nameInvalid(name, `has more than ${TARGETS_MAX} targets`, "name a service")

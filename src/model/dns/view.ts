@@ -1,5 +1,5 @@
 /** The view of a name, and the warnings about a name that cannot work as its author expects. */
-import { bareIp, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
+import { bareIp, familyOf, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
 import { subnetOfAddress } from "../addresses/network-subnets.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { isWireguardClient } from "../endpoints/endpoint-kind.ts"
@@ -12,7 +12,9 @@ import { selectorsMatching } from "../rules/dns-selector.ts"
 import { hasPort, parseRulePort } from "../rules/settings.ts"
 import { DNS_PORT } from "./queries.ts"
 import type { NameRecord, NameSettings, NameView } from "./name.ts"
-import { selectedEndpoints } from "../services/members.ts"
+import { selectedEndpoints, selectEndpoints } from "../services/members.ts"
+import { isOutside, outsideOf } from "../rules/outside.ts"
+import { CONSUL_SELECTOR, isDnsSelector, OUTSIDE_SELECTOR, parseSelector } from "../services/selector.ts"
 
 export function nameView(clusterState: ClusterState, { networkId, ...record }: NameRecord): NameView {
   const network = clusterState.get("networks", networkId)
@@ -24,7 +26,7 @@ export function nameView(clusterState: ClusterState, { networkId, ...record }: N
 /** Returns the addresses of the network's service, workload or alias with this name, whatever their health. */
 function addressesNamed(clusterState: ClusterState, network: NetworkRecord, name: string): string[] {
   const onNetwork = (endpoints: Iterable<EndpointRecord>) =>
-    [...endpoints].filter(({ networkId }) => networkId === network.id).flatMap((each) => addressesOf(each).map(bareIp))
+    bareAddresses([...endpoints].filter(({ networkId }) => networkId === network.id))
   const membersOf = (scoped: string) => {
     const service = clusterState.serviceNamed(network.id, /^(?:tasks|all)\.(.+)/.exec(scoped)?.[1] ?? "")
     return service ? selectedEndpoints(clusterState, service) : []
@@ -48,6 +50,8 @@ export function nameWarnings(clusterState: ClusterState, network: NetworkRecord,
   const exists = (each: string) => addressesNamed(clusterState, network, each).length > 0
   if (to.length > 0 && exists(name))
     warn("name_hidden", "a workload or service has this name, and keeps its answer", "choose another name")
+  if (/(^|\.)(local|localhost)$/.test(name))
+    warn("name_hidden", "many clients resolve this domain without a name server", "choose another, such as lan")
   const missing = to.filter((each) => !parseIp(each) && !exists(each))
   if (missing.length > 0) {
     const hint = "a target counts once it exists; for a host outside the network, give its address"
@@ -64,7 +68,7 @@ export function nameWarnings(clusterState: ClusterState, network: NetworkRecord,
   return warnings
 }
 
-/** Returns what certainly keeps some of the network's workloads from a DNS server, or null. */
+/** Returns what keeps some of the network's workloads from a DNS server, or null. */
 function obstacleTo(clusterState: ClusterState, network: NetworkRecord, server: string) {
   const { id, name, subnets, routers = [], internal, closed, closedEgress } = network
   const destinations = [...clusterState.routesOf(id)].flatMap(destinationsOf)
@@ -72,18 +76,42 @@ function obstacleTo(clusterState: ClusterState, network: NetworkRecord, server: 
   const isEgress = !isRouted && !subnetOfAddress(subnets, server)
   if (isEgress && (internal || [...clusterState.endpointsOf(id)].some(isWireguardClient))) {
     const why = `${internal ? "an internal network has" : "WireGuard clients have"} no way to ${server} without a route`
+    if (!subnets.some(({ subnet }) => familyOf(subnet) === familyOf(server)))
+      return {
+        why,
+        hint: `the network has no IPv${familyOf(server)} subnet; give the server's address of the other family`,
+      }
     return { why, hint: `add one: \`ovl route add ${name} --to ${server} --node NODE\`` }
   }
-  const allowsDns = [...clusterState.rulesOf(id)].some(
-    ({ ports }) => ports.length === 0 || hasPort(ports.map(parseRulePort), "udp", DNS_PORT),
-  )
+  const allowsDns = [...clusterState.rulesOf(id)]
+    .filter(({ ports }) => ports.length === 0 || hasPort(ports.map(parseRulePort), "udp", DNS_PORT))
+    .some(({ to }) => (to === "any" ? !isEgress : selectsAddress(clusterState, network, to, server)))
   if (allowsDns || !(isEgress ? closedEgress : closed)) return null
   const why = `${isEgress ? "egress" : "the network"} is closed, and no rule allows port 53 of ${server}`
   return { why, hint: `allow it: \`ovl rule add ${name} --from any --to ${server} --port 53/udp --port 53\`` }
 }
 
+/** Whether the destination of a rule includes the address at present. */
+function selectsAddress(clusterState: ClusterState, { id }: NetworkRecord, to: string, address: string): boolean {
+  if (to === OUTSIDE_SELECTOR) return isOutside(outsideOf(clusterState, id), address)
+  if (to === CONSUL_SELECTOR || isDnsSelector(to)) return false
+  const selector = parseSelector(to)
+  // A rule applies to the members of a service, whichever address the client has called.
+  const called = clusterState.serviceAt(id, address)
+  const servers = called ? bareAddresses(selectedEndpoints(clusterState, called)) : [address]
+  if (selector.kind === "addresses") return servers.some((each) => subnetContains(selector.subnet, parseIp(each)!))
+  const service = clusterState.serviceNamed(id, to)
+  if (service && service === called) return true
+  const selected = service ? selectedEndpoints(clusterState, service) : selectEndpoints(clusterState, id, selector)
+  return bareAddresses(selected).some((each) => servers.includes(each))
+}
+
+function bareAddresses(endpoints: readonly EndpointRecord[]): string[] {
+  return endpoints.flatMap((each) => addressesOf(each).map(bareIp))
+}
+
 /** Whether a rule lets a workload with closed egress look up at least one name of the zone. */
 function allowsLookups(clusterState: ClusterState, { id }: NetworkRecord, zone: string): boolean {
-  const wider = ["net:outside", "0.0.0.0/0", "::/0", ...selectorsMatching(zone)]
+  const wider = [OUTSIDE_SELECTOR, "0.0.0.0/0", "::/0", ...selectorsMatching(zone)]
   return [...clusterState.rulesOf(id)].some(({ to }) => wider.includes(to) || to.endsWith(`.${zone}`))
 }

@@ -8,11 +8,11 @@ import { type NetworkRecord, recordsEgress } from "../networks/network.ts"
 import type { Problem } from "../nodes/node.ts"
 import { DEFAULT_DESTINATION, destinationsOf } from "../routing/settings.ts"
 import { selectEndpoints } from "../services/members.ts"
-import { CONSUL_SELECTOR, isDnsSelector, OUTSIDE_SELECTOR, parseSelector } from "../services/selector.ts"
+import { CONSUL_SELECTOR, DNS_PREFIX, isDnsSelector, OUTSIDE_SELECTOR, parseSelector } from "../services/selector.ts"
 import { tenantField } from "../tenants/tenant.ts"
 import { type ResolvedRule, resolveRule } from "./resolve.ts"
 import type { RuleRecord, RuleView } from "./rule.ts"
-import { selectorOfName } from "./dns-selector.ts"
+import { selectorOfName, selectorsMatching } from "./dns-selector.ts"
 import { resolveEgressRule } from "./egress.ts"
 
 const OUTSIDE_HINT = "it needs a route to default or a --router, or as a destination --closed-egress"
@@ -35,7 +35,9 @@ export function ruleWarnings(clusterState: ClusterState, rule: RuleRecord): Prob
   const warnings = unknown.map((text): Problem => {
     const message = `${what}: ${text} selects nothing on network ${network.name} at present`
     const asEgress = text === rule.to ? egressHint(network, text, isEgressRule) : null
-    const hint = selectorHint(clusterState, network, text) + (asEgress ? `; ${asEgress}` : "")
+    const hint =
+      recordHint(clusterState, network, text) ??
+      selectorHint(clusterState, network, text) + (asEgress ? `; ${asEgress}` : "")
     return { code: "rule_selects_nothing", message, hint, level: "warning" }
   })
   if (!isForEgress && mixesFamilies(resolveRule(clusterState, rule))) {
@@ -65,7 +67,9 @@ function openNetworkWarning(
 function openEgressWarning(clusterState: ClusterState, network: NetworkRecord, { id, to }: RuleRecord): Problem[] {
   if (network.closedEgress || (network.closed && !selectsNothing(clusterState, network, to))) return []
   const message = `rule ${id}: has no effect while the egress of network ${network.name} is open`
-  const hint = `when all rules are there: ovl network update ${network.name} --closed-egress`
+  const hint =
+    (network.closed && recordHint(clusterState, network, to)) ||
+    `when all rules are there: ovl network update ${network.name} --closed-egress`
   return [{ code: "egress_open", message, hint, level: "warning" }]
 }
 
@@ -76,6 +80,15 @@ function egressHint({ internal, allowSpoof }: NetworkRecord, to: string, isEgres
   if (["outside", "internet"].includes(to)) return `the internet is written ${OUTSIDE_SELECTOR}`
   const selector = to.includes(".") ? selectorOfName(to) : null
   return selector && `a name outside the cluster is written ${selector}`
+}
+
+/** Says what to write in place of a name that a record of `ovl name` covers, or returns null for other selectors. */
+function recordHint(clusterState: ClusterState, { id }: NetworkRecord, text: string): string | null {
+  const targets = new Map(Array.from(clusterState.partsOf("names", id), ({ name, to }) => [DNS_PREFIX + name, to]))
+  const found = selectorsMatching(text.replace(DNS_PREFIX, ""))
+    .map((each) => targets.get(each))
+    .find(Boolean)
+  return found ? `a rule names the target of a DNS record: write ${found.join(" or ")}` : null
 }
 
 function selectorHint(clusterState: ClusterState, network: NetworkRecord, text: string): string {

@@ -116,6 +116,11 @@ describeUnless(
       expect(edge.outside.askedNames().filter((name) => /(lan|far|six)$/.test(name))).toEqual([])
     })
 
+    test("is the source of a ping to a record", () => {
+      for (const name of ["nas.lan", "wiki.apps.lan"])
+        expect(node.try(`ping ${kind} ${name}`)).toMatchObject({ status: 0 })
+    })
+
     test("still asks the server by itself", () => {
       for (const transport of ["+notcp", "+tcp"])
         expect(dig(clients[kind], `${transport} a.spare @${HOLE}`)).toBe(PRINTER)
