@@ -78,7 +78,7 @@ function pathOfSocket(fd: number): string {
 }
 
 /** Returns a user's name from /etc/passwd (passwd(5)), or else the uid as text. */
-function userName(uid: number): string {
+export function userName(uid: number): string {
   const passwd = tryOr("", () => readFileSync("/etc/passwd", "utf8"))
   return new RegExp(`^([^:\\n]+):[^:\\n]*:${uid}:`, "m").exec(passwd)?.[1] ?? String(uid)
 }

@@ -33,6 +33,7 @@ import {
 import { SenderSync } from "./sender-sync.ts"
 import type { TlsLinks } from "./tls-links.ts"
 import { Tunnel } from "./tunnel.ts"
+import { refuseClosedTun } from "./closed-tun.ts"
 
 /** The time to the next reconcile of the tunnel after a failed one. It doubles up to the maximum. */
 const RETRY_MIN_MS = 200
@@ -153,9 +154,10 @@ export class TunnelManager {
     return this.#applied !== null || this.#deps.kernel.tunnel.implementation() !== null
   }
 
-  /** Throws wireguard_missing if the host has no WireGuard implementation. */
+  /** Throws wireguard_missing if the host has no WireGuard implementation, and not_root if it cannot use it. */
   requireWireguard(what: string): void {
     if (!this.hasWireguard()) throw wireguardMissing(what)
+    refuseClosedTun(what, () => this.#deps.kernel.tunnel.implementation())
   }
 
   /** Resolves when this node can have endpoints on the networks. Errors: wireguard_missing, tunnel_failed. */

@@ -52,9 +52,10 @@ export const LAB_CODES = {
   },
   lab_directory_failed: {
     kinds: ["failed"],
-    means: "A directory of the lab cannot be created.",
-    causes: "/run or /var/lib is full or not writable.",
-    remedy: "Free some space, or make it writable.",
+    means: "A directory of the lab cannot be created or entered.",
+    causes:
+      "/run or /var/lib is full or not writable, or the working directory was mounted after a user's labs started.",
+    remedy: "Free some space, make it writable, or work in another directory.",
   },
   lab_host_failed: {
     kinds: ["failed"],

@@ -29,7 +29,7 @@ export const ui = defineCommand({
     }
     const url = `${http}/ui/#login=${code}`
     const { host, port } = new URL(http)
-    const tunnel = `ssh -L ${port}:${host} ${sshTarget(context.io)}`
+    const tunnel = `ssh -L ${port}:${host} ${await sshTarget(context.io)}`
     context.writeResult({ url, expires, ssh: tunnel }, () => `${url}\n`)
     if (context.settings.json) return
     if (!context.options["no-open"] && hasDesktop(context.io)) {
@@ -58,9 +58,10 @@ async function login(
  * Returns `user@host` for ssh. The host is the address by which the user reached this host (ssh(1), SSH_CONNECTION), or
  * else the host name.
  */
-function sshTarget({ env }: Io): string {
+async function sshTarget({ env }: Io): Promise<string> {
+  const { userName } = await import("../../linux/socket-user.ts")
   const address = env.SSH_CONNECTION?.split(" ")[2] ?? hostname()
-  return `${env.SUDO_USER ?? env.USER ?? "root"}@${address}`
+  return `${env.SUDO_USER ?? env.USER ?? userName(process.getuid?.() ?? 0)}@${address}`
 }
 
 function hasDesktop({ env, stdoutIsTerminal }: Io): boolean {

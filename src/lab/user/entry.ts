@@ -3,16 +3,19 @@
  * can neither create nor enter a user namespace (unshare(2), setns(2)), so programs of util-linux do both.
  */
 import { fstatSync, writeFileSync } from "node:fs"
+import { dirname } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { descriptorsOf } from "../../linux/descriptors.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { DEFAULT_PATH, execProgram } from "../../linux/exec.ts"
+import { fileId } from "../../linux/file-id.ts"
 import { close, O_RDONLY, open, tryLock } from "../../linux/libc.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { outerId } from "../../linux/user-namespace.ts"
 import { restoreDirectory } from "../host/enter.ts"
 import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
 import { refuseOnLabHost } from "../lock.ts"
+import { LAB_DATA_ROOT, LAB_RUN_ROOT } from "../paths.ts"
 import { waitUntil } from "../wait-until.ts"
 import { endIfUnused, killMembers } from "./end.ts"
 import { ENTRY_FILE, findRecords, isAlive, isOpen, type KeeperRecord, recordOf, rootOf } from "./keeper-record.ts"
@@ -28,7 +31,8 @@ export interface UserCommand {
 
 /**
  * Starts the command again in the namespaces, as the same process. It returns only if there are none and `mayCreate` is
- * false. It first kills what a killed keeper has left. Errors: not_root, lab_busy, lab_inside.
+ * false. It first kills what a killed keeper has left. Errors: not_root, lab_busy, lab_inside,
+ * lab_directory_failed.
  */
 export async function enterUserLabs(command: UserCommand, mayCreate: boolean): Promise<void> {
   if (mayCreate) refuseOnLabHost()
@@ -51,11 +55,27 @@ function tryToEnter(record: KeeperRecord, { argv, env }: UserCommand): void {
   const entry = nullOnErrno(PROCESS_ENDED, () => open(rootOf(record) + ENTRY_FILE, O_RDONLY))
   if (entry === null) return
   if (tryLock(entry, "shared") && fstatSync(entry).nlink > 0) {
+    requireSameDirectory(record)
     const options = [`--target=${record.guard}`, "--user", "--mount", "--net", "--uts", "--preserve-credentials"]
     const again = selfCommand(["__lab-user", process.cwd(), ...argv])
     execProgram([utility("nsenter"), ...options, ...again], env, [], [entry, ...namedDescriptors(argv)])
   }
   close(entry)
+}
+
+/** Refuses a working directory whose path leads elsewhere in the namespaces, where a later mount may be missing. */
+function requireSameDirectory(record: KeeperRecord): void {
+  const directory = process.cwd()
+  const isCoveredByKeeper = [LAB_RUN_ROOT, LAB_DATA_ROOT].some((root) => dirname(root) === directory)
+  const outside = fileId(directory)
+  if (isCoveredByKeeper || outside === null || outside === fileId(rootOf(record) + directory)) return
+  throw new OvlError(
+    "lab_directory_failed",
+    `your running labs do not see ${directory}, which is newer than they are`,
+    {
+      hint: "work in another directory until your last lab is down",
+    },
+  )
 }
 
 /** Returns the descriptors that arguments name, as a shell's `<(...)` does. */

@@ -15,7 +15,7 @@ import type { LabWorkload, Topology } from "../topology.ts"
 import { NO_DELAY, rootNeeded, TUN_CLOSED } from "./refusals.ts"
 
 /** Programs that end unless they can change their groups, whatever their options say. */
-const CHANGE_USER = new Set(["watchfrr", "frrinit.sh", "zebra", "su", "runuser"])
+const CHANGE_USER = new Set(["watchfrr", "frrinit.sh", "zebra", "su", "sudo", "runuser"])
 
 /** Call it in the namespaces of a user's labs. Errors: not_root. */
 export function refuseObstacles(topology: Topology): void {

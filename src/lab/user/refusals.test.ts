@@ -13,3 +13,7 @@ test("a limit of namespaces is not reported as a full disk", () => {
   const { message } = namespacesRefused("unshare: unshare failed: No space left on device", () => null)
   expect(message).toContain("(a limit of `sysctl user` is reached)")
 })
+
+test("a failure other than a denial is not blamed on AppArmor", () => {
+  expect(namespacesRefused("Cannot allocate memory", () => "1").message).toContain("(Cannot allocate memory)")
+})

@@ -19,7 +19,9 @@ export function rootNeeded(cause: string): OvlError {
 
 /** Returns the error for namespaces that could not be set up. `failure` is the message of the step that failed. */
 export function namespacesRefused(failure: string, read = readSysctl): OvlError {
-  const found = RESTRICTIONS.find(({ key, value }) => tryOr(null, () => read(key)) === value)
+  // A profile may exempt ovl from AppArmor's restriction, so a setting explains only a denial.
+  const isDenial = /not permitted|permission denied|no space left/i.test(failure)
+  const found = isDenial && RESTRICTIONS.find(({ key, value }) => tryOr(null, () => read(key)) === value)
   if (found) return rootNeeded(`${found.effect} on this machine (${found.key} is ${found.value})`)
   // ENOSPC of unshare(2) means a limit in /proc/sys/user, which may be that of an outer user namespace.
   const why = failure.includes("No space left") ? "a limit of `sysctl user` is reached" : failure

@@ -16,6 +16,7 @@ setDefaultTimeout(240_000)
 
 const describeForUsers = describeUnless(noUserNamespaces())
 const SAMPLES = readdirSync(join(ROOT, "labs")).filter((file) => file.endsWith(".yaml") && file !== "frr.yaml")
+const HAS_WIREGUARD = availableImplementation() === "kernel" ? "the kernel has WireGuard" : null
 const SMALL = `name: small
 nodes: { n1: }
 networks: { red: }
@@ -61,6 +62,20 @@ describeForUsers("an ordinary user", () => {
       SMALL.replace("command:", "files: [file:/etc/new/a, file:/new], command:"),
     )
     expect(user.sh("ovl lab exec a cat /etc/new/a /new")).toBe("text\ntext")
+  })
+
+  test("is told of a working directory that the running labs do not see", async () => {
+    await using machine = await startSharedMachine("closed")
+    const user = new User(machine)
+    user.sh(`mkdir later; ${UP}`)
+    new User(machine, 0).sh("mount -t tmpfs later later")
+    expect(user.try("cd later; ovl lab ls").stderr).toContain("your running labs do not see")
+  })
+
+  testUnless(HAS_WIREGUARD)("cannot add a secure network where /dev/net/tun is closed", async () => {
+    await using machine = await startSharedMachine("closed")
+    const refusal = new User(machine).try(`${UP}; ovl lab exec n1 ovl network create s --secure`)
+    expect(refusal).toMatchObject({ status: 5, stderr: expect.stringContaining("start the lab with sudo") })
   })
 
   test("gets the refusal of a datagram from the service's address", async () => {
@@ -159,8 +174,7 @@ describeForUsers("a lab is refused in one line, and nothing is left,", () => {
     await expectRefusal(new User(machine), "ovl lab up labs/frr.yaml", "r1 runs watchfrr")
   })
 
-  const hasWireguard = availableImplementation() === "kernel" ? "the kernel has WireGuard" : null
-  testUnless(hasWireguard)("with a tunnel, where /dev/net/tun is closed", async () => {
+  testUnless(HAS_WIREGUARD)("with a tunnel, where /dev/net/tun is closed", async () => {
     await using machine = await startSharedMachine("closed")
     for (const name of ["secure", "sites"])
       await expectRefusal(new User(machine), `ovl lab up labs/${name}.yaml`, "cannot open /dev/net/tun")
