@@ -58,6 +58,8 @@ interface ActionProps<Key extends string> {
   name: string
   /** Replaces the text of the buttons that open and confirm the dialog. */
   label?: string
+  /** Replaces the verb on the confirming button, where the verb only stands for opening the form. */
+  confirmVerb?: string
   /** A caller without this right sees no button. */
   needs: Need
   /** The button's style. `danger` marks an action that ends or removes something. */
@@ -146,10 +148,11 @@ interface FormProps extends DialogProps {
 
 function ActionForm({ action, request, onChange, onDone, onClose }: FormProps) {
   // The confirming button names its object, because a bare verb such as Close, Stop or End could mean the dialog.
-  const { verb, name, label = `${verb} ${name}`, look, fields = {} } = action
+  const { verb, name, confirmVerb = verb, label = `${confirmVerb} ${name}`, look, fields = {} } = action
   const [typed, changeTyped] = useDraft<Record<string, string>>(`${useContext(Session).tenant} ${verb} ${name}`, {})
   const specs = Object.entries<FieldSpec>(fields)
   const values = Object.fromEntries(specs.map(([key, spec]) => [key, valueOfField(spec, typed[key])]))
+  const [restored] = useState(() => specs.filter(([key, spec]) => values[key] !== valueOfField(spec, undefined)))
   const trimmed = specs.map(([key, { kind }]) => [key, kind === "lines" ? values[key] : values[key]!.trim()])
   const { effect, commands, host, run } = action.plan(Object.fromEntries(trimmed))
   const { busy, failure, run: attempt } = request
@@ -173,6 +176,7 @@ function ActionForm({ action, request, onChange, onDone, onClose }: FormProps) {
   }
   return (
     <form class="stack" onSubmit={submit}>
+      <DraftNote labels={restored.map(([, spec]) => spec.label)} />
       {specs.length > 0 && (
         <div class="fields">
           {specs.map(([key, spec]) => (
@@ -201,13 +205,19 @@ function ActionForm({ action, request, onChange, onDone, onClose }: FormProps) {
           class={look === "danger" ? "danger" : "primary"}
           // `aria-disabled` is used because `disabled` would take the focus away from the button.
           aria-disabled={isReady && !busy ? undefined : "true"}
-          aria-label={`Confirm: ${verb.toLowerCase()} ${name}`}
+          aria-label={`Confirm: ${confirmVerb.toLowerCase()} ${name}`}
         >
           {busy ? "Working" : label}
         </button>
       </footer>
     </form>
   )
+}
+
+/** Names the fields that a dialog has opened with from a draft, which would otherwise look like present settings. */
+function DraftNote({ labels }: { labels: string[] }) {
+  if (labels.length === 0) return null
+  return <p class="note warning">{`Typed earlier, and not saved: ${labels.join(", ")}. Cancel discards that.`}</p>
 }
 
 /** Returns a field's value. A choice falls back to its default if the saved draft names an option that is gone. */

@@ -2,6 +2,7 @@
 /** Facts about the selected object, with its kernel rows and the commands that show the same. */
 import { shellWord } from "../../base/shell-word.ts"
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
+import { WIREGUARD_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
 import type { NodeView } from "../../model/nodes/node.ts"
 import { formatPortMapping } from "../../model/ports/port-mapping-text.ts"
@@ -20,6 +21,7 @@ import { Memberships, ServiceDetails, ServiceLinks } from "./services.tsx"
 import type { Cluster, View } from "./cluster.ts"
 import { type Selection, selectionText } from "./selection.ts"
 import { LinkFaults } from "./topology/lab.tsx"
+import { ClientActions, clientFacts } from "./wireguard-access.tsx"
 import { WorkloadActions, workloadFacts, WorkloadLog } from "./workload.tsx"
 import { egressText } from "./egress-access.tsx"
 import { consulText } from "./network-settings.tsx"
@@ -250,6 +252,7 @@ function EndpointDetails({ view, network, endpoint }: { view: View; network: Net
   const { name, node, egress, owner } = endpoint
   const other = network.endpoints.find((each) => each.node !== node)?.node
   const workload = view.workloadOf(endpoint)
+  const isClient = owner?.program === WIREGUARD_PROGRAM
   const addresses = [...new Set([endpoint.ip, endpoint.ip6 ?? endpoint.ip])].join(", ") || "none"
   return (
     <div>
@@ -261,9 +264,11 @@ function EndpointDetails({ view, network, endpoint }: { view: View; network: Net
           ["Host", link("host", node)],
           ["Attached by", owner && `${owner.program} ${owner.id.slice(0, 15)}`],
           ...(workload ? workloadFacts(workload) : []),
+          ...(isClient ? clientFacts(endpoint) : []),
         ]}
       />
       {workload && <WorkloadActions workload={workload} />}
+      {isClient && <ClientActions client={endpoint} />}
       <Memberships view={view} endpoint={endpoint} />
       {workload && <WorkloadLog workload={workload} />}
       <h3>Interface</h3>

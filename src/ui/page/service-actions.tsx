@@ -48,6 +48,7 @@ export function EditService({ service }: { service: ServiceView }) {
   return (
     <Action
       verb="Edit"
+      confirmVerb="Save"
       name={titleOf(service)}
       needs="write"
       fields={serviceFields(service)}

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { type ServiceView, serviceUpdateSchema } from "../../model/services/service.ts"
 import { changedSettings, newSettings } from "../../model/services/settings.ts"
-import { changedValues, serviceFields, updateCommand, updateRequest } from "./service-edit.ts"
+import { changedValues, serviceFields, updateCommand, updateEffect, updateRequest } from "./service-edit.ts"
 
 const PLAIN = { ports: ["80:8080", "9000-9009/udp"], check: "http:/", intervalMs: 1_500 }
 const OPTIONAL = { publish: ["8000:80"], checkHost: "a.test", checkPort: 81, checkTimeoutMs: 300, checkFailures: 3 }
@@ -28,7 +28,14 @@ test("an emptied field resets its setting", () => {
   expect(updateCommand("web", changed)).toEndWith("--unpublish")
 })
 
+test("the effect names the settings that another kind of check resets", () => {
+  expect(updateEffect(WEB, { check: "tcp" })).toStartWith(
+    "This changes: Health check. The check tcp resets: Check host.",
+  )
+})
+
 test.each([
+  [{ vip: "" }, "needs an address"],
   [{ interval: "5" }, '"5" is not a duration'],
   [{ "check-port": "http" }, '"http" is not a whole number'],
   [{ vip: "10.0.0.1 10.0.0.2 10.0.0.3" }, "at most two addresses"],

@@ -6,12 +6,18 @@ import { formatServicePort, vipsOf } from "../../model/services/settings.ts"
 import { refusal } from "./api.ts"
 import { commandLine } from "./command-line.ts"
 import { type FieldSpec, wordsOf } from "./form.tsx"
+import { clientsText } from "./publish-from.ts"
 
 /** Texts by the name of their option of `ovl service update`. */
 type Values = Partial<Record<string, string>>
 
 /** The value that an emptied field stands for, which resets its option. */
 const RESETS: Values = { "check-port": "0", "check-host": "none", "check-timeout": "0s", "check-failures": "1" }
+/** The options that the daemon resets when a service gets one of these checks. */
+const UNUSED_BY_CHECK = new Map([
+  ["tcp", ["check-host"]],
+  ["none", Object.keys(RESETS)],
+])
 
 /** Returns the fields by the name of their option, with the service's present settings. */
 export function serviceFields(service: ServiceView): Record<string, FieldSpec> {
@@ -57,6 +63,7 @@ export function updateCommand(title: string, changed: Values): string {
 /** Returns the body of the update. Throws a refusal for a text that the body cannot hold; the daemon checks the rest. */
 export function updateRequest(changed: Values): ServiceUpdate {
   const [vip, vip6, ...surplus] = listIn(changed.vip) ?? []
+  if (changed.vip !== undefined && vip === undefined) throw refusal("A service needs an address.")
   if (surplus.length > 0) throw refusal("A service has at most two addresses.", "Give one of each family.")
   return {
     ...{ ports: listIn(changed.port), publish: listIn(changed.publish), vip, vip6 },
@@ -73,15 +80,23 @@ export function updateRequest(changed: Values): ServiceUpdate {
   }
 }
 
-export function updateEffect({ origin }: ServiceView, changed: Values): string {
+export function updateEffect(service: ServiceView, changed: Values): string {
+  const { origin, publishFrom = [] } = service
+  const fields = serviceFields(service)
+  const labelsOf = (options: string[]) => options.map((option) => fields[option]!.label).join(", ")
+  const settings = Object.keys(changed).filter((option) => option !== "keep-connections")
+  const unused = (UNUSED_BY_CHECK.get(changed.check ?? "") ?? []).filter((option) => fields[option]!.initial)
   const dropped = "keep-connections" in changed ? "stay open" : "are reset"
   const effects = [
-    "The service changes on all nodes.",
+    `This changes: ${labelsOf(settings)}.`,
+    unused.length > 0 && `The check ${changed.check} resets: ${labelsOf(unused)}.`,
     (changed.select || changed.port || changed.check) &&
       "A new selector, target or check takes effect when the members have been checked.",
     changed.select && `Connections to the members that the selector drops ${dropped}.`,
     changed.vip && "An address that is replaced no longer answers.",
-    changed.publish !== undefined && `Published afterwards: ${changed.publish || "no port"}.`,
+    changed.publish === "" && "No port stays published.",
+    changed.publish &&
+      `${clientsText(publishFrom, "a node")} can connect by ${changed.publish}. Only an administrator may open a new port of the nodes.`,
     origin && `The next \`ovl apply\` of ${origin} restores the settings of that file.`,
   ]
   return effects.filter(Boolean).join(" ")

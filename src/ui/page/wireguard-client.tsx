@@ -73,17 +73,25 @@ async function attach(name: string, network: string, address: string, settings: 
   const wireguard = { publicKey, isGenerated: true, publicAddress: host || undefined, publicPort: port, ...settings }
   const endpoint = await request<AttachedView>("POST", "/api/v1/endpoints", { network, name, wireguard })
   if (endpoint.owner?.id !== publicKey) throw clientExists(name)
-  const notes = [...clientNotices(endpoint, address === ""), ...deviceNotices(endpoint)]
-  const shown = <ClientFile name={name} file={clientFile(endpoint, privateKey)} notes={notes} />
+  return outcomeWithFile(endpoint, privateKey, address === "")
+}
+
+/** Shows the client's file. `isDefaultAddress` is true if the user could have given a public address, and gave none. */
+export function outcomeWithFile(endpoint: AttachedView, privateKey: string, isDefaultAddress: boolean): Outcome {
+  const notes = [...clientNotices(endpoint, isDefaultAddress), ...deviceNotices(endpoint)]
+  const shown = <ClientFile name={endpoint.name} file={clientFile(endpoint, privateKey)} notes={notes} />
   return { shown, problems: endpoint.problems }
 }
 
 function clientExists(name: string) {
-  return refusal(`${name} exists, and ovl does not have its private key.`, "Choose another name, or detach it first.")
+  return refusal(
+    `${name} exists, and ovl does not have its private key.`,
+    "Choose another name, or replace the key in its details.",
+  )
 }
 
 /** Generates a WireGuard key pair, in base64 as wg(8) prints keys. */
-async function newKeyPair(): Promise<{ publicKey: string; privateKey: string }> {
+export async function newKeyPair(): Promise<{ publicKey: string; privateKey: string }> {
   try {
     const pair = (await crypto.subtle.generateKey("X25519", true, ["deriveBits"])) as CryptoKeyPair
     const { x, d } = await crypto.subtle.exportKey("jwk", pair.privateKey)

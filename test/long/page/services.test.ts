@@ -94,6 +94,9 @@ describeUnless(
     expect((await user.ask("Add this rule")).commands).toEqual([`ovl rule add shop ${rule}`])
     await user.confirm()
     await user.see(verdict)
+    await user.tab("Topology")
+    await user.page.locator(".part .label:not(.broken)").first().waitFor()
+    expect(await user.page.locator(".part .label", { hasText: "8080" }).count()).toBe(0)
   })
 
   test("an edit changes what was typed, and keeps what somebody else has set meanwhile", async () => {
@@ -107,8 +110,11 @@ describeUnless(
     expect(serviceOf(n1, "web")).toMatchObject({ intervalMs: 300, publish: [{ hostPort: 8000, port: 81 }] })
   })
 
-  test("an edit with a bad value names it", async () => {
+  test("an edit with a bad value names it, also when the dialog is opened again", async () => {
     await open("services")
     expect(await user.act("Edit web.shop", { "Check interval": "5" })).toContain('"5" is not a duration')
+    await user.ask("Edit web.shop")
+    await user.see("Typed earlier, and not saved: Check interval.")
+    await user.cancel()
   })
 })

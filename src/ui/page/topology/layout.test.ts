@@ -68,6 +68,7 @@ function draw(
 const flow = (from: string, to: string, port: number, verdict = "allowed", toKind = "workload") =>
   ({ from, fromKind: "workload", to, toKind, protocol: "tcp", port, verdict, allowedBy: null }) as FlowView
 
+const API_PORTS = [{ port: 80, target: 8080, protocol: "tcp" }]
 const TRIANGLE = { west: ["pc1", "r1"], east: ["pc2", "r2"], a: ["r1", "r2"], b: ["r1", "r3"], c: ["r2", "r3"] }
 const at = (layout: Layout, name: string) => layout.boxes.get(`workload ${name}`)!
 
@@ -91,7 +92,7 @@ test("a hundred workloads of one network fit on a screen", () => {
 
 test("services, routes and flows are lines; a refused flow has its own", () => {
   const members = [{ name: "api1.red", health: "critical" }]
-  const services = [{ name: "api", network: "red", members }] as ServiceView[]
+  const services = [{ name: "api", network: "red", members, ports: API_PORTS }] as ServiceView[]
   const routes = [
     { id: "1", network: "red", to: "10.9.0.0/16", via: "GW", node: "n1" },
     { id: "2", network: "red", to: "default", via: "gone", node: null },
@@ -236,6 +237,21 @@ test.each([
     "member to service api red",
     `${kind} to workload web`,
   ])
+})
+
+test.each([
+  { from: "web", port: 8080, connections: 2, isDrawn: false },
+  { from: "web", port: 8080, connections: 3, isDrawn: true },
+  { from: "web", port: 22, connections: 1, isDrawn: true },
+  { from: "other", port: 8080, connections: 1, isDrawn: true },
+])("beside two connections from web to a service, a flow to its member: %j", ({ from, port, connections, isDrawn }) => {
+  const services = [{ ...API, members: [{ name: "api1" }], ports: API_PORTS }] as ServiceView[]
+  const flows = [
+    { ...flow("web", "api", 80, "allowed", "service"), connections: 2 },
+    { ...flow(from, "api1", port), connections },
+  ]
+  const { graph } = draw({ red: ["web", "other", "api1"] }, { services }, new Map([["red", flows]]))
+  expect(graph.lines.some(({ kind, to }) => kind === "flow" && to === "workload api1")).toBe(isDrawn)
 })
 
 /** Whether the straight lines between the points enter the rectangle. Each line is tried at 50 places. */

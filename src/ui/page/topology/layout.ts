@@ -78,10 +78,15 @@ function layOutIn({ boxes, lines, labelSize, widthMax }: LayoutRequest, rankdir:
   }
   const labels = lines.map((line) => graph.edge(edgeOf(line)))
   const courseOf = rankCrossing([...boxes.map(({ id }) => graph.node(id)), ...labels], rankdir)
+  // A line that reaches a network from the side ends at its name, and not beside one of the workloads in its rows.
+  const endAt = (id: string): Placed => {
+    const { y, height } = result.boxes.get(id)!
+    return rankdir === "LR" ? { ...graph.node(id), y: y + height / 2 } : graph.node(id)
+  }
   for (const line of lines) {
     const { v, w } = edgeOf(line)
     const edge = graph.edge(edgeOf(line))
-    const points = courseOf(graph.node(v), edge.points?.slice(1, -1) ?? [], graph.node(w))
+    const points = courseOf(endAt(v), edge.points?.slice(1, -1) ?? [], endAt(w))
     result.lines.set(line.id, { points: isReversed(line) ? points.toReversed() : points, label: rectOf(edge) })
   }
   return result
