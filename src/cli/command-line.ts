@@ -4,7 +4,6 @@
  */
 import type { Warn } from "../base/byte-text.ts"
 import { asOvlError } from "../base/errors.ts"
-import { RUN_SOCKET_VARIABLE } from "../base/lab-run-variables.ts"
 import { type Command, nameOf } from "./command.ts"
 import type { GivenOption } from "./option.ts"
 import { configKeys, type Configuration, loadConfiguration } from "./parse/config-file.ts"
@@ -59,10 +58,10 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
   }
   const commandAt = positionalsBeforeCommand(command)
   if (isOn(found.before, "help") || hasFlag(found.rest, HELP, commandAt)) return showHelp()
-  const runSocket = runtime.io.env[RUN_SOCKET_VARIABLE]
-  if (runSocket && command.path[0] === "lab") {
-    const { delegate } = await import("../lab/run/delegation-client.ts")
-    return delegate(runSocket, { argv, env: runtime.io.env, cwd: runtime.io.cwd() })
+  if (command.path[0] === "lab" || command.options.name?.format === "lab") {
+    const { delegate, findRunSocket } = await import("../lab/run/delegation-client.ts")
+    const socket = findRunSocket(runtime.io.env)
+    if (socket) return delegate(socket, { argv, env: runtime.io.env, cwd: runtime.io.cwd() })
   }
   // The command starts again before its line is read, because reading the line may consume standard input.
   if (command.path[0] === "lab" && !runtime.io.isRoot) await runtime.enterUserLabs?.(false)

@@ -23,6 +23,7 @@ import { lockFaults, lockLab } from "./lock.ts"
 import type { LabPaths } from "./paths.ts"
 import type { Progress } from "./progress.ts"
 import { protectCommand } from "./run/run-record.ts"
+import { withoutFinalWaits } from "./start-order.ts"
 import { hostsWithLeader, type Topology } from "./topology.ts"
 import { applySteps, removeCables } from "./underlay/apply.ts"
 import { desiredUnderlay } from "./underlay/desired.ts"
@@ -42,6 +43,7 @@ export async function powerOff(paths: LabPaths, hosts: string[]): Promise<void> 
     for (const workload of workloadsOn(host)) keepLog(paths, workload, host, "powered off")
   }
   await destroyHosts(paths, hosts)
+  // A workload that its restart policy brings back at the boot must wait for its `exec` and its `after`.
   for (const { name } of hosts.flatMap(workloadsOn)) new WorkloadDir(paths, name).markExecPending()
   repairFaults(paths)
 }
@@ -78,8 +80,11 @@ export async function powerOn(
     (host) => !connected.includes(host) && topology.workloads.some((each) => each.host === host),
   )
   const finished = booted.filter((host) => !stranded.includes(host))
-  if (finished.length > 0) await startWorkloads(paths, topology, { hosts: finished, connected, waits, progress })
-  for (const host of finished) rmSync(join(paths.poweredOffDir, host))
+  const started = await restoreWorkloads(paths, topology, finished, connected)
+  // The named hosts are included, so that a repeated command continues a start that has failed.
+  const continued = [...finished, ...hosts.filter((host) => !stranded.includes(host))]
+  const workloads = topology.workloads.filter(({ host }) => continued.includes(host))
+  await finishWorkloads(paths, { workloads: waits ? workloads : withoutFinalWaits(workloads) }, started, progress)
   return stranded.map((host) => ({
     code: "lab_not_ready",
     level: "warning",
@@ -108,23 +113,27 @@ function nodesWithLeader(paths: LabPaths, topology: Topology): string[] {
   return connected.filter((name) => !withoutDaemon.includes(name))
 }
 
-/** Starts the workloads of `hosts` with their former addresses, and waits until the `connected` nodes list them. */
-async function startWorkloads(
+/**
+ * Creates the workloads of `hosts` with their former addresses, and waits until the `connected` nodes list them. Returns
+ * their names.
+ */
+async function restoreWorkloads(
   paths: LabPaths,
   topology: Topology,
-  { hosts, connected, waits, progress }: { hosts: string[]; connected: string[]; waits: boolean; progress: Progress },
-): Promise<void> {
+  hosts: readonly string[],
+  connected: readonly string[],
+): Promise<string[]> {
+  if (hosts.length === 0) return []
   const clients = new Map(connected.map((host) => [host, clientOf(paths, host)]))
   await waitForNodes(paths.lab, clients)
-  progress("workloads")
   const networks = topology.networks.map(({ name }) => name)
-  const workloads = assignAddresses(topology, paths.loadAddresses(), networks)
-    .filter(({ host }) => hosts.includes(host))
-    .map((workload) => (waits ? workload : { ...workload, ready: undefined }))
+  const workloads = assignAddresses(topology, paths.loadAddresses(), networks).filter(({ host }) =>
+    hosts.includes(host),
+  )
   for (const workload of workloads) await restoreWorkload(paths, clients.get(workload.host)!, workload)
+  for (const host of hosts) rmSync(join(paths.poweredOffDir, host))
   await waitForEndpoints({ ...topology, workloads }, clients)
-  const started = workloads.map(({ name }) => name)
-  await finishWorkloads(paths, { workloads }, started, progress)
+  return workloads.map(({ name }) => name)
 }
 
 /** Returns the lab's topology, after checking that it has these hosts. */

@@ -31,3 +31,9 @@ export function findCircle(workloads: readonly Ordered[]): string[] | null {
   }
   return null
 }
+
+/** Applies `--no-wait`: drops the `ready` of each workload that no other workload of the list starts after. */
+export function withoutFinalWaits(workloads: readonly LabWorkload[]): LabWorkload[] {
+  const awaited = new Set(workloads.flatMap(({ after = [] }) => after))
+  return workloads.map((workload) => (awaited.has(workload.name) ? workload : { ...workload, ready: undefined }))
+}

@@ -133,7 +133,11 @@ export interface ForegroundOptions {
 /** Runs the command as a child process on this terminal. Resolves to its exit status, 128 + n for signal n. */
 export async function runForeground(enter: EnterSpec, command: string[], options: ForegroundOptions): Promise<number> {
   const { argv, env } = enterCommand({ enter, command, cwd: process.cwd() })
-  const child = spawnInForeground(argv, env, options.interactive ? "inherit" : "ignore")
+  const child = spawnInForeground(argv, {
+    env,
+    stdin: options.interactive ? "inherit" : "ignore",
+    signals: process.stdin.isTTY ? "terminal" : "child",
+  })
   await options.started(child.pid)
   await child.exited
   return exitStatusOf(child)

@@ -178,7 +178,7 @@ export const LAB_CODES = {
     kinds: ["unavailable"],
     means: "A lab command cannot reach the `ovl lab run` that its variables name.",
     causes: "The run has ended, or the process has another user, network or UTS namespace than the run's command.",
-    remedy: "Run lab commands from the run's command, or unset OVL_LAB_RUN_SOCKET.",
+    remedy: "Run lab commands from the run's command, or set OVL_LAB_RUN_SOCKET to an empty value.",
   },
   lab_image_missing: {
     kinds: ["not_found"],

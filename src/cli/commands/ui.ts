@@ -1,5 +1,6 @@
 import { hostname } from "node:os"
 import { OvlError } from "../../base/errors.ts"
+import { RUN_LAB_VARIABLE } from "../../base/lab-run-variables.ts"
 import { defineCommand } from "../command.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
 import type { PageLogin } from "../../client/client.ts"
@@ -32,7 +33,8 @@ export const ui = defineCommand({
     const tunnel = `ssh -L ${port}:${host} ${await sshTarget(context.io)}`
     context.writeResult({ url, expires, ssh: tunnel }, () => `${url}\n`)
     if (context.settings.json) return
-    if (!context.options["no-open"] && hasDesktop(context.io)) {
+    // In `lab run`, a browser would run as the lab's root, and be killed with the lab.
+    if (!context.options["no-open"] && !context.io.env[RUN_LAB_VARIABLE] && hasDesktop(context.io)) {
       if ((await context.io.runProgram(["xdg-open", url], new Uint8Array(), {})) === 0) return
     }
     context.notice(`from another computer, first run there: ${tunnel}`)

@@ -10,7 +10,7 @@ export const LAB_WORKLOADS = {
 
 export function noWaitOption(command: string) {
   const variable = variableOfLab(command, "no wait")
-  const description = "Do not wait for the `ready` of the lab's file"
+  const description = "Wait for a workload's `ready` only if another one starts after it"
   return { "no-wait": { kind: "flag", config: NO_CONFIG_KEY, variable, description } } as const
 }
 

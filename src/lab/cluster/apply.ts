@@ -158,10 +158,11 @@ async function run(paths: LabPaths, ofHost: Client, planned: LabWorkload): Promi
 
 /**
  * Starts a workload on a host that has booted, with the files that it had before. A workload that its restart policy
- * has brought back is replaced. Until then, `markExecPending` holds it before its `exec` and its `after`.
+ * has brought back is replaced.
  */
 export async function restoreWorkload(paths: LabPaths, ofHost: Client, workload: LabWorkload): Promise<void> {
   await ofHost.of(tenantOf(workload)).removeWorkload(ownName(workload), { force: true }).catch(nullIfNotFound)
+  new WorkloadDir(paths, workload.name).markExecPending()
   await run(paths, ofHost, workload)
 }
 

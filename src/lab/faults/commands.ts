@@ -6,7 +6,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { findByIdPrefix } from "../../model/lookup.ts"
 import { listHosts } from "../host/namespaces.ts"
-import { poweredOffHosts } from "../host/power-state.ts"
+import { poweredOffHosts, requirePower } from "../host/power-state.ts"
 import { lockLab } from "../lock.ts"
 import { LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { faultsOfFile } from "../topology.ts"
@@ -159,6 +159,8 @@ function resolve(paths: LabPaths, bridges: LabBridges, request: FaultRequest, ea
   const findNetwork = (text: string) => networkNamed(networkNames, text) ?? findByIdPrefix(networks, text)?.name
   const ends = resolveEnds(request, { endNames: known, findNetwork })
   for (const name of endsOf(ends)) {
+    const absent = !known.includes(name) && paths.loadTopology()?.workloads.find((each) => each.name === name)
+    if (absent) requirePower(paths, absent.host)
     if (!known.includes(name))
       throw new OvlError("host_not_found", `lab ${paths.lab} has no host or running workload ${name}`, {
         hint: `its hosts: ${hosts.join(", ")}; its workloads: ${workloads.join(", ") || "none"}`,

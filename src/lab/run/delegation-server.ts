@@ -11,7 +11,7 @@ import { peerCredentials, recv } from "../../linux/sockets.ts"
 import type { LabPaths } from "../paths.ts"
 import { DELEGATED_SIGNALS, type DelegatedCommand, STANDARD_DESCRIPTORS } from "./delegation-client.ts"
 import { belongsToRun, spawnInRun } from "./run-processes.ts"
-import { RUN_SOCKET_VARIABLE } from "../../base/lab-run-variables.ts"
+import { RUN_LAB_VARIABLE, RUN_SOCKET_VARIABLE } from "../../base/lab-run-variables.ts"
 
 /** The limit of a request. The kernel allows at most 6 MiB of arguments and variables (execve(2)). */
 const LINE_MAX_CHARS = 8_388_608
@@ -79,7 +79,7 @@ async function startCommand(paths: LabPaths, connection: number, lines: AsyncGen
   if (request === undefined) return null
   try {
     const { argv, env, cwd } = JSON.parse(request) as DelegatedCommand
-    delete env[RUN_SOCKET_VARIABLE]
+    Object.assign(env, { [RUN_LAB_VARIABLE]: paths.lab, [RUN_SOCKET_VARIABLE]: "" })
     // JSON preserves the bytes of an argument that are not UTF-8, which `Bun.spawn` would replace.
     const command = selfCommand(["__lab-delegated", ...argv.map((word) => JSON.stringify(word))])
     return spawnInRun(paths, () => Bun.spawn(command, { stdin, stdout, stderr, env, cwd, detached: true }))

@@ -1,7 +1,8 @@
 /** Runs the command of `ovl lab run` in a lab that is up. */
 import { readFileSync, rmSync } from "node:fs"
+import { isatty } from "node:tty"
 import { exitStatusOf, spawnInForeground } from "../../linux/foreground.ts"
-import { OWN_NETWORK } from "../../linux/namespaces.ts"
+import { withNamespace } from "../../linux/namespaces.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import type { EnterSpec, WorkloadUser } from "../../model/workloads/workload.ts"
@@ -9,8 +10,9 @@ import { clientOf, pathInsideHost } from "../host/daemon.ts"
 import { type LabPaths, saveJson } from "../paths.ts"
 import { ownName } from "../tenants.ts"
 import type { LabWorkload } from "../topology.ts"
+import { STANDARD_DESCRIPTORS } from "./delegation-client.ts"
 import { serveDelegation } from "./delegation-server.ts"
-import { createRunNamespace, spawnInRun } from "./run-processes.ts"
+import { createRunNamespace, networkOutsideLab, spawnInRun } from "./run-processes.ts"
 import { RUN_LAB_VARIABLE, RUN_SOCKET_VARIABLE } from "../../base/lab-run-variables.ts"
 
 /** A command, and what it inherits from the caller of `lab run`. */
@@ -43,12 +45,14 @@ export async function entryOf(paths: LabPaths, workload: LabWorkload): Promise<E
 export async function runCommand(paths: LabPaths, task: CommandTask): Promise<number> {
   const { workload, user } = task
   createRunNamespace(paths)
-  const netns = workload ? pathInsideHost(paths, workload.host, workload.enter.netns) : OWN_NETWORK
+  const netns = workload ? pathInsideHost(paths, workload.host, workload.enter.netns) : networkOutsideLab()
   using server = serveDelegation(paths, netns, user?.uid ?? 0)
   const env = { ...task.env, [RUN_LAB_VARIABLE]: paths.lab, [RUN_SOCKET_VARIABLE]: server.socket }
   saveJson(paths.commandTaskFile, { ...task, env })
   const argv = selfCommand(["__lab-command", paths.lab])
-  const child = spawnInRun(paths, () => spawnInForeground(argv, {}, "inherit"))
+  const signals = STANDARD_DESCRIPTORS.some(isatty) ? "terminal" : "own group"
+  const spawn = () => spawnInForeground(argv, { env: {}, stdin: "inherit", signals })
+  const child = spawnInRun(paths, () => withNamespace(netns, spawn))
   await child.exited
   return exitStatusOf(child)
 }

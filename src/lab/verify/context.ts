@@ -75,6 +75,7 @@ export interface VerifiedHost {
 }
 
 export interface VerifyContext {
+  paths: LabPaths
   topology: Topology
   /** The faults that are set now. */
   faults: Fault[]
@@ -103,6 +104,7 @@ export async function loadVerifyContext(paths: LabPaths, topology: Topology): Pr
     return { name, netns: paths.namespaceFile(name, "net"), address: bareIp(address) }
   }
   return {
+    paths,
     topology,
     faults,
     tracer: new Tracer(paths),

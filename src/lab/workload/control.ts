@@ -14,6 +14,7 @@ import { listHosts } from "../host/namespaces.ts"
 import { poweredOffHosts } from "../host/power-state.ts"
 import type { LabPaths } from "../paths.ts"
 import { protectCommand } from "../run/run-record.ts"
+import { withoutFinalWaits } from "../start-order.ts"
 import { ownName } from "../tenants.ts"
 import { findWorkload } from "./find.ts"
 import { readKeptLog } from "./kept-logs.ts"
@@ -53,11 +54,12 @@ export class WorkloadControl {
    */
   start(name: string, together: readonly string[], waits: boolean): Promise<Problem[]> {
     return this.#starts.getOrInsertComputed(name, async () => {
-      const workload = this.#paths.loadTopology()?.workloads.find((each) => each.name === name)
+      const named = this.#paths.loadTopology()?.workloads.filter((each) => together.includes(each.name)) ?? []
+      const workload = (waits ? named : withoutFinalWaits(named)).find((each) => each.name === name)
       const earlier = together.filter((other) => workload?.after?.includes(other))
       await Promise.all(earlier.map((other) => this.start(other, together, waits)))
       const { problems = [] } = await this.#call(name, (client, own) => client.startWorkload(own))
-      const why = waits && workload ? await waitForReady(this.#paths, workload) : null
+      const why = workload ? await waitForReady(this.#paths, workload) : null
       if (why === null) return problems
       throw new OvlError("lab_workload_not_ready", `workload ${name}: ${why}`, {
         hint: `\`ovl lab logs --name ${this.#paths.lab} ${name}\` has all output; --no-wait does not wait for \`ready\``,
@@ -82,7 +84,9 @@ export class WorkloadControl {
       if (!(error instanceof OvlError)) throw error
       const { code, message, kind } = error
       const inLab = (verb: string) => ["ovl lab", verb, "--name", this.#paths.lab, name].join(" ")
-      const hint = error.hint.replace(NODE_COMMAND, (_, verb) => `\`${inLab(verb)}\``)
+      const hint = error.hint
+        .replace("`ovl ps`", "`ovl lab ls --json`")
+        .replace(NODE_COMMAND, (_, verb) => `\`${inLab(verb)}\``)
       throw OvlError.received({ code, message, kind, hint })
     }
   }

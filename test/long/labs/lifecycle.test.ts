@@ -60,6 +60,31 @@ describeAsRoot("a lab's workloads and hosts", () => {
     expect(await machine.output("ovl lab logs")).toBe("db  | waits\napp | started\n")
   })
 
+  test("--no-wait keeps the order of `after`, and the lab passes `lab verify`", async () => {
+    await up({
+      web: { command: `sleep 1; ${SERVER}`, ready: 80 },
+      user: { after: "web", command: "curl -sSo /dev/null web && exec sleep infinity", ready: "test -d /" },
+      client: { after: "user" },
+      last: { ready: "test -d /" },
+    })
+    await machine.output("ovl lab kill web user; ovl lab start --no-wait user web; ovl lab exec client curl -sS web")
+    await machine.output("ovl lab power off n1; ovl lab power on --no-wait n1")
+    expect(await machine.commands.failures()).toEqual([])
+  })
+
+  test("a repeated `power on` continues a failed one, and replaces no workload", async () => {
+    await up({
+      db: { exec: "echo ran >> /run/execs", ready: "test ! -e /var/lib/closed", "ready-timeout": "3s" },
+      app: { after: "db", command: "sleep infinity" },
+    })
+    const failed = await machine.sh("touch /var/lib/closed; ovl lab power off n1; ovl lab power on n1")
+    expect(failed.stderr).toContain("workload db: not ready")
+    expect(await machine.output("rm /var/lib/closed; ovl lab power on n1; ovl lab exec n1 cat /run/execs")).toBe(
+      "ran\n",
+    )
+    expect(await machine.commands.failures()).toEqual([])
+  })
+
   test("a port on the loopback address does not count", async () => {
     const { stderr } = await up({ web: { command: `${SERVER} --bind 127.0.0.1`, ready: 80, "ready-timeout": "10s" } })
     expect(stderr).toContain("port 80/tcp is open only on 127.0.0.1")

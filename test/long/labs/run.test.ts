@@ -33,6 +33,11 @@ describeUnless(noUserNamespaces())("lab run", () => {
       expect(await machine.output(`stat -c %u of-${caller}`)).toBe(`${uid}\n`)
     })
 
+    test("lab commands and `ovl ui` find the run without its variables", async () => {
+      const script = "env -i PATH=$PATH ovl lab exec peer hostname; env -i PATH=$PATH ovl ui; true"
+      expect(await machine.output(`${RUN} sh -ec '${script}'`)).toMatch(/^peer\n.*#login=/s)
+    })
+
     test("a killed command gives 137, and its detached children end with the lab", async () => {
       const { status } = await machine.sh(
         `${prefix} ovl lab run lab.yaml -- sh -c 'setsid sleep infinity & kill -9 $$'`,
@@ -100,6 +105,20 @@ describeUnless(noUserNamespaces())("lab run", () => {
     await run.waitForOutput("up", WAIT_MS)
     run.signal("SIGTERM")
     expect((await run.ended).status).toBe(6)
+  })
+
+  test("a signal to ovl's process group reaches the command once", async () => {
+    const count = 'trap "echo interrupted" INT; trap exit USR1; echo up; while :; do sleep 0.1 & wait; done'
+    const run = machine.start(`exec setsid ovl lab run lab.yaml -- sh -c '${count}'`)
+    await run.waitForOutput("up", WAIT_MS)
+    await machine.output(`kill -INT -${run.innerPid}`)
+    await run.waitForOutput("interrupted", WAIT_MS)
+    run.signal("SIGUSR1")
+    expect((await run.ended).stdout).toBe("up\ninterrupted\n")
+  })
+
+  test("without root and without --in, the command has a loopback interface", async () => {
+    expect(await machine.output(`${CALLERS.nobody.prefix} ovl lab run lab.yaml -- ip -o addr`)).toContain("127.0.0.1")
   })
 
   test("SIGKILL of sudo ends the run", async () => {

@@ -1,3 +1,4 @@
+import { RUN_LAB_VARIABLE } from "../../../base/lab-run-variables.ts"
 import type { LabCheck, LabVerify } from "../../../lab/verify/check.ts"
 import { defineCommand, DEGRADED } from "../../command.ts"
 import type { BaseContext } from "../../context.ts"
@@ -39,7 +40,8 @@ export const labVerify = defineCommand({
       : (await import("../../lab/junit-file.ts")).withJunitFile(junit, name, verify))
     context.writeResult(result, () => `\n${totalsLine(result, style)}\n`)
     if (result.failed > 0) return DEGRADED
-    if (settings.json) return 0
+    // The lab of `lab run` is gone before anybody could follow a suggestion.
+    if (settings.json || io.env[RUN_LAB_VARIABLE]) return 0
     const { LabPaths } = await import("../../../lab/paths.ts")
     const topology = new LabPaths(result.lab).loadTopology()
     if (topology) context.notice(await tryNext(topology, io.programName(), true))

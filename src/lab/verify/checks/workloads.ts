@@ -10,6 +10,7 @@ import { addressesOf, type EndpointView } from "../../../model/endpoints/endpoin
 import type { NetworkView } from "../../../model/networks/network.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "../../../model/tunnel/addresses.ts"
 import { link, NetlinkSocket, type KernelRoute } from "../../../netlink/index.ts"
+import { waitForReady } from "../../cluster/readiness.ts"
 import { routeState, sysctlOf } from "../../cluster/settings.ts"
 import {
   commandText,
@@ -20,7 +21,7 @@ import {
   awaitsReady,
 } from "../../cluster/startup-state.ts"
 import { type Inside, readInside } from "../../host/inside.ts"
-import { hasCommand, routeWords, runsPrograms } from "../../topology.ts"
+import { hasCommand, isHeldAtStart, routeWords, runsPrograms } from "../../topology.ts"
 import { HOST_LINK } from "../../underlay/desired.ts"
 import type { Check, Findings } from "../check.ts"
 import { isTunnelled, type VerifiedHost, type VerifiedWorkload, type VerifyContext } from "../context.ts"
@@ -52,8 +53,8 @@ export function workloadChecks(context: VerifyContext): Check[] {
       ([, value]) => value,
     )
     const title = `${name}: ${keys.map(([key]) => key).join(", ")} of the file`
-    return (addresses ?? exec ?? routes ?? sysctls ?? image ?? after ?? ready)
-      ? [{ name: title, run: (findings) => checkStartup(observed, findings) }]
+    return (addresses ?? exec ?? routes ?? sysctls ?? image ?? ready) || isHeldAtStart(observed.workload)
+      ? [{ name: title, run: (findings) => checkStartup(context, observed, findings) }]
       : []
   })
   return [...interfaces, ...startups]
@@ -66,7 +67,7 @@ async function checkExit(observed: ObservedWorkload, findings: Findings): Promis
   findings.expect(hasDoneItsJob(observed) && hasCommand(observed.workload), text, failure)
 }
 
-function checkStartup(observed: ObservedWorkload, findings: Findings): void {
+async function checkStartup({ paths }: VerifyContext, observed: ObservedWorkload, findings: Findings): Promise<void> {
   const { workload, netns } = observed
   for (const step of pendingSteps(observed)) {
     if (step.do === "workload-exec") findings.fail(`exec[${step.at}] ${commandText(step.command)} has not succeeded`)
@@ -75,8 +76,11 @@ function checkStartup(observed: ObservedWorkload, findings: Findings): void {
     else if (step.do === "workload-continue") findings.fail("the command has not started")
     else findings.fail(`${step.key} is ${sysctlOf(netns, step.key) || "missing"}, not ${step.value}`)
   }
-  if (awaitsReady(observed)) findings.fail("it has not become ready; `ovl lab up` waits for it again")
-  else if (workload.ready) findings.pass("it has become ready")
+  if (workload.ready) {
+    const once = { ...workload, ready: { ...workload.ready, timeoutMs: 0 } }
+    const isReady = !awaitsReady(observed) || (await waitForReady(paths, once)) === null
+    findings.expect(isReady, "it has become ready", "it has not become ready; `ovl lab up` waits for it again")
+  }
   if (workload.exec) findings.pass("exec has succeeded")
   if (hasCommand(workload)) findings.pass("the command runs")
   const inside = readInside(netns)
