@@ -31,7 +31,7 @@ function clientIn({ routes = [], network, underlayMtu = 1500, resolved, ...setti
   const changes = routes.map((to) => ({ type: "route" as const, id: to, value: routeTo(to) }))
   clusterState.apply({ revision: 2, snapshot: false, changes })
   const wireguard = clientView(clusterState, endpoint)!
-  const warnings = fileWarnings({ network: networks[0]!.name, owner, wireguard }).map(({ message }) => message)
+  const warnings = fileWarnings(clusterState, endpoint).map(({ message }) => message)
   const outdatedSince = (...before: string[]) => outdatedByRoutes(clusterState, RED, before.map(routeTo))[0]?.message
   return { ...wireguard, endpoint, warnings, outdatedSince }
 }
@@ -62,7 +62,7 @@ test("a route is left out if it contains what the name in Endpoint stands for", 
   const omitted = (resolved?: string[]) => clientIn({ routes: [LAN, NODE_SUBNET], resolved }).omittedIps
   expect({ behindNat: omitted(["198.51.100.7"]), inLan: omitted(["192.168.7.2"]), unresolved: omitted() }).toEqual({
     behindNat: [],
-    inLan: [LAN],
+    inLan: ["192.168.7.2/32"],
     unresolved: [NODE_SUBNET],
   })
 })
@@ -96,4 +96,17 @@ test("a published service names the clients among its members", () => {
   expect(unpublishableWarnings({ name: "cam" }, members)).toMatchObject([
     { message: "service cam: its published ports do not reach WireGuard clients: w1" },
   ])
+})
+
+test("a name with a private address keeps the rest of its LAN", () => {
+  const { allowedIps } = clientIn({ routes: ["192.168.7.0/29"], resolved: ["192.168.7.2"] })
+  expect(allowedIps).toEqual(["10.65.10.0/24", "192.168.7.0/31", "192.168.7.3/32", "192.168.7.4/30"])
+})
+
+test("a new route that a file cannot have names the client", () => {
+  expect(clientIn({ routes: [NODE_SUBNET] }).outdatedSince()).toMatch(/is not in the file: .* of w1$/)
+})
+
+test("an MTU above that of the node's tunnel gets a warning", () => {
+  expect(clientIn({ mtu: 1500 }).warnings).toEqual([expect.stringContaining("--mtu 1500 exceeds")])
 })

@@ -56,6 +56,7 @@ export function routesContract(harness: () => Harness): void {
       routes: [{ to: LAN, node: "pi" }],
       changes: [],
     })
+    expect((await cluster.applyFile({ name: "shop", networks: file })).problems).toMatchObject([{ code: "route_down" }])
     await join()
     expect(await apply(file, { isByTenant: true } as object)).toEqual([])
     expect(await apply(file)).toEqual([`~ route to ${LAN} in red (node: pi (removed) -> pi)`])

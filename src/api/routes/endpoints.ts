@@ -19,6 +19,7 @@ import { asOvlError } from "../../base/errors.ts"
 import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
 import { newMemberWarnings } from "../../model/services/unusable-members.ts"
 import { fileWarnings } from "../../model/wireguard/file-warnings.ts"
+import { outdatedByAttach } from "../../model/wireguard/outdated-files.ts"
 
 const { list, create, get, remove } = standardRoutes("endpoints")
 
@@ -56,6 +57,7 @@ export const endpointRoutes: ApiRoute[] = [
     object: ({ body, result }) => (result as EndpointView | null)?.name ?? body.name ?? "",
     async handle({ node, endpoints, body, requests, share }) {
       const network = node.clusterState.get("networks", body.network).id
+      const namesakes = body.wireguard ? [...node.clusterState.endpointsOfWorkload(body.name ?? "")] : []
       const endpoint = await endpoints.attach({ ...body, network })
       const [view] = await withClients({ requests, share }, node.clusterState, [
         endpointView(node.clusterState, endpoint),
@@ -63,7 +65,12 @@ export const endpointRoutes: ApiRoute[] = [
       if (body.wireguard && !view?.wireguard) throw endedDuringAttach(endpoint)
       return withProblems(view!, [
         ...(await endpoints.attachProblems(endpoint)),
-        ...fileWarnings(view!),
+        ...fileWarnings(node.clusterState, endpoint),
+        ...outdatedByAttach(
+          node.clusterState,
+          namesakes.find(({ id }) => id === endpoint.id),
+          endpoint,
+        ),
         ...newMemberWarnings(node.clusterState, endpoint),
       ])
     },

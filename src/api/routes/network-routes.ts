@@ -8,7 +8,7 @@ import type { Obstacles } from "../../model/routing/router-namespace.ts"
 import type { RouteRecord, RouteView } from "../../model/routing/route.ts"
 import { routerOf } from "../../model/routing/routers.ts"
 import { describeRoute, routeSettings } from "../../model/routing/settings.ts"
-import { routeView, routeWarnings, sortedRoutes } from "../../model/routing/view.ts"
+import { routeView, routeWarnings, sortedRoutes, unboundWarnings } from "../../model/routing/view.ts"
 import { admit } from "../access.ts"
 import { type ApiRoute, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
@@ -62,6 +62,7 @@ export const networkRouteRoutes: ApiRoute[] = [
         ...crossingWarning(home, home, { routes: [added], rules: [...clusterState.rulesOf(networkId)] }),
         ...(await standbyWarnings(call, clusterState, added, routerNodes.obstacles)),
         ...gatewayWarnings(clusterState, added, routerNodes.byGateway),
+        ...unboundWarnings(clusterState, clusterState.routesOf(networkId)),
         ...openLanWarning(clusterState, added),
         ...outdatedByRoutes(clusterState, networkId, before),
       ]

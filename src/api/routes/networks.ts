@@ -25,6 +25,7 @@ import { featureOfNetwork, networkSettings } from "../../model/networks/network-
 import { featureOfConsul } from "../../model/networks/consul-access.ts"
 import { featureOfEgress } from "../../model/networks/egress-settings.ts"
 import { egressGapWarnings, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
+import { openLanWarnings } from "../../model/routing/reach-warnings.ts"
 
 const { list, create, get } = standardRoutes("networks")
 
@@ -105,6 +106,7 @@ export const networkRoutes: ApiRoute[] = [
       problems.push(...absent.map((key) => labelAbsent(name, key)))
       const mayLeaveGaps = network.closedEgress && (body.closedEgress || body.closed === false)
       const clusterState = await node.completeClusterState(mayLeaveGaps ? null : [id])
+      if (body.closed === false) problems.push(...openLanWarnings(clusterState, id))
       if (mayLeaveGaps) problems.push(...egressGapWarnings(clusterState, network))
       return withProblems(show(dataplane, clusterState, network), problems)
     },

@@ -24,6 +24,7 @@ import { requireFeature } from "../../model/versions/features.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { keyRotationViewSchema } from "../../model/tunnel/schemas.ts"
 import { notFound } from "../../model/lookup.ts"
+import { unboundWarnings } from "../../model/routing/view.ts"
 
 /** How long a request waits for a node's new WireGuard key. It outlasts a key rotation in which both steps time out. */
 const ROTATION_WAIT_MS = 40_000
@@ -205,7 +206,9 @@ export const nodeRoutes: ApiRoute[] = [
       const { id, name } = node.clusterState.get("nodes", params.ref!)
       if (id === node.id) throw nodeIsSelf(name)
       const { revision } = await node.cluster.removeNode({ id, leave: false })
-      return settleNodeRemoval(call, name, revision)
+      const lags = await settleNodeRemoval(call, name, revision)
+      const routes = [...node.clusterState.records("routes").values()].filter(({ nodeIds }) => nodeIds?.includes(id))
+      return [...lags, ...unboundWarnings(node.clusterState, routes)]
     },
   }),
   updateRoute,

@@ -63,7 +63,9 @@ export const serviceRoutes: ApiRoute[] = [
       ])
       const views: ServiceView[] = []
       await forEachInSlices(servicesIn(clusterState), (each) =>
-        views.push(serviceView(clusterState, each, node.findings)),
+        views.push(
+          withProblems(serviceView(clusterState, each, node.findings), unusableMemberWarnings(clusterState, each)),
+        ),
       )
       const byName = (a: ServiceView, b: ServiceView) =>
         compareTexts(a.name, b.name) || compareTexts(a.network, b.network)
@@ -83,7 +85,7 @@ export const serviceRoutes: ApiRoute[] = [
       checkNewPorts(call, request.publish)
       const { service, revision } = await cluster.createService({ ...request, networkId, author: call.author() })
       const lags = await settleService(call, [service], revision)
-      return showChanged(call, service, [...lags, ...(await lossWarnings(call, [service.id]))])
+      return show(call, service, [...lags, ...(await lossWarnings(call, [service.id]))])
     },
   }),
   route({
@@ -129,10 +131,7 @@ export const serviceRoutes: ApiRoute[] = [
         revision,
         isRestricting ? SOURCES_UNCONFIRMED : undefined,
       )
-      return showChanged(call, service, [
-        ...lags,
-        ...(await lossWarnings(call, [before.id], new Map([[before.id, before]]))),
-      ])
+      return show(call, service, [...lags, ...(await lossWarnings(call, [before.id], new Map([[before.id, before]])))])
     },
   }),
   route({
@@ -285,13 +284,6 @@ function changeWarnings(
 async function show({ node }: Call, service: ServiceRecord, problems: Problem[] = []): Promise<ServiceView> {
   const clusterState = await node.completeClusterState([service.networkId])
   const present = clusterState.records("services").get(service.id) ?? service
-  return withProblems(serviceView(clusterState, present, node.findings), problems)
-}
-
-/** Returns the view of a service that was created or changed, and adds the warnings about what it selects. */
-async function showChanged({ node }: Call, service: ServiceRecord, problems: Problem[]): Promise<ServiceView> {
-  const clusterState = await node.completeClusterState([service.networkId])
-  const present = clusterState.records("services").get(service.id) ?? service
   const view = serviceView(clusterState, present, node.findings)
   return withProblems(view, [...problems, ...unusableMemberWarnings(clusterState, present)])
 }
@@ -300,7 +292,10 @@ async function showCounted({ node, ...call }: Call, service: ServiceRecord): Pro
   const clusterState = await node.completeClusterState([service.networkId])
   const { counts, problems } = await connectionsOf(call, clusterState, service)
   const present = clusterState.records("services").get(service.id) ?? service
-  return withProblems(serviceView(clusterState, present, node.findings, counts), problems)
+  return withProblems(serviceView(clusterState, present, node.findings, counts), [
+    ...problems,
+    ...unusableMemberWarnings(clusterState, present),
+  ])
 }
 
 /** Waits for the nodes that translate the address or a published port of any of these versions of a service. */

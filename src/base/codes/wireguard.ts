@@ -25,7 +25,7 @@ export const WIREGUARD_CODES = {
     kinds: [],
     problem: "warning",
     means: "The file on a WireGuard client's device differs from the one that it would get now.",
-    causes: "A route that selects the client was added or removed.",
+    causes: "A route that selects the client was added or removed, or the client has got other labels.",
     remedy: "Repeat `ovl attach --wireguard NAME`, and copy the changed lines. `--new-key` gives a whole new file.",
   },
   wireguard_full: {

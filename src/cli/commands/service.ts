@@ -293,7 +293,8 @@ export const serviceLs = listCommand(SERVICES, {
   },
   columns: () => COLUMNS,
   word: ({ id }) => id,
-  notes: (services) => services.flatMap((service) => [...failingNote(service), ...unservedNote(service)]),
+  notes: (services) =>
+    services.flatMap((service) => [...failingNote(service), ...unservedNote(service), ...problemNotes(service)]),
 })
 
 /** Returns a note that says why the service's first failing member fails, or nothing if no member fails. */
@@ -302,6 +303,10 @@ function failingNote({ name, network, members }: ServiceView): string[] {
   if (!first) return []
   const more = others.length > 0 ? `; \`ovl service inspect ${name}.${network}\` has ${others.length} more` : ""
   return [escapeControls(`${name}: member ${first.name} fails: ${first.output}${more}`)]
+}
+
+function problemNotes({ problems = [] }: ServiceView): string[] {
+  return problems.map(({ message }) => escapeControls(message))
 }
 
 function unservedNote({ name, members }: ServiceView): string[] {

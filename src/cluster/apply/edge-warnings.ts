@@ -3,18 +3,18 @@ import { forEachInSlices } from "../../linux/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { Step } from "../../model/file/plan.ts"
 import type { Problem } from "../../model/nodes/node.ts"
-import { openLanWarning } from "../../model/routing/reach-warnings.ts"
+import { allowsEveryAddress, openLanWarning } from "../../model/routing/reach-warnings.ts"
 import { describeRoute } from "../../model/routing/settings.ts"
 import { unusableMemberWarnings } from "../../model/services/unusable-members.ts"
 import { outdatedByRoutes } from "../../model/wireguard/outdated-files.ts"
+import { unboundWarnings } from "../../model/routing/view.ts"
 
-/** Returns the warnings about changed routes and services. The cluster state must have the result of the steps. */
+/** Returns the warnings about routes and services. The cluster state must have the result of the steps. */
 export async function edgeWarnings(clusterState: ClusterState, steps: readonly Step[]): Promise<Problem[]> {
-  const changed = steps.filter(({ action }) => ["create", "replace", "update", "remove"].includes(action))
-  const routeSteps = changed.filter((step) => step.kind === "route")
+  const changed = steps.filter(isChange)
   const warnings: Problem[] = []
   await forEachInSlices(
-    Map.groupBy(routeSteps, ({ network }) => network),
+    Map.groupBy(steps, ({ network }) => network),
     ([network, own]) => warnings.push(...warningsOfRoutes(clusterState, network, own)),
     1,
   )
@@ -25,16 +25,29 @@ export async function edgeWarnings(clusterState: ClusterState, steps: readonly S
   return warnings
 }
 
-function warningsOfRoutes(clusterState: ClusterState, network: string, steps: (Step & { kind: "route" })[]): Problem[] {
+function isChange({ action }: Step): boolean {
+  return ["create", "replace", "update", "remove"].includes(action)
+}
+
+function opensNetwork(step: Step): boolean {
+  if (step.kind === "rule") return step.action === "create" && allowsEveryAddress(step.wanted!)
+  return step.kind === "network" && step.action === "update" && step.found!.closed === true && !step.wanted!.closed
+}
+
+function warningsOfRoutes(clusterState: ClusterState, network: string, steps: Step[]): Problem[] {
   const networkId = clusterState.findNetwork(network)?.id
   if (networkId === undefined) return []
-  const names = new Set(steps.map(({ name }) => name))
+  const routeSteps = steps.filter((step) => step.kind === "route").filter(isChange)
+  const names = new Set(routeSteps.map(({ name }) => name))
   const { changed = [], unchanged = [] } = Object.groupBy(clusterState.routesOf(networkId), (route) =>
     names.has(describeRoute(route)) ? "changed" : "unchanged",
   )
-  const before = [...unchanged, ...steps.flatMap(({ found }) => found ?? [])]
+  const before = [...unchanged, ...routeSteps.flatMap(({ found }) => found ?? [])]
   return [
-    ...changed.flatMap((route) => openLanWarning(clusterState, route)),
-    ...outdatedByRoutes(clusterState, networkId, before),
+    ...unboundWarnings(clusterState, unchanged),
+    ...[...changed, ...(steps.some(opensNetwork) ? unchanged : [])].flatMap((route) =>
+      openLanWarning(clusterState, route),
+    ),
+    ...(routeSteps.length > 0 ? outdatedByRoutes(clusterState, networkId, before) : []),
   ]
 }

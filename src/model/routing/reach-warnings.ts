@@ -9,15 +9,35 @@ import { mayServe } from "../tenants/tenant.ts"
 import type { RouteRecord } from "./route.ts"
 import { DEFAULT_DESTINATION } from "./settings.ts"
 import { titleOf } from "./view.ts"
+import type { RuleRecord } from "../rules/rule.ts"
+import { selectEndpoints } from "../services/members.ts"
+import { isRouteOf } from "./workload-routes.ts"
 
 /** The targets of rules that include every LAN without naming one. */
 const EVERY_ADDRESS = ["any", "0.0.0.0/0", "::/0"]
+
+export function allowsEveryAddress({ to }: Pick<RuleRecord, "to">): boolean {
+  return EVERY_ADDRESS.includes(to)
+}
+
+/** Whether a rule names workloads of which none gets the route. */
+function areOtherWorkloads(clusterState: ClusterState, route: RouteRecord, { from }: RuleRecord): boolean {
+  const named = selectEndpoints(clusterState, route.networkId, { kind: "name", name: from })
+  return named.length > 0 && !named.some((endpoint) => isRouteOf(route, endpoint))
+}
+
+/** Returns `openLanWarning` for all routes of a network that was opened, or has got a rule to every address. */
+export function openLanWarnings(clusterState: ClusterState, networkId: string): Problem[] {
+  return [...clusterState.routesOf(networkId)].flatMap((route) => openLanWarning(clusterState, route))
+}
 
 /** Warns that a default route by a node also leads to the node's LAN, unless the network's rules prevent that. */
 export function openLanWarning(clusterState: ClusterState, route: RouteRecord): Problem[] {
   const network = clusterState.networks.get(route.networkId)
   if (!network || route.to !== DEFAULT_DESTINATION || route.via !== undefined) return []
-  const wideRule = [...clusterState.rulesOf(network.id)].find(({ to }) => EVERY_ADDRESS.includes(to))
+  const wideRule = [...clusterState.rulesOf(network.id)].find(
+    (rule) => allowsEveryAddress(rule) && !areOtherWorkloads(clusterState, route, rule),
+  )
   if (network.closed && !wideRule) return []
   const steps = [`\`ovl rule add ${network.name} --from ${shellWord(route.from)} --to ${OUTSIDE_SELECTOR}\``]
   if (wideRule) steps.push(`narrow rule ${wideRule.id} from ${wideRule.from} to ${wideRule.to}`)

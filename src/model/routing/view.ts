@@ -4,7 +4,7 @@ import type { ClusterState } from "../cluster-state.ts"
 import type { Problem } from "../nodes/node.ts"
 import { selectEndpoints } from "../services/members.ts"
 import { parseSelector } from "../services/selector.ts"
-import { tenantField } from "../tenants/tenant.ts"
+import { problemOfTenant, tenantField } from "../tenants/tenant.ts"
 import type { Obstacle } from "./router-namespace.ts"
 import type { RouteRecord, RouteView } from "./route.ts"
 import { mayBeVia, routerOf } from "./routers.ts"
@@ -71,6 +71,15 @@ export function removedStandbyProblem(clusterState: ClusterState, route: RouteRe
   if (removed.length === 0) return null
   const message = `${titleOf(clusterState, route)} lacks a standby: ${removalText(clusterState, removed)}`
   return { code: "route_no_standby", message, hint: bindingHint(clusterState, route), level: "warning" }
+}
+
+/** Returns a warning for each of the routes that has a node which is no longer in the cluster. */
+export function unboundWarnings(clusterState: ClusterState, routes: Iterable<RouteRecord>): Problem[] {
+  return [...routes].flatMap((route) => {
+    const isDown = removedNodesOf(clusterState, route).length === route.nodeIds?.length
+    const problem = isDown ? routeProblem(clusterState, route) : removedStandbyProblem(clusterState, route)
+    return problem ? problemOfTenant(problem, clusterState.networks.get(route.networkId)?.tenant) : []
+  })
 }
 
 function hasUnsafeRouter(clusterState: ClusterState, { networkId, via }: RouteRecord): boolean {

@@ -239,7 +239,7 @@ export const serviceViewSchema = z.object({
    * get the service listed.
    */
   catalog: z.object({ listing: listingSchema, hint: z.string().optional() }).optional(),
-  /** Warnings about the service. They appear only in the answer to a change or a count, and only if there are any. */
+  /** Warnings about the service. The field is left out if there are none. */
   problems: z.array(problemSchema).optional(),
 })
 export type ServiceView = z.infer<typeof serviceViewSchema>

@@ -1,6 +1,6 @@
 /** Warns of services that select what can never be a member, or members that their published ports cannot reach. */
 import { listOf } from "../../base/name-list.ts"
-import { parseSubnet, subnetSize, subnetsOverlap } from "../addresses/ip.ts"
+import { parseSubnet, subnetSize, subnetsOverlap, whyNotAssignable } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { isHost, isWireguardClient } from "../endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
@@ -38,11 +38,14 @@ function whyImpossible(
   if (selector.kind !== "addresses") return null
   const { subnet } = selector
   const isSingle = subnetSize(subnet) === 1n
-  if (!network.subnets.some((own) => subnetsOverlap(parseSubnet(own.subnet), subnet))) {
+  const home = network.subnets.map((own) => parseSubnet(own.subnet)).find((own) => subnetsOverlap(own, subnet))
+  if (!home) {
     const naming = `ovl name add ${network.name} NAME --to ${isSingle ? formatSelector(selector) : "ADDRESS"}`
     return { why: "it is outside the network", hint: `for a name, use \`${naming}\`; for a port, ${PROXY_HINT}` }
   }
   if (!isSingle) return null
+  if (whyNotAssignable(home, { family: subnet.family, value: subnet.address }) !== null)
+    return { why: "no endpoint can have this address", hint: "select a workload by its name" }
   if (containsAny(subnet, gatewaysOf(network)))
     return { why: "it is the network's gateway", hint: "select a workload, or a host of `ovl attach --host`" }
   const address = formatSelector(selector)

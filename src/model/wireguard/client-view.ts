@@ -1,5 +1,14 @@
 /** The settings of a WireGuard client, as a function of the cluster state. */
-import { bareIp, familyOf, hostPrefix, parseIp, parseSubnet } from "../addresses/ip.ts"
+import {
+  bareIp,
+  familyOf,
+  formatSubnet,
+  hostPrefix,
+  parseIp,
+  parseSubnet,
+  type Subnet,
+  subnetSize,
+} from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import { gatewaysOf, type NetworkRecord } from "../networks/network.ts"
@@ -47,9 +56,22 @@ export function clientView(
     return asFullTunnel({ ...view, mtu: owner.mtu ?? Math.max(view.mtu, IPV6_MTU_MIN_BYTES) })
   // WireGuard's programs keep the tunnel's own packets out of a default route, but not out of any other route.
   const ends = tunnelEnds(clusterState, endpoint)
-  const omittedIps = destinations.filter((to) => containsAny(parseSubnet(to), ends))
-  const routed = destinations.filter((to) => !omittedIps.includes(to))
+  // With split DNS, a name has a private address only inside the LAN, and a client outside needs the rest of that LAN.
+  // IPv6 is not split, because its 64 or more prefixes would not fit a QR code.
+  const isName = parseIp(owner.server.publicAddress) === null
+  const holes = ends.filter((each) => isName && familyOf(each) === 4 && isPrivateAddress(each))
+  const pieces = destinations.flatMap((to) => splitAround(parseSubnet(to), holes))
+  const omittedIps = [...new Set(pieces.filter((to) => containsAny(parseSubnet(to), ends)))]
+  const routed = new Set(pieces.filter((to) => !omittedIps.includes(to)))
   return { ...view, allowedIps: [...view.allowedIps, ...routed], omittedIps }
+}
+
+/** Halves a subnet until each of the addresses in it has a prefix of its own. */
+function splitAround(subnet: Subnet, addresses: readonly string[]): string[] {
+  if (subnetSize(subnet) === 1n || !containsAny(subnet, addresses)) return [formatSubnet(subnet)]
+  const lower = { ...subnet, prefix: subnet.prefix + 1 }
+  const upper = { ...lower, address: lower.address + subnetSize(lower) }
+  return [lower, upper].flatMap((half) => splitAround(half, addresses))
 }
 
 function defaultNameServers(network: NetworkRecord, addresses: readonly string[]): string[] {

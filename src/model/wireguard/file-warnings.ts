@@ -1,37 +1,56 @@
 /** Warns of what the file of a WireGuard client cannot do. */
 import { familyOf, parseIp, parseSubnet } from "../addresses/ip.ts"
-import type { EndpointView } from "../endpoints/endpoint.ts"
-import { isPrivateAddress } from "../nodes/node-addresses.ts"
+import type { EndpointRecord } from "../endpoints/endpoint.ts"
+import { isPrivateAddress, isReachableAddress } from "../nodes/node-addresses.ts"
 import type { Problem } from "../nodes/node.ts"
 import { containsAny } from "../services/selector.ts"
 import { IPV6_MTU_MIN_BYTES } from "../views.ts"
 import { isSearchDomain } from "./client-file.ts"
-import { EVERYTHING } from "./client-view.ts"
+import { clientView, EVERYTHING } from "./client-view.ts"
 import type { ClientView } from "./schemas.ts"
+import { listOf } from "../../base/name-list.ts"
+import type { ClusterState } from "../cluster-state.ts"
+import { gatewaysOf, type NetworkRecord } from "../networks/network.ts"
+import { clientDeviceMtu } from "./client-mtu.ts"
 
 /** Returns the warnings for the answer to an attach. Other endpoints than WireGuard clients have none. */
-export function fileWarnings({
-  network,
-  owner,
-  wireguard,
-}: Pick<EndpointView, "network" | "owner" | "wireguard">): Problem[] {
-  if (!wireguard) return []
+export function fileWarnings(clusterState: ClusterState, endpoint: EndpointRecord): Problem[] {
+  const view = clientView(clusterState, endpoint)
+  if (!view) return []
+  const network = clusterState.get("networks", endpoint.networkId)
   return [
-    ...wireguard.omittedIps.map((to) => omittedRoute(to, owner!.server!.publicAddress)),
-    ...bypassingIpv6(wireguard),
-    ...missingSearchDomain(wireguard, network),
-    ...wireguard.nameServers.flatMap((address) => unreachableNameServer(wireguard, address, network)),
+    ...view.omittedIps.map((to) => omittedRoute(to, [endpoint])),
+    ...bypassingIpv6(view),
+    ...excessiveMtu(endpoint, clientDeviceMtu(clusterState, network, endpoint.nodeId)),
+    ...missingSearchDomain(view, network.name),
+    ...view.nameServers.flatMap((address) => unreachableNameServer(view, address, network.name)),
+    ...unusedNames(clusterState, view, network),
   ]
 }
 
-function omittedRoute(to: string, host: string): Problem {
-  const splitDns = parseIp(host)
-    ? ""
-    : `; if the device resolves ${host} to an address outside it, add it to AllowedIPs`
+/** Builds the warning for one or more clients whose files omit a destination because it contains their `Endpoint`. */
+export function omittedRoute(to: string, clients: readonly EndpointRecord[]): Problem {
+  const host = clients[0]!.owner!.server!.publicAddress
+  const names = listOf(clients.map(({ name }) => name).sort())
+  const splitDns = `if the device resolves ${host} to another address, add ${to} to AllowedIPs`
   return warning(
-    `the route to ${to} is not in the file: it contains ${host}, the end of the tunnel`,
-    `add narrower routes, or give another --public-address${splitDns}`,
+    `the route to ${to} is not in the file: it contains ${host}, the end of the tunnel of ${names}`,
+    parseIp(host) ? "add narrower routes, or give the client another --public-address" : splitDns,
   )
+}
+
+function excessiveMtu({ owner }: EndpointRecord, limit: number): Problem[] {
+  if (owner?.mtu === undefined || owner.mtu <= limit) return []
+  const message = `--mtu ${owner.mtu} exceeds that of the node's tunnel: large packets may be fragmented or lost`
+  return [warning(message, `use --mtu ${limit} or less`)]
+}
+
+function unusedNames(clusterState: ClusterState, { nameServers }: ClientView, network: NetworkRecord): Problem[] {
+  const [record] = clusterState.partsOf("names", network.id)
+  const gateways = gatewaysOf(network)
+  if (!record || gateways.length === 0 || gateways.some((each) => nameServers.includes(each))) return []
+  const message = `the client does not ask the name server of network ${network.name}, which has ${record.name}`
+  return [warning(message, `use --dns ${gateways[0]}${network.internal ? ", which answers no outside name" : ""}`)]
 }
 
 function bypassingIpv6({ allowedIps }: ClientView): Problem[] {
@@ -48,6 +67,13 @@ function missingSearchDomain({ nameServers }: ClientView, network: string): Prob
 }
 
 function unreachableNameServer({ allowedIps, placeholder }: ClientView, address: string, network: string): Problem[] {
+  if (!isReachableAddress(address))
+    return [
+      warning(
+        `the name server ${address} is not the address of another host`,
+        "give another --dns, unless the device runs that server",
+      ),
+    ]
   if (placeholder && familyOf(placeholder) === familyOf(address)) {
     const message = `the name server ${address} cannot answer: network ${network} has no IPv${familyOf(address)}`
     return [warning(message, "give another --dns")]

@@ -8,6 +8,8 @@ import type { Problem } from "../nodes/node.ts"
 import type { RouteRecord } from "../routing/route.ts"
 import { isWithin } from "../routing/settings.ts"
 import { clientView } from "./client-view.ts"
+import { omittedRoute } from "./file-warnings.ts"
+import type { ClientView } from "./schemas.ts"
 
 /**
  * Warns of the clients whose `AllowedIPs` differ from those that the network's routes `before` gave them. The cluster
@@ -19,14 +21,35 @@ export function outdatedByRoutes(
   before: readonly RouteRecord[],
 ): Problem[] {
   const clients = [...clusterState.endpointsOf(networkId)].filter(isWireguardClient)
-  const byDifference = Map.groupBy(clients, (client) => differenceOf(clusterState, client, before))
-  return [...byDifference].flatMap(([why, outdated]) => (why === "" ? [] : outdatedFiles(clusterState, outdated, why)))
+  const outdated = new Map<string, EndpointRecord[]>()
+  const omitted = new Map<string, EndpointRecord[]>()
+  for (const client of clients) {
+    const [former, present] = [clientView(clusterState, client, before), clientView(clusterState, client)]
+    if (!former || !present) continue
+    const why = differenceOf(former, present)
+    if (why !== "") outdated.getOrInsert(why, []).push(client)
+    for (const to of present.omittedIps) if (!former.omittedIps.includes(to)) omitted.getOrInsert(to, []).push(client)
+  }
+  return [
+    ...Array.from(outdated, ([why, own]) => outdatedFiles(clusterState, own, why)),
+    ...Array.from(omitted, ([to, own]) => omittedRoute(to, own)),
+  ]
 }
 
-/** Describes what is wrong with a file that was made under the routes `before`. Returns "" if nothing is. */
-function differenceOf(clusterState: ClusterState, client: EndpointRecord, before: readonly RouteRecord[]): string {
-  const [former, present] = [clientView(clusterState, client, before), clientView(clusterState, client)]
-  if (!former || !present) return ""
+/** Warns if a repeated attach, as with other labels, has changed the routes of a client that keeps its key. */
+export function outdatedByAttach(
+  clusterState: ClusterState,
+  before: EndpointRecord | undefined,
+  after: EndpointRecord,
+): Problem[] {
+  if (before?.id !== after.id || before.owner?.id !== after.owner?.id) return []
+  const [former, present] = [clientView(clusterState, before), clientView(clusterState, after)]
+  const why = former && present ? differenceOf(former, present) : ""
+  return why === "" ? [] : [{ ...outdatedFiles(clusterState, [after], why), hint: "copy the new lines to the device" }]
+}
+
+/** Describes what is wrong with a file that has the `former` settings. Returns "" if nothing is. */
+function differenceOf(former: ClientView, present: ClientView): string {
   const missing = notCovered(present.allowedIps, former.allowedIps)
   const surplus = notCovered(former.allowedIps, present.allowedIps)
   const faults: string[] = []

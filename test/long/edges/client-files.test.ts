@@ -61,7 +61,9 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the file of a WireGuard client", () => {
     laptop.up(attach().stdout)
     expect(laptop.ask("nas.lan")).toBe(answerOfNas())
     await startResolver(nas, cluster.scratch, NAS, { "printer.lan": ["192.168.7.30"] })
-    laptop.up(attach(`--dns ${NAS}`).stdout)
+    const { stdout, stderr } = attach(`--dns ${NAS}`)
+    expect(stderr).toContain("does not ask the name server of network family, which has nas.lan")
+    laptop.up(stdout)
     expect(laptop.resolve("printer.lan")).toBe("192.168.7.30")
   })
 
@@ -124,13 +126,13 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the file of a WireGuard client", () => {
     pi.ovl("trace web laptop")
   })
 
-  test("leaves out the route that contains the name in Endpoint, but not the node's other LAN", () => {
+  test("routes all of a LAN but the address of the name in Endpoint", () => {
     for (const { machine } of [pi, laptop])
       machine.sh(`echo ${pi.address} home.test > /run/hosts; mount --bind /run/hosts /etc/hosts`)
     pi.ovl("route add family --to 192.168.1.0/26 --node pi")
     const { stdout, stderr } = attach("--public-address home.test")
-    expect(settingOf(stdout, "AllowedIPs")).toBe(`10.70.0.0/24, ${LAN}`)
-    expect(stderr).toContain("the route to 192.168.1.0/26 is not in the file: it contains home.test")
+    expect(settingOf(stdout, "AllowedIPs")).toStartWith(`10.70.0.0/24, ${LAN}, 192.168.1.0/27, `)
+    expect(stderr).toContain(`the route to ${pi.address}/32 is not in the file: it contains home.test`)
     laptop.up(stdout)
     expect(laptop.ask(NAS)).toBe(answerOfNas())
   })
@@ -159,12 +161,53 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the file of a WireGuard client", () => {
     expect(apply([], "--prune")).toContain("laptop is outdated: AllowedIPs still has 192.168.8.0/24")
   })
 
+  test("is named when a new label gives the client a route", () => {
+    attach()
+    pi.ovl(`route add family --to ${OUTSIDE} --node pi --from label:role=admin`)
+    const { stderr } = pi.try("attach --network family --wireguard laptop --label role=admin")
+    expect(stderr).toContain(`laptop is outdated: AllowedIPs lacks ${OUTSIDE}/32`)
+  })
+
+  test("each command that opens the LAN to a full tunnel warns of that", () => {
+    attach()
+    pi.ovl("run -d --network family --name admin")
+    pi.ovl("network update family --closed")
+    const harmless = ["route add family --to default --node pi --from laptop", "rule add family --from admin --to any"]
+    const opening = ["rule add family --from laptop --to any", "network update family --open"]
+    expect([...harmless, ...opening].filter((line) => pi.try(line).stderr.includes("also opens the LAN"))).toEqual(
+      opening,
+    )
+  })
+
+  test("the removal of a node, and the binding of one of its routes, name its other routes", async () => {
+    const [first, second] = [await cluster.addNode("box"), await cluster.addNode("new")]
+    await first.join(pi)
+    for (const to of ["default", OUTSIDE]) pi.ovl(`route add family --to ${to} --node box`)
+    expect(pi.try("node rm box").stderr).toContain("to default is down: node box has left the cluster")
+    await second.launch([
+      "join",
+      pi.address,
+      "--token",
+      pi.ovl("token create"),
+      "--name",
+      "box",
+      "--advertise",
+      second.address,
+    ])
+    expect(pi.try(`route add family --to ${OUTSIDE} --node box`).stderr).toContain(
+      "to default is down: node box has joined again",
+    )
+    expect(pi.ovl("route ls")).toMatch(/ node box +box +up$/m)
+  })
+
   test("a service says in each command and in the status that it reaches neither a client nor the NAS", async () => {
     const [ofClient, ofNas] = ["do not reach WireGuard clients: laptop", `${NAS} cannot be a member`]
     pi.ovl("service create cam --network family --select laptop --port 80 --check none -p 8080:80")
     expect(attach().stderr).toContain(ofClient)
     expect(pi.try("service update cam -p 8081:80").stderr).toContain(ofClient)
     expect(pi.try(`service create nas --network family --select ${NAS} --port 80`).stderr).toContain(ofNas)
+    const listed = pi.try("service ls")
+    expect(listed.stdout + listed.stderr).toContain(ofNas)
     await until(() => warningsOf(pi, "service_member_unreachable").join().includes(ofClient), ofClient)
     expect(warningsOf(pi, "service_selects_nothing")).toEqual([expect.stringContaining(ofNas)])
     pi.ovl(`name add family nas.lan --to ${NAS}`)
