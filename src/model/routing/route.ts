@@ -35,7 +35,7 @@ export const routeRecordSchema = z.object({
   from: z.string(),
   via: z.string().optional(),
   nodeIds: z.array(z.string()).optional(),
-  /** The names of `nodeIds`, which outlast the nodes' records. Version 0.4.0 does not write them. */
+  /** The names of `nodeIds`, which outlast the nodes' records. Version 0.4.0 lists them, but writes none. */
   nodeNames: z.array(z.string()).optional(),
   /**
    * The name of the router namespace's endpoint, for a route with `nodeIds`. The routes of a network with the same
@@ -51,7 +51,7 @@ export const routeRecordSchema = z.object({
 })
 export type RouteRecord = z.infer<typeof routeRecordSchema>
 
-export const routeViewSchema = routeRecordSchema.omit({ networkId: true, nodeIds: true, nodeNames: true }).extend({
+export const routeViewSchema = routeRecordSchema.omit({ networkId: true, nodeIds: true }).extend({
   network: z.string(),
   /** The network's tenant; left out for `default`. */
   tenant: z.string().optional(),

@@ -13,7 +13,7 @@ import { nodesOfRoute, removedNodesOf } from "./route-nodes.ts"
 
 /** Builds the API's view of a route. All functions of this file need the network's endpoints in the cluster state. */
 export function routeView(clusterState: ClusterState, route: RouteRecord): RouteView {
-  const { id, networkId, nodeIds, nodeNames, ...rest } = route
+  const { id, networkId, nodeIds, ...rest } = route
   const removedNodes = removedNodesOf(clusterState, route)
   const router = routerOf(clusterState, route)
   const reason = whyDown(clusterState, route)
