@@ -43,6 +43,8 @@ export interface WireguardDevice {
 export interface TunnelDriver {
   /** Returns the WireGuard implementation that a new device would use, or null if this host has none. */
   implementation(): WireguardImplementation | null
+  /** Refuses `what` in an ordinary user's namespace where wireguard-go could not start. Errors: not_root. */
+  refuseClosedTun?(what: string): void
   /**
    * Installs the route, routing rule and filter that keep packets for the tunnel off every other interface. Call it
    * before `ensureDevice`. Returns the names of the objects that were missing or wrong. Errors: tunnel_failed.

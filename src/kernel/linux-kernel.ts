@@ -104,6 +104,7 @@ import { SegmentLimit } from "./tunnel/segment-limit.ts"
 import { SenderFilter } from "./tunnel/sender-filter.ts"
 import {
   availableImplementation,
+  refuseClosedTun,
   ensureDevice,
   ensureMainMerger,
   findDevice,
@@ -126,6 +127,7 @@ export class LinuxKernel implements Kernel {
   readonly #passthrough = new PassthroughTable()
   readonly tunnel: TunnelDriver = {
     implementation: availableImplementation,
+    refuseClosedTun,
     contain: ensureContainment,
     filterSenders: (...args) => this.#senders.apply(...args),
     passThrough: (pairs) => this.#passthrough.apply(pairs),

@@ -33,7 +33,6 @@ import {
 import { SenderSync } from "./sender-sync.ts"
 import type { TlsLinks } from "./tls-links.ts"
 import { Tunnel } from "./tunnel.ts"
-import { refuseClosedTun } from "./closed-tun.ts"
 
 /** The time to the next reconcile of the tunnel after a failed one. It doubles up to the maximum. */
 const RETRY_MIN_MS = 200
@@ -157,7 +156,7 @@ export class TunnelManager {
   /** Throws wireguard_missing if the host has no WireGuard implementation, and not_root if it cannot use it. */
   requireWireguard(what: string): void {
     if (!this.hasWireguard()) throw wireguardMissing(what)
-    refuseClosedTun(what, () => this.#deps.kernel.tunnel.implementation())
+    this.#deps.kernel.tunnel.refuseClosedTun?.(what)
   }
 
   /** Resolves when this node can have endpoints on the networks. Errors: wireguard_missing, tunnel_failed. */

@@ -27,7 +27,6 @@ import { waitAtMost } from "../../base/clock.ts"
 import { resolveHost } from "../../transport/resolve.ts"
 import { isReachableAddress } from "../../model/nodes/node-addresses.ts"
 import { expiryOf } from "./client-expiry.ts"
-import { refuseClosedTun } from "../tunnel/closed-tun.ts"
 
 /** WireGuard's customary port, and how many are tried from there on. */
 const FIRST_PORT = 51_820
@@ -83,7 +82,7 @@ export class ClientAttach {
     const { feature, what } = featureOfClient(this.#settingsOf(client))
     requireFeature(clusterState, feature, what)
     if (kernel.tunnel.implementation() === null) throw wireguardMissing(`cannot attach ${spec.name}`)
-    refuseClosedTun(`cannot attach ${spec.name}`, () => kernel.tunnel.implementation())
+    kernel.tunnel.refuseClosedTun?.(`cannot attach ${spec.name}`)
     const endpoint = await this.#queue.run(network.id, () =>
       clientNamespaces.holding(network.id, async (netns) => {
         const existing = await this.#findUnexpired(network.id, spec.name)

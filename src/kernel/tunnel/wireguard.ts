@@ -15,10 +15,20 @@ import { writeSysctl } from "../sysctl.ts"
 import { deleteLinksInBackground } from "../apply/delete-links.ts"
 import { canMerge, ensureMerger, removeMerger } from "./merger.ts"
 import * as userspace from "./wireguard-go.ts"
+import { isTunClosed } from "../../linux/interfaces.ts"
+import { maySetGroups } from "../../linux/user-namespace.ts"
 
 export function availableImplementation(): WireguardImplementation | null {
   if (kernelFamily() !== null) return "kernel"
   return userspace.findProgram() === null ? null : "wireguard-go"
+}
+
+/** Implements `TunnelDriver.refuseClosedTun`. */
+export function refuseClosedTun(what: string): void {
+  if (maySetGroups() || !isTunClosed() || availableImplementation() !== "wireguard-go") return
+  throw new OvlError("not_root", `${what}: the kernel has no WireGuard, and this user cannot open /dev/net/tun`, {
+    hint: "start the lab with sudo",
+  })
 }
 
 function kernelFamily(): number | null {
