@@ -108,13 +108,18 @@ describeUnless(noUserNamespaces())("lab run", () => {
   })
 
   test("a signal to ovl's process group reaches the command once", async () => {
-    const count = 'trap "echo interrupted" INT; trap exit USR1; echo up; while :; do sleep 0.1 & wait; done'
+    const count =
+      'trap "echo interrupted" INT; trap "echo marker" USR2; trap exit USR1; echo $$ > pid; echo up; while :; do sleep 0.1 & wait; done'
     const run = machine.start(`exec setsid ovl lab run lab.yaml -- sh -c '${count}'`)
     await run.waitForOutput("up", WAIT_MS)
-    await machine.output(`kill -INT -${run.innerPid}`)
+    // Two signals in quick succession merge into one, so ovl is held until a direct one would have arrived.
+    run.signal("SIGSTOP")
+    await machine.output(`kill -INT -${run.innerPid}; kill -USR2 $(cat pid)`)
+    await run.waitForOutput("marker", WAIT_MS)
+    run.signal("SIGCONT")
     await run.waitForOutput("interrupted", WAIT_MS)
     run.signal("SIGUSR1")
-    expect((await run.ended).stdout).toBe("up\ninterrupted\n")
+    expect((await run.ended).stdout).toBe("up\nmarker\ninterrupted\n")
   })
 
   test("without root and without --in, the command has a loopback interface", async () => {
