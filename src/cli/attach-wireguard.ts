@@ -54,7 +54,12 @@ export async function attachWireguard(
     context.warn(
       `${endpoint.name} exists, and ovl does not have its private key: copy that line from its first file, or use --new-key`,
     )
-  const { notices, warnings } = clientChanges(existing?.id === endpoint.id ? existing : null, endpoint, replacesKey)
+  const { notices, warnings } = clientChanges(
+    existing?.id === endpoint.id ? existing : null,
+    endpoint,
+    replacesKey,
+    spec.labels,
+  )
   for (const notice of notices) context.notice(notice)
   for (const warning of warnings) context.warn(warning)
   for (const notice of clientNotices(endpoint, address === undefined)) context.notice(notice)

@@ -4,7 +4,12 @@ import type { EndpointView } from "../model/endpoints/endpoint.ts"
 type Client = Pick<EndpointView, "name" | "labels" | "owner">
 
 /** Compares the client before and after the command. `before` is null for a new client. */
-export function clientChanges(before: Client | null, after: Client, wantsNewKey: boolean) {
+export function clientChanges(
+  before: Client | null,
+  after: Client,
+  wantsNewKey: boolean,
+  givenLabels?: Client["labels"],
+) {
   const { name, owner, labels = {} } = after
   const notices: string[] = []
   const warnings: string[] = []
@@ -17,6 +22,11 @@ export function clientChanges(before: Client | null, after: Client, wantsNewKey:
   if (removed.length > 0)
     warnings.push(
       `--label replaces all labels: ${name} no longer has ${removed.map((each) => each.join("=")).join(", ")}`,
+    )
+  const kept = Object.keys(labels).filter((key) => givenLabels && !Object.hasOwn(givenLabels, key))
+  if (kept.length > 0)
+    warnings.push(
+      `${name} keeps its labels ${kept.join(", ")}: --label removes them only with a new label or --new-key`,
     )
   if (owner?.expires) notices.push(`${name} expires at ${owner.expires}`)
   return { notices, warnings }

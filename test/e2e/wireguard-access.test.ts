@@ -58,7 +58,9 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
   })
 
   test("a client gets a new key and other labels at its address", async () => {
-    const first = attach(other, "laptop --label admin=yes")
+    const first = attach(other, "laptop --label admin=yes --label role=guest")
+    const repeated = other.try("attach --network red --wireguard laptop --label role=guest")
+    expect(repeated.stderr).toContain("laptop keeps its labels admin")
     const formerKey = other.endpoint("laptop").owner!.id
     const second = attach(other, "laptop --new-key --label role=guest")
     expect(settingOf(second, "Address")).toBe(settingOf(first, "Address")!)

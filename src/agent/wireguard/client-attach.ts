@@ -157,7 +157,9 @@ export class ClientAttach {
     const publicKey = client.replacesKey ? client.publicKey : before.id
     if (publicKey !== before.id) checkKeyIsFree(name, publicKey, server, clientNamespaces.clientsOn(networkId))
     const owner = { ...before, id: publicKey, server, ...this.#settingsOf(client) }
-    const { labels = endpoint.labels } = spec
+    // Labels that the client already has change nothing by themselves, as in 0.4.0.
+    const hasNewLabel = Object.entries(spec.labels ?? {}).some(([key, value]) => endpoint.labels?.[key] !== value)
+    const labels = hasNewLabel || client.replacesKey ? (spec.labels ?? endpoint.labels) : endpoint.labels
     const hasOtherLabels = !Bun.deepEquals(labels, endpoint.labels)
     if (hasOtherLabels || !Bun.deepEquals(owner, before)) {
       const { revision } = await cluster.updateEndpoints([{ id, owner, labelsAndHealth: { labels } }])
