@@ -49,7 +49,7 @@ const OTHER_FIELDS = [
 ] as const
 
 export interface ClientAttachOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "cluster" | "clock"> {
-  kernel: { tunnel: Pick<Kernel["tunnel"], "implementation"> }
+  kernel: { tunnel: Pick<Kernel["tunnel"], "implementation" | "refuseClosedTun"> }
   replica: Pick<ClusterStateReplica, "waitForRevision">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "allocator">
   clientNamespaces: ClientNamespaces
