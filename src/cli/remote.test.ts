@@ -16,8 +16,11 @@ function isRefused(commandName: string): boolean {
   }
 }
 
-test("every command that needs root, the run directory or the socket's path is refused", () => {
-  const local = COMMANDS.filter(({ run }) => /requireRoot|runDir|runDaemon|settings\.socket/.test(String(run)))
+test("every command that needs root, a lab, the run directory or the socket's path is refused", () => {
+  const isOnLab = ([group, verb]: readonly string[]) => group === "lab" && verb !== "validate"
+  const local = COMMANDS.filter(
+    ({ run, path }) => isOnLab(path) || /requireRoot|runDir|runDaemon|settings\.socket/.test(String(run)),
+  )
   expect(local.length).toBeGreaterThan(15)
   expect(local.map(nameOf).filter((name) => !isRefused(name))).toEqual([])
 })

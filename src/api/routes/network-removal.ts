@@ -105,6 +105,6 @@ function removedWith(network: string, kind: "rule" | "route" | "name", texts: st
   const count = `${texts.length} ${kind}${texts.length === 1 ? "" : "s"}`
   const message = `network ${network}: ${count} removed with it: ${texts.join("; ")}`
   const hint = `a new network of this name starts ${successor}`
-  const code = `${kind}s_removed` as const
+  const code = ({ rule: "rules_removed", route: "routes_removed", name: "names_removed" } as const)[kind]
   return texts.length === 0 ? [] : [{ code, message, hint, level: "warning" }]
 }

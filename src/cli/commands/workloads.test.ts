@@ -58,21 +58,25 @@ test.each([
   expect(outcome.stderr.split("\n")[1]).toStartWith("hint: ")
 })
 
+test.each(["run --network red -- sh", "exec web sh", "serve", "join 1.2.3.4 --token x", "down"])(
+  "ovl %s wants root",
+  async (words) => {
+    const outcome = await ovl(line(words))
+    expect(outcome.status).toBe(5)
+    expect(outcome.stderr).toMatch(
+      /^ovl: [a-z ]+: root is needed to .*\nhint: run the command as root, or with sudo\n$/,
+    )
+  },
+)
+
 test.each([
-  "run --network red -- sh",
-  "exec web sh",
-  "serve",
-  "join 1.2.3.4 --token x",
-  "down",
-  "lab up",
-  "lab ls",
-  "lab exec swarm-01 id",
-  "lab verify",
-  "lab down",
-])("ovl %s wants root", async (words) => {
-  const outcome = await ovl(line(words))
-  expect(outcome.status).toBe(5)
-  expect(outcome.stderr).toMatch(/^ovl: [a-z ]+: root is needed to .*\nhint: run the command as root, or with sudo\n$/)
+  ["lab up", 5],
+  ["lab ls", 0],
+  ["lab exec swarm-01 id", 3],
+  ["lab verify", 3],
+  ["lab down", 3],
+])("ovl %s exits with %d for a user who may have no user namespace", async (words, status) => {
+  expect((await ovl(line(words))).status).toBe(status)
 })
 
 test("ps -a is accepted, as with docker, and more ports than possible are explained", async () => {

@@ -77,6 +77,6 @@ test("options of docker that ovl does not have", async () => {
       .filter((name) => name.slice(2) in options)
       .map((name) => `${path.join(" ")} ${name}`),
   )
-  // The daemon's `--dns` has another meaning than Docker's option of that name.
-  expect(sameNames).toEqual(["serve --dns", "join --dns", "install --dns"])
+  // The daemon's `--dns` has another meaning than Docker's option of that name, and that of `attach` is for WireGuard clients.
+  expect(sameNames).toEqual(["serve --dns", "join --dns", "install --dns", "attach --dns"])
 })

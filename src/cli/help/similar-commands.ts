@@ -87,7 +87,8 @@ export const SIMILAR_COMMANDS: Readonly<Record<string, readonly string[]>> = {
 
 /** Options of docker that ovl does not have, and the alternative. */
 export const DOCKER_OPTIONS: Readonly<Record<string, string>> = {
-  "--dns": "each network's gateway answers for workloads, and asks the host's resolvers for other names",
+  "--dns":
+    "each network's gateway answers for workloads, and asks the host's resolvers for other names; `ovl name add` forwards a zone",
   "--privileged": "a workload has the capabilities of the user who runs it",
   "--rm": "`ovl rm NAME` removes an exited workload",
   "--time": "`--grace 10s` sets the time between SIGTERM and SIGKILL",

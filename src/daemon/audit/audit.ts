@@ -72,6 +72,9 @@ const CHANGES: Partial<Record<MethodName, Change>> = {
   removeRule: change("rule rm"),
   addRoute: change("route add", "networkId"),
   removeRoute: change("route rm"),
+  addName: change("name add", "name"),
+  removeName: change("name rm"),
+  revokeClient: change("detach"),
   applyFile: {
     what: "apply",
     object: (params) => `${field(params, "name") || "-"}${field(params, "dryRun") === "true" ? " --dry-run" : ""}`,

@@ -11,7 +11,7 @@ export const labKill = defineCommand({
   summary: "Kill workloads of a lab, or send a signal to their command",
   details: "Does what `ovl kill` does on the workload's node. `ovl lab start` starts the workload again.",
   examples: [
-    { what: "Crash two members", line: "ovl lab kill e1 e2" },
+    { what: "Crash two workloads", line: "ovl lab kill e1 e2" },
     { what: "Have one reload its configuration", line: "ovl lab kill -s HUP web" },
   ],
   arguments: LAB_WORKLOADS,
