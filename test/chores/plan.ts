@@ -11,13 +11,19 @@ const FAVOUR_FACTOR = 5
 /** How often a step that must fail is accepted. */
 const REFUSAL_PROBABILITY = { withQuorum: 0.1, without: 0.5 }
 
-/** Something for the clients to call from the beginning. A cluster with the old release refuses the service. */
+/**
+ * Every walk begins with a service for the clients to call, and with a record, a route and a WireGuard client that must
+ * last. A cluster with the old release has only the workloads.
+ */
 export const APPLICATION = parseSteps(`
   h1: ovl network create red --subnet=10.65.1.0/24
   h1: ovl run -d --name=w1 --network=red --alias=web --restart=always --publish=8001:7 --publish=8001:7/udp -- chores-service w1
   h2: ovl run -d --name=w2 --network=red --alias=web --restart=always -- chores-service w2
   h3: ovl run -d --name=w3 --network=red --alias=db --restart=always -- chores-service w3
   h1: ovl service create s1 --network=red --select=web --check=none --port=70:7,70:7/udp --vip=10.65.1.191 --publish=9001:70,9001:70/udp
+  h1: ovl name add red nas.lan --to=198.18.9.1
+  h1: route-by-node red --to=198.18.4.1/32 --node=h2
+  h1: attach-client red
 `)
 
 /** `first` follows the opening. Ends early only if `chores` has no possible step. */

@@ -185,6 +185,8 @@ function mixedCluster(release: Release, before: readonly string[]): void {
       expect(agent("service/register", "-XPUT", "-d", '{"Name":"web"}')).toContain("on every node; older: old-")
       expect(agent("services")).toBe("{}")
     }
+    const named = node.try("name add shared nas.lan --to 192.0.2.1")
+    expect(named).toMatchObject({ status: 4, stderr: expect.stringContaining("old-1") })
     const aliased = node.try("run -d --network shared --name other --alias further --json")
     if (release === "0.1.0") {
       expect(problem?.message).toMatch(/until old-1, old-3, old-4 are upgraded, not in use: .*workload aliases/)
