@@ -28,7 +28,8 @@ import { STANDBY_DEVICE, TUNNEL_DEVICE } from "../model/tunnel/addresses.ts"
 import { removeTunnel } from "./tunnel/containment.ts"
 import { mergerLinks } from "./tunnel/merger.ts"
 import { findOwnLink } from "./tunnel/wireguard.ts"
-import { isUnmovedDevice } from "./wireguard/client-device.ts"
+import { removeSocket } from "./tunnel/wireguard-go.ts"
+import { isUnmovedDevice, userspaceDevices } from "./wireguard/client-device.ts"
 
 export class OwnedObjects {
   constructor(
@@ -65,7 +66,9 @@ export class OwnedObjects {
    * operations.
    */
   purge(apply: (operations: readonly Operation[]) => void): string[] {
+    const clientDevices = userspaceDevices()
     const removed = [...removeGuests(() => true), ...linuxDaemonNamespaces.remove(() => true)]
+    for (const name of clientDevices) removeSocket(name)
     if (removeAntiSpoofTable(HOST_NAMESPACE)) removed.push("nf_tables bridge ovl")
     removed.push(...removeContainerPorts(), ...this.firewall.removeTable())
     for (const { netns } of this.listHiddenNamespaces()) {

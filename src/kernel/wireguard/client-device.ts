@@ -4,11 +4,12 @@
  * packets can leave it only by the clients' own interfaces.
  */
 import { OvlError } from "../../base/errors.ts"
-import { isErrno } from "../../linux/errno.ts"
+import { isErrno, nullOnErrno } from "../../linux/errno.ts"
 import { closeAfter } from "../../linux/libc.ts"
-import { isNamespace, openNamespace } from "../../linux/namespaces.ts"
+import { isNamespace, listNamespaces, NO_NAMESPACE, openNamespace } from "../../linux/namespaces.ts"
 import { hostPrefix } from "../../model/addresses/ip.ts"
-import { mark } from "../../model/kernel/dataplane.ts"
+import { isDaemonNamespace } from "../../model/endpoints/daemon-namespaces.ts"
+import { mark, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import { portTaken } from "../../model/ports/port-mapping.ts"
 import { type ObservedDevice, type PeerChange, wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import {
@@ -62,6 +63,15 @@ export const linuxClientNamespaces: ClientNamespaceDriver = {
     await userspace.awaitExit(device)
     userspace.removeSocket(device)
   },
+}
+
+/** Returns the names of the clients' devices that wireguard-go serves. Each has a control socket on the host. */
+export function userspaceDevices(): string[] {
+  const isOfClients = (name: string) => isDaemonNamespace(`${NETNS_DIRECTORY}/${name}`, ["wireguard"])
+  return listNamespaces(NETNS_DIRECTORY, isOfClients).flatMap(({ path }) => {
+    using socket = nullOnErrno(NO_NAMESPACE, () => NetlinkSocket.open({ namespace: path }))
+    return socket ? link.list(socket).flatMap(({ kind, name }) => (kind === "tun" ? name : [])) : []
+  })
 }
 
 function findLink({ ns, device }: ClientDevice): Link | null {

@@ -114,7 +114,10 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("a node that stands by", () =>
 
   test("route add warns if no leader would be left for a takeover", () => {
     const { problems } = add("--node server --node second")
-    expect(problems).toMatchObject([{ code: "route_no_standby", message: expect.stringContaining("no leader") }])
+    expect(problems).toMatchObject([
+      { code: "route_no_standby", message: expect.stringContaining("no leader") },
+      { code: "route_by_default_gateway", message: expect.stringContaining("node server") },
+    ])
   })
 
   test("a limited node forwards for its tenant, and is asked while other networks change", async () => {
