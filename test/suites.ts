@@ -217,7 +217,7 @@ export const SUITES: readonly Suite[] = [
     name: "edges",
     about: "routes and WireGuard clients with containers, guests, reboots and failed nodes",
     level: "long",
-    minutes: 6,
+    minutes: 9,
     needsRoot: true,
     files: ["test/long/edges/*"],
     prepare: [
@@ -230,7 +230,7 @@ export const SUITES: readonly Suite[] = [
     name: "labs",
     about: "labs as they are used: edits, images, FRR, and what `lab verify` says of a broken one",
     level: "long",
-    minutes: 3,
+    minutes: 7,
     needsRoot: true,
     files: ["test/long/labs/*"],
     prepare: [
@@ -242,7 +242,7 @@ export const SUITES: readonly Suite[] = [
     name: "page",
     about: "every screen of the web page in Chromium, with small and large clusters",
     level: "long",
-    minutes: 2,
+    minutes: 4,
     needsRoot: true,
     files: ["test/long/page/*", "test/e2e/page-changes", "test/e2e/page-errands"],
   },

@@ -214,7 +214,7 @@ describe("the steps of this project", () => {
       secure: ["check", "secure"],
       docker: ["check", "rare", "old-docker"],
       soak: ["check", "soak"],
-      data: ["check", "quick", "ci", "tenants"],
+      data: ["check", "quick", "ci", "releases", "tenants"],
       page: ["check", "manual"],
     })
   })
