@@ -104,7 +104,6 @@ export const tenantLs = listCommand(TENANTS, {
     { title: "SERVICES", text: ({ services, maxServices }) => usage(services, maxServices) },
     { title: "RULES", text: ({ rules }) => usage(rules) },
     { title: "ROUTES", text: ({ routes }) => usage(routes) },
-    { title: "NAMES", text: ({ names }) => usage(names) },
     { title: "KEYS", text: ({ keys }) => usage(keys) },
     { title: "KV BYTES", text: ({ kvBytes, maxKvBytes }) => usage(kvBytes, maxKvBytes, formatMemory) },
     { title: "SESSIONS", text: ({ sessions }) => usage(sessions) },
