@@ -1,4 +1,4 @@
-/** Changes of the model that several steps share: docs/reference/workloads.md, and "Stop, leave, remove" of docs/reference/servers.md. */
+/** Changes of the model that several steps share: docs/reference/workloads.md, and "Take a host out of the cluster" of docs/operate/servers.md. */
 import {
   endpointsOf,
   type Host,
