@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test ci test-all test-results bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference docs build install dist clean install-deps
+.PHONY: help lab test ci test-all test-results bench chaos chores sim sim-mutants big-cluster powercut vm soak check reference docs build install dist release clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -38,6 +38,7 @@ help:
 	@echo "make build          build dist/ovl, a single executable"
 	@echo "make install        install dist/ovl to PREFIX/bin (default /usr/local), below DESTDIR (root)"
 	@echo "make dist           build packages in dist: deb, rpm, npm, tarball; ARGS='--only x64'"
+	@echo "make release        write dist/release: signed packages, repositories and install.sh; RELEASE_URL=ADDRESS RELEASE_KEY=FINGERPRINT"
 	@echo "make clean          remove build products, labs and processes"
 	@echo "make install-deps   only install missing packages"
 
@@ -58,6 +59,11 @@ install: build
 dist: build
 	@$(INSTALL) dist
 	@$(BUN) scripts/dist.ts $(ARGS)
+
+# The script builds the packages itself, after it has checked the address and the key.
+release:
+	@env -u RELEASE_SECRET_KEY $(INSTALL) release
+	@$(BUN) scripts/release.ts $(ARGS)
 
 lab:
 	@$(INSTALL) lab

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Fails with the cause and the remedy on a processor where Bun, and so ovl, would die of an illegal instruction.
-# Run by `make`, by the deb, the rpm and the npm package before they install. Needs only the shell.
+# Run by `make`, and by the packages and a release's install.sh before they install. Needs only the shell.
 set -eu
 
 # As `preinst`: dpkg must be able to undo a failed upgrade.

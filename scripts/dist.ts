@@ -1,13 +1,12 @@
 /**
- * `make dist`: a deb, an rpm and a tarball for x64 and arm64, and a package for npm. Those for this machine are in `dist`,
- * the others in a folder below it, so that `apt install ./ovl_*.deb` finds one.
+ * `make dist`: a deb, an rpm and a tarball for x64 and arm64, a package for npm and an SBOM. Those for this machine are in
+ * `dist`, the others in a folder below it, so that `apt install ./ovl_*.deb` finds one.
  *
  *   bun scripts/dist.ts [--only x64|arm64] [--program FILE --version VERSION] [--to DIRECTORY]
  *
  * `--program` packs an existing executable for this machine, such as a former release, with the notices of this tree.
  */
-import { createHash } from "node:crypto"
-import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs"
+import { mkdirSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs"
 import { join, relative, resolve } from "node:path"
 import { parseArgs } from "node:util"
 import { ROOT } from "./compile.ts"
@@ -15,13 +14,15 @@ import { programConstants } from "./constants.ts"
 import { commitTime, currentCommit } from "./git.ts"
 import { allNotices } from "./notices/notices.ts"
 import { npmPackage, tarball } from "./packaging/archives.ts"
+import { CHECKSUMS_FILE, writeChecksums } from "./packaging/checksums.ts"
 import { debianPackage } from "./packaging/debian-package.ts"
 import { crossCompile, type PlatformName, PLATFORMS } from "./packaging/platforms.ts"
 import type { Release } from "./packaging/release.ts"
 import { rpmPackage } from "./packaging/rpm-package.ts"
+import { sbom } from "./packaging/sbom.ts"
 import { giveToTreeOwner } from "./tree-owner.ts"
 
-const PACKAGE = /^ovl[-_].*\.(deb|rpm|tar\.gz|tgz)$/
+const PACKAGE = /^ovl[-_].*\.(deb|rpm|tar\.gz|tgz|cdx\.json)$/
 const HOST_PLATFORM = process.arch as PlatformName
 
 /** SOURCE_DATE_EPOCH, or the time of the commit; without a repository, that of package.json. */
@@ -61,7 +62,10 @@ const epoch = sourceEpoch()
 const wanted = (Object.keys(PLATFORMS) as PlatformName[]).filter(
   (name) => (values.only ?? name) === name && (values.program === undefined || name === HOST_PLATFORM),
 )
-if (wanted.length === 0) throw new Error(`--only: "${values.only}" is not one of: ${Object.keys(PLATFORMS).join(", ")}`)
+if (wanted.length === 0) {
+  console.error(`dist: --only: "${values.only}" is not one of: ${Object.keys(PLATFORMS).join(", ")}`)
+  process.exit(1)
+}
 
 // The directories of a package keep the modes that they are created with.
 process.umask(0o022)
@@ -77,8 +81,6 @@ for (const platform of wanted) {
   }
   written.push(...packages({ version, platform, program, epoch, notices }, directory))
 }
-const sums = written.map(
-  (path) => `${createHash("sha256").update(readFileSync(path)).digest("hex")}  ${relative(target, path)}\n`,
-)
-writeFileSync(join(target, "SHA256SUMS"), sums.join(""))
-giveToTreeOwner(ROOT, [...written, join(target, "SHA256SUMS")])
+written.push(join(target, sbom({ version, epoch, notices }, target)))
+writeChecksums(target, written)
+giveToTreeOwner(ROOT, [...written, join(target, CHECKSUMS_FILE)])

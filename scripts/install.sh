@@ -2,12 +2,13 @@
 # Installs what is missing on this machine, one line for each thing it installs, and nothing when nothing is missing.
 # Plain POSIX shell, because on a fresh machine there is nothing else yet.
 #
-#   sh scripts/install.sh build|dist|lab|test|vm
+#   sh scripts/install.sh build|dist|release|lab|test|vm
 #
 #   build   what turns the sources into dist/ovl: node, npm, the npm packages of package-lock.json
 #   dist    build, and what makes the rpm
+#   release dist, and what signs it and writes the repositories
 #   lab     build, and what a node uses at run time: iproute2, iptables, ping
-#   test    dist, lab, and what tests and benchmarks compare and measure with
+#   test    release, lab, and what tests and benchmarks compare and measure with
 #   vm      test, and what builds the disks of virtual machines
 set -eu
 
@@ -30,6 +31,7 @@ refuse() {
 # A table of command and Debian package: a command that is there needs no package, unless it is one of busybox's.
 build_tools="node:nodejs npm:npm"
 dist_tools="rpmbuild:rpm"
+release_tools="$dist_tools gpg:gpg gpg-agent:gpg-agent apt-ftparchive:apt-utils createrepo_c:createrepo-c"
 lab_tools="ip:iproute2 iptables:iptables ping:iputils-ping"
 test_tools="tcpdump:tcpdump tshark:tshark strace:strace iperf3:iperf3 curl:curl dig:bind9-dnsutils python3:python3 ps:procps etcd:etcd-server etcdctl:etcd-client openssl:openssl tcc:tcc chromium-headless-shell:chromium-headless-shell podman:podman runc:runc crun:crun busybox:busybox-static dockerd:docker.io docker-compose:docker-compose podman-compose:podman-compose catatonit:catatonit nft:nftables bird:bird2 wireguard-go:wireguard-go wg:wireguard-tools zbarimg:zbar-tools qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils depmod:kmod dhclient:isc-dhcp-client zsh:zsh fish:fish age:age groff:groff-base ctr:containerd haproxy:haproxy conntrack:conntrack socat:socat /usr/lib/podman/aardvark-dns:aardvark-dns /usr/lib/cni/bridge:containernetworking-plugins"
 vm_tools="mmdebstrap:mmdebstrap mkfs.ext4:e2fsprogs faketime:faketime"
@@ -148,10 +150,11 @@ sh scripts/check-cpu.sh
 case "$group" in
 build) need_packages "" ;;
 dist) need_packages "$dist_tools" ;;
+release) need_packages "$release_tools" ;;
 lab) need_packages "$lab_tools" ;;
-test) need_packages "$dist_tools $lab_tools $test_tools" ;;
-vm) need_packages "$dist_tools $lab_tools $test_tools $vm_tools" ;;
-*) refuse "no such group: $group" "one of: build dist lab test vm" ;;
+test) need_packages "$release_tools $lab_tools $test_tools" ;;
+vm) need_packages "$release_tools $lab_tools $test_tools $vm_tools" ;;
+*) refuse "no such group: $group" "one of: build dist release lab test vm" ;;
 esac
 
 # Two runs at once must not take each other's packages away.

@@ -42,15 +42,16 @@ function pack(name: string, env: Record<string, string> = {}, umask = "022"): st
   return directory
 }
 
-testUnless(notInstalled("rpmbuild"))("a deb, an rpm, a tarball and an npm package, with their checksums", () => {
+testUnless(notInstalled("rpmbuild"))("a deb, an rpm, a tarball, an npm package and an SBOM, with checksums", () => {
   const files = [
     RPM,
     `ovl-${VERSION}-linux-${process.arch}.tar.gz`,
+    `ovl-${VERSION}.cdx.json`,
     `ovl-${VERSION}.tgz`,
     `ovl_${VERSION}_${ARCHITECTURE}.deb`,
   ]
   expect(readdirSync(made).sort()).toEqual(["SHA256SUMS", ...files])
-  expect(run(["sha256sum", "-c", "SHA256SUMS"], { cwd: made }).match(/: OK/g)).toHaveLength(4)
+  expect(run(["sha256sum", "-c", "SHA256SUMS"], { cwd: made }).match(/: OK/g)).toHaveLength(5)
 })
 
 test("the same sources give the same packages, whatever the caller's umask and settings of the packers", () => {

@@ -20,7 +20,7 @@ test("each command is one call of make, with a target that exists", () => {
   const makefile = readFileSync(join(ROOT, "Makefile"), "utf8")
   const commands = JOBS.flatMap(({ steps }) => steps.flatMap(({ run }) => run ?? []))
   const targets = commands.map((command) => /^make ([\w-]+)[^\n;&|]*$/.exec(command)?.[1] ?? command)
-  expect(targets).toEqual(expect.arrayContaining(["ci", "test-all"]))
+  expect(targets).toEqual(expect.arrayContaining(["ci", "test-all", "release"]))
   expect(targets.filter((target) => !makefile.includes(`\n${target}:`))).toEqual([])
 })
 

@@ -19,8 +19,7 @@ export function debianPackage(release: Release, directory: string): string {
   try {
     writeSystemFiles(staging, release, "usr/share/zsh/vendor-completions")
     writeDocumentation(staging, release)
-    const sizes = run("du", ["-sk", "--apparent-size", staging.root])
-    staging.write("DEBIAN/control", control(version, PLATFORMS[platform].debian, Number.parseInt(sizes, 10)))
+    staging.write("DEBIAN/control", control(version, PLATFORMS[platform].debian, staging.kilobytes()))
     for (const name of ["postinst", "prerm", "postrm"]) staging.write(`DEBIAN/${name}`, maintainerScript(name), 0o755)
     if (platform === "x64") staging.write("DEBIAN/preinst", readFileSync(CHECK_CPU), 0o755)
     staging.setTimes()
@@ -46,8 +45,13 @@ Suggests: wireguard-go
 Section: net
 Priority: optional
 Description: ${SUMMARY}
-${DESCRIPTION.replace(/^$/gm, ".").replace(/^/gm, " ")}
+${foldedField(DESCRIPTION)}
 `
+}
+
+/** Formats `text` as the continuation lines of a field (deb822(5)). */
+export function foldedField(text: string): string {
+  return text.replace(/^$/gm, ".").replace(/^/gm, " ")
 }
 
 function maintainerScript(name: string): string {

@@ -64,8 +64,8 @@ export function npmPack(spec: string, directory: string): void {
  * Runs a program and returns its output. Throws with what it printed if it fails. The program gets PATH and `env` alone,
  * because TAR_OPTIONS, GZIP, DPKG_DEB_* and ~/.rpmmacros would change the packages.
  */
-export function run(program: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): string {
-  const options = { cwd: ROOT, env: { PATH: process.env.PATH, HOME: "/nonexistent", ...env } }
+export function run(program: string, args: readonly string[], env: NodeJS.ProcessEnv = {}, cwd = ROOT): string {
+  const options = { cwd, env: { PATH: process.env.PATH, HOME: "/nonexistent", ...env } }
   const done = spawnSync(program, args, { ...options, encoding: "utf8" })
   if (done.status === 0) return done.stdout
   throw new Error(`${program} ${args[0]}: ${done.error?.message ?? `${done.stdout}${done.stderr}`.trim()}`)

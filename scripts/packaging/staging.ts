@@ -1,5 +1,15 @@
 /** A directory tree that becomes a package: file by file, with fixed modes and time stamps. */
-import { chmodSync, constants, copyFileSync, lutimesSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import {
+  chmodSync,
+  constants,
+  copyFileSync,
+  lutimesSync,
+  mkdirSync,
+  mkdtempSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 
@@ -24,6 +34,12 @@ export class Staging {
     const fullPath = this.#preparePath(path)
     copyFileSync(from, fullPath, constants.COPYFILE_FICLONE)
     chmodSync(fullPath, 0o755)
+  }
+
+  /** Returns the size of the files, each rounded up. Directories are left out, as their sizes depend on the file system. */
+  kilobytes(): number {
+    const files = [...new Bun.Glob("**").scanSync({ cwd: this.root, dot: true, absolute: true })]
+    return files.reduce((sum, path) => sum + Math.ceil(statSync(path).size / 1024), 0)
   }
 
   /** Call it last: writing into a directory changes its time. */

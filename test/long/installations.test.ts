@@ -1,5 +1,5 @@
 /**
- * Each way of docs/start/install.md, typed on a machine where the checkout is hidden: the installed `ovl` brings a lab up and
+ * Each way of docs/reference/installation.md, typed on a machine where the checkout is hidden: the installed `ovl` brings a lab up and
  * serves. `make test SUITE=dist` runs this file after `make dist`.
  */
 import { afterEach, beforeEach, expect, test } from "bun:test"
@@ -12,7 +12,7 @@ import { OWN_SYSTEM } from "../support/own-system.ts"
 import { pageCommand } from "../support/page-commands.ts"
 
 const TIMEOUT_MS = 900_000
-const typed = (start: string) => pageCommand("docs/start/install.md", start)
+const typed = (start: string) => pageCommand("docs/reference/installation.md", start)
 
 describeAsRoot("installed outside the checkout", () => {
   let cluster: TestCluster
@@ -25,7 +25,7 @@ describeAsRoot("installed outside the checkout", () => {
     node.program = ["ovl"]
     Object.assign(node.machine.env, { npm_config_prefix: "/usr/local", npm_config_cache: "/var/cache/npm" })
     node.machine.sh(`${OWN_SYSTEM}; mkdir /var/downloads`)
-    sh(`cp -r '${join(ROOT, "dist")}'/* .; rm ovl`)
+    sh(`cp '${join(ROOT, "dist")}'/{ovl[-_]*,SHA256SUMS} .`)
   }, TIMEOUT_MS)
   afterEach(() => cluster.close())
 
@@ -47,7 +47,7 @@ describeAsRoot("installed outside the checkout", () => {
 
   test.each([
     ["the Debian package", `${typed("apt install")} --yes`, "ovl"],
-    ["the tarball", [typed("sha256sum"), typed("tar "), typed("install ovl")].join("; "), "./ovl-*-linux-x64/ovl"],
+    ["the tarball", [typed("sha256sum -c"), typed("tar "), typed("install ovl")].join("; "), "./ovl-*-linux-x64/ovl"],
     ["the npm package", `${typed("npm install -g ./")} --offline`, "ovl"],
   ])(
     "%s",
@@ -66,10 +66,7 @@ describeAsRoot("installed outside the checkout", () => {
       const [asCaller, cache] = [["env", `HOME=${process.env[CALLER_HOME_VARIABLE]}`], join(cluster.scratch, "cache")]
       // npm writes to its cache, also when it is offline.
       run([...asCaller, "sh", "-c", 'mkdir "$0" && cp -r "$(npm config get cache)/_cacache" "$0"', cache])
-      const command = pageCommand("docs/reference/installation.md", "npm install -g git").replace(
-        "/path/to/clone",
-        ROOT,
-      )
+      const command = typed("npm install -g git").replace("/path/to/clone", ROOT)
       const options = ["--offline", "--cache", cache, "--prefix", prefix]
       run([...asCaller, "env", "-C", cluster.scratch, ...command.split(" "), ...options])
       node.machine.env.PATH = `${prefix}/bin:${node.machine.env.PATH}`
