@@ -1,5 +1,5 @@
 /** Features of the memory transport beyond the contract: simulated network failures. */
-import { expect, test } from "bun:test"
+import { expect, mock, test } from "bun:test"
 import { type MemoryCredentials, MemoryNetwork } from "./memory-network.ts"
 import type { PeerHandler } from "../peer.ts"
 
@@ -63,4 +63,16 @@ test("shuffled deliveries keep the order of each connection", async () => {
   const got: unknown[] = []
   await new Promise((resolve) => connection.subscribe("count", 500, (message) => got.push(message), resolve))
   expect(got).toEqual(Array.from({ length: 500 }, (_, i) => i))
+})
+
+test("a server whose store closes while it dials gets that error from the attempt", async () => {
+  const network = new MemoryNetwork()
+  await pair(network, [])
+  const recoveries = mock((): [] => {
+    throw new Error("store is closed")
+  }).mockReturnValueOnce([])
+  const cluster = { ...CLUSTER, witness: { recoveries, hasLeader: () => false, met: () => {} } }
+  const dialling = network.connect({ address: "10.0.0.1:8300", expect: cluster, credentials: of("3", "server") })
+  await expect(dialling).rejects.toThrow("store is closed")
+  expect(recoveries).toHaveBeenCalledTimes(2)
 })

@@ -168,8 +168,14 @@ class ClientSession implements PeerConnection {
   #refusal(greeting: Greeting | null): OvlError | null {
     if (greeting === null) return protocolViolation("no welcome in response to the greeting")
     const { expect } = this.#options
-    // A server accepts only clients with a lower recovery epoch, so a higher one here means that this node is a client.
-    return expect ? checkGreeting(greeting, expect, "higher") : checkProtocol(greeting)
+    if (!expect) return checkProtocol(greeting)
+    try {
+      // A server accepts only clients with a lower recovery epoch, so a higher one means that this node is a client.
+      return checkGreeting(greeting, expect, "higher")
+    } catch (error) {
+      // The check reads the store, which a stopping daemon may have closed since it dialled.
+      return asOvlError(error)
+    }
   }
 
   /** Removes and returns a pending call. Returns undefined if the call has timed out before its answer arrived. */
