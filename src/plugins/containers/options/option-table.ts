@@ -152,7 +152,7 @@ const DOCKER_CONTAINER = [
   honoured(["--ip", "--ip6"], "refused if the address is in use", { compose: "ipv4_address, ipv6_address" }),
   honoured("--mac-address", "refused if the address is in use", { compose: "mac_address" }),
   honoured(["--network-alias", "--alias"], "resolves on every host", { compose: "aliases" }),
-  honoured("--link", "by Docker, for containers of the same host"),
+  honoured("--link", "for containers of any host"),
   honoured("--link-local-ip", "other endpoints of the network reach it, from shortly after the container's start", {
     compose: "link_local_ips",
   }),
