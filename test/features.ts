@@ -110,6 +110,7 @@ export const FEATURES: readonly Feature[] = [
   feature("CNI", "e2e/cni", { pages: "integrations/cni" }),
   feature("hosts without iptables", "e2e/without-iptables"),
   feature("installation", "e2e/service, packages", { commands: "install, uninstall", pages: "start/install" }),
+  feature("adding hosts by SSH", "e2e/node-add", { commands: "node add" }),
   feature("upgrades", "compat/mixed-cluster, compat/data", { pages: "operate/upgrade" }),
   feature("labs", "netns/lab, netns/lab-changes, netns/lab-routers, e2e/first-day, e2e/json-output", {
     commands: "lab up, lab verify, lab exec, lab ls, lab down, lab validate",

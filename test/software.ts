@@ -138,6 +138,13 @@ export const SOFTWARE: readonly Software[] = [
     runs: ["edges"],
     probe: ".cache/laptop/usr/bin/resolvectl --version",
   },
+  {
+    name: "OpenSSH",
+    version: "10.0",
+    origin: "Debian 13",
+    runs: ["ssh"],
+    probe: `${packageProbe("debian-13-ssh", "openssh-server")} | cut -d: -f2`,
+  },
   ofDebian13("systemd", "257", "systemd"),
   ofDebian13("Docker", "26.1", "docker.io"),
   ofDebian13("Podman", "5.4", "podman"),

@@ -43,6 +43,7 @@ const CURRENT_ENGINES = ".cache/conda-containers docker-compose podman netavark"
 /** Programs in Go, which run on Debian 12 as they are. */
 export const CURRENT_PROGRAMS =
   "sh scripts/unpack-packages.sh --from sid .cache/current docker.io docker-cli docker-buildx docker-compose containerd etcd-server etcd-client wireguard-go"
+const OPENSSH = "sh scripts/unpack-packages.sh .cache/ssh openssh-server openssh-client"
 export const DEBIAN_SID =
   "sh scripts/debian-system.sh .cache/debian-sid sid systemd dbus procps iproute2 iptables nftables iputils-ping curl ca-certificates kmod busybox-static podman netavark aardvark-dns crun runc catatonit containerd containernetworking-plugins docker.io docker-cli docker-compose"
 
@@ -98,7 +99,7 @@ export const SUITES: readonly Suite[] = [
     about: "the main end-to-end file of every feature, mixed clusters, short simulations, chaos, chores and power cuts",
     level: "ci",
     minutes: 25,
-    prepare: [CURRENT_PROGRAMS, "sh scripts/install-conda.sh --if-possible .cache/actionlint actionlint"],
+    prepare: [CURRENT_PROGRAMS, OPENSSH, "sh scripts/install-conda.sh --if-possible .cache/actionlint actionlint"],
     env: { OVL_TEST_DOCKER: "current" },
     needsRoot: false,
     files: [
@@ -124,7 +125,7 @@ export const SUITES: readonly Suite[] = [
         "test/e2e",
         `access apply authority backup bad-input capture client client-failover closed-egress cni docker docker-egress docker-life
         doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history json-output kv lab-run limited-nodes
-        listeners membership merger nat node-routes other-routing outside-rules overlay page paths ping podman probe
+        listeners membership merger nat node-add node-routes other-routing outside-rules overlay page paths ping podman probe
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         egress-lost-network egress-trace service-changes service-connections service-health
         fast-path stale subnets takeover tenant-removal trace underlay vtep6 own-names wireguard wireguard-access workload-consul
@@ -398,6 +399,18 @@ export const SUITES: readonly Suite[] = [
       "sh scripts/debian-system.sh .cache/debian-13 trixie systemd dbus procps iproute2 iputils-ping iptables nftables busybox-static rpm systemd-container docker.io docker-cli podman netavark aardvark-dns crun catatonit libvirt-daemon-system libvirt-clients qemu-system-x86 ipxe-qemu",
       "sh scripts/debian-system.sh --for-lab .cache/debian-13-lab trixie systemd dbus make",
       `${PACKAGES} --only x64`,
+    ],
+  },
+  {
+    name: "ssh",
+    about: "`ovl node add` on Debian 13 with systemd and sshd: a new cluster, an upgrade, logins and failures",
+    level: "long",
+    minutes: 6,
+    needsRoot: true,
+    files: ["test/long/ssh/*"],
+    prepare: [
+      "sh scripts/debian-system.sh .cache/debian-13-ssh trixie systemd dbus procps iproute2 iputils-ping nftables openssh-server openssh-client sudo fish tcsh",
+      CURRENT_PROGRAMS,
     ],
   },
   {

@@ -105,6 +105,7 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   wait: async () => (await import("./commands/wait.ts")).wait,
   graph: async () => (await import("./commands/graph.ts")).graph,
   metrics: async () => (await import("./commands/metrics.ts")).metrics,
+  "node add": async () => (await import("./commands/node/add.ts")).nodeAdd,
   "node ls": async () => (await import("./commands/node/resource.ts")).nodeLs,
   "node inspect": async () => (await import("./commands/node/resource.ts")).nodeInspect,
   "node update": async () => (await import("./commands/node/update.ts")).nodeUpdate,

@@ -12,6 +12,7 @@ const HIDDEN: Record<string, InternalCommand> = {
   __enter: async ([mode]) => (await import("../agent/workload/enter.ts")).runEnterTask(mode),
   __supervise: async ([dir = ""]) => (await import("../agent/workload/supervise.ts")).supervise(dir),
   __capture: async () => (await import("../agent/capture/program/capture-program.ts")).captureProgram(),
+  __installer: async () => (await import("./add-hosts/installer/installer.ts")).runInstaller(),
   __relay: async (words) => (await import("../lab/faults/delay-process.ts")).runDelayProcess(words),
   "__lab-start": async (words) => (await import("../lab/workload/start.ts")).startWorkload(words),
   "__lab-command": async ([lab = ""]) => (await import("./lab/enter-command.ts")).becomeCommand(lab),

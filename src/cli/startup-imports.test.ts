@@ -88,7 +88,7 @@ test("a command loads no other one and no package but cac, also after an option,
     "attach --network red --pid 1 --ifname eth1 --ip6 fd00::2",
     ...["rm -f web", "exec web true", "logs web", "status", "kv get a", "network ls", "node list"],
   ]
-  const nodeCommands = ["node/resource", "node/rotate-key", "node/update"]
+  const nodeCommands = ["node/add", "node/resource", "node/rotate-key", "node/update"]
   const files = ["attach", "exec", "kv/get", "logs", "network/resource", ...nodeCommands, "ps", "rm", "run", "status"]
   expect(loadedBy(lines)).toEqual([...files, "cac"].sort())
 })

@@ -47,7 +47,8 @@ export function refuseSecondFounding(dataDir: string, path = SERVICE_CLUSTER_PAT
   )
 }
 
-function recordedCluster(dataDir: string, path: string): string | null {
+/** Returns the cluster that the service has had in `dataDir`, or null. */
+export function recordedCluster(dataDir: string, path = SERVICE_CLUSTER_PATH): string | null {
   const record = parseJson(recordSchema, readTextIfExists(path) ?? "")
   return record?.dataDir === resolve(dataDir) ? record.clusterId : null
 }

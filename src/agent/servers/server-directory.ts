@@ -256,7 +256,8 @@ function advertisedAddresses({ peerAddress, publicAddress }: NodeRecord, withPub
   return [peerAddress, formatAddress({ ...parseAddress(peerAddress), host: publicAddress })]
 }
 
-function recordedAddresses(record: NodeRecord): string[] {
+/** Returns every `ADDR:PORT` in a server's record, the advertised one first. */
+export function recordedAddresses(record: NodeRecord): string[] {
   const { host, port } = parseAddress(record.peerAddress ?? "")
   const names = record.publicName ? [record.publicName] : []
   const forwarded = withPort([...names, ...outsideAddresses(record)], record.publicPort ?? port)

@@ -4,6 +4,7 @@
  */
 import * as z from "zod"
 import type { LocalNode } from "../../agent/node-api.ts"
+import { recordedAddresses } from "../../agent/servers/server-directory.ts"
 import { OvlError } from "../../base/errors.ts"
 import { type RaftView, raftViewSchema, recoveryPreviewSchema } from "../../model/store/raft.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
@@ -19,7 +20,7 @@ export const raftRoutes: ApiRoute[] = [
     summary: "List the servers as their leader sees them; without a leader, as this server does",
     requirement: "readAll",
     answer: { status: 200, schema: raftViewSchema },
-    handle: ({ node }) => knownServers(node),
+    handle: async ({ node }) => withOtherAddresses(node, await knownServers(node)),
   }),
   route({
     method: "POST",
@@ -78,6 +79,16 @@ export const raftRoutes: ApiRoute[] = [
     },
   }),
 ]
+
+function withOtherAddresses({ clusterState }: LocalNode, view: RaftView): RaftView {
+  const servers = view.servers.map((server) => {
+    const record = clusterState.nodes.get(server.id)
+    const addresses = record?.peerAddress ? recordedAddresses(record) : []
+    const otherAddresses = addresses.filter((address) => address !== server.address)
+    return otherAddresses.length > 0 ? { ...server, otherAddresses } : server
+  })
+  return { ...view, servers }
+}
 
 async function knownServers({ cluster, server }: LocalNode): Promise<RaftView> {
   // Without a known leader, a server answers from its own view, because a call to the leader would only time out.

@@ -142,7 +142,7 @@ export const FILE_CODES = {
   },
   interrupted: {
     kinds: ["failed"],
-    means: "A signal interrupted the writing of a file; the old file is unchanged.",
+    means: "A signal interrupted `ovl node add`, or the writing of a file; the old file is then unchanged.",
     causes: "Ctrl-C.",
     remedy: "Run the command again.",
   },

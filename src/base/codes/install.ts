@@ -28,6 +28,42 @@ export const INSTALL_CODES = {
     causes: "The daemon could not start: a port is in use, no server answers, or the token was rejected.",
     remedy: "See `journalctl -u ovl -n 50`. Then run `ovl install` again.",
   },
+  ssh_failed: {
+    kinds: ["failed"],
+    means: "`ovl node add` cannot log in to a host, or has lost the connection.",
+    causes: "The host is unreachable, its key is unknown or has changed, or it refuses the user's key.",
+    remedy: "Make `ssh HOST` work for the user who runs the command, then repeat it.",
+  },
+  sudo_failed: {
+    kinds: ["forbidden"],
+    means: "`ovl node add` has logged in to a host, but cannot become root there.",
+    causes: "sudo is missing, refuses the user, has `requiretty`, or asks for a password without a terminal.",
+    remedy: "Log in as root, run the command in a terminal, or give the user NOPASSWD.",
+  },
+  host_unfit: {
+    kinds: ["failed"],
+    means: "A host lacks something that `ovl node add` or a node needs.",
+    causes: "A check of `ovl doctor` fails there, or it has another processor, no systemd or a full disk.",
+    remedy: "Follow the hint on that host, then repeat the command.",
+  },
+  host_in_use: {
+    kinds: ["conflict"],
+    means: "A host has an installation or data that `ovl node add` does not replace.",
+    causes: "It is in another cluster, was removed from this one, has another role, or has a unit of its own.",
+    remedy: "Follow the hint on that host, then repeat the command.",
+  },
+  executable_older: {
+    kinds: ["conflict"],
+    means: "`ovl node add` does not install an older version.",
+    causes: "The host has a newer version than the executable, or --binary names one before 0.5.0.",
+    remedy: "Use the newer executable. For a downgrade, run the older one's `ovl install` on the host.",
+  },
+  node_unhealthy: {
+    kinds: ["failed"],
+    means: "A node of `ovl node add` has not become healthy within --timeout. The hosts after it were not changed.",
+    causes: "A blocked port, a problem of `ovl status` on that node, or a large store that a new server still loads.",
+    remedy: "Remove the cause in the message, then repeat the command.",
+  },
   data_dir_empty: {
     kinds: ["conflict"],
     means: "The data directory of the installed service is empty, and `ovl serve` would found a second cluster.",

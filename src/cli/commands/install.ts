@@ -105,6 +105,10 @@ export const install = defineCommand({
     const { files, service, notices: remarks } = done
     context.writeResult({ files, service, remarks, start, dryRun }, () => fileLines(done.files, dryRun))
     for (const notice of [...done.notices, ...serviceNotices(done, start, dryRun)]) context.notice(notice)
+    if (service === "started" && start[0] === "serve" && !dryRun)
+      context.notice(
+        "next: `ovl node add [--server] USER@HOST...` installs ovl on further hosts by SSH, and joins them",
+      )
   },
 })
 

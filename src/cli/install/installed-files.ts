@@ -172,7 +172,7 @@ function read(fullPath: string): Buffer | "nothing" | "special" {
 }
 
 /** Whether the bytes are an ovl executable. Every version contains the name of the egress bridge. */
-function isOvl(program: Buffer): boolean {
+export function isOvl(program: Buffer): boolean {
   return program.includes(EGRESS_BRIDGE_NAME)
 }
 

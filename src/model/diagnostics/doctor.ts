@@ -5,7 +5,7 @@ import * as z from "zod"
 const checkLevelSchema = z.enum(["ok", "warning", "failed", "skipped"])
 export type CheckLevel = z.infer<typeof checkLevelSchema>
 
-const doctorCheckSchema = z.object({
+export const doctorCheckSchema = z.object({
   name: z.string(),
   /** False if `level` is `failed`, and true for every other level. */
   ok: z.boolean(),

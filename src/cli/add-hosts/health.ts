@@ -1,0 +1,58 @@
+/** Decides from a node's own report and from the cluster's view whether the node works. */
+import { listOf } from "../../base/name-list.ts"
+import { probeFaults, withWorkaround } from "../../model/diagnostics/probe.ts"
+import type { NodeView } from "../../model/nodes/node.ts"
+import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import type { NodeReport } from "./protocol.ts"
+
+export interface Finding {
+  message: string
+  hint: string
+}
+
+export interface Health {
+  /** The node works if this list is empty. */
+  faults: Finding[]
+  warnings: Finding[]
+}
+
+const SEE_STATUS = "see `ovl status` and `journalctl -u ovl` on that host"
+
+/** `version` is the version that the node must run, or null if any will do. */
+export function assessNode(report: NodeReport, nodes: readonly NodeView[], version: string | null): Health {
+  const { status } = report
+  const listed = nodes.find(({ id }) => id === status.node.id)
+  const peers = nodes.filter((node) => node !== listed && node.state === "alive").map(({ name }) => name)
+  const { faults, warnings } = assessPaths(report, peers)
+  faults.push(...status.problems.filter(({ level }) => level === "error"))
+  const fault = (message: string) => faults.push({ message, hint: SEE_STATUS })
+  if (listed?.state !== "alive" || listed.unverified) fault("the cluster does not list it as alive")
+  else if (version !== null && listed.version !== version) fault(`it runs version ${listed.version}, not ${version}`)
+  else if (listed.role === "server" && !listed.voter) fault("it is still loading the store, and has no vote")
+  else if (status.health !== "ok" && faults.length === 0) fault("its health is degraded")
+  return { faults, warnings }
+}
+
+function assessPaths({ status, probes }: NodeReport, peers: readonly string[]): Health {
+  const health: Health = { faults: [], warnings: [] }
+  const probed = probes.filter(({ node, acrossNat }) => peers.includes(node) && !acrossNat)
+  for (const view of probed)
+    for (const fault of probeFaults(status.node.name, view)) {
+      // Networks adapt their MTU to a narrow path.
+      const findings = view.workaround || fault.code === "path_mtu" ? health.warnings : health.faults
+      findings.push({ message: withWorkaround(fault, view), hint: fault.hint })
+    }
+  const paths = (status.paths ?? []).filter(({ node }) => peers.includes(node))
+  for (const { node, kind, why } of paths)
+    if (kind === "none" || kind === "connecting")
+      health.faults.push({ message: `no path to ${node}: ${why ?? "still connecting"}`, hint: SEE_STATUS })
+  const tunnels = (status.tunnel?.peers ?? []).filter(({ path }) => path === "direct" || path === "relay")
+  const tested = new Set([...probed, ...paths, ...tunnels].map(({ node }) => node))
+  const untested = peers.filter((name) => !tested.has(name))
+  if (untested.length > 0)
+    health.warnings.push({
+      message: `the paths to ${listOf(untested)} are not tested: they use WireGuard, which connects when the nodes share a network`,
+      hint: `allow UDP port ${TUNNEL_PORT} to the servers; \`ovl status\` shows each path that is in use`,
+    })
+  return health
+}

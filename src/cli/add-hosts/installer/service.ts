@@ -1,0 +1,97 @@
+/** The installer's changes of a host. Each runs to its end without the connection. */
+import { loadIdentity } from "../../../agent/host/identity.ts"
+import { UNIT_NAME } from "../../../agent/host/unit-names.ts"
+import { asOvlError, OvlError } from "../../../base/errors.ts"
+import { MANIFEST_PATH } from "../../install/manifest.ts"
+import { CONFIG_PATH, JOIN_TOKEN_PATH, RESTART_NEEDED_PATH, UNIT_PATH } from "../../install/unit-files.ts"
+import type { Requests } from "../protocol.ts"
+import { type Installation, optionWords, runInstall } from "./installation.ts"
+import { run } from "./programs.ts"
+import { saveFiles } from "./saved-files.ts"
+
+const systemctl = (...words: string[]) => run(["systemctl", ...words, UNIT_NAME])
+
+/** Installs the service and joins. If the host does not become a node, its former files are restored. */
+export function join(installation: Installation, request: Requests["join"]): void {
+  const { dataDir, runDir } = installation
+  if (loadIdentity(dataDir) !== null)
+    throw new OvlError("host_in_use", "the host has become a node meanwhile", { hint: "repeat this command" })
+  const args = joinArguments(installation, request)
+  const files = filesToChange(installation, args)
+  const restoreFiles = saveFiles([...files, MANIFEST_PATH, JOIN_TOKEN_PATH, RESTART_NEEDED_PATH, dataDir, runDir])
+  const wasEnabled = systemctl("is-enabled").isOk
+  const startedMs = Date.now()
+  try {
+    runInstall(installation, args, request.token)
+  } catch (thrown) {
+    // Only a stopped daemon cannot join between the check and the restoration.
+    systemctl("stop")
+    if (loadIdentity(dataDir) !== null) {
+      start("start")
+      return
+    }
+    const { code, message, hint } = explained(thrown, startedMs)
+    if (!wasEnabled) systemctl("disable")
+    systemctl("reset-failed")
+    restoreFiles()
+    run(["systemctl", "daemon-reload"])
+    const options = hint.includes("--") ? `; a host takes such options from its ${CONFIG_PATH}` : ""
+    throw OvlError.received({ code, message: `${message}; the installation was reverted`, hint: `${hint}${options}` })
+  }
+}
+
+function joinArguments({ unitOptions, setting }: Installation, request: Requests["join"]): string[] {
+  const options = new Map(unitOptions)
+  options.delete("kv-prefix")
+  for (const name of ["advertise", "store"] as const) {
+    const value = request[name]
+    if (value !== null && setting(name) === null) options.set(name, value)
+  }
+  const role = request.role === "server" ? "--server" : "--no-server"
+  return ["join", request.servers.join(","), role, "--token=-", ...optionWords(options)]
+}
+
+/** Refuses a unit or a program that `ovl install` would keep: the service might found a cluster instead of joining. */
+function filesToChange(installation: Installation, args: readonly string[]): string[] {
+  const { files } = runInstall(installation, [...args, "--dry-run"])
+  const kept = files.find(({ path, action }) => action === "kept" && [UNIT_PATH, installation.program].includes(path))
+  if (kept)
+    throw new OvlError("host_in_use", `cannot replace ${kept.path}: ${kept.why}`, {
+      hint: "move that file away, then repeat this command",
+    })
+  return files.filter(({ action }) => action !== "kept" && action !== "unchanged").map(({ path }) => path)
+}
+
+/** Replaces the program and restarts the service, which keeps its arguments. */
+export function upgrade(installation: Installation): void {
+  const startedMs = Date.now()
+  try {
+    // `ovl install` restarts nothing if the program was already replaced by hand.
+    if (runInstall(installation, []).service === "running") start("restart")
+  } catch (thrown) {
+    throw explained(thrown, startedMs)
+  }
+}
+
+export function start(verb: "start" | "restart"): void {
+  const startedMs = Date.now()
+  const { isOk, stderr } = systemctl(verb)
+  if (isOk) return
+  const hint = "`journalctl -u ovl -n 50` on that host shows why"
+  throw explained(new OvlError("service_failed", `cannot ${verb} the service: ${stderr}`, { hint }), startedMs)
+}
+
+/** Replaces systemd's report of a failed start by the daemon's own error, if the journal has one since `sinceMs`. */
+function explained(thrown: unknown, sinceMs: number): OvlError {
+  const error = asOvlError(thrown)
+  if (error.code === "file_unwritable")
+    return new OvlError("file_unwritable", error.message, {
+      hint: "correct that on the host, then repeat this command",
+    })
+  if (error.code !== "service_failed") return error
+  run(["journalctl", "--sync"])
+  // The journal may not know the unit of a process that has ended at once, but it has the program's name.
+  const { stdout } = run(["journalctl", "--identifier=ovl", `--since=@${sinceMs / 1_000}`, "--output=cat"])
+  const [, why, hint = error.hint] = /^ovl: (.*)(?:\nhint: (.*))?/m.exec(stdout) ?? []
+  return why ? new OvlError("service_failed", `the daemon did not start: ${why}`, { hint }) : error
+}

@@ -1,0 +1,181 @@
+/** Checks one host through its installer, changes it, and waits until its node works. */
+import { asOvlError, messageOf, nullIfCode, nullIfNotFound, OvlError } from "../../base/errors.ts"
+import { MEMBER_LAG_MAX_ENTRIES } from "../../base/limits.ts"
+import { listOf } from "../../base/name-list.ts"
+import type { Client } from "../../client/client.ts"
+import type { NodeView, Role, TokenCreated } from "../../model/nodes/node.ts"
+import { knowsFeature } from "../../model/versions/features.ts"
+import { assessNode, type Finding } from "./health.ts"
+import { checkRestart, type Plan, planHost } from "./plan.ts"
+import type { Installer, JoinRoute } from "./protocol.ts"
+
+/** What the steps for one host need. */
+export interface Rollout {
+  client: Pick<Client, "status" | "list" | "raft" | "transferLeader" | "createToken" | "remove">
+  installer: Installer
+  /** The role of a new node. */
+  role: Role
+  timeoutMs: number
+  now(): number
+  sleep(ms: number): Promise<void>
+  progress(step: string): void
+  warn(finding: Finding): void
+}
+
+/** The token outlasts the unit's start timeout. It expires unused only if this process cannot revoke it. */
+const TOKEN_TTL_MS = 600_000
+/**
+ * These checks of doctor also fail because another node is down, which this command may be about to repair. A node's
+ * health and paths are checked right before its upgrade instead.
+ */
+const CLUSTER_CHECKS = /^(daemon|way|path|tunnel)\b/
+const POLL_MS = 250
+const FAULTS_SHOWN_MAX = 4
+
+/** Returns the plan for the host, and changes nothing. Errors: host_unfit, join_failed, and those of `planHost`. */
+export async function checkHost(rollout: Rollout): Promise<Plan> {
+  const { client, installer, role } = rollout
+  const host = await installer.call("inspect", null)
+  const [{ cluster }, nodes] = await Promise.all([client.status(), client.list("nodes")])
+  const plan = planHost(host, { clusterId: cluster.id, nodes, version: installer.version, asServer: role === "server" })
+  if (plan.action === "package")
+    rollout.warn({
+      message: `stays at version ${plan.node?.version}, because a package has installed it`,
+      hint: `install version ${installer.version} there with apt, dnf or npm`,
+    })
+  if (plan.action === "none" || plan.action === "package") return plan
+  await runDoctor(rollout, plan)
+  if (plan.action === "join") await findServers(rollout)
+  return plan
+}
+
+async function runDoctor({ installer, progress, warn }: Rollout, { action }: Plan): Promise<void> {
+  progress("running doctor")
+  const all = await installer.call("doctor", null)
+  const checks = all.filter(({ name }) => action === "join" || !CLUSTER_CHECKS.test(name))
+  const findings = checks.map(({ level, name, detail, hint }) => ({ level, message: `${name}: ${detail}`, hint }))
+  const { failed, warning = [] } = Object.groupBy(findings, ({ level }) => level)
+  if (failed) throw new OvlError("host_unfit", `doctor has failed: ${messagesOf(failed)}`, { hint: hintsOf(failed) })
+  if (action === "join") for (const finding of warning) warn(finding)
+}
+
+async function findServers({ client, installer }: Rollout): Promise<JoinRoute> {
+  const servers = (await client.raft()).servers.filter(({ state }) => state === "alive")
+  if (servers.length === 0) throw new OvlError("no_leader", "the cluster has no leader", { hint: "see `ovl status`" })
+  return installer.call("findServers", {
+    advertised: servers.map(({ address }) => address),
+    others: servers.flatMap(({ otherAddresses = [] }) => otherAddresses),
+  })
+}
+
+/** Carries out the plan, and returns the working node. Errors: node_unhealthy, and those of the installer. */
+export async function changeHost(rollout: Rollout, { action, node, name, isDown }: Plan): Promise<NodeView> {
+  const { installer, progress } = rollout
+  if (node === null) await join(rollout, name)
+  else if (action === "upgrade") await upgrade(rollout, node, isDown)
+  else if (action === "start") {
+    progress("starting the service")
+    await installer.call("start", null)
+  }
+  progress("checking the node and its paths")
+  const healthy = await awaitHealthy(rollout, action === "upgrade" ? installer.version : null)
+  for (const warning of healthy.warnings) rollout.warn(warning)
+  return healthy.node
+}
+
+async function join(rollout: Rollout, name: string): Promise<void> {
+  const { client, installer, role } = rollout
+  rollout.progress(`joining as ${role} ${name}`)
+  const route = await findServers(rollout)
+  const store = role === "server" ? ((await client.raft()).store ?? null) : null
+  const { id, token } = await createToken(rollout)
+  try {
+    await installer.call("join", { ...route, token, role, store })
+  } finally {
+    await revokeToken(rollout, id)
+  }
+}
+
+/** A cluster with a node before 0.5.0 has no join-only tokens, and gets an ordinary token for one use. */
+async function createToken({ client, role }: Rollout): Promise<TokenCreated> {
+  const spec = { role, uses: 1, ttlMs: TOKEN_TTL_MS }
+  // An older daemon would refuse the field as unknown.
+  const knowsField = knowsFeature((await client.status()).node.version, "join_only_tokens")
+  const joinOnly =
+    knowsField && (await client.createToken({ ...spec, joinOnly: true }).catch(nullIfCode("nodes_too_old")))
+  return joinOnly || client.createToken(spec)
+}
+
+async function revokeToken({ client, warn }: Rollout, id: string): Promise<void> {
+  try {
+    await client.remove("tokens", id).catch(nullIfNotFound)
+  } catch (error) {
+    warn({ message: `cannot revoke the token ${id}: ${messageOf(error)}`, hint: "it expires within ten minutes" })
+  }
+}
+
+async function upgrade(rollout: Rollout, node: NodeView, isDown: boolean): Promise<void> {
+  const { client, installer, progress } = rollout
+  if (!isDown) {
+    progress("checking the node before its upgrade")
+    await awaitHealthy(rollout, null)
+  }
+  const raft = await client.raft()
+  checkRestart(raft, node.id)
+  if (raft.leader === node.name && raft.servers.some(({ role, state }) => role === "voter" && state === "alive")) {
+    progress("handing the leadership over")
+    await client.transferLeader()
+  }
+  progress(`upgrading from ${node.version} to ${installer.version}`)
+  await installer.call("upgrade", null)
+}
+
+async function awaitHealthy(
+  rollout: Rollout,
+  version: string | null,
+): Promise<{ node: NodeView; warnings: Finding[] }> {
+  const deadline = rollout.now() + rollout.timeoutMs
+  for (;;) {
+    const { node, faults, warnings } = await observe(rollout, version)
+    if (node && faults.length === 0) return { node, warnings }
+    if (rollout.now() >= deadline)
+      throw new OvlError("node_unhealthy", `the node is in the cluster, but not healthy: ${messagesOf(faults)}`, {
+        hint: `${hintsOf(faults)}; then repeat this command`,
+      })
+    await rollout.sleep(POLL_MS)
+  }
+}
+
+async function observe({ client, installer }: Rollout, version: string | null) {
+  try {
+    const report = await installer.call("report", null)
+    const nodes = await client.list("nodes")
+    const health = assessNode(report, nodes, version)
+    const server = (await client.raft()).servers.find(({ id }) => id === report.status.node.id)
+    // The next server may be restarted only when this one counts for the quorum again.
+    if (server && (server.state !== "alive" || (server.lag ?? 0) > MEMBER_LAG_MAX_ENTRIES))
+      health.faults.push({
+        message: `the leader does not replicate to TCP ${server.address}`,
+        hint: "see `ovl raft ls`",
+      })
+    if (server?.unreachable)
+      health.warnings.push({
+        message: `the leader cannot connect to this server: ${server.unreachable}`,
+        hint: `allow TCP to ${server.address} from all nodes`,
+      })
+    return { node: report.status.node, ...health }
+  } catch (thrown) {
+    const error = asOvlError(thrown)
+    // A daemon that has just been restarted may not answer yet, or may have no leader.
+    if (error.kind !== "unavailable") throw thrown
+    return { node: null, faults: [error], warnings: [] }
+  }
+}
+
+function messagesOf(findings: readonly Finding[]): string {
+  return listOf([...new Set(findings.map(({ message }) => message))], FAULTS_SHOWN_MAX)
+}
+
+function hintsOf(findings: readonly Finding[]): string {
+  return [...new Set(findings.map(({ hint }) => hint))].slice(0, FAULTS_SHOWN_MAX).join("; ")
+}

@@ -1,0 +1,31 @@
+/** `ovl node add` through a real sshd. The suite `ssh` has systemd, sudo, upgrades and lost connections. */
+import { expect, test } from "bun:test"
+import { join } from "node:path"
+import { withCluster } from "../support/cluster.ts"
+import { describeUnless, NOT_ROOT } from "../support/needs.ts"
+import { installSsh, NO_OPENSSH, startSshd } from "../support/ssh.ts"
+
+const SLOW = { timeoutMs: 180_000 }
+
+describeUnless(NOT_ROOT, NO_OPENSSH)("ovl node add", () => {
+  test(
+    "makes an empty host a server, and changes nothing when it is repeated",
+    () =>
+      withCluster({ nodes: ["n1", "n2"], start: false }, async (cluster) => {
+        const [first, host] = [cluster.node("n1"), cluster.node("n2")]
+        const key = join(cluster.scratch, "key")
+        installSsh(first.machine, key)
+        await Promise.all([first.serve(), startSshd(host.machine, key)])
+        const add = () => first.ovl(`node add --server root@${host.address}`, SLOW)
+        const installation = () =>
+          host.machine.sh("cat /run/systemctl.log /run/unit.pid; ls -Ai /usr/local/bin /var/lib")
+
+        expect(add()).toMatch(/^root@192.168.1.52 +n2 +server +\S+ +joined$/m)
+        expect(first.nodes()[1]).toMatchObject({ name: "n2", state: "alive", voter: true })
+        const before = installation()
+        expect(add()).toEndWith("unchanged")
+        expect(installation()).toBe(before)
+      }),
+    2 * SLOW.timeoutMs,
+  )
+})
