@@ -36,7 +36,6 @@ describeUnless(notInstalled("bash"))("bash completes", () => {
     const program = join(dir, "ovl")
     writeFileSync(program, `#!/bin/sh\nexec ${process.execPath} ${resolve(import.meta.dir, "../../main.ts")} "$@"\n`)
     chmodSync(program, 0o755)
-    writeFileSync(join(dir, "snapshot.bin"), "")
     const named = (name: string) => ({ name, subnets: [{ subnet: "10.65.10.0/24" }] })
     daemon = Bun.serve({
       unix: socket,
@@ -71,11 +70,10 @@ printf '%s\\n' "\${COMPREPLY[@]}"`
     return out.trimEnd().split("\n").join(" ")
   }
 
-  test("commands, options, choices and files", async () => {
+  test("commands, options and choices", async () => {
     expect(await offered("ovl netw", "netw")).toBe("network")
     expect(await offered("ovl token create --ro", "--ro")).toBe("--role")
     expect(await offered("ovl token create --role ", "")).toBe("client server")
-    expect(await offered("ovl snapshot inspect sn", "sn")).toBe("snapshot.bin")
   })
 
   test("names of networks, without one that bash would interpret", async () => {

@@ -91,7 +91,8 @@ function readWord(line: Line, word: string): void {
   } else if (!line.ended && word === "--") {
     if (before === null) line.ended = true
     else line.isInner = true
-  } else if (!line.ended && word.length > 1 && word.startsWith("-")) readOption(line, word)
+  } else if (!line.ended && word.startsWith("--")) readLongOption(line, word)
+  else if (!line.ended && word.length > 1 && word.startsWith("-")) readShortOptions(line, word)
   else if (line.command) {
     if (line.positionals.length === before) {
       line.isInner = true
@@ -104,11 +105,21 @@ function readWord(line: Line, word: string): void {
   }
 }
 
-function readOption(line: Line, word: string): void {
+/** Reads a word such as `-it` or `-dp8080:80`. The first option that takes a value gets the rest of the word. */
+function readShortOptions(line: Line, word: string): void {
+  for (let at = 1; at < word.length; at++) {
+    const found = optionsAt(line).find(([, option]) => option.short === word[at])
+    if (!found) return
+    line.given.add(found[0])
+    if (found[1].kind === "flag") continue
+    if (at === word.length - 1) line.expects = found[1]
+    return
+  }
+}
+
+function readLongOption(line: Line, word: string): void {
   const [name, value] = word.split("=", 2)
-  const found = word.startsWith("--")
-    ? optionsAt(line).find(([each]) => `--${each}` === name)
-    : optionsAt(line).find(([, option]) => option.short === word.at(-1))
+  const found = optionsAt(line).find(([each]) => `--${each}` === name)
   if (!found) return
   line.given.add(found[0])
   if (found[1].kind !== "flag" && value === undefined) line.expects = found[1]
