@@ -4,11 +4,10 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import type { ListeningPort } from "../../linux/listening-sockets.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import {
-  ANY_IPV6,
+  isOnHost,
   type HostPorts,
   mappingsOverlap,
   type PortMapping,
@@ -46,12 +45,9 @@ export class PortReservations {
     if (mappings.length === 0) return { release }
     const taken = this.#taken(tenantOf(workload), areBound ? [] : this.#deps.listeners())
     const addresses = mappings.some(({ address }) => address !== null) ? this.#deps.addresses() : []
-    const own = new Set(addresses.map(({ address }) => bareIp(address)))
     try {
       for (const mapping of mappings) {
-        const { address } = mapping
-        if (address !== null && address !== ANY_IPV6 && !own.has(address) && !address.startsWith("127."))
-          throw addressNotLocal(mapping)
+        if (!isOnHost(mapping, addresses)) throw addressNotLocal(mapping)
         const other = taken.find((each) => mappingsOverlap(each.ports, mapping))
         if (other) throw portTaken(mapping, other.owner)
         this.#reserved.set(mapping, workload)

@@ -1,7 +1,7 @@
 /** Published ports: parsing (`-p 127.0.0.1:8080:80/tcp`), validation, and conflicts between them. */
 import { OvlError } from "../../base/errors.ts"
 import { PORT_MAX, VXLAN_PORT } from "../../base/limits.ts"
-import { canonicalIp } from "../addresses/ip.ts"
+import { bareIp, canonicalIp } from "../addresses/ip.ts"
 import { formatHostPorts, type HostPorts, type PortMapping } from "./port-mapping-text.ts"
 
 export type { HostPorts, PortMapping }
@@ -57,6 +57,12 @@ function invalid(text: string, why: string): OvlError {
 /** All IPv6 addresses of a node. */
 export const ANY_IPV6 = "::"
 export const IPV6_LOOPBACK = "::1"
+
+/** Whether a host with these addresses, which may have prefix lengths, receives the connections of the mapping. */
+export function isOnHost({ address }: Pick<PortMapping, "address">, own: readonly { address: string }[]): boolean {
+  if (address === null || address === ANY_IPV6 || address.startsWith("127.")) return true
+  return own.some((each) => bareIp(each.address) === address)
+}
 
 function covers(address: string | null, other: string | null): boolean {
   return address === null || address === other || (address === ANY_IPV6 && (other?.includes(":") ?? false))

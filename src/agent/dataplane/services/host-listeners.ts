@@ -4,6 +4,7 @@ import { formatHostPorts } from "../../../model/ports/port-mapping-text.ts"
 import {
   type HostPorts,
   IPV6_LOOPBACK,
+  isOnHost,
   mappingsOverlap,
   type PortMapping,
   portTaken,
@@ -32,7 +33,8 @@ export class HostListeners {
     const listeners = mappings.length > 0 ? this.#read() : []
     for (const mapping of mappings) {
       const taken = listeners.find((each) => mappingsOverlap(each, mapping))
-      if (taken) throw portTaken({ ...taken, address: mapping.address }, "a program of this host")
+      if (taken && this.#isHere(mapping))
+        throw portTaken({ ...taken, address: mapping.address }, "a program of this host")
     }
   }
 
@@ -68,7 +70,7 @@ export class HostListeners {
   problems({ name, publish }: ServiceRecord): Problem[] {
     return publish.flatMap((mapping): Problem[] => {
       const [first] = this.#uses.get(hostPortKey(mapping)) ?? []
-      if (!first) return []
+      if (!first || !this.#isHere(mapping)) return []
       const [hostPort, use] = first
       const port = `${mapping.protocol.toUpperCase()} port ${formatHostPorts({ ...mapping, hostPort, count: 1 })}`
       const result = use === "kept" ? "so this node does not publish it" : "and receives nothing"
@@ -76,6 +78,14 @@ export class HostListeners {
       const hint = `\`ss -lntup sport ${hostPort}\` names the program; stop it, or publish another port`
       return [{ code: "service_port_taken", message, hint, level: "warning" }]
     })
+  }
+
+  /**
+   * Returns false for a port on another node's address, which conflicts with no program here. `update` still lets the
+   * program keep that port, because the address may move to this host.
+   */
+  #isHere(mapping: PortMapping): boolean {
+    return mapping.address === null || isOnHost(mapping, this.kernel.hostFacts().addresses)
   }
 
   /** Lists the host's sockets except those on ::1. The kernel does not translate that address, so the daemon listens there. */
