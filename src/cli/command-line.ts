@@ -26,6 +26,7 @@ import { positionalsBeforeCommand, type SplitLine } from "./parse/split-line.ts"
 import { tenantOfCommand } from "./tenant-option.ts"
 
 const HELP = ["-h", "--help"]
+const DAEMON_COMMANDS = ["serve", "join"]
 
 /** Runs `argv` (without the program's own name) and resolves to the exit status. Never throws. */
 export async function runCommandLine(argv: readonly string[], runtime: Runtime): Promise<number> {
@@ -65,6 +66,7 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
   }
   // The command starts again before its line is read, because reading the line may consume standard input.
   if (command.path[0] === "lab" && !runtime.io.isRoot) await runtime.enterUserLabs?.(false)
+  if (DAEMON_COMMANDS.includes(nameOf(command))) await runtime.limitMemory?.()
   const line = await readLine(command, found.rest, runtime.io)
   const options = mergeOptions(found.before, line.options)
   if (isOn(options, "help")) return showHelp()

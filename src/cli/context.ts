@@ -40,6 +40,8 @@ export interface Runtime {
   labs(): Promise<readonly LabHosts[]>
   /** Starts an ordinary user's command again in the namespaces of that user's labs; see lab/user/entry.ts. */
   enterUserLabs?(mayCreate: boolean): Promise<void>
+  /** Starts a daemon's command again with smaller mappings; see daemon/limit-memory.ts. */
+  limitMemory?(): Promise<void>
 }
 
 export interface Context<O extends OptionTable = OptionTable, A extends ArgumentTable = ArgumentTable>

@@ -6,9 +6,9 @@ import { systemRuntime } from "./io/system-runtime.ts"
  * command line and its runtime.
  */
 export function runProgram(argv: readonly string[]): Promise<number> {
-  const enterUserLabs = async (mayCreate: boolean) => {
-    const env = systemRuntime.io.env as Record<string, string>
-    return (await import("../lab/user/entry.ts")).enterUserLabs({ argv, env }, mayCreate)
-  }
-  return runCommandLine(argv, { ...systemRuntime, enterUserLabs })
+  const env = systemRuntime.io.env as Record<string, string>
+  const enterUserLabs = async (mayCreate: boolean) =>
+    (await import("../lab/user/entry.ts")).enterUserLabs({ argv, env }, mayCreate)
+  const limitMemory = async () => (await import("./daemon/limit-memory.ts")).limitMemory(argv, env)
+  return runCommandLine(argv, { ...systemRuntime, enterUserLabs, limitMemory })
 }

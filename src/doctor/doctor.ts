@@ -3,6 +3,7 @@ import type { DoctorCheck, DoctorView } from "../model/diagnostics/doctor.ts"
 import { type Check, runCheck } from "./check.ts"
 import { bootOrder } from "./checks/boot-order.ts"
 import { clock, daemon, jumboFrames, tunnel } from "./checks/cluster.ts"
+import { overcommit } from "./checks/overcommit.ts"
 import { paths } from "./checks/paths.ts"
 import { cniRuntimes, containerRuntimes, docker } from "./checks/container-runtimes.ts"
 import { egress } from "./checks/egress.ts"
@@ -31,6 +32,7 @@ const CHECKS: readonly Check[] = [
   firewalld,
   routes,
   neighbourTables,
+  overcommit,
   leftOvers,
   daemon,
   functions,

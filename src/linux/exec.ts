@@ -58,7 +58,7 @@ export function execProgram(
   kept: readonly number[] = [],
 ): never {
   const [program] = argv
-  const environment = Object.entries(env).map(([name, value]) => `${name}=${value}`)
+  const environment = assignments(env)
   const files = candidates(program, env.PATH)
   resetSignals()
   check(Number(libc().calls.syscall(SYS_CLOSE_RANGE, 3, 0xffffffff, CLOSE_RANGE_CLOEXEC, 0, 0)), "close_range")
@@ -78,6 +78,24 @@ export function execProgram(
   if (files.some((file) => existsSync(file)))
     throw new ExecError(program, 127, "its interpreter does not exist, or its #! line ends with CRLF")
   throw new ExecError(program, 127, program.includes("/") ? errnoText(2) : "command not found")
+}
+
+/**
+ * Starts `program`, which is this program, again under the same name and with another environment. The descriptors in
+ * `kept` stay open. Unlike `execProgram`, it leaves the signals alone, so the caller can go on if it returns.
+ */
+export function tryRestart(
+  program: string,
+  args: readonly string[],
+  env: Readonly<Record<string, string>>,
+  kept: readonly number[],
+): void {
+  for (const fd of kept) libc().calls.fcntl(fd, F_SETFD, 0)
+  execve(program, [process.argv0, ...args], assignments(env))
+}
+
+function assignments(env: Readonly<Record<string, string>>): string[] {
+  return Object.entries(env).map(([name, value]) => `${name}=${value}`)
 }
 
 /** Throws the `ExecError` that `execProgram` would, if the program cannot be executed. */

@@ -4,6 +4,7 @@
  */
 import { existsSync, writeSync } from "node:fs"
 import { messageOf, OvlError } from "../../base/errors.ts"
+import { SUPERVISOR_MEMORY } from "../../base/runtime-memory.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { close, dup2, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
 import { becomeUser, checkProgram, ExecError, execProgram } from "../../linux/exec.ts"
@@ -43,7 +44,8 @@ const TASK_VARIABLE = "OVL_ENTER_TASK"
  * because it changes namespaces.
  */
 export function enterCommand(task: EnterTask | RestoreTask): { argv: string[]; env: Record<string, string> } {
-  return { argv: selfCommand(["__enter"]), env: { ...inheritedVariables(process.env), ...taskVariables(task) } }
+  const env = { ...inheritedVariables(process.env), ...SUPERVISOR_MEMORY, ...taskVariables(task) }
+  return { argv: selfCommand(["__enter"]), env }
 }
 
 /**

@@ -4,6 +4,7 @@
  */
 import { Timer, waitAtMost } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
+import { SUPERVISOR_MEMORY } from "../../base/runtime-memory.ts"
 import { isOwnProgramInstalled, selfCommand } from "../../linux/self-command.ts"
 import type { AgentContext } from "../components.ts"
 import { dismiss, isWaiting, WAIT_ARGUMENT, type WaitingProcess } from "./handover.ts"
@@ -89,5 +90,6 @@ export class SpareSupervisor {
 
 function spawnWaiting(): SupervisorProcess {
   const argv = selfCommand(["__supervise", WAIT_ARGUMENT])
-  return Bun.spawn(argv, { stdio: ["pipe", "pipe", "ignore"], cwd: "/", env: process.env, detached: true })
+  const env = { ...process.env, ...SUPERVISOR_MEMORY }
+  return Bun.spawn(argv, { stdio: ["pipe", "pipe", "ignore"], cwd: "/", env, detached: true })
 }

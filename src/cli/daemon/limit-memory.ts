@@ -1,0 +1,22 @@
+/** Gives a daemon the sizes of `DAEMON_MEMORY`, which Bun reads only at the start of a program. */
+import { tryOr } from "../../base/errors.ts"
+import { DAEMON_MEMORY } from "../../base/runtime-memory.ts"
+import { descriptorsOf } from "../../linux/descriptors.ts"
+import { tryRestart } from "../../linux/exec.ts"
+import { compiledProgram } from "../../linux/self-command.ts"
+
+/** What Bun opens for itself. Other descriptors are the caller's, such as that of `--token-file <(...)`. */
+const RUNTIME_FILES = /^(anon_inode:|\/proc\/|\/dev\/urandom$)/
+
+/**
+ * Starts the command again as the same process, with those variables that the caller has not set. It returns if none is
+ * missing or if the restart fails, since a daemon also works with Bun's own sizes.
+ */
+export function limitMemory(argv: readonly string[], env: Readonly<Record<string, string>>): void {
+  const program = compiledProgram()
+  if (program === null || Object.keys(DAEMON_MEMORY).every((name) => name in env)) return
+  tryOr(undefined, () => {
+    const kept = descriptorsOf("self").flatMap(({ fd, target }) => (RUNTIME_FILES.test(target) ? [] : [Number(fd)]))
+    tryRestart(program, argv, { ...DAEMON_MEMORY, ...env }, kept)
+  })
+}

@@ -1,0 +1,62 @@
+/** The private writable memory of ovl's processes, which a host with `vm.overcommit_memory=2` charges in full. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { describeAsRoot } from "../support/needs.ts"
+
+/** A daemon with any one of Bun's default sizes would have more. */
+const DAEMON_MAX_MIB = 2_048
+/** A supervisor with one of Bun's default sizes, or with the daemon's, would have more. */
+const SUPERVISOR_MAX_MIB = 1_024
+
+describeAsRoot("mapped memory", () => {
+  let cluster: TestCluster
+  let node: TestNode
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["n1"] })
+    node = cluster.node("n1")
+    node.ovl("network create red --internal")
+  })
+  afterAll(() => cluster.close())
+
+  function statusField(pid: number, name: string): number {
+    return Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(node.machine.run(`cat /proc/${pid}/status`))![1])
+  }
+
+  const mappedMib = (pid: number) => statusField(pid, "VmData") / 1_024
+
+  /** Restarts the daemon by a line of bash, in which "$@" is ovl. Resolves with the daemon's pid. */
+  async function startBy(line: string): Promise<number> {
+    await node.stop()
+    node.daemon = node.machine.start(["bash", "-c", `exec ${line} --advertise ${node.address}`, "-", ...ovlCommand()])
+    await node.daemon.waitForOutput("is ready")
+    return Number(node.machine.run("cat /run/ovl/ovl.pid"))
+  }
+
+  function runDetached(name: string): number {
+    node.ovl(`run -d --network red --name ${name} -- sleep 1000`)
+    return node.json<{ name: string; pid: number }[]>("ps").find((each) => each.name === name)!.pid
+  }
+
+  test.each(["--no-color join", "serve"])("the daemon of `ovl %s` has none of Bun's large mappings", async (words) => {
+    expect(mappedMib(await startBy(`"$@" ${words}`))).toBeLessThan(DAEMON_MAX_MIB)
+  })
+
+  test("a size that the caller has set stays", async () => {
+    expect(mappedMib(await startBy('env BUN_JSC_structureHeapSizeInKB=2097152 "$@" serve'))).toBeGreaterThan(2_048)
+  })
+
+  test("the daemon reads a file from a descriptor of its caller", async () => {
+    await startBy(`env OVL_CONFIG=<(echo 'http: 127.0.0.1:8599') "$@" serve`)
+    expect(node.machine.run("ss -Hltn")).toContain("127.0.0.1:8599")
+  })
+
+  test("a supervisor maps less than the daemon", () => {
+    for (const name of ["first", "second"])
+      expect(mappedMib(statusField(runDetached(name), "PPid"))).toBeLessThan(SUPERVISOR_MAX_MIB)
+  })
+
+  test("a workload's command inherits none of the sizes", () => {
+    const detached = node.machine.run(`cat /proc/${runDetached("plain")}/environ`)
+    expect(detached + node.ovl("run --network red -- env")).not.toMatch(/BUN_JSC|MIMALLOC/)
+  })
+})
