@@ -70,9 +70,7 @@ describeAsRoot("two hosts with a workload each", () => {
     expect(await kindsOf(terminations, stopped)).toContain("no clean end")
     expect(await kindsOf(names, stopped)).toContain("name")
     expect(await kindsOf(warnings, pretending("h1: block-vxlan h2"))).toContain("path warning")
-    const besideOld = pretending("h1: block-vxlan h2")
-    besideOld.hosts.find(({ name }) => name === "h2")!.isOld = true
-    expect(await kindsOf(health, besideOld)).toContain("health is not degraded")
+    expect(await kindsOf(health, pretending("h1: stop-daemon"))).toContain("health is not degraded")
   })
 
   test("packets that must not pass", async () => {

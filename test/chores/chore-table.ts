@@ -1,6 +1,5 @@
 /** All kinds of steps, and what a step does to the model. */
 import { type Chore, EXIT, type Situation } from "./chore.ts"
-import { updateReservations } from "./container-life.ts"
 import { emptyModel, hostOf, type Model } from "./model.ts"
 import type { Step } from "./step.ts"
 import { AUTHORITY_CHORES } from "./steps/authority.ts"
@@ -31,6 +30,8 @@ import { RULE_CHORES } from "./steps/rules.ts"
 import { UNDO_CHORES } from "./steps/undo.ts"
 import { SERVICE_CHORES } from "./steps/services.ts"
 import { endTakeovers, TAKEOVER_CHORES } from "./steps/takeovers.ts"
+import { SUGGESTION_CHORES } from "./steps/suggestions.ts"
+import { TOO_NEW_CHORES } from "./steps/too-new.ts"
 import { TENANT_CHORES } from "./steps/tenants.ts"
 import { WORKLOAD_LIFE_CHORES } from "./steps/workload-life.ts"
 import { WORKLOAD_CHORES } from "./steps/workloads.ts"
@@ -47,6 +48,8 @@ export const CHORES: readonly Chore[] = [
   ...SERVICE_CHORES,
   ...RULE_CHORES,
   ...PERIMETER_CHORES,
+  ...SUGGESTION_CHORES,
+  ...TOO_NEW_CHORES,
   ...UNDO_CHORES,
   ...ROUTE_CHORES,
   ...NAME_CHORES,
@@ -110,7 +113,6 @@ export function advance(before: Model, step: Step, hasEffect = statusOf(before, 
   model.now++
   model.last = { doneOn: chore.isAsynchronous ? null : step.host, terminated: [] }
   if (hasEffect) chore.apply?.(situationOf(model, step))
-  updateReservations(model)
   endTakeovers(model)
   return model
 }

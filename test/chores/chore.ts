@@ -31,6 +31,8 @@ export interface Chore {
   weight: number
   /** Raises the weight, to reach situations that chance alone seldom does. */
   isFavoured?(model: Model): boolean
+  /** The commands of the chores that lead to its rare situation. They are due whenever this chore is. */
+  follows?: string[]
   /** The further words of a random step. The planner draws again if the step is not possible. */
   draw?(random: SeededRandom, model: Model, host: Host): Words
   /** Options that the shrinker may leave out. */

@@ -4,21 +4,12 @@ import {
   containersOn,
   endpointsOf,
   type Host,
-  hasOldMember,
   hasQuorum,
-  hostOf,
-  isReady,
   type Link,
   type Model,
   type Network,
   type Workload,
 } from "./model.ts"
-
-/** Each node makes its own. */
-export function updateReservations(model: Model): void {
-  for (const host of model.hosts)
-    host.hasReservations = !hasOldMember(model) && (host.hasReservations || isReady(model, host))
-}
 
 export const isLinkTo = (link: Link, network: Network) =>
   !link.wasRemoved && link.network.createdAt === network.createdAt
@@ -30,9 +21,9 @@ export function isStranded(container: Workload): boolean {
 }
 
 /** Whether its host can start it without a server. */
-export function isReserved(model: Model, container: Workload): boolean {
+export function isReserved(container: Workload): boolean {
   const links = container.state === "running" ? endpointsOf(container) : container.links
-  return hostOf(model, container).hasReservations && !isStranded(container) && links.every((link) => link.isRemembered)
+  return !isStranded(container) && links.every((link) => link.isRemembered)
 }
 
 function forgetAddresses(link: Link): void {
@@ -47,7 +38,7 @@ export function stopContainer(model: Model, container: Workload): void {
 export function startContainer(model: Model, container: Workload): void {
   for (const link of container.links) {
     if (!link.isRemembered) forgetAddresses(link)
-    Object.assign(link, { hasEndpoint: true, isRemembered: !hostOf(model, container).isOld })
+    Object.assign(link, { hasEndpoint: true, isRemembered: true })
   }
   Object.assign(container, { state: "running", isUnreported: !hasQuorum(model) })
   noteChange(model, container)

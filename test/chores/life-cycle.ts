@@ -1,6 +1,7 @@
 /** Changes of the model that several steps share: docs/reference/workloads.md, and "Take a host out of the cluster" of docs/operate/servers.md. */
 import {
   endpointsOf,
+  hasOldServer,
   type Host,
   hostOf,
   isContainer,
@@ -27,7 +28,7 @@ export function newLink(network: Network, chosen: Partial<Link> = {}): Link {
     isAwaited: false,
     lostAs: null,
     hadClosedEgress: false,
-    isKnownInternal: false,
+    wasLostOnOld: false,
     isOptional: false,
     hasRejoined: false,
     wasRemoved: false,
@@ -62,7 +63,7 @@ export function newWorkload(model: Model, given: Given): Workload {
     changedSysctls: {},
     guarded: secureNetworks(given.links ?? []),
     changedAt: model.now,
-    exempt: [],
+    isEgressUnknown: false,
     ...given,
   }
   return { ...workload, egressNetwork: egressNetworks(workload)[0] ?? null }
@@ -86,7 +87,7 @@ export function noteChange(model: Model, workload: Workload): void {
   for (const link of workload.links) if (!link.hasEndpoint || !allowsSpoofing(workload)) link.lost = []
   workload.isEgressWithheld = lacksClosure(model, workload, endpointsOf(workload))
   // It keeps a default route by a router only if it had that route before.
-  if (workload.isEgressWithheld && workload.links.some(({ network }) => network.router)) workload.exempt.push("egress")
+  if (workload.isEgressWithheld && workload.links.some(({ network }) => network.router)) workload.isEgressUnknown = true
   const usable = egressNetworks(workload)
   if (usable.length === 0) workload.mayLackPort = true
   if (!usable.includes(workload.egressNetwork ?? "")) workload.egressNetwork = usable.length === 1 ? usable[0]! : null
@@ -97,15 +98,11 @@ export function exit(model: Model, workload: Workload): void {
   workload.egressNetwork = null
   for (const link of workload.links) Object.assign(link, { hasEndpoint: false, isAwaited: false })
   workload.changedAt = model.now
-  if (workload.kind !== "command" || !hostOf(model, workload).isOld) return
-  // The old release stores only the addresses that `run` has asked for, so no later one can know the others.
-  for (const link of workload.links)
-    Object.assign(link, { ifname: null, ip: link.isFixed && !link.isConnected ? link.ip : null, ip6: null })
 }
 
-/** `down` and `leave` end commands as `stop` does. The old release kills them. */
+/** `down` and `leave` end commands as `stop` does. */
 export function terminateCommands(model: Model, host: Host): void {
-  if (host.isOld || host.state === "down") return
+  if (host.state === "down") return
   const running = workloadsOn(model, host).filter((each) => each.kind === "command" && each.state === "running")
   model.last.terminated = running.map(({ name }) => ({ host: host.name, name }))
 }
@@ -131,43 +128,48 @@ export function startDaemon(model: Model, host: Host): void {
 function comeBack(model: Model, workload: Workload): void {
   const host = hostOf(model, workload)
   const hasChangedMeanwhile = workload.changedAt > host.stoppedAt
-  const wasStopped = workload.state === "exited"
   workload.changedAt = model.now
   if (workload.kind === "namespace") return
   if (workload.policy === "no") return forget(model, [workload])
   if (workload.state === "exited" && workload.policy !== "always") return
   workload.state = "waiting"
   workload.mayRun = hasChangedMeanwhile && host.role === "client"
-  workload.exempt = host.isOld ? ["loopback"] : []
+  workload.isEgressUnknown = false
   workload.changedSysctls = {}
-  for (const link of workload.links) {
-    Object.assign(link, { isAwaited: true, lost: [] })
-    if (host.isOld) Object.assign(link, { ifname: null }, (link.isConnected || wasStopped) && { ip: null, ip6: null })
-  }
+  for (const link of workload.links) Object.assign(link, { isAwaited: true, lost: [] })
 }
 
 /** Call when networks were removed or replaced. `closed` names the networks that were closed until then. */
 export function noteLostNetworks(model: Model, closed: readonly string[]): void {
   for (const workload of model.workloads.filter(({ kind }) => kind === "command"))
     for (const link of workload.links) {
-      const { name, createdAt, internal } = link.network
+      const { name, createdAt } = link.network
       if (link.lostAs || named(model.networks, name)?.createdAt === createdAt) continue
-      link.lostAs = closed.includes(name) ? "closed" : "open"
+      link.wasLostOnOld = hostOf(model, workload).isOld
+      link.lostAs = closed.includes(name) && !link.wasLostOnOld ? "closed" : "open"
       link.hadClosedEgress = model.closedEgress.includes(name)
-      link.isKnownInternal = internal && !hostOf(model, workload).isOld
     }
+}
+
+/** Call at an upgrade. A network that a running command has lost before may have been closed: docs/operate/upgrade.md. */
+export function assumeLostNetworksClosed(model: Model, host: Host): void {
+  const running = workloadsOn(model, host).filter(({ state }) => state === "running")
+  for (const link of running.flatMap(({ links }) => links)) {
+    const isRestored = named(model.networks, link.network.name)?.createdAt === link.network.createdAt
+    if (link.lostAs && !link.isAwaited && !isRestored) link.lostAs = "closed"
+  }
 }
 
 type Obstacle = "gone" | "not secure" | "not closed" | "open to the outside" | "not internal"
 
 /** The reason why a command does not join the network of its link by itself, or null if it does. */
-export function obstacleTo(model: Model, { network, lostAs, hadClosedEgress, isKnownInternal }: Link): Obstacle | null {
+export function obstacleTo(model: Model, { network, lostAs, hadClosedEgress, wasLostOnOld }: Link): Obstacle | null {
   const current = named(model.networks, network.name)
   if (!current) return "gone"
   if (network.secure && !current.secure) return "not secure"
   if (lostAs === "closed" && !model.closed.includes(network.name)) return "not closed"
   if (lostAs && hadClosedEgress && !model.closedEgress.includes(network.name)) return "open to the outside"
-  return lostAs && isKnownInternal && !current.internal ? "not internal" : null
+  return lostAs && !wasLostOnOld && network.internal && !current.internal ? "not internal" : null
 }
 
 /** Whether a command has lost a network with closed egress, and none of the links `joined` closes its egress. */
@@ -179,6 +181,7 @@ function lacksClosure(model: Model, { links }: Workload, joined: readonly Link[]
 /** A command gets its address back in a network that is new, unless another one may ask for it or need a new one. */
 function keepsAddress(model: Model, link: Link, network: Network): boolean {
   const links = model.workloads.flatMap((each) => linkTo(each, network.name) ?? [])
+  if (links.some(({ wasLostOnOld }) => wasLostOnOld)) return false
   const hasOwn = (each: Link) =>
     each.ip !== null && !each.ip.endsWith(".1") && links.every((other) => other === each || other.ip !== each.ip)
   return network.createdAt === model.now && network.subnet === link.network.subnet && links.every(hasOwn)
@@ -219,8 +222,9 @@ export function startWaiting(model: Model): void {
 
 /** The host is no longer a member. Containers and namespaces of `ip netns` stay, without interfaces. */
 export function endMembership(model: Model, host: Host): void {
+  for (const { node } of routesBy(model, host))
+    Object.assign(node!, { isRemoved: true, mayLackName: hasOldServer(model) })
   host.role = null
-  for (const { node } of routesBy(model, host)) node!.isRemoved = true
   model.drainedHosts = model.drainedHosts.filter((name) => name !== host.name)
   host.tenants = null
   host.formerLinks = {}

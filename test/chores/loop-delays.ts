@@ -16,7 +16,7 @@ export class LoopDelays {
   readonly #peaks: { ms: number; host: string; step: Step }[] = []
   #stalls = 0
 
-  /** Call after each step. Skips daemons without the metrics, such as those of 0.2.0. */
+  /** Call after each step. Skips daemons without the metrics. */
   read(site: Site, step: Step): void {
     for (const node of site.cluster.nodes) {
       const reading = node.daemon?.running ? parseReading(node.try("metrics").stdout) : null

@@ -6,7 +6,7 @@ import { choresWithout, simulate } from "./chore-table.ts"
 import { mayUseControlGroups } from "./control-groups.ts"
 import { LoopDelays } from "./loop-delays.ts"
 import { OLD_RELEASE, STORE } from "./model.ts"
-import { APPLICATION, planSteps } from "./plan.ts"
+import { DEFAULT_STEPS, plansFrom } from "./plan.ts"
 import { programsOf } from "./programs.ts"
 import { describeFailure, listOf, saveFailure, shorten } from "./report.ts"
 import { parseSteps, type Step } from "./step.ts"
@@ -29,7 +29,7 @@ import {
 const OPTIONS = {
   seed: seed("seed of the first walk"),
   seeds: count("number of walks, with this seed and the next ones", 1, 1),
-  steps: count("steps of each walk", 100, 1),
+  steps: count("steps of each walk", DEFAULT_STEPS, 1),
   program: text("PATH", "the program under test (dist/ovl)"),
   without: text("A,B", "leave out the steps whose command contains one of these texts"),
   etcd: flag("the servers keep the store in etcd; no host runs an older release"),
@@ -46,10 +46,7 @@ function plansOf({ seed, seeds, steps, without, replay, etcd }: Settings): [stri
   try {
     const chores = choresWithout([...(without?.split(",") ?? []), ...(etcd ? [`install-${OLD_RELEASE}`] : [])])
     if (replay !== undefined) return [["replay", readSteps(replay)]]
-    return Array.from({ length: seeds }, (_, at) => [
-      `seed ${seed + at}`,
-      planSteps(seed + at, steps, chores, APPLICATION),
-    ])
+    return Array.from(plansFrom(seed, steps, chores).take(seeds), (plan, at) => [`seed ${seed + at}`, plan])
   } catch (error) {
     throw new UsageError(messageOf(error))
   }

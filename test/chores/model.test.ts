@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test"
 import { isPossible, simulate, statusOf } from "./chore-table.ts"
-import { endpointsOf, type Model, named } from "./model.ts"
+import { endpointsOf, type Model, named, OLD_RELEASE } from "./model.ts"
 import { healthOf, warningsOf } from "./paths.ts"
 import { answersTo, isSecret, receiverOf } from "./reachability.ts"
 import { parseSteps, Step } from "./step.ts"
@@ -21,19 +21,11 @@ function after(...lines: string[]): Model {
 const run = (host: string, name: string, options: string) => `${host}: ovl run -d --name=${name} ${options}`
 const workload = (model: Model, name: string) => named(model.workloads, name)!
 const states = (model: Model) => model.workloads.map(({ name, state }) => `${name} ${state}`)
-const healths = (model: Model) =>
-  model.hosts.filter(({ state }) => state === "running").map((host) => healthOf(model, host))
+const healths = (model: Model) => model.hosts.filter(({ state }) => state === "running").map(() => healthOf(model))
 
 describe("workloads", () => {
   const policies = ["no", "on-failure", "unless-stopped", "always"]
   const all = [RED, ...policies.map((policy) => run("h2", policy, `--network=red --restart=${policy}`))]
-
-  test("a takeover keeps a node of 0.2.0 out until the failed node returns or is removed", () => {
-    const taken = [RED, run("h2", "w1", "--network=red"), "h2: stop-daemon", "h1: ovl endpoint rm w1"]
-    const joinEnds = (...more: string[]) =>
-      statusOf(after(...taken, "h3: install-0.2.0", ...more), new Step("h3: ovl join"))
-    expect([joinEnds(), joinEnds("h2: start-daemon"), joinEnds("h1: ovl node rm h2")]).toEqual([4, 0, 0])
-  })
 
   test("a reboot brings back those with a policy, and of the stopped ones only `always`", () => {
     expect(states(after(...all, "h2: reboot"))).toEqual([
@@ -76,13 +68,35 @@ describe("workloads", () => {
       internal: 1,
     })
   })
+})
 
-  test("the old release is exempt from its faults only for what happened before the upgrade", () => {
-    const old = ["h3: install-0.2.0", "h3: ovl join", RED, run("h3", "w1", "--network=red --restart=always")]
-    expect(workload(after(...old, "h3: reboot", "h3: upgrade"), "w1").exempt).toEqual(["loopback"])
-    expect(workload(after(...old, "h3: upgrade", "h3: reboot"), "w1").exempt).toEqual([])
-    expect(after(...old, "h3: ovl down").last.terminated).toEqual([])
-    expect(after(...old, "h3: upgrade", "h3: ovl down").last.terminated).toEqual([{ host: "h3", name: "w1" }])
+describe("the old release", () => {
+  const install = `h3: install-${OLD_RELEASE}`
+  const old = [install, "h3: ovl join", RED]
+
+  test.each(["h1: ovl name add red nas.lan --to=198.18.9.1", "h1: set-egress red --closed-egress"])(
+    "and `%s` exclude each other, whichever comes first",
+    (line) => {
+      const change = statusOf(after(...old), new Step(line))
+      const join = statusOf(after(install, RED, line), new Step("h3: ovl join"))
+      expect({ change, join }).toEqual({ change: 4, join: 4 })
+    },
+  )
+
+  test("joins a cluster with tenants, rules and routes", () => {
+    const known = ["ovl tenant create acme", "ovl network update red --closed", "route-by-node red --node=h2"]
+    expect(statusOf(after(install, RED, ...known.map((line) => `h1: ${line}`)), new Step("h3: ovl join"))).toBe(0)
+  })
+
+  test("leaves a running command off a lost network, which must be closed after the upgrade", () => {
+    const lost = [...old, run("h3", "w1", "--network=red"), "h1: ovl network rm red --force", RED]
+    const close = "h1: ovl network update red --closed"
+    const isBack = (...lines: string[]) => endpointsOf(workload(after(...lost, ...lines), "w1")).length > 0
+    expect({ closed: isBack(close), upgraded: isBack("h3: upgrade"), both: isBack("h3: upgrade", close) }).toEqual({
+      closed: false,
+      upgraded: false,
+      both: true,
+    })
   })
 })
 
@@ -125,18 +139,10 @@ describe("health", () => {
   const blocked = [RED, run("h1", "w1", "--network=red"), "h1: block-vxlan h2"]
   const sharing = [...blocked, run("h2", "w2", "--network=red --ip=10.65.1.3")]
 
-  test("beside the old release, a blocked path degrades its two nodes once they share a network", () => {
-    const old = ["h3: install-0.2.0", "h3: ovl join"]
-    expect(healths(after(...old, ...blocked))).toEqual(["ok", "ok", "ok"])
-    expect(healths(after(...old, ...sharing))).toEqual(["degraded", "degraded", "ok"])
-    expect(healths(after(...old, ...sharing, "h3: upgrade"))).toEqual(["ok", "ok", "ok"])
-  })
-
-  test("otherwise packets must pass with a warning, and the old release stays out", () => {
-    const model = after("h3: install-0.2.0", ...sharing)
+  test("packets must pass a blocked path, with a warning", () => {
+    const model = after(...sharing)
     expect(receiverOf(model, workload(model, "w1"), "10.65.1.3")?.name).toBe("w2")
     expect(warningsOf(model, model.hosts[0]!)).toEqual(["path_blocked"])
-    expect(statusOf(model, new Step("h3: ovl join"))).toBe(4)
   })
 })
 
@@ -195,13 +201,6 @@ describe("routers", () => {
     expect(reached(...sides("--allow-spoof"), deletion)).toBeNull()
     expect(workload(after(...sides("--allow-spoof"), deletion, "h2: reboot"), "w2").links[0]!.lost).toEqual([])
   })
-
-  test("and networks without a subnet exclude the old release, whichever comes first", () => {
-    for (const create of [`${RED} --router=10.65.1.253`, "h1: ovl network create red --subnet=none"]) {
-      expect(statusOf(after("h3: install-0.2.0", "h3: ovl join"), new Step(create))).toBe(4)
-      expect(statusOf(after("h3: install-0.2.0", create), new Step("h3: ovl join"))).toBe(4)
-    }
-  })
 })
 
 describe("containers", () => {
@@ -213,16 +212,9 @@ describe("containers", () => {
     expect(states(after(...all))).toEqual(["c1 exited", "c2 running", "c3 running"])
   })
 
-  test("without a server one starts only while every node knows reservations", () => {
-    const canStart = (...more: string[]) =>
-      isPossible(after(...lines, ...more, "h2: docker stop c1", "h1: stop-daemon"), new Step("h2: docker start c1"))
-    expect([canStart(), canStart("h3: install-0.2.0", "h3: ovl join")]).toEqual([true, false])
-  })
-
-  test("a node that is down during the last upgrade makes its reservations when it is back", () => {
-    const upgraded = [...lines, "h3: install-0.2.0", "h3: ovl join", "h2: stop-daemon", "h3: upgrade"]
-    const hasReservations = (...more: string[]) => named(after(...upgraded, ...more).hosts, "h2")!.hasReservations
-    expect([hasReservations(), hasReservations("h2: start-daemon")]).toEqual([false, true])
+  test("a stopped one starts without a server", () => {
+    const model = after(...lines, "h2: docker stop c1", "h1: stop-daemon")
+    expect(isPossible(model, new Step("h2: docker start c1"))).toBe(true)
   })
 
   test("a prune removes a network of Docker unless a container of another host has it", () => {

@@ -4,8 +4,8 @@
  */
 
 export const HOSTS = ["h1", "h2", "h3", "h4"] as const
-/** The release from which nodes are upgraded. Its known faults are exempt: see `isOld`. */
-export const OLD_RELEASE = "0.2.0"
+/** The release from which nodes are upgraded. docs/development/chores.md lists what it lacks. */
+export const OLD_RELEASE = "0.4.0"
 
 export interface Host {
   name: string
@@ -24,8 +24,6 @@ export interface Host {
   starts: Record<string, number | null>
   /** dockerd runs whenever the host has power. */
   hasDocker: boolean
-  /** Its daemon has reached a leader since the last member with `OLD_RELEASE`, which knows no reservations. */
-  hasReservations: boolean
   /** The cluster lists a takeover of one of its endpoints. */
   hasTakeover: boolean
   /** The links of its removed containers, by their name. */
@@ -66,8 +64,8 @@ export interface Link {
   lostAs: "open" | "closed" | null
   /** The lost network had closed egress. */
   hadClosedEgress: boolean
-  /** The lost network was internal, and the host ran a version that notes this. */
-  isKnownInternal: boolean
+  /** The network was lost under `OLD_RELEASE`, which notes neither its address nor that it was closed or internal. */
+  wasLostOnOld: boolean
   /** The command was connected or disconnected while this network was lost, so it starts without the network. */
   isOptional: boolean
   /** The command has got the network back by itself. */
@@ -122,8 +120,8 @@ export interface Workload {
   guarded: Network[]
   /** The last step that changed its endpoints. */
   changedAt: number
-  /** What a known fault of `OLD_RELEASE` has damaged, and is not checked until the workload starts again. */
-  exempt: ("loopback" | "egress")[]
+  /** The model cannot tell the workload's egress, which is not checked until the workload starts again. */
+  isEgressUnknown: boolean
 }
 
 export interface Service {
@@ -152,8 +150,14 @@ export interface EndpointRoute {
   network: string
   to: string
   from: string
-  /** The value of `--node`. `isRemoved`: that host has lost its membership since the last `route add`. */
-  node?: { name: string; isRemoved: boolean }
+  /** The value of `--node`. */
+  node?: {
+    name: string
+    /** The host has lost its membership since the last `route add`. */
+    isRemoved: boolean
+    /** A server of `OLD_RELEASE` may have removed the node, and the route then has only the node's id. */
+    mayLackName?: boolean
+  }
 }
 
 export interface Rule {
@@ -183,6 +187,9 @@ export interface Client {
   ip: string
   /** The step that made its key and its file. */
   keyedAt: number
+  hasTtl: boolean
+  /** The client's file is useless, because its node was restored from a backup that lacks the node's key. */
+  hasLostNodeKey: boolean
 }
 
 /** The underlay drops VXLAN, all UDP, or UDP packets larger than `mtu`. */
@@ -192,8 +199,6 @@ export interface Fault {
   /** Null for all other hosts. */
   other: string | null
   mtu: string | null
-  /** It began while a member had `OLD_RELEASE`. */
-  hasMetOld: boolean
   /** The underlay also drops packets for the ports on which relays pass packets through. */
   closesRelayPorts?: boolean
 }
@@ -272,7 +277,6 @@ export function emptyModel(): Model {
       stoppedAt: 0,
       starts: {},
       hasDocker: false,
-      hasReservations: false,
       hasTakeover: false,
       formerLinks: {},
     })),
@@ -321,29 +325,24 @@ export const workloadsOn = (model: Model, host: Host) => model.workloads.filter(
 export const isContainer = (workload: Workload) => workload.kind === "container"
 export const containersOn = (model: Model, host: Host) => workloadsOn(model, host).filter(isContainer)
 export const endpointsOf = (workload: Workload) => workload.links.filter((link) => link.hasEndpoint)
-export const hasOpenEgress = (workload: Workload) => workload.exempt.includes("egress")
+export const hasOpenEgress = (workload: Workload) => workload.isEgressUnknown
 export const sysctlsOf = (workload: Workload) => ({ ...workload.sysctls, ...workload.changedSysctls })
 export const hasOldMember = (model: Model) => members(model).some((host) => host.isOld)
-export const isUnknownToOld = (network: Network) => network.router !== null || !network.hasGateway
-/** The cluster has a record that `OLD_RELEASE` does not know. */
-export function keepsOldOut(model: Model): boolean {
-  const { networks, services, drainedHosts, rules, routes, closed, hostMembers, registrations, tenants } = model
-  const records = [
-    services,
-    drainedHosts,
-    rules,
-    routes,
-    closed,
-    model.closedEgress,
-    model.ownNames,
-    hostMembers,
-    model.clients,
-    registrations,
-    tenants,
-  ]
-  const hasTakeover = model.hosts.some((host) => host.hasTakeover)
-  return hasTakeover || networks.some(isUnknownToOld) || records.some(({ length }) => length > 0)
+export const hasOldServer = (model: Model) => servers(model).some((host) => host.isOld)
+/** The model has no containers on a network with a router or without a gateway. */
+export const takesContainers = (network: Network) => network.router === null && network.hasGateway
+
+/** Whether the cluster certainly has a record that `OLD_RELEASE` does not know. */
+export function keepsOldOut({ ownNames, closedEgress, rules, services, clients }: Model): boolean {
+  return (
+    ownNames.length > 0 ||
+    closedEgress.length > 0 ||
+    rules.some(({ to }) => to.startsWith("dns:")) ||
+    services.some(({ sources }) => sources !== null) ||
+    clients.some(({ hasTtl }) => hasTtl)
+  )
 }
+
 export const linkTo = (workload: Workload, network: string | undefined) =>
   workload.links.find((link) => link.network.name === network)
 export const isOn = (workload: Workload, network: string) => linkTo(workload, network)?.hasEndpoint === true

@@ -2,7 +2,6 @@
 import {
   allRun,
   type Host,
-  hasOldMember,
   isReady,
   isRunning,
   type Model,
@@ -35,12 +34,11 @@ function networksAcross(model: Model, host: Host): Network[] {
 /** Whether the fault may stop frames. A path stays while a daemon is down, but a TLS link does not. */
 export function mayBeCut(model: Model, one: Host, other: Host, network: Network): boolean {
   if (!isBetween(model, one, other) || !isHit(model, network)) return false
-  const { kind, hasMetOld } = model.fault!
-  return hasOldMember(model) || ((kind === "udp" || hasMetOld) && !(isReady(model, one) && isReady(model, other)))
+  return model.fault!.kind === "udp" && !(isReady(model, one) && isReady(model, other))
 }
 
 function worksAround(model: Model, host: Host): boolean {
-  return !hasOldMember(model) && allRun(model) && networksAcross(model, host).some((network) => isHit(model, network))
+  return allRun(model) && networksAcross(model, host).some((network) => isHit(model, network))
 }
 
 /** Returns the host that this host certainly reaches through a third server over UDP, if there is one. */
@@ -64,11 +62,7 @@ export function warningsOf(model: Model, host: Host): string[] | null {
   return worksAround(model, host) ? WARNINGS[model.fault.kind] : null
 }
 
-/** The health that a running node must report; null where the documentation allows both. */
-export function healthOf(model: Model, host: Host): "ok" | "degraded" | null {
-  if (!servers(model).every(isRunning)) return "degraded"
-  const shared = networksAcross(model, host)
-  if (shared.length === 0 || !hasOldMember(model)) return "ok"
-  // The old release only warns.
-  return host.isOld || !shared.some((network) => isHit(model, network)) ? null : "degraded"
+/** The health that every running node must report. */
+export function healthOf(model: Model): "ok" | "degraded" {
+  return servers(model).every(isRunning) ? "ok" : "degraded"
 }

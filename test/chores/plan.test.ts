@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { CHORES, choreOf, simulate } from "./chore-table.ts"
-import { planSteps } from "./plan.ts"
+import { plansFrom, planSteps, unusedBy } from "./plan.ts"
 import { listOf } from "./report.ts"
 import { parseSteps } from "./step.ts"
 
@@ -15,9 +15,25 @@ test("a printed plan reads back as the same steps, all of them possible", () => 
   expect(simulate(parseSteps(`# a comment\n\n${listOf(plan)}`)).possible).toEqual(plan)
 })
 
+test("a seed has the same plan alone and after other seeds", () => {
+  const [, second] = plansFrom(0, 100)
+  const [alone] = plansFrom(1, 80)
+  expect(alone).toEqual(second!.slice(0, 80))
+})
+
 test("thirty plans use every chore", () => {
-  const used = new Set(Array.from({ length: 30 }, (_, seed) => planSteps(seed, 100).map(choreOf)).flat())
-  expect(CHORES.filter((chore) => !used.has(chore)).map(({ command }) => command)).toEqual([])
+  let unused = CHORES
+  for (const plan of plansFrom(0, 100).take(30)) {
+    unused = unusedBy(plan, unused)
+    if (unused.length === 0) break
+  }
+  expect(unused.map(({ command }) => command)).toEqual([])
+})
+
+test("a round uses a chore once, however small its weight is", () => {
+  const [often, seldom] = parseSteps("h1: ovl kv put\nh1: ovl kv del").map(choreOf)
+  const steps = [...plansFrom(0, 100, [often!, { ...seldom!, weight: 1e-9 }]).take(2)].flat()
+  expect(steps.filter((step) => choreOf(step) === seldom)).toHaveLength(1)
 })
 
 test("a plan has only the chosen chores after its opening, and ends when none is possible", () => {

@@ -120,8 +120,7 @@ export function answersTo(model: Model, from: Workload, name: string): { must: s
   const withNames = networks.filter(({ hasGateway }) => hasGateway)
   if (!isContainer(from) || networks.length < 2)
     return { must: addressesOn(withNames, holders.filter(isCertain)), may: addressesOn(networks, holders) }
-  // The old release has no order.
-  if (hostOf(model, from).isOld || !holders.every(isCertain)) return { must: [], may: addressesOn(networks, holders) }
+  if (!holders.every(isCertain)) return { must: [], may: addressesOn(networks, holders) }
   const first = addressesOn(networks.sort(searchOrder).slice(0, 1), holders)
   return { must: first, may: first }
 }

@@ -35,8 +35,6 @@ const NEW_BOOT_ID =
 
 /** A change is written within a second, if the machine is not busy. */
 const CLUSTER_STATE_WAIT_MS = 2_500
-const OLD_READY_MS = 3_000
-const OLD_RESUME_WAIT_MS = 5_000
 /** The last bytes of the addresses to which hosts move. */
 const NEW_ADDRESSES = { first: 101, count: 150 }
 /** A host's address, its MAC and the link-local address of that. */
@@ -106,6 +104,15 @@ export class Site {
     for (const { name } of nodes) this.#useResolver(name)
   }
 
+  /** Starts the servers to which zones are forwarded. Each answers `name` with its own address. */
+  async startZoneServers(name: string, addresses: readonly string[]): Promise<void> {
+    const { outside, scratch } = this.cluster
+    for (const address of addresses) {
+      outside.run(`ip addr add ${address}/32 dev lo`)
+      await startResolver(outside, scratch, address, { [name]: [address] })
+    }
+  }
+
   #useResolver(host: string): void {
     if (this.#resolvConf) this.node(host).machine.run(`mount --bind ${this.#resolvConf} /etc/resolv.conf`)
   }
@@ -161,15 +168,8 @@ export class Site {
     return result
   }
 
-  /**
-   * The old release is ready after 3 s also if it has not resumed its workloads, and then ends those that were run
-   * meanwhile.
-   */
   async startDaemon(host: string): Promise<void> {
-    const began = performance.now()
     await this.node(host).resume()
-    const isOld = this.node(host).program !== this.programs.new
-    if (isOld && performance.now() - began > OLD_READY_MS) await Bun.sleep(OLD_RESUME_WAIT_MS)
   }
 
   async stopDaemon(host: string, signal: NodeJS.Signals): Promise<void> {
@@ -179,14 +179,13 @@ export class Site {
   }
 
   /**
-   * A cached cluster state may lack the changes of the last second. The old release then restores workloads wrongly.
-   * After a removal, this one may start a workload before it learns that its network is gone, which the model cannot
-   * foresee.
+   * A cached cluster state may lack the changes of the last second. After a removal, a node may then start a workload
+   * before it learns that its network is gone, which the model cannot foresee.
    */
   async #awaitClusterState(host: string): Promise<void> {
-    const { program, daemon, dataDir } = this.node(host)
+    const { daemon, dataDir } = this.node(host)
     const file = join(dataDir, "catalog.json")
-    const isNeeded = program !== this.programs.new || Date.now() < this.#removedAt + CLUSTER_STATE_WAIT_MS
+    const isNeeded = Date.now() < this.#removedAt + CLUSTER_STATE_WAIT_MS
     if (!isNeeded || !daemon?.running || !existsSync(file)) return
     const began = Date.now()
     while (statSync(file).mtimeMs < began && Date.now() < began + CLUSTER_STATE_WAIT_MS) await Bun.sleep(50)

@@ -36,7 +36,7 @@ const ON_WORKLOADS =
   /^(ovl (run|stop|kill|start|restart|pause|rm|exec|network (dis)?connect)|end-command|change-interface)\b/
 const ON_OTHER_OBJECTS = /^(ovl (network (create|rm)|service|endpoint rm)|take-over|choose-members|limit-sources)\b/
 const ON_THE_HOST =
-  /-daemon|^(rotate-without|power-|reboot|move-hosts|block-|nft|ovl (down|leave|status|node ls))|-path/
+  /-daemon|^(rotate-without|power-|reboot|upgrade|move-hosts|block-|nft|ovl (down|leave|status|node ls))|-path/
 /** A limited node must refuse these. */
 const OF_ADMINISTRATORS = /^(ovl (tenant|node update)|create-token)\b/
 

@@ -1,74 +1,45 @@
-/** The short form of `make chores`. */
-import { expect } from "bun:test"
-import { choresWithout } from "./chore-table.ts"
+/** The short form of `make chores`. Each list has one server: on a busy machine, several would hold elections. */
 import { expectToPass } from "./expect-to-pass.ts"
-import { OLD_RELEASE } from "./model.ts"
-import { planSteps } from "./plan.ts"
 import { parseSteps } from "./step.ts"
-import { releasedProgram } from "../compat/released.ts"
-import { isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
+import { NOT_ROOT, testUnless } from "../support/needs.ts"
 
-const SEED = 174
-const STEPS = 27
-/** These wait for a lease to expire, for probes or for handshakes. */
-const SLOW_STEPS = [
-  "change-host",
-  "hand-over-route",
-  "stall-member",
-  "take-over",
-  "endpoint rm",
-  "block-",
-  "-path",
-  "move-hosts",
-  "rotate",
-  "reinstall-iptables",
-]
-/** So short a walk seldom reaches rules, routes, the registry and damaged files: they have lists of their own. */
-const LISTED_STEPS = [
-  "rule",
-  "route add",
-  "remove-route",
-  "ovl name",
-  "route-by-node",
-  "use-edges",
-  "attach-client",
-  "detach-client",
-  "use-consul",
-  "-egress",
-  "limit-sources",
-  "network update",
-  "apply-",
-  "-instance",
-  "update-check",
-  "damage-file",
-  "fill-disk",
-  "undo-mistake",
-  "recover-alone",
-  "boot-without-disk",
-  "revert-disk",
-]
-/** `make test SUITE=services` has a list of these. */
-const SERVICE_STEPS = ["node drain", "choose-members"]
-/** `make test SUITE=tenants` has a list of these. */
-const TENANT_STEPS = ["tenant", "-token", "node update", "join-limited"]
 const TIMEOUT_MS = 600_000
 
-const release = isRoot ? releasedProgram(OLD_RELEASE) : null
-
-const test = testUnless(NOT_ROOT, release !== null && "missing" in release ? release.missing : null)
+const test = testUnless(NOT_ROOT)
 
 test(
-  `${STEPS} steps of seed ${SEED} agree with the model`,
-  async () => {
-    const plan = planSteps(
-      SEED,
-      STEPS,
-      choresWithout(["docker", ...LISTED_STEPS, ...SLOW_STEPS, ...SERVICE_STEPS, ...TENANT_STEPS]),
-    )
-    // On a busy machine, several servers would hold elections that no step has caused: choose another seed.
-    expect(plan.filter((step) => step.has("server"))).toEqual([])
-    await expectToPass(`seed-${SEED}`, plan)
-  },
+  "routers, replaced workloads and a service agree with the model over reboots",
+  () =>
+    expectToPass(
+      "workloads",
+      parseSteps(`
+      h1: ovl serve
+      h2: ovl join
+      h3: ovl join
+      h3: ovl network ls --json
+      h2: reboot
+      h2: ovl network create green --subnet=none
+      h3: ovl network create blue --subnet=10.65.2.0/24 --subnet=fd00:65:2::/64 --secure --router=10.65.2.253
+      h3: ovl network ls --json
+      h1: ovl run -d --name=w4 --replace --stop-signal=ALRM --stop-timeout=20s --network=blue --ip=10.65.2.253 --sysctl=net.ipv4.ip_forward=1 -- chores-service w4 ALRM
+      h1: ovl run -d --name=w1 --network=blue --route=default=10.65.2.253 --publish=8001:7 --publish=8001:7/udp -- chores-service w1
+      h2: ovl attach --host --network=blue --ip=10.65.2.182
+      h3: ovl run -d --name=w1 --network=blue --alias=web -- chores-service w1
+      h1: ovl run -d --name=w4 --replace --stop-signal=ALRM --stop-timeout=20s --network=blue --restart=on-failure --alias=web --pids-limit=99 -- chores-service w4 ALRM
+      h2: ovl run -d --name=w5 --network=blue --ip=10.65.2.253 --sysctl=net.ipv4.ip_forward=1 --restart=always -- chores-service w5
+      h2: ovl network rm green --force
+      h1: ovl service create s1 --network=blue --select=web --check=none --port=70:7,70:7/udp --vip=10.65.2.191 --publish=9001:70,9001:70/udp
+      h2: ovl network create gold --subnet=none
+      h2: reboot
+      h2: ovl kill w5
+      h1: ovl network connect gold w4
+      h3: ovl run -d --name=w2 --replace --stop-signal=ALRM --stop-timeout=20s --network=blue --route=default=10.65.2.253 --sysctl=net.ipv4.conf.eth0.tag=84 --restart=on-failure --alias=db --pids-limit=89 -- chores-service w2 ALRM
+      h1: ovl network disconnect blue w4
+      h3: ovl service drain s1 w1 --undo
+      h1: power-off
+      h1: power-on
+      h2: ovl kv del app/a`),
+    ),
   TIMEOUT_MS,
 )
 

@@ -26,6 +26,7 @@ import type { LoopDelays } from "./loop-delays.ts"
 import { emptyModel, HOSTS, type Model } from "./model.ts"
 import { type Programs, Site } from "./site.ts"
 import type { Step } from "./step.ts"
+import { NAME_ADDRESSES, NAME_IN_ZONE } from "./steps/own-names.ts"
 import type { Watch } from "./watch/watch.ts"
 
 /** In this order: the listings tell the model the addresses that the probes use. */
@@ -99,6 +100,7 @@ export async function walk(plan: readonly Step[], options: WalkOptions): Promise
   })
   try {
     if (plan.some((step) => step.has("closed-egress"))) await site.startResolver()
+    if (plan.some((step) => step.value("forward"))) await site.startZoneServers(NAME_IN_ZONE, NAME_ADDRESSES)
     const before = options.skipsEnd ? null : inventories(site)
     // More than one while the outcome of a step is unknown.
     let models = [emptyModel()]
@@ -192,7 +194,7 @@ async function settle(site: Site, candidates: Model[], end: number): Promise<Ver
   let models = candidates
   for (const check of CHECKS) {
     for (let pauseMs = PAUSE_MS.first; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS.longest)) {
-      const lateMs = performance.now() - end
+      const isLate = performance.now() > end
       const found: Problem[][] = []
       for (const model of models) found.push(await problemsOf(() => check(site, model)))
       if (found.some((problems) => problems.length === 0)) {
@@ -201,8 +203,7 @@ async function settle(site: Site, candidates: Model[], end: number): Promise<Ver
       }
       const final = found.map((problems) => problems.filter((problem) => problem.isFinal))
       if (final.every((problems) => problems.length > 0)) return { models: [], problems: final[0]! }
-      const overdue = found.map((problems) => problems.filter(({ graceMs = 0 }) => lateMs > graceMs))
-      if (overdue.every((problems) => problems.length > 0)) return { models: [], problems: overdue[0]! }
+      if (isLate) return { models: [], problems: found[0]! }
       await Bun.sleep(pauseMs)
     }
   }

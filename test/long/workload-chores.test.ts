@@ -62,11 +62,11 @@ test("a workload comes back with its interface names, and without its ports if i
       h1: reboot`),
   ))
 
-test("workloads that 0.2.0 has stopped start after the upgrade, with the addresses that they asked for", () =>
+test("workloads that the old release has stopped start after the upgrade, with their addresses", () =>
   expectToPass(
     "stopped-before-upgrade",
     parseSteps(`
-      h1: install-0.2.0
+      h1: install-${OLD_RELEASE}
       h1: ovl serve
       h1: ovl network create red --subnet=10.65.1.0/24 --subnet=fd00:65:1::/64
       h1: ovl network create green --subnet=10.65.4.0/24

@@ -1,5 +1,5 @@
 /** A comparison of the real hosts with the model. */
-import type { Host, Model, Workload } from "../model.ts"
+import type { Model, Workload } from "../model.ts"
 import type { Site } from "../site.ts"
 
 export interface Problem {
@@ -8,20 +8,10 @@ export interface Problem {
   text: string
   /** Waiting cannot make it right. */
   isFinal?: boolean
-  /** It may last this much longer than others. */
-  graceMs?: number
 }
 
 /** Repeated until it finds nothing, or the time is over. */
 export type Check = (site: Site, model: Model) => Problem[] | Promise<Problem[]>
-
-/** A client of 0.2.0 waits this long for a restored server to report endpoints, also those that it has freed. */
-const OLD_KEEPS_LOST_MS = 30_000
-
-/** Returns how long the host may still show endpoints, and their networks, that the last step has lost in a restore. */
-export function keepsLostRecordsMs(model: Model, host: Host): number {
-  return host.isOld && model.restoredAt === model.now ? OLD_KEEPS_LOST_MS : 0
-}
 
 /** Compares two sets of lines. */
 export function differences(kind: string, where: string, expected: string[], found: string[]): Problem[] {

@@ -7,9 +7,9 @@ import { type Check, differences } from "./check.ts"
 
 export const health: Check = (site, model) =>
   model.hosts.filter(isRunning).flatMap((host) => {
-    const expected = healthOf(model, host)
+    const expected = healthOf(model)
     const { health: found, problems } = site.node(host.name).status()
-    if (expected === null || found === expected) return []
+    if (found === expected) return []
     const reasons = problems.map(({ code, message }) => `${code}: ${message}`).join("; ")
     return [{ kind: `health is not ${expected}`, text: `${host.name} is ${found} (${reasons})` }]
   })
@@ -29,7 +29,10 @@ export const warnings: Check = (site, model) =>
 const OBSTACLES = [
   ["gone", /(?<!stopped )workload (\S+) waits for network (\S+), which no longer exists/],
   ["not secure", /workload (\S+) stays disconnected from network (\S+), which is no longer secure/],
-  ["not closed", /workload (\S+) stays disconnected from network (\S+), which is no longer closed/],
+  [
+    "not closed",
+    /workload (\S+) stays disconnected from network (\S+), which is (?:no longer|open and may have been) closed/,
+  ],
   ["open to the outside", /workload (\S+) stays disconnected from network (\S+), whose egress is no longer closed/],
   ["not internal", /workload (\S+) stays disconnected from network (\S+), which is no longer internal/],
 ] as const

@@ -8,7 +8,6 @@ import { requestSync } from "../../support/socket-request.ts"
 import {
   endpointsOf,
   type Host,
-  hasOldMember,
   hasQuorum,
   isContainer,
   linkTo,
@@ -23,7 +22,7 @@ import { addressesOf } from "../reachability.ts"
 import { contains } from "../routing.ts"
 import { KEY_PREFIX } from "../steps/keys.ts"
 import { REGISTERED_NAMES } from "../steps/registry.ts"
-import { type Check, differences, keepsLostRecordsMs, type Problem } from "./check.ts"
+import { type Check, differences, type Problem } from "./check.ts"
 import { listOfAll, nameIn, serves } from "../tenancy.ts"
 
 /** What the model expects and what the node lists, as lines of the same form. */
@@ -111,11 +110,7 @@ const endpoints: Listing = (node, model, host) => {
 
 /** A stopped container may have one also where its addresses are not remembered, and on a later network of the name. */
 const reservations: Listing = (node, model) => {
-  if (hasOldMember(model)) return [[], []]
-  const isExcused = (host: string) => named(model.hosts, host)?.hasReservations === false
-  const stopped = model.workloads.filter(
-    (each) => isContainer(each) && each.state === "exited" && !isExcused(each.host),
-  )
+  const stopped = model.workloads.filter((each) => isContainer(each) && each.state === "exited")
   const isOpen = ({ container, network, addresses }: ReservationView) => {
     const owner = named(stopped, container)
     const link = owner && linkTo(owner, network)
@@ -129,7 +124,7 @@ const reservations: Listing = (node, model) => {
     ),
     node
       .get<ReservationView[]>("reservations")
-      .filter((each) => !isOpen(each) && !isExcused(each.node))
+      .filter((each) => !isOpen(each))
       .map((each) => line(each.container, each.node, each.network, ...each.addresses, each.fixed && "fixed")),
   ]
 }
@@ -174,8 +169,7 @@ export const listings: Check = (site, model) => {
   return model.hosts.filter(isRunning).flatMap((host) =>
     Object.entries(wantedOf(host)).flatMap(([name, listing]): Problem[] => {
       const found = differences(`list of ${name}`, host.name, ...listing(site.node(host.name), model, host))
-      const graceMs = listing === endpoints || listing === networks ? keepsLostRecordsMs(model, host) : 0
-      return found.map((problem) => ({ ...problem, isFinal: model.last.doneOn === host.name, graceMs }))
+      return found.map((problem) => ({ ...problem, isFinal: model.last.doneOn === host.name }))
     }),
   )
 }

@@ -1,30 +1,32 @@
-/** Each workload asks its name server for every name, alias and record that the walk uses. Every node lists the records. */
+/** Each workload asks its name server for every name, alias, record and zone that the walk uses. Every node lists the records. */
 import { readFileSync } from "node:fs"
 import { canonicalIp } from "../../../src/model/addresses/ip.ts"
 import { addressesIn, ask } from "../../support/dns.ts"
 import {
   endpointsOf,
+  hasOpenEgress,
   hasQuorum,
   hostOf,
   isContainer,
   isOn,
-  type Service,
   isRunning,
   liveWorkloads,
-  named,
   type Model,
+  named,
+  type Service,
   type Workload,
 } from "../model.ts"
 import { answersTo } from "../reachability.ts"
+import { hasEgress } from "../routing.ts"
 import type { Site } from "../site.ts"
 import { CONTAINER_NAMES } from "../steps/containers.ts"
 import { NAMESPACE_NAMES } from "../steps/namespaces.ts"
 import { selectedBy } from "../steps/services.ts"
 import { ALIASES, WORKLOAD_NAMES } from "../steps/workloads.ts"
 import { bareName } from "../tenancy.ts"
-import { type Check, differences, keepsLostRecordsMs, namespaceOf, type Problem, processDirectory } from "./check.ts"
+import { type Check, differences, namespaceOf, type Problem, processDirectory } from "./check.ts"
 import { isSettled } from "./services.ts"
-import { NAME_ADDRESSES, RECORD_NAMES } from "../steps/own-names.ts"
+import { NAME_ADDRESSES, NAME_IN_ZONE, RECORD_NAMES, ZONE } from "../steps/own-names.ts"
 import type { NameView } from "../../../src/model/dns/name.ts"
 
 const NAMES = [...WORKLOAD_NAMES, ...NAMESPACE_NAMES, ...CONTAINER_NAMES, ...ALIASES]
@@ -37,17 +39,16 @@ export function gatewaysOf(workload: Workload): string[] {
   )
 }
 
-/** An attached namespace has no resolv.conf. The old release leaves the gateway of a removed network there. */
-function nameServersOf(site: Site, model: Model, workload: Workload): string[] {
+/** An attached namespace has no resolv.conf. */
+function nameServersOf(site: Site, workload: Workload): string[] {
   if (isContainer(workload)) return [DOCKER_RESOLVER]
   if (workload.kind === "namespace") return gatewaysOf(workload)
   const text = readFileSync(`${processDirectory(site, workload)}/root/etc/resolv.conf`, "utf8")
-  const servers = text.match(/(?<=^nameserver ).*/gm) ?? []
-  return servers.filter((each) => !hostOf(model, workload).isOld || gatewaysOf(workload).includes(each))
+  return text.match(/(?<=^nameserver ).*/gm) ?? []
 }
 
 async function queriesOf(site: Site, model: Model, from: Workload): Promise<Problem[]> {
-  const [server] = nameServersOf(site, model, from)
+  const [server] = nameServersOf(site, from)
   const gateways = isContainer(from) ? [DOCKER_RESOLVER] : gatewaysOf(from)
   if (server === undefined ? gateways.length > 0 : !gateways.includes(server))
     return [
@@ -69,7 +70,7 @@ async function queriesOf(site: Site, model: Model, from: Workload): Promise<Prob
     const isLeftToDocker = isContainer(from) && answer !== "silence"
     if (isRight && (found.length > 0 || isEmpty || isLeftToDocker)) return []
     const text = `${from.name} asks ${server} for ${type} of ${name}: expected ${expected.join(" ") || "NXDOMAIN"}, got ${answer}`
-    return [{ kind: "name", text, graceMs: keepsLostRecordsMs(model, hostOf(model, from)) }]
+    return [{ kind: "name", text }]
   }
   const queryMembers = async (service: Service): Promise<Problem[]> => {
     const domain = `${bareName(service.name)}.${bareName(service.network)}`
@@ -77,10 +78,10 @@ async function queriesOf(site: Site, model: Model, from: Workload): Promise<Prob
     const expected = selectedBy(model, service).map(({ name }) => `${bareName(name)}.${domain}`)
     return differences("SRV targets", from.name, expected, answer.match(/(?<= SRV 1 1 \d+ )[^;]+/g) ?? [])
   }
-  const queryRecord = async (name: string): Promise<Problem[]> => {
+  const queryOwnName = async (name: string, asked: string): Promise<Problem[]> => {
     const records = model.ownNames.filter((each) => each.name === name)
     if (records.length === 0 || !hasQuorum(model)) return []
-    const answer = await ask(namespace, server, name.replace("*", "wiki"), "A", { timeoutMs: TIMEOUT_MS })
+    const answer = await ask(namespace, server, asked, "A", { timeoutMs: TIMEOUT_MS })
     const found = addressesIn(answer).filter((each) => NAME_ADDRESSES.includes(each))
     const own = records.filter(({ network }) => isOn(from, network)).map(({ address }) => address)
     // The model does not know which of a workload's networks comes first.
@@ -91,15 +92,21 @@ async function queriesOf(site: Site, model: Model, from: Workload): Promise<Prob
   return (
     await Promise.all([
       ...queries,
-      ...RECORD_NAMES.map(queryRecord),
+      ...RECORD_NAMES.map((name) => queryOwnName(name, name.replace("*", "wiki"))),
+      ...(reachesZoneServers(model, from) ? [queryOwnName(ZONE, NAME_IN_ZONE)] : []),
       ...settledServicesOf(model, from).map(queryMembers),
     ])
   ).flat()
 }
 
-/** Returns the services that a workload can resolve, as far as the model is certain of their members. */
+/** A query of a zone leaves as the workload's own packet, and the zones' servers are outside. */
+function reachesZoneServers(model: Model, from: Workload): boolean {
+  return hasEgress(from) && !hasOpenEgress(from) && !model.closedEgress.some((network) => isOn(from, network))
+}
+
+/** Returns the services whose SRV records a workload gets, as far as the model is certain of their members. */
 function settledServicesOf(model: Model, from: Workload): Service[] {
-  if (!isSettled(model)) return []
+  if (!isSettled(model) || hostOf(model, from).isOld) return []
   const live = liveWorkloads(model)
   return model.services
     .filter(({ network }) => isOn(from, network) && named(model.networks, network)?.hasGateway)

@@ -4,7 +4,6 @@ import { OUTSIDE } from "../../support/cluster.ts"
 import { SECRET } from "../../support/tunnel.ts"
 import {
   allRun,
-  hasOldMember,
   hasOpenEgress,
   hostOf,
   isContainer,
@@ -43,7 +42,7 @@ function overlay(model: Model, from: Workload): Expectation[] {
   const free = from.links.flatMap(({ network }) => network.subnet?.replace("0/24", "254") ?? [])
   const own = from.links.flatMap(addressesOf)
   // A node without a daemon keeps its MTU when that of the network changes.
-  const isLarge = allRun(model) && !hasOldMember(model)
+  const isLarge = allRun(model)
   return [...new Set([...used, ...free])]
     .filter((address) => !own.includes(address))
     .map((address) => {
@@ -55,7 +54,7 @@ function overlay(model: Model, from: Workload): Expectation[] {
 }
 
 function loopback(from: Workload): Expectation[] {
-  if (from.kind === "namespace" || from.exempt.includes("loopback")) return []
+  if (from.kind === "namespace") return []
   return [{ ...udp(from, "127.0.0.1"), kind: "loopback", receiver: placeOf(from) }]
 }
 

@@ -7,7 +7,7 @@ import { type Check, differences } from "./check.ts"
 
 export const rules: Check = (site, model) =>
   model.hosts
-    .filter((host) => isRunning(host) && !host.isOld && host.tenants === null && hasQuorum(model))
+    .filter((host) => isRunning(host) && host.tenants === null && hasQuorum(model))
     .flatMap(({ name }) => {
       const node = site.node(name)
       const listed = node.get<RuleView[]>("rules").map((each) => ruleLine({ ...each, port: each.ports[0] ?? null }))
@@ -24,7 +24,7 @@ export const rules: Check = (site, model) =>
 /** In a walk nothing stands against the fast path for long, but a guest on the network. */
 export const fastPaths: Check = (site, model) =>
   model.hosts
-    .filter((host) => isRunning(host) && !host.isOld && hasQuorum(model))
+    .filter((host) => isRunning(host) && hasQuorum(model))
     .flatMap(({ name }) =>
       (site.node(name).status().forwarding ?? [])
         .filter(({ reason }) => reason !== null && !/ovl_guests|records flows/.test(reason))

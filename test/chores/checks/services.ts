@@ -71,7 +71,7 @@ function expectationsOf(site: Site, model: Model, service: Service): Expectation
 function listings(site: Site, model: Model): Problem[] {
   const line = ({ name, network, select, vip, tenant }: (Service | ServiceView) & { tenant?: string }) =>
     `${nameIn(tenant, name)} ${nameIn(tenant, network)} ${select} ${vip}`
-  const hosts = model.hosts.filter((host) => isRunning(host) && !host.isOld && hasQuorum(model))
+  const hosts = model.hosts.filter((host) => isRunning(host) && hasQuorum(model))
   return hosts.flatMap((host) => {
     const expected = model.services.filter(({ name }) => serves(host, name))
     const listed = site.node(host.name).get<ServiceView[]>(listOfAll(model, "services"))

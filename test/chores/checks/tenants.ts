@@ -18,7 +18,7 @@ function networksFor({ machine }: TestNode, token: string): string[] {
 export const tenants: Check = (site, model) => {
   if (!hasQuorum(model) || model.tenants.length + site.tokens.size === 0) return []
   return model.hosts
-    .filter((host) => isRunning(host) && !host.isOld)
+    .filter((host) => isRunning(host))
     .flatMap((host) => {
       const node = site.node(host.name)
       const listed = node.get<TenantView[]>("tenants").map(({ name }) => name)

@@ -1,7 +1,7 @@
 /** Replaces the certificate authority: docs/operate/lost-access.md. */
 import { type Chore, EXIT } from "../chore.ts"
 import { startDaemon } from "../life-cycle.ts"
-import { allRun, hasOldMember, isReady, isRunning, type Model, members, servers } from "../model.ts"
+import { allRun, isReady, isRunning, type Model, members, servers } from "../model.ts"
 import { start } from "./hosts.ts"
 
 function endAccess(model: Model): void {
@@ -14,8 +14,8 @@ function endAccess(model: Model): void {
 const rotate: Chore = {
   command: "ovl authority rotate",
   weight: 3,
-  possible: ({ model, host }) => isReady(model, host) && !host.isOld,
-  status: ({ model }) => (allRun(model) && !hasOldMember(model) ? EXIT.done : EXIT.conflict),
+  possible: ({ model, host }) => isReady(model, host),
+  status: ({ model }) => (allRun(model) ? EXIT.done : EXIT.conflict),
   apply: ({ model }) => endAccess(model),
 }
 
@@ -27,7 +27,7 @@ const rotateWithout: Chore = {
     const { model, host } = situation
     const othersRun = members(model).every((each) => each === host || isRunning(each))
     const keepsMajority = host.role === "client" || servers(model).length > 2
-    return start.possible(situation) && othersRun && keepsMajority && !hasOldMember(model)
+    return start.possible(situation) && othersRun && keepsMajority
   },
   apply({ model, host }) {
     endAccess(model)

@@ -6,13 +6,14 @@ import { isLinkTo, removeDocker } from "../container-life.ts"
 import { endDaemon, forget, noteLostNetworks, startDaemon } from "../life-cycle.ts"
 import {
   allRun,
-  type Host,
   hasOldMember,
+  type Host,
+  hostOf,
   isContainer,
   isReady,
   type Model,
-  type Network,
   named,
+  type Network,
   networksUsedBy,
   servers,
   workloadsOn,
@@ -35,7 +36,7 @@ const saveBackup: Chore = {
       closed,
       closedEgress,
       hostMembers,
-      clients: [...model.clients],
+      clients: model.clients.map((each) => (hostOf(model, each).isOld ? { ...each, hasLostNodeKey: true } : each)),
       keys,
       registrations,
       tokens,
@@ -59,6 +60,7 @@ function usedByOthers(model: Model, server: Host): Network[] {
 /** The only server is lost with its disk, and `ovl serve --restore` runs on a new machine at its address. */
 const restoreBackup: Chore = {
   command: "restore-backup",
+  follows: ["ovl backup save"],
   weight: 5,
   possible({ model, host }) {
     const { backup } = model
@@ -71,12 +73,9 @@ const restoreBackup: Chore = {
       .filter((each) => isContainer(each) && each.host !== host.name)
       .flatMap((each) => each.links)
     const limited = model.hosts.filter(({ tenants }) => tenants !== null)
-    const hasOldDocker = model.hosts.some((each) => each !== host && each.isOld && each.hasDocker)
-    const losesDockerNetwork = model.networks.some(({ name, isOfDocker }) => isOfDocker && !named(kept, name))
     return (
       // The documentation does not say whether a router alone brings its network back.
       model.routes.every(({ node, network }) => !node || named(backup.networks, network)) &&
-      !(hasOldDocker && losesDockerNetwork) &&
       limited.flatMap((each) => networksUsedBy(model, each)).every(({ name }) => named(backup.networks, name)) &&
       links.every((link) => link.wasRemoved || kept.some((network) => isLinkTo(link, network))) &&
       !backup.networks.some((network) => lacksRequestedAddress(model, network) || wouldOverlap(model, network)) &&
@@ -104,7 +103,8 @@ const restoreBackup: Chore = {
     model.restoredAt = model.now
     forget(model, workloadsOn(model, host))
     const isOwn = (each: { host: string }) => each.host === host.name
-    model.clients = [...model.clients.filter((each) => !isOwn(each)), ...model.backup!.clients.filter(isOwn)]
+    const restoredClients = host.isOld ? [] : model.backup!.clients.filter(isOwn)
+    model.clients = [...model.clients.filter((each) => !isOwn(each)), ...restoredClients]
     model.hostMembers = [...model.hostMembers.filter((each) => !isOwn(each)), ...hostMembers.filter(isOwn)]
     model.registrations = [...model.registrations.filter((each) => !isOwn(each)), ...registrations.filter(isOwn)]
     removeDocker(model, host)

@@ -16,10 +16,10 @@ import {
   isContainer,
   isReady,
   isRunning,
-  isUnknownToOld,
   type Link,
-  type Network,
   named,
+  type Network,
+  takesContainers,
   type Workload,
 } from "../model.ts"
 import { SERVICE_PORT } from "../service.ts"
@@ -73,8 +73,8 @@ const restartEngine: Chore = {
 }
 
 /** With the address of `--ip`. */
-export function containerLink({ host, step }: Situation, network: Network): Link {
-  return newLink(network, { ip: step.value("ip"), isRemembered: !host.isOld })
+export function containerLink({ step }: Situation, network: Network): Link {
+  return newLink(network, { ip: step.value("ip"), isRemembered: true })
 }
 
 const run: Chore = {
@@ -100,7 +100,7 @@ const run: Chore = {
     return (
       hasReadyDocker(situation) &&
       networks.length === 1 &&
-      !isUnknownToOld(networks[0]!) &&
+      takesContainers(networks[0]!) &&
       rivals.length === 0 &&
       isAddressFree(situation.model, situation.step.value("ip")) &&
       (port === null || !networks[0]!.internal)
@@ -136,7 +136,7 @@ const onContainer = {
 function canStart(situation: Situation, state: Workload["state"]): boolean {
   const container = containerOf(situation)
   if (container?.state !== state) return false
-  return hasQuorum(situation.model) ? !isStranded(container) : isReserved(situation.model, container)
+  return hasQuorum(situation.model) ? !isStranded(container) : isReserved(container)
 }
 
 const stop: Chore = {

@@ -35,7 +35,7 @@ const damage: Chore = {
     `--how=${random.sample(Object.keys(DAMAGES), 1)[0]}`,
   ],
   possible: ({ model, host, operands: [file = ""] }) =>
-    isReady(model, host) && !host.isOld && model.fault === null && filesOf(model, host).includes(file),
+    isReady(model, host) && model.fault === null && filesOf(model, host).includes(file),
   apply: restart.apply,
   isAsynchronous: true,
   async perform(site, situation) {

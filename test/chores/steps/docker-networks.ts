@@ -6,14 +6,13 @@ import { noteChange } from "../life-cycle.ts"
 import {
   containersOn,
   endpointsOf,
-  hostOf,
   isContainer,
   isOn,
   isReady,
-  isUnknownToOld,
   linkTo,
-  type Network,
   named,
+  type Network,
+  takesContainers,
   type Workload,
 } from "../model.ts"
 import type { Site } from "../site.ts"
@@ -68,7 +67,6 @@ function isPruned({ model, host }: Situation, network: Network): boolean | null 
   const isReservedElsewhere = (each: Workload) =>
     isContainer(each) &&
     each.host !== host.name &&
-    hostOf(model, each).hasReservations &&
     each.links.some((link) => isLinkTo(link, network) && link.isRemembered)
   if ([...model.hostMembers, ...model.clients].some((each) => each.network === network.name)) return false
   if (!network.isOfDocker || users.some((each) => isOn(each, network.name) || isReservedElsewhere(each))) return false
@@ -107,9 +105,7 @@ const connect: Chore = {
   possible(situation) {
     const { model, step } = situation
     const { network, container } = operandsOf(situation) ?? {}
-    if (!network || !container || isUnknownToOld(network) || step.value("alias") !== container.alias) return false
-    // The old release keeps the `unreachable` route of a secure network, for which Docker refuses the address.
-    if (situation.host.isOld && container.guarded.some((former) => overlap([network, former]))) return false
+    if (!network || !container || !takesContainers(network) || step.value("alias") !== container.alias) return false
     const others = container.links.filter((link) => link.hasEndpoint || link.network.name !== network.name)
     return isAddressFree(model, step.value("ip")) && !overlap([network, ...others.map((link) => link.network)])
   },
@@ -124,6 +120,7 @@ const connect: Chore = {
 
 const disconnect: Chore = {
   command: "docker network disconnect",
+  follows: ["docker run -d", "docker network connect"],
   weight: 3,
   isFavoured: ({ workloads }) => workloads.some((each) => isContainer(each) && endpointsOf(each).length > 1),
   draw: (random, model, host) => [anyName(random, model.networks), anyName(random, containersOn(model, host))],

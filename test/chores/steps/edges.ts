@@ -7,7 +7,7 @@ import { eventually, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 import { WireguardDevice } from "../../support/wireguard-device.ts"
 import { isSettled } from "../checks/services.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
-import { hasOldMember, isReady, isRunning, members, named } from "../model.ts"
+import { isReady, isRunning, members, named } from "../model.ts"
 import type { Site } from "../site.ts"
 import { DEFAULT, tenantOf } from "../tenancy.ts"
 
@@ -39,7 +39,7 @@ const useEdges: Chore = {
   possible({ model, host, step, operands: [name = ""] }) {
     const [network, router] = [named(model.networks, name), named(members(model), step.value("node"))]
     const isOpen = !!network?.subnet && network.hasGateway && !model.closed.includes(name)
-    const areCurrent = isSettled(model) && members(model).every(isRunning) && !hasOldMember(model)
+    const areCurrent = isSettled(model) && members(model).every(isRunning)
     const mayForward = [host, router].every((each) => each?.tenants === null)
     return isReady(model, host) && isOpen && tenantOf(name) === DEFAULT && areCurrent && mayForward
   },

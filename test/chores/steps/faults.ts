@@ -3,7 +3,7 @@ import { removeIptables, restoreIptables } from "../../support/firewalls.ts"
 import { untilRelayed } from "../../support/tunnel.ts"
 import { until } from "../../support/wait.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
-import { allRun, type Fault, hasOldMember, isReady, members, named, networksUsedBy } from "../model.ts"
+import { allRun, type Fault, hasOldMember, hasOldServer, isReady, members, named, networksUsedBy } from "../model.ts"
 import { relayedPeer } from "../paths.ts"
 import type { Site } from "../site.ts"
 import type { Step } from "../step.ts"
@@ -26,12 +26,11 @@ export function impose(site: Site, fault: Fault | null): void {
 }
 
 function faultChore(command: string, kind: Fault["kind"], draw: NonNullable<Chore["draw"]>): Chore {
-  const faultOf = ({ model, host, step, operands: [other] }: Situation): Fault => ({
+  const faultOf = ({ host, step, operands: [other] }: Situation): Fault => ({
     kind,
     host: host.name,
     other: other ?? null,
     mtu: step.value("mtu"),
-    hasMetOld: hasOldMember(model),
   })
   return {
     command,
@@ -41,8 +40,7 @@ function faultChore(command: string, kind: Fault["kind"], draw: NonNullable<Chor
       model.fault === null &&
       isReady(model, host) &&
       allRun(model) &&
-      (other === undefined || (other !== host.name && !!named(members(model), other))) &&
-      (kind === "vxlan" || !hasOldMember(model)),
+      (other === undefined || (other !== host.name && !!named(members(model), other))),
     apply(situation) {
       situation.model.fault = faultOf(situation)
     },
@@ -65,8 +63,9 @@ const narrow = faultChore("narrow-path", "narrow", (random, model) => [
 /** Closes the relays' ports for the passthrough, or opens them again. The relayed pair must follow. */
 const switchRelay: Chore = {
   command: "switch-relay-path",
+  follows: ["upgrade", "block-udp"],
   weight: 40,
-  possible: ({ model, host }) => relayedPeer(model, host) !== undefined,
+  possible: ({ model, host }) => !host.isOld && !hasOldServer(model) && relayedPeer(model, host)?.isOld === false,
   apply({ model }) {
     model.fault!.closesRelayPorts = !model.fault!.closesRelayPorts
   },
@@ -104,7 +103,7 @@ const flushFirewall: Chore = {
 const reinstallIptables: Chore = {
   command: "reinstall-iptables",
   weight: 1,
-  possible: ({ model, host }) => isReady(model, host) && !host.hasDocker && !host.isOld,
+  possible: ({ model, host }) => isReady(model, host) && !host.hasDocker,
   async perform(site, { host }) {
     const { machine } = site.node(host.name)
     const leaves = (table: string) => () => {

@@ -4,7 +4,7 @@ import { FILL_PREFIX, fillKeys } from "../../support/fill-keys.ts"
 import { fillDisk, freeDisk, moveFromSmallDisk, moveToSmallDisk } from "../../support/small-disk.ts"
 import { until } from "../../support/wait.ts"
 import type { Chore } from "../chore.ts"
-import { allRun, hasOldMember, isReady, STORE } from "../model.ts"
+import { allRun, hasOldServer, isReady, STORE } from "../model.ts"
 import { restart } from "./hosts.ts"
 
 const FREE_MEGABYTES = 24
@@ -22,7 +22,7 @@ const fill: Chore = {
     isReady(model, host) &&
     host.role === "server" &&
     allRun(model) &&
-    !hasOldMember(model) &&
+    !hasOldServer(model) &&
     model.fault === null &&
     !STORE.isEtcd,
   apply: restart.apply,

@@ -1,6 +1,6 @@
 /** A host joins a network under its own name, and leaves it: docs/reference/networks.md. */
-import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
-import { HOSTS, hasOldMember, isReady, named } from "../model.ts"
+import { anyName, type Chore, type Situation } from "../chore.ts"
+import { HOSTS, isReady, named } from "../model.ts"
 import { SERVICE_PORT } from "../service.ts"
 
 /** Probes go only to `SERVICE_PORT`, so it is the closed port too. */
@@ -26,9 +26,8 @@ const attach: Chore = {
   possible(situation) {
     const { model, host, step } = situation
     const ip = addressOn(named(model.networks, step.value("network"))?.subnet, host.name)
-    return isReady(model, host) && !host.isOld && !membershipOf(situation) && ip === step.value("ip")
+    return isReady(model, host) && !membershipOf(situation) && ip === step.value("ip")
   },
-  status: ({ model }) => (hasOldMember(model) ? EXIT.conflict : EXIT.done),
   apply({ model, host, step }) {
     const exposed = (step.value("expose")?.split(",") ?? []).map((each) => (each.includes("/") ? each : `${each}/tcp`))
     model.hostMembers.push({ host: host.name, network: step.value("network")!, ip: step.value("ip")!, exposed })

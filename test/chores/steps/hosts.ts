@@ -4,7 +4,7 @@
  */
 import type { Chore, Situation } from "../chore.ts"
 import { canRestartDockerd, removeDocker, restartDockerd } from "../container-life.ts"
-import { endDaemon, startDaemon, terminateCommands } from "../life-cycle.ts"
+import { assumeLostNetworksClosed, endDaemon, startDaemon, terminateCommands } from "../life-cycle.ts"
 import {
   containersOn,
   endpointsOf,
@@ -16,13 +16,11 @@ import {
   servers,
 } from "../model.ts"
 
-/** Later steps hurry the upgrade, after which the walk has tenants. */
+/** Later steps hurry the upgrade, after which the walk can use the new features. */
 const STEPS_WITH_OLD = 40
 
 const isReadyHost = ({ model, host }: Situation) => isReady(model, host)
-/** At a boot, the old release may give its egress bridge the subnet of `docker_gwbridge`. */
-const canLosePower = ({ model, host }: Situation) =>
-  isReady(model, host) && !(host.isOld && host.hasDocker) && canRestartDockerd(model, host)
+const canLosePower = ({ model, host }: Situation) => isReady(model, host) && canRestartDockerd(model, host)
 const signalOf = ({ step }: Situation) => (step.has("kill") ? "SIGKILL" : "SIGTERM")
 const drawSignal: NonNullable<Chore["draw"]> = (random) => [random.happens(0.5) && "--kill"]
 
@@ -127,21 +125,20 @@ const installOld: Chore = {
   command: `install-${OLD_RELEASE}`,
   weight: 1.5,
   isFavoured: keepsOldOut,
-  // A workload with --publish-from keeps the old release out only while it has its endpoint, which the model cannot tell.
-  possible: ({ model, host }) =>
-    !host.hasData && !host.isOld && host.role === null && model.workloads.every(({ sources }) => sources === null),
+  possible: ({ host }) => !host.hasData && !host.isOld && host.role === null,
   apply({ host }) {
     host.isOld = true
   },
   perform: async (site, { host }) => site.install(host.name, "old"),
 }
 
-/** On a host that could not join. */
+/** Replaces the old release on a host that has not joined. */
 const installNew: Chore = {
   command: "install-new",
+  follows: ["ovl leave", installOld.command],
   weight: 2,
   isFavoured: (model) => keepsOldOut(model) && model.hosts.some((host) => !host.hasData && host.isOld),
-  possible: ({ model, host }) => !host.hasData && host.isOld && keepsOldOut(model),
+  possible: ({ host }) => !host.hasData && host.isOld,
   apply({ host }) {
     host.isOld = false
   },
@@ -152,18 +149,11 @@ const upgrade: Chore = {
   command: "upgrade",
   weight: 1.5,
   isFavoured: ({ now }) => now > STEPS_WITH_OLD,
-  possible: ({ model, host }) =>
-    host.isOld &&
-    isReady(model, host) &&
-    servers(model).every(isRunning) &&
-    // The old release has not recorded whether a network that a running command has lost was secure.
-    !model.workloads.some(
-      (each) => each.host === host.name && each.state === "running" && each.links.some((link) => link.lostAs),
-    ),
+  possible: ({ model, host }) => host.isOld && isReady(model, host) && servers(model).every(isRunning),
   apply(situation) {
-    restart.apply!(situation)
     situation.host.isOld = false
-    for (const link of containersOn(situation.model, situation.host).flatMap(endpointsOf)) link.isRemembered = true
+    assumeLostNetworksClosed(situation.model, situation.host)
+    restart.apply!(situation)
   },
   isAsynchronous: true,
   async perform(site, situation) {

@@ -6,10 +6,9 @@ import { argumentsOf } from "../tenancy.ts"
 
 export const TTL = "net.ipv4.ip_default_ttl"
 
-/** The old release restores everything. */
 function commandOf({ model, host, operands: [name] }: Situation): Workload | undefined {
   const workload = named(workloadsOn(model, host), name)
-  const isUsable = isReady(model, host) && !host.isOld && workload?.kind === "command" && workload.state === "running"
+  const isUsable = isReady(model, host) && workload?.kind === "command" && workload.state === "running"
   return isUsable && !hasOpenEgress(workload) ? workload : undefined
 }
 

@@ -16,8 +16,8 @@ function listing(command: string, items: (situation: Situation) => { name: strin
 const status: Chore = {
   command: "ovl status",
   weight: 2,
-  possible: ({ model, host }) => isRunning(host) && healthOf(model, host) !== null,
-  status: ({ model, host }) => (healthOf(model, host) === "ok" ? EXIT.done : EXIT.degraded),
+  possible: ({ host }) => isRunning(host),
+  status: ({ model }) => (healthOf(model) === "ok" ? EXIT.done : EXIT.degraded),
 }
 
 export const LISTING_CHORES = [

@@ -49,17 +49,17 @@ const join: Chore = {
   possible: ({ model, host, step }) =>
     isBlank(host) &&
     hasQuorum(model) &&
-    !(host.isOld && model.workloads.some(({ routes }) => Object.keys(routes).length > 0)) &&
-    !(host.isOld && model.fault !== null && !hasOldMember(model) && !replacesVxlan(model)) &&
+    // A workload with --publish-from keeps the old release out only while it has its port, which the model cannot tell.
+    (!host.isOld || keepsOldOut(model) || model.workloads.every(({ sources }) => sources === null)) &&
     (!step.has("server") || (servers(model).length < SERVERS_MAX && servers(model).every(isRunning))),
-  status: ({ model, host }) => (host.isOld && (keepsOldOut(model) || replacesVxlan(model)) ? EXIT.conflict : EXIT.done),
+  status: ({ model, host }) => (host.isOld && keepsOldOut(model) ? EXIT.conflict : EXIT.done),
   apply: ({ model, host, step }) => admit(model, host, step.has("server") ? "server" : "client"),
   isAsynchronous: true,
   async perform(site, { model, host, step }) {
     const server = site.node(servers(model).find(isRunning)!.name)
     const role = step.has("server") ? ["--server"] : []
     const limits = step.value("tenant") === null ? [] : ["--limited", ...step.words.slice(1)]
-    const isJoinOnly = !host.isOld && !hasOldMember(model)
+    const isJoinOnly = !hasOldMember(model)
     const kind = ["--role", role.length > 0 ? "server" : "client", ...(isJoinOnly ? ["--join-only"] : [])]
     const token = server.ovl(["token", "create", ...kind, ...limits])
     if (isJoinOnly) site.joinOnlyToken = token
@@ -82,7 +82,7 @@ const joinLimited: Chore = {
   isFavoured: (model) => !members(model).some(({ tenants }) => tenants !== null),
   draw: drawTenants,
   optional: [],
-  possible: (situation) => !situation.host.isOld && namesTenants(situation) && join.possible(situation),
+  possible: (situation) => namesTenants(situation) && join.possible(situation),
   apply({ model, host, step }) {
     admit(model, host, "client")
     host.tenants = step.values("tenant")
@@ -116,6 +116,7 @@ const removeNode: Chore = {
 /** On a node that was removed. */
 const wipe: Chore = {
   command: "ovl down --all",
+  follows: ["stop-daemon", "ovl node rm"],
   weight: 8,
   possible: ({ host }) => isRemoved(host) && host.state !== "off",
   apply({ model, host }) {
@@ -134,7 +135,6 @@ const rotateKeys: Chore = {
   possible: ({ model, host }) =>
     isReady(model, host) &&
     allRun(model) &&
-    !hasOldMember(model) &&
     (replacesVxlan(model) || model.networks.some(({ secure }) => secure) || model.hosts.some(({ tenants }) => tenants)),
 }
 

@@ -1,6 +1,6 @@
 /** Hosts return with other addresses: "A new address" in docs/reference/servers.md. */
 import type { Chore, Situation } from "../chore.ts"
-import { allRun, hasOldMember, members, servers } from "../model.ts"
+import { allRun, members, servers } from "../model.ts"
 import { impose } from "./faults.ts"
 import { powerOff, powerOn } from "./hosts.ts"
 
@@ -24,7 +24,7 @@ const move: Chore = {
     const movers = moversOf(situation)
     const canBeFound = step.has("swap") || movers.length === 1 || servers(model).some((each) => !movers.includes(each))
     const areFit = movers.length === operands.length + 1 && !movers.some((each) => each.hasDocker)
-    return canBeFound && areFit && movers.length <= MOVERS_MAX && allRun(model) && !hasOldMember(model)
+    return canBeFound && areFit && movers.length <= MOVERS_MAX && allRun(model)
   },
   apply(situation) {
     for (const chore of [powerOff, powerOn])

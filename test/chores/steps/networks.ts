@@ -4,7 +4,6 @@ import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.
 import { newLink, noteChange, noteLostNetworks, startWaiting } from "../life-cycle.ts"
 import {
   endpointsOf,
-  hasOldMember,
   hasOpenEgress,
   hasQuorum,
   type Host,
@@ -13,7 +12,6 @@ import {
   isOn,
   isReady,
   isRunning,
-  isUnknownToOld,
   linkTo,
   liveWorkloads,
   type Model,
@@ -125,28 +123,23 @@ const create: Chore = {
   possible(situation) {
     const { model, host } = situation
     const network = networkOf(situation)
-    if (wouldOverlap(model, network)) return false
-    if (!isUnknownToOld(network)) return isRunning(host)
-    return isReady(model, host) && !host.isOld && !lacksRequestedAddress(model, network)
+    return isRunning(host) && !wouldOverlap(model, network) && !lacksRequestedAddress(model, network)
   },
-  status(situation) {
-    const { model } = situation
-    const network = networkOf(situation)
+  status({ model, operands: [name] }) {
     if (!hasQuorum(model)) return EXIT.unavailable
-    const isRefused = named(model.networks, network.name) || (isUnknownToOld(network) && hasOldMember(model))
-    return isRefused ? EXIT.conflict : EXIT.done
+    return named(model.networks, name) ? EXIT.conflict : EXIT.done
   },
   apply: addNetwork,
 }
 
 /**
- * Whether the documentation says what becomes of a workload that loses a network. The old release does not bring one
- * with a policy back reliably. A node that is down may not learn that the network was closed or opened.
+ * Whether the documentation says what becomes of a workload that loses a network. A node that is down may not learn
+ * that the network was closed or opened.
  */
 function canLoseNetwork(model: Model, workload: Workload): boolean {
   const host = hostOf(model, workload)
   if (isContainer(workload)) return isRunning(host)
-  return (!host.isOld || workload.policy === "no") && (isRunning(host) || model.rulesChangedAt <= host.stoppedAt)
+  return isRunning(host) || model.rulesChangedAt <= host.stoppedAt
 }
 
 const remove: Chore = {
@@ -178,7 +171,6 @@ const remove: Chore = {
       linkTo(container, name)!.wasRemoved = true
     for (const workload of model.workloads.filter((each) => isOn(each, name))) {
       Object.assign(linkTo(workload, name)!, { hasEndpoint: false, wasRemoved: true })
-      if (hostOf(model, workload).isOld && !isContainer(workload)) workload.exempt.push("egress")
       noteChange(model, workload)
     }
   },
@@ -211,7 +203,7 @@ export function dropLinks(model: Model, workload: Workload, { name }: Pick<Netwo
   )
   // The new interface may take the name that a lost one had.
   for (const link of workload.links)
-    if (!link.hasEndpoint) Object.assign(link, { ifname: null, isOptional: !link.hadClosedEgress })
+    if (!link.hasEndpoint) Object.assign(link, { ifname: null, isOptional: keepsAll && !link.hadClosedEgress })
 }
 
 export const lacksRouter = (model: Model, { name, subnet, router, allowsSpoof }: Network) =>
@@ -252,9 +244,6 @@ const connect: Chore = {
     const successor = successorOf(situation.model, workload)
     if (successor && !isRunning(hostOf(situation.model, successor))) return false
     if (!mayRequest(situation.model, network, situation.step.value("ip"), workload.routes)) return false
-    // The old release does not describe a workload by its connections: it may come back without its egress or refuse
-    // the next connect, and the first one after the loss of all networks has no aliases.
-    if (situation.host.isOld && (workload.policy !== "no" || endpointsOf(workload).length === 0)) return false
     const others = workload.links.map((link) => link.network).filter((each) => each.name !== network.name)
     return !overlap([network, ...others])
   },

@@ -5,7 +5,8 @@ import { hasOldMember, isReady, named, type OwnName } from "../model.ts"
 export const RECORD_NAMES = ["nas.lan", "*.apps.lan"]
 /** No other step uses these addresses. */
 export const NAME_ADDRESSES = ["198.18.9.1", "198.18.9.2"]
-const ZONE = "home.arpa"
+export const ZONE = "home.arpa"
+export const NAME_IN_ZONE = `printer.${ZONE}`
 
 function addressOf({ step }: Situation): string {
   return step.value("to") ?? step.value("forward")!

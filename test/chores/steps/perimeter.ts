@@ -5,7 +5,7 @@ import { allRun, hasOldMember, isOn, isReady, type Model, named } from "../model
 import { OPENED_BY, SOURCES } from "../perimeter.ts"
 import { SERVICE_PORT } from "../service.ts"
 import { Step } from "../step.ts"
-import { addRule, canChange, statusBesideOld } from "./rules.ts"
+import { addRule, canChange } from "./rules.ts"
 
 const usedNetworks = ({ networks, workloads }: Model) =>
   networks.filter(({ name }) => workloads.some((each) => isOn(each, name)))
@@ -23,11 +23,12 @@ const setEgress: Chore = {
     anyName(random, usedNetworks(model)),
     random.pick(["--closed-egress", "--closed-egress", "--closed-egress", "--open-egress"]),
   ],
-  possible: canChange,
+  possible: (situation) => canChange(situation) && !situation.host.isOld,
   status(situation) {
     const { model, step, operands } = situation
     const isRefused = step.has("closed-egress") && named(model.networks, operands[0])!.allowsSpoof
-    return statusBesideOld(situation) || (isRefused ? EXIT.invalid : EXIT.done)
+    if (hasOldMember(model)) return EXIT.conflict
+    return isRefused ? EXIT.invalid : EXIT.done
   },
   apply({ model, step, operands: [name = ""] }) {
     const others = model.closedEgress.filter((each) => each !== name)
@@ -55,6 +56,7 @@ const allowEgress: Chore = {
       random.happens(0.4) && `--port=${SERVICE_PORT}/${random.pick(["tcp", "udp"])}`,
     ]
   },
+  possible: (situation) => canChange(situation) && !hasOldMember(situation.model),
   perform: performAs("ovl rule add"),
 }
 

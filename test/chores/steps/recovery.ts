@@ -4,13 +4,13 @@ import { cutOff, problemOf, reconnect, recoverAlone } from "../../support/recove
 import { allVote, joinServer } from "../../support/servers.ts"
 import { until } from "../../support/wait.ts"
 import type { Chore, Situation } from "../chore.ts"
-import { allRun, hasOldMember, members, STORE, servers } from "../model.ts"
+import { allRun, hasOldServer, members, STORE, servers } from "../model.ts"
 import { powerOff, powerOn, restart } from "./hosts.ts"
 
 const othersOf = ({ model, host }: Situation) => servers(model).filter((each) => each !== host)
 
 function isCalm({ model, host }: Situation): boolean {
-  return host.role === "server" && allRun(model) && !hasOldMember(model) && model.fault === null && !STORE.isEtcd
+  return host.role === "server" && allRun(model) && !hasOldServer(model) && model.fault === null && !STORE.isEtcd
 }
 
 /**
@@ -65,7 +65,7 @@ const bootWithoutDisk: Chore = {
   weight: 3,
   possible: (situation) =>
     isCalm(situation) &&
-    members(situation.model).length > 1 &&
+    members(situation.model).filter(({ isOld }) => !isOld).length > 1 &&
     !situation.host.hasDocker &&
     powerOff.possible(situation),
   apply(situation) {

@@ -1,13 +1,13 @@
 /** Registers instances with a TTL check through Consul's API: docs/reference/consul-registry.md. */
 import { type Chore, EXIT, type Situation } from "../chore.ts"
-import { hasOldMember, isReady, type Model } from "../model.ts"
+import { isReady, type Model } from "../model.ts"
 import type { Site } from "../site.ts"
 
 export const REGISTERED_NAMES = ["reg-a", "reg-b"]
 
 const find = ({ model, host, operands: [name] }: Situation) =>
   model.registrations.find((each) => each.host === host.name && each.name === name)
-const possible = ({ model, host }: Situation) => isReady(model, host) && !host.isOld
+const possible = ({ model, host }: Situation) => isReady(model, host)
 const hasSome = ({ registrations }: Model) => registrations.length > 0
 
 const EXIT_OF: Record<number, number> = { 200: EXIT.done, 404: EXIT.notFound, 409: EXIT.conflict }
@@ -23,7 +23,6 @@ const register: Chore = {
   weight: 2,
   draw: (random) => [random.pick(REGISTERED_NAMES)],
   possible,
-  status: ({ model }) => (hasOldMember(model) ? EXIT.conflict : EXIT.done),
   apply(situation) {
     const { model, host, operands } = situation
     if (!find(situation)) model.registrations.push({ host: host.name, name: operands[0]!, status: "critical" })

@@ -4,14 +4,15 @@ import { cpSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { until } from "../../support/wait.ts"
 import type { Chore } from "../chore.ts"
-import { allRun, hasOldMember, isReady, type Model, STORE, servers } from "../model.ts"
+import { allRun, isReady, type Model, STORE, servers } from "../model.ts"
 import { restart } from "./hosts.ts"
 
 const NETWORK = "reverted"
 const WORKLOAD = "after-the-copy"
 
-/** A client that may close networks. */
-const witnessOf = ({ hosts }: Model) => hosts.find(({ role, tenants }) => role === "client" && tenants === null)
+/** Returns a client that may close networks, and that notices a revert. */
+const witnessOf = ({ hosts }: Model) =>
+  hosts.find(({ role, tenants, isOld }) => role === "client" && tenants === null && !isOld)
 
 /** After the copy, a client closes a network and runs a workload on it. Both must outlast the revert. */
 const revert: Chore = {
@@ -23,7 +24,7 @@ const revert: Chore = {
     servers(model).length === 1 &&
     witnessOf(model) !== undefined &&
     allRun(model) &&
-    !hasOldMember(model) &&
+    !host.isOld &&
     model.fault === null &&
     !STORE.isEtcd,
   apply: restart.apply,

@@ -4,7 +4,7 @@
  */
 import type { RouteView } from "../../../src/model/routing/route.ts"
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
-import { allRun, type EndpointRoute, hasOldMember, isOn, isReady, members, named } from "../model.ts"
+import { allRun, type EndpointRoute, hasOldServer, isOn, isReady, members, named } from "../model.ts"
 import { DEFAULT, tenantOf } from "../tenancy.ts"
 
 /** No other step uses them. */
@@ -25,7 +25,7 @@ const isStored = (situation: Situation) => situation.model.routes.map(routeLine)
 /** The model has no route that keeps Docker from removing its network. */
 function canChange({ model, host, operands: [name] }: Situation): boolean {
   const network = named(model.networks, name)
-  return isReady(model, host) && !host.isOld && !!network?.subnet && !network.isOfDocker
+  return isReady(model, host) && !!network?.subnet && !network.isOfDocker
 }
 
 const add: Chore = {
@@ -46,7 +46,6 @@ const add: Chore = {
   },
   optional: ["from"],
   possible: canChange,
-  status: ({ model }) => (hasOldMember(model) ? EXIT.conflict : EXIT.done),
   apply(situation) {
     if (!isStored(situation)) situation.model.routes.push(routeOf(situation))
   },
@@ -67,10 +66,11 @@ const addByNode: Chore = {
   },
   possible(situation) {
     const { model, host, step, operands } = situation
+    const former = storedAs(situation)?.node
+    if (former?.isRemoved && hasOldServer(model)) return false
+    if (former?.mayLackName && former.name !== step.value("node")) return false
     const mayForward = [host, named(members(model), step.value("node"))].every((each) => each?.tenants === null)
-    return (
-      canChange(situation) && mayForward && tenantOf(operands[0]!) === DEFAULT && allRun(model) && !hasOldMember(model)
-    )
+    return canChange(situation) && mayForward && tenantOf(operands[0]!) === DEFAULT && allRun(model)
   },
   status(situation) {
     const stored = storedAs(situation)

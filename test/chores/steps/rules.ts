@@ -12,12 +12,11 @@ export const ruleLine = ({ network, from, to, port }: Rule) => `${network} ${fro
 
 const membersOf = (model: Model, network: string) => model.workloads.filter((each) => isOn(each, network))
 const busyNetworks = (model: Model) => model.networks.filter(({ name }) => membersOf(model, name).length > 1)
-export const statusBesideOld = ({ model }: Situation) => (hasOldMember(model) ? EXIT.conflict : EXIT.done)
 
 /** The model has no rules for routed packets, and none that keep Docker from removing its network. */
 export function canChange({ model, host, operands: [name] }: Situation): boolean {
   const network = named(model.networks, name)
-  return isReady(model, host) && !host.isOld && !!network?.subnet && !network.router && !network.isOfDocker
+  return isReady(model, host) && !!network?.subnet && !network.router && !network.isOfDocker
 }
 
 const update: Chore = {
@@ -26,11 +25,8 @@ const update: Chore = {
   isFavoured: (model) => model.rules.length > 0 && model.closed.length === 0,
   draw: (random, model) => [anyName(random, busyNetworks(model)), random.happens(0.75) ? "--closed" : "--open"],
   possible: canChange,
-  status(situation) {
-    const { model, step, operands } = situation
-    const isRefused = step.has("closed") && named(model.networks, operands[0])!.allowsSpoof
-    return statusBesideOld(situation) || (isRefused ? EXIT.invalid : EXIT.done)
-  },
+  status: ({ model, step, operands: [name] }) =>
+    step.has("closed") && named(model.networks, name)!.allowsSpoof ? EXIT.invalid : EXIT.done,
   apply({ model, step, operands: [name = ""] }) {
     model.closed = [...model.closed.filter((each) => each !== name), ...(step.has("closed") ? [name] : [])]
     model.rulesChangedAt = model.now
@@ -61,7 +57,6 @@ export const addRule: Chore = {
   draw: drawRule,
   optional: ["port"],
   possible: canChange,
-  status: statusBesideOld,
   apply(situation) {
     if (!isStored(situation)) situation.model.rules.push(ruleOf(situation))
     situation.model.rulesChangedAt = situation.model.now
@@ -93,7 +88,7 @@ const applyExport: Chore = {
   optional: ["adopt"],
   possible: ({ model, host }) =>
     isReady(model, host) &&
-    !hasOldMember(model) &&
+    !model.routes.some(({ node }) => node?.isRemoved && (node.mayLackName || hasOldMember(model))) &&
     model.networks.length > 0 &&
     rejoinedNodes(model).every(
       ({ name }) => allRun(model) && (host.tenants ?? named(model.hosts, name)!.tenants) === null,

@@ -2,18 +2,8 @@
  * Creates, changes, drains and removes services: docs/reference/services.md. Their members are not checked, since they listen
  * only during a round of probes.
  */
-import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
-import {
-  allRun,
-  hasOldMember,
-  isOn,
-  isReady,
-  type Model,
-  members,
-  named,
-  type Service,
-  type Workload,
-} from "../model.ts"
+import { anyName, type Chore, type Situation } from "../chore.ts"
+import { allRun, isOn, isReady, type Model, members, named, type Service, type Workload } from "../model.ts"
 import { noteServiceChange, VIP_PORT } from "../rules.ts"
 import { SERVICE_PORT } from "../service.ts"
 import { Step } from "../step.ts"
@@ -36,7 +26,7 @@ const hasAlias = (model: Model) => model.workloads.some(({ alias, links }) => al
 const create: Chore = {
   command: "ovl service create",
   weight: 3,
-  isFavoured: (model) => model.services.length === 0 && !hasOldMember(model) && hasAlias(model),
+  isFavoured: (model) => model.services.length === 0 && hasAlias(model),
   draw(random, model) {
     const bare = random.pick(Object.keys(NUMBERS))
     const member = random.sample(
@@ -59,9 +49,8 @@ const create: Chore = {
     const network = named(model.networks, step.value("network"))
     if (!network?.subnet || network.isOfDocker || named(model.services, name)) return false
     const isInSubnet = step.value("vip")?.startsWith(network.subnet.replace("0/24", ""))
-    return isReady(model, host) && !host.isOld && isInSubnet === true && !(network.internal && step.value("publish"))
+    return isReady(model, host) && isInSubnet === true && !(network.internal && step.value("publish"))
   },
-  status: ({ model }) => (hasOldMember(model) ? EXIT.conflict : EXIT.done),
   apply({ model, step, operands: [name = ""] }) {
     const [network, select, vip] = [step.value("network")!, step.value("select")!, step.value("vip")!]
     const hostPort = step.value("publish") === null ? null : hostPortOf(name)
@@ -114,11 +103,7 @@ const drainNode: Chore = {
   draw: (random, model) =>
     model.drainedHosts.length > 0 ? [random.pick(model.drainedHosts), "--undo"] : [anyName(random, members(model))],
   possible: ({ model, host, operands: [name] }) =>
-    isReady(model, host) &&
-    !!named(members(model), name) &&
-    allRun(model) &&
-    model.fault === null &&
-    !hasOldMember(model),
+    isReady(model, host) && !!named(members(model), name) && allRun(model) && model.fault === null,
   apply({ model, step, operands: [name = ""] }) {
     const others = model.drainedHosts.filter((each) => each !== name)
     model.drainedHosts = step.has("undo") ? others : [...others, name]
@@ -134,7 +119,7 @@ const choose: Chore = {
     `--affinity=${random.pick(["client", "none"])}`,
     `--prefer=${random.pick(["local", "none"])}`,
   ],
-  possible: (situation) => exists(situation) && !hasOldMember(situation.model),
+  possible: exists,
   perform: async (site, { step }) => site.run(new Step(step.line.replace("choose-members", "ovl service update"))),
 }
 

@@ -2,17 +2,7 @@
 import { untilFailed } from "../../support/takeover.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
 import { countStart, newLink, newWorkload, noteChange } from "../life-cycle.ts"
-import {
-  endpointsOf,
-  hasOldMember,
-  hostOf,
-  isReady,
-  isRunning,
-  type Model,
-  named,
-  type Workload,
-  workloadsOn,
-} from "../model.ts"
+import { endpointsOf, hostOf, isReady, isRunning, type Model, named, type Workload, workloadsOn } from "../model.ts"
 import { SERVICE } from "../service.ts"
 import type { Site } from "../site.ts"
 import { argumentsOf } from "../tenancy.ts"
@@ -47,8 +37,7 @@ const common = {
   weight: 5,
   isFavoured: (model) => stranded(model).length > 0,
   draw: (random, model) => [anyName(random, stranded(model))],
-  possible: (situation) =>
-    isReady(situation.model, situation.host) && !hasOldMember(situation.model) && victimOf(situation) !== undefined,
+  possible: (situation) => isReady(situation.model, situation.host) && victimOf(situation) !== undefined,
 } satisfies Partial<Chore>
 
 const free: Chore = {

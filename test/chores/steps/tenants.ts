@@ -3,13 +3,12 @@ import type { TokenCreated } from "../../../src/model/nodes/node.ts"
 import type { SeededRandom } from "../../support/seeded-random.ts"
 import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.ts"
 import { forget } from "../life-cycle.ts"
-import { allRun, hasOldMember, isReady, members, type Model, named, routesBy, workloadsOn } from "../model.ts"
+import { allRun, isReady, members, type Model, named, routesBy, workloadsOn } from "../model.ts"
 import { serves, TENANTS, tenantOf } from "../tenancy.ts"
 
 const TOKEN_NAMES = ["t1", "t2"]
 
-/** A node of the old release has none of these commands. */
-const canAsk = ({ model, host }: Situation) => isReady(model, host) && !host.isOld
+const canAsk = ({ model, host }: Situation) => isReady(model, host)
 
 const unlessLimited = (status: (situation: Situation) => number) => (situation: Situation) =>
   situation.host.tenants === null ? status(situation) : EXIT.forbidden
@@ -23,11 +22,11 @@ export const namesTenants = ({ model, step }: Situation) =>
 const create: Chore = {
   command: "ovl tenant create",
   weight: 2,
-  isFavoured: (model) => model.tenants.length < TENANTS.length && !hasOldMember(model),
+  isFavoured: (model) => model.tenants.length < TENANTS.length,
   draw: (random) => [random.pick(TENANTS)],
   possible: canAsk,
   status: unlessLimited(({ model, operands: [name = ""] }) =>
-    hasOldMember(model) || model.tenants.includes(name) ? EXIT.conflict : EXIT.done,
+    model.tenants.includes(name) ? EXIT.conflict : EXIT.done,
   ),
   apply({ model, operands: [name = ""] }) {
     model.tenants.push(name)
@@ -120,7 +119,7 @@ const updateNode: Chore = {
       step,
       operands: [name = ""],
     } = situation
-    if (!canAsk(situation) || !allRun(model) || !named(members(model), name) || hasOldMember(model)) return false
+    if (!canAsk(situation) || !allRun(model) || !named(members(model), name)) return false
     return step.value("access") === "admin" || (namesTenants(situation) && hasOnlyCommands(model, name))
   },
   status: unlessLimited(({ model, host, step, operands: [name] }) => {

@@ -1,15 +1,14 @@
 /** Kills, starts, restarts and pauses commands: "Life of a workload" in docs/reference/workloads.md. */
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
 import { countStart, exit, noteChange } from "../life-cycle.ts"
-import { hasOldMember, isReady, type Model, named, type Workload, workloadsOn } from "../model.ts"
+import { isReady, type Model, named, type Workload, workloadsOn } from "../model.ts"
 import { hasEgress } from "../routing.ts"
 import { Step } from "../step.ts"
 import { commandOf } from "./workloads.ts"
 
-/** The old release has none of these commands. */
 function targetOf(situation: Situation): Workload | undefined {
   const { model, host } = situation
-  return isReady(model, host) && !host.isOld ? commandOf(situation) : undefined
+  return isReady(model, host) ? commandOf(situation) : undefined
 }
 
 /** It has the networks and the egress that it was run with, so it comes back as it was. */
@@ -19,7 +18,7 @@ function isIntact(model: Model, workload: Workload): boolean {
   )
   const hasPort =
     workload.port === null || (!workload.mayLackPort && hasEgress({ ...withEndpoints(workload), port: null }))
-  return workload.links.length > 0 && hasNetworks && hasPort && workload.exempt.length === 0 && !hasOldMember(model)
+  return workload.links.length > 0 && hasNetworks && hasPort && !workload.isEgressUnknown
 }
 
 function withEndpoints(workload: Workload): Workload {

@@ -5,12 +5,13 @@ import { countStart, exit, forget, newLink, newWorkload } from "../life-cycle.ts
 import {
   endpointsOf,
   hasOldMember,
+  hasOldServer,
   isContainer,
   isReady,
   liveWorkloads,
   type Model,
-  type Network,
   named,
+  type Network,
   type Workload,
   workloadsOn,
 } from "../model.ts"
@@ -24,13 +25,11 @@ import { nameIn, serves, tenantOf } from "../tenancy.ts"
 export const WORKLOAD_NAMES = ["w1", "w2", "w3", "w4", "w5", "w6", "w7"]
 /** The workloads of these names are run with a stop signal of their own, and with `--replace`. */
 const DATABASES = ["w2", "w4", "w6"]
-/** The workloads of these names publish their ports with `--publish-from`, unless a host has the old release. */
+/** The workloads of these names publish their ports with `--publish-from`, unless their host has the old release. */
 const RESTRICTED: Record<string, string> = { w3: SOURCES.near, w4: SOURCES.far, w7: SOURCES.far }
 export const ALIASES = ["db", "web"]
 export const HOST_PORTS = [8001, 8002, 8003]
 const POLICIES = ["always", "always", "unless-stopped", "on-failure"]
-
-const hasOldHost = ({ hosts }: Model) => hosts.some(({ isOld }) => isOld)
 
 /** What `ovl run` or `docker run` asks for, and the workloads that have its name or its port already. */
 export function requestOf({ model, host, step }: Situation) {
@@ -85,7 +84,7 @@ function workloadOf(situation: Situation): Workload {
 /** The exit status of each reason to refuse a run. With several, the documentation does not say which counts. */
 function refusalsOf(situation: Situation): number[] {
   const workload = workloadOf(situation)
-  const isTooNew = situation.step.value("route") !== null && hasOldMember(situation.model)
+  const isTooNew = situation.step.value("publish-from") !== null && hasOldMember(situation.model)
   return [
     ...(requestOf(situation).rivals.some((each) => each !== replacedBy(situation)) || isTooNew ? [EXIT.conflict] : []),
     // A port does not move the default route of a new workload.
@@ -112,10 +111,10 @@ const run: Chore = {
     const [name, networks] = [nameIn(tenant, bare), drawn.filter((each) => tenantOf(each.name) === tenant)]
     const ports = `${random.pick(HOST_PORTS)}:${SERVICE_PORT}`
     const hasOwnSignal = !host.isOld && DATABASES.includes(bare)
-    const sources = bare in RESTRICTED && !hasOldHost(model) && `--publish-from=${RESTRICTED[bare]}`
+    const sources = bare in RESTRICTED && !host.isOld && `--publish-from=${RESTRICTED[bare]}`
     return [
       `--name=${name}`,
-      hasOwnSignal && !hasOldMember(model) && "--replace",
+      hasOwnSignal && "--replace",
       ...(hasOwnSignal ? ["--stop-signal=ALRM", "--stop-timeout=20s"] : []),
       ...networks.map((network) => `--network=${network.name}`),
       ...drawRouting(random, model, networks),
@@ -140,11 +139,11 @@ const run: Chore = {
       !overlap(networks) &&
       mayRequest(model, networks[0]!, step.value("ip"), routes) &&
       Object.values(routes).every((via) => networks.some((each) => contains(each, via))) &&
-      !(host.isOld && (step.value("route") ?? step.value("sysctl") ?? step.value("stop-signal"))) &&
-      !(step.has("replace") && (hasOldMember(model) || (replacedBy(situation) && refusalsOf(situation).length > 0))) &&
-      !(step.value("publish-from") && (hasOldHost(model) || !step.value("publish"))) &&
+      !(host.isOld && (step.has("replace") || step.value("stop-signal") || step.value("publish-from"))) &&
+      !(replacedBy(situation) && refusalsOf(situation).length > 0) &&
+      !(step.value("publish-from") && !step.value("publish")) &&
       refusalsOf(situation).length < 2 &&
-      rivals.every((each) => !isContainer(each) && holdsItsNameAndPort(each) && each.exempt.length === 0)
+      rivals.every((each) => !isContainer(each) && holdsItsNameAndPort(each) && !each.isEgressUnknown)
     )
   },
   status: (situation) => refusalsOf(situation)[0] ?? EXIT.done,
@@ -152,7 +151,7 @@ const run: Chore = {
     const workload = workloadOf(situation)
     const former = replacedBy(situation)
     if (former) {
-      inheritAddresses(workload, former)
+      if (!hasOldServer(situation.model)) inheritAddresses(workload, former)
       forget(situation.model, [former])
     }
     situation.model.workloads.push(workload)

@@ -33,7 +33,8 @@ export const OUTAGE_MS = 5_000
 /** They change the addresses of hosts, or go back in time. */
 const UNWATCHED = ["move-hosts", "restore-backup", "recover-alone"]
 const ENDS_ALL_WORKLOADS = ["reboot", "boot-without-disk", "power-off", "ovl down", "ovl down --all", "ovl leave"]
-const WITHDRAWS = ["ovl stop", "ovl rm", "ovl down", "ovl down --all", "ovl leave"]
+const WITHDRAWS_ON_OLD = ["ovl down", "ovl down --all", "ovl leave"]
+const WITHDRAWS = [...WITHDRAWS_ON_OLD, "ovl stop", "ovl rm"]
 const ENDS_DAEMON = ["restart-daemon", "upgrade", "damage-file", "fill-disk", "revert-disk"]
 
 export interface Client {
@@ -132,10 +133,7 @@ function ofPort(change: Change, owner: Workload): Client[] {
     each.port !== null && !each.mayLackPort && hasPorts(each) && admitsOutside(each)
   if (![owner, twinIn(change.after, owner)!].every(isPublished)) return []
   const budgetMs = firewallBudget(change)
-  // In the old release, a flush ends the translation of open connections too.
-  const losesNat = hostOf(change.before, owner).isOld && isCommandOn(change, owner.host, ["nft flush ruleset"])
-  const lasting = losesNat ? [] : [owner]
-  return [{ from: null, to: owner.host, port: owner.port!, receivers: [owner], lasting, budgetMs }]
+  return [{ from: null, to: owner.host, port: owner.port!, receivers: [owner], lasting: [owner], budgetMs }]
 }
 
 /** Its own name. The name server is its node's daemon. */
@@ -165,7 +163,8 @@ function ofService(change: Change, service: Service, lasting: Workload[]): Clien
   if (hasNewcomer || isOpen || !serving(selected, service, before) || !serving(staying, later, after)) return []
 
   const receivers = [...new Set([...selected, ...staying])]
-  const isAnnounced = ended.every(({ host }) => isCommandOn(change, host, WITHDRAWS))
+  const withdrawing = hostOf(before, change.step).isOld ? WITHDRAWS_ON_OLD : WITHDRAWS
+  const isAnnounced = ended.every(({ host }) => isCommandOn(change, host, withdrawing))
   const common = { receivers, lasting: staying, budgetMs: isAnnounced ? 0 : OUTAGE_MS, isOfService: true } as const
   // A kernel without a daemon follows no change.
   const follows = (workload: Workload) => isRunning(hostOf(before, workload))

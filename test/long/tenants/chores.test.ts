@@ -50,19 +50,17 @@ const UPGRADE = parseSteps(`
   h1: ovl network create red --subnet=10.65.1.0/24
   h1: ovl run -d --name=w1 --network=red --restart=always -- chores-service w1
   h2: ovl run -d --name=w2 --network=red --restart=always -- chores-service w2
-  h1: upgrade
   h1: ovl tenant create acme
-  h2: upgrade
-  h1: ovl tenant create acme
-  h3: ovl join
-  h3: install-new
   h3: join-limited --tenant=acme
+  h1: upgrade
   h1: ovl network create red@acme --subnet=10.65.1.0/24
   h2: ovl run -d --name=w2@acme --network=red@acme --restart=always -- chores-service w2@acme
   h3: ovl run -d --name=w1@acme --network=red@acme --restart=always -- chores-service w1@acme
   h1: ovl node update h2 --access=limited --tenant=acme
+  h2: upgrade
   h2: reboot
   h1: ovl node rotate-key
+  h3: upgrade
   h1: ovl node update h2 --access=admin
   h2: ovl run -d --name=w2 --network=red -- chores-service w2`)
 
@@ -113,7 +111,7 @@ testUnless(NOT_ROOT, notInstalled("curl"))(
 )
 
 testUnless(NOT_ROOT, release !== null && "missing" in release ? release.missing : null)(
-  "an upgraded cluster gets a tenant after its last old node, keeps old nodes out, and narrows an upgraded one",
+  "nodes of the old release are limited and narrowed, and stay so after their upgrade",
   () => expectToPass(UPGRADE),
   TIMEOUT_MS,
 )
