@@ -99,7 +99,12 @@ export const SUITES: readonly Suite[] = [
     about: "the main end-to-end file of every feature, mixed clusters, short simulations, chaos, chores and power cuts",
     level: "ci",
     minutes: 25,
-    prepare: [CURRENT_PROGRAMS, OPENSSH, "sh scripts/install-conda.sh --if-possible .cache/actionlint actionlint"],
+    prepare: [
+      CURRENT_PROGRAMS,
+      OPENSSH,
+      "sh scripts/install-conda.sh --if-possible .cache/actionlint actionlint",
+      "sh scripts/unpack-packages.sh --from trixie .cache/promtool promtool",
+    ],
     env: { OVL_TEST_DOCKER: "current" },
     needsRoot: false,
     files: [
@@ -125,6 +130,7 @@ export const SUITES: readonly Suite[] = [
         "test/e2e",
         `access apply authority backup bad-input capture client client-failover closed-egress cni docker docker-egress docker-life
         doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history json-output kv lab-run limited-nodes
+        mapped-memory monitoring shells
         listeners membership merger nat node-add node-routes other-routing outside-rules overlay page paths ping podman probe
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         egress-lost-network egress-trace service-changes service-connections service-health

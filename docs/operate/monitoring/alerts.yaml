@@ -1,4 +1,5 @@
 # Alerting rules for Prometheus. They expect a scrape job named ovl: see docs/operate/metrics.md.
+# If that job has several clusters, give each target the label cluster.
 groups:
   - name: ovl
     rules:
@@ -9,6 +10,13 @@ groups:
         annotations:
           summary: "The daemon at {{ $labels.instance }} does not answer"
           description: Packets still flow, but names do not resolve there and no change arrives. See journalctl -u ovl.
+      - alert: OvlNotScraped
+        expr: absent(up{job="ovl"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The scrape job ovl has no target
+          description: A daemon that is down raises no alert. Check the job's name and its service discovery.
       - alert: OvlNoLeader
         expr: ovl_raft_has_leader == 0
         for: 1m
@@ -30,7 +38,7 @@ groups:
           summary: "{{ $labels.instance }} reports a disk that is full or nearly full: {{ $labels.code }}"
           description: ovl status names the disk. On a server, ovl_store_room_bytes is the space that is left for keys.
       - alert: OvlStoreFull
-        expr: max by (job, code) (ovl_problems{code=~"store_full|voter_stalled"}) > 0
+        expr: max by (job, cluster, code) (ovl_problems{code=~"store_full|voter_stalled"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -51,18 +59,18 @@ groups:
           summary: "The node at {{ $labels.instance }} is degraded"
           description: ovl status names the problems.
       - alert: OvlNodeFailed
-        expr: max by (job) (ovl_nodes{state="failed"}) > 0
+        expr: max by (job, cluster) (ovl_nodes{state="failed"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "Nodes without a heartbeat: {{ $value }}"
           description: ovl node ls names them.
       - alert: OvlServiceUnavailable
-        expr: max by (job, network, service) (ovl_service_members{health="passing"}) == 0
+        expr: max by (job, cluster, tenant, network, service) (ovl_service_members{health="passing"}) == 0
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "The service {{ $labels.service }} on {{ $labels.network }} has no passing member"
+          summary: "The service {{ $labels.service }} on {{ $labels.network }}{{ with $labels.tenant }} of tenant {{ . }}{{ end }} has no passing member"
           description: Connections to it are refused, or go to late members. ovl service inspect shows the output of each check.
       - alert: OvlPathBroken
         expr: ovl_paths{kind="none"} > 0
@@ -85,13 +93,13 @@ groups:
           summary: "The scheduled backup at {{ $labels.instance }} has failed or does not finish"
           description: ovl status has the reason, and the time of the newest backup.
       - alert: OvlBackupOld
-        expr: min by (job) (ovl_backup_age_seconds) > 2 * 86400
+        expr: min by (job, cluster) (ovl_backup_age_seconds) > 2 * 86400
         labels: { severity: warning }
         annotations:
           summary: "The cluster's last backup is {{ $value | humanizeDuration }} old"
           description: Run ovl backup save. Set this limit to twice the interval of your backups.
       - alert: OvlNoUsableBackup
-        expr: max by (job, code) (ovl_problems{code=~"backup_missing|backup_outdated"}) > 0
+        expr: max by (job, cluster, code) (ovl_problems{code=~"backup_missing|backup_outdated"}) > 0
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -117,12 +125,12 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Network {{ $labels.network }} drops more than 1% of its packets at {{ $labels.instance }}"
+          summary: "Network {{ $labels.network }}{{ with $labels.tenant }} of tenant {{ . }}{{ end }} drops more than 1% of its packets at {{ $labels.instance }}"
           description: Broadcasts without --multicast count too. ovl capture shows the frames.
       - alert: OvlEndpointDrops
         expr: rate(ovl_endpoint_receive_drops_total[5m]) > 1 + 0.01 * rate(ovl_endpoint_receive_packets_total[5m])
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "More than 1% of the packets to {{ $labels.endpoint }} are dropped"
+          summary: "More than 1% of the packets to {{ $labels.endpoint }} on {{ $labels.network }}{{ with $labels.tenant }} of tenant {{ . }}{{ end }} are dropped"
           description: ovl trace to it checks its interface and MTU.
