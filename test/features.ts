@@ -71,7 +71,9 @@ export const FEATURES: readonly Feature[] = [
   feature("workloads that route", "e2e/routers"),
   feature("WireGuard clients", "e2e/wireguard", { pages: "tasks/phone" }),
   feature("secure networks", "e2e/secure, e2e/merger", { commands: "node rotate-key", pages: "topics/encryption" }),
-  feature("NAT and paths between nodes", "e2e/nat, e2e/paths", { pages: "tasks/home-and-cloud, labs/sites" }),
+  feature("NAT and paths between nodes", "e2e/nat, e2e/paths", {
+    pages: "tasks/home-and-cloud, tasks/vps, labs/sites",
+  }),
   feature("trace and capture", "e2e/trace, e2e/capture", { commands: "trace, capture", pages: "topics/trace" }),
   feature("status and diagnostics", "e2e/ping, e2e/doctor, e2e/restart, e2e/probe", {
     commands: "status, doctor, ping, events, wait, graph, metrics",
@@ -104,7 +106,7 @@ export const FEATURES: readonly Feature[] = [
   }),
   feature("Docker", "e2e/docker, e2e/docker-life, e2e/docker-egress", {
     commands: "reservation",
-    pages: "integrations/docker, tasks/compose, tasks/egress",
+    pages: "integrations/docker, tasks/compose, tasks/kamal, tasks/egress",
   }),
   feature("Podman", "e2e/podman", { pages: "integrations/podman" }),
   feature("CNI", "e2e/cni", { pages: "integrations/cni" }),
@@ -127,7 +129,7 @@ export const FEATURES: readonly Feature[] = [
   }),
   feature(
     "help and settings",
-    "e2e/bad-input, src/cli/commands/explain, src/cli/commands/completion, src/cli/commands/config",
+    "e2e/bad-input, src/cli/commands/explain, src/cli/commands/completion, e2e/shells, src/cli/commands/config",
     { commands: "version, explain, completion, config", pages: "operate/configuration" },
   ),
   feature("all of them in random order", "chores/walk"),
