@@ -64,7 +64,6 @@ async function startRows(node: TestNode, other: TestNode): Promise<Row[]> {
         `${manager}, with \`swarm init\``,
         fresh,
       ),
-      "readme",
     ),
     pairedRow("a server's restart, until it has created a network", "ms", manager, again),
   ]

@@ -29,7 +29,7 @@ async function run({ long }: Context): Promise<Row[]> {
     one.node.ovl("run -d --network red --name peer")
     for (const network of ["red", "local"]) two.run(`first-${network}`, `--network ${network}`)
     return [
-      headline(await runRow(two)),
+      headline(await runRow(two), "readme"),
       await connectRow(two),
       await mirrorRow(lab),
       ...(await parallelRows(lab, long ? PINGS.long : PINGS.short)),

@@ -87,7 +87,7 @@ function rowsOf(ours: readonly Try[], theirs: readonly Try[]): Row[] {
   const time = medianRow("connecting a workload, until it answers a ping from another host", "ms", times(ours))
   const connect = `\`network connect\` to ${swarmName()}, median of ${theirs.length}`
   return [
-    headline({ ...time, reference: { name: connect, value: median(times(theirs)) } }, "readme"),
+    headline({ ...time, reference: { name: connect, value: median(times(theirs)) } }),
     {
       ...faultRow("first pings after an attach that were lost", lost(ours), ours.length),
       reference: { name: `${swarmName()}, of ${theirs.length}`, value: lost(theirs) },

@@ -28,7 +28,7 @@ async function run(): Promise<Row[]> {
     const bare: Path = { ...from, netns: null, to: bareAddress(1) }
     const beside = bareTunnelName(inKernel)
     return [
-      headline(throughputRow("TCP through a secure network", beside, await inPairs(secure, bare))),
+      headline(throughputRow("TCP through a secure network", beside, await inPairs(secure, bare)), "readme"),
       latencyRow(secure, bare, beside),
       ...(await rotationRows(sender)),
     ]

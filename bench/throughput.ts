@@ -45,8 +45,8 @@ function run(): Promise<Row[]> {
       )
     const [own, reference] = [connectionPath(ovl), connectionPath(byHand)]
     return [
-      headline(beside(BY_HAND, 1), "readme"),
-      headline(beside(swarm, 2)),
+      headline(beside(BY_HAND, 1)),
+      headline(beside(swarm, 2), "readme"),
       await connectionsRow("new TCP connections through the overlay", BY_HAND, own, reference),
       await jumboRow(cluster, ovlPath),
     ]

@@ -8,7 +8,7 @@ import { withStore } from "./store.ts"
 function run(context: Context): Promise<Row[]> {
   return withStore(context, { etcd: true }, async ({ node: { machine } }) => {
     const stores = { ovl: ovlPuts(machine), etcd: etcdPuts(machine) }
-    return [headline(await rateRow(context, "durable writes to the store of one server", stores), "readme")]
+    return [headline(await rateRow(context, "durable writes to the store of one server", stores))]
   })
 }
 

@@ -14,7 +14,7 @@ const CALM_MS = 1_000
 function run(context: Context): Promise<Row[]> {
   return withServers(context, { clients: 2 }, async (ovl) => {
     const seconds = context.long ? SECONDS : SHORT_SECONDS
-    return [headline(await measure(ovl, seconds))]
+    return [headline(await measure(ovl, seconds), "readme")]
   })
 }
 
