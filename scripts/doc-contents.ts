@@ -1,4 +1,4 @@
-/** The table of contents of the documentation, read from its index pages, and the limits of its size. */
+/** The table of contents of the documentation, read from its index pages, and the rules for its form and size. */
 import { existsSync, readFileSync } from "node:fs"
 import { basename, dirname, join } from "node:path"
 
@@ -21,6 +21,9 @@ const LINK = /\]\(([\w./-]+\.md)[#)]/g
 export const MANUAL = "docs/{start,tasks,labs,topics,operate,integrations}/*.md"
 const MANUAL_MAX_WORDS = 30_000
 const README_MAX_LINES = 90
+/** Each written page of the reference has these sections in this order, except for the lists in FREE_FORM. */
+const REFERENCE_SECTIONS = ["Example", "Guarantees", "Limits"]
+const FREE_FORM = ["README.md", "glossary.md", "known-defects.md"]
 
 /** One part for each heading of the index. A page stands where it is first linked. */
 export function contentsOf(root: string): Part[] {
@@ -40,7 +43,13 @@ export function contentsOf(root: string): Part[] {
   return sections.map((text) => ({ title: text.split("\n")[0]!, entries: entriesOf(linkedBy("docs", text)) }))
 }
 
-/** A line for each page that no index lists, and for each limit that is exceeded. */
+/** Tables for look-up may have sections of their own after the example. */
+function hasReferenceForm(page: string): boolean {
+  const sections = [...page.matchAll(/^## (.*)$/gm)].map(([, title]) => title)
+  return Bun.deepEquals([sections[0], ...sections.slice(-2)], REFERENCE_SECTIONS)
+}
+
+/** Returns a line for each page that no index lists or that lacks its form, and for each limit that is exceeded. */
 export function contentsProblems(root: string): string[] {
   const read = (path: string) => readFileSync(join(root, path), "utf8")
   const filesOf = (pattern: string) => [...new Bun.Glob(pattern).scanSync({ cwd: root })].sort()
@@ -49,6 +58,11 @@ export function contentsProblems(root: string): string[] {
   const problems = filesOf("docs/**/*.md")
     .filter((path) => !listed.has(path))
     .map((path) => `${path}: in no index`)
+  for (const path of filesOf("docs/reference/*.md")) {
+    const isExempt = FREE_FORM.includes(basename(path)) || read(path).startsWith("<!-- Written by")
+    if (!isExempt && !hasReferenceForm(read(path)))
+      problems.push(`${path}: needs the sections ${REFERENCE_SECTIONS.join(", ")}`)
+  }
   const words = filesOf(MANUAL).flatMap((path) => read(path).match(/\S+/g) ?? []).length
   if (words > MANUAL_MAX_WORDS)
     problems.push(`the manual has ${words} words, more than ${MANUAL_MAX_WORDS}: move rare cases to the reference`)

@@ -104,7 +104,7 @@ test("a lockfile with a download address or a missing package is reported and re
   })
 })
 
-test("a page in no index, a long manual and a long README are reported", () => {
+test("a page in no index or without its form, a long manual and a long README are reported", () => {
   const tree = join(root, "contents")
   const pages = {
     "README.md": "line\n".repeat(91),
@@ -124,6 +124,7 @@ test("a page in no index, a long manual and a long README are reported", () => {
   ])
   expect(contentsProblems(tree)).toEqual([
     "docs/start/lost.md: in no index",
+    "docs/reference/b.md: needs the sections Example, Guarantees, Limits",
     "the manual has 30002 words, more than 30000: move rare cases to the reference",
     "README.md: 91 lines, more than 90",
   ])
