@@ -134,7 +134,7 @@ export const SUITES: readonly Suite[] = [
         listeners membership merger nat node-add node-routes other-routing outside-rules overlay page paths ping podman probe
         remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         egress-lost-network egress-trace service-changes service-connections service-health
-        fast-path stale subnets takeover tenant-removal trace underlay vtep6 own-names wireguard wireguard-access workload-consul
+        fast-path stale subnets takeover tenant-removal trace unattended underlay vtep6 own-names wireguard wireguard-access workload-consul
         publish-from user-labs user-rules without-iptables workload-files workload-life workload-limits workload-restarts server-programs stopping-members`,
       ),
     ],
@@ -156,7 +156,7 @@ export const SUITES: readonly Suite[] = [
         `backup-records bad-start cni-chains cni-default cni-runtimes docker-engines docker-images docker-names docker-networks
         disk-reserve docker-options failing-programs guest-appliances hints jumbo-frames link-faults missing-disk neighbours odd-hosts reservations
         secure-replaced servers-apart servers-move servers-replace servers-restart servers-return slow-disk spare-supervisor
-        trace-routers untracked vxlan-taken wrong-clocks`,
+        trace-routers unattended-faults untracked vxlan-taken wrong-clocks`,
       ),
     ],
   },
@@ -462,7 +462,7 @@ export const PROOFS: readonly Proof[] = [
   { name: "sim-mutants", minutes: 5, make: ["sim-mutants"] },
   { name: "sim", minutes: 7, make: ["sim"] },
   { name: "big-cluster", minutes: 5, make: ["big-cluster"] },
-  virtualMachines("vm-install", "boot install reboot power-cut dhcp firewalls restore remove"),
+  virtualMachines("vm-install", "boot install reboot power-cut dhcp firewalls restore remove cloud-init"),
   virtualMachines("vm-system", "upgrade without-iptables nspawn systemd faults sysctls modules"),
   virtualMachines("vm-tunnel", "secure nat paths clouds limited wireguard tunnel-cost"),
   virtualMachines("vm-services", "services rules clock certificate full-disk log-rotation"),

@@ -5,6 +5,8 @@
  */
 const SECRET_CHARS = 32
 const TOKEN = /ovl[12]\.[\w-]{43}\.([0-9a-f]{12})\.[\w-]+/gi
+/** Matches a token of `transport/tls/preshared-token.ts`, whose text does not contain its id. */
+const PRESHARED_TOKEN = /ovl3\.\d{8}T\d{6}Z\.[\w-]+/gi
 /**
  * Captures the words that are long enough to be a secret. A percent-encoded character ends a word. A WireGuard key is
  * matched but not captured, because ovl shows only public keys.
@@ -35,7 +37,7 @@ export function withoutSecrets(text: string): string {
 
 /** Hides only whole tokens, so it changes no valid name. */
 export function withoutTokens(text: string): string {
-  return text.replace(TOKEN, "[token:$1]")
+  return text.replace(TOKEN, "[token:$1]").replace(PRESHARED_TOKEN, "[token]")
 }
 
 export function fieldsWithoutSecrets<Fields extends object>(fields: Fields): Fields {

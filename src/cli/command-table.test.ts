@@ -11,7 +11,7 @@ import { positionalsBeforeCommand, splitLine, optionTablesOf } from "./parse/spl
 
 /** All documented commands. */
 const BUILT = `serve, uninstall, install, config show, explain, completion, join, leave, down, status, doctor, node add, node ls, node inspect, node update, node rm,
-node drain, node rotate-key, ping, events, wait, graph, metrics, network prune, raft ls, raft transfer, raft rm, raft recover, token create, token ls, token rm,
+node drain, node rotate-key, ping, events, wait, graph, metrics, network prune, raft ls, raft transfer, raft rm, raft recover, token create, token generate, token ls, token rm,
 network create, network ls, network inspect, network update, network rm, network connect, network disconnect, run, exec, ps, logs, stop, rm, attach, detach,
 start, restart, kill, pause, unpause, authority rotate,
 endpoint ls, endpoint inspect, endpoint rm, reservation ls, version,

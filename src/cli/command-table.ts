@@ -33,6 +33,7 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   uninstall: async () => (await import("./commands/uninstall.ts")).uninstall,
   "config show": async () => (await import("./commands/config/show.ts")).configShow(loadCommands),
   "token create": async () => (await import("./commands/token.ts")).tokenCreate,
+  "token generate": async () => (await import("./commands/token.ts")).tokenGenerate,
   "token ls": async () => (await import("./commands/token.ts")).tokenLs,
   "token rm": async () => (await import("./commands/token.ts")).tokenRm,
   "network create": async () => (await import("./commands/network/create.ts")).networkCreate,

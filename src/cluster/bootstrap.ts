@@ -2,9 +2,10 @@
 import type { Clock } from "../base/clock.ts"
 import { type Random, randomHex } from "../base/random.ts"
 import { checkName } from "../model/names.ts"
-import type { NodeRecord } from "../model/nodes/node.ts"
+import type { NodeRecord, TokenRecord } from "../model/nodes/node.ts"
 import type { Store } from "../store/store.ts"
 import { type Authority, createAuthority } from "../transport/tls/certificates.ts"
+import type { PresharedToken } from "../transport/tls/preshared-token.ts"
 import { put, writeRecord } from "./records.ts"
 import { type ClusterRecord, clusterRecord, timestamp } from "./context.ts"
 import { AUTHORITY_KEY, CLUSTER_KEY, checkKvPrefix } from "../model/store/keys.ts"
@@ -17,6 +18,8 @@ export interface BootstrapOptions {
   kvPrefix: string
   /** The cluster's id. Defaults to a new random id. */
   id?: string
+  /** A token that is stored in the first commit and never again, so that no later start undoes its revocation. */
+  presharedToken?: PresharedToken
   /** The first server. */
   self: Omit<NodeRecord, "role" | "voter" | "state" | "joined">
 }
@@ -46,11 +49,25 @@ export async function createClusterIfNew(store: Store, options: BootstrapOptions
   }
   const authority = await createAuthority()
   const node: NodeRecord = { ...self, role: "server", voter: true, state: "member", joined: created }
+  const token = options.presharedToken ? writeRecord("tokens", presharedRecord(options.presharedToken, node)) : []
   const { succeeded } = await store.transact({
     compare: [{ key: CLUSTER_KEY, exists: false }],
-    operations: [put(CLUSTER_KEY, cluster), put(AUTHORITY_KEY, authority), ...writeRecord("nodes", node)],
+    operations: [put(CLUSTER_KEY, cluster), put(AUTHORITY_KEY, authority), ...writeRecord("nodes", node), ...token],
   })
   return succeeded ? { cluster, authority, created: true } : existingCluster(store)
+}
+
+function presharedRecord(token: PresharedToken, founder: NodeRecord): TokenRecord {
+  return {
+    ...token,
+    role: "server",
+    usesLeft: null,
+    created: founder.joined,
+    createdBy: { nodeId: founder.id, node: founder.name },
+    lastUsed: null,
+    joinOnly: true,
+    preshared: true,
+  }
 }
 
 function existingCluster(store: Store): BootstrapResult {

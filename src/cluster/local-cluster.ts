@@ -37,7 +37,7 @@ import { removeNode } from "./nodes/removal.ts"
 import { SessionInvalidator } from "./nodes/session-invalidator.ts"
 import { TokenAges } from "./nodes/token-ages.ts"
 import { TokenUses } from "./nodes/token-uses.ts"
-import { checkApiToken, createToken, listTokens, removeToken } from "./nodes/tokens.ts"
+import { checkApiToken, createToken, listTokens, proveToken, removeToken } from "./nodes/tokens.ts"
 import { requestKeyRotation, setSecureByDefault, updateTunnel } from "./nodes/tunnels.ts"
 import { acceptLoss, reportLoss } from "./losses/lost-changes.ts"
 import { read, readRecord } from "./records.ts"
@@ -303,6 +303,7 @@ function storedCalls(context: ClusterContext) {
     renewCertificate: (params) => renewCertificate(context, params),
     recordBackup: (backup) => recordBackup(context.store, backup),
     leaderTime: async () => ({ now: context.clock.now() }),
+    proveToken: async (credentials) => proveToken(context, credentials),
     removeToken: ({ id }) => removeToken(context, id),
     createTenant: (spec) => createTenant(context, spec),
     updateTenant: (spec) => updateTenant(context, spec),

@@ -7,6 +7,7 @@ import { join } from "node:path"
 import { DATA_FILES, lifetimeOf } from "../agent/host/data-files.ts"
 import {
   cleanUpFailureFile,
+  waitReasonFile,
   dataDirFile,
   goingDownFile,
   isLocked,
@@ -134,7 +135,7 @@ function removeKernelState(runDir: string, stateFiles: StateFiles, kernel: Kerne
 
 function removeRunFiles(runDir: string): void {
   removeEntries(runDir, (name) => /^capture-[0-9a-f]{16}\.sock$/.test(name))
-  const own = [socketPath(runDir), kernelStateFile(runDir), dataDirFile(runDir), cleanUpFailureFile(runDir)]
+  const own = [socketPath, kernelStateFile, dataDirFile, cleanUpFailureFile, waitReasonFile].map((path) => path(runDir))
   for (const path of [join(runDir, "workloads"), join(runDir, "tmp"), goingDownFile(runDir), ...own, pidFile(runDir)])
     rmSync(path, { recursive: true, force: true })
   removeIfEmpty(runDir)

@@ -106,18 +106,26 @@ async function followEtcd({ options, components, stopped }: Startup, identity: I
 }
 
 /** Resumes with the node's saved identity, joins a cluster or creates one. */
-async function enterCluster({ options, stopped }: Startup, { kernel, bind }: Host) {
-  const { advertise, dataDir, restore, log } = options
+async function enterCluster(startup: Startup, { kernel, bind }: Host) {
+  const { options, stopped } = startup
+  const { advertise, dataDir, restore, unattended, log } = options
   const known = loadIdentity(dataDir)?.address ?? null
-  const { address, mtu } = await waitForVtep({ kernel, advertise, known, clock, log, stopped })
-  const common = { ...options, address, clock, random }
+  const describeHost = async () => {
+    const { address, mtu } = await waitForVtep({ kernel, advertise, known, clock, log, stopped })
+    const facts = { address, peerPort: bind.port, version: VERSION, underlayMtu: mtu, bootId: bootId() }
+    return { ...options, ...facts, clock, random, defaultName: defaultNodeName }
+  }
+  if (unattended) {
+    const { UnattendedStart } = await import("./unattended/unattended-start.ts")
+    const entered = await new UnattendedStart(startup, { ...unattended, bind, describeHost }).run()
+    return { ...entered, address: entered.identity.address, isNew: true }
+  }
+  const request = await describeHost()
   const restoring = restore && (await import("./restore/restore-backup.ts"))
-  if (restoring) await restoring.restoreBackup({ ...common, ...restore, kernel, defaultName: defaultNodeName() })
-  const facts = { peerPort: bind.port, version: VERSION, underlayMtu: mtu, bootId: bootId() }
-  const request = { ...common, ...facts, defaultName: defaultNodeName }
+  if (restoring) await restoring.restoreBackup({ ...request, ...restore, kernel, defaultName: defaultNodeName() })
   const entered = await rejoinIfLeftBehind(request, await bootstrap(request))
   restoring?.finishRestore(dataDir)
-  return { ...entered, address, isNew: known === null }
+  return { ...entered, address: request.address, isNew: known === null }
 }
 
 export interface ClientAccessOptions {

@@ -41,11 +41,16 @@ export async function startDaemon(options: DaemonOptions): Promise<Daemon> {
     isStopping = true
     resolve(status)
   }
+  let stopWatchdog: (() => void) | undefined
+  components.add({ watchdog: { close: () => stopWatchdog?.() } })
+  const notifyManager = (status: string) => {
+    manager.ready(status)
+    stopWatchdog ??= manager.watch(systemClock)
+  }
   try {
-    const started = await start({ options, components, stop, stopped })
+    const started = await start({ options, components, stop, stopped, onWaiting: notifyManager })
     const { identity, address, bind, node } = started
-    manager.ready(`${identity.role} ${identity.name} at ${address}`)
-    components.add({ watchdog: { close: manager.watch(systemClock) } })
+    notifyManager(`${identity.role} ${identity.name} at ${address}`)
     const peerAddress = formatAddress({ host: address, port: bind.port })
     options.out(await readyLine(identity, peerAddress, node, process.stdout.isTTY === true))
     if (options.mode === "join") void warnBlockedPaths(started, log)

@@ -103,7 +103,7 @@ export async function inBothFamilies(bind: HostPort, vtep: string, log: Log): Pr
   return bind
 }
 
-async function checkPort({ option, host, port }: ListenAddress): Promise<void> {
+export async function checkPort({ option, host, port }: ListenAddress): Promise<void> {
   const server = createServer()
   try {
     await new Promise<void>((resolve, reject) => {

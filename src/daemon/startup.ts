@@ -4,9 +4,18 @@ import type { Components } from "../agent/components.ts"
 import type { StoreChoice } from "../agent/host/etcd-store.ts"
 import type { ConsulSettings } from "../api/consul/endpoint.ts"
 import type { Log } from "../base/log.ts"
+import type { PresharedToken } from "../transport/tls/preshared-token.ts"
 import type { AuditSettings } from "./audit/audit.ts"
 import type { BackupSchedule } from "./backup/backup-schedule.ts"
 import type { RestoreRequest } from "./restore/restore-backup.ts"
+
+export interface UnattendedOptions {
+  token: PresharedToken
+  /** The name of the node that founds the cluster. If null, this host only joins. */
+  founder: string | null
+  /** Checks the options for a server, and loads the store's code. Call before the host becomes a server. */
+  prepareServer: () => Promise<void>
+}
 
 export interface DaemonOptions {
   mode: "serve" | "join"
@@ -36,6 +45,8 @@ export interface DaemonOptions {
   /** Whether a new node joins as server. */
   server: boolean
   token: string | null
+  /** Set for the first start with a preshared token. */
+  unattended?: UnattendedOptions | null
   /** Whether this node is behind NAT. If left out, NAT is detected. */
   nat?: boolean
   /** The address at which nodes behind NAT reach this node. If left out, they use its VTEP address. */
@@ -76,4 +87,6 @@ export interface Startup {
   stop: (status: number) => void
   /** Resolves at the first call of `stop`. */
   stopped: Promise<number>
+  /** Tells the service manager why the start waits for other hosts, so that the boot goes on meanwhile. */
+  onWaiting: (status: string) => void
 }

@@ -18,11 +18,13 @@ export interface PeerIdentity {
   role: Role
 }
 
-/** Describes the caller. `peer` is null for a caller without a certificate, which can call only the method `join`. */
+/** Describes the caller. `peer` is null for a caller without a certificate, which can only join. */
 export interface CallContext {
   peer: PeerIdentity | null
   /** `ADDR:PORT` that the connection comes from. */
   address?: string
+  /** The TLS channel binding, if the caller has no certificate. */
+  binding?: string
   /** The release that the peer runs, if later than 0.2.0. The version in the peer's node record may be outdated. */
   version?: string
 }

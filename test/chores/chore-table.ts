@@ -27,6 +27,7 @@ import { EDGE_CHORES } from "./steps/edges.ts"
 import { REVERTED_DISK_CHORES } from "./steps/reverted-disk.ts"
 import { ROUTE_CHORES } from "./steps/routes.ts"
 import { RULE_CHORES } from "./steps/rules.ts"
+import { UNATTENDED_CHORES } from "./steps/unattended.ts"
 import { UNDO_CHORES } from "./steps/undo.ts"
 import { SERVICE_CHORES } from "./steps/services.ts"
 import { endTakeovers, TAKEOVER_CHORES } from "./steps/takeovers.ts"
@@ -64,6 +65,7 @@ export const CHORES: readonly Chore[] = [
   ...MOVE_CHORES,
   ...TAKEOVER_CHORES,
   ...MEMBERSHIP_CHORES,
+  ...UNATTENDED_CHORES,
   ...TENANT_CHORES,
   ...BACKUP_CHORES,
   ...RECOVERY_CHORES,

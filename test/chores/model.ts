@@ -226,6 +226,8 @@ export interface Model {
   tenants: string[]
   /** For the API, each with the step that created it. */
   tokens: { name: string; tenant: string; createdAt: number }[]
+  /** The state of the token with which the cluster was founded; null after `ovl serve`. */
+  presharedToken: "valid" | "ended" | null
   networks: Network[]
   workloads: Workload[]
   services: Service[]
@@ -282,6 +284,7 @@ export function emptyModel(): Model {
     })),
     tenants: [],
     tokens: [],
+    presharedToken: null,
     networks: [],
     workloads: [],
     services: [],

@@ -78,11 +78,13 @@ export function planSteps(
 function opening(random: SeededRandom, chores: readonly Chore[]): Step[] {
   const install = `install-${OLD_RELEASE}`
   const old = random.sample(HOSTS, random.pick([0, 0, 0, 1, 2, 3]))
-  const join = random.happens(0.4) ? "ovl join --server" : "ovl join"
+  const role = random.happens(0.4) ? " --server" : ""
   const installs = chores.some(({ command }) => command === install) ? old.map((host) => `${host}: ${install}`) : []
   const hasTenants = chores.some(({ command }) => command === "join-limited")
   const tenants = [...TENANTS.map((name) => `h1: ovl tenant create ${name}`), `h4: join-limited --tenant=${TENANTS[0]}`]
-  return [...installs, "h1: ovl serve", `h2: ${join}`, `h3: ${join}`, ...(hasTenants ? tenants : [])].map(
+  const isUnattended = installs.length === 0 && chores.some(({ command }) => command === "found-unattended")
+  const [found, join] = isUnattended ? ["found-unattended", "join-unattended"] : ["ovl serve", "ovl join"]
+  return [...installs, `h1: ${found}`, `h2: ${join}${role}`, `h3: ovl join${role}`, ...(hasTenants ? tenants : [])].map(
     (line) => new Step(line),
   )
 }

@@ -13,6 +13,7 @@ import type { Cluster, EndpointSpec, JoinRequest } from "../../src/cluster/clust
 import { FakeReplication } from "../../src/cluster/servers/replication-fake.ts"
 import type { Store } from "../../src/store/store.ts"
 import { createKeyAndRequest } from "../../src/transport/tls/certificates.ts"
+import type { PresharedToken } from "../../src/transport/tls/preshared-token.ts"
 
 /** Time that only passes by `pass`, step by step, with everything that each step triggers. */
 export class PassingClock extends ManualClock {
@@ -65,11 +66,13 @@ export async function newCluster(
   store: Store,
   clock: Clock,
   replication = new FakeReplication(SERVER_ID),
+  presharedToken?: PresharedToken,
 ): Promise<LocalCluster> {
   await createClusterIfNew(store, {
     clock,
     random: systemRandom,
     kvPrefix: "swarm",
+    presharedToken,
     self: {
       id: SERVER_ID,
       name: "swarm-01",

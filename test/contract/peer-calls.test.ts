@@ -233,6 +233,11 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
   listTokens: { params: none, limited: REFUSED },
   removeToken: { params: ({ token }) => ({ id: token.id }), limited: REFUSED },
   checkToken: { params: ({ token }) => ({ token: token.token, knowsAccess: true }), limited: ["ok", "node_limited"] },
+  proveToken: {
+    params: ({ token }) => ({ token: token.id, proof: "", binding: "chosen" }),
+    limited: ["token_unknown", "token_unknown"],
+    admin: "token_unknown",
+  },
   join: {
     params: ({ token }) => {
       const facts = { address: "192.168.1.99", version: VERSION, underlayMtu: 1_500, bootId: "" }
@@ -301,9 +306,10 @@ describe.each(rows)("%s", (name, cases) => {
       attempt(name, params(givenOf(objects, actor as "client")), caller)
     const { own, foreign, missing } = base
 
-    const withoutCertificate = { code: name === "join" ? admin : "forbidden", changed: false, leaks: [] }
+    const isOpen = name === "join" || name === "proveToken"
+    const withoutCertificate = { code: isOpen ? admin : "forbidden", changed: false, leaks: [] }
     expect(await call(null, own)).toMatchObject(withoutCertificate)
-    const ofRemoved = name === "join" ? admin : METHODS[name].requires === "server" ? "server_only" : "not_member"
+    const ofRemoved = isOpen ? admin : METHODS[name].requires === "server" ? "server_only" : "not_member"
     expect(await call("removed", own, "client")).toMatchObject({ code: ofRemoved, changed: false, leaks: [] })
     expect((await call("server", foreign)).code).toBe(admin)
     expect((await call("client", foreign)).code).toBe(limited[0] === "server_only" ? "server_only" : admin)

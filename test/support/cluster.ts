@@ -137,13 +137,19 @@ export class TestNode {
   }
 
   async launch(args: string[], options: Pick<StartOptions, "env"> = {}): Promise<void> {
+    const daemon = await this.start(args, options)
+    await daemon.waitForOutput("is ready")
+  }
+
+  /** Starts the daemon without waiting until it is ready. */
+  async start(args: string[], options: Pick<StartOptions, "env"> = {}): Promise<Background> {
     await this.stop("SIGKILL")
     this.lastStart = args
     // A daemon that has these variables need not start twice. Those of labs and of systemd's units do start twice.
     const env = { ...(this.program[0] === EXECUTABLE && DAEMON_MEMORY), ...options.env }
     // In a session of its own, as under systemd. The scheduler would otherwise give all daemons and the test one share together.
     this.daemon = this.machine.start(["setsid", ...this.program, ...args], { ...options, env })
-    await this.daemon.waitForOutput("is ready")
+    return this.daemon
   }
 
   /** Stops the daemon with SIGTERM or another signal. Returns its result, or null if none was running. */

@@ -19,8 +19,7 @@ start | restart | try-restart)
   # As systemd does: with nothing of the caller's environment.
   eval "setsid env -i PATH=$PATH $(sed -n 's/^ExecStart=//p' $unit) >/run/unit.log 2>&1 </dev/null &"
   echo $! >/run/unit.pid
-  until grep -q 'is ready' /run/unit.log; do alive || exit 1; sleep 0.02; done
-  eval "$(sed -n 's/^ExecStartPost=-//p' $unit)"
+  until grep -qE 'is ready|waiting for the cluster' /run/unit.log; do alive || exit 1; sleep 0.02; done
   ;;
 is-failed) false ;;
 stop) alive && kill "$(cat /run/unit.pid)"; while alive; do sleep 0.02; done ;;

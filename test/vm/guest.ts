@@ -6,6 +6,7 @@ import { run } from "../support/host.ts"
 import type { Image } from "./image.ts"
 import type { Link } from "./link.ts"
 import { Qmp } from "./qmp.ts"
+import { type Seed, writeSeedDisk } from "./seed-disk.ts"
 
 /** Emulation on a busy host is a hundred times slower than hardware. */
 const COMMAND_TIMEOUT_MS = 600_000
@@ -67,6 +68,7 @@ export class Guest {
   #agent: Qmp | null = null
   #slowdown = 1
   #countsInstructions = false
+  #hasSeed = false
 
   constructor(name: string, address: string, hardware: Hardware) {
     this.name = name
@@ -121,11 +123,13 @@ export class Guest {
     return (await monitor.call<{ icount: number }>("query-replay", {}, COMMAND_TIMEOUT_MS)).icount
   }
 
-  /** Boots with a new disk. */
-  async create({ slowdown = 1, countsInstructions = false }: Timing): Promise<void> {
+  /** Boots with a new disk. cloud-init runs only on a machine with a seed. */
+  async create({ slowdown = 1, countsInstructions = false }: Timing, seed?: Seed): Promise<void> {
     await this.cutPower()
     this.#slowdown = slowdown
     this.#countsInstructions = countsInstructions
+    this.#hasSeed = seed !== undefined
+    if (seed) writeSeedDisk(this.#file("seed"), seed)
     run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", this.#hardware.image.disk, this.#file("qcow2")])
     await this.boot()
   }
@@ -172,6 +176,7 @@ export class Guest {
     await this.cutPower()
     this.#slowdown = 1
     this.#countsInstructions = false
+    this.#hasSeed = false
     copyFileSync(join(directory, this.name), this.#file("qcow2"))
     // The saved disk names its image by an absolute path, and the checkout may have moved since.
     run(["qemu-img", "rebase", "-u", "-F", "raw", "-b", this.#hardware.image.disk, this.#file("qcow2")])
@@ -181,8 +186,10 @@ export class Guest {
 
   async #start(extra: string[]): Promise<void> {
     const clock = this.#slowdown === 1 ? [] : withSlowClock(this.#slowdown)
-    // The machine ends with this process, however that ends.
-    const command = ["setpriv", "--pdeathsig", "KILL", ...clock, "qemu-system-x86_64", ...this.#options(), ...extra]
+    // The machine ends with this process, however that ends. It has its own session, because the scheduler would
+    // otherwise give all machines one share together.
+    const prefix = ["setsid", "setpriv", "--pdeathsig", "KILL"]
+    const command = [...prefix, ...clock, "qemu-system-x86_64", ...this.#options(), ...extra]
     this.#qemu = Bun.spawn(command, { stdout: "ignore", stderr: Bun.file(this.#file("errors")) })
     try {
       const agent = await this.#retry(() => Qmp.connect(this.#file("agent")), CONDITION_TIMEOUT_MS)
@@ -203,9 +210,10 @@ export class Guest {
       ["-accel", "tcg,tb-size=512", "-cpu", CPU, "-device", "virtio-rng-pci"],
       this.#countsInstructions ? ["-icount", "shift=0"] : [],
       ["-kernel", image.kernel, "-initrd", image.initramfs],
-      ["-append", `${boot} machine=${this.name} address=${this.address}`],
+      ["-append", `${boot} machine=${this.name} address=${this.address}${this.#hasSeed ? "" : " cloud-init=disabled"}`],
       ["-drive", `file=${this.#file("qcow2")},if=virtio,cache=unsafe`],
       ["-drive", `file=${media},if=virtio,format=raw,readonly=on`],
+      this.#hasSeed ? ["-drive", `file=${this.#file("seed")},if=virtio,format=raw,readonly=on`] : [],
       ["-netdev", `stream,id=link,server=off,addr.type=unix,addr.path=${link.path}`],
       ["-device", `virtio-net-pci,netdev=link,mac=${mac},romfile=`],
       ["-chardev", `socket,id=agent,path=${this.#file("agent")},server=on,wait=off`],

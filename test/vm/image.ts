@@ -15,7 +15,7 @@ export interface Image {
 }
 
 const PACKAGES = [
-  "systemd-sysv,dbus,udev,kmod,procps,qemu-guest-agent,logrotate,systemd-container,docker.io",
+  "systemd-sysv,dbus,udev,kmod,procps,qemu-guest-agent,logrotate,systemd-container,docker.io,cloud-init",
   "iproute2,iputils-ping,curl,busybox,dnsmasq-base,wireguard-tools",
   "iptables,nftables,ufw,ifupdown,isc-dhcp-client,network-manager",
 ].join(",")

@@ -18,6 +18,9 @@ chroot "$root" systemctl --root=/ --quiet mask getty.target ldconfig e2scrub_rea
 printf 'DefaultTimeoutStartSec=600\nDefaultDeviceTimeoutSec=600\n' >>"$root/etc/systemd/system.conf"
 # Timers would fire at every jump of the clock.
 rm -rf "$root/etc/systemd/system/timers.target.wants"
+# cloud-init reads a seed disk and no other data source, and leaves the network to systemd-networkd.
+rm -f "$root/etc/cloud/cloud.cfg.d/90_dpkg.cfg"
+printf 'datasource_list: [NoCloud]\nnetwork: {config: disabled}\n' >"$root/etc/cloud/cloud.cfg.d/99-seed-only.cfg"
 
 mkfs.ext4 -q -d "$root" "$3/disk.raw" 3G
 rm -rf "$root"

@@ -1,4 +1,5 @@
 /** The scenarios of `make vm`, in the order of a whole run. */
+import { cloudInit } from "./scenarios/cloud-init.ts"
 import { clouds, paths } from "./scenarios/clouds.ts"
 import { faults } from "./scenarios/faults.ts"
 import { dhcp, firewalls } from "./scenarios/host-network.ts"
@@ -22,5 +23,5 @@ import { wireguard } from "./scenarios/wireguard.ts"
 export const SCENARIOS = [
   ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, paths, clouds],
   ...[limited, wireguard, tunnelCost, withoutIptables, services, rules, nspawn, systemd, faults, sysctls, modules],
-  ...[clock, certificate, fullDisk, logRotation],
+  ...[clock, certificate, fullDisk, logRotation, cloudInit],
 ]

@@ -20,6 +20,7 @@ import { formatAddress } from "../../transport/address.ts"
 import { withPeerPort } from "../../transport/peer-port.ts"
 import { fingerprint } from "../../transport/tls/certificates.ts"
 import { parseToken } from "../../transport/tls/join-token.ts"
+import type { PresharedToken } from "../../transport/tls/preshared-token.ts"
 import { requestJoin } from "../../transport/tls/request-join.ts"
 import type { StoreChoice } from "./etcd-store.ts"
 import {
@@ -45,6 +46,10 @@ export interface BootstrapOptions {
   /** Whether a new node joins as a server. */
   server: boolean
   token: string | null
+  /** The token that a new cluster begins with. */
+  presharedToken?: PresharedToken
+  /** Replaces the join with `token`. */
+  joinChannel?: JoinChannel
   /** Whether a new node is behind NAT. If left out, the server detects it. */
   nat?: boolean
   store?: StoreChoice
@@ -54,6 +59,12 @@ export interface BootstrapOptions {
   clock: Clock
   random: Random
   log: Log
+}
+
+/** The key of a joining node, and the way by which its request reaches a verified server. */
+interface JoinChannel {
+  key: { keyPem: string; csrPem: string }
+  send(request: Record<string, unknown>): Promise<unknown>
 }
 
 export interface BootstrapResult {
@@ -140,6 +151,7 @@ async function createCluster(
     random: options.random,
     kvPrefix: options.kvPrefix,
     id,
+    presharedToken: options.presharedToken,
     self: {
       id: replication.status().self,
       name,
@@ -186,14 +198,8 @@ export async function requestIdentity(
   url: string | null,
   former?: Identity,
 ): Promise<Identity> {
-  if (options.token === null)
-    throw new OvlError("token_missing", "cannot join: a token is required", {
-      kind: "usage",
-      hint: "`ovl token create` on any node of the cluster prints one; pass it with --token, --token-file or OVL_TOKEN",
-    })
-  const { createKeyAndRequest } = await import("../../transport/tls/certificates.ts")
   const name = options.name ?? options.defaultName()
-  const key = await createKeyAndRequest({ nodeId: randomHex(options.random, 64), name })
+  const { key, send } = options.joinChannel ?? (await channelByToken(options, name, former))
   const request: Omit<JoinRequest, "token"> = {
     csrPem: key.csrPem,
     name,
@@ -209,13 +215,7 @@ export async function requestIdentity(
     hasNoStore: options.server && !former && (options.givesUpStore || !existsSync(join(options.dataDir, "store"))),
     ...(url !== null && { etcd: await (await import("./etcd-store.ts")).findCluster(url, options.store) }),
   }
-  const answer = (await requestJoin({
-    servers: options.servers.map(withPeerPort),
-    token: options.token,
-    request: { ...request },
-    clusterId: former?.clusterId,
-    clock: options.clock,
-  })) as JoinAnswer
+  const answer = (await send(request)) as JoinAnswer
   // A server before version 0.3 ignores the request's `etcd` field, and admits the node to an embedded store.
   if (url !== null && answer.store === undefined)
     throw storeDiffers(
@@ -227,6 +227,19 @@ export async function requestIdentity(
     options.log.error("--nat has no effect until all nodes have version 0.2.0", { code: "nodes_too_old" })
   const servers = [...new Set([...answer.servers, ...options.servers.map(withPeerPort)])]
   return identityOf(answer, key.keyPem, options.address, servers)
+}
+
+async function channelByToken(options: BootstrapOptions, name: string, former?: Identity): Promise<JoinChannel> {
+  const { token, clock } = options
+  if (token === null)
+    throw new OvlError("token_missing", "cannot join: a token is required", {
+      kind: "usage",
+      hint: "`ovl token create` on any node of the cluster prints one; pass it with --token, --token-file or OVL_TOKEN",
+    })
+  const { createKeyAndRequest } = await import("../../transport/tls/certificates.ts")
+  const key = await createKeyAndRequest({ nodeId: randomHex(options.random, 64), name })
+  const servers = options.servers.map(withPeerPort)
+  return { key, send: (request) => requestJoin({ servers, token, request, clusterId: former?.clusterId, clock }) }
 }
 
 function identityOf(answer: Omit<JoinAnswer, "servers">, keyPem: string, address: string, servers: string[]): Identity {

@@ -59,6 +59,11 @@ export function cleanUpFailureFile(runDir: string): string {
   return join(runDir, "cleanup-failure")
 }
 
+/** Path of the file that says why a daemon with a preshared token is not a node yet: JSON with `message` and `hint`. */
+export function waitReasonFile(runDir: string): string {
+  return join(runDir, "waiting.json")
+}
+
 /** Path of the file that holds the host's kernel settings from before ovl changed them. */
 export function kernelStateFile(runDir: string): string {
   return join(runDir, "kernel.json")
@@ -88,7 +93,7 @@ export function recordedDataDir(runDir: string): { path: string } | "damaged" | 
 /** Creates the directory for root; members of the group `ovl`, if it exists, may pass through to the socket. */
 export function prepareRunDir(runDir: string): void {
   ensurePrivateDir(runDir)
-  rmSync(cleanUpFailureFile(runDir), { force: true })
+  for (const file of [cleanUpFailureFile(runDir), waitReasonFile(runDir)]) rmSync(file, { force: true })
   const group = groupId("ovl")
   if (group !== null) {
     chownSync(runDir, 0, group)

@@ -76,8 +76,9 @@ export const JOINING_CODES = {
   token_malformed: {
     kinds: ["forbidden"],
     means: "The token is malformed.",
-    causes: "It was truncated when it was copied.",
-    remedy: "Copy the whole output of `ovl token create`, which begins with `ovl1.` or `ovl2.`.",
+    causes: "It was truncated when it was copied, or the secret of a preshared token is too short.",
+    remedy:
+      "Copy the whole output of `ovl token create`, which begins with `ovl1.` or `ovl2.`, or of `ovl token generate`.",
   },
   token_unknown: {
     kinds: ["not_found", "forbidden"],
@@ -154,6 +155,18 @@ export const JOINING_CODES = {
     means: "None of the given servers accepted this node.",
     causes: "The message has the reason of each server.",
     remedy: "Follow the hint.",
+  },
+  server_unproven: {
+    kinds: ["unavailable"],
+    means: "A server has not proved that it has the preshared token. The host keeps trying.",
+    causes: "The token was revoked, or the server is starting, older than 0.5.0, of another cluster, or false.",
+    remedy: "Check the address, and that `ovl token ls` on that server lists the token.",
+  },
+  founding_delayed: {
+    kinds: ["unavailable"],
+    means: "The host that --founder names founds no cluster yet, because one may exist. The host keeps trying.",
+    causes: "It was rebuilt with an empty disk, two hosts have its name, or no address of SERVER leads to it.",
+    remedy: "Follow the hint. Every founder waits for the first ten seconds.",
   },
   ids_exhausted: {
     kinds: ["failed"],

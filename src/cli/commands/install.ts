@@ -55,7 +55,7 @@ const OPTIONS = {
   "kv-prefix": KV_PREFIX_OPTION,
 } as const satisfies OptionTable
 
-type InstallContext = Pick<Context, "io" | "settings" | "origins" | "sources" | "warn" | "warnIgnored"> & {
+type InstallContext = Pick<Context, "io" | "settings" | "origins" | "sources" | "warn" | "warnIgnored" | "now"> & {
   options: OptionValues<typeof OPTIONS>
   arguments: { words: string[] }
 }
@@ -155,13 +155,21 @@ async function installRequest(context: InstallContext): Promise<InstallOptions> 
     start: start.words,
     dataDir: isUnchanged ? before.dataDir : dataDir,
     runDir: isUnchanged ? before.runDir : runDir,
-    token: token !== null && systemd.runs && !dryRun ? token.read(io) : null,
+    token: token !== null && systemd.runs && !dryRun ? await readToken(context, token) : null,
     force: options.force,
     dryRun,
     startNow: !options["no-start"],
     systemd,
     runningDaemon: () => runningDaemon(runDir),
   }
+}
+
+/** Reads the token, and refuses a preshared one that the service could not use. */
+async function readToken(context: InstallContext, source: TokenSource): Promise<string> {
+  const { presharedTokenOf } = await import("../daemon/first-token.ts")
+  const token = source.read(context.io)
+  presharedTokenOf(token, context.options.founder, context.now())
+  return token
 }
 
 /**
@@ -217,7 +225,7 @@ async function warnAboutNewArguments(context: InstallContext, start: Start, data
     context.warn("--kv-prefix has no effect: a node that joins takes the prefix of its cluster")
   if (known === null) return
   const why = "this host is a node already, and stays in its cluster; to join another, run `ovl leave` first"
-  context.warnIgnored(["token", "token-file"], why)
+  context.warnIgnored(["token", "token-file", "founder"], why)
   if (start.servers.length > 0) context.warn(`SERVER has no effect: ${why}`)
 }
 

@@ -1,9 +1,9 @@
-/** `token create`, `ls` and `rm`. */
+/** `token create`, `generate`, `ls` and `rm`. */
 import { TOKEN_TTL_DEFAULT_MS, TTL_MAX_MS } from "../../base/limits.ts"
 import { listOf } from "../../base/name-list.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../../model/name-rule.ts"
 import type { TokenSpec, TokenView } from "../../model/nodes/node.ts"
-import { tokenIdOf, tokenKind } from "../../model/nodes/tokens.ts"
+import { isPresharedToken, tokenIdOf, tokenKind } from "../../model/nodes/tokens.ts"
 import { tokensFromFuture, warnOfClockSkew } from "../clock-warnings.ts"
 import { forEachName } from "../for-each-name.ts"
 import { NO_CONFIG_KEY } from "../option.ts"
@@ -108,6 +108,36 @@ export const tokenCreate = defineCommand({
   },
 })
 
+export const tokenGenerate = defineCommand({
+  path: ["token", "generate"],
+  task: "Nodes",
+  summary: "Print a token for a cluster that does not exist yet",
+  details:
+    "It needs no daemon and stores nothing. Give this preshared token to all hosts, with `ovl join SERVER --founder NAME`: one founds the cluster, and the others join it as servers or clients. A cluster that exists already does not accept it, and neither does the API.",
+  examples: [
+    { what: "For a cloud-init file", line: "ovl token generate" },
+    { what: "For hosts that all boot within an hour", line: "ovl token generate --ttl 1h" },
+  ],
+  options: {
+    ttl: {
+      kind: "duration",
+      value: "DURATION",
+      variable: "OVL_TOKEN_GENERATE_TTL",
+      min: 1,
+      max: TTL_MAX_MS,
+      default: TOKEN_TTL_DEFAULT_MS,
+      description: "Period of validity, from now on",
+    },
+  },
+  async run(context) {
+    const { generatePresharedToken, parsePresharedToken } = await import("../../transport/tls/preshared-token.ts")
+    const { systemRandom } = await import("../../linux/system-clock.ts")
+    const token = generatePresharedToken(systemRandom, context.now() + context.options.ttl)
+    const { id, expires } = parsePresharedToken(token)
+    context.writeResult({ id, token, expires }, () => `${token}\n`)
+  },
+})
+
 const TENANTS_COLUMN = {
   title: "TENANTS",
   text: ({ tenant, tenants }: TokenView) => tenant ?? tenants?.join(",") ?? ALL_TENANTS,
@@ -182,7 +212,9 @@ export const tokenRm = defineCommand({
   async run(context) {
     const client = await context.client()
     const remaining = (ids: readonly string[]) => accessOfTokens(client, ids)
-    const ids = context.arguments.names.map(tokenIdOf)
+    const { parsePresharedToken } = await import("../../transport/tls/preshared-token.ts")
+    const idOf = (name: string) => (isPresharedToken(name) ? parsePresharedToken(name).id : tokenIdOf(name))
+    const ids = context.arguments.names.map(idOf)
     return forEachName(context, ids, (id) => client.remove("tokens", id), 1, { remaining })
   },
 })

@@ -1,8 +1,8 @@
 /** Corrects an error about the local daemon by what its process shows. Only root can inspect that process. */
-import { existsSync } from "node:fs"
+import { existsSync, readFileSync } from "node:fs"
 import { dirname } from "node:path"
-import { runningDaemon, socketPath } from "../../agent/host/run-dir.ts"
-import { OvlError } from "../../base/errors.ts"
+import { runningDaemon, socketPath, waitReasonFile } from "../../agent/host/run-dir.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { obstacleOf } from "../../linux/process-obstacle.ts"
 import { socketBehind } from "./chosen-node.ts"
 
@@ -19,6 +19,11 @@ export function withDaemonState(error: OvlError, socket: string): OvlError | nul
   const obstacle = obstacleOf(pid)
   if (obstacle) return explained(obstacle.state, obstacle.hint)
   if (error.code !== "no_daemon") return null
+  const reason = tryOr(null, () => JSON.parse(readFileSync(waitReasonFile(dirname(path)), "utf8")))
+  if (reason) {
+    const message = `the daemon (pid ${pid}) waits for its cluster: ${reason.message}`
+    return new OvlError(error.code, message, { hint: reason.hint })
+  }
   if (existsSync(path)) return explained("still runs", "it is starting or stopping: repeat this command")
   return explained(
     "still runs, but its socket was deleted or is not open yet",

@@ -14,7 +14,7 @@ export interface TokenSource {
   read(io: Io): string
   /** The token if it can be read without waiting, else null: a node that resumes does not need it. */
   peek(io: Io): string | null
-  /** Whether the token was passed as text. Reading it then has no side effect, so it can be validated early. */
+  /** Whether the token was passed as text. */
   isText: boolean
 }
 

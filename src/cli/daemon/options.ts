@@ -218,6 +218,14 @@ export const JOIN_OPTIONS = {
     kind: "flag",
     description: "Join as a server: keep a replica of the store and vote; requires a token of role server",
   },
+  founder: {
+    kind: "text",
+    value: "NAME",
+    config: "founder",
+    variable: "OVL_JOIN_FOUNDER",
+    format: "new node",
+    description: "With a token of `ovl token generate`: the node that founds the cluster, for which the others wait",
+  },
 } as const satisfies OptionTable
 
 /** Splits the SERVER argument: `192.168.1.51,192.168.1.52`. */

@@ -3,6 +3,7 @@ import { resolve } from "node:path"
 import { setStandardUmask } from "../../linux/umask.ts"
 import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { journalLog, jsonLog, lineLog, type Log } from "../../base/log.ts"
+import type { StoreChoice } from "../../agent/host/etcd-store.ts"
 import type { Context } from "../context.ts"
 import type { RestoreRequest } from "../../daemon/restore/restore-backup.ts"
 import { backupSchedule } from "./backup-options.ts"
@@ -11,7 +12,7 @@ import type { TokenSource } from "./join-token.ts"
 import { ignoredOnHost, ignoredOptions } from "./ignored-options.ts"
 import { checkDaemonOptions, checkJoin, type DaemonValues, parsePublicAddress, probeTargets } from "./options.ts"
 import { storeChoice } from "./store-options.ts"
-import { fstatSync } from "node:fs"
+import { fstatSync, rmSync } from "node:fs"
 
 const STDERR = 2
 
@@ -24,6 +25,8 @@ export interface DaemonRequest {
   server: boolean
   /** Where to read the join token; null if no token was supplied. */
   token: TokenSource | null
+  /** The value of `--founder`. */
+  founder?: string
   /** A backup to restore into the empty data directory first. */
   restore?: RestoreRequest | null
 }
@@ -43,25 +46,20 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   const { refuseSecondFounding } = await import("../../agent/host/service-cluster.ts")
   if (mode === "serve" && !request.restore) refuseSecondFounding(options["data-dir"])
   const isFirstJoin = mode === "join" && loadIdentity(options["data-dir"]) === null
-  if (isFirstJoin) {
-    checkJoin({ servers: request.servers, hasToken: request.token !== null }, "join")
-    if (request.token?.isText) await checkToken(request.token.read(context.io))
-  }
+  const { token, preshared } = isFirstJoin
+    ? await readFirstToken(context, request)
+    : { token: request.token?.peek(context.io) ?? null, preshared: null }
   const role = loadIdentity(options["data-dir"])?.role ?? (request.server ? "server" : "client")
-  if (options.nat) requireClient(role)
   const store = storeChoice(context.io, options)
-  // Read the store's credentials now, so that a missing file is reported before anything is changed.
-  if (role === "server") store.credentials?.()
-  // A client has no store, and saves the memory of its code and its addon.
-  if (role === "server" || request.server) {
-    const { importStore } = await import("./unpack-directory.ts")
-    await importStore(context.settings.runDir, options["data-dir"], () => import("../../store/open.ts"))
-  }
+  const prepareServer = () => prepareAsServer(context, options, store)
+  if (role === "server") await prepareServer()
   const { startDaemon } = await import("../../daemon/daemon.ts")
   modulesLoaded()
   const { log, output } = await openLog(context, options)
   const auditLog = options["audit-log"] ?? "off"
   if (options["audit-log"] === "off") log.info("--audit-log is off: audit lines go to this log only")
+  if (preshared && request.token?.isText && context.origins.token === "line")
+    log.warn("--token shows the token in the process list", { hint: "use --token-file" })
   const daemon = await startDaemon({
     mode,
     name: options.name ?? null,
@@ -88,7 +86,8 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     restore: request.restore,
     backups: backupSchedule(options),
     staleBackupNeedsSocket: options["stale-backup"] === "socket",
-    token: (isFirstJoin ? request.token?.read(context.io) : request.token?.peek(context.io)) ?? null,
+    token,
+    unattended: preshared && { token: preshared, founder: request.founder ?? null, prepareServer },
     docker: options.docker === "off" ? null : options.docker,
     consul: { valueMaxBytes: options["kv-max-value"], sessionTtlMinMs: options["session-ttl-min"] },
     audit: { scope: options.audit === "all" ? "all" : "changes", file: auditLog === "off" ? null : auditLog },
@@ -106,20 +105,28 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
 }
 
 /**
- * Records the cluster of the data directory if this daemon is the installed service. That is detected at run time,
- * because a package's unit has no record of installed files, and an earlier release's unit passes no option for it.
+ * Records the cluster of the data directory and deletes the join token if this daemon is the installed service. That is
+ * detected at run time, because a package's unit has no record of installed files, and an earlier release's unit passes
+ * no option for it.
  */
 async function recordIfService(dataDir: string, clusterId: string, log: Log): Promise<void> {
   const { recordServiceCluster } = await import("../../agent/host/service-cluster.ts")
   const { readManifest } = await import("../install/manifest.ts")
   const { runsInUnit } = await import("../install/systemd.ts")
+  const { JOIN_TOKEN_PATH } = await import("../install/unit-files.ts")
   // Workloads are in the unit's control group too, but only the daemon is a child of systemd.
   const isService = tryOr(
     false,
     () => (process.ppid === 1 && runsInUnit()) || readManifest("")?.dataDir === resolve(dataDir),
   )
+  if (!isService) return
   try {
-    if (isService) recordServiceCluster(dataDir, clusterId)
+    rmSync(JOIN_TOKEN_PATH, { force: true })
+  } catch (error) {
+    log.warn("cannot delete the join token", { why: messageOf(error) })
+  }
+  try {
+    recordServiceCluster(dataDir, clusterId)
   } catch (error) {
     log.warn("cannot record the cluster: a start without the data would found a new one", { why: messageOf(error) })
   }
@@ -130,11 +137,16 @@ function givenFlag({ origins }: DaemonContext, options: DaemonValues, name: "nat
   return origins[name] === "default" ? undefined : options[name]
 }
 
-function requireClient(role: string): void {
-  if (role === "client") return
-  throw new OvlError("nat_unsupported", "--nat: every node must reach a server", {
-    hint: "leave --nat out, or join as a client",
-  })
+/** Checks the options of a server and loads the store. A client saves the memory of that code and its addon. */
+async function prepareAsServer({ settings }: DaemonContext, options: DaemonValues, store: StoreChoice): Promise<void> {
+  if (options.nat)
+    throw new OvlError("nat_unsupported", "--nat: every node must reach a server", {
+      hint: "leave --nat out, or join as a client",
+    })
+  // Read the store's credentials now, so that a missing file is reported before anything is changed.
+  store.credentials?.()
+  const { importStore } = await import("./unpack-directory.ts")
+  await importStore(settings.runDir, options["data-dir"], () => import("../../store/open.ts"))
 }
 
 async function disableService({ io }: DaemonContext): Promise<void> {
@@ -161,10 +173,16 @@ function logLevel({ settings }: DaemonContext): "debug" | "info" | "warn" {
   return settings.quiet ? "warn" : "info"
 }
 
-/** Refuses a malformed token before any directory is created. Errors: token_malformed. */
-async function checkToken(text: string): Promise<void> {
+/** Reads and checks the token of a first join, before any directory is created. */
+async function readFirstToken(context: DaemonContext, { servers, token: source, founder }: DaemonRequest) {
+  checkJoin({ servers, hasToken: source !== null }, "join")
+  const { presharedTokenOf } = await import("./first-token.ts")
   const { parseToken } = await import("../../transport/tls/join-token.ts")
-  parseToken(text)
+  const token = source!.read(context.io)
+  const preshared = presharedTokenOf(token, founder, context.now())
+  if (preshared) return { token: null, preshared }
+  parseToken(token)
+  return { token, preshared }
 }
 
 /**

@@ -2,10 +2,11 @@
 import { existsSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs"
 import { setStandardUmask } from "../../linux/umask.ts"
 import { basename, dirname, join } from "node:path"
-import { writeFileAtomic } from "../../agent/host/atomic-files.ts"
+import { readTextIfExists, writeFileAtomic } from "../../agent/host/atomic-files.ts"
 import { UNIT_NAME } from "../../agent/host/unit-names.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { compiledProgram } from "../../linux/self-command.ts"
+import { isPresharedToken } from "../../model/nodes/tokens.ts"
 import { isStillUsed } from "./former-programs.ts"
 import { relinkIntegrations } from "./integrations.ts"
 import { GENERATOR_PATH, generatorText } from "./order-generator.ts"
@@ -240,21 +241,25 @@ async function startService(options: InstallOptions, notices: string[]): Promise
     notices.push(`another daemon uses ${runDir} (pid ${pid}): stop it, then run systemctl start ovl`)
     return "not started"
   }
+  // With a preshared token, the service keeps trying after this command has ended, also after a reboot.
+  const keepsTrying = isPresharedToken(readTextIfExists(JOIN_TOKEN_PATH) ?? "")
   try {
     await runChecked(systemd, "systemctl", active ? "restart" : "start", UNIT_NAME)
   } catch (error) {
     // Stop the unit, which would otherwise keep restarting without the token that is removed below.
-    if (options.token !== null) await systemd.call("systemctl", "stop", UNIT_NAME)
+    if (options.token !== null && !keepsTrying) await systemd.call("systemctl", "stop", UNIT_NAME)
     throw error
   } finally {
-    // The unit removes the token file after a successful join; this removes it after a failed join.
-    rmSync(JOIN_TOKEN_PATH, { force: true })
+    // The daemon removes the token file after a successful join; this removes it after a failed join.
+    if (!keepsTrying) rmSync(JOIN_TOKEN_PATH, { force: true })
   }
+  if (keepsTrying && !resumes(options.dataDir))
+    notices.push("this host is not a node yet: the service keeps trying, and `ovl status` says why it waits")
   rmSync(RESTART_NEEDED_PATH, { force: true })
   return active ? "restarted" : "started"
 }
 
-/** Writes the join token to its file. Call only while systemd runs, because the unit removes the file again. */
+/** Writes the join token to its file. Call only while systemd runs, because the service removes the file again. */
 function writeToken({ token }: InstallOptions): void {
   if (token !== null) writeFileAtomic(JOIN_TOKEN_PATH, `${token}\n`, 0o600)
 }

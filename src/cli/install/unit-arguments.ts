@@ -49,13 +49,14 @@ export function unitArguments(choice: StartChoice): Start {
       `install: ${words.map((word) => JSON.stringify(word)).join(" ")} is neither serve nor join SERVER`,
       "use `ovl install serve`, or `ovl install join SERVER --token-file FILE`",
     )
-  const hasOptions = [...Object.keys(PASSED_OPTIONS), "server"].some((name) => origins[name] === "line")
+  const hasOptions = [...Object.keys(PASSED_OPTIONS), "server", "founder"].some((name) => origins[name] === "line")
   if (verb === undefined && !hasOptions && before !== null) return { words: [...before], joins: false, servers: [] }
   const mode = verb ?? (resumes ? "join" : "serve")
   refuseMisplaced(mode, origins)
   const joins = mode === "join" && !resumes
   const server = joins && values.server === true ? ["--server"] : []
-  const first = joins ? [servers, ...server, `--token-file=${JOIN_TOKEN_PATH}`] : []
+  const founder = values.founder === undefined ? [] : [`--founder=${values.founder}`]
+  const first = joins ? [servers, ...server, ...founder, `--token-file=${JOIN_TOKEN_PATH}`] : []
   return {
     words: [mode, ...first.filter((word) => word !== ""), ...optionWords(choice, mode)],
     joins,
@@ -79,7 +80,7 @@ function optionWords({ values, origins, cwd }: StartChoice, mode: "serve" | "joi
 }
 
 function refuseMisplaced(mode: "serve" | "join", origins: StartChoice["origins"]): void {
-  const other = mode === "serve" ? ["server", "token", "token-file"] : ["kv-prefix"]
+  const other = mode === "serve" ? ["server", "founder", "token", "token-file"] : ["kv-prefix"]
   const name = other.find((each) => origins[each] === "line")
   if (name === undefined) return
   const verb = mode === "serve" ? "join" : "serve"

@@ -77,13 +77,6 @@ test("the unit waits for the mounts of its data directory", () => {
   ])
 })
 
-test("the unit removes the token file after the join", () => {
-  const joining = unitText("/usr/local/bin/ovl", ["join", "192.168.1.51", `--token-file=${JOIN_TOKEN_PATH}`], DATA)
-  expect(lineOf(joining, "ExecStartPost")).toEqual(["ExecStartPost=-/bin/rm -f /etc/ovl/join-token"])
-  expect(unitText("/usr/local/bin/ovl", ["join"], DATA)).not.toContain("token-file")
-  expect(lineOf(unitText("/usr/local/bin/ovl", ["serve"], DATA), "ExecStartPost")).toEqual([])
-})
-
 const OURS = ["ovl_gwbridge", egressDevice("0123456789abcdef".repeat(4)), egressDevice("f".repeat(64))]
 const FOREIGN = ["eth0", "ovl0", "ovlan", "ovl_gwbridge2", "veth0", "docker0", "ovs-system", "ovl0123456789a", "br0"]
 

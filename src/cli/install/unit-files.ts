@@ -23,7 +23,7 @@ export const LINK_PATH = "/etc/systemd/network/05-ovl.link"
 export const NETWORK_MANAGER_PATH = "/etc/NetworkManager/conf.d/ovl.conf"
 export const DISPATCHER_PATH = "/etc/NetworkManager/dispatcher.d/ovl"
 export const CONFIG_PATH = "/etc/ovl/config.yaml"
-/** The file that holds the token of a first join until the join succeeds. */
+/** The file that holds the token of a first join. The daemon deletes it once the host is a node. */
 export const JOIN_TOKEN_PATH = "/etc/ovl/join-token"
 /** A marker file that exists from a change of the program or the unit until `install` has restarted the service. */
 export const RESTART_NEEDED_PATH = "/run/ovl-restart-needed"
@@ -38,7 +38,6 @@ export const PACKAGE_HEAD = "# Part of the package ovl. A file of the same name 
  * `dataPaths` are the paths of the data directory, whose mounts the unit waits for.
  */
 export function unitText(program: string, start: readonly string[], dataPaths: readonly string[], head = HEAD): string {
-  const takesToken = start.some((word) => word === `--token-file=${JOIN_TOKEN_PATH}`)
   return `${head}
 [Unit]
 Description=ovl overlay network node
@@ -56,7 +55,6 @@ Before=docker.service
 Type=notify
 NotifyAccess=main
 ExecStart=${[program, ...start].map(unitWord).join(" ")}
-${takesToken ? `# The node has joined and needs no token any more.\nExecStartPost=-/bin/rm -f ${JOIN_TOKEN_PATH}\n` : ""}\
 # Up to a minute of waiting for the host's address, then the attempts to reach a server.
 TimeoutStartSec=180
 TimeoutStopSec=30

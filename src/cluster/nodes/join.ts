@@ -164,8 +164,8 @@ function peerAddressOf({ role, address, peerPort }: JoinRequest): string | null 
 }
 
 function checkToken(context: ClusterContext, request: JoinRequest) {
-  const valid = joinToken(context, request.token)
-  if (valid.token.role === request.role) return valid
+  const valid = joinToken(context, request)
+  if (valid.token.preshared || valid.token.role === request.role) return valid
   throw new OvlError("token_role", `token ${valid.token.id}: is for a ${valid.token.role}, not for a ${request.role}`, {
     hint: `create one: ovl token create --role ${request.role}`,
   })

@@ -91,7 +91,7 @@ export const NODE_METHODS = {
     durationMs: () => MEMBER_CHANGE_WAIT_MS + REMOVAL_MAX_MS,
   }),
   /**
-   * Adds a node to the cluster. It is the only call that needs no certificate, and only a server answers it. A repeated
+   * Adds a node to the cluster. The call needs no certificate, and only a server answers it. A repeated
    * request gets the same answer. Errors: token_*, name_taken (conflict), address_taken, address_family.
    */
   join: method({

@@ -1,7 +1,13 @@
 /** The calls for tokens: rows of `METHODS`. */
 import * as z from "zod"
 import { tokenCreatedSchema, tokenViewSchema } from "../../model/nodes/node.ts"
-import { idSchema as id, method, textSchema as text, tokenRequestSchema } from "../rpc/schemas.ts"
+import {
+  idSchema as id,
+  joinCredentialsSchema,
+  method,
+  textSchema as text,
+  tokenRequestSchema,
+} from "../rpc/schemas.ts"
 
 export const TOKEN_METHODS = {
   createToken: method({
@@ -26,6 +32,17 @@ export const TOKEN_METHODS = {
     params: z.null(),
     answer: z.object({ now: z.number() }),
     decidedBy: "leader",
+    repeatable: true,
+  }),
+  /**
+   * Answers a host's proof of a preshared token with the server's proof. It needs no leader and admits no node, so the
+   * token may have expired. Errors: token_unknown (forbidden).
+   */
+  proveToken: method({
+    requires: "nothing",
+    params: joinCredentialsSchema,
+    answer: z.string(),
+    decidedBy: "any",
     repeatable: true,
   }),
   /** Revokes a token by deleting its record. Errors: token_unknown (not_found). */

@@ -15,6 +15,7 @@ import { containsToken, requireJoinOnly } from "../../model/nodes/tokens.ts"
 import type { Store } from "../../store/store.ts"
 import type { Authority } from "../../transport/tls/certificates.ts"
 import { hashSecret, joinOnlySecret, makeToken, parseToken, secretMatches } from "../../transport/tls/join-token.ts"
+import { isTokenProof, tokenProof } from "../../transport/tls/preshared-token.ts"
 import { absent, allRecords, deleteRecord, read, readRecord, versionedRecord, writeRecord } from "../records.ts"
 import { type ClusterContext, noCluster, timestamp } from "../context.ts"
 import { type Decision, TOKENS_LOCK } from "../transactions.ts"
@@ -22,6 +23,7 @@ import * as keys from "../../model/store/keys.ts"
 import { requireFeature } from "../../model/versions/features.ts"
 import { refuseDuringRotation } from "../authority/rotation-guard.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
+import type { JoinCredentials } from "../rpc/schemas.ts"
 import { storedTenants } from "../tenants/tenants.ts"
 import { nodeRecords } from "./node-records.ts"
 import type { TokenAges } from "./token-ages.ts"
@@ -189,7 +191,7 @@ export function checkApiToken(
   uses: TokenUses,
   params: Params<"checkToken">,
 ): Answer<"checkToken"> {
-  const { token } = validToken(context, params.token)
+  const { token } = validToken(context, { token: params.token })
   const { id, role, expires, access, tenant, tenants, joinOnly } = token
   const forApi = "create one for the API: ovl token create --access read"
   if (tenants) throw wrongKind(id, "only joins limited nodes", forApi)
@@ -200,28 +202,56 @@ export function checkApiToken(
 }
 
 /** Checks that a token is valid for a join. Errors: token_role (forbidden), and the errors of `validToken`. */
-export function joinToken(context: ClusterContext, text: string): ReturnType<typeof validToken> {
-  const valid = validToken(context, text)
+export function joinToken(context: ClusterContext, credentials: JoinCredentials): StoredToken {
+  const valid = validToken(context, credentials)
   if (valid.token.access === undefined) return valid
   throw wrongKind(valid.token.id, "is for the API, and no node joins with it", "create one: ovl token create")
+}
+
+/** Returns the server's proof of a preshared token, only to a host that has proved it. Errors: token_unknown. */
+export function proveToken({ store }: ClusterContext, credentials: JoinCredentials): string {
+  return tokenProof(tokenByProof(store, credentials).token, "server", credentials.binding!)
 }
 
 function wrongKind(id: string, why: string, hint: string): OvlError {
   return new OvlError("token_role", `token ${id}: ${why}`, { hint })
 }
 
-/**
- * The record of a token, and the revision to compare when it is used.
- * Errors, all forbidden: token_malformed; token_unknown, also for a wrong secret; token_expired, also when used up.
- */
-function validToken({ store, clock }: ClusterContext, text: string): { token: TokenRecord; modRevision: number } {
+/** The record of a token, and the revision to compare when it is used. */
+interface StoredToken {
+  token: TokenRecord
+  modRevision: number
+}
+
+function tokenBySecret(store: Store, text: string): StoredToken {
   const { id, secret } = parseToken(text)
   const { value: token, modRevision } = versionedRecord(store, "tokens", id)
-  if (!token || !secretMatches(hashedSecret(token, secret), token.hash)) {
-    const hint =
-      "it was removed, `ovl authority rotate` has ended it, or it belongs to another cluster; create one with ovl token create"
-    throw new OvlError("token_unknown", "token: unknown to this cluster", { kind: "forbidden", hint })
-  }
+  if (token && secretMatches(hashedSecret(token, secret), token.hash)) return { token, modRevision }
+  throw unknownToken()
+}
+
+/** Only a preshared token is accepted by a proof, because the stored hash of another token must not admit a node. */
+function tokenByProof(store: Store, { token: id, proof, binding }: JoinCredentials): StoredToken {
+  if (!binding || !/^[0-9a-f]{12}$/.test(id)) throw unknownToken()
+  const { value: token, modRevision } = versionedRecord(store, "tokens", id)
+  if (token?.preshared && isTokenProof(proof, token, "host", binding)) return { token, modRevision }
+  throw unknownToken()
+}
+
+function unknownToken(): OvlError {
+  const hint =
+    "it was removed, `ovl authority rotate` has ended it, or it belongs to another cluster; create one with ovl token create"
+  return new OvlError("token_unknown", "token: unknown to this cluster", { kind: "forbidden", hint })
+}
+
+/**
+ * Finds the token that a caller has presented or proved.
+ * Errors, all forbidden: token_malformed; token_unknown, also for a wrong secret; token_expired, also when used up.
+ */
+function validToken({ store, clock }: ClusterContext, credentials: JoinCredentials): StoredToken {
+  const { token, modRevision } =
+    credentials.proof === undefined ? tokenBySecret(store, credentials.token) : tokenByProof(store, credentials)
+  const { id } = token
   const why = whyExpired(token, clock.now())
   if (why === null) return { token, modRevision }
   const create = "create a new one with ovl token create"

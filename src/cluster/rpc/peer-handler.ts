@@ -14,7 +14,7 @@ import { runAuthorised } from "./access.ts"
 import { BatchSender, encodingFor } from "./batch-messages.ts"
 import { FOLLOW_METHOD, METHODS, type MethodName, methodNamed, type Params, wireName } from "./methods.ts"
 import { type FollowParams, followParamsSchema } from "./schemas.ts"
-import { FEATURES, type FeatureUse, knowsFeature } from "../../model/versions/features.ts"
+import { FEATURES, type FeatureUse, knowsFeature, requireFeature } from "../../model/versions/features.ts"
 import { Timer } from "../../base/clock.ts"
 
 /**
@@ -33,8 +33,11 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
       const isForwarded = context.peer?.role === "server" && !isOwnAnnouncement(name, params, context.peer)
       if (isForwarded && METHODS[name].decidedBy === "leader" && !cluster.isLeader()) throw notLeader(method)
       const target = isForwarded ? cluster.withoutForwarding : cluster
-      if (name === "join")
-        return target.join({ ...parseParams(name, params), ...(!isForwarded && { source: sourceOf(context) }) })
+      if (name === "proveToken") return cluster.proveToken({ ...parseParams(name, params), binding: context.binding })
+      if (name === "join") {
+        const request = parseParams(name, params)
+        return isForwarded ? target.join(request) : acceptJoin(cluster, request, context)
+      }
       const peer = await admittedPeerAfterCatchUp(cluster, context)
       const use = outdated.get(peer.nodeId)
       if (use && !knowsFeature(versionOf(context), use.feature)) throw nodeTooOld(peer, use)
@@ -57,6 +60,18 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
       admittedPeerAfterCatchUp(cluster, context).then(publish, (error) => publisher.end(asOvlError(error)))
     },
   }
+}
+
+/** Handles a join on the server that the host has connected to. Source and binding are never taken from the host. */
+async function acceptJoin(cluster: LocalCluster, params: Params<"join">, context: CallContext) {
+  const request = { ...params, source: sourceOf(context), binding: context.binding }
+  if (request.proof !== undefined) {
+    // The proof is checked first, because the refusal below names servers.
+    await cluster.proveToken(request)
+    const servers = [...cluster.storedClusterState().nodes].filter(([, { role }]) => role === "server")
+    requireFeature({ nodes: new Map(servers) }, "preshared_tokens", "a join with a preshared token")
+  }
+  return cluster.join(request)
 }
 
 /** Returns the peer's version. Releases before 0.3 send no version, and count as 0.2.0. */

@@ -224,8 +224,17 @@ export const nodeFactsSchema = z.strictObject({
 })
 export type NodeFacts = z.infer<typeof nodeFactsSchema>
 
-export const joinRequestSchema = z.object({
+/** What a joining host presents: a whole token, or the id of a preshared token with a proof. */
+export const joinCredentialsSchema = z.object({
   token: textSchema,
+  proof: textSchema.optional(),
+  /** The TLS channel binding of the host's connection, set by the server that accepted it. */
+  binding: textSchema.optional(),
+})
+export type JoinCredentials = z.infer<typeof joinCredentialsSchema>
+
+export const joinRequestSchema = z.object({
+  ...joinCredentialsSchema.shape,
   csrPem: z.string().max(UNAUTHENTICATED_FRAME_MAX_BYTES),
   name: z.string(),
   address: textSchema,

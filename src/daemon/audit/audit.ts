@@ -12,6 +12,7 @@ import type { Role } from "../../model/nodes/node.ts"
 import { takenText } from "../../model/endpoints/takeover.ts"
 import { PART_PLURALS } from "../../model/resources.ts"
 import type { PeerHandler } from "../../transport/peer.ts"
+import type { JoinCredentials } from "../../cluster/rpc/schemas.ts"
 import { parseToken } from "../../transport/tls/join-token.ts"
 import { type MethodName, methodNamed } from "../../cluster/rpc/methods.ts"
 import { AuditFile } from "./audit-file.ts"
@@ -46,6 +47,8 @@ function logSink(log: Log): AuditSink {
 interface Change {
   what: string
   object: (params: unknown) => string
+  /** Set for a call that changes nothing, and is audited only when it is refused. */
+  onlyIfRefused?: true
 }
 
 function change(what: string, objectField = "id"): Change {
@@ -97,6 +100,13 @@ const CHANGES: Partial<Record<MethodName, Change>> = {
   removeToken: change("token rm"),
   recordBackup: change("backup record", "time"),
   join: change("join", "name"),
+  proveToken: { what: "join", object: () => "", onlyIfRefused: true },
+}
+
+/** Returns the id of the token of a join that has succeeded. A request with a proof has only the id. */
+function joinTokenId(params: unknown): string {
+  const { token, proof } = params as JoinCredentials
+  return proof === undefined ? parseToken(token).id : token
 }
 
 /** Wraps a handler so that each call that changes the cluster is audited, including `join`. */
@@ -121,8 +131,8 @@ export function auditPeerCalls(handler: PeerHandler, audit: Audit, clusterState:
         peer === undefined ? { who: "nobody", from: "unknown" } : { who: `node/${peer}`, from: peer, tenant, share }
       try {
         const answer = await handler.call(method, params, context)
-        // The join succeeded, so the token is valid.
-        if (name === "join") caller.who = `token/${parseToken(field(params, "token")).id}`
+        if (change.onlyIfRefused) return answer
+        if (name === "join") caller.who = `token/${joinTokenId(params)}`
         const revision = (answer as { revision?: number } | null)?.revision
         audit.write(caller, { what: change.what, object }, revision === undefined ? {} : { revision }, null)
         return answer

@@ -332,6 +332,8 @@ export const tokenRecordSchema = z.object({
    * field means unknown.
    */
   lastUsed: z.string().nullish(),
+  /** Set on the token with which the cluster was founded. It joins servers and clients, by proofs alone. */
+  preshared: z.literal(true).optional(),
   ...tokenLimitsSchema.shape,
 })
 export type TokenRecord = z.infer<typeof tokenRecordSchema>

@@ -1,6 +1,7 @@
 /** Where tokens come from, and the access that outlasts the removal of a node or a token. */
 import { messageOf } from "../../base/errors.ts"
 import { LISTED_MAX, listOf } from "../../base/name-list.ts"
+import { withoutTokens } from "../../base/secrets.ts"
 import { requireFeature, serversKnow } from "../versions/features.ts"
 import type { NodeRecord, NodeView, Problem, TokenCreator, TokenView } from "./node.ts"
 
@@ -13,7 +14,12 @@ const ID_IN_TOKEN = /ovl[12]\.[\w-]{43}\.([0-9a-f]{12})/
 const SECRET_CHARS = 32
 
 export function containsToken(text: string): boolean {
-  return ID_IN_TOKEN.test(text)
+  return ID_IN_TOKEN.test(text) || withoutTokens(text) !== text
+}
+
+/** Whether the text begins like a token of `transport/tls/preshared-token.ts`. */
+export function isPresharedToken(text: string): boolean {
+  return text.trimStart().startsWith("ovl3.")
 }
 
 /**
@@ -41,7 +47,8 @@ export function tokenViews(tokens: readonly TokenView[], nodes: ReadonlyMap<stri
   const isTracked = serversKnow(nodes.values(), "token_tracking")
   return tokens.map(({ lastUsed, ...token }) => {
     const mayHaveJoined = ({ role, joined }: NodeRecord) => role === token.role && joined > token.created
-    const hasUnknownNodes = token.access === undefined && byToken.get(undefined)?.some(mayHaveJoined)
+    const hasUnknownNodes =
+      token.access === undefined && !token.preshared && byToken.get(undefined)?.some(mayHaveJoined)
     return {
       ...token,
       ...((lastUsed || (lastUsed === null && isTracked)) && { lastUsed }),
@@ -52,10 +59,11 @@ export function tokenViews(tokens: readonly TokenView[], nodes: ReadonlyMap<stri
 }
 
 /**
- * Returns the token's purpose: `client`, `server`, `client join-only`, `server join-only`, `limited`, `api read` or
- * `api write`.
+ * Returns the token's purpose: `client`, `server`, `client join-only`, `server join-only`, `preshared`, `limited`,
+ * `api read` or `api write`.
  */
-export function tokenKind({ role, access, tenants, joinOnly }: TokenView): string {
+export function tokenKind({ role, access, tenants, joinOnly, preshared }: TokenView): string {
+  if (preshared) return "preshared"
   if (access) return `api ${access}`
   if (tenants) return "limited"
   return joinOnly ? `${role} join-only` : role

@@ -65,6 +65,8 @@ export const FEATURES = {
   token_tracking: "0.4.0",
   /** The option `token create --join-only`. */
   join_only_tokens: "0.5.0",
+  /** Joins with a token of `token generate`. Older clients do not block the feature. */
+  preshared_tokens: "0.5.0",
   /** The cluster records completed backups. `status` warns of missing backups only if every server records them. */
   backup_records: "0.5.0",
   /** `ovl history` and `export --at`. The leader records the changes, and the server that is asked reads them. */

@@ -16,6 +16,8 @@ const SMALL_FRAME_BYTES = 1_024
 export interface Wire {
   /** The remote `host:port`, for use in error messages. */
   readonly address: string
+  /** The TLS channel binding, if the peer has no certificate. */
+  readonly binding?: string
   /** Writes bytes. `onWritten` is called, asynchronously, when they were sent, and never when they were lost. */
   write(bytes: Uint8Array, onWritten: () => void): void
   /** Bytes written that are not sent yet. */

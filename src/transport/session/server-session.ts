@@ -1,6 +1,6 @@
 /**
  * The listening side of a session: waits for the greeting, then passes calls and subscriptions to the handler together
- * with the peer's identity. A peer without a certificate may call `join` only.
+ * with the peer's identity. A peer without a certificate may only join.
  */
 import { AssertionError } from "../../base/assert.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
@@ -39,8 +39,9 @@ import type { Clock } from "../../base/clock.ts"
 /** The shortest keep-alive interval that a peer may request. */
 const KEEPALIVE_ASKED_MIN_MS = 50
 
-/** The only method that a peer without a certificate may call. */
+/** The only methods that a peer without a certificate may call. */
 export const JOIN_METHOD = "join"
+export const PROVE_TOKEN_METHOD = "cluster/proveToken"
 
 export interface ServerSessionOptions {
   wire: Wire
@@ -65,7 +66,7 @@ export class ServerSession {
 
   constructor(options: ServerSessionOptions) {
     this.#options = options
-    this.#context = { peer: options.peer, address: options.wire.address }
+    this.#context = { peer: options.peer, address: options.wire.address, binding: options.wire.binding }
     const { limits, clock } = options
     this.#channel = new Channel(options.wire, {
       limits,
@@ -238,7 +239,7 @@ export class ServerSession {
     const { method } = (frame.body ?? {}) as Partial<Request>
     if (typeof method !== "string") return protocolViolation("a request without a method")
     if (this.#context.peer !== null) return null
-    if (method === JOIN_METHOD && frame.type === FrameType.call) return null
+    if ([JOIN_METHOD, PROVE_TOKEN_METHOD].includes(method) && frame.type === FrameType.call) return null
     return new OvlError("certificate_required", `${method}: only nodes of the cluster may call it`, {
       hint: "join the cluster first: ovl join SERVER --token TOKEN",
     })

@@ -8,6 +8,7 @@
 import { createHash, timingSafeEqual } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
 import { type Random, randomHex } from "../../base/random.ts"
+import { isPresharedToken } from "../../model/nodes/tokens.ts"
 import { fingerprint } from "./certificates.ts"
 
 export interface Token {
@@ -40,8 +41,12 @@ export function makeToken(caPem: string, random: Random, isRestricted = false): 
   return { ...parts, token, hash: hashSecret(parts.secret) }
 }
 
-/** Parses a token, ignoring surrounding white space. Throws `token_malformed`. */
+/** Parses a token, ignoring surrounding white space. Throws `token_malformed`, or `token_role` if it is preshared. */
 export function parseToken(text: string): Token {
+  if (isPresharedToken(text))
+    throw new OvlError("token_role", "token: a preshared token only joins nodes", {
+      hint: "create one for the API: ovl token create --access read",
+    })
   const [, authority, id, secret] = PATTERN.exec(text.trim()) ?? []
   if (authority === undefined || id === undefined || secret === undefined) {
     throw new OvlError("token_malformed", "token: not a complete join token", {
@@ -62,7 +67,7 @@ export function joinOnlySecret(secret: string): string {
 
 /** Whether the text begins like a token for the API, for limited nodes or for joins alone. */
 export function isRestrictedToken(text: string): boolean {
-  return text.trimStart().startsWith("ovl2.")
+  return text.trimStart().startsWith("ovl2.") || isPresharedToken(text)
 }
 
 /** The stored hash of a secret: SHA-256, 64 hexadecimal digits. */

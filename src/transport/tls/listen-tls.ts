@@ -1,7 +1,7 @@
 /**
  * Listens for other nodes over mutual TLS. The TLS layer requests a certificate but accepts every connection; the
  * decision is made here: a certificate signed by the cluster's authority identifies a node, without a certificate only
- * `join` is allowed, and any other certificate is refused with an error message.
+ * a join is allowed, and any other certificate is refused with an error message.
  */
 import { createServer, type Server, type TLSSocket } from "node:tls"
 import { OvlError } from "../../base/errors.ts"
@@ -14,7 +14,7 @@ import { identityOf } from "./certificates.ts"
 import type { CheckedSockets } from "./checked-sockets.ts"
 import type { ListenOptions, NodeCredentials, PeerIdentity } from "../peer.ts"
 import { certificateRefused, isOtherAuthority, listenError } from "../connection-errors.ts"
-import { tlsWire } from "./tls-wire.ts"
+import { channelBindingOf, tlsWire } from "./tls-wire.ts"
 
 export interface ListenTlsOptions extends ListenOptions {
   host: string
@@ -116,7 +116,7 @@ function startConnection(
   const certificate = socket.getPeerCertificate()
   const shown = certificate !== null && certificate !== undefined && Object.keys(certificate).length > 0
   const peer = shown ? identityOf(certificate) : null
-  if (!shown) return arrival.start(wire, null)
+  if (!shown) return arrival.start({ ...wire, binding: channelBindingOf(socket) }, null)
   if (!socket.authorized) {
     const reason = String(socket.authorizationError)
     if (peer && isOtherAuthority(reason)) onForeignNode?.(peer, wire.address)

@@ -4,6 +4,11 @@ import type { OvlError } from "../../base/errors.ts"
 import type { Wire } from "../session/channel.ts"
 import { connectError } from "../connection-errors.ts"
 
+/** Returns the channel binding `tls-exporter` of RFC 9266: a value that only the two ends of this connection share. */
+export function channelBindingOf(socket: TLSSocket): string {
+  return socket.exportKeyingMaterial(32, "EXPORTER-Channel-Binding", Buffer.alloc(0)).toString("hex")
+}
+
 /** Wraps a TLS socket as a `Wire`. The socket must have completed its handshake. */
 export function tlsWire(socket: TLSSocket, address: string): Wire {
   // Turn off Nagle's algorithm, because the channel batches small messages itself.

@@ -21,10 +21,16 @@ function specsFor(tenant: string): TokenSpec[] {
 }
 
 /** What the holder of such a token can do. */
-function purposeOf({ role = "client", access, tenant, tenants }: TokenSpec): string {
+function purposeOf({
+  role = "client",
+  access,
+  tenant,
+  tenants,
+  preshared,
+}: TokenSpec & Pick<TokenView, "preshared">): string {
   if (access) return `${access === "write" ? "reads and changes" : "reads"} ${tenant ?? "all tenants"} through the API`
   if (tenants) return `joins a node that is limited to ${tenants.join(", ")}`
-  return `joins a ${role} that administers all tenants`
+  return `joins a ${preshared ? "server or client" : role} that administers all tenants`
 }
 
 function kindOf({ id, name, role, access, tenants, joinOnly }: TokenView): string {

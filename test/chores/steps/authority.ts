@@ -6,6 +6,7 @@ import { start } from "./hosts.ts"
 
 function endAccess(model: Model): void {
   model.tokens = []
+  model.presharedToken &&= "ended"
   // The nodes do not follow a server that is restored from it.
   model.backup = null
   model.rotatedAt = model.now

@@ -30,7 +30,7 @@ function admit(model: Model, host: Host, role: Host["role"]): void {
   model.membersChangedAt = model.now
 }
 
-const serve: Chore = {
+export const serve: Chore = {
   command: "ovl serve",
   weight: 0,
   possible: ({ model, host }) => isBlank(host) && members(model).length === 0,
@@ -40,7 +40,7 @@ const serve: Chore = {
 }
 
 /** With the address of a running server, and a new token. */
-const join: Chore = {
+export const join: Chore = {
   command: "ovl join",
   weight: 6,
   isFavoured: ({ hosts }) => hosts.some((host) => host.isOld && isBlank(host)),
