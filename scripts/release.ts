@@ -75,6 +75,9 @@ function main(): void {
   console.log(`next: serve that folder at ${url}, and run on a host: curl -fsSL ${url}/install.sh | sh`)
 }
 
+// Ctrl-C ends the program that runs at that moment. This process outlives it, to remove its copy of the secret key.
+process.on("SIGINT", () => process.exit(1))
+
 try {
   main()
 } catch (error) {

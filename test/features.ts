@@ -112,7 +112,10 @@ export const FEATURES: readonly Feature[] = [
   feature("Podman", "e2e/podman", { pages: "integrations/podman" }),
   feature("CNI", "e2e/cni", { pages: "integrations/cni" }),
   feature("hosts without iptables", "e2e/without-iptables"),
-  feature("installation", "e2e/service, packages", { commands: "install, uninstall", pages: "start/install" }),
+  feature("installation", "e2e/service, packages, e2e/release", {
+    commands: "install, uninstall",
+    pages: "start/install",
+  }),
   feature("adding hosts by SSH", "e2e/node-add", { commands: "node add" }),
   feature("upgrades", "compat/mixed-cluster, compat/data", { pages: "operate/upgrade" }),
   feature("labs", "netns/lab, netns/lab-changes, netns/lab-routers, e2e/first-day, e2e/json-output", {

@@ -201,6 +201,13 @@ describe("licences", () => {
     expect(doc("copyright")).not.toContain("GNU LESSER GENERAL PUBLIC LICENSE")
   })
 
+  test("the SBOM has the same components, and identifies those of npm", () => {
+    const { metadata, components } = JSON.parse(readFileSync(join(made, `ovl-${VERSION}.cdx.json`), "utf8"))
+    expect([metadata.component, ...components].map(({ name }) => name)).toEqual(notices().map(({ name }) => name))
+    const { version } = notices().find(({ name }) => name === "@noble/ciphers")!
+    expect(components).toContainEqual(expect.objectContaining({ purl: `pkg:npm/%40noble/ciphers@${version}` }))
+  })
+
   test("a bundled package without a licence text is an error, also inside a package that has one", () => {
     const [outer, inner] = ["node_modules/outer", "node_modules/outer/node_modules/@scope/inner"].map((path) => {
       const folder = join(scratch, path)

@@ -157,6 +157,13 @@ export const SOFTWARE: readonly Software[] = [
   ofDebian13("Podman", "5.4", "podman"),
   ofDebian13("libvirt", "11.3", "libvirt-daemon"),
   ofDebian13("rpm", "4.20", "rpm"),
+  {
+    name: "dnf",
+    version: "4.23",
+    origin: "Debian 13",
+    runs: ["publishing"],
+    probe: packageProbe("debian-13-downloads", "dnf"),
+  },
   { name: "Linux for arm64, emulated", version: "6.12", origin: "Debian 13", runs: ["arm64"] },
   {
     name: "QEMU",
@@ -208,6 +215,6 @@ export const UNTESTED: readonly Untested[] = [
   { name: "Grafana", instead: "promtool evaluates the queries of the dashboard" },
   { name: "Kamal and kamal-proxy", instead: "the Docker commands of Kamal 2's source, with nginx as the proxy" },
   { name: "The WireGuard apps", instead: "`wg-quick`, and what the apps' sources accept in a file" },
-  { name: "RHEL and Fedora", instead: "Debian's rpm installs, upgrades and erases the rpm on Debian 13" },
+  { name: "RHEL and Fedora", instead: "Debian's rpm and dnf install and upgrade the rpm on Debian 13" },
   { name: "CRI-O, Multus, nerdctl", instead: "the calls of the CNI plugin that their sources make" },
 ]

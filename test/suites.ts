@@ -132,7 +132,7 @@ export const SUITES: readonly Suite[] = [
         doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history json-output kv lab-run limited-nodes
         mapped-memory monitoring shells
         listeners membership merger nat node-add node-routes other-routing outside-rules overlay page paths ping podman probe
-        remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
+        release remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         egress-lost-network egress-trace service-changes service-connections service-health
         fast-path stale subnets takeover tenant-removal trace unattended underlay vtep6 own-names wireguard wireguard-access workload-consul
         publish-from user-labs user-rules without-iptables workload-files workload-life workload-limits workload-restarts server-programs stopping-members`,
@@ -393,6 +393,19 @@ export const SUITES: readonly Suite[] = [
     needsRoot: true,
     files: named("test/long", "debian-package installations"),
     prepare: [PACKAGES],
+  },
+  {
+    name: "publishing",
+    about: "the folder of make release with install.sh, apt and dnf, also after changes of its files (micromamba)",
+    level: "long",
+    minutes: 5,
+    needsRoot: true,
+    files: ["test/long/publishing/*"],
+    prepare: [
+      "sh scripts/debian-system.sh .cache/debian-13-downloads trixie dnf rpm curl wget busybox sudo iproute2 iptables",
+      "sh scripts/install-conda.sh .cache/release-checkers cyclonedx-python-lib jsonschema shellcheck",
+      `${PACKAGES} --only x64`,
+    ],
   },
   {
     name: "debian-13",

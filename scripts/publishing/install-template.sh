@@ -105,9 +105,10 @@ choose_package() {
   fi
 }
 
-verify_package() {
-  (cd "$work" && grep -qxF "$(sha256sum "$package")" SHA256SUMS) ||
-    fail "$url/$package does not match its signed checksum" "$changed_hint"
+download_verified() {
+  download "$1"
+  checksum_line=$(cd "$work" && sha256sum "$1") || exit
+  grep -qxF "$checksum_line" "$work/SHA256SUMS" || fail "$url/$1 does not match its signed checksum" "$changed_hint"
 }
 
 # Prints the version of an executable, or nothing if the executable is missing or does not run.
@@ -123,12 +124,18 @@ is_complete() {
 install_deb() {
   # The lists serve for the packages that ovl recommends. A broken source of other software must not stop the installation.
   as_root apt-get -qq update || true
+  # "reinstall" also upgrades, and restores a damaged executable. It fails on a package that is only unpacked.
+  if is_complete; then action=reinstall; else action=install; fi
   as_root env DEBIAN_FRONTEND=noninteractive \
-    apt-get -qq -o DPkg::Lock::Timeout=120 -o Dpkg::Use-Pty=0 --no-remove install "$work/$package"
+    apt-get -qq -o DPkg::Lock::Timeout=120 -o Dpkg::Use-Pty=0 --no-remove $action "$work/$package"
 }
 
+# rpm gets the key, because a host can require a signature also of a local package.
 install_rpm() {
-  as_root dnf -q -y install "$work/$package"
+  download_verified ovl.asc
+  as_root rpm --import "$work/ovl.asc" || return
+  if rpm --query --quiet "ovl-$version"; then action=reinstall; else action=install; fi
+  as_root dnf -q -y $action "$work/$package"
 }
 
 # The executable is replaced by a rename, so that a running daemon keeps its file and a full disk leaves the former one.
@@ -146,17 +153,16 @@ install_tarball() {
 
 install_package() {
   say "downloading $url/$package"
-  download "$package"
-  verify_package
+  download_verified "$package"
   say "verified with the key $fingerprint"
-  "install_$kind" || fail "cannot install $package" "the reason is above; remove it, and run this script again"
+  "install_$kind" || fail "cannot install $package" "correct the cause above, and run this script again"
   [ "$(version_of "$program")" = "$version" ] ||
     fail "$program does not report version $version after the installation" "run: $program version"
   say "installed version $version as $program"
 }
 
 advise() {
-  if [ "$program" != $tarball_program ] && [ -e $tarball_program ] && ! [ -L $tarball_program ]; then
+  if [ -e $tarball_program ] && [ "$(readlink -f $tarball_program)" != "$(readlink -f "$program")" ]; then
     say "warning: $tarball_program is another copy, which this script does not upgrade, and which hides $program" >&2
   fi
   [ -e /etc/ovl ] || say "next, as root: ovl doctor, then ovl install serve on the first host of a cluster"

@@ -21,7 +21,7 @@ export class SigningKey implements Disposable {
     try {
       if (secret !== null) this.#importSecret(secret)
       this.fingerprint = this.#find(name)
-      this.signDetached(import.meta.path, join(this.#scratch, "trial.asc"))
+      this.#trySigning()
     } catch (error) {
       this[Symbol.dispose]()
       throw error
@@ -79,6 +79,16 @@ export class SigningKey implements Disposable {
     if (fingerprints.length === 1) return fingerprints[0]!
     const count = fingerprints.length === 0 ? "no secret key" : `${fingerprints.length} secret keys`
     throw new Error(`RELEASE_KEY: gpg has ${count} for "${name}"\nhint: take a fingerprint from gpg --list-secret-keys`)
+  }
+
+  #trySigning(): void {
+    try {
+      this.signDetached(import.meta.path, join(this.#scratch, "trial.asc"))
+    } catch (error) {
+      const reason = (error as Error).message.split("\n").at(-1)
+      const hint = "the key must not have expired; for a key with a passphrase, set GPG_TTY=$(tty)"
+      throw new Error(`the key ${this.fingerprint} cannot sign: ${reason}\nhint: ${hint}`)
+    }
   }
 
   #sign(command: string, file: string, output: string): void {
