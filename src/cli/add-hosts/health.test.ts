@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
-import type { NodeView, StatusView } from "../../model/nodes/node.ts"
+import type { NodeView, Problem, StatusView } from "../../model/nodes/node.ts"
 import { assessNode } from "./health.ts"
 
 interface Case {
@@ -13,13 +13,23 @@ interface Case {
 const OPEN = { small: true, full: true }
 const BLOCKED = { there: { small: false, full: false } }
 
+function withError(code: Problem["code"]): Case {
+  return { status: { problems: [{ code, message: code, hint: "", level: "error" }] } }
+}
+
 function findings({ node, peer, probe, status }: Case): string {
   const nodes = [
     { id: "1", name: "new", state: "alive", version: "1.0.0", ...node },
     { id: "2", name: "peer", state: "alive", ...peer },
   ] as NodeView[]
   const report = {
-    status: { node: nodes[0], health: "ok", problems: [], ...status } as StatusView,
+    status: {
+      node: nodes[0],
+      cluster: { leader: "peer" },
+      kernel: { inSync: true },
+      problems: [],
+      ...status,
+    } as StatusView,
     probes: [{ node: "peer", there: OPEN, back: OPEN, refused: null, ...probe } as ProbeView],
   }
   const { faults, warnings } = assessNode(report, nodes, "1.0.0")
@@ -42,5 +52,7 @@ test.each<[string, Case, RegExp]>([
   ["a failed node is a fault", { node: { state: "failed" } }, /^fault: .*alive/],
   ["the former version is a fault", { node: { version: "0.9.0" } }, /^fault: it runs version 0.9.0/],
   ["a server without a vote is a fault", { node: { role: "server", voter: false } }, /^fault: .*no vote/],
-  ["degraded health is a fault", { status: { health: "degraded" } }, /^fault: .*degraded/],
+  ["a kernel that is not in sync is a fault", { status: { kernel: { inSync: false } } } as Case, /^fault: .*degraded/],
+  ["an error of the node is a fault", withError("egress_failing"), /^fault: egress_failing$/],
+  ["the loss of another server is a warning", withError("voter_lost"), /^warning: voter_lost$/],
 ])("%s", (_claim, situation, expected) => expect(findings(situation)).toMatch(expected))

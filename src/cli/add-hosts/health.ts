@@ -1,8 +1,8 @@
 /** Decides from a node's own report and from the cluster's view whether the node works. */
 import { listOf } from "../../base/name-list.ts"
 import { probeFaults, withWorkaround } from "../../model/diagnostics/probe.ts"
-import type { NodeView } from "../../model/nodes/node.ts"
-import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import { healthOf, type NodeView } from "../../model/nodes/node.ts"
+import { STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { NodeReport } from "./protocol.ts"
 
 export interface Finding {
@@ -16,6 +16,7 @@ export interface Health {
   warnings: Finding[]
 }
 
+const OPEN_TUNNEL = `allow UDP ports ${TUNNEL_PORT} and ${STANDBY_PORT} to the servers`
 const SEE_STATUS = "see `ovl status` and `journalctl -u ovl` on that host"
 
 /** `version` is the version that the node must run, or null if any will do. */
@@ -24,12 +25,17 @@ export function assessNode(report: NodeReport, nodes: readonly NodeView[], versi
   const listed = nodes.find(({ id }) => id === status.node.id)
   const peers = nodes.filter((node) => node !== listed && node.state === "alive").map(({ name }) => name)
   const { faults, warnings } = assessPaths(report, peers)
-  faults.push(...status.problems.filter(({ level }) => level === "error"))
+  for (const problem of status.problems.filter(({ level }) => level === "error")) {
+    // Another node's failure is not this node's fault. This node may be its replacement.
+    const isOfOther = problem.code === "voter_lost" || (problem.peer !== undefined && !peers.includes(problem.peer))
+    if (isOfOther) warnings.push(problem)
+    else faults.push(problem)
+  }
   const fault = (message: string) => faults.push({ message, hint: SEE_STATUS })
   if (listed?.state !== "alive" || listed.unverified) fault("the cluster does not list it as alive")
   else if (version !== null && listed.version !== version) fault(`it runs version ${listed.version}, not ${version}`)
   else if (listed.role === "server" && !listed.voter) fault("it is still loading the store, and has no vote")
-  else if (status.health !== "ok" && faults.length === 0) fault("its health is degraded")
+  else if (faults.length === 0 && healthOf({ ...status, problems: [] }) !== "ok") fault("its health is degraded")
   return { faults, warnings }
 }
 
@@ -46,13 +52,18 @@ function assessPaths({ status, probes }: NodeReport, peers: readonly string[]): 
   for (const { node, kind, why } of paths)
     if (kind === "none" || kind === "connecting")
       health.faults.push({ message: `no path to ${node}: ${why ?? "still connecting"}`, hint: SEE_STATUS })
-  const tunnels = (status.tunnel?.peers ?? []).filter(({ path }) => path === "direct" || path === "relay")
+  const tunnels = (status.tunnel?.peers ?? []).filter(({ node, path }) => peers.includes(node) && path !== "idle")
+  for (const { node, path, tls } of tunnels) {
+    const message = `WireGuard (UDP port ${TUNNEL_PORT}) does not reach ${node}`
+    if (path === "connecting" || path === "down") health.faults.push({ message, hint: OPEN_TUNNEL })
+    else if (tls) health.warnings.push({ message: `${message}; frames use TLS, which is slower`, hint: OPEN_TUNNEL })
+  }
   const tested = new Set([...probed, ...paths, ...tunnels].map(({ node }) => node))
   const untested = peers.filter((name) => !tested.has(name))
   if (untested.length > 0)
     health.warnings.push({
       message: `the paths to ${listOf(untested)} are not tested: they use WireGuard, which connects when the nodes share a network`,
-      hint: `allow UDP port ${TUNNEL_PORT} to the servers; \`ovl status\` shows each path that is in use`,
+      hint: "`ovl status` shows each path that is in use",
     })
   return health
 }

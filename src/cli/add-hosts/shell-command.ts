@@ -18,6 +18,7 @@ export interface ShellCommand {
 
 /** With a terminal, sudo has two processes above its command. A wrapper script may add more. */
 const ANCESTORS_MAX = 4
+const CONNECT_TIMEOUT_SECONDS = 30
 
 /** After `sudo ovl node add`, ssh runs as the invoking user, whose keys and configuration apply. Errors: ssh_failed. */
 export function shellCommand(destination: Destination, { env, isRoot }: Io): ShellCommand {
@@ -29,13 +30,25 @@ export function shellCommand(destination: Destination, { env, isRoot }: Io): She
   const hint = `\`ssh ${port}${argv.at(-2)}\` must work first, with the host's key known`
   const variables = env as Record<string, string>
   const user = isRoot ? userBeforeSudo(variables, /\snode\s(.*\s)?(add|create)\s/s) : undefined
-  if (!user) return { argv, env, isLocal: false, hint }
-  return {
+  if (!user) return withConnectTimeout({ argv, env, isLocal: false, hint })
+  return withConnectTimeout({
     argv: ["setpriv", `--reuid=${user.uid}`, `--regid=${user.gid}`, "--init-groups", ...argv],
     env: { ...env, ...variablesOf(user, variables), SSH_AUTH_SOCK: env.SSH_AUTH_SOCK ?? agentBeforeSudo() },
     isLocal: false,
     hint: `${hint}. ssh ran as ${user.name ?? user.uid}; in a shell of \`sudo -i\` it runs as root`,
-  }
+  })
+}
+
+/**
+ * Shortens the wait for a host that drops packets, unless the user has configured a timeout or a proxy. The timeout
+ * would include the time that the user takes to answer a jump host's questions.
+ */
+function withConnectTimeout(command: ShellCommand): ShellCommand {
+  const { argv, env } = command
+  const withOption = (option: string) => argv.toSpliced(argv.indexOf("--"), 0, option)
+  const settings = Bun.spawnSync(withOption("-G"), { env }).stdout.toString()
+  if (/^(connecttimeout \d|proxyjump |proxycommand )/m.test(settings)) return command
+  return { ...command, argv: withOption(`-oConnectTimeout=${CONNECT_TIMEOUT_SECONDS}`) }
 }
 
 /** A loopback address does not count, because it may be the near end of a forwarded port. */

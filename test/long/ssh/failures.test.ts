@@ -64,8 +64,11 @@ describeAsRoot("no host is changed", () => {
 })
 
 describeAsRoot("a blocked port", () => {
-  test("is named: that of the servers before the join, and that of VXLAN after it", () =>
+  test("is named: those of SSH and the servers before the join, and that of VXLAN after it", () =>
     withServer(2, ({ cluster, second, add }) => {
+      const openSsh = dropInSwitch(cluster, "tcp dport 22")
+      expect(add("host-2").stderr).toContain("port 22: Connection timed out")
+      openSsh()
       const openServers = dropInSwitch(cluster, "tcp dport 8300")
       expect(add("host-2").stderr).toContain("reaches no server on TCP port 8300")
       expect(traces(second)).toBe("")

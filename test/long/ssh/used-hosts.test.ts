@@ -7,7 +7,7 @@ import { ROOT } from "../../support/environment.ts"
 import { requireRelease } from "../../support/harness.ts"
 import { describeAsRoot } from "../../support/needs.ts"
 import { until } from "../../support/wait.ts"
-import { daemonPid, resultsOf, shared, withHosts, withServer } from "./hosts.ts"
+import { daemonPid, dropInSwitch, resultsOf, shared, withHosts, withServer } from "./hosts.ts"
 
 setDefaultTimeout(STEP_TIMEOUT_MS)
 
@@ -17,7 +17,7 @@ describeAsRoot("a host with a past", () => {
       const followHint = (cause: string) => {
         expect(add("host-2")).toMatchObject({
           status: 4,
-          stderr: expect.stringMatching(`${cause}.*\n.*uninstall --purge`),
+          stderr: expect.stringMatching(new RegExp(`${cause}.*\n.*uninstall --purge`)),
         })
         shell(second, "ovl uninstall --purge")
         expect(resultsOf(add("host-2"))).toEqual(["joined"])
@@ -64,7 +64,7 @@ describeAsRoot("a new host", () => {
       expect(second.status().node.address).toBe("10.9.0.2")
     }))
 
-  test("behind NAT joins at the server's public address", () =>
+  test("behind NAT joins at the server's public address, and a blocked tunnel is named", () =>
     withHosts(2, ({ cluster, first, second, add }) => {
       const wireguard = shared(cluster, `${ROOT}/.cache/current/usr/bin/wireguard-go`)
       for (const node of [first, second]) shell(node, `cp ${wireguard} /usr/bin`)
@@ -73,10 +73,25 @@ describeAsRoot("a new host", () => {
       const serve = `install serve --advertise 10.9.0.1 --public-address ${OUTSIDE}`
       shell(first, `ip addr add 10.9.0.1/32 dev eth0; ${first.program[0]} ${serve}`)
       shell(second, "ip route add unreachable 10.9.0.1")
+      dropInSwitch(cluster, "udp dport 4794")
       const done = add("host-2")
-      console.log(done.stderr, second.ovl("status"))
+      expect(done.stderr).toContain("(UDP port 4794) does not reach host-1; frames use TLS")
       expect(resultsOf(done)).toEqual(["joined"])
       expect(first.nodes()[1]).toMatchObject({ state: "alive", nat: true })
+    }))
+
+  test("replaces a server that is down", () =>
+    withServer(2, async ({ cluster, first, add }) => {
+      for (const name of ["running", "lost"]) {
+        const token = first.ovl("token create --role server")
+        await (await cluster.addNode(name)).launch(["join", first.address, "--server", "--token", token])
+      }
+      await until(() => first.nodes().every(({ voter }) => voter), "all servers vote")
+      await cluster.powerOff(cluster.node("lost"))
+      await until(() => first.status().problems.some(({ code }) => code === "voter_lost"), "the server is missed")
+      const done = add("--server host-2")
+      expect(resultsOf(done)).toEqual(["joined"])
+      expect(done.stderr).toContain("warning: host-2: server lost")
     }))
 
   test("gets the URL of the cluster's etcd as a server", () =>

@@ -1,9 +1,11 @@
 /** The side of `ovl node add` that runs as root on a host. It answers requests until its standard input ends. */
+import { closeSync, openSync } from "node:fs"
 import { socketPath } from "../../../agent/host/run-dir.ts"
 import { asOvlError, OvlError, tryOr } from "../../../base/errors.ts"
 import { VERSION } from "../../../base/version.ts"
 import { createClient } from "../../../client/client.ts"
 import { splitStream } from "../../../client/http.ts"
+import { tryLock } from "../../../linux/libc.ts"
 import type { DoctorView } from "../../../model/diagnostics/doctor.ts"
 import { systemIo } from "../../io/io.ts"
 import { type Answer, MARK, type Method, type Requests } from "../protocol.ts"
@@ -60,17 +62,18 @@ function send(word: string, text: string): void {
   tryOr(null, () => systemIo.stdout(`\n${MARK}${word} ${text}\n`))
 }
 
-/** The lock is an abstract socket, which needs no file and ends with its process (unix(7)). */
-const LOCK_ADDRESS = "\0ovl-installer"
+/** Every host has this directory and only root can open it, so the lock creates no file and no user can hold it. */
+const LOCK_PATH = "/proc/1/fd"
 /** The wait outlasts the unit's timeouts for a stop and a start. */
 const LOCK_WAIT_MS = 240_000
 const LOCK_POLL_MS = 100
 
 /** Waits until no other installer works on a request, such as that of a command that was just interrupted. */
 async function lockHost(): Promise<Disposable> {
+  const fd = openSync(LOCK_PATH, "r")
   for (const end = performance.now() + LOCK_WAIT_MS; performance.now() < end; await Bun.sleep(LOCK_POLL_MS)) {
-    const lock = tryOr(null, () => Bun.listen({ unix: LOCK_ADDRESS, socket: { data() {} } }))
-    if (lock) return { [Symbol.dispose]: () => lock.stop(true) }
+    if (tryLock(fd)) return { [Symbol.dispose]: () => closeSync(fd) }
   }
+  closeSync(fd)
   throw new OvlError("host_in_use", "another `ovl node add` is changing the host", { hint: "wait for its end" })
 }
