@@ -49,6 +49,7 @@ test.each<[string, Case, RegExp]>([
     { probe: { ...BLOCKED, acrossNat: true } },
     /^warning: .*not tested/,
   ],
+  ["a node behind NAT without a tunnel is a fault", { node: { nat: true } }, /^fault: .*no tunnel/],
   ["a failed node is a fault", { node: { state: "failed" } }, /^fault: .*alive/],
   ["the former version is a fault", { node: { version: "0.9.0" } }, /^fault: it runs version 0.9.0/],
   ["a server without a vote is a fault", { node: { role: "server", voter: false } }, /^fault: .*no vote/],

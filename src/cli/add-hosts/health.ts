@@ -1,5 +1,6 @@
 /** Decides from a node's own report and from the cluster's view whether the node works. */
 import { listOf } from "../../base/name-list.ts"
+import { MEMBER_STABLE_FROM_VOTERS } from "../../cluster/servers/membership-plan.ts"
 import { probeFaults, withWorkaround } from "../../model/diagnostics/probe.ts"
 import { healthOf, type NodeView } from "../../model/nodes/node.ts"
 import { STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
@@ -34,8 +35,14 @@ export function assessNode(report: NodeReport, nodes: readonly NodeView[], versi
   const fault = (message: string) => faults.push({ message, hint: SEE_STATUS })
   if (listed?.state !== "alive" || listed.unverified) fault("the cluster does not list it as alive")
   else if (version !== null && listed.version !== version) fault(`it runs version ${listed.version}, not ${version}`)
-  else if (listed.role === "server" && !listed.voter) fault("it is still loading the store, and has no vote")
   else if (faults.length === 0 && healthOf({ ...status, problems: [] }) !== "ok") fault("its health is degraded")
+  if (listed?.role === "server" && !listed.voter) {
+    // The first servers vote as soon as they have the store. Further ones must prove stable, which may take long.
+    const isPromotedAtOnce =
+      nodes.filter(({ voter, state }) => voter && state !== "left").length < MEMBER_STABLE_FROM_VOTERS
+    if (isPromotedAtOnce) fault("it does not keep up with the leader, and has no vote")
+    else warnings.push({ message: "it votes after ten seconds without lag", hint: "see `ovl raft ls`" })
+  }
   return { faults, warnings }
 }
 
@@ -58,6 +65,11 @@ function assessPaths({ status, probes }: NodeReport, peers: readonly string[]): 
     if (path === "connecting" || path === "down") health.faults.push({ message, hint: OPEN_TUNNEL })
     else if (tls) health.warnings.push({ message: `${message}; frames use TLS, which is slower`, hint: OPEN_TUNNEL })
   }
+  if (status.node.nat && tunnels.length === 0)
+    health.faults.push({
+      message: "it is behind NAT, and has no tunnel to a server",
+      hint: "the host and the servers need WireGuard: the kernel's, or wireguard-go",
+    })
   const tested = new Set([...probed, ...paths, ...tunnels].map(({ node }) => node))
   const untested = peers.filter((name) => !tested.has(name))
   if (untested.length > 0)

@@ -11,7 +11,7 @@ import type { ReplicationMember, ReplicationStatus } from "../../store/replicati
 const MEMBER_CONTACT_MAX_MS = 200
 /** Once there are MEMBER_STABLE_FROM_VOTERS voters, a learner must keep up for this long before it is promoted. */
 const MEMBER_STABLE_MS = 10_000
-const MEMBER_STABLE_FROM_VOTERS = 3
+export const MEMBER_STABLE_FROM_VOTERS = 3
 
 export type MemberStep =
   | { type: "add"; nodeId: string }
