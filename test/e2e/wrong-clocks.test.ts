@@ -1,34 +1,17 @@
 /** Daemons whose wall clocks libfaketime shifts, and tokens and backups from before a replaced authority. */
 import { expect, test } from "bun:test"
-import { existsSync, renameSync, rmSync, writeFileSync } from "node:fs"
+import { rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT } from "../support/needs.ts"
 import { succeeds } from "../support/servers.ts"
+import { NO_FAKETIME, shiftedClock } from "../support/shifted-clock.ts"
 import { until } from "../support/wait.ts"
 
-const LIBRARY = `/usr/lib/${process.arch === "x64" ? "x86_64" : "aarch64"}-linux-gnu/faketime/libfaketimeMT.so.1`
 const TIMEOUT_MS = 120_000
 
 const problemOf = (node: TestNode, wanted: string) => node.status().problems.find(({ code }) => code === wanted)
-
-/** `env` gives a process the clock, which `set` shifts from the real one at any time. */
-function fakeClock({ scratch }: TestCluster, offset: string) {
-  const file = join(scratch, "faketime")
-  const set = (text: string) => {
-    writeFileSync(`${file}.new`, text)
-    renameSync(`${file}.new`, file)
-  }
-  set(offset)
-  const env = {
-    LD_PRELOAD: LIBRARY,
-    FAKETIME_TIMESTAMP_FILE: file,
-    FAKETIME_NO_CACHE: "1",
-    FAKETIME_DONT_FAKE_MONOTONIC: "1",
-  }
-  return { env, set }
-}
 
 async function withHosts(use: (cluster: TestCluster, server: TestNode, client: TestNode) => Promise<void>) {
   const cluster = await TestCluster.start({ nodes: ["s1", "c1"], start: false })
@@ -47,12 +30,12 @@ async function saveBackup({ scratch }: TestCluster, server: TestNode): Promise<s
   return [file, "--passphrase-file", key]
 }
 
-describeUnless(NOT_ROOT, existsSync(LIBRARY) ? null : "faketime is not installed")("wrong clocks", () => {
+describeUnless(NOT_ROOT, NO_FAKETIME)("wrong clocks", () => {
   test.each(["+400d", "-9000d"])(
     "a cluster that was founded with a clock at %s works when the clock is right",
     (offset) =>
       withHosts(async (cluster, server, client) => {
-        await server.serve({ env: fakeClock(cluster, offset).env })
+        await server.serve({ env: shiftedClock(cluster, offset).env })
         await server.stop()
         await server.resume()
         await client.join(server)
@@ -66,7 +49,7 @@ describeUnless(NOT_ROOT, existsSync(LIBRARY) ? null : "faketime is not installed
     () =>
       withHosts(async (cluster, server, client) => {
         await server.serve()
-        await client.join(server, { env: fakeClock(cluster, "-400d").env })
+        await client.join(server, { env: shiftedClock(cluster, "-400d").env })
         expect(problemOf(client, "clock_skew")?.message).toContain("400 days behind that of the leader s1")
         expect(client.try("token ls").stderr).toContain("400 days behind")
       }),
@@ -77,7 +60,7 @@ describeUnless(NOT_ROOT, existsSync(LIBRARY) ? null : "faketime is not installed
     "a token outlasts a jump of the server's clock, and what was made meanwhile is named",
     () =>
       withHosts(async (cluster, server, client) => {
-        const clock = fakeClock(cluster, "+0")
+        const clock = shiftedClock(cluster, "+0")
         await server.serve({ env: clock.env })
         const words = joinWords(client, server, server.ovl("token create"))
         clock.set("+400d")

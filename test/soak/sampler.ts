@@ -55,9 +55,12 @@ export class Sampler {
   #sampleDaemon(node: TestNode, newRounds: number): void {
     const { pid, stderr } = node.daemon!
     if (pid === null) throw new Error(`the daemon of ${node.name} has ended: ${stderr.slice(-2_000)}`)
-    // Without mapped files: the program and the store, whose pages the kernel takes back when it needs them.
-    const kilobytes = /^RssAnon:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))![1]
-    this.#add(node, "memory, MB", "size", Number(kilobytes) / 1_024)
+    const status = readFileSync(`/proc/${pid}/status`, "utf8")
+    const megabytes = (field: string) => Number(new RegExp(`^${field}:\\s+(\\d+)`, "m").exec(status)![1]) / 1_024
+    // RssAnon leaves out the program and the store, whose pages the kernel takes back when it needs them.
+    this.#add(node, "memory, MB", "size", megabytes("RssAnon"))
+    // VmData shows an allocator that keeps reserving arenas which it hardly uses (oven-sh/bun#42652).
+    this.#add(node, "reserved memory, MB", "size", megabytes("VmData"))
     this.#add(node, "descriptors", "count", this.#countDescriptors(node, pid))
     this.#add(node, "log, bytes a round", "rate", (stderr.length - (this.#logBytes.get(node) ?? 0)) / newRounds)
     this.#logBytes.set(node, stderr.length)
