@@ -149,7 +149,7 @@ export const SUITES: readonly Suite[] = [
     needsRoot: true,
     files: [
       "test/sim/big-cluster",
-      ...named("test/long", "recovery-chores uptime workload-chores"),
+      ...named("test/long", "recovery-chores workload-chores"),
       ...named("test/netns", "crash-steps first-packet"),
       ...named(
         "test/e2e",
@@ -286,6 +286,14 @@ export const SUITES: readonly Suite[] = [
     minutes: 4,
     needsRoot: true,
     files: ["test/long/absent-hosts"],
+  },
+  {
+    name: "uptime",
+    about: "daemons and supervisors cross 25 and 50 days of uptime on a shifted clock; a daemon aborts",
+    level: "long",
+    minutes: 8,
+    needsRoot: true,
+    files: ["test/long/uptime"],
   },
   {
     name: "lab-sites",
