@@ -15,6 +15,7 @@ import { HOST_MEMBER_CHORES } from "./steps/host-members.ts"
 import { HOST_CHORES } from "./steps/hosts.ts"
 import { INSIDE_CHORES } from "./steps/inside.ts"
 import { KEY_CHORES } from "./steps/keys.ts"
+import { LABEL_RULE_CHORES } from "./steps/label-rules.ts"
 import { LISTING_CHORES } from "./steps/listings.ts"
 import { MEMBERSHIP_CHORES } from "./steps/membership.ts"
 import { MOVE_CHORES } from "./steps/moves.ts"
@@ -77,6 +78,7 @@ export const CHORES: readonly Chore[] = [
   ...LISTING_CHORES,
   ...CONTAINER_CHORES,
   ...DOCKER_NETWORK_CHORES,
+  ...LABEL_RULE_CHORES,
 ]
 
 /** Those whose command contains none of the texts. */

@@ -125,6 +125,10 @@ testWithDocker(
         h2: docker network create -d ovl --ipam-driver ovl red --subnet=10.65.1.0/24 --opt=encrypted
         h1: ovl run -d --name=w1 --network=red -- chores-service w1
         h2: docker run -d --name=c1 --network=red --restart=always --publish=8001:7 --publish=8001:7/udp --network-alias=db
+        h1: ovl network create green --subnet=10.65.4.0/24
+        h1: ovl name add green home.arpa --forward=198.18.9.1
+        h2: docker run -d --name=c3 --network=green
+        h2: docker-label-rule
         h2: damage-file docker.json --how=truncated
         h1: ovl network create blue --subnet=10.65.2.0/24
         h2: docker run -d --name=c2 --network=blue
