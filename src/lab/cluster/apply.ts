@@ -14,6 +14,8 @@ import { type ClusterStep, localized, needsPreparation, routesAtStart } from "./
 import { rmSync } from "node:fs"
 import { clientOf, findDaemon, stopDaemon, waitForExit } from "../host/daemon.ts"
 import { killProcesses } from "../host/processes.ts"
+import { hostsAwaitingBoot } from "../host/power-state.ts"
+import { savedWorkloads } from "../saved-state.ts"
 import type { LabPaths } from "../paths.ts"
 import { endpointNameOf, ownName } from "../tenants.ts"
 import { selfCommand } from "../../linux/self-command.ts"
@@ -77,7 +79,7 @@ export async function applyCluster(
   // Hosts start their workloads in parallel; each host starts its own in the order of the file.
   await runLimited([...clients.keys()], STARTS_AT_ONCE_MAX, async (host) => {
     for (const { workload } of runs.filter((step) => step.workload.host === host)) {
-      writeWorkloadDir(paths, workload)
+      if (!keepsFiles(paths, workload.name, topology)) writeWorkloadDir(paths, workload)
       started(await run(paths, clients.get(host)!, workload))
     }
   })
@@ -164,6 +166,13 @@ export async function restoreWorkload(paths: LabPaths, ofHost: Client, workload:
   await ofHost.of(tenantOf(workload)).removeWorkload(ownName(workload), { force: true }).catch(nullIfNotFound)
   new WorkloadDir(paths, workload.name).markExecPending()
   await run(paths, ofHost, workload)
+}
+
+/** Whether the workload returns unchanged from a power cut. Until `up` ends, lab.json has the former definitions. */
+function keepsFiles(paths: LabPaths, name: string, topology: Topology): boolean {
+  const { host, asked } = savedWorkloads(topology).find((each) => each.name === name)!
+  if (!hostsAwaitingBoot(paths).includes(host) || new WorkloadDir(paths, name).loadTask() === null) return false
+  return paths.loadState()?.workloads.some((each) => each.asked === asked) ?? false
 }
 
 /** Writes the workload's directory afresh, if it needs one. */

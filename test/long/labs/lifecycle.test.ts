@@ -156,6 +156,14 @@ describeAsRoot("a lab's workloads and hosts", () => {
       expect(await statuses()).toEqual({ client: "off", kept: "running", web: "running" })
     })
 
+    test("`lab up` after a power cut keeps a workload's files, unless the workload has changed", async () => {
+      const bootsAfterUp = (file: string) =>
+        machine.output(`ovl lab power off n2; ovl lab up -q ${file}; ovl lab exec web cat /run/disk/boots`)
+      machine.write("changed.yaml", SERVERS.replace("echo boot", "echo changed"))
+      expect(await bootsAfterUp("servers.yaml")).toBe("boot\nboot\n")
+      expect(await bootsAfterUp("changed.yaml")).toBe("changed\n")
+    })
+
     test("`lab up` powers hosts on", async () => {
       await machine.output("ovl lab power off n1 n3; ovl lab up -q servers.yaml")
       expect(await machine.commands.failures()).toEqual([])
