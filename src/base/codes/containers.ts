@@ -13,6 +13,14 @@ export const CONTAINER_CODES = {
       "It has more than 1,024, one is no valid DNS name, or a node older than 0.3.0 limits them to 32 short ones.",
     remedy: "Remove these aliases or upgrade the older nodes, then restart the container.",
   },
+  image_label_allowed: {
+    kinds: [],
+    problem: "warning",
+    means: "A rule gives a container access by a label that comes from its image.",
+    causes: "A service of the network selects the same label, so the container's endpoint stores it.",
+    remedy:
+      "Let the rule select a label that no service selects. If the access is intended, name the service in the rule.",
+  },
   labels_omitted: {
     kinds: [],
     problem: "warning",

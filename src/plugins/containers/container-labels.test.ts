@@ -158,6 +158,19 @@ test("a rule takes no member from a service that selects a label of the image", 
   expect([catchUps, await fit(web, "healthy", web)]).toEqual([2, {}])
 })
 
+test("access by an image's label that a service selects is a warning, unlike access by the container's own", async () => {
+  const { labels, change, fit } = world()
+  const value = { id: "r", networkId: RED, from: "label:role=web", to: "db", ports: [], created: "" }
+  const web = { role: "web" }
+  change(selecting("label:role=web"))
+  await fit(web, "healthy", web)
+  expect(labels.problems()).toEqual([])
+  change({ type: "rule", id: value.id, value })
+  expect(labels.problems()).toMatchObject([{ code: "image_label_allowed" }])
+  await fit(web)
+  expect(labels.problems()).toEqual([])
+})
+
 test("a rule is left out whole if one of its labels is the image's", async () => {
   const ofImage = { "ovl.rule.all.to": "net:outside", "ovl.rule.db.port": "5432" }
   const found = await world().fit({ ...ofImage, "ovl.rule.db.to": "db", "ovl.rule.web.to": "web" }, "healthy", ofImage)

@@ -61,6 +61,8 @@ export class ContainerLabels {
   readonly #listeners = new Set<() => Promise<unknown>>()
   /** The labels that could not be stored, by endpoint id. */
   readonly #omitted = new Map<string, Omitted>()
+  /** The selectors of the stored labels that come from a container's image, by endpoint id. */
+  readonly #ofImage = new Map<string, string[]>()
   /** The rules that select by a label, by id. `#services` holds such services likewise. */
   readonly #rules = new Map<string, RuleRecord>()
   readonly #services = new Map<string, ServiceRecord>()
@@ -102,7 +104,8 @@ export class ContainerLabels {
     const hasChanged = (kind: string) => snapshot || changes.some(({ type }) => type === kind)
     if (hasChanged("node")) this.#isSupported = nodesWithout(clusterState.nodes.values(), "services").length === 0
     if (this.#followRecords({ snapshot, changes })) this.#followSelectors()
-    for (const id of this.#omitted.keys()) if (!clusterState.endpoints.has(id)) this.#omitted.delete(id)
+    for (const byEndpoint of [this.#omitted, this.#ofImage])
+      for (const id of byEndpoint.keys()) if (!clusterState.endpoints.has(id)) byEndpoint.delete(id)
   }
 
   /** Updates `#rules` and `#services`. Returns true if a record that selects by a label has changed. */
@@ -167,6 +170,9 @@ export class ContainerLabels {
     const { kept, omitted } = this.#choose(all, origin, isOnlyOfRule)
     if (id && omitted.keys.length > 0) this.#omitted.set(id, omitted)
     else if (id) this.#omitted.delete(id)
+    const ofImage = Object.keys(kept).filter((key) => !isOwn(origin, key) && !(key in given))
+    const selectors = ofImage.map((key) => labelSelectorText(key, all[key]!))
+    if (id && origin.isComplete) this.#ofImage.set(id, selectors)
     if (!this.#isSupported) return undefined
     const isOfCompose = all[COMPOSE_ONE_OFF] === "False" && origin.ownKeys.includes(COMPOSE_HASH)
     const name = (isOfCompose && all[COMPOSE_SERVICE]) || (!origin.isComplete && stored?.[MEMBERSHIP_LABEL]) || Name
@@ -182,10 +188,7 @@ export class ContainerLabels {
   #choose(all: Labels, origin: LabelOrigin, isOfRule: KeyTest): { kept: Labels; omitted: Omitted } {
     const keys = Object.keys(all).filter((key) => all[COMPOSE_ONE_OFF] !== "True" || !isServiceLabel(key))
     if (!this.#isSupported) return { kept: {}, omitted: { keys: keys.filter(isDefining), hint: TOO_OLD } }
-    // Compose sets the service's name on each container, and the same on the images that it builds.
-    const isOwn = (key: string) =>
-      origin.ownKeys.includes(key) || (key === COMPOSE_SERVICE && origin.ownKeys.includes(COMPOSE_HASH))
-    const inherited = keys.filter((key) => (isDefining(key) || isOfRule(key)) && !isOwn(key))
+    const inherited = keys.filter((key) => (isDefining(key) || isOfRule(key)) && !isOwn(origin, key))
     const decisive = keys.filter((key) => this.#selected.has(key) || isDefining(key) || isOfRule(key))
     const wanted = [...new Set([...inherited, ...decisive, ...keys.filter(isAlwaysStored)])]
     const fits = (key: string) =>
@@ -199,6 +202,25 @@ export class ContainerLabels {
   }
 
   problems(): Problem[] {
+    return [...this.#omittedLabels(), ...this.#accessByImages()]
+  }
+
+  /** Reports the containers that are a rule's clients by a label of their image, which is stored for a service. */
+  #accessByImages(): Problem[] {
+    return [...this.#ofImage].flatMap(([id, selectors]) => {
+      const endpoint = this.#deps.clusterState.endpoints.get(id)
+      if (!endpoint || selectors.length === 0) return []
+      const rule = this.#rules
+        .values()
+        .find((each) => each.networkId === endpoint.networkId && selectors.includes(each.from))
+      if (!rule) return []
+      const message = `endpoint ${endpoint.name}: its image's ${rule.from} gives it access to ${rule.to}, because a service selects that label too`
+      const hint = "let the rule select a label that no service selects"
+      return problemOfTenant({ code: "image_label_allowed", message, hint, level: "warning" }, endpoint.tenant)
+    })
+  }
+
+  #omittedLabels(): Problem[] {
     return [...this.#omitted].map(([id, { keys, hint }]) => {
       const { name, tenant } = this.#deps.clusterState.endpoints.get(id) ?? {}
       const first = JSON.stringify(keys[0]!.slice(0, 100))
@@ -241,6 +263,11 @@ function withoutWidened(kept: readonly string[], all: readonly string[]): string
   const broken = new Set(all.filter((key) => isRuleLabel(key) && !kept.includes(key)).map(clientLabelOf))
   if (all.includes(PUBLISH_FROM_LABEL) && !kept.includes(PUBLISH_FROM_LABEL)) broken.add(PUBLISH_LABEL)
   return kept.filter((key) => !broken.has(isRuleLabel(key) ? clientLabelOf(key) : key))
+}
+
+function isOwn({ ownKeys }: LabelOrigin, key: string): boolean {
+  // Compose sets the service's name on each container, and the same on the images that it builds.
+  return ownKeys.includes(key) || (key === COMPOSE_SERVICE && ownKeys.includes(COMPOSE_HASH))
 }
 
 function isDefining(key: string): boolean {
