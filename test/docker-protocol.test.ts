@@ -22,6 +22,7 @@ import type { NetworkRecord } from "../src/model/networks/network.ts"
 import { DockerApi } from "../src/plugins/docker/docker-api.ts"
 import { DockerDriver } from "../src/plugins/docker/driver.ts"
 import type { PluginContext, PluginHost } from "../src/plugins/docker/host.ts"
+import { NetworkAdoption } from "../src/plugins/docker/networks/network-adoption.ts"
 import { SavedState } from "../src/plugins/docker/saved-state.ts"
 import type { PluginCalls } from "../src/plugins/docker/plugin-socket.ts"
 import { openMemoryStore } from "../src/store/open-memory.ts"
@@ -166,6 +167,20 @@ describe.each([...ENGINES])("Docker %s", (version) => {
 })
 
 describe("the driver", () => {
+  test.each([
+    ["172.20.0.1", ["172.20.0.0/16"]],
+    ["172.20.0.254", []],
+  ])("before Docker's next default subnet, and with the gateway %s, replaces %j", async (gateway, replaced) => {
+    const adoption = new NetworkAdoption(context)
+    context.api.createNetwork = async ({ Options }) => {
+      adoption.defaultSubnets.observe(Options!, ["172.21.0.0/16"])
+      throw new Error("refused")
+    }
+    const pools = [{ subnet: "172.20.0.0/16", gateway, hasAuxAddresses: false, isOfDocker: true }]
+    await adoption.check({ dockerId: "new", options: {}, internal: false, pools })
+    expect(adoption.chosenFor("new")).toEqual([...replaced])
+  })
+
   test("answers identical requests for a pool identically", async () => {
     const engine = new DockerEngine("20.10", calls)
     const params = { Pool: "10.65.10.0/24", Options: { "ovl.network": red.id }, V6: false }

@@ -9,7 +9,7 @@ import { requireFeature } from "../../../model/versions/features.ts"
 import { networkNameTaken } from "../../../cluster/networks/errors.ts"
 import { checkEgressClash, checkMtuFits } from "../../../model/networks/network-fit.ts"
 import { checkNetworkSpec } from "../../../cluster/networks/validate.ts"
-import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
+import { bareIp, familyOf, parseSubnet } from "../../../model/addresses/ip.ts"
 import { foldName } from "../../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/networks/network.ts"
 import { checkClosed, checkEncryption, specOfOptions } from "../../containers/network-options.ts"
@@ -22,7 +22,7 @@ import { DEFAULT_PREFIX, FreeSubnets } from "./free-subnets.ts"
 import { checkSameSettings } from "./network-differences.ts"
 import { NETWORK_OPTION, requireGateway, specOf } from "./network-spec.ts"
 import { notFound } from "../../../model/lookup.ts"
-import { validateSubnets } from "../../../model/addresses/network-subnets.ts"
+import { chooseGateway, validateSubnets } from "../../../model/addresses/network-subnets.ts"
 import { qualifiedName } from "../../../model/tenants/tenant.ts"
 import { splitNetworkName } from "../../containers/runtime-names.ts"
 import { featureOfNetwork, networkSettings } from "../../../model/networks/network-settings.ts"
@@ -72,7 +72,11 @@ export class NetworkAdoption {
     checkNetworkSpec(spec)
     await this.#checkCluster(spec)
     const clashes = (subnet: string) => this.#clashes(subnet, internal)
-    const chosen = pools[0]?.isOfDocker ? await this.defaultSubnets.inquire(dockerId, given, clashes) : offered
+    // Docker's own choice of a gateway is the subnet's first address, so the user has typed a subnet with another.
+    const unclear = subnets.flatMap(({ subnet, gateway }) =>
+      gateway === chooseGateway(parseSubnet(subnet), undefined) ? subnet : [],
+    )
+    const chosen = pools[0]?.isOfDocker ? await this.defaultSubnets.inquire(dockerId, unclear, clashes) : offered
     const typed = subnets.filter(({ subnet }) => !chosen.some((each) => each.subnet === subnet))
     checkEgressClash(spec, typed, node.clusterState.nodes.values())
     if (chosen.length > 0) state.chosen.set(dockerId, chosen)
@@ -161,6 +165,7 @@ export class NetworkAdoption {
       }
       const created = await node.cluster.createNetwork({ ...spec, author: { node: node.name, program: "docker" } })
       await node.waitForRevision(created.revision)
+      this.#logReplacedSubnets(created.network, chosen)
       return created.network
     } catch (error) {
       if (asOvlError(error).code !== "network_name_taken") throw error
@@ -175,6 +180,18 @@ export class NetworkAdoption {
       checkClosed(network.Options ?? {}, existing)
       return existing
     }
+  }
+
+  /** The answer to Docker's call has no room for a notice, so only the log can tell of a replaced subnet. */
+  #logReplacedSubnets(record: NetworkRecord, chosen: readonly string[]): void {
+    const hint = "with --ipam-driver ovl, a --subnet is always kept"
+    for (const subnet of chosen)
+      if (!record.subnets.some((each) => each.subnet === subnet))
+        this.#c.log.info("replaced a subnet that seems to be a default", {
+          network: qualifiedName(record),
+          subnet,
+          hint,
+        })
   }
 
   /**
