@@ -155,7 +155,8 @@ export class EndpointAllocator {
     const [ip, ip6 = null] = entry()?.addresses ?? []
     const isHeld = () => !needsServer && [entry()].some((each) => each && this.#deps.reservations.holds(each))
     const createAsRequested = async () => (await this.create([spec], egress))[0]!
-    if (needsServer ? !this.#deps.contact.isUp : this.#deps.contact.isOutage && !isHeld()) throw noReservation()
+    if (needsServer && !this.#deps.contact.isUp) throw mightSwap()
+    if (!needsServer && this.#deps.contact.isOutage && !isHeld()) throw noReservation()
     if (ip === undefined) return createAsRequested()
     const wanted = { ...spec, ip, ip6 }
     try {
@@ -291,6 +292,12 @@ function recordOf(
     state: "up",
     created: new Date(now).toISOString(),
   }
+}
+
+function mightSwap(): OvlError {
+  return new OvlError("no_server", "no server answers, and containers that start together might swap addresses", {
+    hint: "start them one after the other",
+  })
 }
 
 function noReservation(): OvlError {

@@ -97,6 +97,27 @@ for (const release of ["installed", "current"] as const)
         expect(answering(edge.inside(name), ["other.example.test:80"])).toEqual(["other.example.test:80"])
     })
 
+    test("a container that loses its endpoint stays closed on a bridge network, until Docker disconnects it", async () => {
+      const { engine, node } = edge
+      engine.docker("network create spare")
+      engine.run("app", "--network shut")
+      engine.docker("network connect spare app")
+      await engine.endpoint("app")
+      await until(() => engine.resolves("app", "app.spare").length > 0)
+      const expectBlocked = async () => {
+        expect(answering(edge.inside("app"), [], REFUSED)).toEqual([])
+        expect(edge.outside.askedNames().filter((name) => name.includes("secret"))).toEqual([])
+        await until(() => edge.problems("container_egress_blocked").length > 0)
+      }
+      node.ovl("detach app")
+      await expectBlocked()
+      await node.stop()
+      await node.resume()
+      await expectBlocked()
+      engine.docker("network disconnect shut app")
+      expect(answering(edge.inside("app"), ["other.example.test:80"])).toEqual(["other.example.test:80"])
+    })
+
     test("a port that Docker publishes for a closed container answers", async () => {
       await edge.runSender("app", "--network shut -p 8080:80")
       await startServer(edge.inside("app"), ["0.0.0.0"])

@@ -28,8 +28,8 @@ function world() {
   }
   const part = start()
   part.setSandboxes(SANDBOXES)
-  const connect = (netns: string, address: string) => {
-    const port = { device: `veth-${netns}`, bridge: DOCKER_GATEWAY_BRIDGE }
+  const connect = (netns: string, address: string, bridge: string = DOCKER_GATEWAY_BRIDGE) => {
+    const port = { device: `veth-${netns}`, bridge }
     kernel.interfaces.set(netns, [
       { name: "eth1", kind: "veth", mac: "02:42:ac:12:00:02", isUp: true, addresses: [address], port },
     ])
@@ -87,6 +87,18 @@ test("a container that loses its endpoint is blocked until Docker disconnects it
   expect(sources()).toEqual([[]])
   expect(part.problems()).toMatchObject([{ code: "container_egress_blocked" }])
   part.release("app")
+  expect(sources()).toBeUndefined()
+})
+
+test("a container that loses its endpoint is blocked on other bridges too, also by the next daemon", () => {
+  const { clusterState, part, start, connect, sources } = world()
+  connect("app", ADDRESS, "docker0")
+  clusterState.applyUnversioned([{ type: "endpoint", id: endpoint.id, value: null }])
+  part.refresh()
+  const next = start()
+  next.setSandboxes(SANDBOXES)
+  expect(sources()).toEqual([[]])
+  next.setSandboxes(new Map())
   expect(sources()).toBeUndefined()
 })
 

@@ -165,7 +165,7 @@ export class ContainerPorts implements Part {
     for (const { netns } of starting) this.#ports.outdate(netns)
     const hasUnknown = this.#mayLackContainer()
     if (!hasUnknown) this.#inheritedAdmitted = null
-    this.#ports.update(containers, hasUnknown || !scheduler.mayRemove)
+    this.#ports.update(containers, hasUnknown || !scheduler.mayRemove, this.#lostContainers())
     const recorded = containers.filter(({ isRecorded }) => isRecorded)
     for (const container of recorded) this.#register(container)
     const closed = recorded.filter(({ isClosed }) => isClosed).flatMap(({ netns }) => this.#ports.of(netns))
@@ -244,6 +244,11 @@ export class ContainerPorts implements Part {
     if (this.#sandboxes) return isFromDisk && this.#sandboxes.keys().some((id) => !clusterState.endpoints.has(id))
     const unplaced = this.#endpoints().filter(({ netns }) => netns === HOST_NAMESPACE)
     return isFromDisk || closingNetworks(clusterState, unplaced).length > 0
+  }
+
+  #lostContainers(): NamespacePath[] | null {
+    const { endpoints } = this.deps.clusterState
+    return this.#sandboxes && [...this.#sandboxes].flatMap(([id, netns]) => (endpoints.has(id) ? [] : netns))
   }
 
   #endpoints(): EndpointRecord[] {

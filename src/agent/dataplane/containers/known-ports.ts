@@ -64,8 +64,11 @@ export class KnownPorts {
     for (const port of this.#byDevice.values()) if (port.netns === netns) this.#byDevice.delete(port.device)
   }
 
-  /** Finds the containers' ports. `mayLackOwners` means that a container of this node may be missing from the list. */
-  update(owners: readonly Owner[], mayLackOwners: boolean): void {
+  /**
+   * Finds the containers' ports. `mayLackOwners` means that a container of this node may be missing from the list.
+   * `lost` has the containers that have lost an endpoint without Docker, or is null until the driver has started.
+   */
+  update(owners: readonly Owner[], mayLackOwners: boolean, lost: readonly NamespacePath[] | null): void {
     const former = this.#byDevice
     const namespaces = new Set(former.values().map(({ netns }) => netns))
     // An open container is read only if it may have a known port, which it then frees.
@@ -83,10 +86,14 @@ export class KnownPorts {
         const current = isPinned ? known : { ...port, mac: inner.mac, addresses: sourcesOf(inner), isFiltered: false }
         if (isRecorded) found.push({ ...current, netns, isClosed })
       }
+    const lostDevices = lost?.flatMap(read).map(({ port }) => port?.device)
+    // An earlier daemon has bound the port of a lost container to no address.
+    const isLost = ({ device, addresses }: KnownPort) => lostDevices?.includes(device) ?? addresses.length === 0
     // A port on another bridge may be that of a container which has left ovl's networks while the daemon was down.
-    const staysClosed = ({ isClosed, bridge, device }: KnownPort) =>
-      isClosed && (bridge === DOCKER_GATEWAY_BRIDGE || mayLackOwners) && this.kernel.bridgeOf(device) !== null
-    this.orphans = [...unclaimed.values()].filter(staysClosed).map((port) => ({ ...port, isFiltered: false }))
+    const staysClosed = (port: KnownPort) => port.bridge === DOCKER_GATEWAY_BRIDGE || mayLackOwners || isLost(port)
+    this.orphans = [...unclaimed.values()]
+      .filter((port) => port.isClosed && staysClosed(port) && this.kernel.bridgeOf(port.device) !== null)
+      .map((port) => ({ ...port, isFiltered: false }))
     this.#byNamespace = Map.groupBy(found, ({ netns }) => netns)
     this.#byDevice = new Map([...found, ...this.orphans].map((port) => [port.device, port]))
   }

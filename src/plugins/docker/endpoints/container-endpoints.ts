@@ -5,6 +5,7 @@
 import type { PlacedEndpoint } from "../../../agent/endpoints/endpoint-creator.ts"
 import { tenantDiffers } from "../../../agent/endpoints/target-namespace.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../../base/errors.ts"
+import { isNamespace } from "../../../linux/namespaces.ts"
 import { bareIp, canonicalIp, type Family } from "../../../model/addresses/ip.ts"
 import { isOfDockerDriver } from "../../../model/endpoints/endpoint-kind.ts"
 import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
@@ -12,6 +13,7 @@ import { addressesOf, type EndpointRecord } from "../../../model/endpoints/endpo
 import type { DockerNetwork } from "../docker-api.ts"
 import { type PluginContext, PROGRAM } from "../host.ts"
 import { ContainerResolvers } from "../names/container-resolvers.ts"
+import type { Binding } from "../saved-state.ts"
 import { AddressLeases } from "./address-leases.ts"
 import { ContainerRecords } from "./container-records.ts"
 import { assert } from "../../../base/assert.ts"
@@ -186,11 +188,21 @@ export class ContainerEndpoints {
 
   /**
    * Drops the bindings of endpoints that were removed without Docker. Otherwise their DNS listeners would keep the
-   * containers' namespaces alive.
+   * containers' namespaces alive. A closed container keeps its bindings, and so stays closed, while `isInDocker` holds.
    */
-  unbindRemoved(): void {
-    for (const dockerEndpoint of this.#c.state.bindings.keys())
-      if (!this.#endpointOf(dockerEndpoint)) this.#unbind(dockerEndpoint)
+  unbindRemoved(isInDocker = (_dockerEndpoint: string) => true): void {
+    for (const [dockerEndpoint, binding] of this.#c.state.bindings) {
+      if (this.#endpointOf(dockerEndpoint)) continue
+      if (!isInDocker(dockerEndpoint) || !this.#staysClosed(binding)) this.#unbind(dockerEndpoint)
+    }
+  }
+
+  /** Whether the container runs on without any endpoint, on a network with closed egress. */
+  #staysClosed({ dockerNetwork, sandbox }: Binding): boolean {
+    const { node, state } = this.#c
+    const network = node.clusterState.networks.get(state.networks.get(dockerNetwork) ?? "")
+    if (!network?.closedEgress || sandbox === null) return false
+    return isNamespace(sandbox) && this.inSandbox(sandbox).length === 0
   }
 
   /** False while an endpoint is being joined to a container, or may be an orphan. */
@@ -204,7 +216,8 @@ export class ContainerEndpoints {
    * engine may have added endpoints in the seconds since.
    */
   async compare(networks: readonly DockerNetwork[], listedAt: number): Promise<void> {
-    this.unbindRemoved()
+    const listed = networks.flatMap(({ Containers }) => Object.values(Containers ?? {}))
+    this.unbindRemoved((id) => listed.some(({ EndpointID }) => EndpointID === id))
     const shown = new Set<string>()
     for (const { Id, Containers } of networks)
       for (const { Name, EndpointID, IPv4Address, IPv6Address } of Object.values(Containers ?? {})) {
@@ -296,8 +309,8 @@ export class ContainerEndpoints {
    * short election or a slow server must not fail the container's start.
    */
   async #create(network: string, wanted: Omit<PlacedEndpoint, "program" | "network">): Promise<EndpointRecord> {
-    // A request that needs a server, as at a boot, is not retried: ovl itself starts the failed container again later.
-    const lastTryAt = performance.now() + (wanted.needsServer ? 0 : CREATE_RETRIED_MS)
+    // At a boot, a request that needs a server is not retried: ovl itself starts the failed container again later.
+    const lastTryAt = performance.now() + (wanted.needsServer && !this.#c.api.hasEventStream ? 0 : CREATE_RETRIED_MS)
     for (;;) {
       try {
         return await this.#c.endpoints.createPlaced({ program: PROGRAM, network, ...wanted })
