@@ -1,14 +1,17 @@
 /** Implements `Diagnostics` for the real kernel. */
 import { existsSync, readFileSync } from "node:fs"
 import { LinuxError } from "../linux/errno.ts"
+import { watchDelivery } from "../linux/ip-sockets.ts"
 import { listeningProcesses } from "../linux/listening-sockets.ts"
 import { withNamespace } from "../linux/namespaces.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../model/kernel/dataplane.ts"
 import { link, NetlinkSocket, neigh, route } from "../netlink/index.ts"
+import { FAMILY_INET, NetfilterSocket } from "../netlink/nfnetlink.ts"
 import { NftTrace } from "../netlink/nft-trace.ts"
 import { acceptQueue, listeningPorts, unaccepted } from "../netlink/sock-diag.ts"
 import { payload } from "./firewall/matches.ts"
-import { creationOf } from "./tables/table.ts"
+import { exclusionTable } from "./flows/tables.ts"
+import { creationOf, type Table } from "./tables/table.ts"
 import { hasPortmapRules } from "./firewall/portmap.ts"
 import { rule, TRACE } from "./firewall/rule.ts"
 import type { Diagnostics } from "./kernel.ts"
@@ -17,8 +20,6 @@ import { readSysctl } from "./sysctl.ts"
 const CONNTRACK = "/proc/sys/net/netfilter/nf_conntrack"
 /** The trace chains run before defragmentation and before the table `raw`. */
 const TRACE_PRIORITY = -500
-/** `InDelivers` is the ninth number of the row `Ip:` (net/ipv4/proc.c). */
-const IN_DELIVERS = { 4: /^Ip:(?: \d+){8} (\d+)/m, 6: /^Ip6InDelivers\s+(\d+)/m } as const
 
 export const linuxDiagnostics: Diagnostics = {
   route(ns, to, from, iif) {
@@ -33,13 +34,10 @@ export const linuxDiagnostics: Diagnostics = {
     return neigh.list(socket).flatMap(({ ip, mac }) => (mac === null ? [] : { ip, mac }))
   },
 
-  deliveredPackets(ns, family) {
-    const path = `/proc/thread-self/net/snmp${family === 6 ? 6 : ""}`
-    const read = () => (existsSync(path) ? readFileSync(path, "latin1") : "")
-    const text = ns === HOST_NAMESPACE ? read() : withNamespace(ns, read)
-    const found = IN_DELIVERS[family].exec(text)
-    return found && Number(found[1])
-  },
+  watchDelivery: (ns, family, pattern) =>
+    unlessRefused(() => watchDelivery(ns === HOST_NAMESPACE ? undefined : ns, family, pattern)),
+
+  excludeFlow: (ns, name, client) => unlessRefused(() => installUntilClosed(ns, exclusionTable(name, client))),
 
   sysctl: (ns, key) => (ns === HOST_NAMESPACE ? readSysctl(key) : withNamespace(ns, () => readSysctl(key))),
 
@@ -62,18 +60,33 @@ export const linuxDiagnostics: Diagnostics = {
     const rules = marks.map(({ offset, value }) => rule([payload("transport", offset, value)], TRACE, "ovl trace"))
     const hooks = ["prerouting", "output"] as const
     const chains = hooks.map((hook) => ({ name: hook, hook, priority: TRACE_PRIORITY, rules }))
-    try {
-      return new NftTrace(ns, creationOf({ family: "inet", name, chains }, true))
-    } catch (error) {
-      if (error instanceof LinuxError) return null
-      throw error
-    }
+    return unlessRefused(() => new NftTrace(ns, creationOf({ family: "inet", name, chains }, true)))
   },
 
   async findCause(packets, send) {
     const { findCause } = await import("./causes/find-cause.ts")
     return findCause(linuxDiagnostics, packets, send)
   },
+}
+
+function installUntilClosed(ns: NamespacePath, table: Table): NetfilterSocket {
+  const socket = NetfilterSocket.open(ns)
+  try {
+    socket.commit(creationOf(table, true), FAMILY_INET)
+    return socket
+  } catch (error) {
+    socket.close()
+    throw error
+  }
+}
+
+function unlessRefused<T>(call: () => T): T | null {
+  try {
+    return call()
+  } catch (error) {
+    if (error instanceof LinuxError) return null
+    throw error
+  }
 }
 
 function within<T>(ns: NamespacePath, read: () => T): T {

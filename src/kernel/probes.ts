@@ -1,5 +1,5 @@
 /** The parts of `Kernel` that diagnose the host, and that send and capture packets. */
-import type { UdpCaptureOptions } from "../linux/ip-sockets.ts"
+import type { DeliveryWatch, PacketPattern, UdpCaptureOptions } from "../linux/ip-sockets.ts"
 import type { ListeningPort, ListeningProcess } from "../linux/listening-sockets.ts"
 import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
 import type { FoundCause, SoughtPacket } from "../model/diagnostics/sought-packet.ts"
@@ -16,6 +16,7 @@ export interface TransportMark {
   value: Uint8Array
 }
 
+export type { DeliveryWatch, PacketPattern }
 export type RuleTrace = Pick<NftTrace, "read" | "close">
 export type RuleVerdict = ReturnType<RuleTrace["read"]>[number]
 
@@ -38,11 +39,13 @@ export interface Diagnostics {
   sysctl(ns: NamespacePath, key: string): string | null
   /** Returns the namespace's neighbour entries that have a MAC. */
   neighbours(ns: NamespacePath): { ip: string; mac: string }[]
+  /** Watches for packets that pass the namespace's firewall on their way to its sockets. Null if the kernel refuses. */
+  watchDelivery(ns: NamespacePath, family: 4 | 6, pattern: PacketPattern): DeliveryWatch | null
   /**
-   * Returns the number of packets that have passed the namespace's firewall on their way to its sockets, or null if the
-   * kernel does not count them.
+   * Keeps a client's connection out of a network's allowed flows until the result is closed, by installing a table
+   * called `name`. Returns null if the kernel cannot tie a table to a socket.
    */
-  deliveredPackets(ns: NamespacePath, family: 4 | 6): number | null
+  excludeFlow(ns: NamespacePath, name: string, client: { address: string; port: number }): OpenSocket | null
   listeningPorts(ns: NamespacePath): ListeningPort[]
   /** Reads the accept queue of a TCP port at these addresses. The queue is empty if nothing listens. */
   acceptQueue(ns: NamespacePath, addresses: readonly string[], port: number): AcceptQueue

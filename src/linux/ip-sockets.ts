@@ -220,6 +220,7 @@ const LOAD_HALF = 0x48 // a = 16 bits at x + k: BPF_LD | BPF_H | BPF_IND
 const LOAD_WORD = 0x40 // BPF_LD | BPF_W | BPF_IND
 const JUMP_EQUAL = 0x15 // BPF_JMP | BPF_JEQ | BPF_K
 const RETURN = 0x06 // BPF_RET | BPF_K
+const LOAD_TRANSPORT_AT: Record<AddressFamily, Instruction> = { 4: [LOAD_HEADER_LENGTH, 0, 0, 0], 6: [LOAD_X, 0, 0, 0] }
 
 /**
  * Returns a BPF program that accepts UDP packets to the port that contain the words. The filter sees IPv4 packets from
@@ -235,14 +236,19 @@ export function filterProgram({
     [LOAD_HALF, 2, port],
     ...words.map(({ offset, value }): [number, number, number] => [LOAD_WORD, UDP_HEADER_BYTES + offset, value]),
   ]
-  const program: Instruction[] = [family === 4 ? [LOAD_HEADER_LENGTH, 0, 0, 0] : [LOAD_X, 0, 0, 0]]
+  const program: Instruction[] = [LOAD_TRANSPORT_AT[family]]
   tests.forEach(([load, at, value], index) => {
     const toRefusal = (tests.length - index - 1) * 2 + 1
     program.push([load, 0, 0, at])
     if (index === 0 && otherPort !== undefined) program.push([JUMP_EQUAL, 1, 0, otherPort])
     program.push([JUMP_EQUAL, 0, toRefusal, value])
   })
-  program.push([RETURN, 0, 0, 0xffffffff], [RETURN, 0, 0, 0])
+  return encodeFilter(program)
+}
+
+/** Encodes the tests, followed by one instruction that accepts the packet and one that refuses it. */
+function encodeFilter(tests: readonly Instruction[]): Uint8Array {
+  const program: Instruction[] = [...tests, [RETURN, 0, 0, 0xffffffff], [RETURN, 0, 0, 0]]
   const bytes = new Uint8Array(program.length * 8)
   const view = new DataView(bytes.buffer)
   program.forEach(([code, jt, jf, k], index) => {
@@ -252,6 +258,43 @@ export function filterProgram({
     view.setUint32(index * 8 + 4, k, true)
   })
   return bytes
+}
+
+/** Selects the packets of an IP protocol that have a number at an offset from their transport header. */
+export interface PacketPattern {
+  protocol: number
+  offset: number
+  bytes: 2 | 4
+  value: number
+}
+
+export interface DeliveryWatch {
+  /** Whether a selected packet has passed the firewall since the watch began. */
+  isDelivered(): boolean
+  close(): void
+}
+
+/** Watches for packets that the namespace's firewall lets through to its sockets. Throws `LinuxError`. */
+export function watchDelivery(
+  namespace: NamespaceRef | undefined,
+  family: AddressFamily,
+  { protocol, offset, bytes, value }: PacketPattern,
+): DeliveryWatch {
+  const load: Instruction = [bytes === 2 ? LOAD_HALF : LOAD_WORD, 0, 0, offset]
+  const spec = { family: family === 4 ? AF_INET : AF_INET6, type: SOCK_RAW | SOCK_NONBLOCK, protocol, namespace }
+  return openSocket(spec, (fd) => {
+    const receive = () => recvfrom(fd, new Uint8Array(1), new Uint8Array(28)) >= 0
+    // The socket has queued any packet since it was opened, so it is emptied while a filter refuses all packets.
+    setSocketFilter(fd, encodeFilter([[RETURN, 0, 0, 0]]))
+    while (receive());
+    setSocketFilter(fd, encodeFilter([LOAD_TRANSPORT_AT[family], load, [JUMP_EQUAL, 0, 1, value]]))
+    let hasReceived = false
+    const isDelivered = () => {
+      hasReceived ||= receive()
+      return hasReceived
+    }
+    return { isDelivered, close: () => close(fd) }
+  })
 }
 
 /** The address families of IPv4 and IPv6. */

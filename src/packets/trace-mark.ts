@@ -3,7 +3,7 @@ import { type Family, ipBytes } from "../model/addresses/ip.ts"
 import { checksum } from "../model/diagnostics/icmp-echo.ts"
 import { ETHERNET_BYTES, IP_HEADER_BYTES, PROTOCOL, readUint16 } from "./fields.ts"
 
-const ICMP_HEADER_BYTES = 8
+export const ICMP_HEADER_BYTES = 8
 const TCP_BYTES = 20
 const UDP_BYTES = 8
 const SYN = 2
@@ -78,7 +78,7 @@ export function datagramPortOf(token: Uint8Array): number {
 }
 
 /** The identifier of the echo requests, and the source port of the TCP segment. */
-function identifierOf(token: Uint8Array): number {
+export function identifierOf(token: Uint8Array): number {
   return 32_768 + (((token[0]! << 8) | token[1]!) >> 2)
 }
 

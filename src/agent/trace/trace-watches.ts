@@ -2,7 +2,7 @@
 import { sleep } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { ADMINISTRATORS, Shares } from "../../base/shares.ts"
-import type { PacketSockets } from "../../kernel/kernel.ts"
+import type { DeliveryWatch, OpenSocket, PacketSockets } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type {
   PortReport,
@@ -15,7 +15,15 @@ import type {
   TraceTask,
 } from "../../model/diagnostics/trace.ts"
 import { isBehindNamespace, managedNamespace } from "../../model/endpoints/endpoint-kind.ts"
-import { encodeDatagramMark, encodeEchoMark, encodeSynMark } from "../../packets/trace-mark.ts"
+import { recordsFlows } from "../../model/networks/network.ts"
+import {
+  datagramPortOf,
+  encodeDatagramMark,
+  encodeEchoMark,
+  encodeSynMark,
+  identifierOf,
+} from "../../packets/trace-mark.ts"
+import { watchAnswers, watchDatagram } from "./delivery.ts"
 import { driftFaults } from "./drift-faults.ts"
 import { onwardOf } from "./forwarding.ts"
 import { hostFaults } from "./host-faults.ts"
@@ -100,10 +108,6 @@ function requireRoom(shares: Shares, share: string): void {
 interface WatchedEnd {
   end: LocalEnd
   faults: TraceFault[]
-  /**
-   * The number of packets delivered in the target's namespace before the trace. Null unless this end is a UDP target.
-   */
-  delivered: number | null
 }
 
 class Watch {
@@ -113,8 +117,9 @@ class Watch {
   readonly #points: ObservationPoints
   readonly #rules: Map<LocalEnd, RuleWatch>
   readonly #sender: Sender | null
-  /** The number of packets delivered in the sender's namespace before the trace's first packet. */
-  readonly #delivered: number | null
+  readonly #datagrams: Map<LocalEnd, DeliveryWatch | null>
+  readonly #answers: DeliveryWatch | null
+  readonly #exclusions: (OpenSocket | null)[]
   #closeAt: number
   #report: Promise<TraceEnd[]> | null = null
 
@@ -126,12 +131,13 @@ class Watch {
     this.#ends = ends.map((end) => ({
       end,
       faults: [...driftFaults(host, end), ...hostFaults(host, end)],
-      delivered: this.#countAtTarget(end),
     }))
     this.#sender = senderOf(host, task, ends)
-    this.#delivered = this.#countDelivered()
     this.#points = new ObservationPoints(host.kernel.sockets, task, ends)
     this.#rules = new Map(task.withRules ? ends.map((end) => [end, new RuleWatch(host.kernel.diagnostics, end)]) : [])
+    this.#datagrams = new Map(ends.map((end) => [end, watchDatagram(host.kernel.diagnostics, end)]))
+    this.#answers = this.#sender && watchAnswers(host.kernel.diagnostics, this.#sender, task)
+    this.#exclusions = task.isUnrecorded ? ends.map((end) => excludeFlow(host, end)) : []
     this.#closeAt = host.clock.monotonic() + WATCH_MAX_MS
     void this.#readUntilClosed().finally(onClosed)
   }
@@ -147,13 +153,12 @@ class Watch {
   async #sendAndReport(): Promise<TraceEnd[]> {
     await this.#send()
     this.#points.read()
-    return this.#ends.map((watched) => {
-      const { end, faults } = watched
+    return this.#ends.map(({ end, faults }) => {
       const onward = onwardOf(this.#host.kernel, end, this.#points.frames(end))
       return {
         role: end.role,
         watched: this.#points.watched(end),
-        sightings: this.#reported(watched, onward),
+        sightings: this.#reported(end, onward),
         places: placeDetails(end),
         onward,
         translated: this.#points.translated,
@@ -165,35 +170,20 @@ class Watch {
     })
   }
 
-  /**
-   * Returns the sightings to report for an end. A datagram need not be answered, so the target's counter of delivered
-   * packets decides: if it has not grown, the target's firewall dropped the datagram, and its arrival is left out.
-   */
-  #reported({ end, delivered }: WatchedEnd, onward: TraceOnward | null): TraceSighting[] {
+  /** Returns the sightings to report for an end, without the arrival of a datagram that its firewall has dropped. */
+  #reported(end: LocalEnd, onward: TraceOnward | null): TraceSighting[] {
     if (onward?.refusal) return this.#points.sightings(end)
     const isUnanswered = onward?.mac === null && !onward.packet.isForwarded
-    const isDropped = isUnanswered && delivered !== null && delivered === this.#countAtTarget(end)
+    const isDropped = isUnanswered && this.#datagrams.get(end)?.isDelivered() === false
     return this.#accepted(end).filter(({ place, inbound }) => !(isDropped && place === "interface" && inbound))
   }
 
-  #countAtTarget({ role, netns, task }: LocalEnd): number | null {
-    if (role !== "target" || netns === null || task.ports?.protocol !== "udp") return null
-    return this.#host.kernel.diagnostics.deliveredPackets(netns, familyOf((task.leg?.packet ?? task).to))
-  }
-
-  /**
-   * Returns the end's sightings, without answers that the sender's firewall dropped. Frames are read before that
-   * firewall, so an answer counts only if the sender's counter of delivered packets has grown.
-   */
+  /** Returns the end's sightings, without answers that the sender's firewall has dropped. */
   #accepted(end: LocalEnd): TraceSighting[] {
     const sightings = this.#points.sightings(end)
     if (end.netns !== this.#sender?.netns || isBehindNamespace(end.endpoint) || !isAnswered(sightings)) return sightings
-    const isDropped = this.#delivered !== null && this.#delivered === this.#countDelivered()
+    const isDropped = this.#answers?.isDelivered() === false
     return sightings.filter((each) => !(isDropped && isAnswered([each])))
-  }
-
-  #countDelivered(): number | null {
-    return this.#sender && this.#host.kernel.diagnostics.deliveredPackets(this.#sender.netns, familyOf(this.#sender.to))
   }
 
   /** Repeats the packets until the largest is answered. For a leg of a routed path, it sends for all of `waitMs`. */
@@ -218,8 +208,17 @@ class Watch {
     } finally {
       this.#points.close()
       for (const rules of this.#rules.values()) rules.close()
+      for (const socket of [this.#answers, ...this.#datagrams.values(), ...this.#exclusions]) socket?.close()
     }
   }
+}
+
+/** Keeps the trace's connection out of the network's flows, which the source's node records. */
+function excludeFlow({ kernel }: TraceHost, { role, task, network, bridge }: LocalEnd): OpenSocket | null {
+  if (role !== "source" || task.way !== "overlay" || !recordsFlows(network)) return null
+  const token = Buffer.from(task.token, "hex")
+  const port = task.ports?.protocol === "udp" ? datagramPortOf(token) : identifierOf(token)
+  return kernel.diagnostics.excludeFlow(bridge.netns, `ovl-trace-${task.token}-flow`, { address: task.from, port })
 }
 
 /** The namespace and addresses with which the trace's packets are sent. `source` is the address to bind to. */

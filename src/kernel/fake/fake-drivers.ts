@@ -225,7 +225,8 @@ export function fakeDiagnostics(host: FakeHost): Diagnostics {
       return routes.find(({ via }) => via === null) ?? (isUnreachable ? null : (routes[0] ?? null))
     },
     neighbours: (ns) => linksOf(ns).flatMap(({ neighbours }) => [...neighbours].map(([ip, { mac }]) => ({ ip, mac }))),
-    deliveredPackets: () => null,
+    watchDelivery: () => null,
+    excludeFlow: () => null,
     sysctl: (ns, key) => host.sysctlOf(ns, key),
     listeningPorts: () => [],
     acceptQueue: () => ({ waiting: 0, isFull: false }),

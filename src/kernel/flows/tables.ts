@@ -25,6 +25,8 @@ import {
   metaPriority,
   network,
   not,
+  originalSport,
+  saddr,
   sport,
   TCP_ANSWER,
 } from "../firewall/matches.ts"
@@ -204,6 +206,16 @@ export function flowsTable(): Table {
     ignoresElements: true,
     expiringSets: flowSets(FLOWS_MAX),
     chains,
+  }
+}
+
+/** Builds a table that keeps `flowsTable` from recording a connection as allowed, or the ICMP errors about it. */
+export function exclusionTable(name: string, client: { address: string; port: number }): Table {
+  const rules = [rule([saddr(client.address), originalSport(client.port)], EXCLUDE)]
+  return {
+    family: "inet",
+    name,
+    chains: [{ name: "excluded", hook: "prerouting", priority: nft.IP_PRIORITY.filter, rules }],
   }
 }
 

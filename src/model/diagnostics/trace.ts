@@ -124,6 +124,8 @@ export const traceTaskSchema = z.object({
   waitMs: z.number().min(0).max(5_000),
   /** True also follows the packets through the rules of nf_tables. */
   withRules: z.boolean(),
+  /** True keeps the connection out of the network's allowed flows. Versions before 0.5 ignore it. */
+  isUnrecorded: z.boolean().optional(),
   /**
    * Set if the task traces one segment of a path through routers. The source and the target are then the ends of that
    * segment, and on the overlay `to` is the next hop.

@@ -7,7 +7,6 @@ import { flowPortText, isStillRefused } from "../../../model/flows/text.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
-import { findPort } from "../../../model/services/settings.ts"
 import { type Box, boxId, type Line, serviceId } from "./elements.ts"
 import type { Step } from "./trace-steps.ts"
 import { type Way, withTrace } from "./trace-ways.ts"
@@ -56,7 +55,7 @@ export function graphOf(
     ...links.map(linkLine),
     ...frameLines,
     ...routes.map((route) => routeLine(route, frames)),
-    ...flowLines(flows, services),
+    ...flowLines(flows),
     ...services.flatMap((service) => memberLines(service, frames)),
   ]
   const isDrawn = (id: string) => boxes.has(id) || id.startsWith(boxId("address", ""))
@@ -150,7 +149,7 @@ function memberLines({ name, network, members }: ServiceView, frames: readonly N
  * Returns up to two lines for each pair of ends: one for refused flows, and one for allowed flows. Refused lines come
  * first.
  */
-function flowLines(flows: ReadonlyMap<string, readonly FlowView[]>, services: readonly ServiceView[]): Line[] {
+function flowLines(flows: ReadonlyMap<string, readonly FlowView[]>): Line[] {
   const all = [...flows].flatMap(([network, ofNetwork]) => {
     const idOf = (kind: FlowView["toKind"], name: string) =>
       kind === "service"
@@ -158,8 +157,7 @@ function flowLines(flows: ReadonlyMap<string, readonly FlowView[]>, services: re
         : kind === "workload"
           ? boxId(kind, name)
           : boxId("address", `${name} ${network}`)
-    const ownServices = services.filter((service) => service.network === network)
-    return withoutMemberFlows(ofNetwork, ownServices)
+    return ofNetwork
       .filter((flow) => flow.verdict === "allowed" || isStillRefused(flow))
       .map((flow) => ({ flow, from: idOf(flow.fromKind, flow.from), to: idOf(flow.toKind, flow.to) }))
   })
@@ -178,29 +176,6 @@ function flowLines(flows: ReadonlyMap<string, readonly FlowView[]>, services: re
       isRefused: isStillRefused(flow),
     }
   })
-}
-
-/**
- * Leaves out a client's flows to members that its flow to their service accounts for. Each trace to a service also
- * connects to the member directly, and the line of that connection would seem to skip the service.
- */
-function withoutMemberFlows(flows: readonly FlowView[], services: readonly ServiceView[]): FlowView[] {
-  const byName = new Map(services.map((service) => [service.name, service]))
-  const toServices = flows.filter(({ toKind, to }) => toKind === "service" && byName.has(to))
-  const clientOf = ({ from, protocol, verdict }: FlowView) => `${from} ${protocol} ${verdict}`
-  const callsByClient = Map.groupBy(toServices, clientOf)
-  const accountsFor = ({ to, protocol, port, connections }: FlowView, direct: FlowView) => {
-    if ((protocol !== "tcp" && protocol !== "udp") || port === null || direct.connections > connections) return false
-    const service = byName.get(to)!
-    const names = [direct.to, `${direct.to}.${service.network}`]
-    return (
-      findPort(service, { port, protocol })?.target === direct.port &&
-      service.members.some(({ name }) => names.includes(name))
-    )
-  }
-  return flows.filter(
-    (flow) => flow.toKind !== "workload" || !callsByClient.get(clientOf(flow))?.some((call) => accountsFor(call, flow)),
-  )
 }
 
 /** Splits the graph into its connected parts, the largest first. Both lines and frames connect boxes. */

@@ -239,19 +239,14 @@ test.each([
   ])
 })
 
-test.each([
-  { from: "web", port: 8080, connections: 2, isDrawn: false },
-  { from: "web", port: 8080, connections: 3, isDrawn: true },
-  { from: "web", port: 22, connections: 1, isDrawn: true },
-  { from: "other", port: 8080, connections: 1, isDrawn: true },
-])("beside two connections from web to a service, a flow to its member: %j", ({ from, port, connections, isDrawn }) => {
+test("a flow to a member is drawn beside a busier flow to its service", () => {
   const services = [{ ...API, members: [{ name: "api1" }], ports: API_PORTS }] as ServiceView[]
   const flows = [
     { ...flow("web", "api", 80, "allowed", "service"), connections: 2 },
-    { ...flow(from, "api1", port), connections },
+    { ...flow("web", "api1", 8080), connections: 1 },
   ]
-  const { graph } = draw({ red: ["web", "other", "api1"] }, { services }, new Map([["red", flows]]))
-  expect(graph.lines.some(({ kind, to }) => kind === "flow" && to === "workload api1")).toBe(isDrawn)
+  const { graph } = draw({ red: ["web", "api1"] }, { services }, new Map([["red", flows]]))
+  expect(graph.lines.some(({ kind, to }) => kind === "flow" && to === "workload api1")).toBe(true)
 })
 
 /** Whether the straight lines between the points enter the rectangle. Each line is tried at 50 places. */
