@@ -34,7 +34,7 @@ dist_tools="rpmbuild:rpm"
 release_tools="$dist_tools gpg:gpg gpg-agent:gpg-agent apt-ftparchive:apt-utils createrepo_c:createrepo-c"
 lab_tools="ip:iproute2 iptables:iptables ping:iputils-ping"
 test_tools="tcpdump:tcpdump tshark:tshark strace:strace iperf3:iperf3 curl:curl dig:bind9-dnsutils python3:python3 ps:procps etcd:etcd-server etcdctl:etcd-client openssl:openssl tcc:tcc chromium-headless-shell:chromium-headless-shell podman:podman runc:runc crun:crun busybox:busybox-static dockerd:docker.io docker-compose:docker-compose podman-compose:podman-compose catatonit:catatonit nft:nftables bird:bird2 wireguard-go:wireguard-go wg:wireguard-tools zbarimg:zbar-tools qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils depmod:kmod dhclient:isc-dhcp-client zsh:zsh fish:fish age:age groff:groff-base ctr:containerd haproxy:haproxy conntrack:conntrack socat:socat faketime:faketime /usr/lib/podman/aardvark-dns:aardvark-dns /usr/lib/cni/bridge:containernetworking-plugins"
-vm_tools="mmdebstrap:mmdebstrap mkfs.ext4:e2fsprogs faketime:faketime genisoimage:genisoimage"
+vm_tools="mmdebstrap:mmdebstrap mkfs.ext4:e2fsprogs genisoimage:genisoimage"
 
 is_debian() { command -v apt-get >/dev/null 2>&1; }
 
