@@ -267,7 +267,7 @@ export const HEALTH_CODES = {
   },
   path_mtu: {
     kinds: [],
-    problem: "warning",
+    problem: "error",
     means: "Full-size VXLAN packets are lost, while small ones arrive. Networks without --mtu get a lower MTU.",
     causes: "The path between the nodes has a smaller MTU than the hosts.",
     remedy: "Raise it, or set the MTU as the hint says.",
