@@ -112,13 +112,24 @@ export class Publisher {
   }
 }
 
-/** Returns those of the `lengths` at which `shell` runs a command of the truncated script. It finds no program meanwhile. */
+/** The shell under test traces each command that it runs, and finds no program. */
+const TRY_LENGTHS = `
+for length in $LENGTHS; do
+  printf %.*s $length "$SCRIPT" >script
+  PATH=/nonexistent "$@" -x -s refused-argument <script 2>trace
+  read -r sign _ <trace && [ "$sign" = + ] && echo $length
+done; true`
+
+/** Returns those of the `lengths` at which `shell` runs a command of the truncated script. */
 export function lengthsThatRun(shell: string, script: Buffer, lengths: readonly number[]): number[] {
   const [name, ...args] = shell.split(" ")
-  const command = [Bun.which(name!)!, ...args, "-x", "-s", "refused-argument"]
-  return lengths.filter((length) => {
-    const env = { PATH: "/nonexistent" }
-    const { stderr } = Bun.spawnSync(command, { stdin: script.subarray(0, length), env })
-    return /^\+ /m.test(stderr.toString())
-  })
+  // The files are in memory, because a disk's file system flushes a file that is truncated and written again.
+  const folder = mkdtempSync("/dev/shm/ovl-cut-")
+  try {
+    const env = { SCRIPT: script.toString(), LENGTHS: lengths.join(" ") }
+    const output = run(["env", "-C", folder, "sh", "-fc", TRY_LENGTHS, "sh", Bun.which(name!)!, ...args], { env })
+    return (output.match(/\d+/g) ?? []).map(Number)
+  } finally {
+    rmSync(folder, { recursive: true })
+  }
 }
