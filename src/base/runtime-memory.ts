@@ -22,5 +22,5 @@ function memoryVariables(sizes: { shapesMib: number; codeMib: number }): Readonl
  */
 export const DAEMON_MEMORY = memoryVariables({ shapesMib: 1_024, codeMib: 64 })
 
-/** The sizes for a workload's supervisor, and for the process that becomes the workload's command. */
-export const SUPERVISOR_MEMORY = memoryVariables({ shapesMib: 64, codeMib: 16 })
+/** The sizes for supervisors, for the process that becomes a workload's command, and for a lab's background processes. */
+export const HELPER_MEMORY = memoryVariables({ shapesMib: 64, codeMib: 16 })

@@ -3,6 +3,8 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
+/** A limit of the process stands for strict overcommit, which a test cannot set. Bun's own sizes would fit below it. */
+const DATA_LIMIT_KIB = 32 * 2 ** 20
 /** A daemon with any one of Bun's default sizes would have more. */
 const DAEMON_MAX_MIB = 2_048
 /** A supervisor with one of Bun's default sizes, or with the daemon's, would have more. */
@@ -24,10 +26,16 @@ describeAsRoot("mapped memory", () => {
 
   const mappedMib = (pid: number) => statusField(pid, "VmData") / 1_024
 
-  /** Restarts the daemon by a line of bash, in which "$@" is ovl. Resolves with the daemon's pid. */
+  /** Restarts the daemon with a data limit by a line of bash, in which "$@" is ovl. Resolves with the daemon's pid. */
   async function startBy(line: string): Promise<number> {
     await node.stop()
-    node.daemon = node.machine.start(["bash", "-c", `exec ${line} --advertise ${node.address}`, "-", ...ovlCommand()])
+    node.daemon = node.machine.start([
+      "bash",
+      "-c",
+      `ulimit -d ${DATA_LIMIT_KIB}; exec ${line} --advertise ${node.address}`,
+      "-",
+      ...ovlCommand(),
+    ])
     await node.daemon.waitForOutput("is ready")
     return Number(node.machine.run("cat /run/ovl/ovl.pid"))
   }
@@ -37,9 +45,14 @@ describeAsRoot("mapped memory", () => {
     return node.json<{ name: string; pid: number }[]>("ps").find((each) => each.name === name)!.pid
   }
 
-  test.each(["--no-color join", "serve"])("the daemon of `ovl %s` has none of Bun's large mappings", async (words) => {
-    expect(mappedMib(await startBy(`"$@" ${words}`))).toBeLessThan(DAEMON_MAX_MIB)
-  })
+  test.each(["--no-color join", "serve"])(
+    "the daemon of `ovl %s` has smaller mappings, and keeps its name",
+    async (words) => {
+      const pid = await startBy(`"$@" ${words}`)
+      expect(mappedMib(pid)).toBeLessThan(DAEMON_MAX_MIB)
+      expect(node.machine.run(`cat /proc/${pid}/comm`)).toBe("ovl")
+    },
+  )
 
   test("a size that the caller has set stays", async () => {
     expect(mappedMib(await startBy('env BUN_JSC_structureHeapSizeInKB=2097152 "$@" serve'))).toBeGreaterThan(2_048)
@@ -57,6 +70,7 @@ describeAsRoot("mapped memory", () => {
 
   test("a workload's command inherits none of the sizes", () => {
     const detached = node.machine.run(`cat /proc/${runDetached("plain")}/environ`)
-    expect(detached + node.ovl("run --network red -- env")).not.toMatch(/BUN_JSC|MIMALLOC/)
+    for (const variables of [detached, node.ovl("run --network red -- env"), node.ovl("exec plain env")])
+      expect(variables).not.toMatch(/BUN_JSC|MIMALLOC/)
   })
 })

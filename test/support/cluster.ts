@@ -4,7 +4,6 @@
  */
 import { existsSync, mkdirSync } from "node:fs"
 import { join, resolve } from "node:path"
-import { DAEMON_MEMORY } from "../../src/base/runtime-memory.ts"
 import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
 import type { NetworkView } from "../../src/model/networks/network.ts"
 import type { NodeView, StatusView } from "../../src/model/nodes/node.ts"
@@ -145,10 +144,8 @@ export class TestNode {
   async start(args: string[], options: Pick<StartOptions, "env"> = {}): Promise<Background> {
     await this.stop("SIGKILL")
     this.lastStart = args
-    // A daemon that has these variables need not start twice. Those of labs and of systemd's units do start twice.
-    const env = { ...(this.program[0] === EXECUTABLE && DAEMON_MEMORY), ...options.env }
     // In a session of its own, as under systemd. The scheduler would otherwise give all daemons and the test one share together.
-    this.daemon = this.machine.start(["setsid", ...this.program, ...args], { ...options, env })
+    this.daemon = this.machine.start(["setsid", ...this.program, ...args], options)
     return this.daemon
   }
 

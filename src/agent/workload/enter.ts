@@ -4,7 +4,7 @@
  */
 import { existsSync, writeSync } from "node:fs"
 import { messageOf, OvlError } from "../../base/errors.ts"
-import { SUPERVISOR_MEMORY } from "../../base/runtime-memory.ts"
+import { HELPER_MEMORY } from "../../base/runtime-memory.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { close, dup2, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
 import { becomeUser, checkProgram, ExecError, execProgram } from "../../linux/exec.ts"
@@ -44,7 +44,7 @@ const TASK_VARIABLE = "OVL_ENTER_TASK"
  * because it changes namespaces.
  */
 export function enterCommand(task: EnterTask | RestoreTask): { argv: string[]; env: Record<string, string> } {
-  const env = { ...inheritedVariables(process.env), ...SUPERVISOR_MEMORY, ...taskVariables(task) }
+  const env = { ...inheritedVariables(process.env), ...HELPER_MEMORY, ...taskVariables(task) }
   return { argv: selfCommand(["__enter"]), env }
 }
 

@@ -4,7 +4,7 @@
  */
 import { Timer, waitAtMost } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
-import { SUPERVISOR_MEMORY } from "../../base/runtime-memory.ts"
+import { HELPER_MEMORY } from "../../base/runtime-memory.ts"
 import { isOwnProgramInstalled, selfCommand } from "../../linux/self-command.ts"
 import type { AgentContext } from "../components.ts"
 import { dismiss, isWaiting, WAIT_ARGUMENT, type WaitingProcess } from "./handover.ts"
@@ -90,6 +90,6 @@ export class SpareSupervisor {
 
 function spawnWaiting(): SupervisorProcess {
   const argv = selfCommand(["__supervise", WAIT_ARGUMENT])
-  const env = { ...process.env, ...SUPERVISOR_MEMORY }
+  const env = { ...process.env, ...HELPER_MEMORY }
   return Bun.spawn(argv, { stdio: ["pipe", "pipe", "ignore"], cwd: "/", env, detached: true })
 }

@@ -1,7 +1,7 @@
 /** Starts the supervisor of a detached workload. */
 import { closeSync, openSync, readFileSync, statSync } from "node:fs"
 import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
-import { SUPERVISOR_MEMORY } from "../../base/runtime-memory.ts"
+import { HELPER_MEMORY } from "../../base/runtime-memory.ts"
 import type { EnterSpec } from "../../model/workloads/workload.ts"
 import { writeFileAtomic } from "../host/atomic-files.ts"
 import type { EnterTask, StartFailure } from "./enter.ts"
@@ -80,7 +80,7 @@ function spawnSupervisor(
     return Bun.spawn(argv, {
       stdio: ["ignore", "pipe", log],
       cwd: "/",
-      env: { ...process.env, ...SUPERVISOR_MEMORY, ...env },
+      env: { ...process.env, ...HELPER_MEMORY, ...env },
       detached: true,
     })
   } catch (error) {

@@ -38,7 +38,7 @@ import { enterCommand, type StartFailure } from "./enter.ts"
 import { awaitHandover, dismiss, handOver, isWaiting, WAIT_ARGUMENT } from "./handover.ts"
 import type { CommandExit } from "./record.ts"
 import type { SupervisorStart, SupervisorTask } from "./start-supervisor.ts"
-import { SUPERVISOR_MEMORY } from "../../base/runtime-memory.ts"
+import { HELPER_MEMORY } from "../../base/runtime-memory.ts"
 import type { Clock } from "../../base/clock.ts"
 
 /** Size of a workload's log file; the older half is dropped when it is full. */
@@ -51,7 +51,7 @@ const LAST_OUTPUT_MS = 1_000
 /** Resolves to the supervisor's own exit status. */
 export async function supervise(argument: string): Promise<number> {
   if (argument !== WAIT_ARGUMENT) return superviseCommand(argument, readTask(argument), null)
-  const env = { ...inheritedVariables(process.env), ...SUPERVISOR_MEMORY }
+  const env = { ...inheritedVariables(process.env), ...HELPER_MEMORY }
   const waiting = new CommandProcess(selfCommand(["__enter", WAIT_ARGUMENT]), env, "pipe")
   const dir = awaitHandover<string>()
   if (dir === null) return dismiss(waiting.child).then(() => 0)

@@ -3,6 +3,7 @@ import { tryOr } from "../../base/errors.ts"
 import { DAEMON_MEMORY } from "../../base/runtime-memory.ts"
 import { descriptorsOf } from "../../linux/descriptors.ts"
 import { tryRestart } from "../../linux/exec.ts"
+import { hasDataLimit, isOvercommitStrict } from "../../linux/overcommit.ts"
 import { compiledProgram } from "../../linux/self-command.ts"
 
 /** What Bun opens for itself. Other descriptors are the caller's, such as that of `--token-file <(...)`. */
@@ -10,12 +11,14 @@ const RUNTIME_FILES = /^(anon_inode:|\/proc\/|\/dev\/urandom$)/
 
 /**
  * Starts the command again as the same process, with those variables that the caller has not set. It returns if none is
- * missing or if the restart fails, since a daemon also works with Bun's own sizes.
+ * needed or if the restart fails, since a daemon also works with Bun's own sizes.
  */
 export function limitMemory(argv: readonly string[], env: Readonly<Record<string, string>>): void {
   const program = compiledProgram()
   if (program === null || Object.keys(DAEMON_MEMORY).every((name) => name in env)) return
   tryOr(undefined, () => {
+    // Where mappings cost nothing, Bun's larger space for shapes is the safer one.
+    if (!isOvercommitStrict() && !hasDataLimit()) return
     const kept = descriptorsOf("self").flatMap(({ fd, target }) => (RUNTIME_FILES.test(target) ? [] : [Number(fd)]))
     tryRestart(program, argv, { ...DAEMON_MEMORY, ...env }, kept)
   })

@@ -1,24 +1,17 @@
 /** Checks whether the kernel charges the memory that ovl's processes map without using it. */
 import { readFileSync } from "node:fs"
 import { DAEMON_MEMORY } from "../../base/runtime-memory.ts"
+import { isOvercommitStrict } from "../../linux/overcommit.ts"
 import { type Check, type Finding, ok, warning } from "../check.ts"
-
-/** The value of `vm.overcommit_memory` with which every private writable mapping counts against the commit limit. */
-const STRICT = "2"
 
 export const overcommit: Check = {
   name: "memory overcommit",
-  run: () => [
-    overcommitFinding(
-      readFileSync("/proc/sys/vm/overcommit_memory", "utf8").trim(),
-      readFileSync("/proc/meminfo", "utf8"),
-    ),
-  ],
+  run: () => [overcommitFinding(isOvercommitStrict(), readFileSync("/proc/meminfo", "utf8"))],
 }
 
 /** Exported for tests, which cannot change a setting of the whole machine. */
-export function overcommitFinding(mode: string, meminfo: string): Finding {
-  if (mode !== STRICT) return ok(`vm.overcommit_memory is ${mode}: unused mappings cost nothing`)
+export function overcommitFinding(isStrict: boolean, meminfo: string): Finding {
+  if (!isStrict) return ok("allowed, so unused mappings cost nothing")
   const limitGib = Number(/^CommitLimit:\s+(\d+) kB/m.exec(meminfo)?.[1]) / 2 ** 20
   const variables = Object.entries(DAEMON_MEMORY).map(([name, value]) => `${name}=${value}`)
   return warning(

@@ -6,6 +6,7 @@
 import { setPriority } from "node:os"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
+import { HELPER_MEMORY } from "../../base/runtime-memory.ts"
 import { isTunClosed, openTunTap } from "../../linux/interfaces.ts"
 import { POLLERR, POLLIN, pollReadable, tryRead, tryWrite } from "../../linux/libc.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
@@ -34,7 +35,14 @@ type DelayedTap = Omit<Impairment, "rateBits"> & { tap: string }
 export function startDelayProcess(netns: string, taps: readonly DelayedTap[]): void {
   if (isUserLab() && isTunClosed()) throw rootNeeded(NO_DELAY)
   const words = taps.map(({ tap, delayMs, jitterMs, lossPercent }) => [tap, delayMs, jitterMs, lossPercent].join())
-  const options = { stdin: "ignore", stdout: "ignore", stderr: "ignore", cwd: "/", env: {}, detached: true } as const
+  const options = {
+    stdin: "ignore",
+    stdout: "ignore",
+    stderr: "ignore",
+    cwd: "/",
+    env: HELPER_MEMORY,
+    detached: true,
+  } as const
   const child = withNamespace(netns, () => Bun.spawn(selfCommand(["__relay", ...words]), options))
   child.unref()
   using socket = NetlinkSocket.open({ namespace: netns })

@@ -3,6 +3,7 @@ import { existsSync, rmSync, writeFileSync } from "node:fs"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { PEER_PORT } from "../../base/limits.ts"
 import { runBlocking, slowCall, type Steps } from "../../base/steps.ts"
+import { HELPER_MEMORY } from "../../base/runtime-memory.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { isUnplugged, UNPLUGGED_GROUP } from "../../model/kernel/dataplane.ts"
@@ -71,7 +72,14 @@ function replaceFaults(paths: LabPaths, wanted: readonly Fault[]): boolean {
  * later.
  */
 function startTimers(paths: LabPaths, faults: readonly Fault[]): void {
-  const options = { stdin: "ignore", stdout: "ignore", stderr: "ignore", cwd: "/", env: {}, detached: true } as const
+  const options = {
+    stdin: "ignore",
+    stdout: "ignore",
+    stderr: "ignore",
+    cwd: "/",
+    env: HELPER_MEMORY,
+    detached: true,
+  } as const
   for (const until of new Set(faults.flatMap((fault) => fault.until ?? [])))
     withNamespace(paths.namespaceFile(SWITCH_NAMESPACE, "net"), () =>
       Bun.spawn(selfCommand(["__fault-timer", paths.lab, until]), options).unref(),

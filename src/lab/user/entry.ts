@@ -5,6 +5,7 @@
 import { fstatSync, writeFileSync } from "node:fs"
 import { dirname } from "node:path"
 import { OvlError } from "../../base/errors.ts"
+import { HELPER_MEMORY } from "../../base/runtime-memory.ts"
 import { descriptorsOf } from "../../linux/descriptors.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { DEFAULT_PATH, execProgram } from "../../linux/exec.ts"
@@ -109,7 +110,11 @@ async function startKeeper(): Promise<KeeperRecord> {
   const detach = [utility("setsid"), "--fork"]
   const unshare = [utility("unshare"), "--user", "--map-root-user", "--mount", "--propagation=slave"]
   const command = [...detach, ...unshare, ...selfCommand(["__lab-keeper", String(process.pid)])]
-  const { stdout, stderr } = Bun.spawn(command, { cwd: "/", env: { PATH: searchPath() }, stderr: "pipe" })
+  const { stdout, stderr } = Bun.spawn(command, {
+    cwd: "/",
+    env: { ...HELPER_MEMORY, PATH: searchPath() },
+    stderr: "pipe",
+  })
   const [pid, failure] = await Promise.all([new Response(stdout).text(), new Response(stderr).text()])
   const record = recordOf(Number(pid))
   if (record === null) throw namespacesRefused(failure.trim().split("\n").at(-1) || "their first process ended")
