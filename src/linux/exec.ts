@@ -1,6 +1,6 @@
 /** Replaces this program by another one (execve(2)), as a shell would start it. */
 import { accessSync, constants, existsSync, statSync } from "node:fs"
-import { OvlError, type OvlErrorOptions } from "../base/errors.ts"
+import { OvlError, type OvlErrorOptions, tryOr } from "../base/errors.ts"
 import { errnoName, errnoText } from "./errno.ts"
 import { check, cstring, lastErrno, libc, ptr } from "./ffi.ts"
 import { maySetGroups } from "./user-namespace.ts"
@@ -90,6 +90,8 @@ export function tryRestart(
   env: Readonly<Record<string, string>>,
   kept: readonly number[],
 ): void {
+  // Bun has no FFI if it could not map its space for code. Its own execve keeps no descriptor, and may abort on failure.
+  if (tryOr(null, libc) === null) process.execve?.(program, [process.argv0, ...args], env)
   for (const fd of kept) libc().calls.fcntl(fd, F_SETFD, 0)
   execve(program, [process.argv0, ...args], assignments(env))
 }

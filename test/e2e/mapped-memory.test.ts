@@ -45,14 +45,16 @@ describeAsRoot("mapped memory", () => {
     return node.json<{ name: string; pid: number }[]>("ps").find((each) => each.name === name)!.pid
   }
 
-  test.each(["--no-color join", "serve"])(
-    "the daemon of `ovl %s` has smaller mappings, and keeps its name",
-    async (words) => {
-      const pid = await startBy(`"$@" ${words}`)
-      expect(mappedMib(pid)).toBeLessThan(DAEMON_MAX_MIB)
-      expect(node.machine.run(`cat /proc/${pid}/comm`)).toBe("ovl")
-    },
-  )
+  test("the daemon has smaller mappings, and keeps its name", async () => {
+    const pid = await startBy('"$@" --no-color join')
+    expect(mappedMib(pid)).toBeLessThan(DAEMON_MAX_MIB)
+    expect(node.machine.run(`cat /proc/${pid}/comm`)).toBe("ovl\n")
+  })
+
+  test("the daemon starts under a limit that leaves no room for Bun's default space for code", async () => {
+    await startBy(`prlimit --data=${1_900 * 2 ** 20} "$@" serve`)
+    expect(node.ovl("network ls -q")).not.toBe("")
+  })
 
   test("a size that the caller has set stays", async () => {
     expect(mappedMib(await startBy('env BUN_JSC_structureHeapSizeInKB=2097152 "$@" serve'))).toBeGreaterThan(2_048)
