@@ -146,7 +146,7 @@ export const serviceCreate = defineCommand({
   task: "Networks",
   summary: "Give several workloads one address and print the service's id",
   details:
-    "The name resolves to the service's address, and tasks.NAME to its healthy members. New connections go in turn to the members that pass their check, and are refused if none does. Members need not exist yet.",
+    "The name resolves to the service's address, and tasks.NAME to its healthy members. New connections go in turn to the members that pass their check. If none does, they go to members whose check has timed out, or are refused. Members need not exist yet.",
   examples: [
     {
       what: "For all workloads with the name or alias web",
