@@ -14,6 +14,7 @@ import { type Check, failed, type Finding, findingsOrError, ok, skipped, warning
 import type { DoctorContext } from "../context.ts"
 import { isRunning, outputOf } from "../host-programs.ts"
 import { type NativeFacts, nativeRuleFindings, VXLAN_FINDING } from "./native-firewall.ts"
+import { RULESET_FILES, savedRulesetFindings } from "./saved-ruleset.ts"
 import { avoidsPlainVxlan } from "./paths.ts"
 
 const REFUSALS = new Set(["DROP", "REJECT"])
@@ -90,7 +91,7 @@ export const foreignRules: Check = {
     const ofNative = native.map(
       (each): Finding => (isNativeAvoided && each.name === VXLAN_FINDING ? { ...each, level: "warning" } : each),
     )
-    const found = [...ofVxlan, ...ofForwarding, ...ofNative]
+    const found = [...ofVxlan, ...ofForwarding, ...ofNative, ...RULESET_FILES.flatMap(savedRulesetFindings)]
     if (found.some((each) => each !== NATIVE_TABLES_UNREAD)) return found
     const where = found.length > 0 ? " in iptables" : ""
     const suffix = manager === null ? "" : `; ${manager} is active`

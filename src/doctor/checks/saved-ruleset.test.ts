@@ -1,0 +1,18 @@
+import { expect, test } from "bun:test"
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { savedRulesetFindings } from "./saved-ruleset.ts"
+
+test.each([
+  ["ovl's chains of iptables", 1, "table ip filter {\n\tchain OVL-INPUT {\n\t}\n}"],
+  ["a table of ovl", 1, "flush ruleset\ntable bridge ovl {\n}"],
+  ["only the administrator's rules", 0, "# table inet ovl {\ntable ip ovl-filter {\n\tchain OVL-USER {\n\t}\n}"],
+])("a saved rule set with %s has %d warnings", (_, count, text) => {
+  const dir = mkdtempSync(join(tmpdir(), "ovl-ruleset-"))
+  const path = join(dir, "nftables.conf")
+  writeFileSync(path, text)
+  const findings = savedRulesetFindings(path)
+  rmSync(dir, { recursive: true })
+  expect(findings).toHaveLength(count)
+})
