@@ -61,7 +61,7 @@ async function start(id: string, name: string, kernel: FakeKernel): Promise<Test
 async function twoNodes(): Promise<[TestNode, TestNode]> {
   const store = openMemoryStore({ clock: systemClock })
   const self = { id: "a".repeat(64), name: "h1", address: "192.168.1.51", peerAddress: "192.168.1.51:8300" }
-  const facts = { version: "1", underlayMtu: 1500, bootId: "b" }
+  const facts = { version: "1.0.0", underlayMtu: 1500, bootId: "b" }
   const where = { clock: systemClock, random: systemRandom }
   await createClusterIfNew(store, { ...where, kvPrefix: "ovl", self: { ...self, ...facts } })
   cluster = openCluster({ store, replication: new FakeReplication(self.id), ...where, log: silentLog, self: self.id })
@@ -161,6 +161,20 @@ describe("starting and removing a workload", () => {
     await cluster.removeNetwork({ id: network.id, force: true })
     await Bun.sleep(20)
     expect(h1.agent.workloads.list().map(({ networks }) => networks)).toEqual([["green"]])
+  })
+
+  test("its egress stays closed from the removal of its closed network until a disconnect", async () => {
+    const [{ agent }] = await twoNodes()
+    const { network } = await cluster.createNetwork({ name: "red", closedEgress: true })
+    await cluster.createNetwork({ name: "green" })
+    await agent.workloads.run({ networks: ["green", "red"], name: "w1", detach: true })
+    const states = new Set<string>()
+    agent.dataplane.edge.onChange((_, after) => states.add(after?.policy.isClosed ? "closed" : "open"))
+    await cluster.removeNetwork({ id: network.id, force: true })
+    while (!agent.workloads.problems().some(({ code }) => code === "workload_incomplete")) await Bun.sleep(5)
+    expect([...states]).toEqual(["closed"])
+    await agent.connections.disconnectRemoved("red", { name: "w1" })
+    expect([...agent.dataplane.edge.workloads()]).toEqual([])
   })
 
   test("its files: own names, and the gateway as resolver", async () => {

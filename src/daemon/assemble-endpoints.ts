@@ -43,7 +43,7 @@ export type EndpointParts = ReturnType<typeof createEndpointParts>
 export function createEndpointParts(
   common: Common,
   clusterStateParts: ClusterStateParts,
-  { dataplane, tunnel, ownRoutes }: KernelParts,
+  { dataplane, tunnel, ownRoutes, watch }: KernelParts,
   settlePaths: SettlePaths,
   serviceHooks: Pick<WorkloadOptions, "leaveServices" | "pauseChanged">,
 ) {
@@ -69,6 +69,7 @@ export function createEndpointParts(
   })
   const workloads = new WorkloadManager({
     ...{ ...common, endpoints, restoredEndpoints, taken, searchDomains, saveClusterState, ...serviceHooks },
+    edge: dataplane.edge,
     nodeName: common.identity.name,
     synced: common.replica.synced,
     catchUp: () => catchUp({ ...common, contact }),
@@ -87,6 +88,7 @@ export function createEndpointParts(
     prober: common.hostProber,
     connect: probe,
   })
+  watch.onForeignChange(() => routerNamespaces.hostChanged())
   common.requests.handle("routeRelays", (params) => routerNamespaces.answer(params))
   const secureContainers = new SecureContainers({ ...common, former })
   const hostAttachments = new HostAttachments({ ...common, endpoints, dataplane })

@@ -18,6 +18,7 @@ import { EgressRuleIndex, isSameList } from "./egress-rule-index.ts"
 
 /** The types of the records from which a network's egress rules follow. */
 const RULE_INPUTS: readonly Change["type"][] = ["rule", "service", "route", "node"]
+const ALLOWS_NOTHING: EgressPolicy = { isClosed: true, isRecorded: true, rules: [] }
 
 /** The endpoints that share a way out of this node. A change replaces the object. */
 export interface EdgeWorkload {
@@ -46,11 +47,15 @@ export class EdgeWorkloads {
   readonly #rules = new Map<string, EgressRuleIndex>()
   #lastId = 0
 
-  /** `ipv6OnlyAddress` returns the address of an egress port that is not in the endpoint's record. */
+  /**
+   * `ipv6OnlyAddress` returns the address of an egress port that is not in the endpoint's record. `lacksClosure`
+   * returns true if the endpoint's workload has lost the network that closed its egress.
+   */
   constructor(
     private readonly clusterState: ClusterState,
     private readonly nodeId: string,
     private readonly ipv6OnlyAddress: (endpointId: string) => string | null,
+    private readonly lacksClosure: (endpoint: EndpointRecord) => boolean = () => false,
   ) {}
 
   /** The bridges of other programs on which containers have addresses. */
@@ -90,8 +95,9 @@ export class EdgeWorkloads {
     const { byNetwork } = this.clusterState.indexOfNode(this.nodeId)
     const networks = [...byNetwork.keys()].flatMap((id) => this.clusterState.networks.get(id) ?? [])
     const endpoints = networks.filter(recordsEgress).flatMap(({ id }) => [...byNetwork.get(id)])
+    const lacking = this.clusterState.endpointsOfNode(this.nodeId).filter(this.lacksClosure)
     this.#refreshRules()
-    return this.update([...this.byEndpoint.keys(), ...endpoints.map(({ id }) => id)])
+    return this.update([...this.byEndpoint.keys(), ...[...endpoints, ...lacking].map(({ id }) => id)])
   }
 
   setContainer(key: string, container: EdgeContainer | null): WorkloadChange[] {
@@ -141,7 +147,7 @@ export class EdgeWorkloads {
     const { former, groups } = this.#regroup(endpointIds)
     const changes: WorkloadChange[] = []
     for (const endpoints of groups) {
-      const policy = egressPolicy(this.clusterState, endpoints, (id) => this.#rulesOf(id).candidates(endpoints))
+      const policy = this.#policyOf(endpoints)
       if (!policy.isRecorded) continue
       const before = endpoints.map(({ id }) => this.byEndpoint.get(id)).find((each) => each && former.has(each))
       if (before) former.delete(before)
@@ -152,6 +158,11 @@ export class EdgeWorkloads {
     const all = [...Array.from(former, (before) => ({ id: before.id, before, after: undefined })), ...changes]
     this.#record(all)
     return all
+  }
+
+  #policyOf(endpoints: readonly EndpointRecord[]): EgressPolicy {
+    const policy = egressPolicy(this.clusterState, endpoints, (id) => this.#rulesOf(id).candidates(endpoints))
+    return !policy.isClosed && endpoints.some(this.lacksClosure) ? ALLOWS_NOTHING : policy
   }
 
   /** Returns the workloads that these endpoints have touched so far, and the groups that their endpoints form now. */

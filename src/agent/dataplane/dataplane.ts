@@ -27,7 +27,7 @@ import { planNewIpv6, withoutTakenDefaults } from "../../overlay/plan-interface.
 import type { AgentContext, BatchSource } from "../components.ts"
 import type { Repair } from "../events/repair.ts"
 import { WatchedNamespaces } from "./drift-watch.ts"
-import type { Edge } from "./edge/edge.ts"
+import type { Edge, LostClosures } from "./edge/edge.ts"
 import { EndpointPresence } from "./endpoint-presence.ts"
 import { turnForSlice } from "./jobs.ts"
 import { describe, type KernelHealth } from "./kernel-health.ts"
@@ -60,7 +60,7 @@ export interface DataPlaneOptions
 export class DataPlane {
   readonly egress: Parts["egress"]
   readonly containerPorts: Pick<Parts["containerPorts"], "setSandboxes" | "refresh" | "requireClosed" | "release">
-  readonly edge: Edge
+  readonly edge: Edge & LostClosures
   readonly presence: EndpointPresence
   readonly routing: Pick<Parts["routing"], "setStarting">
   readonly segments: Pick<Parts["segments"], "follow" | "failure">

@@ -81,6 +81,18 @@ export class RouterNamespaces {
     }
   }
 
+  /**
+   * Reads the host's routes ahead of the next tick. When the route to a destination is gone, a VPN's routing rule may
+   * take its packets until the router refuses them.
+   */
+  hostChanged(): void {
+    if (this.#timer.isClosed) return
+    for (const router of this.#routers.values()) {
+      router.observe()
+      router.program()
+    }
+  }
+
   async answer({
     networkIds,
     revision,

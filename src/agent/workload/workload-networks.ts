@@ -5,6 +5,7 @@ import { Job } from "../../base/job.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { takeTurn } from "../../linux/slices.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import { requireFeature } from "../../model/versions/features.ts"
 import type { Labels } from "../../model/labels.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -67,6 +68,10 @@ export class WorkloadNetworks {
     private readonly etcFiles: EtcFiles,
   ) {
     this.#deps = options
+    options.edge.lacksClosure = (endpoint) => {
+      const record = kindOf(endpoint) === "workload" && table.get({ name: endpoint.workload, tenant: endpoint.tenant })
+      return record ? record.networks.length > 1 && this.#missingClosure(record) !== undefined : false
+    }
     void options.synced.then(() => {
       this.#isSynced = true
     })
@@ -216,7 +221,8 @@ export class WorkloadNetworks {
     const lacks = ports.length > 0 ? "has lost its published ports" : "has lost its egress"
     const wanted = { ifname: egressIfname ?? null, ports, order: defaultRouteOrder(record) }
     const closure = this.#missingClosure(record)
-    if (closure) await attempt("has open egress", endpoints.mover.withhold(record))
+    this.#deps.edge.refresh(this.#endpointsOf(record))
+    if (closure) await attempt("cannot give up its egress interface", endpoints.mover.withhold(record))
     else await attempt(lacks, endpoints.mover.restore(record, wanted))
     if (failures.length > 0 && !this.#isClosed)
       this.#retries.set(

@@ -1,5 +1,6 @@
 /** What the parts that manage workloads get from the rest of the agent. */
 import type { AgentContext } from "../components.ts"
+import type { LostClosures } from "../dataplane/edge/edge.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { RestoredEndpoints } from "../endpoints/restored-endpoints.ts"
 import type { TakenEndpoints } from "../endpoints/taken-endpoints.ts"
@@ -12,6 +13,7 @@ export interface WorkloadOptions extends Omit<AgentContext, "clusterId" | "dataD
   stateFiles: StateFiles
   /** The records of the run directory that have been read already. */
   intactRecords?: IntactRecords
+  edge: LostClosures
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints
   taken: Pick<TakenEndpoints, "has" | "forget">

@@ -5,6 +5,7 @@
 import { OvlError, tryOr } from "../../../base/errors.ts"
 import type { Steps } from "../../../base/steps.ts"
 import { bareIp, parseIp, parseSubnet, type Subnet, subnetContains } from "../../../model/addresses/ip.ts"
+import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import {
   DOCKER_GATEWAY_BRIDGE,
   EDGE_TABLE,
@@ -34,7 +35,7 @@ import { endOfSlice, type Jobs } from "../jobs.ts"
 import type { Attach, Part, PartContext, PassRequest, Update } from "../part.ts"
 import { tableRow } from "../table-rows.ts"
 import { DeferredWorkloads } from "./deferred-workloads.ts"
-import type { Edge } from "./edge.ts"
+import type { Edge, LostClosures } from "./edge.ts"
 
 const SUBJECT = { part: "egress filter" }
 /** The read of a bridge port also looks for the row of one MAC, which does not matter here. */
@@ -45,7 +46,8 @@ export interface EdgeFilterOptions extends PartContext {
   egress: Pick<EgressBridge, "ipv6Only" | "wantedIpv6" | "ipv6Address">
 }
 
-export class EdgeFilter implements Part, Edge {
+export class EdgeFilter implements Part, Edge, LostClosures {
+  lacksClosure: LostClosures["lacksClosure"] = () => false
   answered: Edge["answered"] = () => []
   readonly #workloads: EdgeWorkloads
   readonly #listeners: Parameters<Edge["onChange"]>[0][] = []
@@ -71,7 +73,12 @@ export class EdgeFilter implements Part, Edge {
   readonly #notOutside = new Map<string, Subnet[]>()
 
   constructor(private readonly deps: EdgeFilterOptions) {
-    this.#workloads = new EdgeWorkloads(deps.clusterState, deps.nodeId, (id) => this.#ipv6OnlyAddress(id))
+    this.#workloads = new EdgeWorkloads(
+      deps.clusterState,
+      deps.nodeId,
+      (id) => this.#ipv6OnlyAddress(id),
+      (endpoint) => this.lacksClosure(endpoint),
+    )
     this.#slices = deps.scheduler.jobs({ ...SUBJECT, stage: "tables", work: () => this.#writeSlices() })
   }
 
@@ -139,6 +146,12 @@ export class EdgeFilter implements Part, Edge {
 
   leftMs({ id }: EdgeWorkload, address: LearntAddress): number {
     return this.deps.kernel.edge.leftMs(id, address)
+  }
+
+  refresh(endpoints: readonly EndpointRecord[]): void {
+    const changes = this.#workloads.update(endpoints.map(({ id }) => id))
+    this.#note(changes)
+    if (changes.length > 0) this.#attemptWrite()
   }
 
   setContainer(key: string, container: EdgeContainer | null): boolean {

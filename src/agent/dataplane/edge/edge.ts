@@ -1,6 +1,15 @@
 /** What the name servers, the recorder of flows and container runtimes use of the table that filters egress. */
+import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import type { EdgeContainer, LearntAddress } from "../../../model/kernel/edge.ts"
 import type { EdgeWorkload } from "../../../overlay/edge-workloads.ts"
+
+/** What the workloads of `ovl run` use of the filter. Only their descriptions have the networks that they have lost. */
+export interface LostClosures {
+  /** Returns true if the endpoint's workload lacks the network that closed its egress. The table then allows it nothing. */
+  lacksClosure: (endpoint: EndpointRecord) => boolean
+  /** Call this when `lacksClosure` may have changed for these endpoints. It never throws. */
+  refresh(endpoints: readonly EndpointRecord[]): void
+}
 
 export interface Edge {
   /** Returns the workload of a local endpoint, or undefined if its egress is neither closed nor recorded. */
