@@ -219,6 +219,7 @@ function nodeApiOf(
     awaitOtherNodes: (changed, revision) => agent.endpoints.allocator.records.awaitOtherNodes(changed, revision),
     attachProblems: async (endpoint) => [
       ...(await agent.endpoints.allocator.unconfirmed.takeProblems([endpoint])),
+      ...agent.hostAttachments.attachProblems(endpoint),
       ...agent.wireguardClients.attachProblems(endpoint),
     ],
   }

@@ -4,6 +4,7 @@
  */
 import { existsSync, readdirSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { unencryptedHostWarnings } from "../agent/endpoints/unencrypted-host.ts"
 import { DATA_FILES, lifetimeOf } from "../agent/host/data-files.ts"
 import {
   cleanUpFailureFile,
@@ -75,6 +76,8 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
   try {
     progress("kernel")
+    for (const { message, hint } of unencryptedHostWarnings(kernel.subnetsContainedByGuard(), "from now on"))
+      options.warn(`${message}; ${hint}`)
     removeDnsRedirects(stateFiles, kernel)
     removeHostState(options, kernel)
   } finally {

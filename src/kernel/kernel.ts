@@ -237,10 +237,11 @@ export interface Kernel {
    */
   untrackVxlan(vxlan: OwnVxlan | null): void
   /**
-   * Lets the open connections of the published ports outlast a flush of all rules, until the next call or `close`. It
-   * also extends the life of half-closed connections, which outlasts `close`. Errors: `sysctl_failed`.
+   * Lets the open connections of the published ports, and the guards of the loopback, of closed egress and of an
+   * attached host, outlast a flush of all rules, until the next call or `close`.
+   * It also extends the life of half-closed connections, which outlasts `close`. Errors: `sysctl_failed`.
    */
-  keepTranslation(state: FirewallState): void
+  keepThroughFlush(state: FirewallState, hasClosedEgress: boolean): void
   /**
    * Deletes tracked connections that came in by the `changed` ports and lead elsewhere than `published` says now, so
    * that their next packet passes the NAT rules again. Returns their number, or 0 if the kernel does not list
@@ -253,6 +254,8 @@ export interface Kernel {
    * host_guard_refused.
    */
   guardMembers(members: readonly HostMember[]): GuardResult
+  /** Returns the subnets of the host's secure networks that take its default route without the table of `guardMembers`. */
+  subnetsContainedByGuard(): string[]
   /**
    * Deletes stale tracked connections of the `changed` published ports of services, or of all such ports if `changed`
    * is null. The result of `current` may change meanwhile. Returns the number of deleted connections.

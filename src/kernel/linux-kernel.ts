@@ -60,9 +60,9 @@ import { OwnedObjects } from "./owned-objects.ts"
 import { containerBridges } from "./services/ports/container-bridges.ts"
 import { setWorkloadSysctls } from "./default-sysctls.ts"
 import { LinuxFirewall } from "./firewall/linux-firewall.ts"
-import { guardMembers } from "./firewall/member-guard.ts"
+import { guardMembers, subnetsContainedByGuard } from "./firewall/member-guard.ts"
 import { RulesetCache } from "./firewall/ruleset-cache.ts"
-import { hasPublishedPorts, KeptTranslation } from "./firewall/kept-translation.ts"
+import { hasPublishedPorts, KeptTable } from "./firewall/kept-table.ts"
 import { UntrackedVxlan } from "./firewall/untracked-vxlan.ts"
 import {
   changeAntiSpoofPorts,
@@ -174,7 +174,7 @@ export class LinuxKernel implements Kernel {
   private readonly owned: OwnedObjects
   private readonly firewall: LinuxFirewall
   private readonly untracked = new UntrackedVxlan()
-  private readonly translation = new KeptTranslation()
+  private readonly kept = new KeptTable()
   private readonly inherited = new InheritedForwarding()
   private readonly spare = new SpareNamespace(() => {
     setLoopbackUp()
@@ -371,8 +371,8 @@ export class LinuxKernel implements Kernel {
     this.untracked.set(vxlan)
   }
 
-  keepTranslation(state: FirewallState): void {
-    this.translation.set(state)
+  keepThroughFlush(state: FirewallState, hasClosedEgress: boolean): void {
+    this.kept.set(state, hasClosedEgress)
     keepHalfClosed(hasPublishedPorts(state), this.saved)
   }
 
@@ -383,6 +383,8 @@ export class LinuxKernel implements Kernel {
   guardMembers(members: readonly HostMember[]): GuardResult {
     return guardMembers(this.namespaces.host, members)
   }
+
+  readonly subnetsContainedByGuard = subnetsContainedByGuard
 
   deleteStaleServicePortFlows(
     changed: readonly ServicePortState[] | null,
@@ -416,7 +418,7 @@ export class LinuxKernel implements Kernel {
 
   purge(): string[] {
     this.untracked.set(null)
-    this.translation.set(null)
+    this.kept.set(null)
     const removed = this.owned.purge((operations) => this.apply(operations, "best-effort"))
     return [...removed, ...this.routes.removeAll()]
   }
@@ -442,7 +444,7 @@ export class LinuxKernel implements Kernel {
   close(): void {
     this.watching?.close()
     this.untracked.set(null)
-    this.translation.set(null)
+    this.kept.set(null)
     this.spare.close()
     this.inherited.close()
     this.namespaces.close()

@@ -145,7 +145,7 @@ describeAsRoot("published ports", () => {
     }
     const inside = ["ip", "netns", "exec", "ovl-neighbour"]
     expect(asks(inside, "eth1", "172.18.0.1")).toBe("")
-    // Without any other protection the first rule blocks it; without that rule it is reachable.
+    // Without any other protection the first rule blocks it, and so does its copy in the table `inet ovl-keep`.
     one.machine.run("iptables -A OVL-USER -i ovl_gwbridge -j ACCEPT")
     const connects = () =>
       one.machine.try([...inside, "timeout", "2", "bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/8500"]).status === 0
@@ -156,7 +156,7 @@ describeAsRoot("published ports", () => {
     const withoutRule = connects()
     one.machine.run("iptables -t raw -D OVL-PREROUTING -j RETURN")
     one.daemon!.signal("SIGCONT")
-    expect({ withRule, withoutRule }).toEqual({ withRule: false, withoutRule: true })
+    expect({ withRule, withoutRule }).toEqual({ withRule: false, withoutRule: false })
     one.machine.run("iptables -F OVL-USER")
     const out = cluster.outside
     out.run("sysctl -qw net.ipv4.conf.eth0.route_localnet=1")

@@ -412,7 +412,8 @@ describeAsRoot("a tunnel session that the peer does not confirm", () => {
     }
     for (const [line, name] of Object.entries(commands)) {
       const { status, stdout } = two.try(`${line} --json`)
-      const problems = [{ code: "nodes_lagging", message: `${name}: no confirmed tunnel to nodes: n1` }]
+      const ofHost = line.includes("--host") ? [{ code: "host_unencrypted" }] : []
+      const problems = [{ code: "nodes_lagging", message: `${name}: no confirmed tunnel to nodes: n1` }, ...ofHost]
       expect({ line, status, problems: JSON.parse(stdout).problems }).toMatchObject({ line, status: 0, problems })
     }
     expect(two.try("run --network vault --name d -- true")).toMatchObject({

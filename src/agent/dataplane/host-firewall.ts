@@ -32,7 +32,7 @@ export const VNI_WRITE_DELAY_MS = 1_000
 const IPV6_EGRESS: FirewallNeeds = { networks: false, egress: true, ipv6Egress: true }
 
 export interface HostFirewallOptions extends PartContext, FirewallInputsOptions {
-  edge: Pick<EdgeFilter, "check" | "published" | "setPublished">
+  edge: Pick<EdgeFilter, "check" | "published" | "setPublished" | "onChange">
   /** Returns which links are in the kernel, or are about to be created by a full reconcile. */
   needs: () => FirewallNeeds
   /** Called with all published ports each time the rules have been written. */
@@ -63,6 +63,8 @@ export class HostFirewall implements Part {
   readonly #holds = new Set<FirewallNeeds>()
   /** The ports that were published when the rules were last written, or null before the first write. */
   #published: readonly PublishedPort[] | null = null
+  /** The ids of the workloads with closed egress. */
+  readonly #closed = new Set<string>()
 
   constructor(private readonly deps: HostFirewallOptions) {
     this.#inputs = new FirewallInputs(deps)
@@ -70,6 +72,13 @@ export class HostFirewall implements Part {
     this.#stale = new StaleConnections(deps)
     this.#sources = new SourceLists(deps)
     this.#vniWrite = new Timer(deps.clock, () => this.#writeVnis())
+    deps.edge.onChange((before, after) => {
+      const hadClosed = this.#closed.size > 0
+      if (before) this.#closed.delete(before.id)
+      if (after?.policy.isClosed) this.#closed.add(after.id)
+      // The listener must not throw. The next check of the rules repeats the call, and reports its error.
+      if (hadClosed !== this.#closed.size > 0) tryOr(undefined, () => this.#keepThroughFlush())
+    })
   }
 
   /** Resolves when the write that `update` has started has ended. It is null if no such write is running. */
@@ -297,6 +306,10 @@ export class HostFirewall implements Part {
     this.#sources.afterNat(inputs)
   }
 
+  #keepThroughFlush(): void {
+    if (this.#written) this.deps.kernel.keepThroughFlush(this.#written.rules, this.#closed.size > 0)
+  }
+
   /** `wasRepaired` means that connections to any published port may have begun without the port's rules. */
   #recordWritten(inputs: Inputs, rules: FirewallState, wasRepaired: boolean): void {
     const { clusterState, nodeId, kernel, onPublished } = this.deps
@@ -304,7 +317,7 @@ export class HostFirewall implements Part {
     this.#written = { inputs, rules }
     this.#published = ports
     kernel.untrackVxlan(ownVxlan(rules, clusterState.nodes.get(nodeId)?.address))
-    kernel.keepTranslation(rules)
+    this.#keepThroughFlush()
     onPublished?.(servicePorts ? [...ports, ...loopbackPorts(servicePorts)] : ports)
     this.#stale.servicePortsChanged(servicePorts, wasRepaired)
     if (before === null) return

@@ -18,6 +18,7 @@ import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { type EndpointCreator, requestedFields } from "./endpoint-creator.ts"
+import { unencryptedHostWarnings } from "./unencrypted-host.ts"
 
 const NOT_FOR_HOSTS = [
   "netns",
@@ -72,6 +73,13 @@ export class HostAttachments {
       }
       return (await endpoints.allocator.create([{ ...names, ...place, ...chosen }], null))[0]!
     })
+  }
+
+  attachProblems({ host, networkId }: EndpointRecord): Problem[] {
+    if (!host) return []
+    const { clusterState, kernel } = this.#deps
+    const subnets = kernel.subnetsContainedByGuard().filter((each) => subnetsOf(clusterState, networkId).includes(each))
+    return unencryptedHostWarnings(subnets, "at a boot until the daemon runs, and after a detach")
   }
 
   problems(): Problem[] {

@@ -338,6 +338,13 @@ export const WORKLOAD_CODES = {
     causes: "A LAN, a VPN or a container bridge in the same range, or another network of the host with that subnet.",
     remedy: "Use a network with another subnet, or remove the route. `ip route show table all` lists the routes.",
   },
+  host_unencrypted: {
+    kinds: [],
+    problem: "warning",
+    means: "Without ovl's tables, an attached host sends packets for a secure network by its default route.",
+    causes: "The tables are missing at a boot until the daemon runs, and after a detach.",
+    remedy: "Add the route `unreachable SUBNET metric 2147483647` to the host's network configuration.",
+  },
   host_guard_refused: {
     kinds: ["failed"],
     means:

@@ -278,7 +278,11 @@ export class FakeKernel extends FakeObserver implements Kernel {
 
   untrackVxlan(): void {}
 
-  keepTranslation(): void {}
+  keepThroughFlush(): void {}
+
+  subnetsContainedByGuard(): string[] {
+    return []
+  }
 
   /** The fake kernel has no connections. */
   deleteStaleConnections(): Steps<number> {

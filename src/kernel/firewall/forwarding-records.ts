@@ -47,7 +47,7 @@ type Protocol = (typeof PROTOCOLS)[number]
 /** The lowest priority of a chain of the type `nat`. The kernel skips such chains after one has translated the packet. */
 const FIRST_NAT_PRIORITY = -199
 /** Probes and answers are recorded after the chains of all other programs. */
-const LAST_PRIORITY = 2 ** 31 - 2
+export const LAST_PRIORITY = 2 ** 31 - 2
 /** A scan of the host's ports fills a set only up to this size. */
 const PORTS_RECORDED_MAX = 4_096
 /** A set of probes has room for all that ovl can send before the kernel frees the expired records. */

@@ -8,13 +8,14 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { type GuardResult, type HostMember, MEMBER_TABLE } from "../../model/kernel/firewall.ts"
 import { isHostDevice, HOST_DEVICE_PREFIX } from "../../model/endpoints/host-device.ts"
-import { link, type NetlinkSocket } from "../../netlink/index.ts"
+import { link, NetlinkSocket } from "../../netlink/index.ts"
 import { UNSUPPORTED } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { daddr, dport, ICMP, icmpType, iif, IS_REPLY, not, oif, saddr } from "./matches.ts"
-import type { Chain, Table } from "../tables/table.ts"
+import { type Chain, ruleComments, type Table } from "../tables/table.ts"
 import { ACCEPT, DROP, type FirewallRule, rule } from "./rule.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
+import { containedByRoute } from "../tunnel/contained-subnets.ts"
 
 const DEVICES = { prefix: HOST_DEVICE_PREFIX }
 const FROM_NETWORK = iif(DEVICES)
@@ -43,6 +44,16 @@ export function removeMemberGuard(): string[] {
   return new OwnedTable(HOST_NAMESPACE, NO_TABLE).ensure(null) ? [`nf_tables inet ${MEMBER_TABLE}`] : []
 }
 
+/** Returns the subnets of secure networks that only the installed table keeps off the host's other routes. */
+export function subnetsContainedByGuard(): string[] {
+  const table = new OwnedTable(HOST_NAMESPACE, NO_TABLE)
+  if (table.matches(null)) return []
+  const comments = table.read((socket) => ruleComments(socket, NO_TABLE, "output"))
+  using host = NetlinkSocket.open()
+  const byRoute = containedByRoute(host)
+  return comments.flatMap((each) => / daddr (\S+)/.exec(each)?.[1] ?? []).filter((each) => !byRoute.includes(each))
+}
+
 function refusal(error: LinuxError): OvlError {
   const why = isErrno(error, ...UNSUPPORTED) ? "not supported by this kernel" : error.message
   return new OvlError("host_guard_refused", `cannot guard the host: table inet ${MEMBER_TABLE}: ${why}`, {
@@ -50,7 +61,7 @@ function refusal(error: LinuxError): OvlError {
   })
 }
 
-function guardTable(members: readonly HostMember[]): Table {
+export function guardTable(members: readonly HostMember[]): Table {
   const chain = (hook: Chain["hook"], priority: number, rules: FirewallRule[]): Chain => ({
     name: hook,
     hook,

@@ -154,6 +154,8 @@ function egressOf(
   return { family, subnet, sources: [], guards, exemptions, vxlanPort, published, replies: [], routers, hasTransit }
 }
 
+export const LOOPBACK_GUARD = rule([daddr("127.0.0.0/8"), not(iif("lo"))], DROP, "127.0.0.1 only from this host")
+
 /**
  * Builds the table `raw`, which protects services on 127.0.0.1. While a port is published there, route_localnet makes
  * the kernel accept such addresses from the bridge. The kernel never accepts ::1 from outside (ip6_rcv_core in
@@ -161,9 +163,8 @@ function egressOf(
  */
 function rawTable(egress: EgressRules | null): WantedTable {
   if (egress === null || egress.family === 6) return EMPTY_TABLE
-  const guard = rule([daddr("127.0.0.0/8"), not(iif("lo"))], DROP, "127.0.0.1 only from this host")
   return {
-    chains: new Map([["OVL-PREROUTING", [guard]]]),
+    chains: new Map([["OVL-PREROUTING", [LOOPBACK_GUARD]]]),
     hooks: [hook("PREROUTING", "OVL-PREROUTING", "first")],
     userChain: false,
   }

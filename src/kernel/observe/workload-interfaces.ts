@@ -17,7 +17,7 @@ import {
   route,
 } from "../../netlink/index.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
-import { LAST_METRIC } from "../tunnel/contained-subnets.ts"
+import { LAST_METRIC } from "../../model/tunnel/addresses.ts"
 import { addressText, observedLink } from "./links.ts"
 import { RT_TABLE_LOCAL, RT_TABLE_MAIN, RTPROT_KERNEL } from "../../netlink/constants.ts"
 

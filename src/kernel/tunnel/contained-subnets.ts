@@ -7,11 +7,10 @@
 import { nullOnErrno } from "../../linux/errno.ts"
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
+import { LAST_METRIC } from "../../model/tunnel/addresses.ts"
 import { RT_TABLE_MAIN } from "../../netlink/constants.ts"
 import { NetlinkSocket, route, rule } from "../../netlink/index.ts"
 
-/** The metric of the `unreachable` routes. It is so high that every other route to the same subnet wins. */
-export const LAST_METRIC = 0x7fff_ffff
 /** The priorities of the routing rules, directly before the kernel's rule for the main table. */
 const PRIORITY = { lookup: 32_764, refusal: 32_765 }
 
@@ -52,7 +51,7 @@ export function admitSubnets(
   })
 }
 
-function containedByRoute(socket: NetlinkSocket): string[] {
+export function containedByRoute(socket: NetlinkSocket): string[] {
   const routes = route.list(socket).filter(({ type, metric }) => type === "unreachable" && metric === LAST_METRIC)
   return routes.map(({ dst }) => dst).filter((dst) => dst !== "default")
 }

@@ -96,3 +96,6 @@ export function isInTunnelRange(text: string): boolean {
 export function isTunnelDevice(name: string): boolean {
   return name === TUNNEL_DEVICE || name === STANDBY_DEVICE
 }
+
+/** The metric of the `unreachable` route to a secure network's subnet. Every other route to that subnet wins. */
+export const LAST_METRIC = 0x7fff_ffff

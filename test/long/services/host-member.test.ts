@@ -59,7 +59,10 @@ describeAsRoot("a host that is a member", () => {
     const holdTable = async (before: string) => {
       const owner = two.machine.start("nft -i")
       owner.write(`${before}add table inet ovl-host { flags owner; }\n`)
-      await until(() => two.machine.run("nft list ruleset").includes("flags owner"), "another program has the table")
+      await until(
+        () => two.machine.try("nft list table inet ovl-host").stdout.includes("flags owner"),
+        "another program has the table",
+      )
       return owner
     }
     let owner = await holdTable("")
@@ -153,7 +156,8 @@ describeAsRoot("a host that is a member", () => {
     two.ovl(`network create sealed --secure --subnet ${Object.values(subnets).join(" --subnet ")}`)
     // The remedy of the guide for the time before the daemon starts is no overlap.
     two.machine.run("ip route add unreachable 10.68.0.0/24 metric 2147483647")
-    two.ovl("attach --network sealed --host")
+    const { stderr } = two.try("attach --network sealed --host")
+    expect(stderr).toContain("sends packets for fd00:68::/64 unencrypted")
     await two.stop()
     two.machine.sh(`ip link del ovlh-sealed; ip route del unreachable 10.68.0.0/24
       ip addr add fd00:1::52/64 dev eth0 nodad; ip route add fd00:68::/48 via fd00:1::1`)
@@ -245,3 +249,22 @@ testUnless("missing" in released ? released.missing : null)(
     }),
   180_000,
 )
+
+describeAsRoot("a host on a secure network", () => {
+  let own: TestCluster
+  afterAll(() => own.close())
+
+  test("is warned by `ovl down`, until it has the routes that the warning names", async () => {
+    own = await TestCluster.start({ nodes: ["n1"] })
+    const node = own.node("n1")
+    node.ovl("network create sealed --secure --subnet 10.68.0.0/24 --subnet fd00:68::/64")
+    node.ovl("attach --network sealed --host")
+    const { stderr } = node.try("down")
+    expect(stderr).toContain("sends packets for 10.68.0.0/24, fd00:68::/64 unencrypted")
+    node.machine.sh(/ip route add.*/.exec(stderr)![0])
+    await node.serve()
+    await until(() => node.machine.run("ip link").includes("ovlh-sealed"), "the host is attached again")
+    await node.stop()
+    expect(node.try("down").stderr).not.toContain("unencrypted")
+  })
+})
