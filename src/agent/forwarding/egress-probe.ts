@@ -73,8 +73,8 @@ export class EgressProbe {
   }
 
   /**
-   * Probes the way to the outside as far as this host decides it, and a round trip to another node. `isTargetSilent`
-   * means that the next probe should take another node.
+   * Probes whether this host forwards a workload's packets to the outside, and whether `node` answers such packets.
+   * `isTargetSilent` is true if `node` was not probed or did not answer; the next probe should then use another node.
    */
   async run(source: EgressInterface, node: ProbeTarget | undefined): Promise<Verdict & { isTargetSilent?: boolean }> {
     const lostRoute = this.#lostRoute(source)
@@ -103,7 +103,10 @@ export class EgressProbe {
       : diagnostics.route(HOST_NAMESPACE, to, null)
   }
 
-  /** Looks up the routes of a workload's packets to the outside and back. Returns null if both exist. */
+  /**
+   * Returns a failing verdict if a workload's packets lack the route to the outside or back, and otherwise null. A
+   * missing route to the outside is a failure only if this host has had such a route before.
+   */
   #lostRoute(source: EgressInterface): Verdict | null {
     this.noteRoute()
     const outside = { address: OUTSIDE_ADDRESSES[this.family], port: OUTSIDE_PORT }

@@ -171,7 +171,8 @@ export class HelloExchange {
     const isAskDue = !full && this.#exchanges.get(peer.id)?.isConfirmed === false
     if (hasReadNone()) await wake()
     if (hasReadNone()) return
-    // `wake` may have created the exchange. Mark it, so that a session in which this node has answered is not replaced.
+    // `wake` may have created the exchange only now. Record the peer's hello in the exchange, so that this node does
+    // not replace a WireGuard session in which it has already answered.
     const exchange = this.#exchangeOf(peer, ask)
     if (exchange) exchange.hasReceived = true
     this.#send(peer, { kind: "answer", full, onMain }, full ? askedBytes : 0)

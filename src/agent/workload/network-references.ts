@@ -174,8 +174,9 @@ export function lostSecureNetworks({ networks }: WorkloadRecord, clusterState: C
 }
 
 /**
- * Returns the subnets of the workload's lost secure networks, which must stay off the default route. A reference of an
- * older version has no subnets, and takes those of the network that has its name now.
+ * Returns the subnets of the workload's secure networks that no longer exist. Traffic to these subnets must not take
+ * the default route. If an older ovl recorded a network without subnets, the current network of that name supplies
+ * them.
  */
 export function lostSecureSubnets(record: WorkloadRecord, clusterState: ClusterState): string[] {
   return lostSecureNetworks(record, clusterState).flatMap(

@@ -18,8 +18,8 @@ import { storedTenant } from "./tenants.ts"
 type Counted = "networks" | PartPlural
 
 /**
- * A record that is about to be created. The caller must compare the record count of that kind, which every creation
- * changes.
+ * The quota checks take this context for a record that is about to be created. The caller's transaction must compare
+ * the stored count of that kind of record, so that a concurrent creation causes a conflict.
  */
 export interface NewRecord {
   store: Records

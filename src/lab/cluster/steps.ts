@@ -26,7 +26,8 @@ import type { ConsulRequest } from "../../model/networks/consul-access.ts"
 import { egressOptions, type EgressRequest } from "../../model/networks/egress-settings.ts"
 
 /**
- * One step of a plan. `tenant` is the tenant of the step's object, whose names end in it; it is left out for `default`.
+ * A step is one action of a plan. `tenant` owns the object that the step changes, and is omitted for the tenant
+ * `default`. The names in a step of any other tenant have that tenant's name as a suffix.
  */
 export type ClusterStep = Action & { tenant?: string }
 

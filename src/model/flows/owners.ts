@@ -65,7 +65,10 @@ export class AddressOwners {
     return this.ownerAt(address, time)?.party ?? `address ${address}`
   }
 
-  /** Forgets the owners that ended before `time`. Call it when all packets up to `time` have been attributed. */
+  /**
+   * Forgets the owners that ended more than `LATE_PACKETS_MS` before `time`. Call this method when all packets up to
+   * `time` have been attributed.
+   */
   forgetBefore(time: number): void {
     const kept = this.#all.filter(({ until = time }) => until + LATE_PACKETS_MS >= time)
     if (kept.length === this.#all.length) return
