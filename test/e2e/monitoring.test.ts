@@ -273,10 +273,8 @@ describeUnless(existsSync(PROMTOOL) ? null : "promtool is not unpacked: run make
     })
 
     test("the figures count each cluster once", () => {
-      const input = [{}, { instance: "n2" }, ELSEWHERE].flatMap((each) => [
-        series("up", 1, each),
-        ...serverGauges(each),
-      ])
+      const servers: Labels[] = [{}, { instance: "n2" }, ELSEWHERE]
+      const input = servers.flatMap((each) => [series("up", 1, each), ...serverGauges(each)])
       const expected = {
         "Daemons down": [total(0)],
         "Nodes alive": [total(6)],
