@@ -149,7 +149,7 @@ export const SUITES: readonly Suite[] = [
     needsRoot: true,
     files: [
       "test/sim/big-cluster",
-      ...named("test/long", "recovery-chores workload-chores"),
+      ...named("test/long", "former-servers recovery-chores workload-chores"),
       ...named("test/netns", "crash-steps first-packet"),
       ...named(
         "test/e2e",

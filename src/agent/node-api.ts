@@ -134,6 +134,7 @@ export type Workloads = Pick<
   | "ended"
   | "enter"
   | "stop"
+  | "stopIfHostShutsDown"
   | "startAgain"
   | "restart"
   | "kill"

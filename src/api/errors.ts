@@ -37,7 +37,7 @@ export function consulErrorAnswer(thrown: unknown, log: Log): Response {
  * `No cluster leader`. When a server was lost during the request (`peer_closed`, `outcome_unknown`), the result is unknown
  * and the original message is sent.
  */
-const NO_LEADER = new Set(["no_server", "not_leader", "no_leader", "leader_unreachable"])
+const NO_LEADER = new Set(["no_server", "not_leader", "no_leader", "leader_unreachable", "server_superseded"])
 
 /**
  * Adds "it may have been done" to the error of a change if another node has not answered, and returns other errors

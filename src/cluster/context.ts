@@ -33,9 +33,11 @@ export interface ClusterRecord {
   kvPrefix: string
   /** Raised when a server continues alone after a lost majority: nodes with a lower epoch are refused. */
   recoveryEpoch: number
-  /** The latest recoveries by `ovl raft recover`, and the servers that they have removed. */
+  /** The latest recoveries and restores at a new address, and the servers that they have left behind. */
   recoveries?: Recovery[]
   formerServers?: FormerServer[]
+  /** The recovery epoch of the last restore with `--revoke-tokens`. */
+  revokedInEpoch?: number
   /** If true, a new network is secure unless its request says otherwise. */
   secureByDefault?: boolean
   created: string

@@ -17,7 +17,6 @@ import { StateFiles } from "../agent/host/state-file.ts"
 import { QueuedCauseSearch } from "../agent/observations/cause-search.ts"
 import { LocalRegistry } from "../agent/registry/local-registry.ts"
 import { NodeRequests } from "../agent/requests/node-requests.ts"
-import { LabelRules } from "../agent/services/label-rules.ts"
 import { LabelServices } from "../agent/services/label-services.ts"
 import { ServiceReporter } from "../agent/services/service-reporter.ts"
 import { hostProblems } from "../agent/status/host-problems.ts"
@@ -195,7 +194,7 @@ function addComponents(common: Common, agent: Agent): void {
     foreignRecords: createForeignRecords(common, agent),
     checker: agent.checker,
     ...agent.serviceHealth.components,
-    labelRules: new LabelRules(common),
+    labelRules: agent.labelRules,
     labelServices: new LabelServices(common),
     registry: agent.registry,
     underlay: agent.underlay,

@@ -220,6 +220,9 @@ function nodeApiOf(
     attachProblems: async (endpoint) => [
       ...(await agent.endpoints.allocator.unconfirmed.takeProblems([endpoint])),
       ...agent.hostAttachments.attachProblems(endpoint),
+      ...(await agent.labelRules.attachProblems(
+        node.clusterState.endpointsOfWorkloadOn(node.id, endpoint.workload, endpoint.tenant),
+      )),
       ...agent.wireguardClients.attachProblems(endpoint),
     ],
   }
@@ -236,7 +239,7 @@ function nodeApiOf(
       ...(parts.https ? [{ needs: "0.5.0", what: "the option --https of this node" }] : []),
     ]),
   })
-  const health = nodeHealth({ ...parts, sections, peerCauses: agent.peerCauses })
+  const health = nodeHealth({ ...parts, sections, requests: agent.requests, peerCauses: agent.peerCauses })
   const leave = () => leaveCluster(node, agent).then(afterLeaving)
   const faultsOfOwnLab = parts.ownLab?.faultsOfOwnLab ?? (() => [])
   const trace: NodeApi["trace"] = async (request, scope) =>

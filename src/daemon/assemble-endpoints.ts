@@ -35,6 +35,7 @@ import type { ClusterStateParts } from "./assemble-cluster-state.ts"
 import type { KernelParts } from "./assemble-kernel.ts"
 import { ForwardedZones } from "../agent/dns/forwarded-zones.ts"
 import { askZoneServer } from "../agent/dns/zone-sockets.ts"
+import { LabelRules } from "../agent/services/label-rules.ts"
 
 type SettlePaths = (networkIds: readonly string[]) => Promise<void>
 export type EndpointParts = ReturnType<typeof createEndpointParts>
@@ -67,9 +68,11 @@ export function createEndpointParts(
     },
     hasWorkload: (workload) => workloads.has(workload),
   })
+  const labelRules = new LabelRules(common)
   const workloads = new WorkloadManager({
     ...{ ...common, endpoints, restoredEndpoints, taken, searchDomains, saveClusterState, ...serviceHooks },
     edge: dataplane.edge,
+    labelRules,
     nodeName: common.identity.name,
     synced: common.replica.synced,
     catchUp: () => catchUp({ ...common, contact }),
@@ -94,6 +97,7 @@ export function createEndpointParts(
   const hostAttachments = new HostAttachments({ ...common, endpoints, dataplane })
   const attached = {
     workloads,
+    labelRules,
     guests,
     secureContainers,
     hostAttachments,

@@ -51,6 +51,7 @@ export async function startDaemon(options: DaemonOptions): Promise<Daemon> {
     const started = await start({ options, components, stop, stopped, onWaiting: notifyManager })
     const { identity, address, bind, node } = started
     notifyManager(`${identity.role} ${identity.name} at ${address}`)
+    components.add({ hostShutdown: { close: () => started.workloads.stopIfHostShutsDown(manager) } })
     const peerAddress = formatAddress({ host: address, port: bind.port })
     options.out(await readyLine(identity, peerAddress, node, process.stdout.isTTY === true))
     if (options.mode === "join") void warnBlockedPaths(started, log)

@@ -41,6 +41,7 @@ export function handleQueries(requests: NodeRequests, options: QueryHandlerOptio
   requests.handle("lookUp", async (task) => (await egress()).lookUp(options, task))
   requests.handle("judgeEgress", async (question) => (await egress()).judgeEgress(options, question))
   requests.handle("finishTrace", async (token) => (await watches()).finish(token))
+  requests.handle("time", async () => Math.round(clock.now()))
   requests.handle("kernel", (networkId) => dataplane.kernelView(networkId))
   requests.handle("activity", async ({ [nodeId]: wanted }) => {
     const events: EventView[] = []

@@ -19,7 +19,7 @@ import { ANONYMOUS_MAP } from "./nft-sets.ts"
 
 /** What a rule reads of a packet. */
 export type Field =
-  | { meta: "iifname" | "oifname" | "iifkind" | "protocol" | "nfproto" | "l4proto" | "mark" | "priority" | "length" }
+  | { meta: Exclude<keyof typeof META_KEYS, "iif" | "oif"> }
   /**
    * The packet's direction: 0 is that of the connection's first packet, and 1 is a reply. A rule with this field
    * matches no untracked packet.
@@ -87,6 +87,7 @@ export const META_KEYS = {
   nfproto: 15,
   l4proto: 16,
   iifkind: 26,
+  time: 30,
 } as const
 const META_NFTRACE = 12
 /** The values of enum nft_ct_keys. */
@@ -100,7 +101,7 @@ const RANGE_NOT_EQUAL = 1
 export const COMPARE = { equal: 0, notEqual: 1, atMost: 3, atLeast: 5 } as const
 export const PAYLOAD_BASES = { link: 0, network: 1, transport: 2 } as const
 /** The first register of four bytes; the parts of a key lie in consecutive registers. */
-const REGISTER_0 = 8
+export const REGISTER_0 = 8
 const PORT_REGISTER = { 4: REGISTER_0 + 1, 6: REGISTER_0 + 4 } as const
 const REGISTER_VERDICT = 0
 export const LIST_ELEMENT = 1
@@ -164,13 +165,6 @@ function bitwise(and: Uint8Array, xor: Iterable<number>, register = REGISTER_0):
 export function inRange(field: Field, first: Iterable<number>, last: Iterable<number>, not: boolean): Attribute[] {
   const tests = not ? [notInRange(first, last)] : [compare(COMPARE.atLeast, first), compare(COMPARE.atMost, last)]
   return [load(field, REGISTER_0), ...tests]
-}
-
-/** Matches a packet of at least `bytes` bytes. The kernel compares bytes, so the length is put into network order. */
-export function hasLength(bytes: number): Attribute[] {
-  const toNetworkOrder = [number(1, REGISTER_0), number(2, REGISTER_0), number(3, 1), number(4, 4), number(5, 4)]
-  const test = compare(COMPARE.atLeast, hostOrder(bytes).reverse())
-  return [load({ meta: "length" }, REGISTER_0), expression("byteorder", toNetworkOrder), test]
 }
 
 /** Loads the field once for several tests. */
@@ -466,7 +460,7 @@ function immediate(register: number, value: Iterable<number>): Attribute {
   return expression("immediate", [number(1, register), data(2, value)])
 }
 
-function compare(operator: number, value: Iterable<number>): Attribute {
+export function compare(operator: number, value: Iterable<number>): Attribute {
   return expression("cmp", [number(1, REGISTER_0), number(2, operator), data(3, value)])
 }
 
@@ -477,7 +471,7 @@ function widthOf(field: Field): number {
   return field.meta === "iifname" || field.meta === "oifname" ? IFNAME_BYTES : 4
 }
 
-function load(field: Field, register: number): Attribute {
+export function load(field: Field, register: number): Attribute {
   if ("as" in field) return load(field.as, register)
   if ("meta" in field) return expression("meta", [number(1, register), number(2, META_KEYS[field.meta])])
   if ("ct" in field) {

@@ -42,6 +42,7 @@ export function desiredClientNamespace(
       publicKey: endpoint.owner!.id,
       ifname: endpoint.ifname,
       mtu: endpoint.owner!.mtu,
+      expires: endpoint.owner!.expires,
       addresses: addressesOf(endpoint).map(bareIp),
       routes: withRouter(workloadRoutes(clusterState, [endpoint], cachedRouter)?.routes ?? [], network, endpoint),
     })),

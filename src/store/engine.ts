@@ -58,6 +58,9 @@ import { checkSnapshot } from "./snapshot/check.ts"
 import { Views } from "./state/views.ts"
 import { Watches } from "./watches/watches.ts"
 
+/** A registered check's record grows by at most this much when only its status changes. */
+const STATUS_GROWTH_MAX_BYTES = 16
+
 /** The most leases in the store. */
 const LEASES_MAX = 100_000
 
@@ -129,11 +132,14 @@ export class StoreEngine extends StateQueries implements Store {
 
   async transact(transaction: Transaction): Promise<TransactionResult> {
     const proposal = transactionCommand(transaction, this.#now())
-    // Any local user may register services, so a new registration must not use the disk space that is reserved for the
-    // cluster's records. Changes of health may use it.
-    const isNewRegistration = (operation: Operation) =>
-      operation.op === "put" && operation.key.startsWith(REGISTRY_PREFIX) && !this.reader.entry(operation.key)
-    if (proposal.space === "records" && transaction.operations.some(isNewRegistration)) proposal.space = "keys"
+    // Any local user may register services, so the registry must not grow into the disk space that is reserved for the
+    // cluster's records. A check's new status may use it.
+    const growsRegistry = (operation: Operation) => {
+      if (operation.op !== "put" || !operation.key.startsWith(REGISTRY_PREFIX)) return false
+      const before = this.reader.entry(operation.key)
+      return !before || operation.value.length > before.value.length + STATUS_GROWTH_MAX_BYTES
+    }
+    if (proposal.space === "records" && transaction.operations.some(growsRegistry)) proposal.space = "keys"
     const endsSessions = transaction.operations.some(({ op }) => op === "endSessions")
     const { revision, outcome } = await (endsSessions
       ? this.#proposeSessionEnd(proposal)

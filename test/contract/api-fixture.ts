@@ -397,6 +397,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       },
     },
     workloads: {
+      stopIfHostShutsDown: async () => {},
       async run(spec: RunSpec, tenant?: string) {
         const name = spec.name ?? "unnamed"
         const view: WorkloadView = {

@@ -231,6 +231,27 @@ describe("a workload", () => {
   })
 })
 
+test.each([
+  { closing: { closed: true }, hasRebooted: false },
+  { closing: { closed: true }, hasRebooted: true },
+  { closing: { closedEgress: true }, hasRebooted: false },
+])("a workload stays off an open successor after a closing that its node missed: %j", async (each) => {
+  await create("red")
+  await run({ restart: "always" })
+  const { id } = networkNamed("red")
+  await restart(async () => {
+    if (each.hasRebooted) losePower()
+    // Without its cache the node gets a snapshot, as after a long absence, and not each change.
+    rmSync(join(node.dataDir, "catalog.json"), { force: true })
+    await fixture.cluster.updateNetwork({ id, ...each.closing })
+    for (const step of [remove, create, remove, create]) await step("red")
+  })
+  await eventually(() => codes().includes("network_not_closed"))
+  expect(joined()).toEqual([])
+  await fixture.cluster.updateNetwork({ id: networkNamed("red").id, ...each.closing })
+  await eventually(() => joined().includes("red"))
+})
+
 test("the cursors of removed networks are bounded, and one with other subnets inherits none", async () => {
   const { cluster, store } = fixture
   await create("red")

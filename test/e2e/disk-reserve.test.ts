@@ -4,9 +4,9 @@ import { statSync } from "node:fs"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { FILL_PREFIX, fillKeys } from "../support/fill-keys.ts"
 import { NOT_ROOT, testUnless } from "../support/needs.ts"
-import { allVote, joinServer, leaderOf } from "../support/servers.ts"
+import { allVote, http, joinServer, leaderOf } from "../support/servers.ts"
 import { fillDisk, freeDisk, mountDiskFullForUsers, mountSmallDisk, NO_EXT4 } from "../support/small-disk.ts"
-import { until } from "../support/wait.ts"
+import { eventually, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 const VALUE_BYTES = 450_000
 const NO_SPACE = expect.stringContaining("no space left for keys")
@@ -162,4 +162,24 @@ testUnless(NOT_ROOT)(
       await untilOk(s1)
       changeCluster(s3, "red")
     }),
+)
+
+testUnless(NOT_ROOT)("registrations do not grow into the reserve, but their checks still fail", () =>
+  withCluster({ nodes: ["s1"], start: false }, async (cluster) => {
+    const server = cluster.node("s1")
+    mountSmallDisk(server.machine, server.dataDir, "tmpfs", 80)
+    await server.serve()
+    const put = (path: string, body: object) => http(server, "PUT", `/v1/agent/${path}`, JSON.stringify(body))
+    const web = { Name: "web", Check: { CheckID: "alive", TTL: "1h", Status: "passing" } }
+    await put("service/register", web)
+    fillDisk(server.machine, server.dataDir)
+    await until(() => problem(server, "store_full") !== undefined, "status reports the refusal")
+    await put("service/register", { ...web, Tags: ["x".repeat(200)] })
+    await put("check/update/alive", { Status: "critical", Output: "x".repeat(200) })
+    const hasFailed = async () => (await http(server, "GET", "/v1/health/service/web?passing"))?.trim() === "[]"
+    await eventually("the check's status is stored", hasFailed, WAIT_TIMEOUT_MS)
+    const [{ Service, Checks }] = JSON.parse((await http(server, "GET", "/v1/health/service/web"))!)
+    expect(Service.Tags).toEqual([])
+    expect(Checks).toContainEqual(expect.objectContaining({ CheckID: "alive", Status: "critical", Output: "" }))
+  }),
 )

@@ -59,6 +59,16 @@ describeUnless(NOT_ROOT, notInstalled("curl", "nft"))("--consul", () => {
     expect(client.network("filed").consulPrefix).toBeUndefined()
   })
 
+  test("create, update and apply warn of a prefix that overlaps another network's", () => {
+    const warningOf = (line: string, input?: string) => client.try(line, { input }).stderr
+    expect(warningOf("network create inner --consul read --consul-prefix team/a")).toBe("")
+    expect(warningOf("network create outer --consul write --consul-prefix team")).toContain("inner (team/a/)")
+    expect(warningOf("network update outer --consul-prefix team/ab")).toBe("")
+    expect(warningOf("network update inner --consul-prefix team/ab/c")).toContain("outer (team/ab/)")
+    const file = "{name: g, networks: {third: {consul: read, consul-prefix: team}}}"
+    expect(warningOf("apply -", file)).toContain("inner (team/ab/c/), outer (team/ab/)")
+  })
+
   test("on a closed network only a rule to net:consul opens it, which rule suggest finds", () => {
     create("shut", "--consul read --closed")
     client.ovl("run -d --network shut --name neighbour")

@@ -35,10 +35,10 @@ describeAsRoot("files of workloads", () => {
     await logs("web", "one\ntwo\nthree")
   })
 
-  test("the daemon's umask neither hides /etc/hosts and /etc/resolv.conf from a user nor reaches the workload", async () => {
+  test("the daemon's umask reaches the workload, but does not hide /etc/hosts and /etc/resolv.conf from a user", async () => {
     node.ovl(runWords("--name reader --user 1234", "cat /etc/hosts /etc/resolv.conf >/dev/null; echo $? $(umask) end"))
     await logs("reader", "end")
-    expect(node.ovl("logs reader").trim()).toBe("0 0022 end")
+    expect(node.ovl("logs reader").trim()).toBe("0 0077 end")
   })
 
   test("ovl ignores BUN_OPTIONS, and passes it to a workload on request", () => {

@@ -52,6 +52,8 @@ describeUnless(NOT_ROOT, NO_FAKETIME)("wrong clocks", () => {
         await client.join(server, { env: shiftedClock(cluster, "-400d").env })
         expect(problemOf(client, "clock_skew")?.message).toContain("400 days behind that of the leader s1")
         expect(client.try("token ls").stderr).toContain("400 days behind")
+        await until(() => problemOf(server, "clock_skew") !== undefined, "the leader warns too")
+        expect(problemOf(server, "clock_skew")?.message).toContain(`400 days ahead of that of ${client.name}`)
       }),
     TIMEOUT_MS,
   )

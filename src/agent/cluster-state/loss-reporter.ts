@@ -37,6 +37,7 @@ const lossSchema = z.object({
   time: z.string(),
   isEtcd: z.boolean(),
   isAfterRecovery: z.boolean().optional(),
+  isAfterRestore: z.boolean().optional(),
   differences: differencesSchema,
   /** The closed networks that the cluster has lost or now has as open, and that are not closed again yet. */
   closed: z.array(
@@ -115,11 +116,8 @@ export class LossReporter implements Component {
     const time = new Date(clock.now()).toISOString()
     // A snapshot without a log position comes from an embedded store that has no revision nonce yet, not from etcd.
     const isEtcd = snapshot.position !== undefined && !isNonce(snapshot.position)
-    this.#loss = { clusterId, time, isEtcd, isAfterRecovery, differences, closed, limited }
-    this.#noticedAt = clock.monotonic()
-    this.#file.trySave()
     log.warn("the cluster has lost changes that this node has seen", { differences: differences.join(", ") })
-    this.#reporting.request()
+    this.#record({ clusterId, time, isEtcd, isAfterRecovery, differences, closed, limited })
     const rules = lostRules.filter(({ networkId }) => reopened.has(networkId))
     const sources = new Map(limited.map(({ id, publishFrom }) => [id, publishFrom]))
     const changes = snapshot.changes.map((change): Change => {
@@ -134,21 +132,35 @@ export class LossReporter implements Component {
     }
   }
 
-  /** Logs the networks and ports that a restore opens. The restored server cannot name them, since it has only the backup. */
+  /** Reports the networks and ports that a restore opens. The restored server cannot name them from the backup. */
   warnOfOpened(seen: ClusterState, snapshot: ChangeBatch): void {
+    const { clusterId, clock, log } = this.#deps
+    const opened: string[] = []
     for (const { type, id, value } of snapshot.changes) {
-      if (
-        type === "service" &&
-        value &&
-        !coversSources(seen.records("services").get(id)?.publishFrom, value.publishFrom)
-      )
-        this.#deps.log.warn("the restore has widened --publish-from of a service", { service: value.name })
-      if (type !== "network" || value === null) continue
+      if (value === null) continue
+      if (type === "service" && !coversSources(seen.records("services").get(id)?.publishFrom, value.publishFrom)) {
+        log.warn("the restore has widened --publish-from of a service", { service: value.name })
+        opened.push(`service ${value.name} has a wider --publish-from`)
+      }
+      if (type !== "network") continue
       const lost = liftedClosings(seen.networks.get(id), value).map(({ key }) => `--${key}`)
       if (lost.length === 0) continue
       const hint = `add its rules again, then: ${commandIn(value.tenant, `network update ${value.name} ${lost.join(" ")}`)}`
-      this.#deps.log.warn("the restore has opened a network or its egress", { network: qualifiedName(value), hint })
+      log.warn("the restore has opened a network or its egress", { network: qualifiedName(value), hint })
+      opened.push(`network ${qualifiedName(value)} lost the setting ${lost.join(" and ")}`)
     }
+    if (opened.length === 0) return
+    const time = new Date(clock.now()).toISOString()
+    const differences = opened.slice(0, DIFFERENCES_MAX)
+    const cause = { isEtcd: false, isAfterRecovery: true, isAfterRestore: true }
+    this.#record({ clusterId, time, ...cause, differences, closed: [], limited: [] })
+  }
+
+  #record(loss: Loss): void {
+    this.#loss = loss
+    this.#noticedAt = this.#deps.clock.monotonic()
+    this.#file.trySave()
+    this.#reporting.request()
   }
 
   /** Discards the recorded loss. Call after a restore, where the operator has chosen the older state. */
@@ -165,8 +177,8 @@ export class LossReporter implements Component {
   /** Warns of the loss until it is reported. From then on, the warning comes from the cluster. */
   problems(): Problem[] {
     if (this.#loss === null) return []
-    const { time, isEtcd, isAfterRecovery, differences } = this.#loss
-    const report = { node: this.#deps.nodeName, isLimited: false, isAfterRecovery, differences }
+    const { time, isEtcd, isAfterRecovery, isAfterRestore, differences } = this.#loss
+    const report = { node: this.#deps.nodeName, isLimited: false, isAfterRecovery, isAfterRestore, differences }
     return [lostChangesProblem({ time, reports: [report] }, isEtcd)]
   }
 
@@ -178,8 +190,8 @@ export class LossReporter implements Component {
     const { nodeId, cluster, clock, log } = this.#deps
     const loss = this.#loss
     if (loss === null) return "done"
-    const report = () =>
-      cluster.reportLoss({ nodeId, differences: loss.differences, isAfterRecovery: loss.isAfterRecovery })
+    const { isAfterRecovery, isAfterRestore } = loss
+    const report = () => cluster.reportLoss({ nodeId, differences: loss.differences, isAfterRecovery, isAfterRestore })
     try {
       // The first report makes the leader's allocation of addresses skip ahead, which must not wait. The second report
       // adds the outcome of closing the networks.

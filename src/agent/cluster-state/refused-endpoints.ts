@@ -4,7 +4,7 @@
 import type { Clock } from "../../base/clock.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
+import { isWireguardClient, kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant, tenantOf } from "../../model/tenants/tenant.ts"
@@ -60,7 +60,9 @@ function problemOf({ endpoint, network, why }: Refusal): Problem {
   const problem: Problem = {
     code: "endpoint_refused",
     message: `${workload} has lost its endpoint${ip === null ? "" : ` ${ip}`} on network ${network}, which the cluster refused: ${why}`,
-    hint: `it still runs; once its name is free and the network exists, ${remedy}`,
+    hint: isWireguardClient(endpoint)
+      ? "its file no longer works; attach it again if it should have access"
+      : `it still runs; once its name is free and the network exists, ${remedy}`,
     level: "warning",
   }
   return problemOfTenant(problem, tenantOf(endpoint))

@@ -14,7 +14,7 @@ import {
   endpointRecordSchema,
   labelsAndHealthOf,
 } from "../../model/endpoints/endpoint.ts"
-import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
+import { isWireguardClient, kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import type { Feature } from "../../model/versions/features.ts"
 import { NAME_MAX_CHARS } from "../../model/name-rule.ts"
 import { foldName } from "../../model/names.ts"
@@ -360,7 +360,7 @@ function withFreeName(endpoint: EndpointRecord, suffix: string): EndpointRecord 
 function specOf(endpoint: EndpointRecord): EndpointSpec {
   const fields = Object.entries(endpoint).filter(([field]) => field in endpointSpecSchema.shape)
   const spec = { ...(Object.fromEntries(fields) as EndpointSpec), ...bareAddresses(endpoint) }
-  return endpoint.tenant === undefined ? spec : { ...spec, inUse: true }
+  return endpoint.tenant === undefined && !isWireguardClient(endpoint) ? spec : { ...spec, inUse: true }
 }
 
 /** Returns the request that brings the cluster's older version of the endpoint up to date, except for its names. */

@@ -5,13 +5,19 @@
 import { type Clock, Timer } from "../../base/clock.ts"
 import { close } from "../../linux/libc.ts"
 import { AF_UNIX, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_DGRAM, sendto, socket } from "../../linux/sockets.ts"
+import { isShuttingDown } from "../../linux/shutdown.ts"
 
 const US_PER_MS = 1_000
+/** How long systemd may take to tell its state. It is busy during a shutdown. */
+const STATE_TIMEOUT_MS = 10_000
 
 export interface ServiceManager {
   /** Reports that the daemon is ready. `status` is one line for `systemctl status`. */
   ready(status: string): void
   stopping(): void
+  isHostShuttingDown(): boolean
+  /** Keeps the manager from killing the stopping daemon for this long from now. */
+  extendTimeout(ms: number): void
   /**
    * Sends a watchdog notification at half of the interval that the manager has set. If the event loop stalls, none is
    * sent and the manager restarts the daemon. Returns a function that stops it.
@@ -33,10 +39,12 @@ export function serviceManager(env: Record<string, string | undefined>, pid: num
     if (path) send(path, lines, flags)
   }
   return {
-    // `READY=1` must arrive, so this call blocks until the manager has read enough. The others are dropped if the
-    // socket is full, so that they cannot block the event loop.
+    // `READY=1` and an extension must arrive, so they block until the manager has read enough. The others are dropped
+    // if the socket is full, so that they cannot block the event loop.
     ready: (status) => notify(`READY=1\nSTATUS=${status.replaceAll("\n", " ")}\n`, 0),
     stopping: () => notify("STOPPING=1\nSTATUS=stopping; existing traffic continues\n"),
+    isHostShuttingDown: () => Boolean(path) && isShuttingDown(STATE_TIMEOUT_MS),
+    extendTimeout: (ms) => notify(`EXTEND_TIMEOUT_USEC=${ms * US_PER_MS}\n`, 0),
     watch(clock) {
       if (!path || !(intervalMs > 0)) return () => {}
       const keepAlive = () => notify("WATCHDOG=1\n")

@@ -55,6 +55,12 @@ export class LabelRules {
     return [...this.#failures, ...workloads.values().flatMap((endpoints) => this.#problemsOf(endpoints))]
   }
 
+  /** Tries the missing rules of one workload's endpoints again, and returns the warnings for its attach. Never rejects. */
+  async attachProblems(endpoints: readonly EndpointRecord[]): Promise<Problem[]> {
+    const labelled = endpoints.filter(({ labels }) => hasRuleLabels(labels))
+    return labelled.length === 0 ? [] : [...(await this.#addMissing(labelled)), ...this.#problemsOf(labelled)]
+  }
+
   close(): void {
     this.#passes.close()
   }
@@ -94,14 +100,23 @@ export class LabelRules {
   }
 
   async #pass(): Promise<JobResult> {
-    const { clusterState, cluster, replica } = this.#deps
-    const lacksRule = (endpoint: EndpointRecord) => missingRules(clusterState, endpoint).length > 0
     const due: EndpointRecord[] = []
-    await forEachInSlices(this.#labelled(), (endpoint) => lacksRule(endpoint) && due.push(endpoint))
+    await forEachInSlices(this.#labelled(), (endpoint) => this.#lacksRule(endpoint) && due.push(endpoint))
+    this.#failures = await this.#addMissing(due)
+    return this.#failures.length > 0 ? "again" : "done"
+  }
+
+  #lacksRule(endpoint: EndpointRecord): boolean {
+    return missingRules(this.#deps.clusterState, endpoint).length > 0
+  }
+
+  /** Adds the rules that the endpoints lack, and resolves with the failures. */
+  async #addMissing(endpoints: readonly EndpointRecord[]): Promise<Problem[]> {
+    const { clusterState, cluster, replica } = this.#deps
     const failures: Problem[] = []
-    for (const endpoint of due) {
+    for (const endpoint of endpoints) {
       // The call for an earlier replica may have added this endpoint's rules.
-      if (this.#passes.isClosed || !lacksRule(endpoint)) continue
+      if (this.#passes.isClosed || !this.#lacksRule(endpoint)) continue
       try {
         const { revision } = await cluster.addLabelRules({ id: endpoint.id })
         await replica.waitForRevision(revision)
@@ -109,8 +124,7 @@ export class LabelRules {
         if (clusterState.endpoints.has(endpoint.id)) failures.push(notApplied(endpoint, asOvlError(error)))
       }
     }
-    this.#failures = failures
-    return failures.length > 0 ? "again" : "done"
+    return failures
   }
 }
 

@@ -1,6 +1,12 @@
-/** Compares this host's clock with the leader's, by which tokens expire. */
+/** Compares this host's clock with the leader's, by which tokens expire, and the leader's with other nodes'. */
 import type { Problem } from "../../model/nodes/node.ts"
 import { CHECK_CLOCKS, CLOCK_SKEW_MAX_MS } from "../../model/nodes/wall-clock.ts"
+import type { ClusterState } from "../../model/cluster-state.ts"
+import type { NodeRequests } from "../requests/node-requests.ts"
+
+/** The leader compares its clock with this many nodes, and `status` waits this long for them. */
+const COMPARED_NODES_MAX = 3
+const COMPARISON_TIMEOUT_MS = 300
 
 const UNITS_MS = [
   ["days", 86_400_000],
@@ -15,12 +21,10 @@ export interface ClockReading {
   received: number
 }
 
-/** Warns if this host's clock differs from the leader's. The duration of the call never counts as a difference. */
+/** Warns if this host's clock differs from the leader's. */
 export function skewProblems({ leader, sent, received }: ClockReading, leaderName: string): Problem[] {
-  const [behindMs, aheadMs] = [leader - received, sent - leader]
-  const skewMs = Math.max(behindMs, aheadMs)
-  if (skewMs < CLOCK_SKEW_MAX_MS) return []
-  const difference = `${spanText(skewMs)} ${aheadMs > 0 ? "ahead of" : "behind"}`
+  const difference = differenceTo(leader, sent, received)
+  if (difference === null) return []
   const leaderTime = new Date(leader).toISOString()
   return [
     {
@@ -30,6 +34,32 @@ export function skewProblems({ leader, sent, received }: ClockReading, leaderNam
       level: "warning",
     },
   ]
+}
+
+/** Warns on the leader if its clock differs from those of most nodes that it asks. Never rejects. */
+export async function leaderSkewProblems(
+  leaderId: string,
+  clusterState: ClusterState,
+  requests: Pick<NodeRequests, "call">,
+): Promise<Problem[]> {
+  const others = clusterState.nodes.keys().filter((id) => id !== leaderId && clusterState.alive.has(id))
+  const asked = [...others.take(COMPARED_NODES_MAX)]
+  const sent = Date.now()
+  const results = await requests.call(asked, "time", null, { timeoutMs: COMPARISON_TIMEOUT_MS })
+  const differing = [...results].flatMap(([id, result]) => {
+    const difference = "answer" in result && differenceTo(result.answer, sent, Date.now())
+    return difference ? `${difference} that of ${clusterState.nameOf("nodes", id)}` : []
+  })
+  if (2 * differing.length <= asked.length) return []
+  const message = `this host is the leader, by whose clock tokens expire, and its clock is ${differing.join(", and ")}`
+  return [{ code: "clock_skew", message, hint: CHECK_CLOCKS, level: "warning" }]
+}
+
+/** Describes how this host's clock differs from another, or returns null. The duration of the call never counts. */
+function differenceTo(other: number, sent: number, received: number): string | null {
+  const [behindMs, aheadMs] = [other - received, sent - other]
+  const skewMs = Math.max(behindMs, aheadMs)
+  return skewMs < CLOCK_SKEW_MAX_MS ? null : `${spanText(skewMs)} ${aheadMs > 0 ? "ahead of" : "behind"}`
 }
 
 function spanText(ms: number): string {

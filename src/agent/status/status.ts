@@ -2,7 +2,7 @@
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { type ForwardingView, healthOf, type Problem, type StatusView } from "../../model/nodes/node.ts"
 import { sortedObservations } from "../../model/nodes/observation.ts"
-import { type ClockReading, skewProblems } from "./clock-problems.ts"
+import { type ClockReading, leaderSkewProblems, skewProblems } from "./clock-problems.ts"
 import { lostChangesProblem } from "../../model/store/lost-changes.ts"
 import { networkUsesTunnel } from "../../model/tunnel/paths.ts"
 import { EMBEDDED } from "../../model/store/store-url.ts"
@@ -17,6 +17,7 @@ import { mergeStoreFindings } from "./store-writes.ts"
 import type { Components } from "../components.ts"
 import type { Identity } from "../host/identity.ts"
 import type { Health, LocalNode } from "../node-api.ts"
+import type { NodeRequests } from "../requests/node-requests.ts"
 
 /** Users see problems and metrics in the order of these sources. Problems and metrics of other components follow. */
 const PROBLEM_ORDER = [
@@ -52,6 +53,7 @@ export interface HealthOptions {
   node: LocalNode
   identity: Identity
   components: Pick<Components, "problems" | "observations" | "measures">
+  requests: Pick<NodeRequests, "call">
   peerCauses?: Pick<PeerCauses, "searchPaths" | "searchLost" | "explained" | "lostNode">
   /** Returns the parts of the status document that components fill in. */
   sections(): Pick<
@@ -89,19 +91,21 @@ async function gatherFacts({ node, identity, components, sections }: HealthOptio
   }
 }
 
-/** Gathers the facts, with the causes of the problems of paths and of the nodes that do not respond. */
+/** Gathers the facts, with those that need other nodes: why paths fail or nodes are lost, and their clocks. */
 async function gatherFactsWithCauses(options: HealthOptions): Promise<StatusFacts> {
-  const { peerCauses, components } = options
+  const { node, requests, peerCauses, components } = options
   if (!peerCauses) return gatherFacts(options)
   // The paths are searched while the cluster is asked, because both are slow when a path is broken.
   const searching = peerCauses.searchPaths(Object.values(components.problems()).flat())
   const facts = await gatherFacts(options)
-  await Promise.all([searching, peerCauses.searchLost(lostNodeIds(facts))])
+  const comparing = facts.info?.leader === node.id ? leaderSkewProblems(node.id, node.clusterState, requests) : []
+  const [leaderClock] = await Promise.all([comparing, searching, peerCauses.searchLost(lostNodeIds(facts))])
   const explained = Object.entries(facts.components).map(([name, problems]): [string, Problem[]] => [
     name,
     problems.map((problem) => peerCauses.explained(problem)),
   ])
-  return { ...facts, components: Object.fromEntries(explained), lostNode: (id) => peerCauses.lostNode(id) }
+  const problems = { ...Object.fromEntries(explained), leaderClock }
+  return { ...facts, components: problems, lostNode: (id) => peerCauses.lostNode(id) }
 }
 
 /** Asks the cluster for its summary, the leader's view of the servers (`atLeader`) and the leader's clock. */

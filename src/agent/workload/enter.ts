@@ -33,6 +33,8 @@ export interface EnterTask {
   reportFd?: number
   /** The command has run before. */
   isRestart?: boolean
+  /** The command's umask. The default is that of the calling process. */
+  umask?: number
 }
 
 /** This ioctl request clears a descriptor's close-on-exec flag (include/uapi/asm-generic/ioctls.h). */
@@ -151,13 +153,14 @@ export function execIn(enter: EnterSpec, command: string[], options: { interacti
   return enterAndExec({ enter, command, cwd: process.cwd() })
 }
 
-function enterAndExec({ enter, command, cwd, isRestart = false }: EnterTask): never {
+function enterAndExec({ enter, command, cwd, umask, isRestart = false }: EnterTask): never {
   const [program, ...args] = command
   if (program === undefined) throw new OvlError("command_missing", "no command to run")
   const cgroups = openCgroups(enter.cgroups ?? [])
   enterWorkload(enter)
   changeDirectory(enter.workdir, cwd, isRestart)
   const env = insideEnvironment(enter)
+  if (umask !== undefined) process.umask(umask)
   if (enter.user) becomeUser(enter.user)
   if (cgroups.length === 0) return execProgram([program, ...args], env)
   checkProgram(program, env.PATH)

@@ -69,12 +69,17 @@ export function followNetworks(
     const network = clusterState.networks.get(reference.id)
     const endpoint = endpoints.find(({ networkId }) => networkId === reference.id)
     if (endpoint) Object.assign(reference, { lost: undefined, last: bareAddresses(endpoint) })
-    if (!network) reference.lost = true
+    if (!network) Object.assign(reference, { lost: true }, closingAtRemoval(record, reference, clusterState))
     // A restored backup may bring a lost network back with its id, but as it was before it was closed.
     else if (!reference.lost)
       Object.assign(reference, { closed: network.closed === true, closedEgress: network.closedEgress })
   }
   return JSON.stringify(record.networks) !== before
+}
+
+/** Returns how a removed network was closed, if its successor tells. This node may have been down at the closing. */
+function closingAtRemoval(record: WorkloadRecord, { id, name }: NetworkReference, clusterState: ClusterState) {
+  return clusterState.findNetwork(name, tenantOf(record))?.formerClosings?.find((former) => former.id === id)
 }
 
 export function isNamed(network: NetworkReference, name: string): boolean {

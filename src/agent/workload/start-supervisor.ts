@@ -10,6 +10,7 @@ import { handOver } from "./handover.ts"
 import { deleteCommandFiles, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import type { SpareSupervisor } from "./spare-supervisor.ts"
 import { selfCommand } from "../../linux/self-command.ts"
+import { inheritedUmask } from "../../linux/umask.ts"
 
 /** Input of the supervisor, `start.json` in the workload's folder. */
 export interface SupervisorTask extends EnterTask {
@@ -44,6 +45,7 @@ export async function startSupervisor(
     enter,
     command: record.command,
     cwd: record.cwd,
+    umask: inheritedUmask(),
     log: paths.log,
     socket: `${runDir}/ovl.sock`,
     restart: record.restart,

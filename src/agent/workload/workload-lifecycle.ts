@@ -197,6 +197,15 @@ export class WorkloadLifecycle {
     return this.#stopAndEnd(record, options.graceMs)
   }
 
+  /** Ends the command as a restart does. The workload keeps its endpoints, and its restart policy applies at the boot. */
+  async stopUntilBoot(record: WorkloadRecord): Promise<void> {
+    const { leaveServices, restoredEndpoints } = this.options
+    await this.whenStarted(record)
+    if (!this.table.stateOf(record).on("restart")) return
+    await leaveServices(restoredEndpoints.of(record))
+    await this.#stopCommand(record, undefined)
+  }
+
   async #stopAndEnd(record: WorkloadRecord, graceMs?: number): Promise<Problem[]> {
     const warnings = await this.#stopCommand(record, graceMs)
     await this.ends.end(record, "end", readExit(this.options.runDir, record))

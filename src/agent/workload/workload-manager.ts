@@ -37,6 +37,10 @@ import { isSupervised, WorkloadLifecycle } from "./workload-lifecycle.ts"
 import type { WorkloadOptions } from "./workload-options.ts"
 import { WorkloadTable } from "./workload-table.ts"
 import { enterSpec, workloadView } from "./workload-view.ts"
+import type { ServiceManager } from "../host/sd-notify.ts"
+
+/** At a shutdown of the host, the daemon has this long to end after the longest stop timeout. */
+const SHUTDOWN_MARGIN_MS = 45_000
 
 export class WorkloadManager {
   readonly lifecycle: WorkloadLifecycle
@@ -142,9 +146,10 @@ export class WorkloadManager {
     return []
   }
 
-  #attachProblems(record: WorkloadRecord): Promise<Problem[]> {
-    const { endpoints, restoredEndpoints } = this.#options
-    return endpoints.allocator.unconfirmed.takeProblems(restoredEndpoints.of(record))
+  async #attachProblems(record: WorkloadRecord): Promise<Problem[]> {
+    const { endpoints, restoredEndpoints, labelRules } = this.#options
+    const own = restoredEndpoints.of(record)
+    return [...(await endpoints.allocator.unconfirmed.takeProblems(own)), ...(await labelRules.attachProblems(own))]
   }
 
   async enter(workload: WorkloadName): Promise<EnterSpec> {
@@ -316,6 +321,17 @@ export class WorkloadManager {
         },
       )
     await this.#discard(record, 0)
+  }
+
+  /** Call when the daemon stops. At a shutdown, systemd would send SIGTERM to the commands that outlive the daemon. */
+  async stopIfHostShutsDown(manager: Pick<ServiceManager, "isHostShuttingDown" | "extendTimeout">): Promise<void> {
+    const records = this.#table.running().filter(isSupervised)
+    if (records.length === 0 || !manager.isHostShuttingDown()) return
+    const graceMs = Math.max(...records.map(({ stopTimeoutMs }) => stopTimeoutMs ?? STOP_GRACE_MS))
+    manager.extendTimeout(graceMs + SHUTDOWN_MARGIN_MS)
+    this.#options.log.info("the host shuts down, stopping the workloads", { count: records.length })
+    for (const result of await Promise.allSettled(records.map((record) => this.lifecycle.stopUntilBoot(record))))
+      if (result.status === "rejected") throw result.reason
   }
 
   /** Stops and removes the workloads of all tenants. */

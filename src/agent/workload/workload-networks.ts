@@ -98,6 +98,7 @@ export class WorkloadNetworks {
     }
     if (hasLostTenant(record, this.#deps)) throw notFound("tenant", tenantOf(record))
     this.#contain(record)
+    this.#follow(record)
     const missing = restored ? this.#awaited(record) : this.#missing(record)
     const required = missing.filter(({ reference }) => !reference.optional)
     const gone = required.find(({ obstacle }) => obstacle === "gone")

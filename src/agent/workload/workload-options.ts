@@ -7,6 +7,7 @@ import type { TakenEndpoints } from "../endpoints/taken-endpoints.ts"
 import type { StateFiles } from "../host/state-file.ts"
 import type { MemberWithdrawals } from "../services/withdrawal.ts"
 import type { IntactRecords } from "./load-records.ts"
+import type { LabelRules } from "../services/label-rules.ts"
 
 export interface WorkloadOptions extends Omit<AgentContext, "clusterId" | "dataDir" | "serviceTracker"> {
   nodeName: string
@@ -16,6 +17,7 @@ export interface WorkloadOptions extends Omit<AgentContext, "clusterId" | "dataD
   edge: LostClosures
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints
+  labelRules: Pick<LabelRules, "attachProblems">
   taken: Pick<TakenEndpoints, "has" | "forget">
   /** Resolves when the cluster state has caught up with the cluster. Until then it may name networks that are gone. */
   synced: Promise<void>

@@ -10,7 +10,7 @@ export type Phase =
   | "up"
   /** The workload could not be restored, or its supervisor was killed. A timer starts the next attempt. */
   | "waiting"
-  /** `restart` is ending the command. The workload keeps its endpoints. */
+  /** `restart` or a shutdown of the host is ending the command. The workload keeps its endpoints. */
   | "restarting"
   /** The workload must end: its command is being stopped, or the release of its resources has failed. */
   | "stopping"

@@ -90,20 +90,18 @@ export const endpointRoutes: ApiRoute[] = [
     ...remove,
     operationId: "detachEndpoint",
     summary: "Detach an endpoint of this node, or a WireGuard client of any node",
-    answer: { status: 204, mayWarn: true },
     requirement: "write",
     change: "detach",
     async handle(call) {
       const { node, dataplane, endpoints, params, tenant } = call
       try {
         await dataplane.closingPorts(() => endpoints.detach(params.ref!, tenant))
-        return []
       } catch (error) {
         if (asOvlError(error).code !== "endpoint_elsewhere") throw error
         const known = node.clusterState.findEndpoint(params.ref!)
         const remote = known ?? (await node.completeClusterState(null)).findEndpoint(params.ref!)
         if (!remote || !isWireguardClient(remote)) throw error
-        return detachRemoteClient(call, remote)
+        await detachRemoteClient(call, remote)
       }
     },
   }),

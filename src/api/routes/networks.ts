@@ -22,7 +22,7 @@ import { standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
 import { validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
 import { featureOfNetwork, networkSettings } from "../../model/networks/network-settings.ts"
-import { featureOfConsul } from "../../model/networks/consul-access.ts"
+import { featureOfConsul, sharedPrefixWarnings } from "../../model/networks/consul-access.ts"
 import { featureOfEgress } from "../../model/networks/egress-settings.ts"
 import { egressGapWarnings, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 import { openLanWarnings } from "../../model/routing/reach-warnings.ts"
@@ -65,6 +65,7 @@ export const networkRoutes: ApiRoute[] = [
       const problems = [
         ...networkProblems(node.clusterState, network),
         ...spoofWithoutMulticast(network),
+        ...sharedPrefixWarnings(node.clusterState.networks, network),
         ...egressGapWarnings(node.clusterState, network),
       ]
       return withProblems(show(dataplane, node.clusterState, network), problems)
@@ -107,6 +108,7 @@ export const networkRoutes: ApiRoute[] = [
       const mayLeaveGaps = network.closedEgress && (body.closedEgress || body.closed === false)
       const clusterState = await node.completeClusterState(mayLeaveGaps ? null : [id])
       if (body.closed === false) problems.push(...openLanWarnings(clusterState, id))
+      if (featureOfConsul(body)) problems.push(...sharedPrefixWarnings(clusterState.networks, network))
       if (mayLeaveGaps) problems.push(...egressGapWarnings(clusterState, network))
       return withProblems(show(dataplane, clusterState, network), problems)
     },

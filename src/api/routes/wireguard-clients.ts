@@ -4,7 +4,6 @@ import { OvlError } from "../../base/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord, EndpointView } from "../../model/endpoints/endpoint.ts"
 import { clientView } from "../../model/wireguard/client-view.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { requireFeature } from "../../model/versions/features.ts"
 import type { RouteCall } from "../route.ts"
 import { limitedNode } from "../../cluster/nodes/errors.ts"
@@ -51,13 +50,13 @@ export async function withClients(
 }
 
 /**
- * Ends a client of another node, and returns a warning unless that node confirms it. Errors: nodes_too_old,
- * node_limited.
+ * Ends a client of another node, and waits until that node confirms it. Errors: nodes_too_old, node_limited;
+ * wireguard_still_served, after which the client stays detached in the cluster.
  */
 export async function detachRemoteClient(
   { node, endpoints, waitFor }: Pick<RouteCall<unknown, unknown>, "node" | "endpoints" | "waitFor">,
   client: EndpointRecord,
-): Promise<Problem[]> {
+): Promise<void> {
   const { clusterState } = node
   const { id, name, nodeId } = client
   const owner = clusterState.nameOf("nodes", nodeId)
@@ -70,11 +69,12 @@ export async function detachRemoteClient(
   await endpoints.awaitOtherNodes([client], revision)
   while (!lacksTakeover && clusterState.alive.has(nodeId)) {
     // The node acknowledges the takeover when its kernel and its disk no longer have the client.
-    if (!clusterState.records("takeovers").has(id)) return []
+    if (!clusterState.records("takeovers").has(id)) return
     if (performance.now() >= end) break
     await Bun.sleep(POLL_MS)
   }
-  return [unconfirmedDetach(name, owner)]
+  const { message, hint } = unconfirmedDetach(name, owner)
+  throw new OvlError("wireguard_still_served", message, { hint })
 }
 
 export function endedDuringAttach({ name }: EndpointRecord): OvlError {

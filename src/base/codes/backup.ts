@@ -87,9 +87,9 @@ export const BACKUP_CODES = {
     kinds: [],
     problem: "warning",
     means:
-      "The cluster continues without changes that a node has seen. Nodes report their endpoints again, and close the networks again that had opened.",
+      "The cluster continues without changes that a node has seen. Nodes report their endpoints again, and close reopened networks, except after a restore.",
     causes:
-      "The only server, or all servers, went back to a snapshot of their machines or a copy of their disks. Or a network was closed only on servers that `ovl raft recover` has left behind.",
+      "The only server, or all servers, went back to a snapshot of their machines or a copy of their disks. Or a network was closed after a restored backup, or only on servers that `ovl raft recover` has left behind.",
     remedy:
       "Repeat the changes that the warning names, and those of keys and tokens. Then run `ovl backup accept-loss`, which ends it.",
   },

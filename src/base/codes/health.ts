@@ -236,7 +236,7 @@ export const HEALTH_CODES = {
     kinds: [],
     problem: "warning",
     means:
-      "This host's clock differs by a minute or more from the leader's, or from the date of a token or a backup. Tokens expire by the leader's clock.",
+      "This host's clock differs by a minute or more from the leader's, from other nodes' if it leads, or from the date of a token or a backup. Tokens expire by the leader's clock.",
     causes: "A host has no time service, or a virtual machine was resumed from a snapshot.",
     remedy:
       "Synchronise the clocks. Tokens that seemed expired then work again. Revoke those that `ovl token ls` shows as created in the future.",

@@ -133,6 +133,13 @@ export const RULE_CODES = {
     causes: "The network has no gateway, or the prefix is malformed, or it covers keys of ovl or of another tenant.",
     remedy: "Use a network with a gateway, and a --consul-prefix such as apps/shop/.",
   },
+  consul_prefix_shared: {
+    kinds: [],
+    problem: "warning",
+    means: "The workloads of two networks can use the same keys.",
+    causes: "The --consul-prefix of one network equals or contains that of the other.",
+    remedy: "Unless that is intended, give each network a folder of its own.",
+  },
   flows_not_recorded: {
     kinds: ["conflict"],
     means: "The network records no flows.",

@@ -66,7 +66,7 @@ export const WIREGUARD_CODES = {
     remedy: "Upgrade all nodes, and save a new backup.",
   },
   wireguard_still_served: {
-    kinds: [],
+    kinds: ["unavailable"],
     problem: "warning",
     means: "A WireGuard client has ended in the cluster, but may still reach the workloads and routes of its own node.",
     causes: "The daemon of that node is stopped or reaches no server, or the node was removed.",

@@ -19,7 +19,6 @@ export const detach = defineCommand({
   },
   async run(context) {
     const client = await context.client()
-    const access = { remaining: async () => [] }
-    return forEachName(context, context.arguments.names, (name) => client.detach(name), NAMES_AT_ONCE_MAX, access)
+    return forEachName(context, context.arguments.names, (name) => client.detach(name), NAMES_AT_ONCE_MAX)
   },
 })

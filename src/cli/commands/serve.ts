@@ -39,8 +39,7 @@ export const serve = defineCommand({
       kind: "flag",
       variable: "OVL_SERVE_REVOKE_TOKENS",
       config: NO_CONFIG_KEY,
-      description:
-        "With --restore: revoke all tokens and WireGuard clients of the backup, before any request is accepted",
+      description: "With --restore: revoke all tokens and WireGuard clients, before any request is accepted",
     },
     "remove-node": {
       kind: "list",

@@ -28,6 +28,7 @@ import { egressTargetOf } from "../../model/rules/egress.ts"
 import { sourcesLiftedByFile } from "../../model/ports/sources.ts"
 import { nameWarnings } from "../../model/dns/view.ts"
 import { edgeWarnings } from "./edge-warnings.ts"
+import { sharedPrefixWarnings } from "../../model/networks/consul-access.ts"
 
 /** The limit on warnings about selectors that match no endpoint, in one answer. */
 const SELECTOR_WARNINGS_MAX = 10
@@ -261,6 +262,7 @@ export async function warningsOf(clusterState: ClusterState, steps: readonly Ste
       )
     }
     if (step.kind === "network" || step.kind === "route") mayHaveGaps.add(network)
+    if (step.kind === "network") general.push(...sharedPrefixWarnings(clusterState.networks, network))
     if (step.action === "update") return
     if (step.kind === "network")
       general.push(...networkProblems(clusterState, network), ...spoofWithoutMulticast(network))

@@ -37,6 +37,7 @@ import { removableAtOnce, removal } from "./removal.ts"
 import { takenByRequests, takeover, takeoverLocks, withPredecessor } from "./takeover.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
+import { refuseRevokedClient } from "../wireguard/revocation.ts"
 
 /**
  * Creates all the endpoints in one transaction. Errors: network_not_found, node_not_found, name_invalid, name_taken,
@@ -82,6 +83,7 @@ function decideCreation(
   // Access to the network is checked first, because the other errors would reveal what is on the network.
   for (const { spec } of requests)
     if (!servesNetwork(store, spec.nodeId, spec.networkId)) throw notFound("network", spec.networkId)
+  for (const { id, spec } of requests) refuseRevokedClient(store, id, spec)
   const taken = takenByRequests(store, requests)
   const completed = requests.map((each) => withPredecessor(store, taken, each))
   const creation = new EndpointCreation(store, created, taken ? takeover(store, taken, created) : undefined)

@@ -46,13 +46,13 @@ function needsSkip({ isLimited, isAfterRecovery }: Omit<LostChanges["reports"][n
 function decideReport(
   { store, clock }: ClusterContext,
   { name, tenants }: NodeRecord,
-  { differences, isAfterRecovery }: Omit<Params<"reportLoss">, "nodeId">,
+  { differences, ...cause }: Omit<Params<"reportLoss">, "nodeId">,
 ): Decision<true | null> {
   const { value, modRevision } = readVersioned<LostChanges>(store, LOST_CHANGES_KEY)
   const { time, reports } = value ?? { time: timestamp(clock), reports: [] }
   const isLimited = tenants !== undefined
   const comparable = reports.filter(
-    (each) => (isLimited ? each.node === name : !each.isLimited) && (isAfterRecovery || !each.isAfterRecovery),
+    (each) => (isLimited ? each.node === name : !each.isLimited) && (cause.isAfterRecovery || !each.isAfterRecovery),
   )
   const known = new Set(comparable.flatMap((each) => each.differences))
   const added = differences.filter((text) => !known.has(text))
@@ -60,7 +60,7 @@ function decideReport(
   const earlier = reports.find(({ node }) => node === name)?.differences ?? []
   const hasRoom = others.length < (isLimited ? REPORTS_MAX / 2 : REPORTS_MAX)
   if (!hasRoom || (comparable.length > 0 && added.length === 0)) return NO_CHANGE
-  const report = { node: name, isLimited, isAfterRecovery, differences: firstThatFit([...added, ...earlier]) }
+  const report = { node: name, isLimited, ...cause, differences: firstThatFit([...added, ...earlier]) }
   const changed: LostChanges = { time, reports: [...others, report] }
   return {
     compare: [{ key: LOST_CHANGES_KEY, modRevision }],

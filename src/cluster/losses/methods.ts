@@ -11,6 +11,7 @@ export const LOSS_METHODS = {
       nodeId: idSchema,
       differences: differencesSchema,
       isAfterRecovery: z.boolean().optional(),
+      isAfterRestore: z.boolean().optional(),
     }),
     answer: z.null(),
     decidedBy: "leader",

@@ -37,6 +37,7 @@ import { featureOfRecord } from "../../model/resources.ts"
 import { requireFeature } from "../../model/versions/features.ts"
 import type { Records } from "../draft.ts"
 import { checkConsulPrefix } from "../../model/networks/consul-access.ts"
+import { withFormerClosings } from "./former-closings.ts"
 
 /** The allocation cursor for new networks: the last VNI and the number of the last default subnet. */
 export interface NetworksCursor {
@@ -92,7 +93,7 @@ export function decideNetwork(
   const settings = networkSettings(spec, addresses)
   checkEgressClash(settings, addresses.subnets, nodes)
   const { vni, last } = chooseVni(store, spec, cursor, nodes, reservedVnis)
-  const network: NetworkRecord = {
+  const network = withFormerClosings(store, {
     id,
     name: spec.name,
     tenant,
@@ -100,7 +101,7 @@ export function decideNetwork(
     ...settings,
     secure,
     ...fields,
-  }
+  })
   checkConsulPrefix(network, kvPrefix)
   requireNetworkFeature(store, network)
   return {

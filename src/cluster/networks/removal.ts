@@ -22,6 +22,7 @@ import { notFound } from "../../model/lookup.ts"
 import type { Records } from "../draft.ts"
 import { isClosedBeyondOptions } from "../../model/networks/closing-options.ts"
 import { nameRemoval, namesOn } from "../dns/names.ts"
+import { rememberClosings } from "./former-closings.ts"
 
 /**
  * Removes a network. If `force` is set, as many endpoints as fit are removed in the same commit, and any others in
@@ -109,6 +110,7 @@ function networkRemoval(store: Records, network: NetworkRecord): { compare: Comp
     ],
     operations: [
       ...deleteRecord("networks", network),
+      ...rememberClosings(store, network),
       remove(keys.addressCursorKey(network.id)),
       remove(keys.formerVipsKey(network.id)),
       remove(keys.formerGuestsKey(network.id)),

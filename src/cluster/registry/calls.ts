@@ -1,10 +1,15 @@
 /** The server's side of `REGISTRY_METHODS`. */
-import { OvlError } from "../../base/errors.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
 import { nodeNameKey } from "../../model/store/keys.ts"
-import { Entries, registryFull } from "./entries.ts"
+import { Entries, type EntriesChange, registryFull } from "./entries.ts"
 import { entryId, EXTERNALS_COUNT_KEY, externalId } from "../../model/registry/keys.ts"
-import { type CheckRecord, EXTERNAL_NODES_MAX, type InstanceRecord } from "../../model/registry/records.ts"
+import {
+  type CheckRecord,
+  type CheckSpec,
+  EXTERNAL_NODES_MAX,
+  type InstanceRecord,
+} from "../../model/registry/records.ts"
 import { recordKey, recordsPrefix } from "../../model/resources.ts"
 import type { Compare, Store } from "../../store/store.ts"
 import type { Cluster } from "../cluster.ts"
@@ -33,11 +38,18 @@ export function registryCalls(context: ClusterContext): Pick<Cluster, keyof type
       return listEntries(store, params)
     },
     listStaleEntries: async (params) => listEntries(store, params),
-    changeEntries: (params) => change(params.nodeId, () => decideChange(store, params)),
+    changeEntries: (params) =>
+      orWithoutOutputs((stored) => {
+        const checks: EntriesChange["checks"] = params.change.checks.map(([id, spec]) => [id, spec && stored(spec)])
+        return change(params.nodeId, () => decideChange(store, { ...params, change: { ...params.change, checks } }))
+      }),
     registerExternal: (params) => {
       const id = externalId(params.node.Node)
       const locks = [registryLock(id), ...(store.get(recordKey("externals", id)) ? [] : [EXTERNALS_COUNT_LOCK])]
-      return transactions.change(locks, () => decideExternal(store, params, randomHex(random, 16)))
+      return orWithoutOutputs((stored) => {
+        const checks = params.checks.map(stored)
+        return transactions.change(locks, () => decideExternal(store, { ...params, checks }, randomHex(random, 16)))
+      })
     },
     deregisterExternal: async ({ name, serviceId, checkId }) => {
       await store.barrier()
@@ -58,6 +70,17 @@ export function registryCalls(context: ClusterContext): Pick<Cluster, keyof type
       })
     },
   }
+}
+
+/**
+ * Repeats a write that a full disk has refused without the outputs of its checks, so that their status still changes.
+ * `write` passes each check through `stored`.
+ */
+function orWithoutOutputs<T>(write: (stored: (spec: CheckSpec) => CheckSpec) => Promise<T>): Promise<T> {
+  return write((spec) => spec).catch((error) => {
+    if (asOvlError(error).code !== "store_full") throw error
+    return write((spec) => ({ ...spec, check: { ...spec.check, Output: "" } }))
+  })
 }
 
 /** Returns one page of a node's registry entries. The instances come first, then the checks. */

@@ -6,7 +6,7 @@
 import type { RecoveryPreview } from "../../model/store/raft.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { outsideAddresses } from "../../model/nodes/node-addresses.ts"
-import { type FormerServer, RECOVERIES_MAX } from "../../model/store/recovery.ts"
+import { type FormerServer, RECOVERIES_MAX, type Recovery } from "../../model/store/recovery.ts"
 import { parseAddress, withPort } from "../../transport/address.ts"
 import { put, readRecord, readVersioned } from "../records.ts"
 import { type ClusterRecord, clusterRecord, type ClusterContext } from "../context.ts"
@@ -67,17 +67,27 @@ function decideEpoch(
   const { self: nodeId } = replication.status()
   const self = readRecord(store, "nodes", nodeId)
   const recovery = { epoch, nodeId, name: self?.name ?? nodeId, address: self?.peerAddress ?? "" }
-  const former = others.map((node) => formerServer(node, clock.now()))
-  const raised: ClusterRecord = {
-    ...value,
-    recoveryEpoch: epoch,
-    recoveries: [...(value.recoveries ?? []), recovery].slice(-RECOVERIES_MAX),
-    formerServers: [...(value.formerServers ?? []), ...former].slice(-FORMER_SERVERS_MAX),
-  }
+  const raised = withRecovery(value, recovery, others, clock.now())
   return {
     compare: [{ key: keys.CLUSTER_KEY, modRevision }],
     operations: [put(keys.CLUSTER_KEY, raised)],
     result: true,
+  }
+}
+
+/** Adds a recovery to the cluster's record, with the servers that may return with their old data. */
+export function withRecovery(
+  cluster: ClusterRecord,
+  recovery: Recovery,
+  servers: readonly NodeRecord[],
+  now: number,
+): ClusterRecord {
+  const former = servers.map((node) => formerServer(node, now))
+  return {
+    ...cluster,
+    recoveryEpoch: recovery.epoch,
+    recoveries: [...(cluster.recoveries ?? []), recovery].slice(-RECOVERIES_MAX),
+    formerServers: [...(cluster.formerServers ?? []), ...former].slice(-FORMER_SERVERS_MAX),
   }
 }
 

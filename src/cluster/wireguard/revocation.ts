@@ -1,12 +1,14 @@
 /** Ends a WireGuard client without the help of its node, which may be down. */
 import { OvlError } from "../../base/errors.ts"
 import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
-import { type ClusterContext, timestamp } from "../context.ts"
+import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import { removal } from "../endpoints/removal.ts"
 import { hasRoomFor, takeoverLocks, takeoverRecords } from "../endpoints/takeover.ts"
 import { readRecord, writeRecord } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { NO_CHANGE } from "../transactions.ts"
+import type { Records } from "../draft.ts"
+import type { EndpointSpec } from "../rpc/schemas.ts"
 
 /**
  * Removes the client's endpoint and records a takeover. Until the client's node acknowledges the takeover, the other
@@ -27,4 +29,16 @@ export async function revokeClient({ store, transactions, clock }: ClusterContex
     return { compare, operations, result: { lacksTakeover } }
   })
   return { revision, ...result }
+}
+
+/**
+ * Refuses a WireGuard client that its node reports again after a restore with `--revoke-tokens`. The backup lacks such
+ * a client, so the restore could not end it. Errors: forbidden.
+ */
+export function refuseRevokedClient(store: Records, id: string, spec: EndpointSpec): void {
+  if (!spec.inUse || !isWireguardClient(spec)) return
+  const { revokedInEpoch, recoveryEpoch } = clusterRecord(store)
+  const isKnown = readRecord(store, "endpoints", id) || readRecord(store, "takeovers", id)
+  if (revokedInEpoch === recoveryEpoch && !isKnown)
+    throw new OvlError("forbidden", `WireGuard client ${spec.name}: a restore with --revoke-tokens has ended it`)
 }

@@ -8,7 +8,7 @@ import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { callServer } from "../../cluster/rpc/remote-cluster.ts"
 import type { FormerServer, Recovery } from "../../model/store/recovery.ts"
-import type { PeerConnection } from "../../transport/peer.ts"
+import type { PeerConnection, PeerIdentity } from "../../transport/peer.ts"
 import type { RecoveryWatch } from "./recovery-watch.ts"
 
 /**
@@ -29,6 +29,8 @@ export interface RecoveryCallsOptions {
   formerServers(): readonly FormerServer[]
   /** Whether the host in this `HOST:PORT` is the address of a node of this cluster. */
   hasNodeAt(address: string): boolean
+  /** Reads the unverified identity of the server at an address. Never rejects. */
+  claimedAt?(address: string): Promise<PeerIdentity | null>
   /** The open connections to the other servers. */
   connections(): readonly PeerConnection[]
   clock: Clock
@@ -64,7 +66,7 @@ export class RecoveryCalls {
   }
 
   async #callFormer({ id: nodeId, name }: FormerServer, address: string): Promise<void> {
-    const { watch, dialer, clock } = this.#options
+    const { watch, dialer, claimedAt, clock } = this.#options
     const key = `${nodeId} ${address}`
     if (clock.monotonic() < (this.#pausedUntil.get(key) ?? 0)) return
     this.#pausedUntil.set(key, clock.monotonic() + REUSED_ADDRESS_PAUSE_MS)
@@ -72,7 +74,11 @@ export class RecoveryCalls {
       (connection) => void connection.close(),
       (error) => asOvlError(error).code,
     )
-    if (!ADDRESS_REUSED.has(code ?? "")) this.#pausedUntil.delete(key)
+    // A restored server reaches itself if the public address has moved with it.
+    if (code === undefined) return
+    const hasOtherAuthority = code === "peer_wrong_cluster" && (await claimedAt?.(address))?.nodeId === nodeId
+    if (hasOtherAuthority) watch.reportOtherAuthority(name, address)
+    if (hasOtherAuthority || !ADDRESS_REUSED.has(code)) this.#pausedUntil.delete(key)
     if (code !== "not_member") return
     // The server that answered `not_member` is of an older release, which lists no recoveries. It has the same epoch as
     // this server, so it was recovered separately.

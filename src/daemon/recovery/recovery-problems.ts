@@ -6,13 +6,24 @@ import type { MetServer } from "../../transport/peer.ts"
 
 const CHOOSE_A_SIDE =
   "choose the side that continues, and run `ovl token create --role server` there; on each server of the other side, with version 0.5.0 or later: `ovl install join SERVER --server --token-file FILE`, which keeps its workloads and gives up the other changes of its side"
+const REPLACED =
+  "a backup was restored there as this node; if this host has changes that you need, save a backup here with --stale; then stop this daemon"
 
-export function supersededProblem({ name, address }: Recovery): Problem {
+export function supersededProblem({ nodeId, name, address }: Recovery, selfId: string): Problem {
   return {
     code: "server_superseded",
     message: `this server has stopped serving: the cluster was recovered without it on ${name} (${address}); its data and its workloads stay`,
-    hint: rejoinHint({ tokenOn: name, joinOn: "this host", address }),
+    hint: nodeId === selfId ? REPLACED : rejoinHint({ tokenOn: name, joinOn: "this host", address }),
     level: "error",
+  }
+}
+
+export function otherAuthorityProblem(name: string, address: string): Problem {
+  return {
+    code: "former_server",
+    message: `former server ${name} runs at ${address} with another certificate authority, so it cannot learn of the recovery, and may serve a second cluster`,
+    hint: `stop the daemon on ${name}`,
+    level: "warning",
   }
 }
 

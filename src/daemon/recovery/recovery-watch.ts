@@ -15,7 +15,7 @@ import {
   type RecoveryHistory,
 } from "../../model/store/recovery.ts"
 import type { MetServer, RecoveryWitness } from "../../transport/peer.ts"
-import { otherSideProblem, supersededProblem } from "./recovery-problems.ts"
+import { otherAuthorityProblem, otherSideProblem, supersededProblem } from "./recovery-problems.ts"
 
 /** A server with another recovery history is reported for this long after its last greeting. */
 export const OTHER_SIDE_SHOWN_MS = 15_000
@@ -47,6 +47,8 @@ export class RecoveryWatch implements RecoveryWitness {
    * The servers with other recovery histories, by id, each with its last greeting and that greeting's monotonic time.
    */
   readonly #others = new Map<string, { server: MetServer; metAt: number; hadNamesake: boolean }>()
+  /** The former servers whose certificates cannot be verified, by name. The cluster's record limits their number. */
+  readonly #unverified = new Map<string, { address: string; metAt: number }>()
   /** The servers that the leader has removed. This server's Raft configuration has them until it has caught up. */
   readonly #removed = new Set<string>()
   #supersededBy: Recovery | null
@@ -103,6 +105,11 @@ export class RecoveryWatch implements RecoveryWitness {
     if (oldest !== undefined && this.#others.size > OTHER_SERVERS_MAX) this.#others.delete(oldest)
   }
 
+  /** Records a former server that cannot learn of the recovery, because either side has replaced its authority. */
+  reportOtherAuthority(name: string, address: string): void {
+    this.#unverified.set(name, { address, metAt: this.#options.clock.monotonic() })
+  }
+
   /**
    * Resumes serving. Call when the leader of this server's own cluster has removed the recovered server: this server
    * then stopped only because its Raft configuration was out of date.
@@ -117,8 +124,10 @@ export class RecoveryWatch implements RecoveryWitness {
 
   problems(): Problem[] {
     const { self, clock } = this.#options
-    if (this.#supersededBy) return [supersededProblem(this.#supersededBy)]
-    const recent = [...this.#others.values()].filter(({ metAt }) => clock.monotonic() - metAt < OTHER_SIDE_SHOWN_MS)
+    if (this.#supersededBy) return [supersededProblem(this.#supersededBy, self.nodeId)]
+    const isRecent = ({ metAt }: { metAt: number }) => clock.monotonic() - metAt < OTHER_SIDE_SHOWN_MS
+    const recent = [...this.#others.values()].filter(isRecent)
+    const unverified = [...this.#unverified].filter(([, met]) => isRecent(met))
     // Do not report a server if the cluster has a node of that name, which shows that the server has joined again or
     // was replaced. The exception is a server that still serves beside that node.
     return recent
@@ -127,6 +136,7 @@ export class RecoveryWatch implements RecoveryWitness {
           !this.#options.hasNode(server.identity.name) || (hadNamesake && !isSuperseded(server)),
       )
       .map(({ server }) => otherSideProblem(server, this.#history(), this.#options.addressOf(self.nodeId) ?? "SERVER"))
+      .concat(unverified.map(([name, { address }]) => otherAuthorityProblem(name, address)))
   }
 
   close(): void {
@@ -138,9 +148,10 @@ export class RecoveryWatch implements RecoveryWitness {
     const isVoter = (id: string) => this.#options.isVoter(id) && !this.#removed.has(id)
     const { nodeId, name } = identity
     const isAhead = recoveryEpoch > self.recoveryEpoch
-    // After a restore or an unfinished recovery, and on an older release, the other server lists no recovery. It then
-    // counts as having made the recovery of its own epoch.
-    const own = { epoch: recoveryEpoch, nodeId, name, address: address ?? this.#options.addressOf(nodeId) ?? "SERVER" }
+    const listed = recoveries.findLast((each) => each.nodeId === nodeId)?.address || this.#options.addressOf(nodeId)
+    // After a restore in place or an unfinished recovery, and on an older release, the other server lists no recovery.
+    // It then counts as having made the recovery of its own epoch.
+    const own = { epoch: recoveryEpoch, nodeId, name, address: address ?? listed ?? "SERVER" }
     return [own, ...recoveries].find(
       // Ignore this server's own recovery unless the other server is ahead. Other servers may have stopped for a
       // recovery of this server that then failed, and this server must be able to repeat it.
@@ -149,7 +160,7 @@ export class RecoveryWatch implements RecoveryWitness {
   }
 
   #stop(recovery: Recovery): void {
-    const { message, hint } = supersededProblem(recovery)
+    const { message, hint } = supersededProblem(recovery, this.#options.self.nodeId)
     this.#supersededBy = recovery
     this.#options.log.error("server stopped serving", { why: message, hint })
     this.#save()

@@ -11,6 +11,8 @@ import type { Store } from "../../store/store.ts"
 import { hostOf } from "../../transport/address.ts"
 import { RecoveryCalls, type RecoveryCallsOptions } from "./recovery-calls.ts"
 import { RecoveryWatch } from "./recovery-watch.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
+import { claimedIdentity } from "../../transport/tls/connect-tls.ts"
 
 export interface WatchStoreOptions {
   identity: Identity
@@ -28,9 +30,7 @@ export function watchRecoveries({ identity, dataDir, embedded, clock, log }: Wat
     addressOf: (id) => nodeRecords(store).get(id)?.peerAddress ?? null,
     hasNode: (name) => {
       const node = recordByIndex(store, "nodes", nodeNameKey(name))
-      // After a restore, the former servers keep their records, without a peer address, until they join again. Until
-      // then they do not count as taking part in the cluster.
-      return node?.state === "member" && (node.role === "client" || node.peerAddress !== null)
+      return node !== undefined && takesPart(node)
     },
     isVoter: (id) => replication.status().members.some(({ nodeId, voter }) => nodeId === id && voter),
     hasLeader: () => replication.status().leader !== null,
@@ -46,12 +46,18 @@ export function callAfterRecoveries(
 ): RecoveryCalls {
   return new RecoveryCalls({
     ...options,
+    claimedAt: (address) => claimedIdentity(address, options.clock),
     formerServers: () => recordOf(store)?.formerServers ?? [],
     hasNodeAt: (address) =>
       nodeRecords(store)
         .values()
-        .some((node) => node.state === "member" && node.address === hostOf(address)),
+        .some((node) => takesPart(node) && node.address === hostOf(address)),
   })
+}
+
+/** After a restore, the former servers keep their records without a peer address, and take no part until they join. */
+function takesPart({ state, role, peerAddress }: NodeRecord): boolean {
+  return state === "member" && (role === "client" || peerAddress !== null)
 }
 
 /** Returns the cluster record; undefined on a server that has just joined, whose store is still empty. */

@@ -91,7 +91,12 @@ test("the store is that cluster again: one server, a higher epoch and revision, 
   })
   expect(replication.status()).toMatchObject({ self: S1, members: [{ nodeId: S1, voter: true }] })
   const record = clusterRecord(store)
-  expect(record).toEqual({ ...cluster, recoveryEpoch: record.recoveryEpoch })
+  expect(record).toEqual({
+    ...cluster,
+    recoveryEpoch: record.recoveryEpoch,
+    recoveries: [{ epoch: record.recoveryEpoch, nodeId: S1, name: "s1", address: "127.0.0.9:9" }],
+    formerServers: [S1, S2].map((id) => expect.objectContaining({ id })),
+  })
   expect(record.recoveryEpoch).toBeGreaterThanOrEqual(before)
   expect(readRecord(store, "nodes", S2)).toMatchObject({ state: "member", voter: false, peerAddress: null })
   expect(store.get("kv/a")).toMatchObject({ value: new Uint8Array([7]) })

@@ -11,7 +11,7 @@ import { nodeRecords } from "../../cluster/nodes/node-records.ts"
 import { nodeName } from "../../cluster/nodes/nodes.ts"
 import { validTokens } from "../../cluster/nodes/tokens.ts"
 import { allRecords, put, read } from "../../cluster/records.ts"
-import { RESTORED_KEY } from "../../model/store/keys.ts"
+import { CLUSTER_KEY, RESTORED_KEY } from "../../model/store/keys.ts"
 import { foldName } from "../../model/names.ts"
 import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
 import { recordsPrefix } from "../../model/resources.ts"
@@ -22,6 +22,8 @@ import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
 import { describeClient } from "../../model/wireguard/client-access.ts"
 import { expiryOf } from "../../agent/wireguard/client-expiry.ts"
+import { type ClusterRecord, clusterRecord } from "../../cluster/context.ts"
+import { qualifiedName } from "../../model/name-rule.ts"
 
 /** How long `ovl status` warns after a restore. */
 export const RESTORE_WARNING_MS = 86_400_000
@@ -74,7 +76,9 @@ export async function reviewRestoredAccess(options: ReviewOptions): Promise<void
   const { store, clock, log, self, removed } = options
   if (options.revokeTokens) {
     const count = validTokens(store, clock.now()).length
-    await store.transact({ operations: [{ op: "deletePrefix", prefix: recordsPrefix("tokens") }] })
+    const record = clusterRecord(store)
+    const revocation = put(CLUSTER_KEY, { ...record, revokedInEpoch: record.recoveryEpoch } satisfies ClusterRecord)
+    await store.transact({ operations: [{ op: "deletePrefix", prefix: recordsPrefix("tokens") }, revocation] })
     log.info("revoked the tokens of the backup", { count })
   }
   const { openCluster } = await import("../../cluster/local-cluster.ts")
@@ -100,6 +104,12 @@ export async function reviewRestoredAccess(options: ReviewOptions): Promise<void
   await store.transact({ operations: [put(RESTORED_KEY, restore)] })
   for (const { code, message, hint } of restoredAccess(store, allRecords(store, "endpoints"), clock.now(), LOGGED_MAX))
     log.warn(message, { code, hint })
+  const open = [...allRecords(store, "networks")].filter(({ closed, closedEgress }) => !closed || !closedEgress)
+  if (open.length > 0)
+    log.warn("networks or their egress are open, as in the backup", {
+      networks: listOf(open.map(qualifiedName).sort(), LOGGED_MAX),
+      hint: "repeat each --closed and --closed-egress that was set after the backup",
+    })
 }
 
 /** Returns the component that warns in a server's status about the access that a restore brought back. */

@@ -27,6 +27,8 @@ import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import { formatAddress, parseAddress } from "../../transport/address.ts"
 import { recordKey } from "../../model/resources.ts"
+import { serverRecords } from "../../cluster/nodes/node-records.ts"
+import { withRecovery } from "../../cluster/servers/recovery.ts"
 
 /** Largest number of operations in one transaction. */
 const OPERATIONS_AT_ONCE = 256
@@ -44,9 +46,10 @@ export interface AdjustOptions {
 export async function adjustRestoredCluster(store: Store, options: AdjustOptions): Promise<void> {
   const { self, address, now } = options
   await removeUnpluggedEndpoints(store, self.id, options.kernel)
+  const cluster = withNewEpoch(clusterRecord(store), now)
   const operations: Operation[] = [
     remove(`${KV_PREFIX}restore`),
-    put(CLUSTER_KEY, withNewEpoch(clusterRecord(store), now)),
+    put(CLUSTER_KEY, address === self.address ? cluster : withMove(store, cluster, options)),
   ]
   for (const node of allRecords(store, "nodes")) {
     if (node.state !== "member") continue
@@ -100,6 +103,13 @@ function moveNode(store: Store, node: NodeRecord, address: string): Operation[] 
     put(nodeAddressKey(address), node.id),
     put(recordKey("nodes", node.id), { ...node, voter: true, address, peerAddress, displaced: undefined }),
   ]
+}
+
+/** Records a restore at a new address as a recovery. The backup's servers do not know that address, and must be called. */
+function withMove(store: Store, cluster: ClusterRecord, { self, address: host, now }: AdjustOptions): ClusterRecord {
+  const address = formatAddress({ host, port: parseAddress(self.peerAddress!).port })
+  const recovery = { epoch: cluster.recoveryEpoch, nodeId: self.id, name: self.name, address }
+  return withRecovery(cluster, recovery, serverRecords(store), now)
 }
 
 /**

@@ -25,6 +25,7 @@ import { RaftTransport } from "../../transport/raft/open-raft-transport.ts"
 import { RAFT_PIECE_METHOD, type RaftPeer } from "../../transport/raft/raft-transport.ts"
 import { KnownServers } from "./known-servers.ts"
 import type { ServerMesh } from "./server-mesh.ts"
+import { featureUnknownTo } from "../../cluster/nodes/join.ts"
 
 /** Interval at which a new server requests the list of servers, until it has received the store. */
 const RAFT_INTRODUCTION_MS = 500
@@ -50,7 +51,7 @@ export class RaftPeers {
     const { identity, embedded, mesh, isStopped, log } = options
     const { replication, transport } = embedded
     this.#options = options
-    this.#oldServers = new OldServerFilter(embedded.store)
+    this.#oldServers = new OldServerFilter(embedded.store, () => replication.status().leader)
     this.transport = new RaftTransport({
       self: { raftId: transport.self, nodeId: identity.nodeId },
       cluster: clusterIdentity(identity),
@@ -148,9 +149,9 @@ const REJECTION_OF_0_1 = "the question for it makes no sense"
 /**
  * Keeps servers of version 0.1 out of Raft while the cluster has a secure network: as the leader, such a server would
  * accept endpoints that send the network's frames unencrypted. Likewise keeps out version 0.2 while the cluster has
- * tenants, which it would send to limited nodes. Each server sends its Raft messages on connections that it opens
- * itself, so closing these leaves the old server without entries and votes. The old server's node record cannot decide
- * this, because it names the version that ran last.
+ * tenants, which it would send to limited nodes, and any version that does not know a stored record. Each server sends
+ * its Raft messages on connections that it opens itself, so closing these leaves the old server without entries and
+ * votes. The old server's node record cannot decide this, because it names the version that ran last.
  */
 class OldServerFilter {
   readonly #store: Store
@@ -158,7 +159,10 @@ class OldServerFilter {
   readonly #admitted = new Set<PeerConnection>()
   #wait: { cancel(): void } | null = null
 
-  constructor(store: Store) {
+  constructor(
+    store: Store,
+    private readonly leader: () => string | null,
+  ) {
     this.#store = store
   }
 
@@ -170,6 +174,9 @@ class OldServerFilter {
     const { remote } = connection
     if (!knowsFeature(versionOf(remote), "tenants") && usesTenants(this.#store))
       throw closing(connection, nodeTooOld(remote.identity, TENANTS_IN_USE))
+    // The leader is exempt, because this server may lag and still have a record that was removed for a downgrade.
+    const unknown = remote.identity.nodeId !== this.leader() && featureUnknownTo(this.#store, versionOf(remote))
+    if (unknown) throw closing(connection, nodeTooOld(remote.identity, unknown))
     const rejection = await connection.call(RAFT_PIECE_METHOD, {}).then(() => null, asOvlError)
     if (rejection?.kind === "unavailable") throw closing(connection, rejection)
     if (!rejection?.message.includes(REJECTION_OF_0_1)) return connection

@@ -233,13 +233,15 @@ function followRecoveries(
 
 /** Opens the store and the cluster. In the result, `store` and `cluster` forward to the leader; `local` does not. */
 function openLeaderAccess(options: ServerOptions, mesh: ServerMesh, components: Components) {
-  const { identity, opened, bigAboveClients, log } = options
+  const { identity, opened, recoveries, bigAboveClients, log } = options
   const { replication } = opened
   const etcd = etcdOf(options)
   const common = { replication, clock, log }
   const leader = new LeaderConnection({ ...common, connect: mesh.connect })
   components.add({ leaderLink: leader })
-  const store = forwardingStore({ local: opened.store, replication, leader, clock })
+  // The only voter stays the leader after a restore elsewhere has stopped it, because it needs no Raft messages.
+  const refusal = () => (recoveries?.supersededBy ? serverSuperseded(recoveries.supersededBy) : null)
+  const store = forwardingStore({ local: opened.store, replication, leader, refusal, clock })
   const reachOf = (id: string) => mesh.reachOf(id)
   const local = openCluster({ ...common, store, random, self: identity.nodeId, reachOf, etcd, bigAboveClients })
   const cluster = leaderCluster({ local, store, replication, leader, clock })

@@ -19,7 +19,6 @@ import {
   type Field,
   hasAddressType,
   hasBits,
-  hasLength,
   hostOrder,
   inRange,
   inSet,
@@ -29,6 +28,7 @@ import {
   updateSet,
 } from "../../netlink/nft-rules.ts"
 import { newExpiringSet } from "../../netlink/nft-sets.ts"
+import { hasLength, hasReachedTime } from "../../netlink/nft-thresholds.ts"
 import { type Bytes, macBytes, uint16, PROTOCOL } from "../../packets/fields.ts"
 import { DESTINATION_PORT, ETHER_TYPE, hex, type Match, type Network, priorityText } from "./rule.ts"
 
@@ -305,6 +305,11 @@ export const IS_ASSURED: Match = {
 /** Matches a packet of more than `bytes` bytes. It cannot be negated. */
 export function longerThan(bytes: number): Match {
   return { text: ["meta length", `> ${bytes}`], netlink: () => hasLength(bytes + 1) }
+}
+
+/** Matches from this time on, which is in RFC 3339. It cannot be negated. */
+export function fromTime(time: string): Match {
+  return { text: ["meta time", `>= ${time}`], netlink: () => hasReachedTime(Date.parse(time)) }
 }
 
 export function metaMark(mark: number): Match {

@@ -6,6 +6,7 @@ import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import {
   ctMark,
   ctState,
+  fromTime,
   ICMP,
   icmpType,
   iif,
@@ -26,7 +27,7 @@ export const FOR_CLIENT = 1
 /** The mark of a connection that `ovl ping`, `ovl trace` or a zone's query has begun in the clients' namespace. */
 const OWN_CONNECTION = 1
 
-export function clientTable({ device, hasZones }: ClientNamespaceState): Table {
+export function clientTable({ device, hasZones, clients }: ClientNamespaceState): Table {
   // The replies of DNS servers are tracked, since only their connection tells those for the daemon from a client's.
   const untracked = (["tcp", "udp"] as const).flatMap((name) => [
     ...(hasZones ? [rule([not(iif(device)), sport(name, DNS_PORT)], ACCEPT)] : []),
@@ -39,7 +40,11 @@ export function clientTable({ device, hasZones }: ClientNamespaceState): Table {
   ]
   const own = [rule([ctState("NEW")], setConnectionMark(OWN_CONNECTION))]
   const input = [rule([iif(device)], DROP), rule([metaMark(FOR_CLIENT)], DROP)]
-  const forward = [rule([not(iif(device)), not(oif(device))], DROP)]
+  // The kernel ends a client at its expiry, because the daemon may be stopped then.
+  const expired = clients.flatMap(({ ifname, expires }) =>
+    expires ? [iif, oif].map((side) => rule([side(ifname), fromTime(expires)], DROP)) : [],
+  )
+  const forward = [rule([not(iif(device)), not(oif(device))], DROP), ...expired]
   return {
     family: "inet",
     name: "ovl",

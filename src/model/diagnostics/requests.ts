@@ -318,6 +318,15 @@ export const REQUESTS = {
     answer: z.record(idSchema, z.int().min(0)),
     about: ({ networkId }) => ({ networks: [networkId] }),
   }),
+  /** Returns the time on the node's clock, in milliseconds since the epoch. */
+  time: request({
+    requires: "admin",
+    since: "node_clocks",
+    atOnceMax: 32,
+    params: z.null(),
+    answer: z.int().min(0).max(TIME_MAX_MS),
+    about: noRecord,
+  }),
   /** A node limited to tenants erases its data of other tenants. `failure` says why something is left. */
   erase: request({
     requires: "admin",

@@ -4,6 +4,8 @@ import { DEFAULT_TENANT } from "../names.ts"
 import { protectedPrefix, TENANT_KEYS_FOLDER, tenantKeysPrefix } from "../store/keys.ts"
 import type { FeatureUse } from "../versions/features.ts"
 import { hasGateway, type NetworkRecord, type NetworkUpdate } from "./network.ts"
+import { listOf } from "../../base/name-list.ts"
+import type { Problem } from "../nodes/node.ts"
 
 const PREFIX_MAX_CHARS = 255
 /** Matches folders whose names need no encoding in a URL, and are neither `.` nor `..`. */
@@ -59,6 +61,21 @@ export function checkConsulPrefix(network: NetworkRecord, kvPrefix: string): voi
   const records = protectedPrefix(kvPrefix)
   if (prefix.startsWith(records) || records.startsWith(prefix))
     throw invalid(name, `the prefix ${prefix} overlaps ovl's own keys below ${records}`, hint)
+}
+
+/** Warns if the workloads of other networks have keys in common with those of this network. */
+export function sharedPrefixWarnings(networks: ReadonlyMap<string, NetworkRecord>, network: NetworkRecord): Problem[] {
+  if (!network.consul) return []
+  const prefix = consulPrefixOf(network)
+  const sharing = [...networks.values()].flatMap((other) => {
+    if (!other.consul || other.id === network.id) return []
+    const theirs = consulPrefixOf(other)
+    return theirs.startsWith(prefix) || prefix.startsWith(theirs) ? `${other.name} (${theirs})` : []
+  })
+  if (sharing.length === 0) return []
+  const message = `network ${network.name} (${prefix}) shares keys with the workloads of ${listOf(sharing.sort())}`
+  const hint = "unless that is intended, choose another folder with --consul-prefix"
+  return [{ code: "consul_prefix_shared", message, hint, level: "warning" }]
 }
 
 /** Returns the feature that nodes need for a request or a record with one of the settings. */

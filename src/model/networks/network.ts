@@ -61,6 +61,13 @@ export const networkUpdateSchema = networkSpecSchema
   .extend({ removeLabels: z.array(z.string()).optional() })
 export type NetworkUpdate = z.infer<typeof networkUpdateSchema>
 
+const formerClosingSchema = z.object({
+  id: z.string(),
+  closed: z.literal(true).optional(),
+  closedEgress: z.literal(true).optional(),
+})
+export type FormerClosing = z.infer<typeof formerClosingSchema>
+
 /** The stored form of a network. An `mtu` of 0 means that the MTU is derived from the nodes' underlay. */
 export const networkRecordSchema = z.object({
   id: z.string().length(64),
@@ -98,6 +105,8 @@ export const networkRecordSchema = z.object({
   /** The value of `--consul-prefix`, unless it is the default. Read this field through `consulPrefixOf`. */
   consulPrefix: z.string().optional(),
   labels: labelsSchema,
+  /** The removed networks of this name that were more closed than this one at its creation. */
+  formerClosings: z.array(formerClosingSchema).optional(),
   /** The `name` of the file of `ovl apply` that created the network. */
   origin: z.string().optional(),
   created: z.string(),

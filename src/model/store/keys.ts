@@ -66,6 +66,8 @@ export const vniKey = (vni: number): string => `ovl/vnis/${vni}`
 export const addressCursorKey = (networkId: string): string => `ovl/cursors/addresses/${networkId}`
 /** The key prefix of the address allocation cursors of the networks last removed with `--force`, by VNI. */
 export const FORMER_CURSORS_PREFIX = "ovl/cursors/removed/"
+/** The closings of removed networks, by a hash of their tenant and name, and their id. */
+export const FORMER_CLOSINGS_PREFIX = "ovl/former-closings/"
 /** The key that holds the addresses of the network's most recently removed services. */
 export const formerVipsKey = (networkId: string): string => `ovl/cursors/vips/${networkId}`
 export const addressesPrefix = (networkId: string): string => `ovl/addresses/${networkId}/`

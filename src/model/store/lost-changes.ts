@@ -29,6 +29,8 @@ export const lostChangesSchema = z.object({
       isLimited: z.boolean(),
       /** True if the node has seen the lost changes on servers that `ovl raft recover` has left behind. */
       isAfterRecovery: z.boolean().optional(),
+      /** True, together with `isAfterRecovery`, if a restore has opened networks or ports. */
+      isAfterRestore: z.boolean().optional(),
       differences: differencesSchema,
     }),
   ),
@@ -149,7 +151,8 @@ function otherSettings(seen: unknown, present: unknown): string | null {
 }
 
 /** Returns the warning of `ovl status` that the cluster has lost changes. */
-export function lostChangesProblem({ time, reports }: LostChanges, isEtcd: boolean): Problem {
+export function lostChangesProblem({ time, reports }: LostChanges, usesEtcd: boolean): Problem {
+  const isEtcd = usesEtcd && !isOfRestore(reports)
   const nodes = listOf(reports.map(({ node }) => node))
   const named = reports.flatMap(({ node, isLimited, differences }) =>
     differences.map((text) => (isLimited ? `${text} (says the limited node ${node})` : text)),
@@ -165,7 +168,12 @@ export function lostChangesProblem({ time, reports }: LostChanges, isEtcd: boole
   }
 }
 
+function isOfRestore(reports: LostChanges["reports"]): boolean {
+  return reports.length > 0 && reports.every(({ isAfterRestore }) => isAfterRestore)
+}
+
 function causeOf(reports: LostChanges["reports"], isEtcd: boolean): string {
+  if (isOfRestore(reports)) return "a backup was restored"
   if (isEtcd) return "etcd was restored from an older backup"
   // The list is empty on a node that is limited to tenants, which gets no reports of other nodes.
   if (reports.length === 0) return "the servers continue from an earlier state"

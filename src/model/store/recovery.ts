@@ -25,7 +25,7 @@ export const recoveryHistorySchema = z.object({
 })
 export type RecoveryHistory = z.infer<typeof recoveryHistorySchema>
 
-/** A server that a recovery has removed. It may return with its old data. */
+/** A server that a recovery or a restore has left behind. It may return with its old data. */
 export interface FormerServer {
   id: string
   name: string

@@ -76,6 +76,8 @@ export const FEATURES = {
    * but do not block the feature.
    */
   lost_changes: "0.5.0",
+  /** A node tells the leader its time. Older nodes are not asked. */
+  node_clocks: "0.5.0",
   /** The leader answers probes of the store. Older clients do not block the feature. */
   store_probes: "0.5.0",
   /** A node sends probes to the published ports of another. Older nodes take no part, but do not block the feature. */

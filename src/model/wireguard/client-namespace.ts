@@ -23,6 +23,8 @@ export interface RoutedClient {
   routes: WorkloadRoute[]
   /** The MTU of `--mtu`, which also limits the packets to the client. */
   mtu: number | undefined
+  /** The end of `--ttl`, in RFC 3339. */
+  expires: string | undefined
 }
 
 export interface ClientDevice {

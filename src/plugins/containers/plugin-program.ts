@@ -1,7 +1,8 @@
 /** Input and daemon calls shared by the plugin programs. Keep imports small: runtimes start a process per call. */
-import { OvlError, tryOr } from "../../base/errors.ts"
+import { OvlError } from "../../base/errors.ts"
 import { type DaemonAddress, request } from "../../client/http.ts"
 import { withTimeout } from "../../linux/system-clock.ts"
+import { isShuttingDown } from "../../linux/shutdown.ts"
 
 /** The API socket in the default run directory. */
 export const DEFAULT_SOCKET = "/run/ovl/ovl.sock"
@@ -9,7 +10,6 @@ export const DEFAULT_SOCKET = "/run/ovl/ovl.sock"
 const CALL_TIMEOUT_MS = 9_000
 /** Pause before the next try while the daemon restarts. */
 const DAEMON_RETRY_MS = 100
-const SYSTEMCTL_TIMEOUT_MS = 2_000
 const INPUT_MAX_BYTES = 1_048_576
 
 /** Reads all of `stdin`. Errors: plugin_input_invalid. */
@@ -69,22 +69,13 @@ export async function callPluginRoute(
     } catch (error) {
       if (signal.aborted) throw absent ?? silent(socket)
       if (!waits || !(error instanceof OvlError) || !retried.includes(error.code)) throw error
+      // The daemon does not return during a shutdown. It frees the endpoints of ended containers after the next boot.
       if (absent === null && isShuttingDown()) throw error
       absent = error
     }
     await Bun.sleep(DAEMON_RETRY_MS)
     if (signal.aborted) throw absent
   }
-}
-
-/**
- * Whether the host is shutting down, in which case waiting for the daemon is pointless. The daemon frees the endpoints
- * of ended containers after the next boot.
- */
-function isShuttingDown(): boolean {
-  const ask = () =>
-    Bun.spawnSync(["systemctl", "is-system-running"], { timeout: SYSTEMCTL_TIMEOUT_MS }).stdout.toString()
-  return tryOr("", ask).trim() === "stopping"
 }
 
 function silent(socket: string): OvlError {

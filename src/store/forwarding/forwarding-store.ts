@@ -69,6 +69,8 @@ export interface ForwardingStoreOptions {
   local: Store
   replication: Replication
   leader: LeaderLink
+  /** Returns the reason why this server must not write although it leads, or null. */
+  refusal?: () => OvlError | null
   clock: Clock
 }
 
@@ -86,10 +88,18 @@ export function forwardingStore(options: ForwardingStoreOptions): Store {
 class ForwardedWrites {
   readonly #local: Store
   readonly #route: LeaderRoute
+  readonly #refusal: ForwardingStoreOptions["refusal"]
 
-  constructor({ local, replication, leader, clock }: ForwardingStoreOptions) {
+  constructor({ local, replication, leader, refusal, clock }: ForwardingStoreOptions) {
+    this.#refusal = refusal
     this.#local = local
     this.#route = new LeaderRoute({ isLeader: () => local.status().leader, replication, leader, clock })
+  }
+
+  #writable(): Store {
+    const refusal = this.#refusal?.()
+    if (refusal) throw refusal
+    return this.#local
   }
 
   get #isLeader(): boolean {
@@ -107,7 +117,7 @@ class ForwardedWrites {
     const result = await this.#route.run({
       action: WRITE,
       isRetrySafe: transaction.operations.length === 0,
-      local: () => this.#local.transact(transaction),
+      local: () => this.#writable().transact(transaction),
       remote: async (connection) => {
         bytes ??= encode()
         return decodeTransactionResult(await call(connection, STORE_METHODS.transact, bytes))
@@ -124,7 +134,7 @@ class ForwardedWrites {
     const result = await this.#route.run({
       action: WRITE,
       isRetrySafe: verbs.every(onlyReads),
-      local: () => this.#local.kv(verbs, options),
+      local: () => this.#writable().kv(verbs, options),
       remote: async (connection) => {
         bytes ??= encode()
         return decodeKvResult(await call(connection, STORE_METHODS.kv, bytes))
@@ -135,15 +145,19 @@ class ForwardedWrites {
 
   async grantLease(id: string, ttlMs: number): Promise<Lease> {
     grantCommand(id, ttlMs, 0)
-    return this.#callForId("grantLease", { id, ttlMs }, () => this.#local.grantLease(id, ttlMs))
+    return this.#callForId("grantLease", { id, ttlMs }, () => this.#writable().grantLease(id, ttlMs))
   }
 
   renewLease(id: string): Promise<Lease> {
-    return this.#callForId("renewLease", { id }, () => this.#local.renewLease(id))
+    return this.#callForId("renewLease", { id }, () => this.#writable().renewLease(id))
   }
 
   async revokeLease(id: string): Promise<void> {
-    await this.#callForId("revokeLease", { id }, () => this.#local.revokeLease(id).then(() => null))
+    await this.#callForId("revokeLease", { id }, () =>
+      this.#writable()
+        .revokeLease(id)
+        .then(() => null),
+    )
   }
 
   /** Session ids are unique, so if a retry finds the session, an earlier attempt has created it. */
@@ -152,7 +166,7 @@ class ForwardedWrites {
     return this.#callForId(
       "createSession",
       spec,
-      () => this.#local.createSession(spec),
+      () => this.#writable().createSession(spec),
       async (error) => {
         if (error.code !== "session_exists") return undefined
         await this.#local.barrier()
@@ -163,19 +177,23 @@ class ForwardedWrites {
 
   async destroySession(id: string): Promise<void> {
     if (id !== "")
-      await this.#callForId("destroySession", { id }, () => this.#local.destroySession(id).then(() => null))
+      await this.#callForId("destroySession", { id }, () =>
+        this.#writable()
+          .destroySession(id)
+          .then(() => null),
+      )
   }
 
   renewSession(id: string): Promise<Session> {
-    return this.#callForId("renewSession", { id }, () => this.#local.renewSession(id))
+    return this.#callForId("renewSession", { id }, () => this.#writable().renewSession(id))
   }
 
   invalidateNode(node: string): Promise<number> {
-    return this.#callForId("invalidateNode", { node }, () => this.#local.invalidateNode(node))
+    return this.#callForId("invalidateNode", { node }, () => this.#writable().invalidateNode(node))
   }
 
-  importSnapshot(chunks: AsyncIterable<Uint8Array>, scope: SnapshotScope): Promise<SnapshotInfo> {
-    if (this.#isLeader) return this.#local.importSnapshot(chunks, scope)
+  async importSnapshot(chunks: AsyncIterable<Uint8Array>, scope: SnapshotScope): Promise<SnapshotInfo> {
+    if (this.#isLeader) return this.#writable().importSnapshot(chunks, scope)
     return sendSnapshot(this.#route, chunks, scope).then((result) => this.#readBack(result))
   }
 

@@ -13,7 +13,7 @@ import { openSession } from "../session/client-session.ts"
 import { identityOf } from "./certificates.ts"
 import type { CheckedSockets } from "./checked-sockets.ts"
 import { peerLimits, PEER_CONNECT_TIMEOUT_MS } from "../session/peer-limits.ts"
-import type { ClusterIdentity, ConnectOptions, NodeCredentials, PeerConnection } from "../peer.ts"
+import type { ClusterIdentity, ConnectOptions, NodeCredentials, PeerConnection, PeerIdentity } from "../peer.ts"
 import { connectError, connectTimeout, wrongNode } from "../connection-errors.ts"
 import { tlsWire } from "./tls-wire.ts"
 
@@ -58,6 +58,16 @@ async function connectWithCredentials(
     const limits = peerLimits(options.limits)
     return openSession({ wire: tlsWire(socket, address), identity: peer, expect, limits, clock })
   })
+}
+
+/** Resolves with the identity in the certificate at `address`, or with null. It is unverified, and fit only for reports. */
+export function claimedIdentity(address: string, clock: Clock): Promise<PeerIdentity | null> {
+  const options = { address, clock, timeoutMs: PEER_CONNECT_TIMEOUT_MS, tls: { rejectUnauthorized: false } }
+  return dial(options, (socket) => {
+    const identity = identityOf(socket.getPeerCertificate())
+    socket.destroy()
+    return identity
+  }).catch(() => null)
 }
 
 export interface DialOptions {

@@ -80,13 +80,22 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     attach(one, "phone")
     await device.connect(attach(two, "tablet"), WEB)
     const backup = await saveBackup(cluster, one)
+    attach(two, "later")
     await one.stop("SIGKILL")
     rmSync(one.dataDir, { recursive: true })
     await one.serve({ extra: ["--restore", ...backup, "--revoke-tokens"] })
     for (const node of [one, two]) await hasNoPeer(node)
     await until(() => one.get<unknown[]>("takeovers").length === 0, "both nodes have confirmed")
     expect(one.ovl("endpoint ls -q")).toBe("web")
-    expect(problemsOf(two).filter((code) => code.startsWith("endpoint"))).toEqual([])
+    expect(two.status().problems.filter(({ code }) => code.startsWith("endpoint"))).toMatchObject([
+      { code: "endpoint_refused", message: expect.stringMatching(/^later .*--revoke-tokens/) },
+    ])
+    const file = attach(two, "later")
+    await one.stop()
+    await reboot(two)
+    await one.resume()
+    await until(() => !problemsOf(two).some((code) => /^endpoint|no_server/.test(code)), "n2 has reported its client")
+    await device.connect(file, WEB)
   })
 
   test("a client of a stopped daemon is detached from another node, which drops its frames", async () => {
@@ -94,7 +103,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     await device.connect(attach(two, "phone"), WEB)
     await two.stop("SIGKILL")
     expect(one.try("detach phone")).toMatchObject({
-      status: 0,
+      status: 6,
       stderr: expect.stringContaining("n2 has not confirmed"),
     })
     expect(problemsOf(one)).toContain("wireguard_still_served")
@@ -121,19 +130,21 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     await until(() => one.ovl("endpoint ls -q") === "tablet\nweb", "the cluster has removed the guest")
   })
 
-  test("a client that has expired while the daemon was stopped ends at its start", async () => {
+  test("a client expires while the daemon is stopped, and is removed at its start", async () => {
     await start(one)
     expect(refusal(one.try("attach --network red --wireguard brief --ttl 1ms --json"))).toMatch(
       /^(0 |3 endpoint_not_found)/,
     )
-    attach(one, "guest --ttl 10s")
+    const lasting = attach(one, "tablet --ttl 2h")
+    await device.connect(attach(one, "guest --ttl 30s"), WEB)
     const expires = Date.parse(one.endpoint("guest").owner!.expires!)
     await one.stop("SIGKILL")
-    await until(() => Date.now() > expires, "the time has passed")
-    expect(peersOf(one)).toHaveLength(1)
+    await until(() => Date.now() > expires, "the time has passed", 60_000)
+    expect({ peers: peersOf(one).length, reaches: device.reaches(WEB) }).toEqual({ peers: 2, reaches: false })
+    await device.connect(lasting, WEB)
     await one.resume()
-    await hasNoPeer(one)
-    await until(() => one.ovl("endpoint ls -q") === "web", "the guest is removed")
+    await until(() => peersOf(one).length === 1, "the guest's peer is removed")
+    await until(() => one.ovl("endpoint ls -q") === "tablet\nweb", "the guest is removed")
   })
 
   test("a reboot without a server brings back neither a former key nor the clients of a removed node", async () => {

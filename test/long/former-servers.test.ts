@@ -1,0 +1,67 @@
+/** Servers that return with an old state: after a restore elsewhere, a new authority, or a downgrade. */
+import { expect, setDefaultTimeout, test } from "bun:test"
+import { releasedProgram } from "../compat/released.ts"
+import { saveBackup } from "../support/backups.ts"
+import { type TestNode, withCluster } from "../support/cluster.ts"
+import { describeAsRoot, testUnless } from "../support/needs.ts"
+import { cutOff, problemOf, reconnect, recoverAlone } from "../support/recovery.ts"
+import { allVote, joinServer, succeeds } from "../support/servers.ts"
+
+setDefaultTimeout(180_000)
+
+const HOSTS = { nodes: ["h1", "h2", "h3"], start: false }
+type Hosts = [TestNode, TestNode, TestNode]
+
+describeAsRoot("a former server", () => {
+  test("stops after a restore at another address, where status names the network that has opened", () =>
+    withCluster(HOSTS, async (cluster) => {
+      const [former, restored, client] = cluster.nodes as Hosts
+      await former.serve()
+      await client.join(former)
+      former.ovl("network create red")
+      const backup = await saveBackup(cluster, former)
+      client.ovl("network update red --closed")
+      await former.stop()
+      await restored.launch(["serve", "--advertise", restored.address, "--restore", ...backup])
+      await former.resume()
+      expect((await problemOf(former, "server_superseded")).message).toContain(restored.address)
+      expect(former.try("kv put split yes").status).toBe(6)
+      await former.stop()
+      await former.resume()
+      expect(former.try("network create split").stderr).toContain("has stopped serving")
+      restored.ovl("kv put split no")
+      const { message } = await problemOf(restored, "changes_lost", 60_000)
+      expect(message).toMatch(/^a backup was restored.*network red lost the setting --closed/)
+    }))
+
+  test("is reported after the recovered cluster has replaced its authority", () =>
+    withCluster(HOSTS, async (cluster) => {
+      const [recovered, former] = cluster.nodes as Hosts
+      await recovered.serve()
+      await joinServer(former, recovered)
+      await allVote([recovered, former])
+      cutOff(recovered, [former])
+      await recoverAlone(recovered)
+      await succeeds(recovered, "authority rotate")
+      reconnect(recovered)
+      expect((await problemOf(recovered, "former_server")).message).toMatch(/h2 .* another certificate authority/)
+    }))
+
+  const released = releasedProgram("0.4.0")
+  testUnless("missing" in released ? released.missing : null)("of 0.4.0 stays out while a newer feature is used", () =>
+    withCluster(HOSTS, async (cluster) => {
+      const [first, second, downgraded] = cluster.nodes as Hosts
+      await first.serve()
+      for (const node of [second, downgraded]) await joinServer(node, first)
+      await allVote(cluster.nodes)
+      await downgraded.stop()
+      await succeeds(first, "network create red --closed-egress")
+      downgraded.program = [(released as { path: string }).path]
+      await downgraded.resume()
+      expect((await problemOf(first, "nodes_too_old")).message).toMatch(/^node h3: .*--closed-egress/)
+      first.ovl("network rm red")
+      await succeeds(downgraded, "kv put back yes")
+      await allVote(cluster.nodes)
+    }),
+  )
+})
