@@ -70,7 +70,8 @@ describe("the listener", () => {
     const server = world.contextOf("server")
     for (const kind of kinds) expect(await ask(kind, "new", server)).toBe("method_unknown")
     expect(await ask("call", FOLLOW_METHOD, server)).toBe("method_unknown")
-    for (const [kind, name] of rows.filter(([, each]) => each !== "join"))
+    const callsOfJoin: unknown[] = [wireName("join"), wireName("proveToken")]
+    for (const [kind, name] of rows.filter(([, each]) => !callsOfJoin.includes(each)))
       expect([name, await ask(kind, name, { peer: server.peer })]).toEqual([name, "nodes_too_old"])
   })
 

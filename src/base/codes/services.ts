@@ -123,7 +123,7 @@ export const SERVICE_CODES = {
     means:
       "A member gets no connections from the published ports of its service, or from another port that the message names.",
     causes:
-      "Its program listens only on some of its addresses. Or its replies would not return through its host: it is a WireGuard client or an attached host, or has no egress, or a default route by a router. Or its host does not forward them, and it is used only if no other member passes. Or the service has more than 16,384 members, the most that its ports reach.",
+      "Its program listens only on some of its addresses. Or its replies would not return through its host: it is a WireGuard client or an attached host, or has no egress, or a default route by a router. Or its host does not forward them, and it is used only if no other member passes. Or the ports are on an address that NAT translates. Or the service has more than 16,384 members, the most that its ports reach.",
     remedy:
       "Give it a default route by its host, such as ovl's egress, or follow the problem's hint. Split a service that is too large.",
   },

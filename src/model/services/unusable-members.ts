@@ -5,6 +5,7 @@ import type { ClusterState } from "../cluster-state.ts"
 import { isHost, isWireguardClient } from "../endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import { gatewaysOf, type NetworkRecord } from "../networks/network.ts"
+import { outsideAddresses } from "../nodes/node-addresses.ts"
 import type { Problem } from "../nodes/node.ts"
 import { selectedEndpoints, selectEndpoints, selectorOf, selects } from "./members.ts"
 import { containsAny, formatSelector, type Selector } from "./selector.ts"
@@ -15,7 +16,26 @@ const PROXY_HINT = "run a proxy such as socat as a workload, and select that"
 /** Returns the warnings for a new or changed service. The cluster state must have the network's endpoints. */
 export function unusableMemberWarnings(clusterState: ClusterState, service: ServiceRecord): Problem[] {
   const members = service.publish.length > 0 ? selectedEndpoints(clusterState, service) : []
-  return [...impossibleSelectorWarning(clusterState, service), ...unpublishableWarnings(service, members)]
+  return [
+    ...impossibleSelectorWarning(clusterState, service),
+    ...unpublishableWarnings(service, members),
+    ...translatedAddressWarnings(clusterState, service),
+  ]
+}
+
+/** Warns of ports on an address that a router or a cloud translates, so that no packet arrives with it. */
+export function translatedAddressWarnings(
+  { nodes }: Pick<ClusterState, "nodes">,
+  { name, publish }: Pick<ServiceRecord, "name" | "publish">,
+): Problem[] {
+  return [...new Set(publish.flatMap(({ address }) => address ?? []))].flatMap((address): Problem[] => {
+    if (nodes.values().some((node) => node.address === address || node.addresses?.includes(address))) return []
+    const node = nodes.values().find((each) => outsideAddresses(each).includes(address))
+    if (!node) return []
+    const message = `service ${name}: its ports on ${address} get no connections if NAT translates that address of ${node.name}`
+    const hint = `publish them on ${node.address}, which the node's interface has`
+    return [{ code: "service_member_unreachable", message, hint, level: "warning" }]
+  })
 }
 
 /** Warns if no endpoint of the network can match the service's selector. */
