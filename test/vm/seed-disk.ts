@@ -8,10 +8,14 @@ export interface Seed {
   userData: string
 }
 
+/** The image has neither locales nor sshd, so cloud-init must set up neither. */
+const VENDOR_DATA = "#cloud-config\nlocale: false\nssh_genkeytypes: []\n"
+
 export function writeSeedDisk(path: string, { hostName, userData }: Seed): void {
   const files = `${path}.files`
   mkdirSync(files, { recursive: true })
   writeFileSync(join(files, "meta-data"), `instance-id: ${hostName}\nlocal-hostname: ${hostName}\n`)
   writeFileSync(join(files, "user-data"), userData)
+  writeFileSync(join(files, "vendor-data"), VENDOR_DATA)
   run(["genisoimage", "-quiet", "-output", path, "-volid", "cidata", "-joliet", "-rock", files])
 }

@@ -12,6 +12,9 @@ import { API, healthy, IN_MEDIA, noFailedUnit } from "./steps.ts"
 /** The router serves this script in place of a release's `install.sh`. It installs the package of this build. */
 const INSTALL_SCRIPT = `${IN_MEDIA}; command -v ovl || dpkg -i ovl_*.deb`
 
+/** On a busy host, an emulated boot with cloud-init outlasts the time limits in real time. */
+const SLOWDOWN = 3
+
 function userDataWith(token: string): string {
   const page = readFileSync(join(ROOT, "docs/reference/unattended.md"), "utf8")
   const file = /^```yaml\n(#cloud-config\n.*?)^```/ms.exec(page)![1]!
@@ -39,7 +42,7 @@ export const cloudInit: Scenario = {
   checks: (site, { server, client, router } = site) => {
     const token = run([...ovlCommand(), "token", "generate"]).trim()
     const create = async (host: Guest, hostName: string) => {
-      await host.create({}, { hostName, userData: userDataWith(token) })
+      await host.create({ slowdown: SLOWDOWN }, { hostName, userData: userDataWith(token) })
       await cloudInitSucceeded(host)
     }
     return {
@@ -50,14 +53,14 @@ export const cloudInit: Scenario = {
         await waitsBecause(client, "host-1:8300: the host name")
         assert.match(await client.sh("! command ovl status"), /waits for its cluster/)
       },
-      "it still waits after a reboot": async () => {
-        await client.reboot()
+      "it still waits after a reboot, and so does the founder while its name is unknown": async () => {
+        await Promise.all([client.reboot(), create(server, "host-1")])
+        await waitsBecause(server, "no address of SERVER leads to this host")
         await waitsBecause(client, "host-1:8300: the host name")
         await noFailedUnit(client)
       },
-      "the founder boots from the same file, and the host joins it": async () => {
-        await router.sh(`echo ${server.address} host-1 >> /etc/hosts; kill -HUP $(cat /run/dnsmasq.pid)`)
-        await create(server, "host-1")
+      "once the name resolves, the founder founds and the host joins it": async () => {
+        await router.sh(`echo ${server.address} host-1 >> /etc/hosts; kill -HUP $(pidof dnsmasq)`)
         await healthy(site)
         assert.match(await server.sh("ovl node ls"), /host-1 .* server.*\nworker-1 .* client/)
       },
