@@ -7,12 +7,12 @@ import { until } from "./wait.ts"
 /** A founder first watches for an existing cluster, and the other hosts pause between their attempts. */
 const READY_TIMEOUT_MS = 90_000
 
-/** Returns a new token, and a function that runs `ovl join` with it. The node n1 is the founder. */
+/** Returns a new token, and a function that runs `ovl join` with it. The node n1 is the founder, whatever its domain. */
 export function unattendedHosts(cluster: TestCluster, servers: readonly string[], extra: readonly string[] = []) {
   const token = cluster.nodes[0]!.ovl("token generate")
   const file = join(cluster.scratch, "token")
   writeFileSync(file, token)
-  const words = ["join", servers.join(), "--founder", "n1", "--token-file", file, ...extra]
+  const words = ["join", servers.join(), "--founder", "n1.example.org", "--token-file", file, ...extra]
   return { token, start: (node: TestNode, name = node.name) => node.start([...words, "--name", name]) }
 }
 

@@ -8,7 +8,7 @@ export interface Seed {
   userData: string
 }
 
-/** The image has neither locales nor sshd, so cloud-init must set up neither. */
+/** The image has neither locales nor sshd, so cloud-init must skip both. It warns of these values, but obeys. */
 const VENDOR_DATA = "#cloud-config\nlocale: false\nssh_genkeytypes: []\n"
 
 export function writeSeedDisk(path: string, { hostName, userData }: Seed): void {

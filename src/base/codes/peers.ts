@@ -55,7 +55,7 @@ export const PEER_CODES = {
     kinds: [],
     problem: "error",
     means:
-      "Nodes of another cluster keep calling this server. It is only a warning once other nodes have joined this cluster.",
+      "Nodes of another cluster keep calling this server. It is only a warning once other nodes have joined this cluster, and it has no valid preshared token.",
     causes:
       "This host was their server, and has founded a new cluster without its data disk. Or it has got that server's address.",
     remedy:

@@ -20,6 +20,7 @@ function audited(clusterState = new ClusterState()) {
     async call(method, params) {
       if (method === "cluster/removeNode") throw new OvlError("node_not_found", "no")
       if (method === JOIN_METHOD && (params as { name: string }).name === "taken") throw new Error("no")
+      if ((params as { token?: string } | null)?.token === "wrong") throw new Error("no")
       return { revision: 7 }
     },
     subscribe() {},
@@ -47,6 +48,13 @@ test("a server audits changes of other nodes by certificate name, and joins with
     ["nobody", "unknown", "join", "taken", "internal"],
   ])
   expect(JSON.stringify(lines)).not.toContain("sssss")
+})
+
+test("a proof of a token is audited only if it is refused, with the host's address", async () => {
+  const { lines, call } = audited()
+  for (const token of ["right", "wrong"])
+    await call("cluster/proveToken", { token }, { peer: null, address: "192.0.2.7:40000" }).catch(() => {})
+  expect(lines).toMatchObject([{ from: "192.0.2.7:40000", what: "token prove", object: "wrong" }])
 })
 
 test("a server audits every change that needs an administrator", async () => {

@@ -100,7 +100,7 @@ const CHANGES: Partial<Record<MethodName, Change>> = {
   removeToken: change("token rm"),
   recordBackup: change("backup record", "time"),
   join: change("join", "name"),
-  proveToken: { what: "join", object: () => "", onlyIfRefused: true },
+  proveToken: { ...change("token prove", "token"), onlyIfRefused: true },
 }
 
 /** Returns the id of the token of a join that has succeeded. A request with a proof has only the id. */
@@ -127,8 +127,9 @@ export function auditPeerCalls(handler: PeerHandler, audit: Audit, clusterState:
           ?.tenants?.join() ??
         tenant ??
         `node/${peer}`
-      const caller =
-        peer === undefined ? { who: "nobody", from: "unknown" } : { who: `node/${peer}`, from: peer, tenant, share }
+      // A proof has no node name, so only the address identifies its host.
+      const from = (name === "proveToken" && context.address) || "unknown"
+      const caller = peer === undefined ? { who: "nobody", from } : { who: `node/${peer}`, from: peer, tenant, share }
       try {
         const answer = await handler.call(method, params, context)
         if (change.onlyIfRefused) return answer

@@ -4,7 +4,9 @@ import { CALLER_SILENCE_MS, CALLERS_MAX, CALLING_MIN_MS, ForeignCallers } from "
 
 function callersOf(...members: string[]) {
   const clock = new ManualClock()
-  const callers = new ForeignCallers({ dataDir: "/data", nodes: () => new Map(members.map((id) => [id, id])), clock })
+  const nodes = () => new Map(members.map((id) => [id, id]))
+  const joinsUnattended = () => members.includes("unattended")
+  const callers = new ForeignCallers({ dataDir: "/data", nodes, joinsUnattended, clock })
   const call = (name: string) => callers.called({ nodeId: name, name, role: "client" }, "192.0.2.7:40000")
   const keepCalling = (...names: string[]) => {
     for (let round = 0; round < 3; round++) {
@@ -38,6 +40,12 @@ test("a cluster with other nodes only warns, and not of a member that a rotation
   const { callers, keepCalling } = callersOf("self", "left-out")
   keepCalling("left-out", "c1")
   expect(callers.problems()).toMatchObject([{ level: "warning", message: expect.not.stringContaining("left-out") }])
+})
+
+test("the calls stay an error while hosts join unattended", () => {
+  const { callers, keepCalling } = callersOf("self", "unattended")
+  keepCalling("c1")
+  expect(callers.problems()).toMatchObject([{ level: "error" }])
 })
 
 test("the number of remembered callers is bounded", () => {

@@ -29,6 +29,8 @@ export interface ForeignCallersOptions {
   dataDir: string
   /** The nodes that have a record in this cluster, by id. */
   nodes(): ReadonlyMap<string, unknown>
+  /** Whether the cluster has a valid preshared token, with which hosts join by themselves. */
+  joinsUnattended?(): boolean
   clock: Clock
 }
 
@@ -54,7 +56,7 @@ export class ForeignCallers {
   }
 
   problems(): Problem[] {
-    const { dataDir, nodes } = this.#options
+    const { dataDir, nodes, joinsUnattended } = this.#options
     this.#forgetSilent()
     const callers = [...this.#callers.values()].filter(
       ({ calls, firstAt, lastAt }) => calls >= CALLS_MIN && lastAt - firstAt >= CALLING_MIN_MS,
@@ -67,8 +69,8 @@ export class ForeignCallers {
         message: `nodes of another cluster keep calling this server: ${names}`,
         hint: `if this host was their server, stop this daemon, mount the disk of ${dataDir} or restore a backup, and start it again; otherwise stop their daemons, or see \`ovl status\` there`,
         // The problem is only a warning once other nodes have joined: this cluster is then the intended one, and
-        // foreign nodes must not degrade its status.
-        level: nodes().size > 1 ? "warning" : "error",
+        // foreign nodes must not degrade its status. Unattended joins show no such intent.
+        level: nodes().size > 1 && !joinsUnattended?.() ? "warning" : "error",
       },
     ]
   }

@@ -18,6 +18,7 @@ import { systemClock as clock, systemRandom as random } from "../../linux/system
 import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
 import { nodeRecords } from "../../cluster/nodes/node-records.ts"
 import { nodeName } from "../../cluster/nodes/nodes.ts"
+import { validTokens } from "../../cluster/nodes/tokens.ts"
 import { allRecords } from "../../cluster/records.ts"
 import { leaderCluster } from "../../cluster/rpc/leader-cluster.ts"
 import { LeaderConnection } from "../../cluster/rpc/leader-connection.ts"
@@ -194,7 +195,12 @@ async function connectServers(options: ServerOptions, components: Components) {
   const raft = raftPeers?.transport
   const handlers: PeerHandlers = { raft: raft?.inbound, store: null, cluster: null, answer: null, audit: null }
   const sockets = new CheckedSockets(pinnedKeys(identity, (nodeId) => handlers.cluster?.keyOfNode(nodeId) ?? null))
-  const foreignCallers = new ForeignCallers({ dataDir: options.dataDir, nodes: () => nodeRecords(opened.store), clock })
+  const foreignCallers = new ForeignCallers({
+    dataDir: options.dataDir,
+    nodes: () => nodeRecords(opened.store),
+    joinsUnattended: () => validTokens(opened.store, clock.now()).some(({ preshared }) => preshared),
+    clock,
+  })
   const listener = await listenForPeers({
     foreignCallers,
     bind,

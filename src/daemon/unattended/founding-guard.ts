@@ -14,7 +14,7 @@ export const WATCH_MS = 10_000
 export const CALL_REMEMBERED_MS = 60_000
 
 const IF_REBUILT =
-  "if this host was rebuilt, join that cluster with a token of `ovl token create`, or restore its backup"
+  "if this host was rebuilt, remove its former node on a server, and join with --server and a token of `ovl token create --role server`, or restore a backup"
 
 export class FoundingGuard {
   readonly #clock: Pick<Clock, "monotonic">

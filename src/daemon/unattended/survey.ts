@@ -46,8 +46,11 @@ async function examine(address: string, token: PresharedToken, clock: Clock): Pr
   }
 }
 
-/** Returns the addresses of the servers that have proved the token. Errors: join_failed (unavailable). */
-export function provenAddresses(findings: readonly Finding[]): string[] {
+/**
+ * Returns the addresses of the servers that have proved the token. Errors: join_failed (unavailable), with `hintIfSilent`
+ * if no server has answered.
+ */
+export function provenAddresses(findings: readonly Finding[], hintIfSilent = ""): string[] {
   const proven = findings.filter(({ clusterId }) => clusterId !== undefined)
   const clusters = new Set(proven.map(({ clusterId }) => clusterId))
   if (clusters.size === 1) return proven.map(({ address }) => address)
@@ -61,7 +64,7 @@ export function provenAddresses(findings: readonly Finding[]): string[] {
   const refusal = findings.find(({ serverKey }) => serverKey !== undefined)?.failure
   throw new OvlError("join_failed", failuresOf(findings), {
     kind: "unavailable",
-    hint: refusal?.hint ?? "start the host that --founder names; if it runs, see `ovl status` there, and the firewalls",
+    hint: refusal?.hint ?? hintIfSilent,
   })
 }
 

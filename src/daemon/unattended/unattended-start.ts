@@ -12,7 +12,6 @@ import { waitAtMost } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
 import { systemClock as clock, systemRandom as random } from "../../linux/system-clock.ts"
-import { foldName } from "../../model/names.ts"
 import type { HostPort } from "../../transport/address.ts"
 import { createKeyAndRequest } from "../../transport/tls/certificates.ts"
 import { connectProven } from "../../transport/tls/preshared-join.ts"
@@ -74,7 +73,7 @@ export class UnattendedStart {
     const { token, founder, describeHost } = this.#options
     const host = await describeHost()
     const name = host.name ?? host.defaultName()
-    const isFounder = founder !== null && foldName(founder) === foldName(name)
+    const isFounder = founder !== null && isListed([founder], [name])
     if (isFounder && !this.#clusterExists) await this.#watch(host)
     const findings = await survey(host.servers, token, clock)
     this.#clusterExists ||= findings.some(({ clusterId }) => clusterId !== undefined)
@@ -82,7 +81,9 @@ export class UnattendedStart {
     await this.#stopWatching()
     const own = [name, this.#startup.options.publicAddress, ...interfaceAddresses()]
     const server = host.server || isFounder || isListed(host.servers, own)
-    return this.#join({ ...host, server }, provenAddresses(findings))
+    const awaited = founder === null || this.#clusterExists ? "a server" : `the node named ${founder}`
+    const hint = `this host is named ${name}, and waits for ${awaited}; if that runs, see its \`ovl status\` and the firewalls`
+    return this.#join({ ...host, server }, provenAddresses(findings, hint))
   }
 
   async #watch({ address, log }: BootstrapOptions): Promise<void> {
