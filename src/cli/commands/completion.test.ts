@@ -87,7 +87,9 @@ printf '%s\\n' "\${COMPREPLY[@]}"`
 
   test("descriptions in listings, truncated to the terminal's width", async () => {
     const text = await offered("ovl token ", "", { list: true })
-    expect(text).toStartWith("create  Create a token and print it ls ")
+    expect(text).toStartWith(
+      "create    Create a token and print it generate  Print a token for a cluster that does not exist ls ",
+    )
     expect(await offered("ovl network rm ", "", { list: true })).toBe("red    10.65.10.0/24 green  10.65.10.0/24")
   })
 

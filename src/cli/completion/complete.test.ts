@@ -26,7 +26,7 @@ describe("words", () => {
     expect(await offered("network ")).toStartWith("create ls inspect update rm ")
     expect(await offered("lab link ")).toBe("down up set")
     expect(await offered("--json network c")).toBe("create connect")
-    expect(await offered("help token ")).toBe("create ls rm")
+    expect(await offered("help token ")).toBe("create generate ls rm")
     expect(await offered("help token create ")).toBe("")
   })
 

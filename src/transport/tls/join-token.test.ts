@@ -25,7 +25,7 @@ test("parses a token", () => {
 
 test("a malformed token is refused without repeating its secret", () => {
   const { token } = makeToken(ca, counting)
-  for (const text of ["", "ovl1", token.slice(0, -1), `${token}A`, token.replace("ovl1", "ovl3"), `x${token}`]) {
+  for (const text of ["", "ovl1", token.slice(0, -1), `${token}A`, token.replace("ovl1", "ovl9"), `x${token}`]) {
     const error = (() => {
       try {
         return parseToken(text)
