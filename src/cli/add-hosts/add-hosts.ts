@@ -14,7 +14,7 @@ import { type Executable, executableFor, executableOf } from "./executable.ts"
 import type { Finding } from "./health.ts"
 import { HostShell } from "./host-shell.ts"
 import { type Action, inOrder, nameTaken, type Plan } from "./plan.ts"
-import { changeHost, checkHost, type Rollout } from "./rollout.ts"
+import { awaitHealthy, changeHost, checkHost, type Rollout } from "./rollout.ts"
 import { shellCommand } from "./shell-command.ts"
 
 export interface AddRequest {
@@ -66,7 +66,12 @@ export async function addHosts(context: BaseContext, request: AddRequest): Promi
     const run: Run = { context, request, executables, platforms: new Set(), shells: [], signal }
     try {
       const { results, checked } = await checkAll(run, destinations)
-      if (checked.length < results.length) return results
+      const hasFailed = checked.length < results.length
+      if ((hasFailed || request.dryRun) && !context.settings.json)
+        context.notice(
+          `no host was changed${hasFailed ? "" : "; UDP paths of new hosts are tested only after the join"}`,
+        )
+      if (hasFailed) return results
       if (given && !run.platforms.has(given.platform))
         throw usageError(
           "option_value_invalid",
@@ -93,6 +98,7 @@ async function checkAll(run: Run, destinations: readonly Destination[]) {
       const namesake = checked.find((other) => foldName(other.name) === foldName(name))
       if (namesake) throw nameTaken(name, `the host ${namesake.result.host}`)
       Object.assign(result, { node: name, action, role: node?.role ?? rollout.role, version: node?.version ?? null })
+      if (run.request.dryRun && node && !plan.isDown) await awaitHealthy({ ...rollout, timeoutMs: 0 }, null)
       checked.push({ ...plan, rollout, result })
     } catch (thrown) {
       result.error = hostError(run, result.host, thrown)
@@ -116,6 +122,8 @@ async function changeAll(run: Run, hosts: readonly CheckedHost[]): Promise<void>
       Object.assign(result, { role, version, done: true })
     } catch (thrown) {
       result.error = hostError(run, result.host, thrown)
+      const node = await client.get("nodes", plan.name).catch(() => null)
+      if (node && node.state !== "left") result.version = node.version
       return
     }
   }

@@ -61,7 +61,7 @@ export class HostShell {
     }
     const status = await this.#child.exited
     await waitAtMost(systemClock, STDERR_WAIT_MS, this.#stderrEnded)
-    const output = this.#output.join(" ") || `exit status ${status}`
+    const output = [...new Set(this.#output)].join(" ") || `exit status ${status}`
     const isLost = status === SSH_ERROR_STATUS || this.#child.signalCode !== null
     throw this.#isLoggedIn && isLost ? connectionLost(output) : failure(output)
   }

@@ -30,6 +30,7 @@ const TOKEN_TTL_MS = 600_000
  */
 const CLUSTER_CHECKS = /^(daemon|way|path|tunnel)\b/
 const POLL_MS = 250
+const SILENT_WAIT_MS = 2_000
 const FAULTS_SHOWN_MAX = 4
 
 /** Returns the plan for the host, and changes nothing. Errors: host_unfit, join_failed, and those of `planHost`. */
@@ -130,18 +131,25 @@ async function upgrade(rollout: Rollout, node: NodeView, isDown: boolean): Promi
   await installer.call("upgrade", null)
 }
 
-async function awaitHealthy(
+/** Waits until the node works, and changes nothing. Errors: node_unhealthy. */
+export async function awaitHealthy(
   rollout: Rollout,
   version: string | null,
 ): Promise<{ node: NodeView; warnings: Finding[] }> {
-  const deadline = rollout.now() + rollout.timeoutMs
+  const began = rollout.now()
+  const deadline = began + rollout.timeoutMs
+  let isExplained = false
   for (;;) {
     const { node, faults, warnings } = await observe(rollout, version)
     if (node && faults.length === 0) return { node, warnings }
     if (rollout.now() >= deadline)
       throw new OvlError("node_unhealthy", `the node is in the cluster, but not healthy: ${messagesOf(faults)}`, {
-        hint: `${hintsOf(faults)}; then repeat this command`,
+        hint: `${faults[0]?.hint}; then repeat this command`,
       })
+    if (!isExplained && rollout.now() - began >= SILENT_WAIT_MS) {
+      rollout.progress(`waiting: ${messagesOf(faults)}`)
+      isExplained = true
+    }
     await rollout.sleep(POLL_MS)
   }
 }

@@ -27,7 +27,7 @@ export function shellCommand(destination: Destination, { env, isRoot }: Io): She
     throw new OvlError("ssh_failed", "cannot log in: ssh is not installed here", { hint: "install OpenSSH's client" })
   const argv = sshCommand(destination)
   const port = destination.port === null ? "" : `-p ${destination.port} `
-  const hint = `\`ssh ${port}${argv.at(-2)}\` must work first, with the host's key known`
+  const hint = `\`ssh ${port}${argv.at(-2)}\` must work first`
   const variables = env as Record<string, string>
   const user = isRoot ? userBeforeSudo(variables, /\snode\s(.*\s)?(add|create)\s/s) : undefined
   if (!user) return withConnectTimeout({ argv, env, isLocal: false, hint })

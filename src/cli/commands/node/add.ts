@@ -10,7 +10,7 @@ export const nodeAdd = defineCommand({
   task: "Nodes",
   summary: "Install ovl on hosts by SSH and join them, or upgrade them",
   details:
-    "Logs in with the system's ssh and your configuration, as root or as a user with sudo. Runs doctor on every host first, and changes none if one fails. Then it installs this executable as a service on one host after another, and waits until the node is alive and its paths work. A node with an older version is upgraded, unless a package has installed it. Repeating the command changes nothing. A host takes further settings from its own /etc/ovl/config.yaml.",
+    "Logs in with the system's ssh and your configuration, as root or as a user with sudo. First runs doctor on every host that it would change, and changes none if one fails. Then it installs this executable as a service on one host after another, and waits until the node is alive and its paths work. A node with an older version is upgraded, unless a package has installed it. Repeating the command changes nothing. A host takes further settings from its own /etc/ovl/config.yaml.",
   examples: [
     { what: "Two more servers", line: "ovl node add --server root@192.168.1.52 root@192.168.1.53" },
     { what: "A client node with another processor", line: "ovl node add pi@garage --binary arm64/ovl" },
@@ -55,6 +55,9 @@ export const nodeAdd = defineCommand({
     context.writeResult({ hosts, dryRun }, () => table(columns(dryRun), results))
     const errors = results.flatMap(({ error }) => error ?? [])
     for (const error of context.settings.json ? errors.slice(0, 1) : errors) context.reportError(error)
+    const hasJoined = results.some(({ action, done }) => action === "join" && done)
+    if (hasJoined && errors.length === 0 && !context.settings.json)
+      context.notice("next: `ovl network create NAME` creates a network for the workloads of all nodes")
     return errors[0]?.exitStatus ?? 0
   },
 })
