@@ -22,6 +22,7 @@ import {
 import type { Consensus } from "./consensus.ts"
 import { isWithinShare } from "../model/tenants/fair-share.ts"
 import { REGISTRY_PREFIX } from "../model/registry/keys.ts"
+import { sizeWithoutStatus } from "../model/registry/records.ts"
 import type { StoredUsage } from "../model/tenants/tenant.ts"
 import { KeyQuotas } from "./key-quotas.ts"
 import { LeaseManager } from "./leases/lease-manager.ts"
@@ -57,9 +58,6 @@ import { exportChunks } from "./snapshot/export.ts"
 import { checkSnapshot } from "./snapshot/check.ts"
 import { Views } from "./state/views.ts"
 import { Watches } from "./watches/watches.ts"
-
-/** A registered check's record grows by at most this much when only its status changes. */
-const STATUS_GROWTH_MAX_BYTES = 16
 
 /** The most leases in the store. */
 const LEASES_MAX = 100_000
@@ -137,7 +135,7 @@ export class StoreEngine extends StateQueries implements Store {
     const growsRegistry = (operation: Operation) => {
       if (operation.op !== "put" || !operation.key.startsWith(REGISTRY_PREFIX)) return false
       const before = this.reader.entry(operation.key)
-      return !before || operation.value.length > before.value.length + STATUS_GROWTH_MAX_BYTES
+      return !before || sizeWithoutStatus(operation.value) > sizeWithoutStatus(before.value)
     }
     if (proposal.space === "records" && transaction.operations.some(growsRegistry)) proposal.space = "keys"
     const endsSessions = transaction.operations.some(({ op }) => op === "endSessions")

@@ -20,6 +20,11 @@ const junk = join(disk, "junk")
 const print = (what: string, outcome: unknown) => writeSync(1, `${what}: ${outcome}\n`)
 const open = () => openStandaloneStore({ dir, clock: systemClock, log: silentLog })
 const put = (key: string, bytes: number): Operation => ({ op: "put", key, value: new Uint8Array(bytes).fill(7) })
+const putCheck = (id: string, status: string, notes = ""): Operation => ({
+  op: "put",
+  key: `${REGISTRY_PREFIX}checks/${id}`,
+  value: Buffer.from(JSON.stringify({ check: { Status: status, Notes: notes } })),
+})
 
 async function outcome(action: Promise<unknown>): Promise<string> {
   try {
@@ -65,7 +70,7 @@ function fillDisk(): void {
 const run = (...command: string[]) => Bun.spawnSync(command, { stdio: ["ignore", "inherit", "inherit"] }).exitCode
 
 let store = await open()
-await store.transact({ operations: [put("small", 10), put(`${REGISTRY_PREFIX}checks/old`, 10)] })
+await store.transact({ operations: [put("small", 10), putCheck("old", "passing")] })
 const session = { name: "", node: "n", behavior: "release" as const, lockDelayMs: 0, ttl: "", ttlMs: 0, checks: [] }
 await store.createSession({ ...session, id: "s" })
 const locking = { key: "lock", value: new Uint8Array(10), flags: 0n, session: "s" }
@@ -76,8 +81,9 @@ const count = await fill("a key on the full disk", (i) => set(store, `big/${i}`,
 print("reads", store.range("big/").entries.length === count && store.get("small") !== undefined)
 print("the reserve", statSync(join(dir, "store", "reserve")).size)
 print("a record", await outcome(store.transact({ operations: [put("x", 1)] })))
-print("a registration", await outcome(store.transact({ operations: [put(`${REGISTRY_PREFIX}checks/new`, 10)] })))
-print("a check's status", await outcome(store.transact({ operations: [put(`${REGISTRY_PREFIX}checks/old`, 11)] })))
+print("a registration", await outcome(store.transact({ operations: [putCheck("new", "passing")] })))
+print("a check's status", await outcome(store.transact({ operations: [putCheck("old", "critical")] })))
+print("a check one byte longer", await outcome(store.transact({ operations: [putCheck("old", "critical", "x")] })))
 print("a lease", await outcome(store.grantLease("l", 10_000)))
 print("a set", await outcome(store.kv([{ verb: "set", key: "x", value: new Uint8Array(1), flags: 0n }])))
 print("a session", await outcome(store.createSession({ ...session, id: "t" })))

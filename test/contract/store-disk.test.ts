@@ -19,6 +19,7 @@ testUnless(NOT_ROOT)("a full disk is reported, reads and deletions continue, and
       "a record: ok",
       "a registration: store_full",
       "a check's status: ok",
+      "a check one byte longer: store_full",
       "a lease: ok",
       "a set: store_full",
       "a session: store_full",

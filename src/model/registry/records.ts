@@ -85,6 +85,14 @@ export type CheckSpec = z.output<typeof checkSpecSchema>
 export const checkRecordSchema = checkSpecSchema.extend({ id: z.string(), nodeId: z.string(), serviceName: z.string() })
 export type CheckRecord = z.output<typeof checkRecordSchema>
 
+const STATUS_IN_JSON = new RegExp(`"Status":"(${CHECK_STATUSES.join("|")})"`)
+
+/** Returns the size of a stored value of the registry in bytes, not counting the name of a check's status. */
+export function sizeWithoutStatus(value: Uint8Array): number {
+  const [, status = ""] = STATUS_IN_JSON.exec(new TextDecoder().decode(value)) ?? []
+  return value.length - status.length
+}
+
 /** A node of `catalog/register`, which runs no ovl. */
 export const externalRecordSchema = z.object({
   id: z.string(),
