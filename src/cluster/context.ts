@@ -33,10 +33,10 @@ export interface ClusterRecord {
   kvPrefix: string
   /** Raised when a server continues alone after a lost majority: nodes with a lower epoch are refused. */
   recoveryEpoch: number
-  /** The latest recoveries and restores at a new address, and the servers that they have left behind. */
+  /** The latest recoveries, and the servers that they or restores at a new address have left behind. */
   recoveries?: Recovery[]
   formerServers?: FormerServer[]
-  /** The recovery epoch of the last restore with `--revoke-tokens`. */
+  /** The recovery epoch of the last restore with `--revoke-tokens`. A recovery of that state raises it too. */
   revokedInEpoch?: number
   /** If true, a new network is secure unless its request says otherwise. */
   secureByDefault?: boolean

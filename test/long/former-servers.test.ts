@@ -10,10 +10,12 @@ import { allVote, joinServer, succeeds } from "../support/servers.ts"
 setDefaultTimeout(180_000)
 
 const HOSTS = { nodes: ["h1", "h2", "h3"], start: false }
+/** In this time, a restored server calls each node of its backup several times. */
+const SEVERAL_CALLS_MS = 15_000
 type Hosts = [TestNode, TestNode, TestNode]
 
 describeAsRoot("a former server", () => {
-  test("stops after a restore at another address, where status names the network that has opened", () =>
+  test("is reported after a restore at another address, where status names the network that has opened", () =>
     withCluster(HOSTS, async (cluster) => {
       const [former, restored, client] = cluster.nodes as Hosts
       await former.serve()
@@ -23,15 +25,31 @@ describeAsRoot("a former server", () => {
       client.ovl("network update red --closed")
       await former.stop()
       await restored.launch(["serve", "--advertise", restored.address, "--restore", ...backup])
-      await former.resume()
-      expect((await problemOf(former, "server_superseded")).message).toContain(restored.address)
-      expect(former.try("kv put split yes").status).toBe(6)
-      await former.stop()
-      await former.resume()
-      expect(former.try("network create split").stderr).toContain("has stopped serving")
-      restored.ovl("kv put split no")
       const { message } = await problemOf(restored, "changes_lost", 60_000)
       expect(message).toMatch(/^a backup was restored.*network red lost the setting --closed/)
+      await former.resume()
+      expect((await problemOf(restored, "former_server")).message).toContain(`h1 runs at ${former.address}`)
+    }))
+
+  test("keeps serving when a trial of its backup comes within reach", () =>
+    withCluster({ ...HOSTS, nodes: [...HOSTS.nodes, "trial"] }, async (cluster) => {
+      const [first, second, client] = cluster.nodes as Hosts
+      const trial = cluster.node("trial")
+      await first.serve()
+      await joinServer(second, first)
+      await client.join(first)
+      await allVote([first, second])
+      const backup = await saveBackup(cluster, first)
+      first.ovl("kv put later yes")
+      cutOff(trial, [first, second, client])
+      await trial.launch(["serve", "--advertise", trial.address, "--restore", ...backup])
+      reconnect(trial)
+      await problemOf(trial, "former_server")
+      await Bun.sleep(SEVERAL_CALLS_MS)
+      for (const node of [first, second, client]) {
+        node.ovl(`kv put ${node.name} serves`)
+        expect(node.ovl("kv get later")).toBe("yes")
+      }
     }))
 
   test("is reported after the recovered cluster has replaced its authority", () =>

@@ -17,7 +17,7 @@ import { removeNode } from "../nodes/removal.ts"
 import { serverRecords } from "../nodes/node-records.ts"
 
 /** The limit on former servers in the cluster's record. The servers of earlier recoveries are dropped first. */
-const FORMER_SERVERS_MAX = 32
+export const FORMER_SERVERS_MAX = 32
 
 export function recoveryPreview({ store, replication }: ClusterContext): RecoveryPreview {
   const { self, lastTerm, lastIndex, commit, lastContactMs } = replication.status()
@@ -86,6 +86,8 @@ export function withRecovery(
   return {
     ...cluster,
     recoveryEpoch: recovery.epoch,
+    // A node that has been down since a restore with `--revoke-tokens` must not bring its WireGuard clients back.
+    ...(cluster.revokedInEpoch === cluster.recoveryEpoch && { revokedInEpoch: recovery.epoch }),
     recoveries: [...(cluster.recoveries ?? []), recovery].slice(-RECOVERIES_MAX),
     formerServers: [...(cluster.formerServers ?? []), ...former].slice(-FORMER_SERVERS_MAX),
   }
@@ -95,7 +97,7 @@ export function withRecovery(
  * Returns the entry for a server that a recovery removes. A server that has not joined again since a restore has no
  * peer address, and gets no addresses.
  */
-function formerServer(node: NodeRecord, removedAt: number): FormerServer {
+export function formerServer(node: NodeRecord, removedAt: number): FormerServer {
   const { id, name, peerAddress, publicPort } = node
   if (peerAddress === null) return { id, name, addresses: [], removedAt }
   const outside = withPort(outsideAddresses(node), publicPort ?? parseAddress(peerAddress).port)

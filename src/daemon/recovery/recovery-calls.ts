@@ -9,6 +9,7 @@ import { asOvlError } from "../../base/errors.ts"
 import { callServer } from "../../cluster/rpc/remote-cluster.ts"
 import type { FormerServer, Recovery } from "../../model/store/recovery.ts"
 import type { PeerConnection, PeerIdentity } from "../../transport/peer.ts"
+import { besideRestoreProblem, otherAuthorityProblem } from "./recovery-problems.ts"
 import type { RecoveryWatch } from "./recovery-watch.ts"
 
 /**
@@ -29,7 +30,7 @@ export interface RecoveryCallsOptions {
   formerServers(): readonly FormerServer[]
   /** Whether the host in this `HOST:PORT` is the address of a node of this cluster. */
   hasNodeAt(address: string): boolean
-  /** Reads the unverified identity of the server at an address. Never rejects. */
+  /** Reads the unverified identity of another server at an address. Never rejects. */
   claimedAt?(address: string): Promise<PeerIdentity | null>
   /** The open connections to the other servers. */
   connections(): readonly PeerConnection[]
@@ -65,20 +66,24 @@ export class RecoveryCalls {
     }
   }
 
-  async #callFormer({ id: nodeId, name }: FormerServer, address: string): Promise<void> {
+  async #callFormer({ id: nodeId, name, isOnlyWatched }: FormerServer, address: string): Promise<void> {
     const { watch, dialer, claimedAt, clock } = this.#options
     const key = `${nodeId} ${address}`
     if (clock.monotonic() < (this.#pausedUntil.get(key) ?? 0)) return
     this.#pausedUntil.set(key, clock.monotonic() + REUSED_ADDRESS_PAUSE_MS)
+    if (isOnlyWatched) {
+      const claimed = await claimedAt?.(address)
+      if (claimed?.nodeId === nodeId) watch.reportUnverified(name, besideRestoreProblem(name, address))
+      if (!claimed || claimed.nodeId === nodeId) this.#pausedUntil.delete(key)
+      return
+    }
     const code = await dialer.at(address, { nodeId }).then(
       (connection) => void connection.close(),
       (error) => asOvlError(error).code,
     )
-    // A restored server reaches itself if the public address has moved with it.
-    if (code === undefined) return
     const hasOtherAuthority = code === "peer_wrong_cluster" && (await claimedAt?.(address))?.nodeId === nodeId
-    if (hasOtherAuthority) watch.reportOtherAuthority(name, address)
-    if (hasOtherAuthority || !ADDRESS_REUSED.has(code)) this.#pausedUntil.delete(key)
+    if (hasOtherAuthority) watch.reportUnverified(name, otherAuthorityProblem(name, address))
+    if (hasOtherAuthority || !ADDRESS_REUSED.has(code ?? "")) this.#pausedUntil.delete(key)
     if (code !== "not_member") return
     // The server that answered `not_member` is of an older release, which lists no recoveries. It has the same epoch as
     // this server, so it was recovered separately.

@@ -18,6 +18,15 @@ export function supersededProblem({ nodeId, name, address }: Recovery, selfId: s
   }
 }
 
+export function besideRestoreProblem(name: string, address: string): Problem {
+  return {
+    code: "former_server",
+    message: `former server ${name} runs at ${address} beside this restored copy, and may serve a second cluster`,
+    hint: "stop the daemon at that address; if this restore is only a trial, stop this daemon instead, because client nodes follow it when they lose their leader",
+    level: "warning",
+  }
+}
+
 export function otherAuthorityProblem(name: string, address: string): Problem {
   return {
     code: "former_server",

@@ -15,7 +15,7 @@ import {
   type RecoveryHistory,
 } from "../../model/store/recovery.ts"
 import type { MetServer, RecoveryWitness } from "../../transport/peer.ts"
-import { otherAuthorityProblem, otherSideProblem, supersededProblem } from "./recovery-problems.ts"
+import { otherSideProblem, supersededProblem } from "./recovery-problems.ts"
 
 /** A server with another recovery history is reported for this long after its last greeting. */
 export const OTHER_SIDE_SHOWN_MS = 15_000
@@ -47,8 +47,8 @@ export class RecoveryWatch implements RecoveryWitness {
    * The servers with other recovery histories, by id, each with its last greeting and that greeting's monotonic time.
    */
   readonly #others = new Map<string, { server: MetServer; metAt: number; hadNamesake: boolean }>()
-  /** The former servers whose certificates cannot be verified, by name. The cluster's record limits their number. */
-  readonly #unverified = new Map<string, { address: string; metAt: number }>()
+  /** The former servers whose certificates were only read, by name. The cluster's record limits their number. */
+  readonly #unverified = new Map<string, { problem: Problem; metAt: number }>()
   /** The servers that the leader has removed. This server's Raft configuration has them until it has caught up. */
   readonly #removed = new Set<string>()
   #supersededBy: Recovery | null
@@ -105,9 +105,9 @@ export class RecoveryWatch implements RecoveryWitness {
     if (oldest !== undefined && this.#others.size > OTHER_SERVERS_MAX) this.#others.delete(oldest)
   }
 
-  /** Records a former server that cannot learn of the recovery, because either side has replaced its authority. */
-  reportOtherAuthority(name: string, address: string): void {
-    this.#unverified.set(name, { address, metAt: this.#options.clock.monotonic() })
+  /** Records a former server that runs, but has exchanged no greeting with this server, so that `status` shows it. */
+  reportUnverified(name: string, problem: Problem): void {
+    this.#unverified.set(name, { problem, metAt: this.#options.clock.monotonic() })
   }
 
   /**
@@ -127,7 +127,7 @@ export class RecoveryWatch implements RecoveryWitness {
     if (this.#supersededBy) return [supersededProblem(this.#supersededBy, self.nodeId)]
     const isRecent = ({ metAt }: { metAt: number }) => clock.monotonic() - metAt < OTHER_SIDE_SHOWN_MS
     const recent = [...this.#others.values()].filter(isRecent)
-    const unverified = [...this.#unverified].filter(([, met]) => isRecent(met))
+    const unverified = [...this.#unverified.values()].filter(isRecent)
     // Do not report a server if the cluster has a node of that name, which shows that the server has joined again or
     // was replaced. The exception is a server that still serves beside that node.
     return recent
@@ -136,7 +136,7 @@ export class RecoveryWatch implements RecoveryWitness {
           !this.#options.hasNode(server.identity.name) || (hadNamesake && !isSuperseded(server)),
       )
       .map(({ server }) => otherSideProblem(server, this.#history(), this.#options.addressOf(self.nodeId) ?? "SERVER"))
-      .concat(unverified.map(([name, { address }]) => otherAuthorityProblem(name, address)))
+      .concat(unverified.map(({ problem }) => problem))
   }
 
   close(): void {
@@ -148,10 +148,9 @@ export class RecoveryWatch implements RecoveryWitness {
     const isVoter = (id: string) => this.#options.isVoter(id) && !this.#removed.has(id)
     const { nodeId, name } = identity
     const isAhead = recoveryEpoch > self.recoveryEpoch
-    const listed = recoveries.findLast((each) => each.nodeId === nodeId)?.address || this.#options.addressOf(nodeId)
-    // After a restore in place or an unfinished recovery, and on an older release, the other server lists no recovery.
+    // After a restore or an unfinished recovery, and on an older release, the other server lists no recovery.
     // It then counts as having made the recovery of its own epoch.
-    const own = { epoch: recoveryEpoch, nodeId, name, address: address ?? listed ?? "SERVER" }
+    const own = { epoch: recoveryEpoch, nodeId, name, address: address ?? this.#options.addressOf(nodeId) ?? "SERVER" }
     return [own, ...recoveries].find(
       // Ignore this server's own recovery unless the other server is ahead. Other servers may have stopped for a
       // recovery of this server that then failed, and this server must be able to repeat it.

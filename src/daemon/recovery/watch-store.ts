@@ -42,11 +42,12 @@ export function watchRecoveries({ identity, dataDir, embedded, clock, log }: Wat
 
 export function callAfterRecoveries(
   store: Store,
+  identity: Identity,
   options: Omit<RecoveryCallsOptions, "formerServers" | "hasNodeAt">,
 ): RecoveryCalls {
   return new RecoveryCalls({
     ...options,
-    claimedAt: (address) => claimedIdentity(address, options.clock),
+    claimedAt: (address) => claimedIdentity(address, identity.certPem, options.clock),
     formerServers: () => recordOf(store)?.formerServers ?? [],
     hasNodeAt: (address) =>
       nodeRecords(store)

@@ -94,8 +94,7 @@ test("the store is that cluster again: one server, a higher epoch and revision, 
   expect(record).toEqual({
     ...cluster,
     recoveryEpoch: record.recoveryEpoch,
-    recoveries: [{ epoch: record.recoveryEpoch, nodeId: S1, name: "s1", address: "127.0.0.9:9" }],
-    formerServers: [S1, S2].map((id) => expect.objectContaining({ id })),
+    formerServers: [S1, S2].map((id) => expect.objectContaining({ id, isOnlyWatched: true })),
   })
   expect(record.recoveryEpoch).toBeGreaterThanOrEqual(before)
   expect(readRecord(store, "nodes", S2)).toMatchObject({ state: "member", voter: false, peerAddress: null })

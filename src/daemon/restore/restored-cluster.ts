@@ -28,7 +28,7 @@ import type { Operation, Store } from "../../store/store.ts"
 import { formatAddress, parseAddress } from "../../transport/address.ts"
 import { recordKey } from "../../model/resources.ts"
 import { serverRecords } from "../../cluster/nodes/node-records.ts"
-import { withRecovery } from "../../cluster/servers/recovery.ts"
+import { FORMER_SERVERS_MAX, formerServer } from "../../cluster/servers/recovery.ts"
 
 /** Largest number of operations in one transaction. */
 const OPERATIONS_AT_ONCE = 256
@@ -49,7 +49,7 @@ export async function adjustRestoredCluster(store: Store, options: AdjustOptions
   const cluster = withNewEpoch(clusterRecord(store), now)
   const operations: Operation[] = [
     remove(`${KV_PREFIX}restore`),
-    put(CLUSTER_KEY, address === self.address ? cluster : withMove(store, cluster, options)),
+    put(CLUSTER_KEY, address === self.address ? cluster : withFormerServers(store, cluster, now)),
   ]
   for (const node of allRecords(store, "nodes")) {
     if (node.state !== "member") continue
@@ -105,11 +105,11 @@ function moveNode(store: Store, node: NodeRecord, address: string): Operation[] 
   ]
 }
 
-/** Records a restore at a new address as a recovery. The backup's servers do not know that address, and must be called. */
-function withMove(store: Store, cluster: ClusterRecord, { self, address: host, now }: AdjustOptions): ClusterRecord {
-  const address = formatAddress({ host, port: parseAddress(self.peerAddress!).port })
-  const recovery = { epoch: cluster.recoveryEpoch, nodeId: self.id, name: self.name, address }
-  return withRecovery(cluster, recovery, serverRecords(store), now)
+/** Records the backup's servers for a restore at a new address. They do not know that address, and must be looked for. */
+function withFormerServers(store: Store, cluster: ClusterRecord, now: number): ClusterRecord {
+  const servers = [...(cluster.formerServers ?? []), ...serverRecords(store).map((node) => formerServer(node, now))]
+  const formerServers = servers.slice(-FORMER_SERVERS_MAX).map((each) => ({ ...each, isOnlyWatched: true as const }))
+  return { ...cluster, formerServers }
 }
 
 /**

@@ -234,7 +234,7 @@ function followRecoveries(
     })
   })
   const connections = () => mesh.connections()
-  components.add({ recoveryCalls: callAfterRecoveries(store, { watch, dialer, connections, clock }) })
+  components.add({ recoveryCalls: callAfterRecoveries(store, identity, { watch, dialer, connections, clock }) })
 }
 
 /** Opens the store and the cluster. In the result, `store` and `cluster` forward to the leader; `local` does not. */

@@ -33,6 +33,11 @@ export interface FormerServer {
   addresses: string[]
   /** The time of the recovery, in milliseconds since 1970. */
   removedAt: number
+  /**
+   * Set by a restore, which may be a trial beside the running cluster. The server is then only reported, because a
+   * greeting would stop it.
+   */
+  isOnlyWatched?: true
 }
 
 /** Whether the server has learned of a recovery in which it took no part, and has stopped serving. */

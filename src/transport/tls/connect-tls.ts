@@ -10,7 +10,7 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import { parseAddress } from "../address.ts"
 import { resolveHost } from "../resolve.ts"
 import { openSession } from "../session/client-session.ts"
-import { identityOf } from "./certificates.ts"
+import { identityOf, keyHash } from "./certificates.ts"
 import type { CheckedSockets } from "./checked-sockets.ts"
 import { peerLimits, PEER_CONNECT_TIMEOUT_MS } from "../session/peer-limits.ts"
 import type { ClusterIdentity, ConnectOptions, NodeCredentials, PeerConnection, PeerIdentity } from "../peer.ts"
@@ -60,13 +60,16 @@ async function connectWithCredentials(
   })
 }
 
-/** Resolves with the identity in the certificate at `address`, or with null. It is unverified, and fit only for reports. */
-export function claimedIdentity(address: string, clock: Clock): Promise<PeerIdentity | null> {
+/**
+ * Resolves with the identity in the certificate at `address`, which is unverified and fit only for reports. Resolves with
+ * null if nothing answers, or if the address leads to the caller, whose certificate is `ownPem`.
+ */
+export function claimedIdentity(address: string, ownPem: string, clock: Clock): Promise<PeerIdentity | null> {
   const options = { address, clock, timeoutMs: PEER_CONNECT_TIMEOUT_MS, tls: { rejectUnauthorized: false } }
   return dial(options, (socket) => {
-    const identity = identityOf(socket.getPeerCertificate())
+    const certificate = socket.getPeerCertificate()
     socket.destroy()
-    return identity
+    return keyHash(certificate.raw) === keyHash(ownPem) ? null : identityOf(certificate)
   }).catch(() => null)
 }
 
