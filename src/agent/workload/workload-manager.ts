@@ -323,9 +323,13 @@ export class WorkloadManager {
     await this.#discard(record, 0)
   }
 
-  /** Call when the daemon stops. At a shutdown, systemd would send SIGTERM to the commands that outlive the daemon. */
+  /**
+   * Call when the daemon stops. At a shutdown, it stops the workloads that have a stop signal or timeout. The others are
+   * left to systemd, which sends SIGTERM to each of their processes and waits longer than `ovl stop`.
+   */
   async stopIfHostShutsDown(manager: Pick<ServiceManager, "isHostShuttingDown" | "extendTimeout">): Promise<void> {
-    const records = this.#table.running().filter(isSupervised)
+    const hasStopOptions = (each: WorkloadRecord) => each.stopSignal !== undefined || each.stopTimeoutMs !== undefined
+    const records = this.#table.running().filter(isSupervised).filter(hasStopOptions)
     if (records.length === 0 || !manager.isHostShuttingDown()) return
     const graceMs = Math.max(...records.map(({ stopTimeoutMs }) => stopTimeoutMs ?? STOP_GRACE_MS))
     manager.extendTimeout(graceMs + SHUTDOWN_MARGIN_MS)

@@ -23,6 +23,9 @@ testUnless(NOT_ROOT)("workloads get their stop signal and timeout at a shutdown 
     const options = "--network red --stop-signal USR1 --stop-timeout 60s"
     for (const [name, policy] of Object.entries({ once: "no", kept: "on-failure" }))
       node.ovl(`run -d ${options} --name ${name} --restart ${policy} -- sh /root/program /root/${name}`)
+    // A script without stop options ends at once, and its child must still get systemd's SIGTERM.
+    await Bun.write(node.machine.file("/root/wrapper"), "sh /root/program /root/child & wait")
+    node.ovl("run -d --network red --name wrapped -- sh /root/wrapper")
     const logOf = (name: string) => shell(node, `xargs </root/${name}`)
     const { ip } = node.endpoint("kept")
 
@@ -36,5 +39,6 @@ testUnless(NOT_ROOT)("workloads get their stop signal and timeout at a shutdown 
       kept: "started USR1 done started",
       ip,
     })
+    expect(logOf("child")).toBe("started TERM")
   }),
 )
