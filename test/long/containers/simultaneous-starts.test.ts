@@ -14,7 +14,7 @@ describeAsRoot("containers that start together", () => {
   })
   afterAll(() => lab?.close())
 
-  test("swap no addresses without a server", async () => {
+  test("all run without a server, on the addresses that were reserved", async () => {
     const { one, two } = lab
     one.node.ovl("network create red --subnet 10.65.10.0/24")
     one.node.ovl("run -d --network red --name peer")
@@ -27,7 +27,6 @@ describeAsRoot("containers that start together", () => {
     two.docker(`stop ${NAMES.join(" ")}`)
     const starts = NAMES.map((name) => `docker start ${name} &`)
     two.node.machine.sh(`${starts.join(" ")} wait`, { timeoutMs: DOCKER_TEST_MS })
-    for (const name of NAMES) two.docker(`start ${name}`)
-    expect(addresses()).toBe(before)
+    expect(addresses().split("\n").sort()).toEqual(before.split("\n").sort())
   })
 })

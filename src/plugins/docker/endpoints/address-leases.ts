@@ -159,8 +159,8 @@ export class AddressLeases {
   /**
    * Returns the former addresses of the container that requests an address; a new container gets no `former`. If
    * several containers start together and the engine does not name them, the addresses of any one of them are returned.
-   * Such a guess needs a server, or other hosts would keep a name on an address that another container has
-   * now. If no server answers, `StoppedContainers` later starts those with a restart policy one at a time.
+   * At a boot such a guess needs a server, or other hosts would keep a name on an address that another container has
+   * now. If no server answers, `StoppedContainers` later starts the containers one at a time.
    */
   async addressesForRequest(
     networkId: string,
@@ -176,13 +176,7 @@ export class AddressLeases {
       return { former: starting.at(-1), needsServer: starting.length > 1 }
     }
     const candidates = await this.#candidates(entries).catch(() => [])
-    const starting = (await this.#locked(candidates).catch(() => [])).map(([, entry]) => entry)
-    return { former: starting.at(-1), needsServer: new Set(starting).size > 1 && this.#isOnOtherNodes(networkId) }
-  }
-
-  #isOnOtherNodes(networkId: string): boolean {
-    const { id, clusterState } = this.#c.node
-    return [...clusterState.endpointsOf(networkId)].some(({ nodeId }) => nodeId !== id)
+    return { former: (await this.#locked(candidates).catch(() => [])).at(-1)?.[1] }
   }
 
   /**

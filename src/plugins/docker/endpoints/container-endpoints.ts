@@ -309,8 +309,8 @@ export class ContainerEndpoints {
    * short election or a slow server must not fail the container's start.
    */
   async #create(network: string, wanted: Omit<PlacedEndpoint, "program" | "network">): Promise<EndpointRecord> {
-    // At a boot, a request that needs a server is not retried: ovl itself starts the failed container again later.
-    const lastTryAt = performance.now() + (wanted.needsServer && !this.#c.api.hasEventStream ? 0 : CREATE_RETRIED_MS)
+    // A request that needs a server, as at a boot, is not retried: ovl itself starts the failed container again later.
+    const lastTryAt = performance.now() + (wanted.needsServer ? 0 : CREATE_RETRIED_MS)
     for (;;) {
       try {
         return await this.#c.endpoints.createPlaced({ program: PROGRAM, network, ...wanted })
