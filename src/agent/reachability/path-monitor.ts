@@ -6,7 +6,7 @@ import { Timer } from "../../base/clock.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { type ProbeFault, probeFaults, type ProbeView } from "../../model/diagnostics/probe.ts"
-import { isSecureAmong, mayBePlain } from "../../model/tunnel/paths.ts"
+import { isForwardedTo, isSecureAmong, mayBePlain } from "../../model/tunnel/paths.ts"
 import { sharedNetworks } from "../../model/services/ports.ts"
 import { lowestMtu, unhinderedMtu } from "../../model/views.ts"
 import type { AgentContext } from "../components.ts"
@@ -17,6 +17,11 @@ export const PATH_TURN_MS = 5_000
 export const PATHS_PER_TURN_MAX = 32
 /** The time between two checks of a path. A path with a fault is checked in every turn of the timer. */
 export const PATH_CHECK_INTERVAL_MS = 10_000
+/**
+ * A path whose probes get no answer is checked for this long after its nodes have ceased to share a network. A short-lived
+ * workload may have failed on it, and its user asks for the status afterwards.
+ */
+export const UNSHARED_CHECKED_MS = 600_000
 
 /**
  * A check falls due this much early, so that it does not miss a turn that comes slightly before PATH_TURN_MS is over.
@@ -71,6 +76,8 @@ export class PathMonitor {
   readonly #checking = new Set<string>()
   #shared = new Map<string, SharedNetworks>()
   #sharedAt = ""
+  /** The paths that are still checked without a shared network, by node id, each with the monotonic time of the end. */
+  readonly #unshared = new Map<string, { full: number; until: number }>()
   readonly #timer: Timer
   #isStarted = false
 
@@ -91,6 +98,14 @@ export class PathMonitor {
   /** Returns the faults of plain VXLAN to the node, or null until a probe has had a result. */
   faults(nodeId: string): ProbeFault[] | null {
     return this.shared().get(nodeId)?.plain ? (this.#paths.get(nodeId)?.faults ?? null) : null
+  }
+
+  /** Returns the blocks of the paths to nodes with which a network was shared until lately. */
+  unsharedBlocks(): { nodeId: string; fault: ProbeFault }[] {
+    return [...this.#checked().keys()]
+      .filter((nodeId) => this.#unshared.has(nodeId))
+      .flatMap((nodeId) => this.#paths.get(nodeId)?.faults?.map((fault) => ({ nodeId, fault })) ?? [])
+      .filter(({ fault }) => fault.code === "path_blocked")
   }
 
   /** Returns when the node answered the last probe, on the monotonic clock, or null if it did not. */
@@ -119,19 +134,37 @@ export class PathMonitor {
 
   async #turn(): Promise<void> {
     const { alive } = this.#deps.clusterState
+    const checked = this.#checked()
     // Forget failed nodes: they are checked again when they are back.
-    for (const id of this.#paths.keys()) if (!this.shared().get(id)?.plain || !alive.has(id)) this.#paths.delete(id)
+    for (const id of this.#paths.keys()) if (!checked.has(id) || !alive.has(id)) this.#paths.delete(id)
     await this.#checkAll(this.#due(), false)
+  }
+
+  /** Returns the size of a full frame for each node whose path is to be checked, by node id. */
+  #checked(): Map<string, number> {
+    const sizes = new Map([...this.shared()].flatMap(([id, { plain }]) => (plain ? [[id, plain.full] as const] : [])))
+    for (const [id, { full, until }] of this.#unshared)
+      if (this.#deps.clock.monotonic() < until && this.#isUnresolved(id)) sizes.set(id, full)
+      else this.#unshared.delete(id)
+    return sizes
+  }
+
+  /** Whether a path without a shared network should carry plain VXLAN, has not answered, and has no detour by the tunnel. */
+  #isUnresolved(id: string): boolean {
+    const { clusterState, nodeId } = this.#deps
+    const [self, peer] = [clusterState.nodes.get(nodeId), clusterState.nodes.get(id)]
+    if (!self || !peer || this.#shared.has(id) || this.answeredAt(id) !== null) return false
+    return mayBePlain(clusterState, self, peer) && ![self, peer].some(isForwardedTo) && !self.paths?.[id]?.tunnel
   }
 
   #due(): DuePath[] {
     const { clusterState, clock } = this.#deps
-    const due = [...this.shared()].flatMap(([id, { plain }]) => {
+    const due = [...this.#checked()].flatMap(([id, full]) => {
       const node = clusterState.nodes.get(id)
-      if (!plain || !node || !clusterState.alive.has(id) || this.#checking.has(id)) return []
+      if (!node || !clusterState.alive.has(id) || this.#checking.has(id)) return []
       const known = this.#paths.get(id)
-      const dueAt = known?.subject === this.#subject(node, plain.full) ? known.dueAt : 0
-      return dueAt > clock.monotonic() ? [] : { node, full: plain.full, dueAt }
+      const dueAt = known?.subject === this.#subject(node, full) ? known.dueAt : 0
+      return dueAt > clock.monotonic() ? [] : { node, full, dueAt }
     })
     return due.sort((a, b) => a.dueAt - b.dueAt)
   }
@@ -193,7 +226,7 @@ export class PathMonitor {
 
   #record(node: NodeRecord, full: number, { there, back, largest }: ProbeView, found: ProbeFault[]): void {
     // Plain VXLAN may have become impossible during the probe, if one of the nodes was limited to tenants.
-    if (this.#timer.isClosed || !this.shared().get(node.id)?.plain) return
+    if (this.#timer.isClosed || !(this.shared().get(node.id)?.plain || this.#unshared.has(node.id))) return
     const now = this.#deps.clock.monotonic()
     const before = this.#paths.get(node.id)
     const isOpen = there.full === true && back.full === true
@@ -224,10 +257,15 @@ export class PathMonitor {
    * or the nodes of a network change.
    */
   shared(): ReadonlyMap<string, SharedNetworks> {
-    const { clusterState, nodeId } = this.#deps
+    const { clusterState, nodeId, clock } = this.#deps
     const version = `${clusterState.nodesVersion} ${clusterState.networksVersion} ${clusterState.presenceVersion}`
-    if (version !== this.#sharedAt) this.#shared = sharedByNode(clusterState, nodeId)
+    if (version === this.#sharedAt) return this.#shared
+    const before = this.#shared
+    this.#shared = sharedByNode(clusterState, nodeId)
     this.#sharedAt = version
+    const until = clock.monotonic() + UNSHARED_CHECKED_MS
+    for (const [id, { plain }] of before)
+      if (plain && !this.#shared.has(id)) this.#unshared.set(id, { full: plain.full, until })
     return this.#shared
   }
 }

@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from "bun:test"
-import { PATH_CHECK_INTERVAL_MS, PATH_TURN_MS, PATHS_PER_TURN_MAX } from "./path-monitor.ts"
+import { PATH_CHECK_INTERVAL_MS, PATH_TURN_MS, PATHS_PER_TURN_MAX, UNSHARED_CHECKED_MS } from "./path-monitor.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { ClusterState, Change } from "../../model/cluster-state.ts"
@@ -112,6 +112,38 @@ test("checks only nodes of shared networks, a new one in the next turn", async (
   expect(await pass(PATH_TURN_MS)).toEqual(["node-2 1450"])
 })
 
+/** Runs a workload on the other node for one turn, in which the probes have this result. */
+async function shareBriefly(result: ProbeView["there"]): Promise<void> {
+  outbound = back = result
+  share()
+  await pass(PATH_TURN_MS)
+  change({ type: "endpoint", id: other.id, value: null })
+}
+
+const problemCodes = () => [...new Set(watch.problems().map(({ level, code }) => `${level} ${code}`))]
+
+test("a blocked path stays a warning after the last shared network, until probes pass", async () => {
+  await shareBriefly(SHUT)
+  expect(problemCodes()).toEqual(["warning path_blocked"])
+  outbound = back = OPEN
+  await pass(PATH_TURN_MS)
+  expect(problemCodes()).toEqual([])
+  expect(await pass(2 * PATH_CHECK_INTERVAL_MS)).toEqual([])
+})
+
+test("a block is found although the workload has ended before a probe had a result", async () => {
+  await shareBriefly({ small: null, full: null })
+  outbound = back = SHUT
+  await pass(PATH_TURN_MS)
+  expect(problemCodes()).toEqual(["warning path_blocked"])
+})
+
+test("a blocked path without a shared network is checked only for a while", async () => {
+  await shareBriefly(SHUT)
+  await pass(UNSHARED_CHECKED_MS + PATH_TURN_MS)
+  expect({ problems: problemCodes(), probed: await pass(PATH_TURN_MS) }).toEqual({ problems: [], probed: [] })
+})
+
 test("a changed address or MTU is checked at once, a failed node is not", async () => {
   share()
   await pass(PATH_TURN_MS)
@@ -151,12 +183,12 @@ test("a single missing answer does not clear a fault", async () => {
   expect(emitted).toEqual(["path_mtu", "path_open"])
 })
 
-test("the fault of a node that is gone, or shares no network any more, is forgotten", async () => {
+test("the fault of a node that is gone is forgotten", async () => {
   outbound = { small: false, full: false }
   share()
   await pass(PATH_TURN_MS)
   expect(watch.problems().map(({ code }) => code)).toEqual(["path_blocked"])
-  change({ type: "endpoint", id: other.id, value: null })
+  change({ type: "endpoint", id: other.id, value: null }, { type: "node", id: NODE_2, value: null })
   await pass(PATH_TURN_MS)
   expect(watch.problems()).toEqual([])
 })

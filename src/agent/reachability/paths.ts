@@ -114,7 +114,17 @@ export class Paths {
   }
 
   problems(): Problem[] {
-    return this.pairs().flatMap((pair) => pathProblems(pair).map((problem) => ({ ...problem, peer: pair.peer.name })))
+    const shared = this.pairs().flatMap((pair) => pathProblems(pair).map((each) => ({ ...each, peer: pair.peer.name })))
+    const unshared = this.#monitor.unsharedBlocks().map(
+      ({ nodeId, fault: { code, message, hint } }): Problem => ({
+        code,
+        message: `${message}; the nodes share no network at present`,
+        hint,
+        level: "warning",
+        peer: this.#deps.clusterState.nameOf("nodes", nodeId),
+      }),
+    )
+    return [...shared, ...unshared]
   }
 
   observations(): Observation[] {
