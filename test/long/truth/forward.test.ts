@@ -66,7 +66,7 @@ const FAULTS: Fault[] = [
     what: "source NAT to a wrong address",
     ...table("type nat hook postrouting priority 50; ip saddr 172.18.0.0/16 snat ip to 192.168.1.99"),
     code: "egress_failing",
-    message: /not its workloads: .*table inet other/,
+    message: /node n2 answers this host, but not its workloads: .*table inet other/,
   },
   {
     what: "a lost default route",
