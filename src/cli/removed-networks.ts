@@ -42,7 +42,8 @@ export async function previewRemovals(context: RemovalContext, names: readonly s
   return refusals[0]?.exitStatus ?? 0
 }
 
-function objectsOf({ network, rules, routes, services, names, endpoints, reservations }: NetworkRemoval): string[] {
+function objectsOf(removal: NetworkRemoval): string[] {
+  const { network, rules, routes, services, names, endpoints, reservations, opensEgressOf = [] } = removal
   return [
     `network ${network}`,
     ...rules.map((rule) => `rule of ${network}: ${rule}`),
@@ -51,6 +52,7 @@ function objectsOf({ network, rules, routes, services, names, endpoints, reserva
     ...names.map((name) => `name of ${network}: ${name}`),
     ...endpoints.map((endpoint) => `endpoint of ${network}: ${endpoint}`),
     ...reservations.map((reservation) => `reservation of ${network}: ${reservation}`),
+    ...opensEgressOf.map((workload) => `closed egress of ${workload}, whose other networks are open`),
   ]
 }
 

@@ -127,6 +127,7 @@ describe("closing warns", () => {
   test.each<[string, Settings, Settings, Partial<EndpointRecord>]>([
     ["the router 10.65.10.254", { routers }, {}, {}],
     ["the router 10.65.10.254 of blue", {}, { routers }, {}],
+    ["a forged address on blue", {}, { allowSpoof: true }, {}],
     ["attached hosts: app", {}, {}, { host: { expose: [] } }],
     ["from other programs: app", {}, {}, { origin: "attach" }],
     ["red is internal", { internal: true }, {}, {}],

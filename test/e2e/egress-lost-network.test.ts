@@ -31,6 +31,7 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("the loss of a network with cl
     node.ovl("attach --network open --netns /run/netns/box --name box")
     node.ovl("network connect shut box")
     const hasEgress = () => node.machine.run("ip -n ovl-app route").includes("default")
+    expect(node.try("network rm --force --dry-run shut").stderr).toContain("closed egress of box")
     expect(node.try("network rm --force shut").stderr).toContain("by other networks, for: box\n")
     await until(() => !hasEgress())
     expect(answering(inWorkload(node, "app"), [], [`${API}:80`])).toEqual([])

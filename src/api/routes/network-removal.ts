@@ -17,7 +17,7 @@ import type { Problem } from "../../model/nodes/node.ts"
 import { flagSchema, type ApiRoute, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
-import { openedEgressWarning } from "../../model/rules/egress-gaps.ts"
+import { openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 
 const { remove } = standardRoutes("networks")
 
@@ -47,7 +47,7 @@ export const networkRemovalRoutes: ApiRoute[] = [
       ]
       const last = warnings.at(-1)
       if (last && undo) last.hint += `; \`${undo}\` brings it back as it was`
-      return [...warnings, ...opened]
+      return [...warnings, ...openedEgressWarning(opened)]
     },
   }),
   route({
@@ -63,11 +63,11 @@ export const networkRemovalRoutes: ApiRoute[] = [
   }),
 ]
 
-/** Warns of the egress that a network's removal opens. A workload of `ovl run` loses its egress instead. */
-async function egressOpenedBy(node: LocalNode, networkId: string): Promise<Problem[]> {
+/** Returns the workloads whose egress a network's removal opens. A workload of `ovl run` loses its egress instead. */
+async function egressOpenedBy(node: LocalNode, networkId: string): Promise<string[]> {
   const clusterState = await node.completeClusterState(null)
   const attached = [...clusterState.endpointsOf(networkId)].filter((each) => kindOf(each) !== "workload")
-  return openedEgressWarning(clusterState, attached)
+  return openedByLoss(clusterState, attached)
 }
 
 /**
@@ -94,6 +94,7 @@ async function previewRemoval(node: LocalNode, reference: string, force: boolean
     reservations: reservations
       .map(({ container, nodeId, addresses }) => `${container} on ${nameOfNode(nodeId)} (${addresses.join(", ")})`)
       .sort(),
+    ...(network.closedEgress && { opensEgressOf: await egressOpenedBy(node, id) }),
   }
 }
 

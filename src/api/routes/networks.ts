@@ -24,7 +24,7 @@ import { validateSubnets, withDefaultSubnet } from "../../model/addresses/networ
 import { featureOfNetwork, networkSettings } from "../../model/networks/network-settings.ts"
 import { featureOfConsul, sharedPrefixWarnings } from "../../model/networks/consul-access.ts"
 import { featureOfEgress } from "../../model/networks/egress-settings.ts"
-import { egressGapWarnings, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
+import { egressGapWarnings, openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 import { openLanWarnings } from "../../model/routing/reach-warnings.ts"
 
 const { list, create, get } = standardRoutes("networks")
@@ -146,10 +146,8 @@ export const networkRoutes: ApiRoute[] = [
       if (isGone && (await connections.disconnectRemoved(params.ref!, { name: body.workload, tenant }))) return []
       const network = node.clusterState.get("networks", params.ref!)
       const own = node.clusterState.endpointsOfWorkloadOn(node.id, body.workload, network.tenant)
-      const warnings = openedEgressWarning(
-        node.clusterState,
-        own.filter(({ networkId }) => networkId === network.id),
-      )
+      const lost = own.filter(({ networkId }) => networkId === network.id)
+      const warnings = openedEgressWarning(openedByLoss(node.clusterState, lost))
       await dataplane.closingPorts(() => connections.disconnect(network, body.workload))
       return warnings
     },

@@ -22,6 +22,8 @@ export const networkRemovalSchema = z.object({
   endpoints: z.array(z.string()),
   /** The addresses that stopped containers keep. */
   reservations: z.array(z.string()),
+  /** The workloads that would have the open egress of their other networks. It is set for a network with closed egress. */
+  opensEgressOf: z.array(z.string()).optional(),
 })
 export type NetworkRemoval = z.infer<typeof networkRemovalSchema>
 

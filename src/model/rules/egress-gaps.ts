@@ -32,6 +32,11 @@ export function egressGapWarnings(clusterState: ClusterState, network: Network):
     ...internalWarning(network),
     ...crossingWarning(network, network, partsOf(clusterState, network)),
     ...others.flatMap((each) => crossingWarning(network, each, partsOf(clusterState, each))),
+    ...others
+      .filter(({ allowSpoof }) => allowSpoof)
+      .map(({ name }) =>
+        gap(network, `lookups from a forged address on ${name}`, "deny its workloads NET_RAW and NET_ADMIN"),
+      ),
     ...named("attached hosts", endpoints.filter(isHost), "limit them in their own firewalls"),
     ...named("WireGuard clients", endpoints.filter(isWireguardClient), "limit them in their own firewalls"),
     ...named(
@@ -56,10 +61,10 @@ export function crossingWarning(network: Network, crossed: Network, { routes, ru
 }
 
 /**
- * Warns of the workloads whose egress opens when they lose these endpoints of one network. The cluster state must have
+ * Returns the workloads whose egress opens when they lose these endpoints of one network. The cluster state must have
  * their other endpoints.
  */
-export function openedEgressWarning(clusterState: ClusterState, lost: readonly EndpointRecord[]): Problem[] {
+export function openedByLoss(clusterState: ClusterState, lost: readonly EndpointRecord[]): string[] {
   const opened = lost.filter((endpoint) => {
     const { nodeId, workload, tenant, networkId } = endpoint
     const all = clusterState.endpointsOfWorkloadOn(nodeId, workload, tenant)
@@ -69,8 +74,12 @@ export function openedEgressWarning(clusterState: ClusterState, lost: readonly E
       hasWayOut && closingNetworks(clusterState, all).length > 0 && closingNetworks(clusterState, rest).length === 0
     )
   })
+  return opened.map(({ workload }) => workload)
+}
+
+export function openedEgressWarning(opened: readonly string[]): Problem[] {
   if (opened.length === 0) return []
-  const message = `egress is open now, by other networks, for: ${listOf(opened.map(({ workload }) => workload))}`
+  const message = `egress is open now, by other networks, for: ${listOf(opened)}`
   return [{ code: "egress_open", message, hint: "give one of these networks --closed-egress", level: "warning" }]
 }
 
