@@ -4,7 +4,7 @@ import { cutOff, problemOf, reconnect, recoverAlone } from "../../support/recove
 import { allVote, joinServer } from "../../support/servers.ts"
 import { until } from "../../support/wait.ts"
 import type { Chore, Situation } from "../chore.ts"
-import { allRun, hasOldServer, members, STORE, servers } from "../model.ts"
+import { allRun, hasOldServer, members, routesBy, STORE, servers } from "../model.ts"
 import { powerOff, powerOn, restart } from "./hosts.ts"
 
 const othersOf = ({ model, host }: Situation) => servers(model).filter((each) => each !== host)
@@ -32,6 +32,7 @@ const recover: Chore = {
     const isFormer = (name: string) => former.some((each) => each.name === name)
     const chores = situation.step.has("power-off") ? [powerOff, powerOn] : [restart]
     for (const chore of chores) for (const host of former) chore.apply!({ ...situation, host })
+    for (const { node } of former.flatMap((host) => routesBy(model, host))) node!.isRemoved = true
     model.drainedHosts = model.drainedHosts.filter((name) => !isFormer(name))
     model.registrations = model.registrations.filter(({ host }) => !isFormer(host))
     for (const { drained } of model.services)
