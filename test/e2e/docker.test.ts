@@ -284,8 +284,12 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
     one.node.ovl("network rm --force safe")
   })
 
-  test("a node that leaves takes its networks and its driver out of Docker", async () => {
-    two.node.ovl("leave")
+  test("a node that leaves takes its networks and its driver out of Docker, and names its containers", async () => {
+    two.node.ovl("network create last")
+    await two.hasNetwork("last")
+    two.run("abandoned", "--network last")
+    await until(() => two.node.ovl("endpoint ls").includes("abandoned"), "the endpoint has its container's name")
+    expect(two.node.try("leave")).toMatchObject({ status: 0, stderr: expect.stringMatching(/not stopped.*abandoned/) })
     await two.node.daemon?.ended
     expect(two.networks()).toEqual([])
     expect(two.node.machine.run("ls /run/docker/plugins")).toBe("")

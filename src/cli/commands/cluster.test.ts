@@ -171,6 +171,29 @@ test("leave", async () => {
   expect(JSON.parse((await ovl(["leave", "--json", "-q"], { client })).stdout)).toEqual({ left: true })
 })
 
+test("leave names this node's containers and guests, which it does not stop", async () => {
+  const owned = (name: string, program: string, fields = {}) => ({
+    ...ENDPOINT,
+    name,
+    owner: { program, id: name },
+    ...fields,
+  })
+  const endpoints = [
+    ENDPOINT,
+    owned("web", "docker"),
+    owned("web.green", "docker", { workload: "web" }),
+    owned("db", "podman"),
+    owned("vm", "tap"),
+    owned("phone", "wireguard"),
+    owned("route-1", "route"),
+    owned("elsewhere", "docker", { node: "swarm-02" }),
+  ]
+  const client = { leave: () => undefined, status: () => STATUS, "list endpoints": () => endpoints }
+  expect((await ovl(["leave"], { client })).stderr).toBe(
+    "warning: containers and guests are not stopped, and lose their networks of ovl: db, vm, web\nthis node has left its cluster\n",
+  )
+})
+
 test("status says what is different in a big cluster", async () => {
   const big = { ...STATUS, cluster: { ...STATUS.cluster, big: true } }
   expect((await ovl(["status"], { client: { status: () => big } })).stdout).toContain(

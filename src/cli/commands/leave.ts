@@ -1,4 +1,9 @@
 import { dirname } from "node:path"
+import { listOf } from "../../base/name-list.ts"
+import type { Client } from "../../client/client.ts"
+import { ROUTE_PROGRAM, WIREGUARD_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
+import { ALL_TENANTS } from "../../model/name-rule.ts"
+import { localName } from "../../model/workloads/workload-name.ts"
 import { defineCommand } from "../command.ts"
 import { withProgress } from "../render/progress.ts"
 
@@ -17,7 +22,11 @@ export const leave = defineCommand({
     const { socketBehind } = await import("../daemon/chosen-node.ts")
     const runDir = isRemote ? null : dirname(socketBehind(socket))
     const client = await context.client()
+    // A failed listing does not stop the command, which reports its own error.
+    const cutOff = await withProgress(context, containersAndGuests(client), "listing the endpoints").catch(() => [])
     await withProgress(context, client.leave(), "leaving the cluster")
+    if (cutOff.length > 0)
+      context.warn(`containers and guests are not stopped, and lose their networks of ovl: ${listOf(cutOff)}`)
     const { awaitCleanUp } = await import("../daemon/await-cleanup.ts")
     const sleep = (ms: number) => context.sleep(ms)
     if (runDir !== null) await withProgress(context, awaitCleanUp(runDir, sleep), "cleaning up")
@@ -25,3 +34,14 @@ export const leave = defineCommand({
     context.notice(isRemote ? "the node has left its cluster, and is cleaning up" : "this node has left its cluster")
   },
 })
+
+/** Returns the names of the containers and guests that have an endpoint on the daemon's node. */
+async function containersAndGuests(client: Client): Promise<string[]> {
+  const [{ node: self }, endpoints] = await Promise.all([client.status(), client.of(ALL_TENANTS).list("endpoints")])
+  const names = endpoints
+    .filter(
+      ({ node, owner }) => node === self.name && owner && ![ROUTE_PROGRAM, WIREGUARD_PROGRAM].includes(owner.program),
+    )
+    .map(({ name, workload = name, tenant }) => localName({ name: workload, tenant }))
+  return [...new Set(names)].sort()
+}
