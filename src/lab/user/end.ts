@@ -26,12 +26,19 @@ export function endUserLabs(): void {
   if (record && isFirst) killMembers(record)
 }
 
-/** Kills the processes in the record's namespaces, except this process, and waits for their end. */
+/**
+ * Kills the processes in the record's namespaces, except this process, and waits for their end. A process that hangs in
+ * the kernel causes only a warning, because it does not hinder labs in new namespaces.
+ */
 export function killMembers(record: KeeperRecord): void {
-  for (const until = performance.now() + STOP_TIMEOUT_MS; performance.now() < until; Bun.sleepSync(POLL_MS)) {
+  for (const until = performance.now() + STOP_TIMEOUT_MS; ; Bun.sleepSync(POLL_MS)) {
     const members = membersOf(record).filter((pid) => pid !== process.pid)
     if (members.length === 0) return
     for (const pid of members) kill(pid, SIGKILL)
+    if (performance.now() >= until) {
+      process.stderr.write(`warning: processes of your labs did not exit: pid ${members.join(", ")}\n`)
+      return
+    }
   }
 }
 
