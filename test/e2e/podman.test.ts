@@ -227,4 +227,27 @@ describeUnless(NOT_ROOT, notInstalled("podman", "busybox", "runc", "crun"))("con
     expect(one.try("doctor", options).stdout).toContain("podman: version 4.9.3 uses no plugins of netavark")
     expect(one.ovl("install podman", options)).toContain("99-ovl-red.conflist")
   })
+
+  test("without podman in the daemon's PATH, a stopped container keeps its reservation, unlike a removed one", async () => {
+    one.ovl("install podman")
+    const podman = one.machine.sh("command -v podman").trim()
+    one.machine.sh(
+      `touch /run/hidden-podman; mount --bind ${podman} /run/hidden-podman; mount --bind /dev/null ${podman}`,
+    )
+    const reservations = () => one.ovl("reservation ls")
+    try {
+      for (const name of ["resting", "discarded"])
+        one.machine.run(`/run/hidden-podman run --network red --name ${name} box sleep 0`)
+      await until(() => reservations().includes("discarded"), "the address is reserved")
+      one.machine.run("/run/hidden-podman rm discarded")
+      // A daemon compares the containers soon after its start.
+      await one.stop()
+      await one.resume()
+      await until(() => !reservations().includes("discarded"), "the removed container's reservation ends")
+      expect(reservations()).toContain("resting")
+    } finally {
+      one.machine.run(`umount ${podman}`)
+    }
+    one.machine.run("podman rm resting")
+  })
 })

@@ -5,7 +5,14 @@ import { tryOr } from "../../base/errors.ts"
 import { storageSettings } from "./podman-command.ts"
 
 const DEFAULT_RUN_ROOT = "/run/containers/storage"
+const DEFAULT_GRAPH_ROOT = "/var/lib/containers/storage"
 const SUFFIX = "-containers"
+
+/** Whether the default storage has the container, running or stopped. The answer needs no `podman` command. */
+export function isInDefaultStorage(containerId: string): boolean {
+  const names = tryOr([], () => readdirSync(DEFAULT_GRAPH_ROOT))
+  return names.some((name) => name.endsWith(SUFFIX) && existsSync(join(DEFAULT_GRAPH_ROOT, name, containerId)))
+}
 
 export class PodmanStorage {
   #folders: { graph: string; run: string } | null = null

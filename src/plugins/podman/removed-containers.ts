@@ -7,7 +7,8 @@ import type { FormerAddresses } from "../../agent/reservations/former-addresses.
 import { aligned, type Clock, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
-import { listContainers } from "./podman-command.ts"
+import { hasPodman, listContainers } from "./podman-command.ts"
+import { isInDefaultStorage } from "./podman-storage.ts"
 
 /**
  * Podman is asked this long after a container's teardown, and then every `INTERVAL_MS` while a container is stopped.
@@ -35,7 +36,8 @@ export function removedPodmanContainers({ node, former, clock, log }: RemovedCon
     timer.set(aligned(clock, INTERVAL_MS))
     const networks = new Map((await listContainers()).map(({ Id, Networks }) => [Id, Networks ?? []]))
     const entries = new Set(stopped().filter((each) => known.has(each)))
-    former.orphan((each) => entries.has(each) && !networks.has(each.containerId))
+    const exists = hasPodman() ? (id: string) => networks.has(id) : isInDefaultStorage
+    former.orphan((each) => entries.has(each) && !exists(each.containerId))
     former.forget((each) => {
       const names = (entries.has(each) && networks.get(each.containerId)) || []
       // A network name from Podman that the cluster does not have counts as the reservation's network: a CNI
