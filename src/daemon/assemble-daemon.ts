@@ -174,7 +174,11 @@ function consulGateways({ node, kernel, agent }: Parts, app: Application): Consu
 }
 
 function runDirKeeper({ options, lock, kernel, agent }: Parts, socket: ApiSocket): RunDirKeeper {
-  const state = [() => kernel.saved.restore(), () => agent.workloads.restoreRecords()]
+  const state = [
+    () => kernel.saved.restore(),
+    () => agent.workloads.restoreRecords(),
+    () => agent.workloads.lifecycle.restoreEtcFiles(),
+  ]
   return new RunDirKeeper({ ...options, clock, lock, state, socket: () => socket.restore() })
 }
 

@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { existsSync } from "node:fs"
 import type { DoctorView } from "../../src/model/diagnostics/doctor.ts"
+import type { WorkloadView } from "../../src/model/workloads/workload.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { until } from "../support/wait.ts"
@@ -33,6 +34,20 @@ describeAsRoot("deleted files in the run directory", () => {
     expect(node.exec("web", "cat /etc/hostname")).toBe("web")
     const own = () => node.status().observations?.filter((each) => ["names", "store"].includes(each.function)) ?? []
     await until(() => own().filter(({ state }) => state === "working").length === 4, "names and writes work")
+  })
+
+  test.each(["/run/ovl/*", "/run/ovl"])("after `rm -r %s`, a workload's files in /etc get updates", async (deleted) => {
+    // The file is read from outside, because `ovl exec` would restore it.
+    const [workload] = node.json<WorkloadView[]>("ps")
+    const hosts = () => node.machine.run(`nsenter -m -t ${workload!.pid} cat /etc/hosts`)
+    node.daemon?.signal("SIGSTOP")
+    node.machine.sh(`rm -r ${deleted}`)
+    node.daemon?.signal("SIGCONT")
+    await until(() => node.try("status").status === 0, "the daemon answers again")
+    const network = `net${node.json<unknown[]>("network ls").length}`
+    node.ovl(`network create ${network}`)
+    node.ovl(`network connect ${network} web`)
+    await until(() => hosts().includes(`web.${network}`), "/etc/hosts has the new network")
   })
 
   test("a stopped daemon without its files is named, and neither replaced nor torn down", () => {

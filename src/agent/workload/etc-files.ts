@@ -44,6 +44,15 @@ export class EtcFiles {
     if (existsSync(new WorkloadPaths(this.#deps.runDir, record).hosts)) this.write(record)
   }
 
+  /** Writes the workload's files again if some were deleted. Returns the paths of the restored files. */
+  restore(record: WorkloadRecord): string[] {
+    if (!this.#hosts.has(record)) return []
+    const { hosts, hostnameFile, resolvConf } = new WorkloadPaths(this.#deps.runDir, record)
+    const deleted = [hosts, hostnameFile, resolvConf].filter((path) => !existsSync(path))
+    if (deleted.length > 0) this.write(record)
+    return deleted.filter((path) => existsSync(path))
+  }
+
   /** Writes the workload's files again if its own names have changed. Otherwise it reads no file. */
   refreshNames(record: WorkloadRecord): void {
     if (hostsText(this.#deps.clusterState, record) !== this.#hosts.get(record)) this.refresh(record)

@@ -3,6 +3,7 @@
  * notification for a mount that is lost in another mount namespace, so the directories of the host's files are watched.
  */
 import { lstatSync, readdirSync, readlinkSync, realpathSync, statSync } from "node:fs"
+import { relative } from "node:path"
 import { aligned, Timer } from "../../base/clock.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
@@ -40,6 +41,12 @@ export class EtcMountKeeper {
   /** Restores the mounts that were lost while no daemon ran, and from now on the mounts that are lost later. */
   start(): void {
     void this.#restore()
+  }
+
+  /** Restores the mounts soon. Call it after a workload's own files were created again. */
+  sourcesReplaced(): void {
+    this.#seen = ""
+    this.#timer.set(CHECK_DELAY_MS)
   }
 
   close(): void {
@@ -100,7 +107,8 @@ function findMountNamespaces({ table, runDir }: EtcMountKeeperOptions): RestoreT
   for (const name of readdirSync("/proc")) {
     const files = /^\d+$/.test(name) ? byNetwork.get(linkOf(`/proc/${name}/ns/net`)) : undefined
     const mounts = files && linkOf(`/proc/${name}/ns/mnt`)
-    if (!mounts || found.has(mounts) || !hides(Number(name), directory)) continue
+    if (!mounts || found.has(mounts)) continue
+    if (!hasWorkloadMounts(Number(name), directory, relative(runDir, files.hosts))) continue
     found.set(mounts, { ...files, pid: Number(name) })
   }
   return [...found.values()]
@@ -111,6 +119,14 @@ function linkOf(path: string): string {
   return tryOr("", () => readlinkSync(path))
 }
 
-function hides(pid: number, directory: string): boolean {
-  return tryOr(false, () => listMounts(pid).some(({ target, type }) => target === directory && type === "tmpfs"))
+/**
+ * Whether the process has a workload's mounts: the cover of the run directory, or the workload's own `hosts` file. The
+ * cover ends when the run directory is deleted, and the kernel then appends `//deleted` to the file's name.
+ */
+function hasWorkloadMounts(pid: number, directory: string, hostsInDirectory: string): boolean {
+  return tryOr([], () => listMounts(pid)).some(
+    ({ target, type, root }) =>
+      (target === directory && type === "tmpfs") ||
+      (target === "/etc/hosts" && root.replace("//deleted", "").endsWith(`/${hostsInDirectory}`)),
+  )
 }

@@ -302,6 +302,13 @@ export class WorkloadLifecycle {
     this.options.restoredEndpoints.rebind(this.table.running(), hasNewNamespace)
   }
 
+  /** Writes and mounts the files for /etc again that were deleted from the run directory. Returns their paths. */
+  restoreEtcFiles(): string[] {
+    const restored = this.table.running().flatMap((record) => this.etcFiles.restore(record))
+    if (restored.length > 0) this.#etcMounts.sourcesReplaced()
+    return restored
+  }
+
   /** Call after the daemon's start: starts restored workloads, and ends those whose command or namespace has ended. */
   async resume(): Promise<void> {
     this.#etcMounts.start()
