@@ -246,9 +246,10 @@ function nodeApiOf(
   const health = nodeHealth({ ...parts, sections, requests: agent.requests, peerCauses: agent.peerCauses })
   const leave = () => leaveCluster(node, agent).then(afterLeaving)
   const faultsOfOwnLab = parts.ownLab?.faultsOfOwnLab ?? (() => [])
+  const sites = () => parts.ownLab?.sitesOfOwnLab()
   const trace: NodeApi["trace"] = async (request, scope) =>
-    withFaults(await agent.trace(request, scope), faultsOfOwnLab(), node.clusterState.of(scope.tenant))
-  const pinger = withFaultsOfPings(agent.pinger, faultsOfOwnLab, () => node.clusterState)
+    withFaults(await agent.trace(request, scope), faultsOfOwnLab(), node.clusterState.of(scope.tenant), sites())
+  const pinger = withFaultsOfPings(agent.pinger, faultsOfOwnLab, () => node.clusterState, sites)
   const diagnostics = { health, events, paths, probes, pinger, capturer, trace, flows, requests: agent.requests }
   const { staleBackupNeedsSocket } = parts.options
   const remoteWorkloads = new RemoteWorkloads({

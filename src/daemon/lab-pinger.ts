@@ -2,6 +2,7 @@
 import type { NodeApi } from "../agent/node-api.ts"
 import type { FaultView } from "../lab/faults/fault.ts"
 import { withCausingFault } from "../lab/faults/ping-faults.ts"
+import type { Sites } from "../lab/sites/reach.ts"
 import type { ClusterState } from "../model/cluster-state.ts"
 import { isAnswered } from "../model/diagnostics/ping-statistics.ts"
 import type { PingView } from "../model/diagnostics/ping.ts"
@@ -14,10 +15,13 @@ export function withFaultsOfPings(
   pinger: LabPinger,
   faultsNow: () => FaultView[],
   clusterState: () => ClusterState,
+  sitesNow: () => Sites | undefined,
 ): LabPinger {
   const explained = (views: PingView[], tenant = DEFAULT_TENANT) => {
     const faults = views.every(isAnswered) ? [] : faultsNow()
-    return faults.length === 0 ? views : views.map((view) => withCausingFault(view, faults, clusterState().of(tenant)))
+    if (faults.length === 0) return views
+    const sites = sitesNow()
+    return views.map((view) => withCausingFault(view, faults, clusterState().of(tenant), sites))
   }
   return {
     async ping(request, tenant, share, onLine = () => {}) {

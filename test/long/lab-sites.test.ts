@@ -28,6 +28,22 @@ describeAsRoot("changes of a lab with sites", () => {
     TIMEOUT_MS,
   )
 
+  test(
+    "trace and ping name a fault whose ends are sites",
+    async () => {
+      expect(done(await lab.machine.ovl("lab", "link", "set", "home", "cloud", "--delay", "5ms"))).toBe("done")
+      const trace = await lab.machine.on("hub", "ovl trace wiki files 2>&1")
+      expect(done(await lab.machine.ovl("lab", "link", "down", "home", "cloud"))).toBe("done")
+      const ping = await lab.machine.on("hub", "ovl ping wiki files -c 1 2>&1")
+      expect(done(await lab.machine.ovl("lab", "heal"))).toBe("done")
+      expect({ trace: trace.stdout, ping: ping.stdout }).toEqual({
+        trace: expect.stringContaining("the lab has a fault on this path"),
+        ping: expect.stringContaining("lost by a fault of the lab"),
+      })
+    },
+    TIMEOUT_MS,
+  )
+
   /** Replaces the expectations too. No workload may be replaced. */
   function change(title: string, expectations: string, ...replacements: [string | RegExp, string][]): void {
     const run = async () => {

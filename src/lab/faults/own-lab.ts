@@ -6,7 +6,8 @@ import type { Log } from "../../base/log.ts"
 import { runInBackground } from "../../base/steps.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { onMachine } from "../host/enter.ts"
-import { type OwnLab, ownLab } from "../host/own-lab.ts"
+import { type OwnLab, ownLab, ownTopology } from "../host/own-lab.ts"
+import type { Sites } from "../sites/reach.ts"
 import { awaitCuts, hostBypassingCuts, inspectFaults, repairFaults } from "./enforce.ts"
 import { hasExpired, remainingMs } from "./expiry.ts"
 import { faultText, type FaultView, timeLeftText } from "./fault.ts"
@@ -27,6 +28,12 @@ export function faultsOfOwnLab(): FaultView[] {
   } catch (error) {
     return faults.map((fault) => ({ ...fault, inForce: false, problem: messageOf(error) }))
   }
+}
+
+/** Returns the lab's hosts and sites, or undefined outside a lab and while the lab is incomplete. */
+export function sitesOfOwnLab(): Sites | undefined {
+  const lab = ownLab()
+  return (lab && ownTopology(lab)) ?? undefined
 }
 
 /** Returns the component that keeps the lab's faults in force, or null if this daemon is not in a lab. */

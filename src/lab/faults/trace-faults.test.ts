@@ -1,8 +1,10 @@
 import { expect, test } from "bun:test"
 import { ClusterState } from "../../model/cluster-state.ts"
 import type { TraceHop } from "../../model/diagnostics/trace.ts"
-import { type Fault, newFault } from "./fault.ts"
-import { withFaults } from "./trace-faults.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
+import type { Topology } from "../topology.ts"
+import { type Fault, newFault, SWITCH_NAME } from "./fault.ts"
+import { lossByFault, withFaults } from "./trace-faults.ts"
 
 const NODE_OF: Record<string, string> = { pc1: "n1", router: "n1", pc2: "n2" }
 const CLUSTER_STATE = {
@@ -73,4 +75,35 @@ test.each([
     new ClusterState(),
   )
   expect([view.hops[0]!.code, view.warnings.length]).toEqual([code, 1])
+})
+
+const SITES = {
+  hosts: [{ name: "a1", site: "a" }, { name: "a2", site: "a" }, { name: "b1", site: "b" }, { name: "s" }],
+  sites: [
+    { name: "a", address: "198.51.100.10/24", hosts: [{ name: "printer", address: "10.1.0.9/24" }] },
+    { name: "b", address: "198.51.100.20/24" },
+  ],
+} as Topology
+
+test.each([
+  ["a b", "a1", "b1", true],
+  ["a s", "s", "a2", true],
+  ["a b1", "a1", "b1", true],
+  ["a1 a", "a1", "s", true],
+  [`b ${SWITCH_NAME}`, "a1", "b1", true],
+  ["a outside", "a1", "203.0.113.1", true],
+  ["a s", "s", "198.51.100.10", true],
+  ["a1 printer", "a1", "10.1.0.9", true],
+  ["a b", "a1", "s", false],
+  ["a1 a", "a1", "a2", false],
+  [`a ${SWITCH_NAME}`, "a1", "a2", false],
+  ["a s", "s", "203.0.113.1", false],
+  ["a outside", "a1", "10.1.0.9", false],
+])("in a lab with sites, the cut `%s` explains a loss from %s to %s: %p", (ends, from, to, explains) => {
+  const nodes = new Map(SITES.hosts.map(({ name }) => [name, { id: name, name }]))
+  const clusterState = { nodes, findEndpoint: (nodeId: string) => ({ nodeId }) } as unknown as ClusterState
+  const cut = newFault({ kind: "down", of: "nodes", groups: ends.split(" ").map((end) => [end]), source: "command" })
+  const leg = { from, to, hops: [{ node: from, at: nodes.has(to) ? "eth0" : EGRESS_BRIDGE_NAME }] }
+  const loss = lossByFault([{ ...cut, inForce: true, problem: null }], leg, clusterState, SITES)
+  expect(loss !== undefined).toBe(explains)
 })

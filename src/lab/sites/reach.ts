@@ -4,7 +4,7 @@ import { bareIp } from "../../model/addresses/ip.ts"
 import type { LabHost, Topology } from "../topology.ts"
 import { type LabSite, onePort, overlaps, plainHosts, type SiteOfHost, type Traffic } from "./site.ts"
 
-type Sites = Pick<Topology, "hosts" | "sites">
+export type Sites = Pick<Topology, "hosts" | "sites">
 
 export function sitesOfHosts({ hosts, sites = [] }: Sites): SiteOfHost {
   const nodes = hosts.flatMap(({ name, site }) => (site === undefined ? [] : [[name, site] as const]))
