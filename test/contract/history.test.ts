@@ -15,7 +15,7 @@ import { openMemoryStore } from "../../src/store/open-memory.ts"
 import { transactionCommand } from "../../src/store/state/commands.ts"
 import type { Transaction } from "../../src/store/store.ts"
 import type { PeerConnection } from "../../src/transport/peer.ts"
-import { type Harness, localHarness, networkSpec, outcome } from "./cluster-harness.ts"
+import { type Harness, joinRequest, localHarness, networkSpec, outcome } from "./cluster-harness.ts"
 import { entriesOf, olderLeader, pastFile, presentFile, runUndo } from "./history-fixture.ts"
 
 const RED = {
@@ -55,6 +55,17 @@ function watchTransactions(inspect: (transaction: Transaction) => void): void {
     return transact(transaction)
   }
 }
+
+test("a past file names the node of a route, although the node was removed since", async () => {
+  await h.local.join(await joinRequest(h.local, { name: "pi", address: "192.168.1.60", version: VERSION }))
+  await applyRed()
+  const { route } = await h.local.addRoute({ networkId: idOf("red"), to: "192.168.7.0/24", nodes: ["pi"] })
+  const time = moment()
+  await h.local.removeNode({ id: route.nodeIds![0]!, leave: false })
+  expect(await pastFile(h.local, time)).toContain("node: pi")
+  await h.local.removeRoute({ id: route.id })
+  expect(await pastFile(h.local, time)).toContain("node: pi")
+})
 
 describe("a removal", () => {
   test("with --force is one change with its author and all removed content, which its undo brings back", async () => {
