@@ -61,6 +61,19 @@ describeUnless(whyNoDocker())("the networks of Docker", () => {
     node.ovl("network rm wire bare usual")
   })
 
+  test("a typed subnet is kept although Docker would have chosen it too", async () => {
+    host.docker("network create next")
+    const { IPAM } = host.get<{ IPAM: { Config: { Subnet: string; Gateway: string }[] } }>("/networks/next")!
+    const { Subnet, Gateway } = IPAM.Config[0]!
+    host.docker("network rm next")
+    host.docker(`network create -d ovl ${OF_COMPOSE} --subnet ${Subnet} --gateway ${Gateway} typed`)
+    await inCluster("typed")
+    await host.hasNetwork("typed")
+    const subnets = subnetsOf("typed")
+    node.ovl("network rm typed")
+    expect(subnets).toEqual([Subnet])
+  })
+
   test("with ovl's IPAM, a container starts directly after the creation", () => {
     expect(failedRounds(host, createAndRun("--ipam-driver ovl --internal"), 3)).toEqual([])
   })

@@ -27,6 +27,7 @@ const PODMAN_DIRECTORY_SETTING = /^\s*network_config_dir\s*=\s*["'](\/[^"']+)/gm
 
 /** Matches a subnet in the stored JSON. `Pool` occurs in JSON inside JSON strings, where quotes are escaped. */
 const SUBNET = /"(?:AddressIPv[46]|Pool|bip|subnet)\\*"\s*:\s*\\*"([\da-f.:]+)\\*\/(\d+)/gi
+const REQUESTED_SUBNET = /"PreferredPool\\":\\"([\da-f.:]+)\/(\d+)/gi
 
 /**
  * Returns the subnets in Docker's and Podman's files, and skips unreadable files. `dockerRoot` is the data directory
@@ -44,6 +45,17 @@ export function storedSubnets(dockerRoot: string | null, root = "/"): string[] {
     ...named(PODMAN_DIRECTORY_SETTING, PODMAN_SETTINGS),
   ])
   return [...new Set(find(SUBNET, [...paths]).flatMap(([, address, prefix]) => subnetOf(address!, Number(prefix))))]
+}
+
+/**
+ * Returns the subnets that the creation of a Docker network asked for, which Docker's API mixes with those that Docker
+ * chose. The list is empty if the store is unreadable. A record is JSON with sorted keys, so `ipamV4Config` and
+ * `ipamV6Config` lie between `id` and `labels` (Network.MarshalJSON in libnetwork/network.go).
+ */
+export function requestedSubnets(dockerRoot: string, networkId: string): string[] {
+  const record = new RegExp(`"id":"${RegExp.escape(networkId)}",[^\\0]*?"labels":`)
+  const fields = record.exec(textsAt(join(dockerRoot, DOCKER_STORE)).join())?.[0] ?? ""
+  return [...fields.matchAll(REQUESTED_SUBNET)].flatMap(([, address, prefix]) => subnetOf(address!, Number(prefix)))
 }
 
 /** Returns the subnet that contains the address, or an empty list if the address or the prefix length is invalid. */

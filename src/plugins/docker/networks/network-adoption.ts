@@ -14,6 +14,7 @@ import { foldName } from "../../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/networks/network.ts"
 import { checkClosed, checkEncryption, specOfOptions } from "../../containers/network-options.ts"
 import { checkOptions } from "../../containers/options/option-checks.ts"
+import { requestedSubnets } from "../../containers/stored-subnets.ts"
 import { DRIVER, type DockerNetwork } from "../docker-api.ts"
 import { GWBRIDGE, type PluginContext, PROGRAM } from "../host.ts"
 import type { ChosenSubnet } from "../saved-state.ts"
@@ -101,6 +102,20 @@ export class NetworkAdoption {
     return (this.#c.state.chosen.get(dockerId) ?? []).map(({ subnet }) => subnet)
   }
 
+  /**
+   * Corrects the guess of `check` by Docker's store, which has the network only after its creation. A typed subnet may
+   * be the very one that Docker would have chosen.
+   */
+  #keepTypedSubnets({ Id, IPAM }: DockerNetwork): void {
+    const { state } = this.#c
+    const guessed = state.chosen.get(Id)
+    if (!guessed?.length || IPAM.Driver === DRIVER || state.dataRoot === null || state.networks.has(Id)) return
+    const typed = requestedSubnets(state.dataRoot, Id)
+    const chosen = guessed.filter(({ subnet }) => !typed.includes(subnet))
+    state.chosen.set(Id, chosen)
+    state.save()
+  }
+
   async #checkCluster(spec: NetworkSpec): Promise<void> {
     const { mtu, vni, secure = false } = spec
     const { cluster, clusterState } = this.#c.node
@@ -116,13 +131,17 @@ export class NetworkAdoption {
     if (owner) throw new OvlError("vni_taken", `VNI ${vni}: in use by network ${qualifiedName(owner)}`)
   }
 
-  /** Checks what `check` could not see: name and labels. Errors: name_invalid, labels_invalid, network_name_taken. */
+  /**
+   * Checks what `check` could not see: the name, the labels, and typed subnets that looked like Docker's choice. Errors:
+   * name_invalid, labels_invalid, network_name_taken, and those of `checkEgressClash`.
+   */
   checkShown(network: DockerNetwork): void {
     const { clusterState } = this.#c.node
-    checkNetworkSpec({
-      ...specOf(network, this.chosenFor(network.Id)),
-      ...splitNetworkName(clusterState, network.Name),
-    })
+    this.#keepTypedSubnets(network)
+    const spec = { ...specOf(network, this.chosenFor(network.Id)), ...splitNetworkName(clusterState, network.Name) }
+    checkNetworkSpec(spec)
+    if (!clusterState.findNetwork(network.Options?.[NETWORK_OPTION] ?? network.Name))
+      checkEgressClash(spec, validateSubnets(spec)?.subnets ?? [], clusterState.nodes.values())
     const other = qualifiedName(clusterState.findNetwork(network.Name) ?? { name: network.Name })
     if (other !== network.Name && foldName(other) === foldName(network.Name)) throw networkNameTaken(network.Name)
   }
@@ -155,6 +174,7 @@ export class NetworkAdoption {
     // lost, and start containers on it.
     const isMarked = secureContainers.of(PROGRAM).some((mark) => foldName(mark.network) === foldName(name))
     const wasSecure = (isMarked || secureContainers.isDamaged) && !this.#requested.has(network.Id)
+    this.#keepTypedSubnets(network)
     // Read the chosen subnets before the awaits, during which a replacement may remove Docker's network.
     const chosen = this.chosenFor(network.Id)
     try {
