@@ -206,6 +206,17 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     await until(() => apart() === undefined, "the status follows", CHANGEOVER_MS)
   })
 
+  test("with iptables-legacy, status reports the administrator's rules that a restore has removed", async () => {
+    useLegacyIptables(machine)
+    await serve()
+    machine.sh(`iptables-save > /run/saved; iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
+    const isKnown = () => machine.try(`test -e ${node.dataDir}/user-rules.json`).status === 0
+    await until(isKnown, "the daemon has seen the rule", CHANGEOVER_MS)
+    machine.run("iptables-restore /run/saved")
+    const isReported = () => node.status().problems.some(({ code }) => code === "user_rules_lost")
+    await until(isReported, "the status reports the loss", CHANGEOVER_MS)
+  })
+
   test("rules of a removed iptables-legacy cannot be changed, which is reported", async () => {
     useLegacyIptables(machine)
     await serve()

@@ -117,7 +117,7 @@ export const HEALTH_CODES = {
     kinds: [],
     problem: "warning",
     means: "`OVL-USER` has lost rules of yours, so what they restricted is open.",
-    causes: "A reload or flush of the firewall, or a reboot.",
+    causes: "A reload or flush of the firewall, a reboot, or any deletion with iptables-legacy.",
     remedy:
       "Add them again, or use `--publish-from`. To accept the present rules, delete the file that the hint names.",
   },

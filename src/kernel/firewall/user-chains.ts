@@ -34,7 +34,8 @@ export class UserRulesReader {
   /** `isMoving` means that ovl's rules are about to move into this table from the tables of another back end. */
   read(family: Family, filter: InstalledTable | undefined, isMoving: boolean): void {
     const handles = `${filter?.handle} ${filter?.jumps.find(({ chain }) => chain === "INPUT")?.id}`
-    const wasReloaded = !isMoving && handles !== this.#handles.get(family)
+    // iptables-legacy has no handles, and replaces the whole table for an edit as for a restore (IPT_SO_SET_REPLACE).
+    const wasReloaded = !isMoving && (filter?.handle === undefined || handles !== this.#handles.get(family))
     this.#handles.set(family, handles)
     this.listener({ family, fingerprints: filter?.chains.get(USER_CHAIN) ?? [], wasReloaded })
   }
