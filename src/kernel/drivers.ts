@@ -1,4 +1,5 @@
 /** The parts of `Kernel` that keep the objects of one feature each, such as the tunnel, guests, services and rules. */
+import type { PolicyDefault } from "../model/kernel/firewall.ts"
 import type { Steps } from "../base/steps.ts"
 import type { ServicesState, CalledPorts, ObservedServices, VirtualAddress } from "../model/services/tables.ts"
 import type { LinkName, NamespacePath } from "../model/kernel/dataplane.ts"
@@ -141,6 +142,8 @@ export interface RouterNamespaceDriver {
   ensure(state: RouterNamespaceState): string[]
   /** Returns the host's route to the prefix, or null if the host has no such route. */
   hostRoute(prefix: string): HostRoute | null
+  /** Returns the default route outside the main table that would take the prefix's packets, or null. */
+  policyDefault(prefix: string): PolicyDefault | null
   /** Returns whether an interface of the host has a carrier, or null if the interface does not exist. */
   hasCarrier(device: string): boolean | null
   /** Returns the addresses of an interface of the host, without prefix lengths. */

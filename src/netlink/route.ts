@@ -73,6 +73,9 @@ export interface RouteSpec {
   protocol?: number
 }
 
+/** Without this flag, an IPv4 lookup names the main table for every route (inet_rtm_getroute in net/ipv4/route.c). */
+const RTM_F_LOOKUP_TABLE = 0x1000
+
 export const MAIN_TABLE = RT_TABLE_MAIN
 
 export interface KernelRoute {
@@ -289,7 +292,7 @@ export function match(socket: QuerySocket, to: string): KernelRoute | null {
     writer.u8(addressBytes(to) * 8)
     writer.u16(0)
     writer.u32(0)
-    writer.u32(RTM_F_FIB_MATCH)
+    writer.u32(RTM_F_FIB_MATCH | (addressBytes(to) === 4 ? RTM_F_LOOKUP_TABLE : 0))
     writer.attributeAddress(RTA_DST, to)
   }
   return nullOnErrno([...UNREACHABLE_ERRORS, "EOPNOTSUPP"], () => socket.get(RTM_GETROUTE, build, decodeRoute))

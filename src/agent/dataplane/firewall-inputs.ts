@@ -5,7 +5,7 @@
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import type { FirewallState, PublishedPort } from "../../model/kernel/firewall.ts"
+import type { FirewallState, PolicyDefault, PublishedPort, RouterInput } from "../../model/kernel/firewall.ts"
 import { addressingOf, clusterUsesTunnel } from "../../model/tunnel/paths.ts"
 import type { ServicePortsState } from "../../model/services/ports.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
@@ -68,17 +68,20 @@ export class FirewallInputs {
   #published: { publishers: EndpointRecord[]; ports: readonly PublishedPort[] } = { publishers: [], ports: NO_PORTS }
   /** The devices of other programs that rely on ovl's IPv6 forwarding, as `readForeignDevices` has last found them. */
   #foreignDevices: readonly string[] = []
+  /** The default routes of VPNs that routers must avoid, as `readForeignDevices` has last found them. */
+  #policyDefaults: PolicyDefault[] = []
 
   constructor(private readonly deps: FirewallInputsOptions) {}
 
   /**
-   * Reads which devices of other programs rely on ovl's IPv6 forwarding, and returns true if they have changed. Call
-   * this when the host's devices or addresses may have changed.
+   * Reads which devices of other programs rely on ovl's IPv6 forwarding, and which of them routers must avoid. Returns
+   * true if they have changed. Call this when the host's devices, addresses or routes may have changed.
    */
   readForeignDevices(): boolean {
-    const before = this.#foreignDevices
+    const before = [this.#foreignDevices, this.#policyDefaults]
     this.#foreignDevices = this.deps.kernel.foreignIpv6Devices()
-    return before.join() !== this.#foreignDevices.join()
+    this.#policyDefaults = this.#readRouterInputs().flatMap(({ policyDefault }) => policyDefault ?? [])
+    return !Bun.deepEquals(before, [this.#foreignDevices, this.#policyDefaults])
   }
 
   /** Returns the present inputs of rules that cover all of these needs. */
@@ -132,7 +135,17 @@ export class FirewallInputs {
       ? { address: egress.address(), forwarding: forwardingDevices(facts), sources: egressSources(facts, nodeAddress) }
       : null
     const base = desiredFirewall(clusterState, needs.networks, bridge, facts, ports, ipv6, familyOf(nodeAddress))
-    return { ...(servicePorts ? withServicePorts(base, servicePorts, facts) : base), ...this.#featureRules() }
+    const features = this.#featureRules()
+    features.routerInputs &&= this.#readRouterInputs()
+    return { ...(servicePorts ? withServicePorts(base, servicePorts, facts) : base), ...features }
+  }
+
+  #readRouterInputs(): RouterInput[] {
+    const { clusterState, nodeId, ownRoutes, kernel } = this.deps
+    return routerInputs(clusterState, nodeId, ownRoutes).map((input) => {
+      const policyDefault = input.avoidsDefault && kernel.routerNamespaces.policyDefault(input.to)
+      return policyDefault ? { ...input, policyDefault } : input
+    })
   }
 
   /** Returns the rules that follow from the cluster state alone. A feature that is not in use has no field. */

@@ -81,10 +81,7 @@ export class RouterNamespaces {
     }
   }
 
-  /**
-   * Reads the host's routes ahead of the next tick. When the route to a destination is gone, a VPN's routing rule may
-   * take its packets until the router refuses them.
-   */
+  /** Reads the host's routes ahead of the next tick, so that a router refuses the packets of a lost route at once. */
   hostChanged(): void {
     if (this.#timer.isClosed) return
     for (const router of this.#routers.values()) {

@@ -159,6 +159,7 @@ export function fakeRouterNamespaces(): RouterNamespaceDriver {
   return {
     ensure: () => [],
     hostRoute: (part) => ({ part, device: "eth0", hasCarrier: true, isDefault: true }),
+    policyDefault: () => null,
     hasCarrier: () => true,
     addressesOf: () => [],
     contacts: () => [],

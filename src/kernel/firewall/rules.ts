@@ -52,6 +52,7 @@ import { memberChains, vniMatches } from "./vxlan-filter.ts"
 
 export const SOURCE_NAT_CHAIN = "OVL-POSTROUTING"
 export const GUARD_CHAIN = "OVL-GUARD"
+const ROUTES_CHAIN = "OVL-ROUTES"
 /**
  * Docker's chain for the rules of other programs. Docker's own rules, which drop packets of other bridges, come later.
  */
@@ -199,7 +200,10 @@ function filterTable(
   if (vxlan) for (const [name, rules] of memberChains(vxlan.members, family)) chains.set(name, rules)
   const hooks: Hook[] = [hook("INPUT", "OVL-INPUT", "first")]
   if (egress) {
-    chains.set("OVL-FORWARD", forwardRules(egress))
+    const ofRouters = policyDefaultRules(egress.routers)
+    if (ofRouters.length > 0) chains.set(ROUTES_CHAIN, ofRouters)
+    const toRouters = ofRouters.length > 0 ? [rule([FROM_BRIDGE], jump(ROUTES_CHAIN))] : []
+    chains.set("OVL-FORWARD", [...toRouters, ...forwardRules(egress)])
     hooks.push(hook("FORWARD", "OVL-FORWARD", "first"))
     if (egress.published.length > 0) {
       const redirect = icmpType(family, ICMP[family].redirect)
@@ -213,6 +217,21 @@ function filterTable(
     }
   }
   return { chains, hooks, userChain: egress !== null }
+}
+
+/**
+ * Builds the rules that keep a router's packets off a VPN's default route when the host loses its route to their
+ * destination. A routing rule cannot do so, because wg-quick adds its own ahead of all others.
+ */
+function policyDefaultRules(routers: readonly RouterInput[]): FirewallRule[] {
+  return routers.flatMap(({ from, policyDefault }) => {
+    if (!policyDefault) return []
+    const { devices, part, except } = policyDefault
+    return devices.flatMap((device) => {
+      const to = (prefix: string) => [saddr(hostPrefix(from)), daddr(prefix), oif(device)]
+      return [...except.map((prefix) => rule(to(prefix), RETURN)), rule(to(part), DROP, "not by a default route")]
+    })
+  })
 }
 
 /**

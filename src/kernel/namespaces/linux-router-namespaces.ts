@@ -14,12 +14,25 @@ export const linuxRouterNamespaces: RouterNamespaceDriver = {
   hostRoute(prefix): HostRoute | null {
     using host = NetlinkSocket.open()
     const found = routeTo(host, prefix)
-    const indexes = found ? [found.index ?? [], found.paths.map(({ index }) => index)].flat() : []
-    const links = indexes.flatMap((index) => link.get(host, index) ?? [])
+    const links = (found ? indexesOf(found) : []).flatMap((index) => link.get(host, index) ?? [])
     if (!found || !links[0]) return null
-    const isDefault = found.dst === "default" || parseSubnet(found.dst).prefix <= 1
-    const part = !isDefault && parseSubnet(found.dst).prefix > parseSubnet(prefix).prefix ? found.dst : prefix
-    return { part, device: links[0].name, hasCarrier: links.some(({ noCarrier }) => !noCarrier), isDefault }
+    const hasCarrier = links.some(({ noCarrier }) => !noCarrier)
+    return { part: coveredPart(found, prefix), device: links[0].name, hasCarrier, isDefault: isDefault(found) }
+  },
+
+  policyDefault(prefix) {
+    using host = NetlinkSocket.open()
+    const { family } = parseSubnet(prefix)
+    const fallback = route.match(host, PUBLIC_ADDRESSES[family])
+    if (!fallback || fallback.table === route.MAIN_TABLE || !isDefault(fallback)) return null
+    const indexes = indexesOf(fallback)
+    const part = coveredPart(routeTo(host, prefix) ?? fallback, prefix)
+    const except = route
+      .list(host, { family, table: "all" })
+      .filter((each) => each.type === "unicast" && indexesOf(each).some((index) => indexes.includes(index)))
+      .filter((each) => !isDefault(each) && subnetsOverlap(parseSubnet(each.dst), parseSubnet(part)))
+      .map(({ dst }) => dst)
+    return { devices: indexes.flatMap((index) => link.get(host, index)?.name ?? []), part, except }
   },
 
   hasCarrier(device) {
@@ -33,6 +46,18 @@ export const linuxRouterNamespaces: RouterNamespaceDriver = {
     const index = link.get(host, device)?.index
     return index === undefined ? [] : addr.list(host, { index }).map(({ address }) => bareIp(address))
   },
+}
+
+function indexesOf({ index, paths }: route.KernelRoute): number[] {
+  return [index ?? [], paths.map((path) => path.index)].flat()
+}
+
+function isDefault({ dst }: route.KernelRoute): boolean {
+  return dst === "default" || parseSubnet(dst).prefix <= 1
+}
+
+function coveredPart(found: route.KernelRoute, prefix: string): string {
+  return !isDefault(found) && parseSubnet(found.dst).prefix > parseSubnet(prefix).prefix ? found.dst : prefix
 }
 
 /**

@@ -146,13 +146,24 @@ export interface RouterInput {
   to: string
   /** Set if the host has had a route of its own to the destination. These packets then never take its default route. */
   avoidsDefault?: true
+  /** Set with `avoidsDefault` if the default route in effect is in a table other than the main one. */
+  policyDefault?: PolicyDefault
+}
+
+/** A default route that a routing rule selects ahead of ovl's rules, as that of a VPN for all traffic. */
+export interface PolicyDefault {
+  devices: string[]
+  /** The part of a route's destination that must not leave by these devices. */
+  part: string
+  /** The prefixes that overlap `part` and have specific routes by these devices. Their packets pass. */
+  except: string[]
 }
 
 /** The administrator's rules in OVL-USER, in one family. */
 export interface UserRulesReading {
   family: 4 | 6
   fingerprints: readonly string[]
-  /** True for a daemon's first reading, and if ovl's own rules were flushed or loaded again since the last one. */
+  /** True for a daemon's first reading, and if ovl's own rules may have been flushed or loaded since the last one. */
   wasReloaded: boolean
 }
 

@@ -141,6 +141,33 @@ describeFirewalls("a route by a node", (firewall) => {
     await until(() => rules() === 0, "the host's rules are gone")
   })
 
+  test.each([
+    [4, LAN, NAS, "192.168.7.250", 24],
+    [6, LAN6, NAS6, LAN6.replace("/64", "fa"), 64],
+  ] as const)(
+    "in IPv%d, a VPN for all traffic gets no packet of a lost route",
+    async (family, lan, lost, own, bits) => {
+      const [ip, address] = [`ip -${family}`, `${lanAddressOf(two, family)}/${bits} dev lan`]
+      add("red", lan)
+      // These are the routing rules of wg-quick. The VPN also has a route of its own into the destination.
+      two.machine.sh(`set -e; ip link add vpn0 up arp off type veth peer name vpn1; ip link set vpn1 up
+      ${ip} route add ${own} dev vpn0; ${ip} route add default dev vpn0 table 51820
+      ${ip} rule add pref 10 table main suppress_prefixlength 0; ${ip} rule add pref 11 not fwmark 51820 table 51820
+      nft 'table inet vpn { set seen { type ipv${family}_addr; flags dynamic; }; chain out {
+        type filter hook postrouting priority 0; oifname vpn0 tcp dport 80 add @seen { ${family === 4 ? "ip" : "ip6"} daddr }; }; }'`)
+      await until(() => two.machine.run("nft list ruleset").includes("OVL-ROUTES"), "the daemon has seen the VPN")
+      await until(() => two.status().kernel.inSync && from("app", lost, 1).startsWith("nas"), "the route works")
+      await two.stop()
+      two.machine.run(`ip addr del ${address}`)
+      for (const to of [lost, own]) from("app", to, 1)
+      const seen = /elements = \{ ([^}]+) \}/.exec(two.machine.run("nft list set inet vpn seen"))?.[1]
+      two.machine.sh(`nft delete table inet vpn; ip link del vpn0; ${ip} rule del pref 10; ${ip} rule del pref 11
+      ip addr add ${address} ${family === 6 ? "nodad" : ""}`)
+      await two.resume()
+      expect(seen).toBe(own)
+    },
+  )
+
   test("a host that is a member gets no route, so it keeps its way to the other nodes", () => {
     const routing = () => one.machine.sh(`ip rule; ip route get ${two.address}; ip route get ${OUTSIDE}`)
     one.ovl("attach --network red --host")
