@@ -52,17 +52,42 @@ describeAsRoot("a former server", () => {
       }
     }))
 
-  test("is reported after the recovered cluster has replaced its authority", () =>
+  test("stops after the recovered cluster has replaced its authority, and can join it", () =>
     withCluster(HOSTS, async (cluster) => {
       const [recovered, former] = cluster.nodes as Hosts
-      await recovered.serve()
-      await joinServer(former, recovered)
+      await former.serve()
+      await joinServer(recovered, former)
       await allVote([recovered, former])
+      former.ovl("network create red")
+      former.ovl("run -d --network red --name kept")
       cutOff(recovered, [former])
       await recoverAlone(recovered)
       await succeeds(recovered, "authority rotate")
+      await succeeds(recovered, "authority rotate")
+      await recovered.resume()
       reconnect(recovered)
-      expect((await problemOf(recovered, "former_server")).message).toMatch(/h2 .* another certificate authority/)
+      await problemOf(former, "server_superseded")
+      expect((await problemOf(recovered, "former_server")).message).toMatch(/h2 .* stopped serving/)
+      await former.stop()
+      await joinServer(former, recovered)
+      await allVote([recovered, former])
+      recovered.ovl("run -d --network red --name other")
+      await succeeds(recovered, "exec other ping -c 1 -w 5 kept")
+    }))
+
+  test("that has replaced its own authority is reported, and does not trust the recovered server", () =>
+    withCluster(HOSTS, async (cluster) => {
+      const [recovered, former, third] = cluster.nodes as Hosts
+      await former.serve()
+      for (const node of [recovered, third]) await joinServer(node, former)
+      await allVote(cluster.nodes)
+      cutOff(recovered, [former, third])
+      await recoverAlone(recovered)
+      await succeeds(recovered, "authority rotate")
+      await succeeds(former, "authority rotate --without h1")
+      reconnect(recovered)
+      expect((await problemOf(recovered, "former_server")).message).toMatch(/h\d .* another certificate authority/)
+      former.ovl("kv put serves yes")
     }))
 
   const released = releasedProgram("0.4.0")

@@ -71,6 +71,8 @@ export interface BootstrapResult {
   identity: Identity
   /** The opened store of a server, unless it is in etcd. */
   embedded: EmbeddedStore | null
+  /** True if a recovery has stopped this server, and the token is of a newer authority of the recovered cluster. */
+  hasTokenOfRecovered?: boolean
 }
 
 /**
@@ -95,7 +97,13 @@ async function resume(options: BootstrapOptions, identity: Identity): Promise<Bo
         hint: `omit --name, or use another --data-dir for a new node`,
       },
     )
-  if (options.mode === "join" && isOfUnknownAuthority(options.token, identity)) await joinAgain(options, identity)
+  let hasTokenOfRecovered = false
+  try {
+    if (options.mode === "join" && isOfUnknownAuthority(options.token, identity)) await joinAgain(options, identity)
+  } catch (error) {
+    hasTokenOfRecovered = identity.supersededBy !== undefined && asOvlError(error).code === "not_member"
+    if (!hasTokenOfRecovered) throw error
+  }
   options.log.info("resuming", { node: identity.name, cluster: identity.clusterId })
   if (identity.role === "client") return { identity, embedded: null }
   const url = options.store?.url ?? identity.store ?? EMBEDDED
@@ -103,7 +111,7 @@ async function resume(options: BootstrapOptions, identity: Identity): Promise<Bo
   if (url !== EMBEDDED)
     return { identity: url === identity.store ? identity : saveWithStore(options, identity, url), embedded: null }
   if (!existsSync(join(options.dataDir, "store"))) throw storeMissing(options.dataDir)
-  return { identity, embedded: await openStore(options, identity.nodeId, true) }
+  return { identity, embedded: await openStore(options, identity.nodeId, true), hasTokenOfRecovered }
 }
 
 async function createEmbedded(options: BootstrapOptions, name: string): Promise<BootstrapResult> {

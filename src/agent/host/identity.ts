@@ -77,6 +77,11 @@ const identitySchema = z.object({
     .optional(),
   /** Fingerprints of replaced authorities. A token of such an authority may be left over in a configuration. */
   formerAuthorities: z.array(z.string()).optional(),
+  /**
+   * A server's certificate from before the first rotation after a recovery. The former servers trust no later one. It
+   * serves only to announce the recovery to them.
+   */
+  retiredKey: certifiedKeySchema.extend({ recoveryEpoch: z.int() }).optional(),
 })
 export type Identity = z.infer<typeof identitySchema>
 

@@ -113,7 +113,11 @@ export class RotationFollower implements Component {
       const { keyPem, csrPem } = await createKeyAndRequest(identity)
       next = { keyPem, ...(await cluster.renewCertificate({ nodeId: identity.nodeId, csrPem })) }
     }
-    this.#change(step === "trust" ? { rotation: { ...rotation, next } } : { ...next, rotation })
+    this.#change(
+      step === "trust"
+        ? { rotation: { ...rotation, next } }
+        : { ...next, rotation, retiredKey: retiredKeyOf(identity) },
+    )
     await this.#useChanges()
   }
 
@@ -155,4 +159,10 @@ export class RotationFollower implements Component {
     this.#job.request(SLOW_RETRY_MS)
     return "done"
   }
+}
+
+/** Returns the `retiredKey` of a node that is about to replace its certificate. */
+function retiredKeyOf({ role, recoveryEpoch, retiredKey, certPem, keyPem, caPem }: Identity): Identity["retiredKey"] {
+  const isFirstAfterRecovery = role === "server" && recoveryEpoch > (retiredKey?.recoveryEpoch ?? 0)
+  return isFirstAfterRecovery ? { certPem, keyPem, caPem, recoveryEpoch } : retiredKey
 }

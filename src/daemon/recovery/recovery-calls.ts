@@ -7,7 +7,7 @@ import type { ServerDialer } from "../../agent/servers/server-dialer.ts"
 import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { callServer } from "../../cluster/rpc/remote-cluster.ts"
-import type { FormerServer, Recovery } from "../../model/store/recovery.ts"
+import type { FormerServer, Recovery, RecoveryHistory } from "../../model/store/recovery.ts"
 import type { PeerConnection, PeerIdentity } from "../../transport/peer.ts"
 import { besideRestoreProblem, otherAuthorityProblem } from "./recovery-problems.ts"
 import type { RecoveryWatch } from "./recovery-watch.ts"
@@ -32,6 +32,8 @@ export interface RecoveryCallsOptions {
   hasNodeAt(address: string): boolean
   /** Reads the unverified identity of another server at an address. Never rejects. */
   claimedAt?(address: string): Promise<PeerIdentity | null>
+  /** Greets a former server under the replaced authority. Resolves with that server's history, or null. Never rejects. */
+  greetWithRetiredKey?(address: string, nodeId: string): Promise<RecoveryHistory | null>
   /** The open connections to the other servers. */
   connections(): readonly PeerConnection[]
   clock: Clock
@@ -67,7 +69,7 @@ export class RecoveryCalls {
   }
 
   async #callFormer({ id: nodeId, name, isOnlyWatched }: FormerServer, address: string): Promise<void> {
-    const { watch, dialer, claimedAt, clock } = this.#options
+    const { watch, dialer, claimedAt, greetWithRetiredKey, clock } = this.#options
     const key = `${nodeId} ${address}`
     if (clock.monotonic() < (this.#pausedUntil.get(key) ?? 0)) return
     this.#pausedUntil.set(key, clock.monotonic() + REUSED_ADDRESS_PAUSE_MS)
@@ -82,7 +84,9 @@ export class RecoveryCalls {
       (error) => asOvlError(error).code,
     )
     const hasOtherAuthority = code === "peer_wrong_cluster" && (await claimedAt?.(address))?.nodeId === nodeId
-    if (hasOtherAuthority) watch.reportUnverified(name, otherAuthorityProblem(name, address))
+    const history = hasOtherAuthority && (await greetWithRetiredKey?.(address, nodeId))
+    if (history) watch.report({ ...history, identity: { nodeId, name, role: "server" }, address })
+    else if (hasOtherAuthority) watch.reportUnverified(name, otherAuthorityProblem(name, address))
     if (hasOtherAuthority || !ADDRESS_REUSED.has(code ?? "")) this.#pausedUntil.delete(key)
     if (code !== "not_member") return
     // The server that answered `not_member` is of an older release, which lists no recoveries. It has the same epoch as

@@ -9,7 +9,7 @@ import { removalsFileSchema } from "../../agent/cluster-state/pending-removals.t
 import { unreportedFileSchema } from "../../agent/cluster-state/unreported-endpoints.ts"
 import { type BootstrapOptions, type BootstrapResult, requestIdentity } from "../../agent/host/bootstrap.ts"
 import { DATA_FILES, STATE_FILES } from "../../agent/host/data-files.ts"
-import { changeIdentity, type Identity, saveIdentity } from "../../agent/host/identity.ts"
+import { changeIdentity, formerAuthoritiesWith, type Identity, saveIdentity } from "../../agent/host/identity.ts"
 import { StateFiles } from "../../agent/host/state-file.ts"
 import { type Clock, sleep } from "../../base/clock.ts"
 import { asOvlError, OvlError, tryOr } from "../../base/errors.ts"
@@ -40,7 +40,7 @@ export async function rejoinIfLeftBehind(
   const { store } = embedded
   let joined: Identity | null
   try {
-    joined = await joinAsNewNode(options, identity, store)
+    joined = await joinAsNewNode(options, resumed, store)
     if (joined) carryEndpoints(options, store, identity.nodeId, joined)
   } catch (error) {
     await store.close()
@@ -52,10 +52,14 @@ export async function rejoinIfLeftBehind(
   return replaceIdentity(options, hasData ? identity : null, joined)
 }
 
-async function joinAsNewNode(options: BootstrapOptions, identity: Identity, store: Store): Promise<Identity | null> {
+async function joinAsNewNode(
+  options: BootstrapOptions,
+  { identity, hasTokenOfRecovered }: BootstrapResult,
+  store: Store,
+): Promise<Identity | null> {
   const { log } = options
   const token = tryOr(null, () => parseToken(options.token ?? ""))
-  if (token === null || token.authority !== fingerprint(identity.caPem)) return null
+  if (token === null || (token.authority !== fingerprint(identity.caPem) && !hasTokenOfRecovered)) return null
   // Ignore a token that this server's store knows: left over in a unit or a script, it must not discard the data.
   if (readRecord(store, "tokens", token.id) || readRecord(store, "nodes", identity.nodeId)?.joinToken === token.id) {
     if (identity.supersededBy)
@@ -64,7 +68,9 @@ async function joinAsNewNode(options: BootstrapOptions, identity: Identity, stor
   }
   if (!(await isSeparatedFrom(identity, options.servers))) return null
   try {
-    return await requestIdentity({ ...options, name: identity.name, givesUpStore: true }, null)
+    const joined = await requestIdentity({ ...options, name: identity.name, givesUpStore: true }, null)
+    if (!hasTokenOfRecovered) return joined
+    return { ...joined, formerAuthorities: formerAuthoritiesWith(identity, [identity.caPem]) }
   } catch (thrown) {
     const { code, message: why } = asOvlError(thrown)
     // A later recovery alone does not end the start: it may be that of a removed server, and the token a leftover.

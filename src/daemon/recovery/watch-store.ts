@@ -1,5 +1,5 @@
 /** Connects `RecoveryWatch` and `RecoveryCalls` to the embedded store and the identity of a server. */
-import { changeIdentity, type Identity } from "../../agent/host/identity.ts"
+import { changeIdentity, clusterIdentity, type Identity } from "../../agent/host/identity.ts"
 import type { Clock } from "../../base/clock.ts"
 import type { Log } from "../../base/log.ts"
 import type { ClusterRecord } from "../../cluster/context.ts"
@@ -12,7 +12,9 @@ import { hostOf } from "../../transport/address.ts"
 import { RecoveryCalls, type RecoveryCallsOptions } from "./recovery-calls.ts"
 import { RecoveryWatch } from "./recovery-watch.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
-import { claimedIdentity } from "../../transport/tls/connect-tls.ts"
+import type { RecoveryHistory } from "../../model/store/recovery.ts"
+import { HistoryRefusal } from "../../transport/session/session-errors.ts"
+import { claimedIdentity, connectTls } from "../../transport/tls/connect-tls.ts"
 
 export interface WatchStoreOptions {
   identity: Identity
@@ -48,12 +50,32 @@ export function callAfterRecoveries(
   return new RecoveryCalls({
     ...options,
     claimedAt: (address) => claimedIdentity(address, identity.certPem, options.clock),
+    greetWithRetiredKey: (address, nodeId) => greetWithRetiredKey(identity, options.watch, { address, nodeId }),
     formerServers: () => recordOf(store)?.formerServers ?? [],
     hasNodeAt: (address) =>
       nodeRecords(store)
         .values()
         .some((node) => takesPart(node) && node.address === hostOf(address)),
   })
+}
+
+async function greetWithRetiredKey(
+  identity: Identity,
+  watch: RecoveryWatch,
+  server: { address: string; nodeId: string },
+): Promise<RecoveryHistory | null> {
+  if (!identity.retiredKey) return null
+  const { certPem: cert, keyPem: key, caPem: ca } = identity.retiredKey
+  // The replaced authority's key may be stolen, so the answer must not reach `watch.met`, which can stop this server.
+  const witness = { recoveries: () => watch.recoveries(), hasLeader: () => watch.hasLeader(), met: () => {} }
+  const expect = clusterIdentity(identity, witness)
+  try {
+    const connection = await connectTls({ ...server, credentials: { cert, key, ca }, expect })
+    connection.close()
+    return null
+  } catch (error) {
+    return error instanceof HistoryRefusal ? error.history : null
+  }
 }
 
 /** After a restore, the former servers keep their records without a peer address, and take no part until they join. */
