@@ -1,9 +1,10 @@
 /**
  * The room on this server's disk, less what the entries in its log will take when they are applied. A measurement takes
- * system calls, so it is repeated only after some time or growth.
+ * system calls, so it is repeated only after some time or growth, or while the disk is full.
  */
 import type { Clock } from "../../base/clock.ts"
 import type { DiskRoom } from "../../raft/messages.ts"
+import { KEY_ROOM_MIN_BYTES } from "../limits.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
 import type { Backend } from "../tables/backend.ts"
 import type { WriteBatch } from "./raft-disk.ts"
@@ -58,7 +59,8 @@ export class RoomEstimate {
 
   get(): DiskRoom {
     const isOld = this.#clock.monotonic() - this.#measuredAt >= MEASURE_AFTER_MS
-    if (isOld || this.#measured.recordBytes === 0) this.#measure()
+    const refusesWrites = this.#measured.keyBytes < KEY_ROOM_MIN_BYTES
+    if (isOld || refusesWrites) this.#measure()
     const { keyBytes, recordBytes, isCrowded } = this.#measured
     const taken = this.#unappliedBytes + this.#grownBytes
     return { keyBytes: Math.max(0, keyBytes - taken), recordBytes: Math.max(0, recordBytes - taken), isCrowded }
