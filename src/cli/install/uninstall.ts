@@ -1,7 +1,8 @@
 /** `ovl uninstall`: removes what `ovl install` recorded and what the daemon created in the kernel. */
 import { existsSync, rmSync } from "node:fs"
-import { join } from "node:path"
+import { dirname, join } from "node:path"
 import { whileGoingDown } from "../../agent/host/run-dir.ts"
+import { SERVICE_CLUSTER_PATH } from "../../agent/host/service-cluster.ts"
 import { UNIT_NAME } from "../../agent/host/unit-names.ts"
 import type { ChangedFile } from "../../plugins/containers/network-files.ts"
 import { uninstallAllIntegrations } from "./integrations.ts"
@@ -66,6 +67,8 @@ export async function uninstall(options: UninstallOptions): Promise<Uninstalled>
   removeFiles(root, files)
   removeManifest(root)
   if (manifest) removeDirectories(root, manifest.directories)
+  // A service that a package started has created this directory for its own record, so the manifest does not list it.
+  if (clear && purge) removeDirectories(root, [dirname(SERVICE_CLUSTER_PATH)])
   if (managesService) await reloadSystemd(systemd, manifest)
   return answer
 }
