@@ -220,8 +220,9 @@ describeAsRoot("beside other firewalls", () => {
       const counts = new Map(cluster.nodes.slice(1).map((node) => [node, ruleCounts(node)]))
       expect([...counts.values()]).not.toContainEqual({})
       await Bun.sleep(OBSERVED_MS)
-      for (const [node, count] of counts) {
-        expect([ruleCounts(node), failedPing(node)], node.name).toEqual([count, null])
+      for (const [node, count] of counts) expect([ruleCounts(node), failedPing(node)], node.name).toEqual([count, null])
+      // A node that goes down takes members out of services, which changes the rules of the other nodes.
+      for (const node of counts.keys()) {
         node.ovl("down")
         expect(ruleCounts(node), node.name).toEqual({})
       }
