@@ -48,6 +48,14 @@ export function requestJoin(): never {
   throw new Error("joins are not simulated")
 }
 
+export function claimedIdentity(): never {
+  throw new Error("calls to the servers of before a recovery are not simulated")
+}
+
+export function connectWithoutCertificate(): never {
+  throw new Error("joins are not simulated")
+}
+
 export function dial(): never {
   throw new Error("calls to the server of another cluster are not simulated")
 }
