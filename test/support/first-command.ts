@@ -2,7 +2,11 @@
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { DockerHost } from "./docker-host.ts"
+import { startDockerLab } from "./docker-lab.ts"
+import { ROOT } from "./environment.ts"
 
+const COMPOSE = join(ROOT, ".cache/conda-containers/bin/docker-compose")
+const ROUNDS = 100
 const ROUND_TIMEOUT_MS = 120_000
 
 /** The shell commands of one round. */
@@ -37,4 +41,18 @@ export function failedRounds({ node }: DockerHost, { start, remove }: FirstComma
     shell(remove(name))
     return status === 0 ? [] : (stderr.split("\n").findLast((line) => /error/i.test(line)) ?? stderr)
   })
+}
+
+/** Repeats `docker run` with these options and Compose with this network on new hosts, and returns the failures. */
+export async function failuresBesideBusyCore(options: string, network: string): Promise<string[]> {
+  const lab = await startDockerLab()
+  try {
+    lab.two.node.machine.start(["sh", "-c", "while :; do :; done"])
+    const commands = [createAndRun(options), composeUp(COMPOSE, lab.cluster.scratch, network)]
+    const failed = commands.map((command) => failedRounds(lab.two, command, ROUNDS))
+    console.log(`${network}: of ${ROUNDS} rounds each, ${failed[0]!.length} runs and ${failed[1]!.length} ups failed`)
+    return failed.flat()
+  } finally {
+    await lab.close()
+  }
 }
