@@ -23,3 +23,11 @@ test("a notification about a row beyond those of the own operations is a change 
     false,
   ])
 })
+
+test.each(["fdb-replace", "fdb-del"] as const)("%s on a workload's port, as in a bridge probe, has one echo", (op) => {
+  const [ns, index] = [hiddenNamespace("a".repeat(64)), 100_002]
+  const sockets = { with: () => index } as unknown as NamespaceSockets
+  const isEcho = operationEchoes([{ op, ns, name: "veth2", mac: "06:6f:76:70:72:01", dst: null }], sockets)
+  const notify = () => isEcho(ns, { kind: "fdb", index, nsid: 1, isRequested: false })
+  expect({ first: notify(), second: notify() }).toEqual({ first: true, second: false })
+})

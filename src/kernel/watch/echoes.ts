@@ -37,9 +37,13 @@ export function operationEchoes(operations: readonly Operation[], sockets: Names
  */
 function rowEchoes(operations: readonly Operation[], sockets: NamespaceSockets): IsEcho {
   const devices = new Map<NamespacePath, Map<string, { index: number | null; echoesLeft: number }>>()
+  // `portEchoes` matches the entries of new ports, whose index cannot be looked up yet.
+  const newPorts = new Set(operations.flatMap((each) => (each.op === "veth-add" ? `${each.ns} ${each.name}` : [])))
   for (const operation of operations) {
-    if (!isRow(operation) || !("name" in operation)) continue
+    if (!("name" in operation)) continue
     const { op, ns, name } = operation
+    const isEntry = isRow(operation) || (op.startsWith("fdb-") && !newPorts.has(`${ns} ${name}`))
+    if (!isEntry) continue
     const byName = devices.getOrInsertComputed(ns, () => new Map())
     const device = byName.getOrInsertComputed(name, () => ({ index: indexOf(sockets, ns, name), echoesLeft: 0 }))
     // A neighbour is first marked as failed, and then removed (neigh_delete in net/core/neighbour.c). The second
