@@ -25,7 +25,7 @@ import { DataPlane } from "./dataplane.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { emitRepairEvents, EventBus } from "../events/event-bus.ts"
 import { ALWAYS_READ_PORTS_MAX } from "./link-repair.ts"
-import { DriftWatch } from "./drift-watch.ts"
+import { DriftWatch, type DriftWatchOptions } from "./drift-watch.ts"
 
 /** A repair has to follow the damage within this time. */
 const REPAIRED_WITHIN_MS = 2_000
@@ -677,4 +677,36 @@ describe("while the links of a removed endpoint are being deleted", () => {
     await dataplane.settled()
     expect(dataplane.health().inSync).toBe(false)
   })
+})
+
+test("polls stay in step with the other timers when time passes between two readings of the clock", () => {
+  let now = 0
+  let next = { at: 0, run() {} }
+  const after = (ms: number, run: () => void) => {
+    next = { at: now + ms, run }
+    return () => {}
+  }
+  const polledAt: number[] = []
+  const read = () => ({ byOthers: new Set<string>(), byUs: new Set<string>(), rules: null, eventsLost: false })
+  // The process is preempted once, for 20 ms, before each of the readings in turn.
+  for (let preempted = 0; preempted < 40; preempted++) {
+    now = 0
+    let readings = 0
+    const monotonic = () => {
+      if (readings++ === preempted) now += 20
+      return now
+    }
+    const poll = () => {
+      polledAt.push(now)
+      return read()
+    }
+    const kernel = { watch: () => ({ follow() {}, whenChanged() {}, read, poll }) }
+    const options = { clock: { monotonic, after }, kernel, namespaces: () => new Set() }
+    new DriftWatch(options as unknown as DriftWatchOptions).start()
+    while (now < 5_000) {
+      now = Math.max(now, next.at)
+      next.run()
+    }
+  }
+  expect(Math.max(...polledAt.map((at) => at % 1_000))).toBe(20)
 })

@@ -153,7 +153,9 @@ export class DriftWatch {
     this.#follow(watch, now)
     this.#scheduleTouched(watch.read(), now)
     if (now < this.#nextPoll) return
-    this.#nextPoll = Math.floor(this.deps.clock.monotonic()) + aligned(this.deps.clock, POLLED_STATE_INTERVAL_MS)
+    // The clock is read after the delay is known. A poll that is even 1 ms early is out of step for ten intervals.
+    const delayMs = aligned(this.deps.clock, POLLED_STATE_INTERVAL_MS)
+    this.#nextPoll = Math.floor(this.deps.clock.monotonic()) + delayMs
     this.#scheduleTouched(watch.poll(), now)
   }
 
