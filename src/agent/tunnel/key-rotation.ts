@@ -13,7 +13,7 @@ import type { DeviceSync } from "./device-sync.ts"
 import type { KeyFile } from "./key-file.ts"
 
 /** A rotation step's condition must hold this long, so that packets in flight arrive and peers move their routes. */
-const DRAIN_MS = 500
+export const DRAIN_MS = 500
 /** A rotation step ends after this time regardless of peers: a blocked path must not keep a compromised key in use. */
 const STEP_TIMEOUT_MS = 12_000
 /**
@@ -40,8 +40,8 @@ export function hasFinalKeys({ self }: Topology, { tunnel }: TunnelPeer): boolea
 interface Step {
   name: string
   since: number
-  /** When the step was last found waiting for a peer, on the monotonic clock. */
-  blockedAt: number
+  /** When the step was first found waiting for no peer, on the monotonic clock. Null while it waits for a peer. */
+  readyAt: number | null
   isDone: boolean
 }
 
@@ -130,11 +130,11 @@ export class KeyRotation {
 
   #isOver(name: string, late: readonly TunnelPeer[], timeoutMs = STEP_TIMEOUT_MS): boolean {
     const now = this.#deps.clock.monotonic()
-    if (this.#step?.name !== name) this.#step = { name, since: now, blockedAt: now, isDone: false }
+    if (this.#step?.name !== name) this.#step = { name, since: now, readyAt: null, isDone: false }
     const step = this.#step
     if (step.isDone) return true
-    if (late.length > 0) step.blockedAt = now
-    step.isDone = now - step.blockedAt >= DRAIN_MS || now - step.since >= timeoutMs
+    step.readyAt = late.length > 0 ? null : (step.readyAt ?? now)
+    step.isDone = now - (step.readyAt ?? now) >= DRAIN_MS || now - step.since >= timeoutMs
     if (step.isDone && late.length > 0)
       this.#deps.log.warn("key rotation continues without a handshake", { nodes: late.map((peer) => peer.name).join() })
     return step.isDone
