@@ -1,5 +1,6 @@
 /** Paths between nodes in rarer situations, which take too long for every run. */
 import { afterEach, expect, setDefaultTimeout, test } from "bun:test"
+import { PASSTHROUGH_PORTS } from "../../src/model/tunnel/passthrough.ts"
 import { releasedProgram } from "../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot, isRoot, testUnless } from "../support/needs.ts"
@@ -18,6 +19,8 @@ import {
 import { until } from "../support/wait.ts"
 
 const WAIT_MS = 60_000
+/** A daemon that stands still this long misses a step of a key rotation, but its node does not count as failed. */
+const LATE_MS = 4_000
 setDefaultTimeout(300_000)
 
 const released = isRoot ? releasedProgram("0.2.0") : { missing: "needs root" }
@@ -103,6 +106,37 @@ describeAsRoot("paths", () => {
     await cluster.powerOff(s2)
     await untilPair(a, b, "relay s3")
     await untilPings(a, b)
+  })
+
+  test("keys change without loss while a daemon is late, if the relay shares no network with the pair", async () => {
+    const [s1, s2, s3, a, b] = await hosts(["s1", "s2", "s3", "a", "b"], false)
+    await s1.serve()
+    for (const node of [a, b]) await node.join(s1)
+    for (const server of [s2, s3]) await joinServer(server, s1)
+    await allVote([s1, s2, s3])
+    for (const { address } of [s1, s3, a]) dropInput(b, `-p udp -s ${address}`)
+    connect([a, b], "--secure")
+    await untilPair(a, b, "relay s2")
+    const lostInRotation = async (rotating: TestNode, late: TestNode) => {
+      const stream = new PingStream(a, "a", "b")
+      await stream.flows()
+      const keyFile = () => rotating.machine.run(`cksum ${rotating.dataDir}/wireguard.json`)
+      const before = keyFile()
+      late.daemon!.signal("SIGSTOP")
+      const rotation = s1.machine.start([...s1.program, "node", "rotate-key", rotating.name])
+      await until(() => keyFile() !== before, "the rotation has begun")
+      await Bun.sleep(LATE_MS)
+      late.daemon!.signal("SIGCONT")
+      expect(await rotation.ended).toMatchObject({ status: 0 })
+      return stream.stop()
+    }
+    const ofNode = await lostInRotation(a, s2)
+    s2.machine.run(`iptables -t raw -I PREROUTING -p udp --dport ${PASSTHROUGH_PORTS.join(":")} -j DROP`)
+    const isNested = (node: TestNode) => !node.status().tunnel!.peers.some(({ passthrough }) => passthrough)
+    await until(() => [a, b].every(isNested), "the pair has left the passthrough", WAIT_MS)
+    await untilPair(a, b, "relay s2")
+    const ofRelay = await lostInRotation(s2, a)
+    expect({ ofNode, ofRelay }).toEqual({ ofNode: [], ofRelay: [] })
   })
 
   test("keys change over a TLS link without loss, and the path returns after a reboot of both ends", async () => {

@@ -7,15 +7,17 @@ import { PASSTHROUGH_PORTS } from "../../model/tunnel/passthrough.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
 import { newObservedPeer, type ObservedPeer } from "../../model/tunnel/wireguard.ts"
 import { mainPeer, mainSettings, nestedMtu, tunnelMtus } from "../../overlay/tunnel/desired.ts"
-import { standbyPeers, type Topology, type TunnelPeer } from "../../overlay/tunnel/topology.ts"
+import { standbyPeers, type Topology, type TunnelPeer, withRotatingLegs } from "../../overlay/tunnel/topology.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { Identity } from "../host/identity.ts"
 import type { StateFiles } from "../host/state-file.ts"
 import { DeviceSync } from "./device-sync.ts"
+import { HANDSHAKE_BYTES } from "./handshake-turns.ts"
 import { HelloExchange } from "./hello-exchange.ts"
 import { KeyFile, ProbeKey } from "./key-file.ts"
 import { KeyRotation } from "./key-rotation.ts"
+import { PROBE_INTERVAL_MS } from "./pair-paths.ts"
 import { PathFinder } from "./path-finder.ts"
 import { isSettling, pathOf, type PeerStatus, peerView } from "./peer-status.ts"
 import { RelayBindings } from "./relay-bindings.ts"
@@ -29,6 +31,8 @@ import type { TlsLinks } from "./tls-links.ts"
 const PASS_INTERVAL_MS = { handshake: 100, watch: 1_000, idle: 5_000 }
 /** WireGuard's REJECT_AFTER_TIME: a session that was not renewed ends after this time. */
 const SESSION_MAX_MS = 180_000
+/** A session counts as in use for this long after data has arrived. An idle relayed pair sends only its probes. */
+const IN_USE_MS = 2 * PROBE_INTERVAL_MS.idle
 
 export interface TunnelOptions extends Pick<AgentContext, "nodeId" | "clock" | "random" | "log"> {
   stateFiles: StateFiles
@@ -57,6 +61,12 @@ interface SessionHistory {
   handshakes: number
   renewedAt: number
   waitingSince: number | null
+  receivedBytes: number
+  inUseUntil: number
+}
+
+function newHistory(now: number): SessionHistory {
+  return { lastHandshake: 0, handshakes: 0, renewedAt: now, waitingSince: null, receivedBytes: 0, inUseUntil: 0 }
 }
 
 export class Tunnel {
@@ -118,7 +128,8 @@ export class Tunnel {
    * Runs one reconcile pass, and returns the facts for the node's record. The device already uses the returned key.
    * Calls must not overlap.
    */
-  async pass(topology: Topology, { recheck, isSynced }: PassOptions): Promise<TunnelFacts> {
+  async pass(recorded: Topology, { recheck, isSynced }: PassOptions): Promise<TunnelFacts> {
+    const topology = this.#withRotatingLegs(recorded)
     const main = this.#main
     const { index } = await main.syncLink(mainSettings(topology), recheck, topology.senders === null)
     if (isSynced) await this.#rotation.syncStandby(topology)
@@ -140,6 +151,22 @@ export class Tunnel {
     main.syncMerger(recheck)
     const probeKey = topology.findsPaths && { probeKey: this.#probeKey.publicKey }
     return { publicKey, nextKey, instance: `${this.#bootId}/${index}`, ...probeKey }
+  }
+
+  /**
+   * Adds the sessions between nodes and relays to a key rotation. The rotating end waits for each added peer, so it adds
+   * only sessions in which data arrives. The other end adds each session whose path may work. An added session stays
+   * until the rotation ends, also through a restart of the daemon, which then has no history.
+   */
+  #withRotatingLegs(topology: Topology): Topology {
+    const now = this.#deps.clock.monotonic()
+    return withRotatingLegs(topology, ({ id, tunnel }) => {
+      const history = this.#history.get(id)
+      if (!history || this.#standby.peers.has(tunnel.nextKey ?? tunnel.publicKey)) return true
+      if (now < history.inUseUntil) return true
+      const isBlocked = this.#finder.isProbed(id) && this.#finder.chosen(id) === null
+      return tunnel.nextKey !== null && !isBlocked && history.handshakes > 0 && now - history.renewedAt < SESSION_MAX_MS
+    })
   }
 
   #limitSegments(topology: Topology): void {
@@ -194,8 +221,11 @@ export class Tunnel {
     const before = this.#history
     this.#history = new Map()
     for (const { id, active, tunnel } of peers) {
-      const history = before.get(id) ?? { lastHandshake: 0, handshakes: 0, renewedAt: now, waitingSince: null }
-      const lastHandshake = this.#main.peers.get(tunnel.publicKey)?.lastHandshake ?? 0
+      const history = before.get(id) ?? newHistory(now)
+      const { lastHandshake = 0, receivedBytes = 0 } = this.#main.peers.get(tunnel.publicKey) ?? {}
+      // Keepalives and handshake initiations also arrive on a path that works in one direction only.
+      if (receivedBytes - history.receivedBytes > HANDSHAKE_BYTES.initiation) history.inUseUntil = now + IN_USE_MS
+      history.receivedBytes = receivedBytes
       if (lastHandshake > 0 && lastHandshake !== history.lastHandshake)
         Object.assign(history, { lastHandshake, handshakes: history.handshakes + 1, renewedAt: now })
       const hasSession = this.#main.hasSession(tunnel.publicKey) && now - history.renewedAt < SESSION_MAX_MS
@@ -222,7 +252,8 @@ export class Tunnel {
   nextPassMs(topology: Topology): number {
     if (this.#main.isHolding) return 0
     const { self, peers, relays } = topology
-    const isRotating = self.tunnel?.rotating || standbyPeers(topology).some(({ alive }) => alive)
+    const isRotating =
+      self.tunnel?.rotating || standbyPeers(this.#withRotatingLegs(topology)).some(({ alive }) => alive)
     const isConnecting = this.statuses(topology).some((status) => pathOf(status) === "connecting" || isSettling(status))
     if (isRotating || isConnecting) return PASS_INTERVAL_MS.handshake
     const isRelaying = relays.some(({ id }) => id === self.id) && peers.some(({ active }) => active)

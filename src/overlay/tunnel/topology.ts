@@ -46,7 +46,7 @@ export interface TunnelPeer {
   narrowMtu: number | null
   /**
    * True if the session is kept up and checked. That is so if the two nodes share a network that uses the tunnel, or if
-   * one needs relays and the other is a server.
+   * one needs relays and the other is a server. `withRotatingLegs` adds further peers during a key rotation.
    */
   active: boolean
   /** True if the versions of both nodes support the passthrough of a relay. */
@@ -239,4 +239,22 @@ export function initiates({ self }: Topology, peer: TunnelPeer): boolean {
 /** The peers whose traffic moves to the standby device, because they or this node change keys. */
 export function standbyPeers({ self, peers }: Topology): TunnelPeer[] {
   return peers.filter(({ active, tunnel }) => active && (self.tunnel?.nextKey || tunnel.nextKey))
+}
+
+/**
+ * Returns the topology in which each session between a node and a relay is active while either end changes its key, so
+ * that the session moves to the standby device too. Such a session may carry the packets of a relayed pair, and the
+ * cluster state does not show which pairs of a secure network are relayed. A node older than the passthrough raises no
+ * standby device for the session, and is left out.
+ */
+export function withRotatingLegs(topology: Topology, mayBeInUse: (peer: TunnelPeer) => boolean): Topology {
+  const { self, peers, relays } = topology
+  const isAdded = (peer: TunnelPeer) =>
+    !peer.active &&
+    peer.supportsPassthrough &&
+    Boolean(self.tunnel?.nextKey || peer.tunnel.nextKey) &&
+    relays.some(({ id }) => id === self.id || id === peer.id) &&
+    mayBeInUse(peer)
+  if (!peers.some(isAdded)) return topology
+  return { ...topology, peers: peers.map((peer) => (isAdded(peer) ? { ...peer, active: true } : peer)) }
 }
