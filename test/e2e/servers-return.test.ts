@@ -227,6 +227,7 @@ testWithRelease("a server of 0.4.0 is reported on the former side, and obeyed on
       node.program = release !== null && "path" in release ? [release.path] : []
       await node.resume()
     }
+    await leaderOf([s1, s2, s3])
     cutOff(s1, [s2, s3])
     await recoverAlone(s1)
     reconnect(s1)
