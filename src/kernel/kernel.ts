@@ -237,8 +237,8 @@ export interface Kernel {
    */
   untrackVxlan(vxlan: OwnVxlan | null): void
   /**
-   * Lets the open connections of the published ports, and the guards of the loopback, of closed egress and of an
-   * attached host, outlast a flush of all rules, until the next call or `close`.
+   * Lets the open connections of the published ports, and the guards of the host, of its workloads, of VXLAN and of
+   * closed egress, outlast a flush of all rules, until the next call or `close`.
    * It also extends the life of half-closed connections, which outlasts `close`. Errors: `sysctl_failed`.
    */
   keepThroughFlush(state: FirewallState, hasClosedEgress: boolean): void

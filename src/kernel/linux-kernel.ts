@@ -62,7 +62,7 @@ import { setWorkloadSysctls } from "./default-sysctls.ts"
 import { LinuxFirewall } from "./firewall/linux-firewall.ts"
 import { guardMembers, subnetsContainedByGuard } from "./firewall/member-guard.ts"
 import { RulesetCache } from "./firewall/ruleset-cache.ts"
-import { hasPublishedPorts, KeptTable } from "./firewall/kept-table.ts"
+import { hasPublishedPorts, KeptTable, removeUnmarkTable } from "./firewall/kept-table.ts"
 import { UntrackedVxlan } from "./firewall/untracked-vxlan.ts"
 import {
   changeAntiSpoofPorts,
@@ -372,7 +372,7 @@ export class LinuxKernel implements Kernel {
   }
 
   keepThroughFlush(state: FirewallState, hasClosedEgress: boolean): void {
-    this.kept.set(state, hasClosedEgress)
+    this.kept.set(state, hasClosedEgress, this.saved.read().legacyFamilies.length > 0)
     keepHalfClosed(hasPublishedPorts(state), this.saved)
   }
 
@@ -418,7 +418,8 @@ export class LinuxKernel implements Kernel {
 
   purge(): string[] {
     this.untracked.set(null)
-    this.kept.set(null)
+    this.kept.remove()
+    removeUnmarkTable()
     const removed = this.owned.purge((operations) => this.apply(operations, "best-effort"))
     return [...removed, ...this.routes.removeAll()]
   }
@@ -444,7 +445,7 @@ export class LinuxKernel implements Kernel {
   close(): void {
     this.watching?.close()
     this.untracked.set(null)
-    this.kept.set(null)
+    this.kept.remove()
     this.spare.close()
     this.inherited.close()
     this.namespaces.close()

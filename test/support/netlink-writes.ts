@@ -8,8 +8,10 @@ const BATCHED_DELETION = /\bpwrite64\(.* = -1 ESPIPE|<\.\.\. pwrite64 resumed>.*
 /** strace cannot name requests on sockets of another namespace. Of four rtnetlink types (new, del, get, set) the third reads. */
 const UNNAMED = /nlmsg_type=0x([0-9a-f]+) /g
 
-/** The table `ovl-notrack` ends with its daemon, so each start creates it. strace prints eight bytes, maybe as hex. */
-const UNTRACKED_TABLE = /NFT_MSG_NEWTABLE.*(ovl-notr|\\x6f\\x76\\x6c\\x2d\\x6e\\x6f\\x74\\x72)/
+/** These tables end with their daemon, so each start creates them. strace prints eight bytes, maybe as hex. */
+const DAEMON_TABLES = ["ovl-notr", "ovl-keep"].map(
+  (name) => new RegExp(`NFT_MSG_NEWTABLE.*(${name}|${Buffer.from(name).toHex().replace(/../g, "\\\\x$&")})`),
+)
 
 /** Of three nf_tables types (new, get, delete) the second reads. */
 const NF_TABLES = 10
@@ -19,12 +21,12 @@ export function withTrace(file: string): string[] {
   return [...TRACE.split(" "), file]
 }
 
-/** Every call that creates, changes or deletes an object, a line each; without the first that creates UNTRACKED_TABLE. */
+/** Every call that creates, changes or deletes an object, a line each; without the first for each of DAEMON_TABLES. */
 export function tracedWrites(machine: TestHost, file: string): string[] {
   const lines = machine.read(file).split("\n")
-  const creation = lines.findIndex((line) => UNTRACKED_TABLE.test(line))
+  const creations = DAEMON_TABLES.map((table) => lines.findIndex((line) => table.test(line)))
   return lines.filter(
-    (line, at) => at !== creation && (NAMED.test(line) || BATCHED_DELETION.test(line) || isUnnamedWrite(line)),
+    (line, at) => !creations.includes(at) && (NAMED.test(line) || BATCHED_DELETION.test(line) || isUnnamedWrite(line)),
   )
 }
 

@@ -3,13 +3,16 @@
  * flush skips a table that belongs to a socket (Linux 5.12), so the table lasts as long as the daemon.
  */
 import { tryOr } from "../../base/errors.ts"
-import { LinuxError } from "../../linux/errno.ts"
+import { isErrno, LinuxError } from "../../linux/errno.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
 import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { transitMarkChains } from "../services/ports/rules.ts"
-import { type Chain, creationOf, deletionOf } from "../tables/table.ts"
+import { compareContents, contentChanges, type Contents, NO_CONTENTS } from "../tables/contents.ts"
+import { OwnedTable } from "../tables/owned-table.ts"
+import { type Chain, creationOf, deletionOf, hasTable, type Table } from "../tables/table.ts"
+import { fallbackChains, NODE_SETS, nodeElements, UNMARK_TABLE } from "./fallback-filter.ts"
 import { LAST_PRIORITY } from "./forwarding-records.ts"
 import { ctState } from "./matches.ts"
 import { guardTable } from "./member-guard.ts"
@@ -43,7 +46,7 @@ function keptChains(state: FirewallState, hasClosedEgress: boolean): Chain[] {
   const { egress, hostMembers = [] } = state
   const transits = state.servicePorts?.transits ?? []
   const chains: Chain[] = []
-  if (hasPublishedPorts(state)) chains.push(HOOKS_CHAIN, copyOf(LOOPBACK_CHAIN))
+  if (hasPublishedPorts(state)) chains.push(copyOf(LOOPBACK_CHAIN))
   if (transits.length > 0) chains.push(...transitMarkChains(transits))
   // A flush removes source NAT with the filter of egress, and the repair restores the filter first.
   if (egress && hasClosedEgress) chains.push(copyOf({ ...sourceFilterChain(egress), priority: LAST_PRIORITY }))
@@ -60,32 +63,60 @@ export function hasPublishedPorts({ servicePorts, egress }: FirewallState): bool
   return servicePorts !== undefined || (egress?.published.length ?? 0) > 0
 }
 
-export class KeptTable {
-  #installed: { text: string; owner: NetfilterSocket } | null = null
+/** Removes the table `inet ovl-unmark`, which a killed daemon leaves behind. Without `inet ovl-keep` it has no effect. */
+export function removeUnmarkTable(): void {
+  new OwnedTable(HOST_NAMESPACE, UNMARK_TABLE).ensure(null)
+}
 
-  /** Writes the table, or removes it if it would be empty. A kernel that refuses the table causes no error. */
-  set(state: FirewallState | null, hasClosedEgress = false): void {
-    const chains = state ? keptChains(state, hasClosedEgress) : []
-    if (chains.length === 0) return this.#remove()
-    const text = JSON.stringify([state?.servicePorts?.transits, chains.map(({ rules }) => rules.map(toText))])
-    if (text === this.#installed?.text) return
+export class KeptTable {
+  #installed: { text: string; nodes: Contents; owner: NetfilterSocket } | null = null
+  /** The rules that this kernel does not support. They are not sent again, because a refused transaction is slow. */
+  #refusedText: string | null = null
+
+  /**
+   * Writes the table, or removes it if it would be empty. A kernel that refuses the table causes no error. Call this
+   * method after the other rules are written, because it ends the drops of `fallback-filter.ts`.
+   */
+  set(state: FirewallState, hasClosedEgress: boolean, usesLegacy: boolean): void {
+    // A flush leaves the rules of iptables-legacy in place.
+    const flushable = usesLegacy ? { ...state, vxlan: null, egress: null } : state
+    // The fallback keeps connections tracked, so it must keep them translated too.
+    const hooks = hasPublishedPorts(state) || flushable.egress ? [HOOKS_CHAIN] : []
+    const chains = [...hooks, ...keptChains(state, hasClosedEgress), ...fallbackChains(flushable)]
+    const text = JSON.stringify([state.servicePorts?.transits, chains.map(({ rules }) => rules.map(toText))])
+    if (text === this.#refusedText) return this.remove()
     try {
-      const deletion = this.#installed ? [DELETION] : []
-      const owner = this.#installed?.owner ?? NetfilterSocket.open(HOST_NAMESPACE)
-      this.#installed = { text, owner }
-      owner.commit([...deletion, ...creationOf({ ...TABLE, chains }, true)], FAMILY_INET)
+      if (chains.length > 0) return this.#write({ ...TABLE, chains, sets: NODE_SETS }, text, nodeElements(flushable))
+      this.remove()
+      removeUnmarkTable()
     } catch (error) {
-      this.#remove()
+      this.remove()
       if (!(error instanceof LinuxError)) throw error
+      if (isErrno(error, "EINVAL", "EOPNOTSUPP")) this.#refusedText = text
     }
   }
 
-  #remove(): void {
+  #write(table: Table, text: string, nodes: Contents): void {
+    const before = this.#installed
+    const owner = before?.owner ?? NetfilterSocket.open(HOST_NAMESPACE)
+    this.#installed = { text, nodes, owner }
+    const changes =
+      text === before?.text
+        ? contentChanges(table, before.nodes, nodes)
+        : [...(before ? [DELETION] : []), ...creationOf(table, true), ...contentChanges(table, NO_CONTENTS, nodes)]
+    // Both tables share a transaction, so that a kernel which refuses the kept table gets neither.
+    if (compareContents(owner, UNMARK_TABLE, NO_CONTENTS)?.chains.length !== 0)
+      changes.unshift(...(hasTable(owner, UNMARK_TABLE) ? [deletionOf(UNMARK_TABLE)] : []), ...creationOf(UNMARK_TABLE))
+    if (changes.length > 0) owner.commit(changes, FAMILY_INET)
+  }
+
+  remove(): void {
     if (this.#installed === null) return
     const { owner } = this.#installed
     this.#installed = null
     // Closing the socket would remove the table too, but only after a grace period.
     tryOr(undefined, () => owner.commit([DELETION], FAMILY_INET))
+    tryOr(undefined, () => owner.commit([deletionOf(UNMARK_TABLE)], FAMILY_INET))
     owner.release()
   }
 }

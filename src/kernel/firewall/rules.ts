@@ -314,7 +314,7 @@ function returnRules({ family, subnet, published }: EgressRules): FirewallRule[]
 }
 
 /** Accepts neighbour discovery from workloads. The anti-spoof rules check the addresses in these messages. */
-const NEIGHBOUR_DISCOVERY = [ICMP[6].neighbourSolicit, ICMP[6].neighbourAdvert].map((type) =>
+export const NEIGHBOUR_DISCOVERY = [ICMP[6].neighbourSolicit, ICMP[6].neighbourAdvert].map((type) =>
   rule([FROM_BRIDGE, icmpType(6, type)], ACCEPT, "neighbour discovery of the gateway"),
 )
 
