@@ -1,4 +1,5 @@
 /** `make test SUITE=containers`: a container starts directly after its network's creation, beside a busy core. */
+// Runs alone: it keeps one core busy on purpose, and its 200 rounds need the other.
 import { expect, setDefaultTimeout } from "bun:test"
 import { failuresBesideBusyCore } from "../../support/first-command.ts"
 import { NOT_ROOT, testUnless } from "../../support/needs.ts"
