@@ -50,21 +50,21 @@ describeAsRoot("the passthrough", () => {
         for (const node of clients) node.program = OLD
       })
       await untilRelayed(a, b, "nested")
-      const stream = new PingStream(a, "a", "b")
-      for (const [node, path] of [
-        [a, "nested"],
-        [b, "passthrough"],
+      for (const [node, program, path] of [
+        [a, ovlCommand(), "nested"],
+        [b, ovlCommand(), "passthrough"],
+        [b, OLD, "nested"],
       ] as const) {
+        // A transfer speeds up until a queue overflows, so it must not run beside the counted pings.
         expect(await carriesTcp(a, "a", b, "b")).toBe(true)
-        node.program = ovlCommand()
+        const stream = new PingStream(a, "a", "b")
+        await stream.flows()
+        node.program = program
         await node.launch(["join"])
         await untilRelayed(a, b, path)
+        if (path === "nested") await until(() => !relayTable(hub).includes(a.address), "the relay has no pair", WAIT_MS)
+        expect(await stream.stop(), `${node.name}, ${path}`).toEqual([])
       }
-      b.program = OLD
-      await b.launch(["join"])
-      await untilRelayed(a, b, "nested")
-      await until(() => !relayTable(hub).includes(a.address), "the relay has ended the pair", WAIT_MS)
-      expect(await stream.stop()).toEqual([])
       expect(await carriesTcp(a, "a", b, "b")).toBe(true)
     },
   )
