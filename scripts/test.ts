@@ -33,6 +33,8 @@ import { runWhenIdle } from "./when-idle.ts"
 /** Ends a test that hangs. No test sets a shorter limit, which would assert a time on a busy machine. */
 const TEST_TIMEOUT_MS = 120_000
 const PROCESS_TIMEOUT_MS = 900_000
+/** The longest file of the long suites takes 14 minutes on two free cores. */
+const LONG_PROCESS_TIMEOUT_MS = 2_400_000
 const JOBS_MAX = 6
 const JOBS = Number(process.env.OVL_TEST_JOBS ?? Math.min(availableParallelism() * 3, JOBS_MAX))
 const EXPENSIVE_SHOWN = 10
@@ -187,7 +189,7 @@ async function run({ title, files }: Group, { suites, pattern, isWhole }: Select
     writable: WRITABLE,
     verbose: !isWhole || files.length === 1,
     testTimeoutMs: TEST_TIMEOUT_MS,
-    processTimeoutMs: PROCESS_TIMEOUT_MS,
+    processTimeoutMs: files.some((file) => file.startsWith(LONG)) ? LONG_PROCESS_TIMEOUT_MS : PROCESS_TIMEOUT_MS,
     signal: interruption.signal,
   })
   processes.push(ending)
