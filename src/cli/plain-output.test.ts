@@ -41,7 +41,9 @@ const DONE = /^(remove|detach|disconnect|leave|stop|restore)/
 
 function scripted(prototype: object): Record<string, () => unknown> {
   const names = Object.getOwnPropertyNames(prototype).filter((name) => name !== "constructor")
-  return Object.fromEntries(names.map((name) => [name, () => (STREAMS.includes(name) ? stream(name) : asked(name))]))
+  const methods = names.map((name) => [name, () => (STREAMS.includes(name) ? stream(name) : asked(name))])
+  // The method `of` asks nothing of the daemon. It returns the client for another tenant.
+  return { ...Object.fromEntries(methods), of: () => scripted(prototype) }
 }
 
 const STREAMS = ["logs", "capture", "events", "pingLines", "entries"]
