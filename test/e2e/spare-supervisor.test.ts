@@ -64,6 +64,38 @@ describeAsRoot("a spare supervisor", () => {
     expect(find("survivor")).toMatchObject({ status: "running", pid })
   })
 
+  /** Stops one process of the spare, begins a run with a restart policy, and kills the daemon that waits for the start. */
+  async function killDuringRun(name: string, stopped: "supervisor" | "command") {
+    const pids = await spareAfter(`before-${name}`)
+    node.machine.run(`kill -STOP ${pids[stopped]}`)
+    const options = `run -d --network red --name ${name} --restart always`.split(" ")
+    node.machine.start([...node.program, ...options, "--", "sh", "-c", "echo started; exec sleep 1000"])
+    const lastFile = `/run/ovl/workloads/${name}${stopped === "supervisor" ? "/start.json" : ".log"}`
+    await until(() => node.machine.try(`test -e ${lastFile}`).status === 0, `${lastFile} exists`)
+    // The daemon answers only after the turn in which it has handed the task over.
+    find(name)
+    await node.stop("SIGKILL")
+    return { ...pids, output: () => node.machine.try(`cat /run/ovl/workloads/${name}.log`).stdout }
+  }
+
+  test("a command whose start a killed daemon has not recorded is not started a second time", async () => {
+    const { command, output } = await killDuringRun("unrecorded", "command")
+    node.machine.run(`kill -CONT ${command}`)
+    await until(() => output() !== "", "the command has started")
+    await node.resume()
+    await until(() => find("unrecorded").pid !== null, "the workload has a process")
+    expect({ pid: find("unrecorded").pid, output: output() }).toEqual({ pid: command, output: "started\n" })
+  })
+
+  test("a spare that reads its task after the daemon was killed leaves the command to the next daemon", async () => {
+    const { supervisor, output } = await killDuringRun("late", "supervisor")
+    await node.resume()
+    await until(() => output() !== "", "the next daemon has started the command")
+    node.machine.run(`kill -CONT ${supervisor}`)
+    await until(() => !isAlive(supervisor) || output() !== "started\n", "the spare has acted")
+    expect(output()).toBe("started\n")
+  })
+
   test("after the executable was replaced, a run starts the new one, in the form that every version takes", async () => {
     const { supervisor } = await spareAfter("before")
     const calls = join(cluster.scratch, "calls")

@@ -10,6 +10,7 @@ import { readTextIfExists } from "../host/atomic-files.ts"
 import { WORKLOAD_RECORD } from "../host/data-files.ts"
 import { StateFiles } from "../host/state-file.ts"
 import { fileId } from "../../linux/file-id.ts"
+import { refreshCommand } from "./command-processes.ts"
 import { identifyProcess } from "./create-record.ts"
 import {
   deleteRecord,
@@ -56,7 +57,8 @@ function recordFile(runDir: string, stateFiles: StateFiles, local: string) {
  * from a crash, and the daemon deletes it.
  */
 export function loadRecords(runDir: string, stateFiles: StateFiles, intact?: IntactRecords): WorkloadRecord[] {
-  return workloadNames(runDir).flatMap((local) => {
+  const supervisors = new RunningSupervisors(runDir)
+  const records = workloadNames(runDir).flatMap((local) => {
     const known = intact?.get(local)
     if (known) return known
     const { workload, file } = recordFile(runDir, stateFiles, local)
@@ -66,10 +68,19 @@ export function loadRecords(runDir: string, stateFiles: StateFiles, intact?: Int
       if (stateFiles.isDaemon) deleteRecord(runDir, workload)
       return []
     }
-    const rebuilt = withPresentState(runDir, new SavedWorkloads(stateFiles).find(workload) ?? bareRecord(workload))
+    const description = new SavedWorkloads(stateFiles).find(workload) ?? bareRecord(workload)
+    const rebuilt = withPresentState(runDir, description, supervisors)
     if (stateFiles.isDaemon) file.trySave(rebuilt)
     return rebuilt
   })
+  // A daemon records a supervisor only after the command has started. If the daemon has ended in between, the next one
+  // would start a second copy of the command.
+  for (const record of records)
+    if (record.status === "running" && record.restart !== "no" && record.supervisor === null) {
+      record.supervisor = supervisors.find(record)
+      refreshCommand(runDir, record)
+    }
+  return records
 }
 
 /**
@@ -94,26 +105,32 @@ function bareRecord(workload: WorkloadName): WorkloadRecord {
   })
 }
 
-function withPresentState(runDir: string, record: WorkloadRecord): WorkloadRecord {
+function withPresentState(runDir: string, record: WorkloadRecord, supervisors: RunningSupervisors): WorkloadRecord {
   const ended = { process: null, supervisor: null, cgroups: [], ...readExit(runDir, record) }
   if (!existsSync(record.netns)) return { ...record, ...ended, status: "exited" }
   const process = readCommandState(runDir, record)?.process ?? null
   // If a workload with a restart policy has no supervisor to be found, the command's process is recorded in its place.
   // With no supervisor in the record, the daemon would start the workload again.
-  const supervisor = findSupervisor(runDir, record) ?? (record.restart === "no" ? null : process)
+  const supervisor = supervisors.find(record) ?? (record.restart === "no" ? null : process)
   return { ...record, status: "running", process, supervisor }
 }
 
 /**
- * Finds the workload's supervisor process by its standard error, which is the workload's log. Paths are not compared: a
- * lab's hosts have the same ones.
+ * Finds a workload's supervisor process by its standard error, which is the workload's log. Paths are not compared: a
+ * lab's hosts have the same ones. The processes are listed once, at the first search.
  */
-function findSupervisor(runDir: string, record: WorkloadRecord): WorkloadRecord["process"] {
-  const log = fileId(new WorkloadPaths(runDir, record).log)
-  const isSupervisor = (pid: number) =>
-    fileId(`/proc/${pid}/fd/2`) === log &&
-    readTextIfExists(`/proc/${pid}/cmdline`)?.includes("__supervise") &&
-    !isProcessIn(pid, record.netns)
-  const pid = log === null ? undefined : listPids().find(isSupervisor)
-  return pid === undefined ? null : identifyProcess(pid)
+class RunningSupervisors {
+  #pidsByLog: Map<string | null, number[]> | undefined
+
+  constructor(private readonly runDir: string) {}
+
+  find(record: WorkloadRecord): WorkloadRecord["process"] {
+    const log = fileId(new WorkloadPaths(this.runDir, record).log)
+    if (log === null) return null
+    this.#pidsByLog ??= Map.groupBy(listPids(), (pid) => fileId(`/proc/${pid}/fd/2`))
+    const isSupervisor = (pid: number) =>
+      readTextIfExists(`/proc/${pid}/cmdline`)?.includes("__supervise") && !isProcessIn(pid, record.netns)
+    const pid = this.#pidsByLog.get(log)?.find(isSupervisor)
+    return pid === undefined ? null : identifyProcess(pid)
+  }
 }

@@ -16,6 +16,8 @@ import { inheritedUmask } from "../../linux/umask.ts"
 export interface SupervisorTask extends EnterTask {
   log: string
   socket: string
+  /** The pid of the daemon that has written the task. */
+  daemon: number
   /** The restart policy. The default is `no`. */
   restart?: string
   /** The number of times that the command has been restarted. */
@@ -48,6 +50,7 @@ export async function startSupervisor(
     umask: inheritedUmask(),
     log: paths.log,
     socket: `${runDir}/ovl.sock`,
+    daemon: process.pid,
     restart: record.restart,
     restartCount: record.restartCount,
     stopSignal: record.stopSignal,

@@ -19,7 +19,7 @@ import { join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
 import { send } from "../../client/http.ts"
 import { dup2, pipe } from "../../linux/libc.ts"
-import { kill, processStartTime, SIGKILL, SIGTERM } from "../../linux/process.ts"
+import { kill, parentOf, processStartTime, SIGKILL, SIGTERM } from "../../linux/process.ts"
 import { processesIn } from "../../linux/namespaces.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { systemClock } from "../../linux/system-clock.ts"
@@ -60,6 +60,9 @@ export async function supervise(argument: string): Promise<number> {
   const log = openSync(task.log, "a", 0o600)
   dup2(log, 2)
   closeSync(log)
+  // A starting daemon recognises a supervisor by that descriptor. If the daemon of this spare has already ended, the
+  // next one may have missed the spare and started the command itself.
+  if (parentOf(process.pid) !== task.daemon) return dismiss(waiting.child).then(() => 0)
   return superviseCommand(dir, task, waiting)
 }
 
