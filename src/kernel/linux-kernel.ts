@@ -123,7 +123,7 @@ export interface LinuxKernelOptions {
 
 export class LinuxKernel implements Kernel {
   beforeInterface?: Kernel["beforeInterface"]
-  readonly #senders = new SenderFilter()
+  readonly #senders: SenderFilter
   readonly #passthrough = new PassthroughTable()
   readonly tunnel: TunnelDriver = {
     implementation: availableImplementation,
@@ -139,7 +139,11 @@ export class LinuxKernel implements Kernel {
     ensureMerger: ensureMainMerger,
     findDevice,
     removeDevice,
-    remove: removeTunnel,
+    remove: () => {
+      const removed = removeTunnel()
+      this.#senders.setCopy(null)
+      return removed
+    },
   }
   readonly daemonNamespaces = linuxDaemonNamespaces
   readonly clientNamespaces = linuxClientNamespaces
@@ -193,6 +197,7 @@ export class LinuxKernel implements Kernel {
       namespaces: this.namespaces,
       duringWrite: (ns, write) => (this.watching ? this.watching.duringTableWrite(ns, write) : write()),
     }
+    this.#senders = new SenderFilter(this.tables)
     this.#segmentLimit = new SegmentLimit(this.tables)
     this.bridgeProber = new LinuxBridgeProber(this.namespaces, () => this.watching)
     this.services = linuxServices(this.tables)
@@ -371,8 +376,8 @@ export class LinuxKernel implements Kernel {
     this.untracked.set(vxlan)
   }
 
-  keepThroughFlush(state: FirewallState, hasClosedEgress: boolean): void {
-    this.kept.set(state, hasClosedEgress, this.saved.read().legacyFamilies.length > 0)
+  keepThroughFlush(state: FirewallState, closedBridges: readonly string[]): void {
+    this.kept.set(state, closedBridges, this.saved.read().legacyFamilies.length > 0)
     keepHalfClosed(hasPublishedPorts(state), this.saved)
   }
 
@@ -421,6 +426,7 @@ export class LinuxKernel implements Kernel {
     this.kept.remove()
     removeUnmarkTable()
     const removed = this.owned.purge((operations) => this.apply(operations, "best-effort"))
+    this.#senders.setCopy(null)
     return [...removed, ...this.routes.removeAll()]
   }
 

@@ -5,7 +5,7 @@ import { DockerEdge } from "../support/docker-edge.ts"
 import { whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../support/docker-lab.ts"
 import { describeUnless } from "../support/needs.ts"
-import { answering, API, NAS, OTHER, startServer } from "../support/outside.ts"
+import { answering, API, NAS, OTHER, startServer, WATCHED } from "../support/outside.ts"
 import { until } from "../support/wait.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
@@ -93,5 +93,18 @@ describeUnless(whyNoDocker())("the egress of Docker's containers", () => {
     expect(answering(edge.inside("guest"), BY_NAME)).toEqual(BY_NAME)
     node.ovl("network update shut --no-label-rules")
     expect(answering(edge.inside("guest"), [], [`${API}:80`])).toEqual([])
+  })
+
+  // This test is the last, because Docker does not restore its own rules.
+  test("a closed container reaches neither the outside nor its host between a flush and the repair", async () => {
+    const { node, outside } = edge
+    await edge.runSender("app", "--network shut")
+    const [app, before] = [edge.inside("app"), outside.arrivals()]
+    node.daemon!.signal("SIGSTOP")
+    node.machine.run("nft flush ruleset")
+    const answers = answering(app, [], [`${WATCHED}:7/udp`, `${node.address}:80`])
+    const arrivals = outside.arrivals() - before
+    node.daemon!.signal("SIGCONT")
+    expect({ answers, arrivals }).toEqual({ answers: [], arrivals: 0 })
   })
 })

@@ -10,6 +10,7 @@ import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { FirewallState, PublishedPort } from "../../model/kernel/firewall.ts"
 import { formatPortMapping } from "../../model/ports/port-mapping-text.ts"
 import { ownVxlan } from "../../overlay/desired-rules.ts"
+import type { EdgeWorkload } from "../../overlay/edge-workloads.ts"
 import { loopbackPorts } from "../../overlay/services/ports.ts"
 import type { Repair } from "../events/repair.ts"
 import type { EdgeFilter } from "./edge/edge-filter.ts"
@@ -63,8 +64,8 @@ export class HostFirewall implements Part {
   readonly #holds = new Set<FirewallNeeds>()
   /** The ports that were published when the rules were last written, or null before the first write. */
   #published: readonly PublishedPort[] | null = null
-  /** The ids of the workloads with closed egress. */
-  readonly #closed = new Set<string>()
+  /** The number of addresses that workloads with closed egress have on each bridge. No entry is 0. */
+  readonly #closedSources = new Map<string, number>()
 
   constructor(private readonly deps: HostFirewallOptions) {
     this.#inputs = new FirewallInputs(deps)
@@ -73,11 +74,11 @@ export class HostFirewall implements Part {
     this.#sources = new SourceLists(deps)
     this.#vniWrite = new Timer(deps.clock, () => this.#writeVnis())
     deps.edge.onChange((before, after) => {
-      const hadClosed = this.#closed.size > 0
-      if (before) this.#closed.delete(before.id)
-      if (after?.policy.isClosed) this.#closed.add(after.id)
+      const former = this.#closedBridges()
+      this.#countClosedSources(after, 1)
+      this.#countClosedSources(before, -1)
       // The listener must not throw. The next check of the rules repeats the call, and reports its error.
-      if (hadClosed !== this.#closed.size > 0) tryOr(undefined, () => this.#keepThroughFlush())
+      if (!Bun.deepEquals(former, this.#closedBridges())) tryOr(undefined, () => this.#keepThroughFlush())
     })
   }
 
@@ -307,7 +308,20 @@ export class HostFirewall implements Part {
   }
 
   #keepThroughFlush(): void {
-    if (this.#written) this.deps.kernel.keepThroughFlush(this.#written.rules, this.#closed.size > 0)
+    if (this.#written) this.deps.kernel.keepThroughFlush(this.#written.rules, this.#closedBridges())
+  }
+
+  #closedBridges(): string[] {
+    return [...this.#closedSources.keys()].sort()
+  }
+
+  #countClosedSources(workload: EdgeWorkload | undefined, step: 1 | -1): void {
+    if (!workload?.policy.isClosed) return
+    for (const { bridge } of workload.sources) {
+      const count = (this.#closedSources.get(bridge) ?? 0) + step
+      if (count > 0) this.#closedSources.set(bridge, count)
+      else this.#closedSources.delete(bridge)
+    }
   }
 
   /** `wasRepaired` means that connections to any published port may have begun without the port's rules. */

@@ -1,8 +1,8 @@
 /**
- * Builds the chains of `inet ovl-keep` that stand in for OVL-INPUT and OVL-FORWARD after a flush. Plain copies would
- * override the administrator's ACCEPT, which holds only within its own table. So one chain marks the packets to drop,
- * the table `inet ovl-unmark` clears the mark unless a flush has removed that table, and a last chain drops the packets
- * that are still marked. This file does no I/O.
+ * Builds the chains of `inet ovl-keep` that stand in for OVL-INPUT, OVL-FORWARD and the filter of egress after a flush.
+ * Plain copies would override the administrator's ACCEPT, which holds only within its own table. So one chain marks the
+ * packets to drop, the table `inet ovl-unmark` clears the mark unless a flush has removed that table, and a last chain
+ * drops the packets that are still marked. This file does no I/O.
  */
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
@@ -32,10 +32,13 @@ export const UNMARK_TABLE: Table = {
   chains: HOOKS.map((hook) => chain("unmark", hook, [rule([metaMark(MARK)], setMark(0))])),
 }
 
-export function fallbackChains(state: FirewallState): Chain[] {
+/** `closedBridges` have workloads with closed egress. Until the repair, no workload of these bridges opens a connection. */
+export function fallbackChains(state: FirewallState, closedBridges: readonly string[]): Chain[] {
+  const closed = (match: Match) => closedBridges.map((bridge) => refuse([iif(bridge), match], "closed egress"))
   const rules = {
-    input: [...tunnelRules(state), ...vxlanRules(state), ...workloadRules(state)],
-    forward: forwardRules(state),
+    // Neighbour discovery with the host is untracked, and must pass.
+    input: [...closed(ctState("NEW")), ...tunnelRules(state), ...vxlanRules(state), ...workloadRules(state)],
+    forward: [...closed(not(IS_OPEN)), ...forwardRules(state)],
   }
   return HOOKS.filter((hook) => rules[hook].length > 0).flatMap((hook) => [
     chain("mark", hook, rules[hook]),

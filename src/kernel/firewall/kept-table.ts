@@ -77,12 +77,13 @@ export class KeptTable {
    * Writes the table, or removes it if it would be empty. A kernel that refuses the table causes no error. Call this
    * method after the other rules are written, because it ends the drops of `fallback-filter.ts`.
    */
-  set(state: FirewallState, hasClosedEgress: boolean, usesLegacy: boolean): void {
+  set(state: FirewallState, closedBridges: readonly string[], usesLegacy: boolean): void {
+    const hasClosedEgress = closedBridges.length > 0
     // A flush leaves the rules of iptables-legacy in place.
     const flushable = usesLegacy ? { ...state, vxlan: null, egress: null } : state
     // The fallback keeps connections tracked, so it must keep them translated too.
-    const hooks = hasPublishedPorts(state) || flushable.egress ? [HOOKS_CHAIN] : []
-    const chains = [...hooks, ...keptChains(state, hasClosedEgress), ...fallbackChains(flushable)]
+    const hooks = hasPublishedPorts(state) || flushable.egress || hasClosedEgress ? [HOOKS_CHAIN] : []
+    const chains = [...hooks, ...keptChains(state, hasClosedEgress), ...fallbackChains(flushable, closedBridges)]
     const text = JSON.stringify([state.servicePorts?.transits, chains.map(({ rules }) => rules.map(toText))])
     if (text === this.#refusedText) return this.remove()
     try {

@@ -1,10 +1,11 @@
 /**
  * Manages the table `inet ovl-limited`. It admits everything from nodes that are not limited to tenants, and from a
  * limited node only the frames of its tenants. An unknown address counts as a limited node without tenants.
+ * The copy `inet ovl-keep-limited` belongs to the daemon's socket, so it outlasts `nft flush ruleset` (Linux 5.12).
  */
 import { OvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
-import type { LinuxError } from "../../linux/errno.ts"
+import { isErrno, LinuxError } from "../../linux/errno.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { PROBE_VNI } from "../../model/diagnostics/probe-packet.ts"
@@ -37,7 +38,7 @@ import {
 import type { Table } from "../tables/table.ts"
 import { ACCEPT, DROP, jumpBy, type FirewallRule, rule } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
-import { OwnedTable } from "../tables/owned-table.ts"
+import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
 
 const NAME = `nf_tables inet ${SENDERS_TABLE}`
 /** The chains run before those of the table `inet ovl-wg`. */
@@ -79,13 +80,40 @@ const TABLE: Table = {
   ],
 }
 
+/** The copy runs after the original, so it drops packets only while the original is missing. */
+const COPY: Table = {
+  ...TABLE,
+  name: "ovl-keep-limited",
+  chains: TABLE.chains.map((chain) => ({ ...chain, priority: PRIORITY + 1 })),
+  endsWithProcess: true,
+}
+
 export class SenderFilter {
   readonly #table = new OwnedTable(HOST_NAMESPACE, TABLE, { refusal })
+  /** Null without a socket that could own the copy, and on a kernel that has no such tables. */
+  #copy: OwnedTable | null
+
+  constructor(context?: TableContext) {
+    this.#copy = context ? new OwnedTable(HOST_NAMESPACE, COPY, { context }) : null
+  }
 
   /** Implements `TunnelDriver.filterSenders`. */
   apply(senders: TunnelSenders | null, keepsPresent = false): string[] {
     if (senders && keepsPresent && this.#table.difference() !== null) return []
-    return this.#table.ensure(senders && contentsOf(senders)) ? [NAME] : []
+    const contents = senders && contentsOf(senders)
+    const hasChanged = this.#table.ensure(contents)
+    this.setCopy(contents)
+    return hasChanged ? [NAME] : []
+  }
+
+  /** Writes the copy, or with null removes it. A refusal is no error: the kernel then removes the outdated copy. */
+  setCopy(contents: Contents | null): void {
+    try {
+      this.#copy?.ensure(contents)
+    } catch (error) {
+      if (!(error instanceof LinuxError)) throw error
+      if (isErrno(error, "EINVAL", "EOPNOTSUPP")) this.#copy = null
+    }
   }
 }
 

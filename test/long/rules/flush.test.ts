@@ -167,4 +167,23 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("after a flush of the r
       expect(answers).toEqual(["172.18.0.1:80"])
     })
   })
+
+  test("closed egress stays closed although iptables-legacy keeps its source NAT", async () => {
+    await withCluster({ nodes: ["one"], start: false }, async (own) => {
+      const [one, beyond] = [own.node("one"), await Outside.start(own)]
+      useLegacyIptables(one.machine)
+      await one.serve()
+      one.ovl("network create red --closed-egress")
+      one.ovl(`rule add red --from app --to ${NAS} --port 80`)
+      one.ovl("run -d --name app --network red")
+      const app = inNamespace(one, "/run/netns/ovl-app")
+      {
+        using _frozen = freeze(one)
+        one.machine.run("nft flush ruleset")
+        answering(app, [], [`${WATCHED}:7/udp`])
+      }
+      await until(() => answering(app, [`${NAS}:80`]).length > 0, "the allowed address answers after the repair")
+      expect(beyond.arrivals()).toBe(0)
+    })
+  })
 })

@@ -67,8 +67,12 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("a limited node", (
     socket.close()
   }
 
-  /** Whether the laptop's frame reaches the tenant's VXLAN device on `peer`. One of acme's follows it, and must arrive. */
-  async function arrives(tenant: string, ends = [tunnelOf(laptop), tunnelOf(peer)]): Promise<boolean> {
+  /**
+   * Whether the laptop's frame reaches the tenant's VXLAN device on `peer`. One of acme's follows it, and must arrive.
+   * `beforeSending` runs after the last call of the daemon of `peer`.
+   */
+  async function arrives(tenant: string, ends?: string[], beforeSending = () => {}): Promise<boolean> {
+    const inTunnel = [tunnelOf(laptop), tunnelOf(peer)]
     const open = (name: string) => {
       const namespace = peer.machine.file(redOf(peer, name).local!.netns)
       return PacketSocket.open({ namespace, device: "vxlan1", protocol: ETH_P_ALL })
@@ -80,8 +84,9 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("a limited node", (
     }
     using target = open(tenant)
     using own = open("acme")
-    await send(laptop, redOf(hub, tenant).vni, "first frame", ends)
-    await send(laptop, redOf(hub, "acme").vni, "last frame", [tunnelOf(laptop), tunnelOf(peer)])
+    beforeSending()
+    await send(laptop, redOf(hub, tenant).vni, "first frame", ends ?? inTunnel)
+    await send(laptop, redOf(hub, "acme").vni, "last frame", inTunnel)
     await until(() => has(own, "last frame"), "the frame of its own tenant arrives")
     return has(target, "first frame")
   }
@@ -119,6 +124,15 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("a limited node", (
   test("gets no plain frame through", async () => {
     expect(peer.machine.run("iptables -S OVL-VXLAN")).not.toContain(laptop.address)
     for (const tenant of ["acme", "beta"]) expect(await arrives(tenant, [laptop.address, peer.address])).toBe(false)
+  })
+
+  test("is filtered between a flush of the firewall and its repair", async () => {
+    const flush = () => {
+      peer.daemon!.signal("SIGSTOP")
+      peer.machine.run("nft flush ruleset")
+    }
+    const passes = await arrives("beta", undefined, flush).finally(() => peer.daemon!.signal("SIGCONT"))
+    expect(passes).toBe(false)
   })
 
   test("is filtered again after a flushed firewall, and after a restart", async () => {
