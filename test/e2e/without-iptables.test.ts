@@ -193,10 +193,44 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     expect(finding("iptables")?.hint).toEndWith("in ip6tables, then: nft flush chain ip6 ovl-filter OVL-USER")
   })
 
-  test("status and doctor name the administrator's rules that a switch of the back end has left without effect", async () => {
+  test.each([
+    { from: "nft", to: "legacy", before: () => {}, change: useLegacyIptables },
+    { from: "legacy", to: "nft", before: useLegacyIptables, change: restoreIptables },
+  ])("the administrator's rules hold through a switch from $from to $to", async ({ from, to, before, change }) => {
+    const hasOwnRules = (variant: string) => machine.run(`iptables-${variant}-save`).includes("-j OVL-FORWARD")
+    before(machine)
     await serve()
     machine.run(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
     expect(finding("iptables")?.level).toBe("ok")
+    change(machine)
+    machine.run(["nft", "add table inet other; delete table inet other"])
+    await until(() => apart() !== undefined, "the status names the switch", CHANGEOVER_MS)
+    // The flushed chain must be written again where ovl's rules are.
+    machine.run(`iptables-${from} -F OVL-FORWARD`)
+    machine.run(["nft", "add table inet other; delete table inet other"])
+    await until(() => machine.run(`iptables-${from} -S OVL-FORWARD`).includes("-j OVL-USER"), "the chain is repaired")
+    expect({ outside: reaches(OUTSIDE), doctor: finding("iptables")?.level, health: node.status().health }).toEqual({
+      outside: false,
+      doctor: "failed",
+      health: "degraded",
+    })
+    expect(ask({ machine: cluster.outside }, node.address, 8080)).toStartWith("a ")
+    expect(apart()!.message).toBe(finding("iptables")!.detail)
+    const flush = apart()!.hint.split("then: ")[1]
+    machine.sh(`iptables -N OVL-USER; iptables -A OVL-USER -d ${OUTSIDE} -j DROP; ${flush}`)
+    await until(() => apart() === undefined, "the status follows", CHANGEOVER_MS)
+    expect({ from: hasOwnRules(from), to: hasOwnRules(to), outside: reaches(OUTSIDE) }).toEqual({
+      from: false,
+      to: true,
+      outside: false,
+    })
+    expect(finding("iptables")?.level).toBe("ok")
+  })
+
+  test("status and doctor name the administrator's rules in the tables that ovl's rules have left", async () => {
+    await serve()
+    machine.run(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
+    machine.sh("iptables-legacy -N OVL-USER; iptables-legacy -A OVL-USER -d 192.0.2.1 -j DROP")
     useLegacyIptables(machine)
     await changesOver("filter", false)
     expect([reaches(OUTSIDE), finding("iptables")?.level]).toEqual([true, "failed"])

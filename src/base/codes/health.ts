@@ -109,7 +109,7 @@ export const HEALTH_CODES = {
   firewall_backend_mismatch: {
     kinds: [],
     problem: "error",
-    means: "Your rules in `OVL-USER` have no effect, or keep ovl's rules from outweighing a policy of `DROP`.",
+    means: "Your rules in `OVL-USER` keep ovl's rules out of the tables that iptables uses, or have no effect.",
     causes: "A switch between iptables-nft and iptables-legacy, or iptables on a host that had none.",
     remedy: "Move your rules as the hint says.",
   },

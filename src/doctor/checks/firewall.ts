@@ -5,9 +5,9 @@
 import { OvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { ownTables, sharedTables } from "../../kernel/firewall/backends.ts"
-import { hasIptables, type SavedTables, targetOf } from "../../kernel/firewall/iptables.ts"
+import { hasIptables, type SavedTables, targetOf, usesLegacy } from "../../kernel/firewall/iptables.ts"
 import { parseListing } from "../../kernel/causes/nft-verdict.ts"
-import { changeoverHint, leftBehind, type UserChain } from "../../kernel/firewall/user-chains.ts"
+import { changeoverHint, heldInFormer, leftBehind, type UserChain } from "../../kernel/firewall/user-chains.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import { CHAIN_PREFIX, NATIVE_TABLE_PREFIX, USER_CHAIN } from "../../model/kernel/firewall.ts"
 import { type Check, failed, type Finding, findingsOrError, ok, skipped, warning } from "../check.ts"
@@ -37,10 +37,11 @@ export const iptablesVariant: Check = {
 }
 
 /**
- * Reports the administrator's rules in the chain OVL-USER that keep ovl from moving its rules from its own nf_tables
- * tables to iptables, or that were left behind when ovl's rules moved.
+ * Reports the administrator's rules in the chain OVL-USER that keep ovl from moving its rules to the tables of
+ * iptables, or that were left behind when ovl's rules moved.
  */
-function userRuleFindings({ family, place, isUsed }: UserChain, all: readonly UserChain[]): Finding[] {
+function userRuleFindings(chain: UserChain, all: readonly UserChain[]): Finding[] {
+  const { family, place, isUsed } = chain
   if (place === ownTables) {
     if (!hasIptables(family)) return []
     return [
@@ -50,12 +51,21 @@ function userRuleFindings({ family, place, isUsed }: UserChain, all: readonly Us
       ),
     ]
   }
+  if (isInFormerBackend(chain)) {
+    const { message, hint } = heldInFormer(family, place)
+    return [failed(message, hint)]
+  }
   const used = all.find((each) => each.family === family && each.isUsed)
   // While the administrator also has rules in ovl's own nf_tables tables, the rules in iptables are copies that
   // prepare the move to iptables.
   if (isUsed || !used || (used.place === ownTables && used.hasRules)) return []
   const { message, hint } = leftBehind(family, place, used.place)
   return [failed(message, hint)]
+}
+
+/** Returns true if ovl's rules are in iptables-nft while `iptables` is iptables-legacy, or the other way round. */
+function isInFormerBackend({ family, place, isUsed }: UserChain): boolean {
+  return isUsed && place !== ownTables && hasIptables(family) && usesLegacy(family) === (place === sharedTables)
 }
 
 /**
@@ -82,8 +92,9 @@ export const foreignRules: Check = {
     const drops = vxlanFindings(context.rules, manager)
     const isAvoided = drops.length > 0 && (await avoidsPlainVxlan(context))
     const ofVxlan = isAvoided ? drops.map((each): Finding => ({ ...each, level: "warning" })) : drops
-    const isNative = context.userChains.some(({ family, place }) => family === 4 && place === ownTables)
-    const ofForwarding = forwardFindings(context.rules, isNative)
+    const ofIpv4 = context.userChains.filter(({ family }) => family === 4)
+    const isElsewhere = ofIpv4.some((chain) => chain.place === ownTables || isInFormerBackend(chain))
+    const ofForwarding = forwardFindings(context.rules, isElsewhere)
     const facts = await daemonFacts(context)
     const native = findingsOrError(() => nativeFindings(context, facts))
     const blocksVxlan = native.some(({ name, level }) => name === VXLAN_FINDING && level === "failed")
@@ -192,10 +203,10 @@ function openPortsHint(manager: string | null): string {
 }
 
 /**
- * Checks whether the FORWARD chain drops the packets of workloads. `isNative` is true if ovl's rules are in nf_tables
- * tables of its own. Exported for tests.
+ * Checks whether the FORWARD chain drops the packets of workloads. `isElsewhere` is true if ovl's rules are not in the
+ * tables that iptables uses. Exported for tests.
  */
-export function forwardFindings(tables: SavedTables, isNative = false): Finding[] {
+export function forwardFindings(tables: SavedTables, isElsewhere = false): Finding[] {
   const filter = tables.get("filter")
   const rules = filter?.chains.get("FORWARD") ?? []
   const name = "firewall: FORWARD"
@@ -212,10 +223,10 @@ export function forwardFindings(tables: SavedTables, isNative = false): Finding[
     ]
   if (filter?.policies.get("FORWARD") !== "DROP") return []
   if (ours >= 0) return [ok("the policy is DROP; ovl's chain accepts packets of workloads before it", name)]
-  if (!isNative) return [ok("the policy is DROP; ovl adds rules for workloads when the first one starts", name)]
+  if (!isElsewhere) return [ok("the policy is DROP; ovl adds rules for workloads when the first one starts", name)]
   return [
     (rules.some((rule) => rule.includes(EGRESS_BRIDGE_NAME)) ? warning : failed)(
-      "the policy is DROP, which ovl's native tables do not outweigh: it applies to the packets of workloads",
+      "the policy is DROP, which ovl's rules in other tables do not outweigh: it applies to the packets of workloads",
       `let ovl change over to iptables, or accept \`-i ${EGRESS_BRIDGE_NAME}\`, its replies and translated connections in FORWARD`,
       name,
     ),

@@ -17,8 +17,10 @@ import {
 import {
   acceptsRules,
   hasIptables,
+  hasNftIptables,
   parseSaveText,
   restoreLegacyRules,
+  restoreNftRules,
   restoreRules,
   saveLegacyRules,
   targetOf,
@@ -56,10 +58,10 @@ export const legacyPlace: RulesPlace = {
 
 export const PLACES: readonly RulesPlace[] = [sharedTables, ownTables, legacyPlace]
 
-function byIptables(place: RulesPlace): RulesBackend {
+function byIptables(place: RulesPlace, restore = restoreRules): RulesBackend {
   const write = function* (family: Family, { wanted, changes }: FamilyChange) {
     const text = TABLES.map((table) => tableText(table, wanted[table], changes.get(table)!)).join("")
-    if (text !== "") yield* restoreRules(family, text)
+    if (text !== "") yield* restore(family, text)
   }
   return { place, isNative: false, write }
 }
@@ -70,13 +72,17 @@ function byNetlink(place: RulesPlace, prefix: string): RulesBackend {
 
 const IPTABLES_NFT = byIptables(sharedTables)
 const IPTABLES_LEGACY = byIptables(legacyPlace)
+/** These back ends write to the tables that the program `iptables` used before the administrator switched it. */
+const FORMER_NFT = byIptables(sharedTables, restoreNftRules)
+const FORMER_LEGACY = byIptables(legacyPlace, restoreLegacyRules)
 const NATIVE = byNetlink(ownTables, NATIVE_TABLE_PREFIX)
 const NATIVE_IN_PLACE = byNetlink(sharedTables, "")
 
 export class BackendChoice {
   /** The input that iptables has refused for each family, and the time of the refusal. */
   readonly #refused = new Map<Family, { text: string; at: number }>()
-  readonly #heldBack = new Set<Family>()
+  /** For each family, the tables that ovl's rules cannot leave because the administrator has rules in their OVL-USER. */
+  readonly #heldIn = new Map<Family, RulesPlace>()
 
   /** True while iptables counts as refusing the rules. The chosen back end can then change with time alone. */
   get isProvisional(): boolean {
@@ -84,29 +90,35 @@ export class BackendChoice {
   }
 
   /**
-   * Chooses the back end, which is iptables wherever iptables works. A switch between iptables and native rules never
-   * leaves behind the administrator's rules that ovl's rules jump to, or a policy that ovl's rules must override.
-   * `restoreText` returns the input of iptables for a host without rules.
+   * Chooses the back end, which is iptables wherever iptables works. A change of the back end never leaves behind the
+   * administrator's rules that ovl's rules jump to, and one to native rules no policy that ovl's rules must override.
+   * `restoreText` returns the input of iptables for a host without rules. `wasLegacy` is true if ovl has rules in
+   * iptables-legacy.
    */
-  *choose(family: Family, restoreText: () => string): Steps<RulesBackend> {
+  *choose(family: Family, restoreText: () => string, wasLegacy: boolean): Steps<RulesBackend> {
     const own = yield* ownTables.read(family)
     if (own.get("filter")?.chains.get(USER_CHAIN)?.length) {
-      this.#heldBack.add(family)
+      this.#heldIn.set(family, ownTables)
       return NATIVE
     }
-    this.#heldBack.delete(family)
     const backend = hasIptables(family)
       ? tryOr(null, () => (usesNfTables(family) ? IPTABLES_NFT : IPTABLES_LEGACY))
       : null
+    const former = backend && formerBackend(backend, family, wasLegacy)
+    if (former && (yield* wouldLoseUserRules(former.place, backend.place, family))) {
+      this.#heldIn.set(family, former.place)
+      return former
+    }
+    this.#heldIn.delete(family)
     if (backend === null) this.#refused.delete(family)
     else if (!(yield* this.#isRefused(family, own.get("filter")?.chains.size ? restoreText : null))) return backend
     const shared = (yield* sharedTables.read(family)).get("filter")
     return shared?.hasOthers && shared.chains.size > 0 ? NATIVE_IN_PLACE : NATIVE
   }
 
-  /** Returns true if the last choice was native rules because the administrator has native rules in OVL-USER. */
-  isHeldBack(family: Family): boolean {
-    return this.#heldBack.has(family)
+  /** Returns the tables of the last choice if it was made because the administrator has rules in their OVL-USER. */
+  heldIn(family: Family): RulesPlace | undefined {
+    return this.#heldIn.get(family)
   }
 
   /** Returns true if iptables refuses these rules even in an empty namespace. Call it after a write has failed. */
@@ -125,6 +137,20 @@ export class BackendChoice {
     if (last) return performance.now() - last.at < IPTABLES_RETRY_MS || (yield* this.refuses(family, last.text))
     return restoreText !== null && (yield* this.refuses(family, restoreText()))
   }
+}
+
+/** Returns the other back end of iptables if ovl's rules may still be in its tables, and else null. */
+function formerBackend(present: RulesBackend, family: Family, wasLegacy: boolean): RulesBackend | null {
+  if (present === IPTABLES_NFT) return wasLegacy ? FORMER_LEGACY : null
+  return !wasLegacy && hasNftIptables(family) ? FORMER_NFT : null
+}
+
+/** Returns true if ovl's rules are in the tables `from`, whose OVL-USER has more rules than that of the tables `to`. */
+function* wouldLoseUserRules(from: RulesPlace, to: RulesPlace, family: Family): Steps<boolean> {
+  const former = (yield* from.read(family)).get("filter")?.chains
+  const count = former?.get(USER_CHAIN)?.length
+  if (!count || former.size === 1) return false
+  return count > ((yield* to.read(family)).get("filter")?.chains.get(USER_CHAIN)?.length ?? 0)
 }
 
 /**

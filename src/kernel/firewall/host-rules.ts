@@ -33,7 +33,7 @@ import { PORTS_CHAIN } from "./port-chains.ts"
 import { portFamilies } from "./port-map.ts"
 import { toIptables } from "./rule.ts"
 import { DOCKER_USER_CHAIN, SOURCE_NAT_CHAIN, type WantedTable, wantedTables } from "./rules.ts"
-import { heldBack, leftBehind, type UserRulesReader } from "./user-chains.ts"
+import { heldBack, heldInFormer, leftBehind, type UserRulesReader } from "./user-chains.ts"
 
 const FAMILIES: readonly Family[] = [4, 6]
 const NO_RULES: FirewallState = { vxlan: null, egress: null }
@@ -186,7 +186,8 @@ export class HostRules {
 
   private *backendFor(rules: FamilyRules): Steps<RulesBackend> {
     this.requireLegacyProgram(rules.family)
-    const backend = yield* this.choice.choose(rules.family, () => probeText(rules))
+    const wasLegacy = this.saved.read().legacyFamilies.includes(rules.family)
+    const backend = yield* this.choice.choose(rules.family, () => probeText(rules), wasLegacy)
     if (rules.family === 4) this.isNative = backend.isNative
     return backend
   }
@@ -273,11 +274,13 @@ export class HostRules {
    * daemon ran.
    */
   private *searchOtherPlaces(backend: RulesBackend, family: Family): Steps<OtherPlaces> {
+    const heldIn = this.choice.heldIn(family)
+    if (heldIn && heldIn !== ownTables) return { former: [], apart: [heldInFormer(family, heldIn)] }
     if (this.onlyPlaces.get(family) === backend.place) return { former: [], apart: [] }
     this.onlyPlaces.delete(family)
     const former: RulesPlace[] = []
     const apart: Problem[] = []
-    const isHeldBack = this.choice.isHeldBack(family)
+    const isHeldBack = heldIn === ownTables
     for (const place of PLACES.filter((each) => each !== backend.place)) {
       const installed = yield* place.read(family)
       const filter = installed.get("filter")

@@ -108,6 +108,20 @@ export function* restoreLegacyRules(family: Family, text: string): Steps<void> {
   yield* run(legacyProgram(family, "restore"), RESTORE_OPTIONS, text)
 }
 
+/** Returns true if iptables-nft-restore is installed under that name. */
+export function hasNftIptables(family: Family): boolean {
+  return findProgram(nftRestoreName(family)) !== null
+}
+
+/** Applies the output of `restoreText` with iptables-nft-restore, even while the host uses iptables-legacy. */
+export function* restoreNftRules(family: Family, text: string): Steps<void> {
+  yield* run(nftRestoreName(family), RESTORE_OPTIONS, text)
+}
+
+function nftRestoreName(family: Family): string {
+  return `${family === 4 ? "iptables" : "ip6tables"}-nft-restore`
+}
+
 function legacyName(family: Family, verb: "save" | "restore"): string {
   return `${family === 4 ? "iptables" : "ip6tables"}-legacy-${verb}`
 }

@@ -43,9 +43,17 @@ export class UserRulesReader {
 
 /** Builds the problem that the administrator's rules in `former` have no effect, since ovl's rules are in `used`. */
 export function leftBehind(family: Family, former: RulesPlace, used: RulesPlace): Problem {
-  const program = `${programOf(family)}-${former === sharedTables ? "nft" : "legacy"}`
+  const program = variantOf(family, former)
   const message = `your rules in ${USER_CHAIN} of ${program} have no effect: ovl's rules are in ${used.name}`
   const hint = `add them to ${USER_CHAIN} there, then: ${program} -F ${USER_CHAIN}`
+  return { code: "firewall_backend_mismatch", level: "error", message, hint }
+}
+
+/** Builds the problem that the administrator's rules keep ovl's rules in `former`, which `iptables` no longer uses. */
+export function heldInFormer(family: Family, former: RulesPlace): Problem {
+  const program = variantOf(family, former)
+  const message = `your rules in ${USER_CHAIN} keep ovl's in ${program}, which ${programOf(family)} no longer uses`
+  const hint = `add them to a chain ${USER_CHAIN} in ${programOf(family)}, then: ${program} -F ${USER_CHAIN}`
   return { code: "firewall_backend_mismatch", level: "error", message, hint }
 }
 
@@ -61,6 +69,10 @@ export function heldBack(family: Family): Problem {
 export function changeoverHint(family: Family): string {
   const flush = `nft flush chain ${family === 4 ? "ip" : "ip6"} ${NATIVE_TABLE_PREFIX}filter ${USER_CHAIN}`
   return `to change over, add them to a chain ${USER_CHAIN} in ${programOf(family)}, then: ${flush}`
+}
+
+function variantOf(family: Family, place: RulesPlace): string {
+  return `${programOf(family)}-${place === sharedTables ? "nft" : "legacy"}`
 }
 
 function programOf(family: Family): string {
