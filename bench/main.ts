@@ -98,7 +98,7 @@ const ABOUT: Record<string, string> = {
     "A write through ovl takes two requests over HTTP, and the second is a transaction with compares, not a PUT.",
 }
 const BENCHMARKS = Object.values(GROUPS).flat()
-/** Those that `--released` runs. */
+/** The benchmarks that `--released` runs unless others are named. */
 const COMPARED = [
   attach,
   daemon,
@@ -120,7 +120,7 @@ const OPTIONS = {
 }
 
 function choose(names: string[], options: Values<typeof OPTIONS>): Benchmark[] {
-  const offered = options.released ? COMPARED : BENCHMARKS
+  const offered = options.released && names.length === 0 ? COMPARED : BENCHMARKS
   const known = offered.map(({ name }) => name)
   for (const name of names) oneOf(known, name, "benchmark")
   const chosen = offered.filter(({ name }) => names.length === 0 || names.includes(name))

@@ -34,7 +34,9 @@ export class WireguardDevice {
   /** Replaces the tunnel of this name. */
   up(file: string, name = "wg0"): void {
     this.down(name)
-    const script = `umask 077; cat > /run/${name}.conf; wg-quick up /run/${name}.conf > /run/log 2>&1 || { cat /run/log >&2; exit 1; }`
+    // The time limit is below that of a host's commands, so that the log shows the command at which wg-quick hangs.
+    const script = `umask 077; cat > /run/${name}.conf
+timeout -s KILL 25 wg-quick up /run/${name}.conf > /run/log 2>&1 || { cat /run/log >&2; exit 1; }`
     this.machine.sh(script, { input: `${file}\n` })
   }
 
