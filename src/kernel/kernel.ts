@@ -239,10 +239,11 @@ export interface Kernel {
   /**
    * Lets the open connections of the published ports, and the guards of the host, of its workloads, of VXLAN and of
    * closed egress, outlast a flush of all rules, until the next call or `close`. `closedBridges` are the bridges from
-   * which workloads with closed egress send.
+   * which workloads with closed egress send. Set `areRulesWritten` only right after `applyFirewall` or a comparison
+   * without a difference, because the call then ends the drops that a flush has begun.
    * It also extends the life of half-closed connections, which outlasts `close`. Errors: `sysctl_failed`.
    */
-  keepThroughFlush(state: FirewallState, closedBridges: readonly string[]): void
+  keepThroughFlush(state: FirewallState, closedBridges: readonly string[], areRulesWritten: boolean): void
   /**
    * Deletes tracked connections that came in by the `changed` ports and lead elsewhere than `published` says now, so
    * that their next packet passes the NAT rules again. Returns their number, or 0 if the kernel does not list

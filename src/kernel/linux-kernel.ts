@@ -376,8 +376,10 @@ export class LinuxKernel implements Kernel {
     this.untracked.set(vxlan)
   }
 
-  keepThroughFlush(state: FirewallState, closedBridges: readonly string[]): void {
-    this.kept.set(state, closedBridges, this.saved.read().legacyFamilies.length > 0)
+  keepThroughFlush(state: FirewallState, closedBridges: readonly string[], areRulesWritten: boolean): void {
+    const { legacyFamilies, ipv6Rules } = this.saved.read()
+    const usesOnlyLegacy = legacyFamilies.includes(4) && (legacyFamilies.includes(6) || !ipv6Rules)
+    this.kept.set(state, { closedBridges, usesOnlyLegacy, areRulesWritten })
     keepHalfClosed(hasPublishedPorts(state), this.saved)
   }
 
@@ -436,7 +438,11 @@ export class LinuxKernel implements Kernel {
 
   watch(): KernelWatch {
     this.watching?.close()
-    this.watching = new LinuxKernelWatch(this.namespaces, () => Object.keys(this.saved.read().sysctls))
+    this.watching = new LinuxKernelWatch(
+      this.namespaces,
+      () => Object.keys(this.saved.read().sysctls),
+      () => this.saved.read().legacyFamilies.length > 0,
+    )
     return this.watching
   }
 

@@ -87,6 +87,17 @@ describeAsRoot("a spare supervisor", () => {
     expect({ pid: find("unrecorded").pid, output: output() }).toEqual({ pid: command, output: "started\n" })
   })
 
+  test("such a command is still known to a later daemon after its log was rotated", async () => {
+    const { command, output } = await killDuringRun("rotated", "command")
+    node.machine.run(`kill -CONT ${command}`)
+    await until(() => output() !== "", "the command has started")
+    await node.resume()
+    node.machine.run("mv /run/ovl/workloads/rotated.log /run/rotated.log.1")
+    await node.resume()
+    await until(() => find("rotated").pid !== null, "the workload has a process")
+    expect(find("rotated").pid).toBe(command)
+  })
+
   test("a spare that reads its task after the daemon was killed leaves the command to the next daemon", async () => {
     const { supervisor, output } = await killDuringRun("late", "supervisor")
     await node.resume()

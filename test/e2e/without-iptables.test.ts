@@ -198,17 +198,20 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     { from: "legacy", to: "nft", before: useLegacyIptables, change: restoreIptables },
   ])("the administrator's rules hold through a switch from $from to $to", async ({ from, to, before, change }) => {
     const hasOwnRules = (variant: string) => machine.run(`iptables-${variant}-save`).includes("-j OVL-FORWARD")
+    /** Empties a chain of ovl in this back end, and waits until the daemon has compared and written its rules. */
+    const isRepaired = (variant: string) => {
+      machine.run(`iptables-${variant} -F OVL-FORWARD`)
+      const isBack = () => machine.run(`iptables-${variant} -S OVL-FORWARD`).includes("-j OVL-USER")
+      return until(isBack, `the chain is repaired in iptables-${variant}`)
+    }
     before(machine)
     await serve()
-    machine.run(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
+    machine.sh(`iptables -A OVL-USER -d ${OUTSIDE} -m comment --comment "not to the outside" -j DROP`)
     expect(finding("iptables")?.level).toBe("ok")
     change(machine)
     machine.run(["nft", "add table inet other; delete table inet other"])
     await until(() => apart() !== undefined, "the status names the switch", CHANGEOVER_MS)
-    // The flushed chain must be written again where ovl's rules are.
-    machine.run(`iptables-${from} -F OVL-FORWARD`)
-    machine.run(["nft", "add table inet other; delete table inet other"])
-    await until(() => machine.run(`iptables-${from} -S OVL-FORWARD`).includes("-j OVL-USER"), "the chain is repaired")
+    await isRepaired(from)
     expect({ outside: reaches(OUTSIDE), doctor: finding("iptables")?.level, health: node.status().health }).toEqual({
       outside: false,
       doctor: "failed",
@@ -216,9 +219,14 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     })
     expect(ask({ machine: cluster.outside }, node.address, 8080)).toStartWith("a ")
     expect(apart()!.message).toBe(finding("iptables")!.detail)
-    const flush = apart()!.hint.split("then: ")[1]
-    machine.sh(`iptables -N OVL-USER; iptables -A OVL-USER -d ${OUTSIDE} -j DROP; ${flush}`)
-    await until(() => apart() === undefined, "the status follows", CHANGEOVER_MS)
+    const { message, hint } = apart()!
+    machine.sh(hint.split("`")[1]!)
+    await isRepaired(from)
+    expect(apart()?.message).toBe(message)
+    machine.sh(hint.split("then: ")[1]!)
+    await until(() => apart() === undefined, "the status follows")
+    await isRepaired(to)
+    expect(node.status().problems.map(({ code }) => code)).not.toContain("user_rules_lost")
     expect({ from: hasOwnRules(from), to: hasOwnRules(to), outside: reaches(OUTSIDE) }).toEqual({
       from: false,
       to: true,
@@ -227,11 +235,12 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     expect(finding("iptables")?.level).toBe("ok")
   })
 
-  test("status and doctor name the administrator's rules in the tables that ovl's rules have left", async () => {
+  test("status and doctor name the administrator's rules that a switch after `down` has left without effect", async () => {
     await serve()
     machine.run(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
-    machine.sh("iptables-legacy -N OVL-USER; iptables-legacy -A OVL-USER -d 192.0.2.1 -j DROP")
+    node.ovl("down --all")
     useLegacyIptables(machine)
+    await serve()
     await changesOver("filter", false)
     expect([reaches(OUTSIDE), finding("iptables")?.level]).toEqual([true, "failed"])
     expect([node.status().health, apart()?.message]).toEqual(["degraded", finding("iptables")!.detail])

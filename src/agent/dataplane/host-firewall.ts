@@ -78,7 +78,8 @@ export class HostFirewall implements Part {
       this.#countClosedSources(after, 1)
       this.#countClosedSources(before, -1)
       // The listener must not throw. The next check of the rules repeats the call, and reports its error.
-      if (!Bun.deepEquals(former, this.#closedBridges())) tryOr(undefined, () => this.#keepThroughFlush())
+      if (!Bun.deepEquals(former, this.#closedBridges()))
+        tryOr(undefined, () => this.#keepThroughFlush({ areRulesWritten: false }))
     })
   }
 
@@ -307,8 +308,8 @@ export class HostFirewall implements Part {
     this.#sources.afterNat(inputs)
   }
 
-  #keepThroughFlush(): void {
-    if (this.#written) this.deps.kernel.keepThroughFlush(this.#written.rules, this.#closedBridges())
+  #keepThroughFlush({ areRulesWritten }: { areRulesWritten: boolean }): void {
+    if (this.#written) this.deps.kernel.keepThroughFlush(this.#written.rules, this.#closedBridges(), areRulesWritten)
   }
 
   #closedBridges(): string[] {
@@ -331,7 +332,7 @@ export class HostFirewall implements Part {
     this.#written = { inputs, rules }
     this.#published = ports
     kernel.untrackVxlan(ownVxlan(rules, clusterState.nodes.get(nodeId)?.address))
-    this.#keepThroughFlush()
+    this.#keepThroughFlush({ areRulesWritten: true })
     onPublished?.(servicePorts ? [...ports, ...loopbackPorts(servicePorts)] : ports)
     this.#stale.servicePortsChanged(servicePorts, wasRepaired)
     if (before === null) return

@@ -79,6 +79,9 @@ export function loadRecords(runDir: string, stateFiles: StateFiles, intact?: Int
     if (record.status === "running" && record.restart !== "no" && record.supervisor === null) {
       record.supervisor = supervisors.find(record)
       refreshCommand(runDir, record)
+      // A later daemon could not find the supervisor by its log if logrotate has renamed that file.
+      if (record.supervisor && stateFiles.isDaemon)
+        recordFile(runDir, stateFiles, localName(record)).file.trySave(record)
     }
   return records
 }

@@ -60,8 +60,8 @@ export async function supervise(argument: string): Promise<number> {
   const log = openSync(task.log, "a", 0o600)
   dup2(log, 2)
   closeSync(log)
-  // A starting daemon recognises a supervisor by that descriptor. If the daemon of this spare has already ended, the
-  // next one may have missed the spare and started the command itself.
+  // A starting daemon recognises a supervisor by its standard error. If the daemon of this spare has already ended,
+  // the next one may have missed the spare and started the command itself.
   if (parentOf(process.pid) !== task.daemon) return dismiss(waiting.child).then(() => 0)
   return superviseCommand(dir, task, waiting)
 }

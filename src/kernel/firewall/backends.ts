@@ -90,8 +90,9 @@ export class BackendChoice {
   }
 
   /**
-   * Chooses the back end, which is iptables wherever iptables works. A change of the back end never leaves behind the
-   * administrator's rules that ovl's rules jump to, and one to native rules no policy that ovl's rules must override.
+   * Chooses the back end, which is iptables wherever iptables works. ovl's rules stay in their present tables while the
+   * administrator has rules in OVL-USER there. Native rules go into the tables of iptables if these have a policy that
+   * ovl's rules must override.
    * `restoreText` returns the input of iptables for a host without rules. `wasLegacy` is true if ovl has rules in
    * iptables-legacy.
    */
@@ -105,7 +106,7 @@ export class BackendChoice {
       ? tryOr(null, () => (usesNfTables(family) ? IPTABLES_NFT : IPTABLES_LEGACY))
       : null
     const former = backend && formerBackend(backend, family, wasLegacy)
-    if (former && (yield* wouldLoseUserRules(former.place, backend.place, family))) {
+    if (former && (yield* hasEffectiveUserRules(former.place, family))) {
       this.#heldIn.set(family, former.place)
       return former
     }
@@ -116,7 +117,7 @@ export class BackendChoice {
     return shared?.hasOthers && shared.chains.size > 0 ? NATIVE_IN_PLACE : NATIVE
   }
 
-  /** Returns the tables of the last choice if it was made because the administrator has rules in their OVL-USER. */
+  /** Returns the tables in which the administrator's rules have kept ovl's rules at the last `choose`, if any. */
   heldIn(family: Family): RulesPlace | undefined {
     return this.#heldIn.get(family)
   }
@@ -145,12 +146,10 @@ function formerBackend(present: RulesBackend, family: Family, wasLegacy: boolean
   return !wasLegacy && hasNftIptables(family) ? FORMER_NFT : null
 }
 
-/** Returns true if ovl's rules are in the tables `from`, whose OVL-USER has more rules than that of the tables `to`. */
-function* wouldLoseUserRules(from: RulesPlace, to: RulesPlace, family: Family): Steps<boolean> {
-  const former = (yield* from.read(family)).get("filter")?.chains
-  const count = former?.get(USER_CHAIN)?.length
-  if (!count || former.size === 1) return false
-  return count > ((yield* to.read(family)).get("filter")?.chains.get(USER_CHAIN)?.length ?? 0)
+/** Returns true if these tables have ovl's chains, and the administrator has rules in their OVL-USER. */
+function* hasEffectiveUserRules(place: RulesPlace, family: Family): Steps<boolean> {
+  const chains = (yield* place.read(family)).get("filter")?.chains
+  return !!chains?.get(USER_CHAIN)?.length && chains.size > 1
 }
 
 /**

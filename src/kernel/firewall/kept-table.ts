@@ -68,26 +68,31 @@ export function removeUnmarkTable(): void {
   new OwnedTable(HOST_NAMESPACE, UNMARK_TABLE).ensure(null)
 }
 
+/** `Kernel.keepThroughFlush` describes the first two fields. */
+export interface KeepOptions {
+  closedBridges: readonly string[]
+  areRulesWritten: boolean
+  /** True if ovl's chains of every family are in iptables-legacy, which a flush leaves in place. */
+  usesOnlyLegacy: boolean
+}
+
 export class KeptTable {
   #installed: { text: string; nodes: Contents; owner: NetfilterSocket } | null = null
   /** The rules that this kernel does not support. They are not sent again, because a refused transaction is slow. */
   #refusedText: string | null = null
 
-  /**
-   * Writes the table, or removes it if it would be empty. A kernel that refuses the table causes no error. Call this
-   * method after the other rules are written, because it ends the drops of `fallback-filter.ts`.
-   */
-  set(state: FirewallState, closedBridges: readonly string[], usesLegacy: boolean): void {
+  /** Writes the table, or removes it if it would be empty. A kernel that refuses the table causes no error. */
+  set(state: FirewallState, { closedBridges, areRulesWritten, usesOnlyLegacy }: KeepOptions): void {
     const hasClosedEgress = closedBridges.length > 0
-    // A flush leaves the rules of iptables-legacy in place.
-    const flushable = usesLegacy ? { ...state, vxlan: null, egress: null } : state
+    const flushable = usesOnlyLegacy ? { ...state, vxlan: null, egress: null } : state
     // The fallback keeps connections tracked, so it must keep them translated too.
     const hooks = hasPublishedPorts(state) || flushable.egress || hasClosedEgress ? [HOOKS_CHAIN] : []
     const chains = [...hooks, ...keptChains(state, hasClosedEgress), ...fallbackChains(flushable, closedBridges)]
     const text = JSON.stringify([state.servicePorts?.transits, chains.map(({ rules }) => rules.map(toText))])
     if (text === this.#refusedText) return this.remove()
     try {
-      if (chains.length > 0) return this.#write({ ...TABLE, chains, sets: NODE_SETS }, text, nodeElements(flushable))
+      const table = { ...TABLE, chains, sets: NODE_SETS }
+      if (chains.length > 0) return this.#write(table, text, nodeElements(flushable), areRulesWritten)
       this.remove()
       removeUnmarkTable()
     } catch (error) {
@@ -97,7 +102,7 @@ export class KeptTable {
     }
   }
 
-  #write(table: Table, text: string, nodes: Contents): void {
+  #write(table: Table, text: string, nodes: Contents, areRulesWritten: boolean): void {
     const before = this.#installed
     const owner = before?.owner ?? NetfilterSocket.open(HOST_NAMESPACE)
     this.#installed = { text, nodes, owner }
@@ -106,7 +111,8 @@ export class KeptTable {
         ? contentChanges(table, before.nodes, nodes)
         : [...(before ? [DELETION] : []), ...creationOf(table, true), ...contentChanges(table, NO_CONTENTS, nodes)]
     // Both tables share a transaction, so that a kernel which refuses the kept table gets neither.
-    if (compareContents(owner, UNMARK_TABLE, NO_CONTENTS)?.chains.length !== 0)
+    const mayEndDrops = areRulesWritten || before === null
+    if (mayEndDrops && compareContents(owner, UNMARK_TABLE, NO_CONTENTS)?.chains.length !== 0)
       changes.unshift(...(hasTable(owner, UNMARK_TABLE) ? [deletionOf(UNMARK_TABLE)] : []), ...creationOf(UNMARK_TABLE))
     if (changes.length > 0) owner.commit(changes, FAMILY_INET)
   }

@@ -52,8 +52,8 @@ export function leftBehind(family: Family, former: RulesPlace, used: RulesPlace)
 /** Builds the problem that the administrator's rules keep ovl's rules in `former`, which `iptables` no longer uses. */
 export function heldInFormer(family: Family, former: RulesPlace): Problem {
   const program = variantOf(family, former)
-  const message = `your rules in ${USER_CHAIN} keep ovl's in ${program}, which ${programOf(family)} no longer uses`
-  const hint = `add them to a chain ${USER_CHAIN} in ${programOf(family)}, then: ${program} -F ${USER_CHAIN}`
+  const message = `${programOf(family)} was switched, but ovl's rules stay in ${program}, where your rules in ${USER_CHAIN} are still in effect`
+  const hint = `copy your rules with \`${program} -S ${USER_CHAIN} | xargs -L1 ${programOf(family)}\`, then: ${program} -F ${USER_CHAIN}`
   return { code: "firewall_backend_mismatch", level: "error", message, hint }
 }
 

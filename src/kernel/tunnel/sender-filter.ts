@@ -106,7 +106,10 @@ export class SenderFilter {
     return hasChanged ? [NAME] : []
   }
 
-  /** Writes the copy, or with null removes it. A refusal is no error: the kernel then removes the outdated copy. */
+  /**
+   * Writes the copy, or with null removes it. A refused write is no error. It closes the socket that owns the copy, so
+   * no outdated copy stays.
+   */
   setCopy(contents: Contents | null): void {
     try {
       this.#copy?.ensure(contents)

@@ -52,7 +52,9 @@ export class LinuxKernelWatch implements KernelWatch {
    */
   private readonly rules = openRules()
   /** The poller for the host's iptables rules, or null if the kernel reports all their changes. */
-  private readonly legacyRules: LegacyRulesPoller | null
+  private readonly legacyRules = new LegacyRulesPoller(() => this.legacyRulesChanged())
+  /** False if the kernel does not report changes of the rules that `iptables` wrote when the watch began. */
+  private readonly areRulesReported: boolean
   private readonly followed = new Map<NamespacePath, FollowedNamespace>()
   /**
    * The followed paths that no mount pins, whose namespace every `poll` checks. The other paths change only with a
@@ -83,14 +85,17 @@ export class LinuxKernelWatch implements KernelWatch {
   private cancelWait: (() => void) | null = null
   private closed = false
 
-  /** `remembered` returns the sysctl keys that ovl has changed. */
+  /**
+   * `remembered` returns the sysctl keys that ovl has changed. `hasLegacyRules` returns true while ovl has rules in
+   * iptables-legacy.
+   */
   constructor(
     private readonly sockets: NamespaceSockets,
     remembered: () => readonly string[],
+    private readonly hasLegacyRules = () => false,
   ) {
     this.sysctls = new SysctlPoller(remembered)
-    const isReported = this.rules && !usesLegacy(4) && !usesLegacy(6)
-    this.legacyRules = isReported ? null : new LegacyRulesPoller(() => this.legacyRulesChanged())
+    this.areRulesReported = Boolean(this.rules) && !usesLegacy(4) && !usesLegacy(6)
   }
 
   get coversAllNamespaces(): boolean {
@@ -260,7 +265,7 @@ export class LinuxKernelWatch implements KernelWatch {
       this.add(path)
     }
     this.hostNsid ??= this.nsidOf(OWN_NETWORK, false)
-    this.legacyRules?.poll()
+    if (!this.areRulesReported || this.hasLegacyRules()) this.legacyRules.poll()
     // A change on the host may concern the egress bridge's ports: the isolation and hairpin flags of a workload with
     // published ports depend on whether the host's sysctls pass bridged frames through iptables.
     return { ...noChanges(), byOthers, ...(byOthers.has(HOST_NAMESPACE) && { egressPorts: true }) }

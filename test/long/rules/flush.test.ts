@@ -168,6 +168,23 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("after a flush of the r
     })
   })
 
+  test("a workload does not reach its host while only the rules of IPv6 have moved to iptables-legacy", async () => {
+    await withCluster({ nodes: ["one"] }, async (own) => {
+      const one = own.node("one")
+      await startServer(one)
+      one.ovl("network create red --subnet 10.70.0.0/24 --subnet fd00:70::/64")
+      one.ovl("run -d --name app --network red")
+      one.machine.run("iptables -A OVL-USER -d 192.0.2.1 -j DROP")
+      useLegacyIptables(one.machine)
+      await one.resume()
+      await until(() => one.machine.run("ip6tables-legacy-save").includes("-j OVL-INPUT"), "IPv6 has moved")
+      await until(() => one.status().kernel.inSync, "the rules are written")
+      using _frozen = freeze(one)
+      one.machine.run("nft flush ruleset")
+      expect(answering(inNamespace(one, "/run/netns/ovl-app"), [], HOST)).toEqual([])
+    })
+  })
+
   test("closed egress stays closed although iptables-legacy keeps its source NAT", async () => {
     await withCluster({ nodes: ["one"], start: false }, async (own) => {
       const [one, beyond] = [own.node("one"), await Outside.start(own)]
