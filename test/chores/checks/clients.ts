@@ -4,7 +4,7 @@ import { becomesTrue } from "../../support/wait.ts"
 import { peersOf, WireguardDevice } from "../../support/wireguard-device.ts"
 import { type Client, hasQuorum, isOn, isRunning, linkTo, liveWorkloads, type Model, members } from "../model.ts"
 import type { Site } from "../site.ts"
-import { PUBLIC_NAME } from "../steps/clients.ts"
+import { withoutNames } from "../steps/clients.ts"
 import { type Check, differences, type Problem } from "./check.ts"
 import { isSettled } from "./services.ts"
 
@@ -29,7 +29,7 @@ function listingsAndPeers(site: Site, model: Model): Problem[] {
 async function connection(site: Site, model: Model, device: WireguardDevice, client: Client): Promise<Problem[]> {
   const { name, host, network, keyedAt } = client
   const { file } = site.clientFiles.get(keyedAt)!
-  device.up(file.replace(/^DNS.*\n/m, "").replace(PUBLIC_NAME, site.node(host).address))
+  device.up(withoutNames(file, site.node(host).address))
   const hasHandshake = async () => !/\s0$/.test(device.machine.run("wg show wg0 latest-handshakes").trim())
   if (!(await becomesTrue(hasHandshake, HANDSHAKE_WAIT_MS))) return [{ kind: "client", text: `${name}: no handshake` }]
   if (model.closed.includes(network)) return []

@@ -6,7 +6,15 @@ import { DEFAULT, tenantOf } from "../tenancy.ts"
 /** The last byte of the first host's client, which is above the addresses of attached hosts. */
 const FIRST_BYTE = 186
 /** The name in the files. The check replaces it with the host's present address, as dynamic DNS would. */
-export const PUBLIC_NAME = "vpn.test"
+const PUBLIC_NAME = "vpn.test"
+
+/**
+ * Returns a client's file for a machine without a resolver. A node keeps the public address of an attach, so the files
+ * of its later clients have that name too.
+ */
+export function withoutNames(file: string, nodeAddress: string): string {
+  return file.replace(/^DNS.*\n/m, "").replace(PUBLIC_NAME, nodeAddress)
+}
 
 const clientOf = (host: string) => `phone-${host}`
 

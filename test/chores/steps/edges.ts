@@ -10,6 +10,7 @@ import { anyName, type Chore, type Situation } from "../chore.ts"
 import { isReady, isRunning, members, named } from "../model.ts"
 import type { Site } from "../site.ts"
 import { DEFAULT, tenantOf } from "../tenancy.ts"
+import { withoutNames } from "./clients.ts"
 
 const [MEMBER, CLIENT] = ["edge-member", "edge-client"]
 
@@ -24,7 +25,7 @@ async function use(site: Site, { host, step, operands: [network] }: Situation): 
   node.ovl(`route rm ${route}`)
   const file = node.ovl(`attach --network ${network} --wireguard ${CLIENT}`)
   await site.cluster.withVisitor(async (machine, underlayAddress) => {
-    new WireguardDevice(machine, underlayAddress).up(file.replace(/^DNS.*\n/m, ""))
+    new WireguardDevice(machine, underlayAddress).up(withoutNames(file, node.address))
     const address = node.endpoint(CLIENT).ip!.split("/")[0]!
     await eventually("the client answers", () => pings(address), WAIT_TIMEOUT_MS)
     node.ovl(`detach ${CLIENT}`)
