@@ -26,8 +26,13 @@ export async function runWorker(work: WorkerTask, onOutput: (line: WorkerOutput)
   })
   let continues = true
   let isSilent = false
+  let hangs = false
+  const kill = () => child.kill()
+  // The failure of another worker ends this process, and this worker must not run on without it.
+  process.once("exit", kill)
   const watch = setInterval(() => {
-    if (isSilent) child.kill()
+    hangs = isSilent
+    if (hangs) kill()
     isSilent = true
   }, SILENCE_MAX_MS)
   for await (const line of linesOf(child.stdout)) {
@@ -37,5 +42,7 @@ export async function runWorker(work: WorkerTask, onOutput: (line: WorkerOutput)
   }
   clearInterval(watch)
   const status = await child.exited
+  process.off("exit", kill)
+  if (hangs) throw new Error(`a worker printed nothing for ${SILENCE_MAX_MS / 1_000} s: it hangs, or gets no processor`)
   if (continues && status !== 0) throw new Error(`a worker ended with status ${status}`)
 }
