@@ -19,7 +19,9 @@ const STEPS = parseSteps(`
   h2: ovl name add blue *.apps.lan --to=198.18.9.2
   h2: ovl name add blue home.arpa --forward=198.18.9.1
   h2: ovl network connect red w2
+  h2: attach-client red
   h2: use-edges red --node=h1
+  h1: detach-client phone-h2
   h1: apply-export
   h1: ovl backup save
   h2: reboot
