@@ -54,6 +54,7 @@ export function newWorkload(model: Model, given: Given): Workload {
     sources: null,
     egressNetwork: null,
     isEgressWithheld: false,
+    takenFrom: [],
     mayLackPort: false,
     mayRun: false,
     isUnreported: false,
@@ -141,6 +142,11 @@ function comeBack(model: Model, workload: Workload): void {
 
 /** Call when networks were removed or replaced. `closed` names the networks that were closed until then. */
 export function noteLostNetworks(model: Model, closed: readonly string[]): void {
+  for (const workload of model.workloads)
+    workload.takenFrom = workload.takenFrom.flatMap((each) => {
+      if (each.isRemoved || named(model.networks, each.name)) return each
+      return model.closedEgress.includes(each.name) ? { ...each, isRemoved: true } : []
+    })
   for (const workload of model.workloads.filter(({ kind }) => kind === "command"))
     for (const link of workload.links) {
       const { name, createdAt } = link.network
@@ -173,9 +179,10 @@ export function obstacleTo(model: Model, { network, lostAs, hadClosedEgress, was
 }
 
 /** Whether a command has lost a network with closed egress, and none of the links `joined` closes its egress. */
-function lacksClosure(model: Model, { links }: Workload, joined: readonly Link[]): boolean {
+function lacksClosure(model: Model, { links, takenFrom }: Workload, joined: readonly Link[]): boolean {
   const isClosed = joined.some(({ network }) => model.closedEgress.includes(network.name))
-  return !isClosed && links.some(({ lostAs, hadClosedEgress }) => lostAs && hadClosedEgress)
+  const wasTaken = takenFrom.some(({ name, isRemoved }) => isRemoved || model.closedEgress.includes(name))
+  return !isClosed && (wasTaken || links.some(({ lostAs, hadClosedEgress }) => lostAs && hadClosedEgress))
 }
 
 /** A command gets its address back in a network that is new, unless another one may ask for it or need a new one. */

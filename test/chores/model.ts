@@ -107,6 +107,8 @@ export interface Workload {
   egressNetwork: string | null
   /** It has no egress, because it has lost the network that closed its egress. */
   isEgressWithheld: boolean
+  /** The networks on which its endpoints were taken over. A removed one stays listed only if its egress was closed. */
+  takenFrom: { name: string; isRemoved: boolean }[]
   /** It was without egress at some time, so its port may be reported as lost. */
   mayLackPort: boolean
   pidsLimit: number | null

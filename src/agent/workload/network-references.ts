@@ -149,8 +149,9 @@ export function describeEndpoints(
   })
   const kept = record.networks.map((each) => joined.find((other) => isFormerOf(each, other)) ?? withoutEndpoint(each))
   setNetworks(record, [...new Set([...kept, ...joined])])
-  // Egress that is withheld for a lost network keeps its interface name, so that it can return.
-  if (kept.some(({ lost, closedEgress }) => lost && closedEgress) && !endpoints.some(({ egress }) => egress)) return
+  // Egress that is withheld for a missing network keeps its interface name, so that it can return.
+  const lacksClosure = kept.some((each) => each.closedEgress && !joined.some(({ id }) => id === each.id))
+  if (lacksClosure && !endpoints.some(({ egress }) => egress)) return
   const isBehindRouter = endpoints.some(hasDefaultRoute) && !hasOwnDefaultRoute(record)
   record.egressIfname =
     endpoints.find(({ egress }) => egress)?.egress?.ifname ?? (isBehindRouter ? CONTAINER_EGRESS_IFNAME : null)

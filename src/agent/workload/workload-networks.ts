@@ -70,7 +70,9 @@ export class WorkloadNetworks {
     this.#deps = options
     options.edge.lacksClosure = (endpoint) => {
       const record = kindOf(endpoint) === "workload" && table.get({ name: endpoint.workload, tenant: endpoint.tenant })
-      return record ? record.networks.length > 1 && this.#missingClosure(record) !== undefined : false
+      // During a connect, the record does not list the endpoint's network yet.
+      if (!record || record.networks.every(({ id }) => id === endpoint.networkId)) return false
+      return this.#missingClosure(record) !== undefined
     }
     void options.synced.then(() => {
       this.#isSynced = true

@@ -265,6 +265,7 @@ const connect: Chore = {
     // A warning about a changed address lasts until a further connect.
     link.hasRejoined = isAccepted === true
     workload.links.splice(workload.links.filter((each) => !later.includes(each)).length, 0, link)
+    workload.takenFrom = workload.takenFrom.filter(({ name }) => name !== network.name)
     const wasWithheld = workload.isEgressWithheld
     noteChange(model, workload)
     if (wasWithheld) startWaiting(model)

@@ -19,6 +19,7 @@ function stranded(model: Model): Workload[] {
 const victimOf = ({ model, operands: [name] }: Situation) => named(stranded(model), name)
 
 function disconnect(model: Model, workload: Workload): void {
+  workload.takenFrom.push(...workload.links.map(({ network }) => ({ name: network.name, isRemoved: false })))
   workload.links = []
   hostOf(model, workload).hasTakeover = true
   noteChange(model, workload)

@@ -1,9 +1,6 @@
-/** A list of chores with closed egress and `--publish-from`. */
-import { expect } from "bun:test"
-import { programsOf } from "../../chores/programs.ts"
-import { describeFailure } from "../../chores/report.ts"
+/** Lists of chores with closed egress and `--publish-from`. */
+import { expectToPass } from "../../chores/expect-to-pass.ts"
 import { parseSteps } from "../../chores/step.ts"
-import { walk } from "../../chores/walk.ts"
 import { NOT_ROOT, testUnless } from "../../support/needs.ts"
 
 const STEPS = parseSteps(`
@@ -34,12 +31,29 @@ const STEPS = parseSteps(`
   h1: ovl network create red --subnet=10.65.1.0/24 --subnet=fd00:65:1::/64
   h1: set-egress red --closed-egress`)
 
+const TAKEOVER = parseSteps(`
+  h1: ovl serve
+  h2: ovl join
+  h1: ovl network create red --subnet=10.65.1.0/24
+  h1: ovl network create gold --subnet=10.65.3.0/24
+  h2: ovl run -d --name=w3 --network=red --restart=always -- chores-service w3
+  h2: power-off
+  h1: ovl endpoint rm w3
+  h2: power-on
+  h1: set-egress red --closed-egress
+  h2: ovl network connect gold w3
+  h1: set-egress red --open-egress
+  h1: set-egress red --closed-egress
+  h1: ovl network rm red --force`)
+
 testUnless(NOT_ROOT)(
   "closed egress, its rules and the sources of ports hold over reboots, a flush, a restore and a lost network",
-  async () => {
-    const { steps, failure } = await walk(STEPS, { programs: programsOf() })
-    if (failure !== null) throw new Error(describeFailure({ steps, failure }))
-    expect(steps).toHaveLength(STEPS.length)
-  },
+  () => expectToPass("perimeter", STEPS),
+  600_000,
+)
+
+testUnless(NOT_ROOT)(
+  "a workload whose endpoint was taken over has egress by another network only while the lost one is open",
+  () => expectToPass("perimeter-takeover", TAKEOVER),
   600_000,
 )
