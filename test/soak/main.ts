@@ -63,7 +63,7 @@ async function soak(options: Values<typeof OPTIONS>): Promise<boolean> {
       await pause
     } while (performance.now() - start < (minutes * 60_000 * sample) / SAMPLES)
     failures += await countFailure("before a sample", () => startIntermittent(cluster))
-    sampler.sample(rounds)
+    await sampler.sample(rounds)
     if (sample % SAMPLES_PER_PROGRESS_LINE !== 0) continue
     console.log(`soak: minute ${Math.round((performance.now() - start) / 60_000)}, ${rounds} rounds`)
     save(keep, cluster, sampler)

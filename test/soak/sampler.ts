@@ -1,9 +1,13 @@
 /** Measures the daemons and their machines from outside, by /proc and the system's tools. */
 import { readdirSync, readFileSync, readlinkSync, statSync } from "node:fs"
 import { tryOr } from "../../src/base/errors.ts"
+import { NONCES_KEPT } from "../../src/cluster/stream/revision-nonces.ts"
+import { NONCES_PREFIX } from "../../src/model/store/keys.ts"
+import { inspectSnapshot } from "../../src/store/snapshot/check.ts"
 import type { TestNode } from "../support/cluster.ts"
 import type { SoakCluster } from "./cluster.ts"
 import type { Series } from "./growth.ts"
+import { send, TIMEOUT_MS } from "./requests.ts"
 
 /** Shell commands that print one line for each object, except for the elements of sets that the kernel lets expire. */
 const OBJECTS = {
@@ -33,23 +37,29 @@ export class Sampler {
   }
 
   /** Adds a value to every series. Call it between two rounds, when the activities have removed their objects. */
-  sample(rounds: number): void {
+  async sample(rounds: number): Promise<void> {
     const { nodes, restarted, labHost } = this.#cluster
     for (const node of nodes) {
       if (node !== restarted) this.#sampleDaemon(node, rounds - this.#rounds)
       this.#sampleMachine(node, node.dataDir)
     }
     this.#sampleMachine(labHost, "/var/lib")
-    this.#sampleRecords(nodes[0]!)
+    await this.#sampleRecords(nodes[0]!)
     this.#rounds = rounds
   }
 
-  /** The free pages of the store's file would hide forgotten records for a long time; a backup has none. */
-  #sampleRecords(server: TestNode): void {
-    const bytes = server.machine.sh(
-      "set -o pipefail; curl -fsS --unix-socket /run/ovl/ovl.sock localhost/api/v1/backup | wc -c",
-    )
-    this.#add(server, "records, bytes", "size", Number(bytes))
+  /**
+   * The free pages of the store's file would hide forgotten records for a long time; a backup has none. Revision nonces
+   * come at one a second, and so reach their limit only after 68 minutes. Only those beyond that limit are counted.
+   */
+  async #sampleRecords(server: TestNode): Promise<void> {
+    let [bytes, nonces] = [0, 0]
+    const backup = await send(server, "/api/v1/backup", { signal: AbortSignal.timeout(TIMEOUT_MS) })
+    await inspectSnapshot(backup.body!, ({ key, value }) => {
+      if (key.startsWith(NONCES_PREFIX) && ++nonces <= NONCES_KEPT) return
+      bytes += key.length + value.length
+    })
+    this.#add(server, "records, bytes", "size", bytes)
   }
 
   #sampleDaemon(node: TestNode, newRounds: number): void {
