@@ -241,7 +241,7 @@ export interface Kernel {
    * closed egress, outlast a flush of all rules, until the next call or `close`. `closedBridges` are the bridges from
    * which workloads with closed egress send. Set `areRulesWritten` only right after `applyFirewall` or a comparison
    * without a difference, because the call then ends the drops that a flush has begun.
-   * It also extends the life of half-closed connections, which outlasts `close`. Errors: `sysctl_failed`.
+   * The call also extends the life of half-closed connections, which outlasts `close`. Errors: `sysctl_failed`.
    */
   keepThroughFlush(state: FirewallState, closedBridges: readonly string[], areRulesWritten: boolean): void
   /**

@@ -51,7 +51,7 @@ export class LinuxKernelWatch implements KernelWatch {
    * nf_tables.
    */
   private readonly rules = openRules()
-  /** The poller for the host's iptables rules, or null if the kernel reports all their changes. */
+  /** The poller for the host's iptables rules. It runs only while the kernel does not report all their changes. */
   private readonly legacyRules = new LegacyRulesPoller(() => this.legacyRulesChanged())
   /** False if the kernel does not report changes of the rules that `iptables` wrote when the watch began. */
   private readonly areRulesReported: boolean
