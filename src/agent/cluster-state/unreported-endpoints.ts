@@ -242,7 +242,7 @@ export class UnreportedEndpoints {
 
   async #create(endpoint: EndpointRecord, takesOver: boolean): Promise<"created" | "updated"> {
     const { cluster, serversKnow, waitForRevision } = this.#deps
-    const spec = { ...specOf(endpoint), ...(takesOver && { takeOver: endpoint.workload }) }
+    const spec = { ...specOf(endpoint, serversKnow), ...(takesOver && { takeOver: endpoint.workload }) }
     const isLikeNew = endpoint.state === "up" && !endpoint.linkLocal
     const update = () => cluster.updateEndpoints([updateOf(endpoint, serversKnow)])
     let outcome: "created" | "updated" = "created"
@@ -357,10 +357,11 @@ function withFreeName(endpoint: EndpointRecord, suffix: string): EndpointRecord 
 }
 
 /** The request that creates the same endpoint. */
-function specOf(endpoint: EndpointRecord): EndpointSpec {
+function specOf(endpoint: EndpointRecord, serversKnow: (feature: Feature) => boolean): EndpointSpec {
   const fields = Object.entries(endpoint).filter(([field]) => field in endpointSpecSchema.shape)
   const spec = { ...(Object.fromEntries(fields) as EndpointSpec), ...bareAddresses(endpoint) }
-  return endpoint.tenant === undefined && !isWireguardClient(endpoint) ? spec : { ...spec, inUse: true }
+  if (!isWireguardClient(endpoint)) return endpoint.tenant === undefined ? spec : { ...spec, inUse: true }
+  return { ...spec, inUse: true, ...(serversKnow("wireguard_revocation") && { inUseSince: endpoint.created }) }
 }
 
 /** Returns the request that brings the cluster's older version of the endpoint up to date, except for its names. */

@@ -163,6 +163,8 @@ export const endpointSpecSchema = z.strictObject({
    * feature `tenants`.
    */
   inUse: z.literal(true).optional(),
+  /** When a WireGuard client that is `inUse` was attached. Needs the feature `wireguard_revocation`. */
+  inUseSince: z.iso.datetime().optional(),
 })
 export type EndpointSpec = z.infer<typeof endpointSpecSchema>
 

@@ -42,6 +42,13 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     webNode.ovl(`run -d --network red --name web --ip ${WEB} --restart always`)
   }
 
+  /** Deletes the server's data and restores it. Its workloads keep running. */
+  async function restore(words: string[]): Promise<void> {
+    await one.stop("SIGKILL")
+    rmSync(one.dataDir, { recursive: true })
+    await one.serve({ extra: ["--restore", ...words] })
+  }
+
   async function reboot(node: TestNode): Promise<void> {
     await cluster.powerOff(node)
     await cluster.powerOn(node)
@@ -81,9 +88,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     await device.connect(attach(two, "tablet"), WEB)
     const backup = await saveBackup(cluster, one)
     attach(two, "later")
-    await one.stop("SIGKILL")
-    rmSync(one.dataDir, { recursive: true })
-    await one.serve({ extra: ["--restore", ...backup, "--revoke-tokens"] })
+    await restore([...backup, "--revoke-tokens"])
     for (const node of [one, two]) await hasNoPeer(node)
     await until(() => one.get<unknown[]>("takeovers").length === 0, "both nodes have confirmed")
     expect(one.ovl("endpoint ls -q")).toBe("web")
@@ -96,6 +101,26 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     await one.resume()
     await until(() => !problemsOf(two).some((code) => /^endpoint|no_server/.test(code)), "n2 has reported its client")
     await device.connect(file, WEB)
+  })
+
+  test("a second restore keeps --revoke-tokens in force for a node that was away, and keeps later clients", async () => {
+    await start(two)
+    const three = await cluster.addNode("n3")
+    await three.join(one)
+    const first = await saveBackup(cluster, one)
+    await device.connect(attach(two, "lost"), WEB)
+    await two.stop()
+    await restore([...first, "--revoke-tokens"])
+    const second = await saveBackup(cluster, one)
+    // A client of the restore's own second counts as revoked.
+    await Bun.sleep(1_000)
+    await until(() => !problemsOf(three).includes("no_server"), "n3 follows the restored server")
+    attach(three, "later")
+    await restore(second)
+    await two.resume()
+    await hasNoPeer(two)
+    expect(device.reaches(WEB)).toBe(false)
+    await until(() => one.ovl("endpoint ls -q") === "later\nweb", "n3 has reported its client")
   })
 
   test("a client of a stopped daemon is detached from another node, which drops its frames", async () => {
@@ -257,6 +282,22 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     await replaceMachine(cluster, one)
     await one.serve({ extra: ["--restore", ...backup] })
     await device.connect(file, WEB)
+  })
+
+  testWithRelease("--revoke-tokens ends a client that a node of 0.4.0 attached after the backup", async () => {
+    two.program = [(released as { path: string }).path]
+    await start(two)
+    const backup = await saveBackup(cluster, one)
+    await device.connect(attach(two, "later"), WEB)
+    await restore([...backup, "--revoke-tokens"])
+    await hasNoPeer(two)
+    expect({ reaches: device.reaches(WEB), endpoints: one.ovl("endpoint ls -q") }).toEqual({
+      reaches: false,
+      endpoints: "web",
+    })
+    const chosen = "later --ip 10.65.10.20"
+    expect(two.try(`attach --network red --wireguard ${chosen} --mac 02:00:00:00:00:20`).stderr).toContain("upgrade n2")
+    await device.connect(attach(two, chosen), WEB)
   })
 
   testWithRelease("status names a client whose node's key is in no store and was lost", async () => {
