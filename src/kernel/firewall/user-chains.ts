@@ -53,7 +53,7 @@ export function leftBehind(family: Family, former: RulesPlace, used: RulesPlace)
 export function heldInFormer(family: Family, former: RulesPlace): Problem {
   const program = variantOf(family, former)
   const message = `${programOf(family)} was switched, but ovl's rules stay in ${program}, where your rules in ${USER_CHAIN} are still in effect`
-  const hint = `copy your rules with \`${program} -S ${USER_CHAIN} | xargs -L1 ${programOf(family)}\`, then: ${program} -F ${USER_CHAIN}`
+  const hint = `copy the chains that your rules jump to, and the rules with \`${program} -S ${USER_CHAIN} | xargs -L1 ${programOf(family)}\`, then: ${program} -F ${USER_CHAIN}`
   return { code: "firewall_backend_mismatch", level: "error", message, hint }
 }
 
