@@ -134,7 +134,7 @@ export const SUITES: readonly Suite[] = [
         listeners membership merger nat node-add node-routes other-routing outside-rules overlay page paths ping podman probe
         release remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         egress-lost-network egress-trace service-changes service-connections service-health
-        fast-path stale subnets takeover tenant-removal trace unattended underlay vtep6 own-names wireguard wireguard-access workload-consul
+        fast-path idle-tunnel stale subnets takeover tenant-removal trace unattended underlay vtep6 own-names wireguard wireguard-access workload-consul
         publish-from user-labs user-rules without-iptables workload-files workload-life workload-limits workload-restarts server-programs stopping-members`,
       ),
     ],

@@ -33,7 +33,13 @@ export function createDiagnostics(
   components: Pick<Components, "observers" | "observations">,
 ) {
   const { requests, log } = common
-  const prober = new Prober({ ...common, requests, onHealth, openSocket: (onPacket) => openProbeSocket(onPacket, log) })
+  const prober = new Prober({
+    ...common,
+    requests,
+    onHealth,
+    onTunnelled: (nodeId, bytes) => tunnel?.countOwnPacket(nodeId, bytes),
+    openSocket: (onPacket) => openProbeSocket(onPacket, log),
+  })
   const paths = new Paths({ ...common, prober, tunnel })
   const peerCauses = new PeerCauses({ ...common, paths, prober, conflict: new AddressConflict(common) })
   const probes = new ProbeCalls({ ...common, prober, paths })

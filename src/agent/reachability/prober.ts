@@ -49,6 +49,11 @@ export interface ProberOptions
    * Called with each packet about the health of service members, which shares the socket. `sender` is a cluster node.
    */
   onHealth?: (packet: HealthPacket, sender: NodeRecord, source: string) => void
+  /**
+   * Called with the size of each probe that passes the tunnel to or from a node. An answer to this node is announced with
+   * its request, because the tunnel's device may count it before the daemon has read it.
+   */
+  onTunnelled?: (nodeId: string, bytes: number) => void
 }
 
 export interface ProbeOptions {
@@ -335,6 +340,7 @@ export class Prober {
       this.#attempts.get(attemptKey(probe.round, probe.from))?.take(probe, clock.monotonic(), clock.now())
       return
     }
+    if (source === node.tunnel?.address) this.#deps.onTunnelled?.(node.id, payload.length)
     const isFull = probe.size > PROBE_SMALL_BYTES
     this.#received.record(probe.round, probe.from, isFull ? { full: true } : { small: true })
     const { round, size, other } = probe
@@ -356,12 +362,17 @@ export class Prober {
   }
 
   #sendOne(node: NodeRecord, what: Pick<Probe, "kind" | "round" | "size" | "other">, port: number): string | null {
-    const { clusterState, nodeId, clusterId, clock } = this.#deps
+    const { clusterState, nodeId, clusterId, clock, onTunnelled } = this.#deps
     const self = clusterState.nodes.get(nodeId)
     if (!self) return "this node's record has not arrived yet"
     const probe = { ...what, cluster: clusterId, from: nodeId, to: node.id, time: clock.now() }
     if ((self.tenants || node.tenants) && node.address !== node.tunnel?.address) return "one of the nodes is limited"
-    return this.#socket.send(probeSource(self, node.address), node.address, encodeProbe(probe), port)
+    const payload = encodeProbe(probe)
+    const refusal = this.#socket.send(probeSource(self, node.address), node.address, payload, port)
+    if (refusal !== null || node.address !== node.tunnel?.address) return refusal
+    onTunnelled?.(node.id, payload.length)
+    if (what.kind === "ask") onTunnelled?.(node.id, payload.length - what.size + what.other)
+    return null
   }
 
   /** The MTU of a network on which only this node and the other one have endpoints. */

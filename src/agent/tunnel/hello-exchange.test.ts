@@ -7,7 +7,7 @@ import { HelloExchange } from "./hello-exchange.ts"
 import { encodeHello } from "./messages.ts"
 import { isSettling, type PeerStatus } from "./peer-status.ts"
 
-const FINDER = { needsHellos: () => false, makeOffer: () => undefined, takeHello() {}, countHello() {} }
+const FINDER = { needsHellos: () => false, makeOffer: () => undefined, takeHello() {}, countOwnPacket() {} }
 
 /** One end of a pair. Its device has the handshake time `handshake`, which the daemon knows after a reconcile. */
 class End {

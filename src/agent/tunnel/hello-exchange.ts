@@ -27,7 +27,7 @@ const FRAME_HEADER_BYTES = 22
 
 export interface HelloExchangeOptions {
   main: Pick<DeviceSync, "peers" | "hasSession">
-  finder: Pick<PathFinder, "needsHellos" | "makeOffer" | "takeHello" | "countHello">
+  finder: Pick<PathFinder, "needsHellos" | "makeOffer" | "takeHello" | "countOwnPacket">
   /** Requests a reconcile of the tunnel, and resolves after a reconcile that began after the call. */
   wake: () => Promise<void>
   /** Sends to a tunnel address, through `device` if it is given. Never throws. */
@@ -186,7 +186,7 @@ export class HelloExchange {
     const seen = endpoint && isCandidate(endpoint) ? endpoint : undefined
     const message = hello.full ? hello : { ...hello, seen, offer: finder.makeOffer(peer.id) }
     const payload = encodeHello(message, bytes)
-    finder.countHello(peer.id, payload.length)
+    finder.countOwnPacket(peer.id, payload.length)
     send(peer.tunnel.address, payload, hello.onMain ? TUNNEL_DEVICE : undefined)
   }
 }

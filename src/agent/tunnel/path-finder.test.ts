@@ -47,6 +47,8 @@ class Network {
   sent = 0
   /** The peers with which a node has traffic. */
   busy = IDS
+  /** What the byte counters show beyond that traffic. */
+  ownBytes = 0
   readonly ends
 
   constructor(version: string, fallback = true) {
@@ -151,7 +153,7 @@ class Network {
       finder.update(topology, ({ id }) => ({
         ...newObservedPeer(id),
         endpoint: finder.chosen(id)?.endpoint ?? null,
-        sentBytes: this.busy.includes(id) ? 10 * this.clock.monotonic() : 0,
+        sentBytes: this.busy.includes(id) ? 10 * this.clock.monotonic() : this.ownBytes,
       }))
     }
     for (const { finder } of this.ends) finder.probe()
@@ -312,6 +314,22 @@ test("an idle pair sends one probe in five seconds", () => {
   network.after(10 * PROBE_INTERVAL_MS.idle, A, B)
   // Each of the four nodes probes three peers, with a request and an answer in each of the ten intervals.
   expect(network.sent).toBe(12 * 2 * 10)
+})
+
+test.each([
+  { readings: 0, isTraffic: false },
+  { readings: 1, isTraffic: false },
+  { readings: 2, isTraffic: true },
+])("a daemon's packet that the counters show $readings readings late is traffic: $isTraffic", (example) => {
+  const network = new Network("0.3.0")
+  network.busy = []
+  network.after(20_000, A, B)
+  network.sent = 0
+  for (const { finder } of network.ends) for (const id of IDS) finder.countOwnPacket(id, 500)
+  network.after(example.readings * 1_000, A, B)
+  network.ownBytes = 560
+  network.after(PROBE_INTERVAL_MS.idle - example.readings * 1_000, A, B)
+  expect(network.sent > 12 * 2).toBe(example.isTraffic)
 })
 
 test("a probe with another secret, or from a tunnel address, gets no answer", () => {

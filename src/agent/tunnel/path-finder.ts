@@ -49,12 +49,13 @@ import type { TlsLinks } from "./tls-links.ts"
 /** The most peers that are probed at full rate. If more have traffic or lack a path, all probe intervals grow. */
 const URGENT_PAIRS_MAX = 50
 /**
- * A peer counts as having traffic for this long after its byte counters grew by more than hellos and two keepalives.
+ * A peer counts as having traffic for this long after its byte counters grew by more than the daemons' own packets and
+ * two keepalives.
  */
 const TRAFFIC_LASTS_MS = 3_000
 const KEEPALIVES_BYTES = 64
-/** IP, UDP and WireGuard's headers around a hello, with padding. */
-const HELLO_OVERHEAD_BYTES = 76
+/** IP, UDP and WireGuard's headers around a hello or a probe, with padding. */
+const PACKET_OVERHEAD_BYTES = 76
 /**
  * How long a TLS link stays open after it was last needed, for packets in flight. The paths to the relays are kept for
  * `RELAYS_LINGER_MS`, in case of another failure.
@@ -84,8 +85,13 @@ interface Pair {
    * packets, and the endpoint would look like a direct one.
    */
   lastPassthrough: string | null
-  /** The sum of the peer's byte counters at the last reading, plus the bytes of the hellos since then. */
+  /** The sum of the peer's byte counters at the last reading. */
   bytes: number
+  /**
+   * The bytes of the daemons' own packets since that reading (`recent`), and of those before it that the counters did not
+   * show yet (`carried`).
+   */
+  own: { recent: number; carried: number }
   trafficUntil: number
   linkUntil: number
 }
@@ -137,8 +143,11 @@ export class PathFinder {
     for (const pair of this.#pairs.values()) {
       const { endpoint = null, receivedBytes = 0, sentBytes = 0 } = observed(pair.peer) ?? {}
       pair.paths.present = endpoint !== null && this.#mayUse(pair.peer, endpoint) ? endpoint : null
-      if (receivedBytes + sentBytes - pair.bytes > KEEPALIVES_BYTES) pair.trafficUntil = now + TRAFFIC_LASTS_MS
+      const { recent, carried } = pair.own
+      const otherBytes = receivedBytes + sentBytes - pair.bytes - recent - carried
+      if (otherBytes > KEEPALIVES_BYTES) pair.trafficUntil = now + TRAFFIC_LASTS_MS
       pair.bytes = receivedBytes + sentBytes
+      pair.own = { recent: 0, carried: Math.min(recent, Math.max(0, -otherBytes)) }
     }
   }
 
@@ -165,7 +174,8 @@ export class PathFinder {
   #newPair(peer: TunnelPeer, now: number): Pair {
     const traversal = new NatTraversal(initiates(this.#topology!, peer), randomHex(this.#deps.random, 32), now)
     const [paths, requests] = [new PairPaths(peer, now), new BindingRequests()]
-    return { peer, paths, traversal, requests, lastPassthrough: null, bytes: 0, trafficUntil: 0, linkUntil: 0 }
+    const own = { recent: 0, carried: 0 }
+    return { peer, paths, traversal, requests, lastPassthrough: null, bytes: 0, own, trafficUntil: 0, linkUntil: 0 }
   }
 
   /** Sends the probes that are due. Call after `update`, when the device has its peers and the sockets are open. */
@@ -391,17 +401,20 @@ export class PathFinder {
 
   takeHello(nodeId: string, { seen, offer }: Hello, bytes: number): void {
     if (seen && nodeId === this.#topology?.relays[0]?.id) this.#seenByRelay = seen
-    this.countHello(nodeId, bytes)
+    this.countOwnPacket(nodeId, bytes)
     const [pair, now] = [this.#pairs.get(nodeId), this.#deps.clock.monotonic()]
     if (!pair || !offer) return
     for (const target of pair.traversal.takeOffer(offer, this.#ownEndpoints, now))
       if (pair.paths.takeHint(target, now)) this.#ask(pair, target)
   }
 
-  /** Adds a hello's bytes to the peer's expected counters, so that hellos do not count as traffic. */
-  countHello(nodeId: string, bytes: number): void {
+  /**
+   * Adds a hello or a probe that the daemons exchange in the tunnel to the peer's expected counters, so that it does not
+   * count as traffic. `bytes` is the size of its UDP payload.
+   */
+  countOwnPacket(nodeId: string, bytes: number): void {
     const pair = this.#pairs.get(nodeId)
-    if (pair) pair.bytes += bytes + HELLO_OVERHEAD_BYTES
+    if (pair) pair.own.recent += bytes + PACKET_OVERHEAD_BYTES
   }
 
   /**

@@ -149,6 +149,14 @@ export class TunnelManager {
     return this.#loop.run()
   }
 
+  /**
+   * Call with each probe that another part of the daemon sends to the node, or receives from it, in the tunnel. The path
+   * of an idle pair would otherwise seem to have traffic, and be probed at the fast interval.
+   */
+  countOwnPacket(nodeId: string, bytes: number): void {
+    this.#tunnel?.countOwnPacket(nodeId, bytes)
+  }
+
   hasWireguard(): boolean {
     return this.#applied !== null || this.#deps.kernel.tunnel.implementation() !== null
   }

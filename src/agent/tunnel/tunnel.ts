@@ -174,6 +174,10 @@ export class Tunnel {
     this.#deps.dataplane.segments.follow({ nodeIds: nested.map(({ id }) => id), mtu: nestedMtu(topology, nested) })
   }
 
+  countOwnPacket(nodeId: string, bytes: number): void {
+    this.#finder.countOwnPacket(nodeId, bytes)
+  }
+
   /** Changes the MTUs of the devices and of their present routes at once, ahead of the next reconcile. */
   applyMtus(topology: Topology): void {
     const mtus = tunnelMtus(topology)
