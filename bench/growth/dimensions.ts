@@ -65,7 +65,8 @@ export const DIMENSIONS: Record<string, Dimension> = {
   },
   secure: {
     what: "further nodes on a secure network",
-    usual: 2,
+    // Each node is a daemon and a wireguard-go on this machine. Twenty saturate two cores, and so slow down both clusters.
+    usual: 1,
     isSecure: true,
     async fill({ cluster, one }, count) {
       for (const name of names("peer", count)) {
