@@ -245,6 +245,7 @@ export class HostRules {
     }
     const { former, apart } = yield* this.searchOtherPlaces(backend, family)
     for (const place of former) yield* this.leave(place, family)
+    if (backend.place !== legacyPlace) this.forgetLegacy(family)
     this.apart.set(family, apart)
     if (!differs && former.length === 0) return null
     return hadSourceNat ? "source-nat" : "no-source-nat"
@@ -299,10 +300,17 @@ export class HostRules {
     yield* removeAll(place, family)
     if (place === ownTables) yield* removeUnusedUserChain(place, family)
     if (place === sharedTables) this.deleteCreated([family])
-    if (place === legacyPlace)
-      this.saved.update((state) => {
-        state.legacyFamilies = state.legacyFamilies.filter((each) => each !== family)
-      })
+  }
+
+  /**
+   * Records that iptables-legacy has no rules of this family. It may have none without `leave`: after a write that
+   * failed, or because the administrator has cleared its tables.
+   */
+  private forgetLegacy(family: Family): void {
+    if (!this.saved.read().legacyFamilies.includes(family)) return
+    this.saved.update((state) => {
+      state.legacyFamilies = state.legacyFamilies.filter((each) => each !== family)
+    })
   }
 
   /**

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode, withCluster } from "../../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../../support/needs.ts"
-import { useLegacyIptables } from "../../support/firewalls.ts"
+import { restoreIptables, useLegacyIptables } from "../../support/firewalls.ts"
 import {
   answering,
   inNamespace,
@@ -178,6 +178,26 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("after a flush of the r
       useLegacyIptables(one.machine)
       await one.resume()
       await until(() => one.machine.run("ip6tables-legacy-save").includes("-j OVL-INPUT"), "IPv6 has moved")
+      await until(() => one.status().kernel.inSync, "the rules are written")
+      using _frozen = freeze(one)
+      one.machine.run("nft flush ruleset")
+      expect(answering(inNamespace(one, "/run/netns/ovl-app"), [], HOST)).toEqual([])
+    })
+  })
+
+  test("a workload does not reach its host after the administrator has cleared iptables-legacy and left it", async () => {
+    await withCluster({ nodes: ["one"], start: false }, async (own) => {
+      const one = own.node("one")
+      useLegacyIptables(one.machine)
+      await one.serve()
+      await startServer(one)
+      one.ovl("network create red --subnet 10.70.0.0/24")
+      one.ovl("run -d --name app --network red")
+      await one.stop()
+      one.machine.sh("for table in filter nat raw; do iptables -t $table -F; iptables -t $table -X; done")
+      restoreIptables(one.machine)
+      await one.resume()
+      await until(() => one.machine.run("iptables-nft-save").includes("-j OVL-INPUT"), "the rules have moved")
       await until(() => one.status().kernel.inSync, "the rules are written")
       using _frozen = freeze(one)
       one.machine.run("nft flush ruleset")
