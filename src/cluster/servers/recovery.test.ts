@@ -6,7 +6,7 @@ const RECOVERY = { epoch: 8, nodeId: "a", name: "s1", address: "192.168.1.51:830
 
 test.each([
   { state: "covers all clients", before: 7, after: 8 },
-  { state: "covers only the clients of before an earlier restore", before: 3, after: 3 },
+  { state: "a later restore has limited to older clients", before: 3, after: 3 },
 ])("a recovery leaves a revocation of WireGuard clients that $state as it is", ({ before, after }) => {
   const cluster = { recoveryEpoch: 7, revokedInEpoch: before } as ClusterRecord
   expect(withRecovery(cluster, RECOVERY, [], 0)).toMatchObject({ recoveryEpoch: 8, revokedInEpoch: after })
