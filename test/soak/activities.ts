@@ -3,6 +3,7 @@
  * is kept by name shows as growth.
  */
 import { strict as assert } from "node:assert"
+import { FORMER_ENDPOINTS_MAX } from "../../src/cluster/endpoints/former-endpoints.ts"
 import { FORMER_VIPS_MAX } from "../../src/cluster/services/vips.ts"
 import { RAFT_LOG_MAX_ENTRIES } from "../../src/store/limits.ts"
 import type { TestNode } from "../support/cluster.ts"
@@ -23,9 +24,7 @@ const FILL_WRITERS = 32
 const FILL_TOMBSTONES = 65_536
 const FILL_CLUSTER_STATE_CHANGES = 4_096
 const KEYS_PER_TRANSACTION = 64
-/**
- * Larger than the average key and entry of the activities, or tombstones and log would grow as theirs replace these.
- */
+/** The filling keys are longer than those of the activities, or the tombstones would grow as they are replaced. */
 const FILL_KEY_BYTES = 128
 const FILL_VALUE = "x".repeat(600)
 
@@ -75,6 +74,18 @@ export async function fillHistories({ servers }: SoakCluster): Promise<void> {
     await call(servers[0]!, "POST", "/api/v1/services", service).catch(() => {})
     await call(servers[0]!, "DELETE", `/api/v1/services/fill-${turn}`)
   })
+}
+
+/**
+ * Fills the lists of removed workloads and released addresses of the lasting networks. Each removal writes these lists
+ * to the Raft log, so the log's size is steady only when all its entries are newer than the full lists.
+ */
+export function fillFormerWorkloads({ servers }: SoakCluster): void {
+  for (let turn = 0; turn < FORMER_ENDPOINTS_MAX; turn++) {
+    const name = `former-${turn}`
+    servers[0]!.ovl(`run -d --network steady,shop --name ${name}`)
+    servers[0]!.ovl(`rm --force ${name}`)
+  }
 }
 
 async function repeat(times: number, writers: number, write: (turn: number) => Promise<unknown>): Promise<void> {

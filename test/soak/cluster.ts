@@ -28,8 +28,9 @@ export interface SoakCluster extends AsyncDisposable {
  */
 export async function startIntermittent({ nodes }: SoakCluster): Promise<void> {
   for (const node of nodes) {
-    node.ovl("run -d --network steady --name brief -- true")
-    node.ovl("rm --force brief")
+    // The removal of a named workload is a large entry of the Raft log, which would grow from the first sample on.
+    const generatedName = node.ovl("run -d --network steady -- true")
+    node.ovl(`rm --force ${generatedName}`)
   }
   nodes.at(-1)!.ovl("restart --grace 0s restarting")
   await Bun.sleep(SETTLE_MS)

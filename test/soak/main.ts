@@ -3,7 +3,7 @@ import { join } from "node:path"
 import { messageOf } from "../../src/base/errors.ts"
 import { alarmsText, watchAlarms } from "../support/alarm-watch.ts"
 import { ROOT } from "../support/environment.ts"
-import { ACTIVITIES, fillHistories } from "./activities.ts"
+import { ACTIVITIES, fillFormerWorkloads, fillHistories } from "./activities.ts"
 import { startApplication } from "./application.ts"
 import { type SoakCluster, startIntermittent, startSoakCluster } from "./cluster.ts"
 import { growthTable, verdictOf } from "./growth.ts"
@@ -50,6 +50,7 @@ async function soak(options: Values<typeof OPTIONS>): Promise<boolean> {
   console.log("soak: filling the bounded histories first; this takes minutes")
   await fillHistories(cluster)
   await startApplication(cluster)
+  fillFormerWorkloads(cluster)
   const endWatch = watchAlarms(cluster.nodes)
   let [rounds, failures] = [0, 0]
   console.log(`soak: ${warmUpRounds} rounds to warm up`)

@@ -20,7 +20,7 @@ import type { Records } from "../draft.ts"
  * How many removed endpoints each list of a network has; the oldest are forgotten. The number equals that of the
  * released addresses that the allocator reuses last.
  */
-const FORMER_ENDPOINTS_MAX = 256
+export const FORMER_ENDPOINTS_MAX = 256
 
 /** A removed endpoint. The record is stored, so its field names must not change. */
 export interface FormerEndpoint {
