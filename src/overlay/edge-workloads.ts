@@ -76,7 +76,14 @@ export class EdgeWorkloads {
       type === "network" && (byNetwork.count(id) > 0 || this.#rules.has(id))
     if (snapshot || changes.some(isLocalNetwork)) return this.updateAll()
     const clients = changes.some(({ type }) => RULE_INPUTS.includes(type)) ? this.#refreshRules() : []
-    return this.update([...clients, ...changes.flatMap(({ type, id }) => (type === "endpoint" ? id : []))])
+    const endpoints = changes.filter((change) => this.#isOfLocalEndpoint(change))
+    return this.update([...clients, ...endpoints.map(({ id }) => id)])
+  }
+
+  /** Returns true if the change is of an endpoint that is on this node, or that a workload or container here has had. */
+  #isOfLocalEndpoint({ type, id, value }: Change): boolean {
+    if (type !== "endpoint") return false
+    return value?.nodeId === this.nodeId || this.byEndpoint.has(id) || this.#containerOfEndpoint.has(id)
   }
 
   /** Returns the ids of the local endpoints that a changed rule may select. */

@@ -65,7 +65,9 @@ export class LostAttachments {
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { clusterState, nodeId, clock } = this.#deps
     const hasNetworks = snapshot || changes.some(({ type }) => type === "network")
-    const changed = changes.flatMap(({ type, id }) => (type === "endpoint" ? id : []))
+    const changed = changes
+      .filter(({ type, id, value }) => type === "endpoint" && (value?.nodeId === nodeId || this.#attached.has(id)))
+      .map(({ id }) => id)
     let hasOwnChanges = hasNetworks
     for (const id of hasNetworks ? new Set([...this.#attached.keys(), ...changed]) : changed) {
       const [before, endpoint] = [this.#attached.get(id), clusterState.endpoints.get(id)]

@@ -74,9 +74,10 @@ export class Paths {
     const { presenceVersion } = this.#deps.clusterState
     if (presenceVersion === this.#presenceVersion) return
     this.#presenceVersion = presenceVersion
-    const nodeIds = changes.flatMap(({ type, value }) => (type === "endpoint" && value ? value.nodeId : []))
+    const nodeIds = new Set(changes.flatMap(({ type, value }) => (type === "endpoint" && value ? value.nodeId : [])))
     const isPublishing = this.#deps.clusterState.publishedServices.size > 0
-    const mayBeNew = isPublishing || nodeIds.includes(this.#deps.nodeId) || nodeIds.some((id) => this.#isDoubtful(id))
+    const mayBeNew =
+      isPublishing || nodeIds.has(this.#deps.nodeId) || nodeIds.values().some((id) => this.#isDoubtful(id))
     if (mayBeNew) this.#monitor.checkAtOnce((id) => this.#isDoubtful(id))
   }
 
