@@ -144,6 +144,8 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     await until(() => node.status().kernel.repairs > repairs, "the flush is repaired")
     machine.run(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
     machine.sh(hint.split("then: ")[1]!)
+    await changesOver("filter nat ovl-filter raw", false)
+    machine.run("nft delete table ip ovl-filter")
     await changesOver(SHARED, false)
     expect(reaches(OUTSIDE)).toBe(false)
   })
@@ -190,7 +192,30 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     machine.run("nft add rule ip6 ovl-filter OVL-USER ip6 daddr 2001:db8::1 drop")
     restoreIptables(machine)
     await changesOver(SHARED, false)
-    expect(finding("iptables")?.hint).toEndWith("in ip6tables, then: nft flush chain ip6 ovl-filter OVL-USER")
+    expect(finding("iptables")?.hint).toEndWith(
+      "in ip6tables, then: nft rename chain ip6 ovl-filter OVL-USER FORMER-OVL-USER",
+    )
+  })
+
+  /** Runs a hint's command while the daemon is slow to react, and returns how many pings of the outside were answered. */
+  async function answersDuringMove(command: string, hasMoved: () => boolean): Promise<string> {
+    const answers = flood(machine, "ip netns exec ovl-a", OUTSIDE)
+    node.daemon!.signal("SIGSTOP")
+    machine.sh(`${command} && sleep 0.5`)
+    node.daemon!.signal("SIGCONT")
+    await until(hasMoved, "ovl's rules have moved", CHANGEOVER_MS)
+    return answers()
+  }
+
+  test("the administrator's native rules hold while they move to iptables as doctor says", async () => {
+    removeIptables(machine)
+    await serve()
+    machine.run(`nft add rule ip ovl-filter OVL-USER ip daddr ${OUTSIDE} drop`)
+    restoreIptables(machine)
+    machine.sh(`iptables -N OVL-USER; iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
+    const move = finding("iptables")!.hint.split("then: ")[1]!
+    expect(await answersDuringMove(move, () => !tables().includes("ovl-nat"))).toBe("none")
+    expect(finding("iptables")?.level).toBe("ok")
   })
 
   test.each([
@@ -206,7 +231,8 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     }
     before(machine)
     await serve()
-    machine.sh(`iptables -A OVL-USER -d ${OUTSIDE} -m comment --comment "not to the outside" -j DROP`)
+    const ownChain = "iptables -N MINE; iptables -A MINE -j DROP"
+    machine.sh(`${ownChain}; iptables -A OVL-USER -d ${OUTSIDE} -m comment --comment "it's not allowed" -j MINE`)
     expect(finding("iptables")?.level).toBe("ok")
     change(machine)
     machine.run(["nft", "add table inet other; delete table inet other"])
@@ -220,11 +246,13 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     expect(ask({ machine: cluster.outside }, node.address, 8080)).toStartWith("a ")
     expect(apart()!.message).toBe(finding("iptables")!.detail)
     const { message, hint } = apart()!
-    machine.sh(hint.split("`")[1]!)
+    const move = hint.split("then: ")[1]!
+    // The rule cannot be copied before its target, and must not be lost by the attempt.
+    expect(machine.try(["sh", "-c", move]).status).not.toBe(0)
     await isRepaired(from)
     expect(apart()?.message).toBe(message)
-    machine.sh(hint.split("then: ")[1]!)
-    await until(() => apart() === undefined, "the status follows")
+    machine.sh(ownChain)
+    expect(await answersDuringMove(move, () => apart() === undefined)).toBe("none")
     await isRepaired(to)
     expect(node.status().problems.map(({ code }) => code)).not.toContain("user_rules_lost")
     expect({ from: hasOwnRules(from), to: hasOwnRules(to), outside: reaches(OUTSIDE) }).toEqual({
@@ -232,6 +260,7 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
       to: true,
       outside: false,
     })
+    machine.sh(`for chain in FORMER-OVL-USER MINE; do iptables-${from} -F $chain; iptables-${from} -X $chain; done`)
     expect(finding("iptables")?.level).toBe("ok")
   })
 

@@ -6,6 +6,12 @@ import type { Problem } from "../../model/nodes/node.ts"
 import { ownTables, PLACES, sharedTables } from "./backends.ts"
 import type { InstalledTable, RulesPlace } from "./installed-rules.ts"
 
+/**
+ * The name that the hints give to OVL-USER in the former tables. Jumps follow a renamed chain, so its rules apply until
+ * ovl has moved, whereas an emptied chain would let packets pass meanwhile.
+ */
+const FORMER_USER_CHAIN = `FORMER-${USER_CHAIN}`
+
 export interface UserChain {
   family: Family
   place: RulesPlace
@@ -53,7 +59,10 @@ export function leftBehind(family: Family, former: RulesPlace, used: RulesPlace)
 export function heldInFormer(family: Family, former: RulesPlace): Problem {
   const program = variantOf(family, former)
   const message = `${programOf(family)} was switched, but ovl's rules stay in ${program}, where your rules in ${USER_CHAIN} are still in effect`
-  const hint = `copy the chains that your rules jump to, and the rules with \`${program} -S ${USER_CHAIN} | xargs -L1 ${programOf(family)}\`, then: ${program} -F ${USER_CHAIN}`
+  // iptables-restore adds all rules or none, and the chain is renamed only if it has added them.
+  const rules = `${program}-save -t filter | grep -E '^([*]|-A ${USER_CHAIN} |COMMIT)'`
+  const copy = `${programOf(family)} -N ${USER_CHAIN}; ${rules} | ${programOf(family)}-restore -n`
+  const hint = `copy the chains that your rules jump to, then: ${copy} && ${program} -E ${USER_CHAIN} ${FORMER_USER_CHAIN}`
   return { code: "firewall_backend_mismatch", level: "error", message, hint }
 }
 
@@ -67,8 +76,8 @@ export function heldBack(family: Family): Problem {
 }
 
 export function changeoverHint(family: Family): string {
-  const flush = `nft flush chain ${family === 4 ? "ip" : "ip6"} ${NATIVE_TABLE_PREFIX}filter ${USER_CHAIN}`
-  return `to change over, add them to a chain ${USER_CHAIN} in ${programOf(family)}, then: ${flush}`
+  const rename = `nft rename chain ${family === 4 ? "ip" : "ip6"} ${NATIVE_TABLE_PREFIX}filter ${USER_CHAIN} ${FORMER_USER_CHAIN}`
+  return `to change over, add them to a chain ${USER_CHAIN} in ${programOf(family)}, then: ${rename}`
 }
 
 function variantOf(family: Family, place: RulesPlace): string {
