@@ -54,7 +54,7 @@ export function writeSystemFiles(staging: Staging, release: Release, zshDirector
   const { version, epoch, notices, program } = release
   staging.copyProgram(PACKAGED_PROGRAM, program)
   staging.write(PACKAGED_UNIT, unitText(PACKAGED_PROGRAM, ["serve"], [DEFAULT_DATA_DIR], PACKAGE_HEAD))
-  staging.write("usr/lib/systemd/system-generators/ovl-order", generatorText(PACKAGE_HEAD), 0o755)
+  staging.write("usr/lib/systemd/system-generators/ovl-order", generatorText(PACKAGED_PROGRAM, PACKAGE_HEAD), 0o755)
   staging.write("usr/lib/systemd/network/05-ovl.network", networkdText(PACKAGE_HEAD))
   staging.write("usr/lib/systemd/network/05-ovl.link", linkText(PACKAGE_HEAD))
   staging.write("usr/lib/NetworkManager/conf.d/ovl.conf", networkManagerText(PACKAGE_HEAD))

@@ -1,7 +1,7 @@
 /**
  * Commands for ovl's own use, not listed in help: ovl starts itself with them in a workload, as its supervisor and on a
- * lab host, shells call one for completion, container runtimes one as a hook, and the build one to check its result.
- * They are resolved before the command table is loaded, for a fast start.
+ * lab host, shells call one for completion, container runtimes one as a hook, systemd one at a boot, and the build one
+ * to check its result. They are resolved before the command table is loaded, for a fast start.
  */
 import { asOvlError } from "../base/errors.ts"
 import { basename, dirname } from "node:path"
@@ -14,6 +14,7 @@ const HIDDEN: Record<string, InternalCommand> = {
   __capture: async () => (await import("../agent/capture/program/capture-program.ts")).captureProgram(),
   __installer: async () => (await import("./add-hosts/installer/installer.ts")).runInstaller(),
   __relay: async (words) => (await import("../lab/faults/delay-process.ts")).runDelayProcess(words),
+  "__guard-host": async () => (await import("../daemon/guard-host.ts")).guardHost(),
   "__lab-start": async (words) => (await import("../lab/workload/start.ts")).startWorkload(words),
   "__lab-command": async ([lab = ""]) => (await import("./lab/enter-command.ts")).becomeCommand(lab),
   "__lab-delegated": async (words) => (await import("./program.ts")).runProgram(words.map((word) => JSON.parse(word))),

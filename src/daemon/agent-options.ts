@@ -37,6 +37,8 @@ export interface AgentOptions {
   outsideTargets?: readonly ProbeTarget[]
   /** The targets of `--route-probe`. Default: none. */
   routeProbes?: readonly ProbeTarget[]
+  /** True if the daemon is the installed service, which keeps records below /etc/ovl. */
+  isService?: boolean
   /** Returns subnets that other programs, such as Docker, have stored and will route later. Default: none. */
   storedSubnets?: () => string[]
   /** Opens a network's DNS listener; null with a fake kernel, which has no addresses to listen on. */

@@ -1,4 +1,6 @@
 /** Creates the components of a node's agent and connects them. */
+import { BootGuardRecord } from "../agent/endpoints/boot-guard.ts"
+import { BOOT_GUARD_PATH } from "../agent/host/unit-names.ts"
 import { Acknowledger } from "../agent/cluster-state/acknowledger.ts"
 import { ForeignRecords } from "../agent/cluster-state/foreign-records.ts"
 import { Checker } from "../agent/checks/checker.ts"
@@ -186,6 +188,7 @@ function addComponents(common: Common, agent: Agent): void {
     secureContainers: agent.secureContainers,
     endpoints: agent.endpoints,
     hostAttachments: agent.hostAttachments,
+    bootGuard: common.isService ? new BootGuardRecord(common, BOOT_GUARD_PATH) : null,
     unsafeRouters: unsafeRouters(common),
     restoredEndpoints: agent.restoredEndpoints,
     taken: agent.taken,

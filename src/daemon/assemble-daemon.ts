@@ -86,7 +86,7 @@ type Parts = Opened & { agent: Agent; node: LocalNode }
  */
 export function assembleDaemon(opened: Opened): NodeApi {
   const { options, components, identity, kernel, cluster, connectServer, intactRecords } = opened
-  const { runDir, dataDir, egressSubnet, outsideTargets, routeProbes, fallback, log } = options
+  const { runDir, dataDir, egressSubnet, outsideTargets, routeProbes, isService, fallback, log } = options
   const onHost = {
     storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)),
     listenForNames: gatewayListener(log),
@@ -98,7 +98,7 @@ export function assembleDaemon(opened: Opened): NodeApi {
   const hasInjectedFaults = () => labFaults?.hasWorkloadFaults() ?? false
   const ofServer = { store: opened.server?.store, history: opened.server?.history }
   const agent = assembleAgent(
-    { ...agentOptions, ...onHost, ...ofServer, outsideTargets, routeProbes, afterAttach, hasInjectedFaults },
+    { ...agentOptions, ...onHost, ...ofServer, outsideTargets, routeProbes, isService, afterAttach, hasInjectedFaults },
     components,
   )
   components.add({ labFaults })

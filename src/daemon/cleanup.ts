@@ -18,7 +18,8 @@ import {
   socketPath,
   whileGoingDown,
 } from "../agent/host/run-dir.ts"
-import { forgetServiceCluster } from "../agent/host/service-cluster.ts"
+import { forgetServiceCluster, recordedCluster } from "../agent/host/service-cluster.ts"
+import { BOOT_GUARD_PATH } from "../agent/host/unit-names.ts"
 import { StateFiles } from "../agent/host/state-file.ts"
 import { processesInCgroups, removeCgroups } from "../agent/workload/cgroup.ts"
 import { CommandProcesses, killAll } from "../agent/workload/command-processes.ts"
@@ -83,7 +84,7 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   } finally {
     kernel.close()
   }
-  if (options.uninstalls) forgetServiceCluster(dataDir)
+  if (options.uninstalls) forgetService(dataDir)
   if (options.all) removeNodeData(dataDir)
 }
 
@@ -151,6 +152,12 @@ function removeNodeData(dataDir: string): void {
   // Temporary files and damaged copies count as their original, as they may hold a private key.
   removeEntries(dataDir, (name) => name === RETIRED_STORE || (lifetimeOf(name) ?? "always") !== "always")
   removeIfEmpty(dataDir)
+  forgetService(dataDir)
+}
+
+/** Removes the records of the installed service, unless that service has another data directory. */
+function forgetService(dataDir: string): void {
+  if (recordedCluster(dataDir) !== null) rmSync(BOOT_GUARD_PATH, { force: true })
   forgetServiceCluster(dataDir)
 }
 

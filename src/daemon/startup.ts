@@ -29,6 +29,8 @@ export interface DaemonOptions {
   outsideTargets?: readonly ProbeTarget[]
   /** The targets of `--route-probe`. */
   routeProbes?: readonly ProbeTarget[]
+  /** True if the daemon is the installed service, which keeps records below /etc/ovl. */
+  isService?: boolean
   dataDir: string
   runDir: string
   /** `ADDR:PORT` of the API's TCP listener, or null for no such listener. */

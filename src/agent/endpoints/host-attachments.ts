@@ -79,7 +79,7 @@ export class HostAttachments {
     if (!host) return []
     const { clusterState, kernel } = this.#deps
     const subnets = kernel.subnetsContainedByGuard().filter((each) => subnetsOf(clusterState, networkId).includes(each))
-    return unencryptedHostWarnings(subnets, "at a boot until the daemon runs, and after a detach")
+    return unencryptedHostWarnings(subnets, "after a detach, and at a boot without the service of `ovl install`")
   }
 
   problems(): Problem[] {

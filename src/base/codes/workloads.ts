@@ -342,7 +342,7 @@ export const WORKLOAD_CODES = {
     kinds: [],
     problem: "warning",
     means: "Without ovl's tables, an attached host sends packets for a secure network by its default route.",
-    causes: "The tables are missing at a boot until the daemon runs, and after a detach.",
+    causes: "The tables are missing after a detach, and at a boot without the service of `ovl install`.",
     remedy: "Add the route `unreachable SUBNET metric 2147483647` to the host's network configuration.",
   },
   host_guard_refused: {

@@ -60,8 +60,10 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   if (options["audit-log"] === "off") log.info("--audit-log is off: audit lines go to this log only")
   if (preshared && request.token?.isText && context.origins.token === "line")
     log.warn("--token shows the token in the process list", { hint: "use --token-file" })
+  const isService = await isInstalledService(options["data-dir"])
   const daemon = await startDaemon({
     mode,
+    isService,
     name: options.name ?? null,
     advertise: options.advertise ?? null,
     egressSubnet: options["egress-subnet"] ?? null,
@@ -98,28 +100,27 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   })
   // The data directory holds no node identity after a start that was interrupted.
   const node = loadIdentity(options["data-dir"])
-  if (node) await recordIfService(options["data-dir"], node.clusterId, log)
+  if (node && isService) await recordService(options["data-dir"], node.clusterId, log)
   const ignored = node ? ignoredOptions({ mode, options, origins: context.origins }, node) : []
   for (const warning of [...ignored, ...ignoredOnHost(context, options)]) log.warn(warning)
   return output.deferDuring(daemon.done)
 }
 
 /**
- * Records the cluster of the data directory and deletes the join token if this daemon is the installed service. That is
- * detected at run time, because a package's unit has no record of installed files, and an earlier release's unit passes
- * no option for it.
+ * Returns true if this daemon is the installed service. That is detected at run time, because a package's unit has no
+ * record of installed files, and an earlier release's unit passes no option for it.
  */
-async function recordIfService(dataDir: string, clusterId: string, log: Log): Promise<void> {
-  const { recordServiceCluster } = await import("../../agent/host/service-cluster.ts")
+async function isInstalledService(dataDir: string): Promise<boolean> {
   const { readManifest } = await import("../install/manifest.ts")
   const { runsInUnit } = await import("../install/systemd.ts")
-  const { JOIN_TOKEN_PATH } = await import("../install/unit-files.ts")
   // Workloads are in the unit's control group too, but only the daemon is a child of systemd.
-  const isService = tryOr(
-    false,
-    () => (process.ppid === 1 && runsInUnit()) || readManifest("")?.dataDir === resolve(dataDir),
-  )
-  if (!isService) return
+  return tryOr(false, () => (process.ppid === 1 && runsInUnit()) || readManifest("")?.dataDir === resolve(dataDir))
+}
+
+/** Records the cluster of the installed service's data directory, and deletes the join token. */
+async function recordService(dataDir: string, clusterId: string, log: Log): Promise<void> {
+  const { recordServiceCluster } = await import("../../agent/host/service-cluster.ts")
+  const { JOIN_TOKEN_PATH } = await import("../install/unit-files.ts")
   try {
     rmSync(JOIN_TOKEN_PATH, { force: true })
   } catch (error) {

@@ -205,7 +205,7 @@ function filesOf({ root, prefix, program, start, dataDir, runDir }: InstallOptio
     text(LINK_PATH, linkText()),
     text(NETWORK_MANAGER_PATH, networkManagerText()),
     text(DISPATCHER_PATH, dispatcherText(runDir), { mode: 0o755 }),
-    text(GENERATOR_PATH, generatorText(), { mode: 0o755 }),
+    text(GENERATOR_PATH, generatorText(installedProgram), { mode: 0o755 }),
     text(UNIT_PATH, unitText(installedProgram, start, dataPaths)),
   ]
 }

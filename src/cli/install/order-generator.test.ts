@@ -16,7 +16,7 @@ function ordered(files: Record<string, string>): string[] {
       mkdirSync(dirname(join(root, path)), { recursive: true })
       writeFileSync(join(root, path), `${text}\n`)
     }
-    const script = generatorText().replaceAll(/(?<=[ ^])\/(?=etc\/|run\/|usr\/)/g, `${root}/`)
+    const script = generatorText("/opt/ovl").replaceAll(/(?<=[ ^])\/(?=etc\/|run\/|usr\/)/g, `${root}/`)
     const output = join(root, "output")
     const { exitCode, stderr } = Bun.spawnSync(["sh", "-c", script, "ovl-order", output])
     expect([exitCode, stderr.toString()]).toEqual([0, ""])

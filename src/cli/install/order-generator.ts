@@ -2,9 +2,10 @@
  * The systemd generator (systemd.generator(7)) that orders managers of containers and guests after ovl, so that they also
  * stop before it. `Before=` in the unit cannot do this: it takes neither templates nor the names that users give to their
  * units, and a drop-in cannot undo it where ovl must start after a manager, such as one that runs its etcd.
+ * On a host that is attached to a secure network, the generator also orders the host's guard before the network.
  */
-import { ORDER_DROP_IN, UNIT_NAME } from "../../agent/host/unit-names.ts"
-import { HEAD } from "./unit-files.ts"
+import { BOOT_GUARD_PATH, BOOT_GUARD_UNIT, ORDER_DROP_IN, UNIT_NAME } from "../../agent/host/unit-names.ts"
+import { HEAD, unitWord } from "./unit-files.ts"
 
 export const GENERATOR_PATH = "/etc/systemd/system-generators/ovl-order"
 
@@ -78,7 +79,35 @@ END {
   for (unit in manager) if (!(unit in precedesOvl) && !(unit in usesHostNetwork)) print manager[unit]
 }`
 
-export function generatorText(head = HEAD): string {
+/** Returns the part of the script that guards an attached host. Other hosts get no further unit. */
+function bootGuardScript(program: string): string {
+  return `# A host that is attached to a secure network must not send that network's packets by its default route.
+[ -e ${BOOT_GUARD_PATH} ] || exit 0
+echo 'Wants=${BOOT_GUARD_UNIT}' >>"$dropin"
+cat >"$output/${BOOT_GUARD_UNIT}" <<'END'
+[Unit]
+Description=ovl guard of a host on a secure network
+DefaultDependencies=no
+After=local-fs.target
+Wants=network-pre.target
+Before=network-pre.target ${UNIT_NAME}
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+TimeoutStartSec=90
+ExecStart=${unitWord(program)} __guard-host
+END
+# nftables.service flushes all tables. After= would form a cycle on a host where that service waits for the network.
+mkdir -p "$output/nftables.service.d"
+cat >"$output/nftables.service.d/ovl.conf" <<'END'
+[Service]
+ExecStartPost=${unitWord(`-${program}`)} __guard-host
+END`
+}
+
+/** `program` is the path of the installed executable. */
+export function generatorText(program: string, head = HEAD): string {
   return `#!/bin/sh
 ${head}
 # Starts managers of containers and guests after ${UNIT_NAME}, and stops them before it. \`systemctl cat ovl\` lists them.
@@ -106,5 +135,7 @@ list_files 2>/dev/null | awk -v managers="$managers" '${SELECT_UNITS}' | sort | 
   *.service) printf 'Before=%s\\n' "$unit" >>"$dropin" ;;
   esac
 done
+
+${bootGuardScript(program)}
 `
 }

@@ -36,6 +36,12 @@ export function guardMembers(host: NetlinkSocket, members: readonly HostMember[]
   return { exists, hasChanged: table.ensure() }
 }
 
+/** Writes the table unless it exists, since an existing table is the daemon's and may be newer than `members`. */
+export function addMissingMemberGuard(members: readonly HostMember[]): void {
+  const table = new OwnedTable(HOST_NAMESPACE, guardTable(members), { refusal })
+  if (table.matches(null)) table.ensure()
+}
+
 /**
  * Removes the table `inet ovl-host`, which guards the host. Call it when the host's interfaces on networks are gone.
  * Returns a line if the table existed.

@@ -1,0 +1,73 @@
+/**
+ * Keeps a host that is attached to a secure network from sending that network's packets by its default route during a
+ * boot. The installed daemon records the host's interfaces, and a unit that runs before the network writes the table
+ * `inet ovl-host` from the record. The record is below /etc, because the data directory may be mounted only later.
+ */
+import { mkdirSync, rmSync } from "node:fs"
+import { dirname } from "node:path"
+import * as z from "zod"
+import { messageOf, OvlError } from "../../base/errors.ts"
+import { parseJson } from "../../base/json.ts"
+import type { HostMember } from "../../model/kernel/firewall.ts"
+import type { Problem } from "../../model/nodes/node.ts"
+import { hostMembers } from "../../overlay/desired-rules.ts"
+import type { AgentContext, Component } from "../components.ts"
+import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
+import { unencryptedHostWarnings } from "./unencrypted-host.ts"
+
+const recordSchema = z.array(
+  z.object({
+    device: z.string(),
+    addresses: z.array(z.union([z.ipv4(), z.ipv6()])),
+    subnets: z.array(z.union([z.cidrv4(), z.cidrv6()])),
+    exposed: z.array(z.object({ port: z.int(), last: z.int().optional(), protocol: z.enum(["tcp", "udp"]) })),
+    isSecure: z.boolean(),
+  }),
+)
+
+/** Keeps the record at `path` current. The file exists only while the host is attached to a secure network. */
+export class BootGuardRecord implements Component {
+  /** The text of the file after the last write, or null if the file was removed. */
+  #written: string | null | undefined
+  #problems: Problem[] = []
+
+  constructor(
+    private readonly deps: Pick<AgentContext, "clusterState" | "nodeId">,
+    private readonly path: string,
+  ) {}
+
+  /** A write that fails is a warning, and is repeated with the next batch. */
+  applyBatch(): void {
+    const members = hostMembers(this.deps.clusterState, this.deps.nodeId)
+    const secureSubnets = members.flatMap(({ isSecure, subnets }) => (isSecure ? subnets : []))
+    const text = secureSubnets.length > 0 ? `${JSON.stringify(members, null, 2)}\n` : null
+    this.#problems = []
+    try {
+      if (text !== this.#written) this.#write(text)
+      this.#written = text
+    } catch (error) {
+      const when = `cannot write ${this.path} (${messageOf(error)}): at a boot until the daemon runs`
+      this.#problems = unencryptedHostWarnings(secureSubnets, when)
+    }
+  }
+
+  problems(): Problem[] {
+    return this.#problems
+  }
+
+  #write(text: string | null): void {
+    if (text === readTextIfExists(this.path)) return
+    if (text === null) return rmSync(this.path)
+    mkdirSync(dirname(this.path), { recursive: true })
+    writeFileAtomic(this.path, text, 0o600)
+  }
+}
+
+/** Returns the recorded interfaces, or none without a record. Errors: host_guard_refused, if the record is damaged. */
+export function readBootGuardRecord(path: string): HostMember[] {
+  const members = parseJson(recordSchema, readTextIfExists(path) ?? "[]")
+  if (members) return members
+  throw new OvlError("host_guard_refused", `cannot guard the host: ${path} is damaged`, {
+    hint: "the daemon writes the file again when it starts",
+  })
+}
