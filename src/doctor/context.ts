@@ -4,7 +4,7 @@ import { type Identity, loadIdentity } from "../agent/host/identity.ts"
 import { chooseVtep, deviceWithAddress } from "../agent/underlay/choose-vtep.ts"
 import { asOvlError, OvlError, tryOr } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
-import { type UserChain, userChains } from "../kernel/firewall/user-chains.ts"
+import { type ObsoleteChain, obsoleteUserChains, type UserChain, userChains } from "../kernel/firewall/user-chains.ts"
 import { hasIptables, parseSaveText, type SavedTables, saveRules } from "../kernel/firewall/iptables.ts"
 import { runBlocking } from "../base/steps.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
@@ -85,6 +85,11 @@ export class DoctorContext {
   /** The host's OVL-USER chains. The list is empty without root. */
   get userChains(): UserChain[] {
     return this.options.isRoot ? runBlocking(userChains()) : []
+  }
+
+  /** The renamed OVL-USER chains that a change of back end has left. The list is empty without root. */
+  get obsoleteUserChains(): ObsoleteChain[] {
+    return this.options.isRoot ? runBlocking(obsoleteUserChains()) : []
   }
 
   /** The zones of firewalld, or why they cannot be read; null if it does not run. */

@@ -47,6 +47,23 @@ describeUnless(NOT_ROOT, notInstalled("nft", "wireguard-go"))("an installed host
     await until(() => !isRecorded(), "the record is gone")
   })
 
+  test("repairs a damaged record with the next change", async () => {
+    node.ovl("attach --network sealed --host")
+    const intact = node.machine.read(RECORD)
+    node.machine.sh(`echo x > ${RECORD}`)
+    node.ovl("network create other")
+    await until(() => node.machine.read(RECORD) === intact, "the record is repaired")
+  })
+
+  test("gets a warning from doctor until systemd has the unit", () => {
+    const wants = "/etc/systemd/system/multi-user.target.wants"
+    node.machine.sh(`mkdir -p ${wants}; ln -sf ../ovl.service ${wants}`)
+    node.ovl("attach --network sealed --host")
+    expect(node.try("doctor").stdout).toMatch(/^warning +boot order +ovl-guard.service is missing/m)
+    node.machine.run("/etc/systemd/system-generators/ovl-order /run/systemd/generator")
+    expect(node.try("doctor").stdout).toMatch(/^ok +boot order/m)
+  })
+
   test("warns in its status while the record cannot be written", async () => {
     const warning = () => node.status().problems.find(({ code }) => code === "host_unencrypted")?.message
     node.machine.run("mount --bind -o ro /etc/ovl /etc/ovl")

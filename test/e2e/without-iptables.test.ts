@@ -145,7 +145,7 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     machine.run(`iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
     machine.sh(hint.split("then: ")[1]!)
     await changesOver("filter nat ovl-filter raw", false)
-    machine.run("nft delete table ip ovl-filter")
+    machine.sh(finding("iptables")!.hint.split("then: ")[1]!)
     await changesOver(SHARED, false)
     expect(reaches(OUTSIDE)).toBe(false)
   })
@@ -215,7 +215,29 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     machine.sh(`iptables -N OVL-USER; iptables -A OVL-USER -d ${OUTSIDE} -j DROP`)
     const move = finding("iptables")!.hint.split("then: ")[1]!
     expect(await answersDuringMove(move, () => !tables().includes("ovl-nat"))).toBe("none")
-    expect(finding("iptables")?.level).toBe("ok")
+    expect(finding("iptables")?.detail).toContain("FORMER-OVL-USER")
+  })
+
+  test("doctor's commands keep a rule that is in both back ends, through three switches", async () => {
+    const commands = () =>
+      (JSON.parse(node.try("doctor --json").stdout) as DoctorView).checks
+        .filter(({ name, level }) => name === "iptables" && level !== "ok")
+        .map(({ hint }) => hint.split("then: ")[1]!)
+    const addRule = `iptables -N OVL-USER; iptables -A OVL-USER -d ${OUTSIDE} -j DROP`
+    await serve()
+    machine.sh(addRule)
+    for (const change of [useLegacyIptables, restoreIptables, useLegacyIptables]) {
+      await node.stop()
+      change(machine)
+      machine.sh(addRule)
+      for (const command of commands()) machine.sh(command)
+      await node.resume()
+      await until(
+        () => node.status().kernel.inSync && machine.run("iptables -S").includes("-j OVL-USER"),
+        "ovl has moved",
+      )
+      expect(reaches(OUTSIDE)).toBe(false)
+    }
   })
 
   test.each([
@@ -260,7 +282,8 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
       to: true,
       outside: false,
     })
-    machine.sh(`for chain in FORMER-OVL-USER MINE; do iptables-${from} -F $chain; iptables-${from} -X $chain; done`)
+    machine.sh(finding("iptables")!.hint.split("then: ")[1]!)
+    machine.sh(`iptables-${from} -F MINE; iptables-${from} -X MINE`)
     expect(finding("iptables")?.level).toBe("ok")
   })
 

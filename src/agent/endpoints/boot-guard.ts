@@ -27,8 +27,8 @@ const recordSchema = z.array(
 
 /** Keeps the record at `path` current. The file exists only while the host is attached to a secure network. */
 export class BootGuardRecord implements Component {
-  /** The text of the file after the last write, or null if the file was removed. */
-  #written: string | null | undefined
+  /** False once the file is known to be absent, so that a host without a secure network reads nothing. */
+  #mayExist = true
   #problems: Problem[] = []
 
   constructor(
@@ -43,8 +43,8 @@ export class BootGuardRecord implements Component {
     const text = secureSubnets.length > 0 ? `${JSON.stringify(members, null, 2)}\n` : null
     this.#problems = []
     try {
-      if (text !== this.#written) this.#write(text)
-      this.#written = text
+      if (text !== null || this.#mayExist) this.#write(text)
+      this.#mayExist = text !== null
     } catch (error) {
       const when = `cannot write ${this.path} (${messageOf(error)}): at a boot until the daemon runs`
       this.#problems = unencryptedHostWarnings(secureSubnets, when)

@@ -342,14 +342,16 @@ export const WORKLOAD_CODES = {
     kinds: [],
     problem: "warning",
     means: "Without ovl's tables, an attached host sends packets for a secure network by its default route.",
-    causes: "The tables are missing after a detach, and at a boot without the service of `ovl install`.",
+    causes:
+      "The tables are missing after a detach, and at a boot without the service of `ovl install` or its record in `/etc/ovl`.",
     remedy: "Add the route `unreachable SUBNET metric 2147483647` to the host's network configuration.",
   },
   host_guard_refused: {
     kinds: ["failed"],
     means:
       "The rules that protect the host from the network's workloads cannot be installed, so the host gets no interface on the network.",
-    causes: "The kernel lacks the family inet of nf_tables or connection tracking, or another program owns the table.",
+    causes:
+      "The kernel lacks the family inet of nf_tables or connection tracking, another program owns the table, or the record for a boot is damaged.",
     remedy: "Use a kernel with CONFIG_NF_TABLES_INET and CONFIG_NFT_CT.",
   },
   netns_is_hidden: {

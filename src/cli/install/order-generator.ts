@@ -5,6 +5,7 @@
  * On a host that is attached to a secure network, the generator also orders the host's guard before the network.
  */
 import { BOOT_GUARD_PATH, BOOT_GUARD_UNIT, ORDER_DROP_IN, UNIT_NAME } from "../../agent/host/unit-names.ts"
+import { shellWord } from "../../base/shell-word.ts"
 import { HEAD, unitWord } from "./unit-files.ts"
 
 export const GENERATOR_PATH = "/etc/systemd/system-generators/ovl-order"
@@ -79,25 +80,26 @@ END {
   for (unit in manager) if (!(unit in precedesOvl) && !(unit in usesHostNetwork)) print manager[unit]
 }`
 
-/** Returns the part of the script that guards an attached host. Other hosts get no further unit. */
+/** Returns the part of the script that guards an attached host. On other hosts nothing starts the unit. */
 function bootGuardScript(program: string): string {
   return `# A host that is attached to a secure network must not send that network's packets by its default route.
-[ -e ${BOOT_GUARD_PATH} ] || exit 0
-echo 'Wants=${BOOT_GUARD_UNIT}' >>"$dropin"
 cat >"$output/${BOOT_GUARD_UNIT}" <<'END'
-[Unit]
-Description=ovl guard of a host on a secure network
-DefaultDependencies=no
-After=local-fs.target
-Wants=network-pre.target
-Before=network-pre.target ${UNIT_NAME}
-
 [Service]
 Type=oneshot
 RemainAfterExit=yes
 TimeoutStartSec=90
 ExecStart=${unitWord(program)} __guard-host
+
+[Unit]
+Description=ovl guard of a host on a secure network
+DefaultDependencies=no
+Wants=network-pre.target
+Before=network-pre.target ${UNIT_NAME}
 END
+# The unit waits for mounts only if it must, because a local mount that waits for the network would form a cycle.
+[ -x ${shellWord(program)} ] || echo 'After=local-fs.target' >>"$output/${BOOT_GUARD_UNIT}"
+[ -e ${BOOT_GUARD_PATH} ] || exit 0
+echo 'Wants=${BOOT_GUARD_UNIT}' >>"$dropin"
 # nftables.service flushes all tables. After= would form a cycle on a host where that service waits for the network.
 mkdir -p "$output/nftables.service.d"
 cat >"$output/nftables.service.d/ovl.conf" <<'END'

@@ -1,8 +1,10 @@
-/** Checks that systemd starts managers of containers and guests after ovl. */
+/** Checks that systemd starts managers of containers and guests after ovl, and guards an attached host. */
 import { existsSync } from "node:fs"
 import { readTextIfExists } from "../../agent/host/atomic-files.ts"
-import { ORDER_DROP_IN, UNIT_NAME } from "../../agent/host/unit-names.ts"
+import { BOOT_GUARD_PATH, BOOT_GUARD_UNIT, ORDER_DROP_IN, UNIT_NAME } from "../../agent/host/unit-names.ts"
 import { type Check, ok, skipped, warning } from "../check.ts"
+
+const GENERATED = "/run/systemd/generator"
 
 export const bootOrder: Check = {
   name: "boot order",
@@ -10,7 +12,14 @@ export const bootOrder: Check = {
     const isEnabled = existsSync(`/etc/systemd/system/multi-user.target.wants/${UNIT_NAME}`)
     if (!existsSync("/run/systemd/system")) return [skipped("not checked: systemd does not run")]
     if (!isEnabled) return [skipped(`not checked: ${UNIT_NAME} is not enabled`)]
-    if (readTextIfExists(`/run/systemd/generator/${ORDER_DROP_IN}`)?.includes("Before="))
+    if (existsSync(BOOT_GUARD_PATH) && !existsSync(`${GENERATED}/${BOOT_GUARD_UNIT}`))
+      return [
+        warning(
+          `${BOOT_GUARD_UNIT} is missing: during a boot, this host sends packets for a secure network unencrypted`,
+          "run `ovl install`, with `--force` if you have changed the generator ovl-order",
+        ),
+      ]
+    if (readTextIfExists(`${GENERATED}/${ORDER_DROP_IN}`)?.includes("Before="))
       return [ok("managers of containers and guests start after ovl; `systemctl cat ovl` lists them")]
     return [
       warning(

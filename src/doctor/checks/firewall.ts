@@ -26,7 +26,9 @@ export const iptablesVariant: Check = {
   run(context): Finding[] {
     const chains = context.userChains
     const ofUserRules = chains.filter(({ hasRules }) => hasRules).flatMap((each) => userRuleFindings(each, chains))
-    if (ofUserRules.length > 0) return ofUserRules
+    // An obsolete chain comes first, because its name must be free for the next move.
+    const obsolete = context.obsoleteUserChains.map(({ message, hint }) => warning(message, hint))
+    if (obsolete.length + ofUserRules.length > 0) return [...obsolete, ...ofUserRules]
     const version = hasIptables(4) ? outputOf("iptables", ["--version"]) : null
     if (version !== null)
       return [iptablesVariantFinding(version, outputOf("iptables-legacy-save", []), outputOf("iptables-nft-save", []))]
@@ -56,9 +58,9 @@ function userRuleFindings(chain: UserChain, all: readonly UserChain[]): Finding[
     return [failed(message, hint)]
   }
   const used = all.find((each) => each.family === family && each.isUsed)
-  // While the administrator also has rules in ovl's own nf_tables tables, the rules in iptables are copies that
-  // prepare the move to iptables.
-  if (isUsed || !used || (used.place === ownTables && used.hasRules)) return []
+  if (isUsed || !used) return []
+  // While the administrator's rules keep ovl in its former tables, the rules here are copies that prepare the move.
+  if (used.hasRules && (used.place === ownTables || isInFormerBackend(used))) return []
   const { message, hint } = leftBehind(family, place, used.place)
   return [failed(message, hint)]
 }

@@ -31,6 +31,34 @@ export function* userChains(): Steps<UserChain[]> {
   return found
 }
 
+export type ObsoleteChain = Pick<Problem, "message" | "hint">
+
+/** Finds the renamed chains that no rule of ovl jumps to any more, each with the command that deletes it. */
+export function* obsoleteUserChains(): Steps<ObsoleteChain[]> {
+  const found: ObsoleteChain[] = []
+  for (const family of [4, 6] as const)
+    for (const place of PLACES) {
+      const filter = (yield* place.read(family)).get("filter")
+      if (!filter?.otherChains.has(FORMER_USER_CHAIN)) continue
+      const isInEffect = filter.chains.size > 0 && !filter.chains.has(USER_CHAIN)
+      if (isInEffect) continue
+      const message = `ovl has moved, so the IPv${family} chain ${FORMER_USER_CHAIN} in ${place.name} has no effect`
+      const hint = `check that ${USER_CHAIN} has its rules, then: ${deletionCommand(family, place, filter)}`
+      found.push({ message, hint })
+    }
+  return found
+}
+
+/** Returns the command that deletes the renamed chain, or a table of ovl that has stayed only for that chain. */
+function deletionCommand(family: Family, place: RulesPlace, filter: InstalledTable): string {
+  if (place !== ownTables) {
+    const program = variantOf(family, place)
+    return `${program} -F ${FORMER_USER_CHAIN} && ${program} -X ${FORMER_USER_CHAIN}`
+  }
+  const table = nativeTableOf(family)
+  return filter.chains.size > 0 ? `nft delete chain ${table} ${FORMER_USER_CHAIN}` : `nft delete table ${table}`
+}
+
 /** Reports the rules in OVL-USER, and tells an edit of that chain from a reload of the whole table. */
 export class UserRulesReader {
   listener: (reading: UserRulesReading) => void = () => {}
@@ -76,8 +104,12 @@ export function heldBack(family: Family): Problem {
 }
 
 export function changeoverHint(family: Family): string {
-  const rename = `nft rename chain ${family === 4 ? "ip" : "ip6"} ${NATIVE_TABLE_PREFIX}filter ${USER_CHAIN} ${FORMER_USER_CHAIN}`
+  const rename = `nft rename chain ${nativeTableOf(family)} ${USER_CHAIN} ${FORMER_USER_CHAIN}`
   return `to change over, add them to a chain ${USER_CHAIN} in ${programOf(family)}, then: ${rename}`
+}
+
+function nativeTableOf(family: Family): string {
+  return `${family === 4 ? "ip" : "ip6"} ${NATIVE_TABLE_PREFIX}filter`
 }
 
 function variantOf(family: Family, place: RulesPlace): string {

@@ -54,7 +54,13 @@ export const secure: Scenario = {
         ip netns exec ovl-right ${MARKED_PING} -c3 -W1 ${LEFT} | grep '3 packets transmitted, 0 received'
         systemctl start ovl`),
     ),
-    "none while both reboot": sealed(() => site.onHosts((host) => host.reboot())),
+    "none while both reboot, although an attached host sends before its daemon starts": sealed(async () => {
+      await client.until("ovl status")
+      await client.sh(`ovl attach --network vault --host; mkdir -p /etc/systemd/system/ovl.service.d
+        printf '[Service]\\nExecStartPre=-${MARKED_PING} -c2 -W1 ${LEFT}\\n' > /etc/systemd/system/ovl.service.d/ping.conf`)
+      await site.onHosts((host) => host.reboot())
+      await client.until("journalctl -b -u ovl | grep '2 packets transmitted, 0 received'")
+    }),
     "the same search finds the payload of a network that is not secure": async () => {
       const plainFrames = link.countFramesWith(SECRET)
       await client.until(`ip netns exec ovl-app ${MARKED_PING} -c1 -W5 ${WEB}`)
