@@ -69,7 +69,8 @@ export const firewalls: Scenario = {
       await everythingWorks(site)
     },
     "a restarted daemon keeps the native rules and doubles none of its own": async () => {
-      const rules = "nft --stateless list ruleset | sort"
+      // Elements with a timeout record the traffic of the last seconds.
+      const rules = "nft --stateless list ruleset | grep -vE ' timeout [0-9]+s(,| })$' | sort"
       const before = await site.server.sh(rules)
       assert.match(before, /198\.51\.100\.0\/24 masquerade/)
       assert.equal(await site.server.sh(`systemctl restart ovl; ${rules}`), before)
