@@ -45,8 +45,8 @@ export interface Cluster extends Calls {
    * `fromRevision`. A batch is empty if its revision changed nothing that the subscriber receives. A subscriber without
    * `interest` receives everything.
    * `position` is the log position of the subscriber's last batch. If the store has lost that position, the stream
-   * begins with a snapshot that says so. In a big cluster, a client receives changes of liveness with short ids: see
-   * `withWholeIds`.
+   * begins with a snapshot that says so. A subscriber without a position gets a snapshot if the store has revision
+   * nonces. In a big cluster, a client receives changes of liveness with short ids: see `withWholeIds`.
    */
   follow(
     fromRevision: number,

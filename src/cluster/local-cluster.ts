@@ -115,7 +115,8 @@ export interface LocalCluster extends Cluster, Pick<LivenessCalls, "announceNode
   nodeOfEndpoint(endpointId: string): string | undefined
   /**
    * Subscribes to changes like `Cluster.follow`. `nodeId` is the subscribing node and defaults to this server. That
-   * node always receives its own endpoints, and if it is limited only the records of its tenants.
+   * node always receives its own endpoints, and if it is limited only the records of its tenants. `getsNoNonces` is
+   * true for an older node, from whose batches the caller removes the revision nonces.
    */
   follow(
     fromRevision: number,
@@ -124,6 +125,7 @@ export interface LocalCluster extends Cluster, Pick<LivenessCalls, "announceNode
     interest?: Interest,
     position?: LogPosition,
     nodeId?: string,
+    getsNoNonces?: boolean,
   ): ClusterStateSubscription
   /** Returns all replicated records, exactly as this server's store has them. */
   storedClusterState(): ClusterState
@@ -221,12 +223,14 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),
     ...livenessCalls(context, requests, grace),
     ...withLimitedNodes(requests.calls, { scopeOf, nameOf: (nodeId) => nodeName(store, nodeId), knowsShares }),
-    follow: (fromRevision, onBatch, onEnd, interest, position, nodeId) =>
+    follow: (fromRevision, onBatch, onEnd, interest, position, nodeId, getsNoNonces) =>
       stream.subscribe(
         fromRevision,
         onBatch,
         onEnd,
-        (nodeId ?? interest) ? { interest, nodeId: nodeId ?? self, isRemote: nodeId !== undefined } : null,
+        (nodeId ?? interest)
+          ? { interest, nodeId: nodeId ?? self, isRemote: nodeId !== undefined, getsNoNonces }
+          : null,
         position,
       ),
     scopeOf,

@@ -18,6 +18,7 @@ import { Components } from "../../src/agent/components.ts"
 import { FakeKernel } from "../../src/kernel/fake/fake-kernel.ts"
 import { ClusterState, type ChangeBatch } from "../../src/model/cluster-state.ts"
 import { hiddenNamespace } from "../../src/model/kernel/dataplane.ts"
+import type { LogPosition } from "../../src/model/store/log-position.ts"
 import { systemClock as clock, systemRandom as random } from "./adapters/clock.ts"
 import { Host, sleep } from "./host.ts"
 import { type ClientLayout, identityOf, PEER_PORT } from "./layout.ts"
@@ -133,13 +134,15 @@ export class AgentClient extends Client {
 
 export class Follower extends Client {
   revision = 0
+  #position: LogPosition | undefined
   isFollowing = false
   /** Whole cluster states that it has received. */
   snapshots = 0
   #failures = 0
 
-  /** Starts like a daemon whose cluster state on disk has this revision. */
-  start(revision: number, delayMs: number): void {
+  /** Starts like a daemon whose cluster state on disk has this revision and position. */
+  start(revision: number, position: LogPosition | undefined, delayMs: number): void {
+    this.#position = position
     this.revision = revision
     this.host.after(delayMs, () => this.#follow(this.connect(this.layout.record.bootId)))
   }
@@ -171,13 +174,14 @@ export class Follower extends Client {
       )
     }
     const interest = { networks: this.layout.networkIds, fresh: [] }
-    cluster.follow(this.revision, (batch) => this.#receive(cluster, batch), retry, interest)
+    cluster.follow(this.revision, (batch) => this.#receive(cluster, batch), retry, interest, this.#position)
   }
 
-  #receive(cluster: Cluster, { revision, snapshot }: ChangeBatch): void {
+  #receive(cluster: Cluster, { revision, snapshot, position }: ChangeBatch): void {
     if (revision < this.revision && !snapshot)
       throw new Error(`${this.host.name}: revision ${revision} is out of order`)
     this.revision = revision
+    this.#position = position ?? this.#position
     this.isFollowing = true
     this.#failures = 0
     if (snapshot) this.snapshots++

@@ -1,9 +1,10 @@
 /** A simulated cluster: starts its hosts, and observes them from outside. */
 import { heapStats } from "bun:jsc"
 import { NODE_HEARTBEAT_MS } from "../../src/daemon/cluster-sync.ts"
-import { ALIVE_PREFIX, idOf } from "../../src/model/store/keys.ts"
-import { allRecords, entriesWithPrefix } from "../../src/cluster/records.ts"
+import { ALIVE_PREFIX, idOf, LATEST_NONCE_KEY } from "../../src/model/store/keys.ts"
+import { allRecords, entriesWithPrefix, read } from "../../src/cluster/records.ts"
 import { clusterStateRevision } from "../../src/cluster/transactions.ts"
+import type { LogPosition } from "../../src/model/store/log-position.ts"
 import { AgentClient, type Client, Follower } from "./clients.ts"
 import { Host, sleep, timeUntil } from "./host.ts"
 import type { Load, Results, Size } from "./results.ts"
@@ -94,8 +95,9 @@ export class BigCluster {
     while (nodeIds.length > 0)
       await host.run(() => Promise.all(nodeIds.splice(0, 1_000).map((nodeId) => cluster.heartbeat({ nodeId }))))
     const spreadMs = 2 * NODE_HEARTBEAT_MS
+    const position = read<LogPosition>(store, LATEST_NONCE_KEY)
     for (const [number, follower] of this.followers.entries())
-      follower.start(clusterStateRevision(store), (spreadMs * number) / this.followers.length)
+      follower.start(clusterStateRevision(store), position, (spreadMs * number) / this.followers.length)
     await sleep(spreadMs)
   }
 

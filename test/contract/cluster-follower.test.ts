@@ -176,11 +176,16 @@ describe("a server whose store is behind", () => {
     const [leading, following] = clusters as [LocalCluster, LocalCluster]
     all.servers[1]!.member.behind = true
     const { revision } = await leading.createNetwork(networkSpec("red"))
+    const ofLeader = Promise.withResolvers<ChangeBatch>()
+    leading.follow(0, ofLeader.resolve, ofLeader.reject).close()
+    const { position } = await ofLeader.promise
     const seen: string[] = []
     following.follow(
       revision,
       (batch) => seen.push(`${batch.revision - revision} ${batch.snapshot}`),
       (error) => seen.push(error.code),
+      undefined,
+      position,
     )
     await turn()
     await leading.createNetwork({ name: "green" })

@@ -3,11 +3,12 @@ import { expect, test } from "bun:test"
 import { TOKEN_TTL_DEFAULT_MS } from "../../src/base/limits.ts"
 import { NODE_LEASE_TTL_MS } from "../../src/cluster/limits.ts"
 import { ClusterState, type ChangeBatch } from "../../src/model/cluster-state.ts"
+import type { LogPosition } from "../../src/model/store/log-position.ts"
 import type { Cluster } from "../../src/cluster/cluster.ts"
 import { endpointSpec, eventually, type Harness, joinRequest, networkSpec, outcome, turn } from "./cluster-harness.ts"
 
 /** A subscriber with the cluster state that it builds from the changes. */
-function follow(cluster: Cluster, fromRevision = 0) {
+function follow(cluster: Cluster, fromRevision = 0, position?: LogPosition) {
   const clusterState = new ClusterState()
   const batches: ChangeBatch[] = []
   const ends: string[] = []
@@ -18,6 +19,8 @@ function follow(cluster: Cluster, fromRevision = 0) {
       clusterState.apply(batch)
     },
     (error) => ends.push(error.code),
+    undefined,
+    position,
   )
   return { clusterState, batches, ends, close: () => follower.close() }
 }
@@ -62,13 +65,17 @@ function streamContract(harness: () => Harness): void {
   test("a subscriber that was disconnected resumes at its revision and is confirmed at once", async () => {
     const { cluster } = harness()
     const { revision } = await cluster.createNetwork(networkSpec("red"))
-    const resumed = follow(cluster, revision)
+    const first = follow(cluster)
+    await turn()
+    first.close()
+    const { position } = first.batches.at(-1)!
+    const resumed = follow(cluster, revision, position)
     await turn()
     const opening = { head: revision, networks: null }
     expect(resumed.batches).toMatchObject([{ revision, snapshot: false, changes: [], opening }])
     resumed.close()
     await cluster.createNetwork(networkSpec("green"))
-    const later = follow(cluster, revision)
+    const later = follow(cluster, revision, position)
     await turn()
     expect(later.batches.map((batch) => [batch.snapshot, batch.changes.length])).toEqual([
       [false, 0],

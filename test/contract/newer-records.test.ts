@@ -75,6 +75,20 @@ test("is streamed to a node of this version", async () => {
   await listener.close()
 })
 
+test.each([
+  { version: "0.4.0", snapshot: false },
+  { version: "0.5.0", snapshot: true },
+])(
+  "a node of $version that resumes without a revision nonce gets a snapshot: $snapshot",
+  async ({ version, snapshot }) => {
+    const { revision } = await cluster.createNetwork({ name: "red" })
+    const first = Promise.withResolvers<unknown>()
+    const publisher = { send: first.resolve, end: first.reject, async waitForRoom() {}, onClose() {} }
+    clusterHandler(cluster).subscribe(FOLLOW_METHOD, { fromRevision: revision }, { peer: PEER, version }, publisher)
+    expect(new TextDecoder().decode((await first.promise) as Uint8Array)).toContain(`"snapshot":${snapshot}`)
+  },
+)
+
 test("a cached cluster state with one has a format that older releases ignore", async () => {
   const path = join(fixture.dir, "catalog.json")
   const stateFiles = new StateFiles(fixture.dir, systemClock, silentLog)

@@ -59,15 +59,16 @@ async function simulateOnce(work: Partial<WorkerTask>): Promise<SimulationResult
 
 /** Runs the simulations of reverted disks for `count` seeds. */
 async function revertDisks(first: number, count: number): Promise<boolean> {
-  let [reverts, failed] = [0, 0]
-  for (let seed = first; seed < first + count && failed < FAILURES_MAX; seed++) {
+  let [simulations, reverts, failed] = [0, 0, 0]
+  while (simulations < count && failed < FAILURES_MAX) {
+    const seed = first + simulations++
     const result = await simulateReverts(seed)
     reverts += result.reverts
     if (result.failure === null) continue
     failed++
     console.log(`failed: bun scripts/sim.ts --seed ${seed}: I22: ${result.failure}`)
   }
-  console.log(`reverted disks: ${count} simulations, ${reverts} reverts, ${failed} failed`)
+  console.log(`reverted disks: ${simulations} simulations, ${reverts} reverts, ${failed} failed`)
   return failed === 0
 }
 

@@ -13,3 +13,7 @@ test(`in ${SIMULATIONS} simulations, clients report exactly the changes that a r
   }
   expect({ failures, hasPassedRevisions: passedLosses > 0 }).toEqual({ failures: [], hasPassedRevisions: true })
 }, 120_000)
+
+test.each([225, 294])("a client without a nonce gets the records of a reverted store (seed %d)", async (seed) => {
+  expect((await simulateReverts(seed)).failure).toBeNull()
+})

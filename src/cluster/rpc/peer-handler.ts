@@ -155,7 +155,8 @@ function publishChanges(
   const fromRevision = outdated.delete(peer.nodeId) ? 0 : params.fromRevision
   const removesPeer = (change: Change) =>
     change.type === "node" && change.id === peer.nodeId && change.value?.state !== "member"
-  const sender = new BatchSender(cluster.clock, (message) => publisher.send(message), encodingFor(peer.version))
+  const encoding = encodingFor(peer.version)
+  const sender = new BatchSender(cluster.clock, (message) => publisher.send(message), encoding)
   const send = (batch: ChangeBatch) => {
     // The peer's own removal is checked separately for a snapshot, which contains no change for a removed node.
     if (batch.snapshot && !cluster.isInCluster(peer.nodeId)) return publisher.end(notMember(peer.name))
@@ -176,6 +177,7 @@ function publishChanges(
     params.interest,
     params.position,
     peer.nodeId,
+    encoding !== "withNonces",
   )
   publisher.onClose(() => subscription.close())
 }

@@ -5,7 +5,7 @@
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { nodeAccessKey, OVL_PREFIX } from "../../model/store/keys.ts"
-import type { LogHistory, LogPosition } from "../../model/store/log-position.ts"
+import { isNonce, type LogHistory, type LogPosition } from "../../model/store/log-position.ts"
 import type { Store, Watch, WatchBatch } from "../../store/store.ts"
 import type { ClusterStateSubscription, Interest } from "../cluster.ts"
 import { tenantsOfNode } from "../nodes/node-records.ts"
@@ -25,6 +25,8 @@ export interface SubscribingNode {
   interest?: Interest
   /** True if the subscriber is another node than this server. Only such a subscriber's stream is paced. */
   isRemote?: boolean
+  /** True for a node that is too old to keep revision nonces. */
+  getsNoNonces?: boolean
 }
 
 /** The source of snapshots and decoded revisions that all subscribers of a server share. */
@@ -111,7 +113,7 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
     if (this.#closed) return
     const [{ fromRevision }, { store }] = [this.#options, this.#source]
     if (this.#isAhead()) return this.#beginWithSnapshot(true)
-    const isKnown = fromRevision > 0
+    const isKnown = fromRevision > 0 && !this.#lacksNonce()
     const hasSameAccess = (store.get(nodeAccessKey(this.nodeId))?.modRevision ?? 0) <= fromRevision
     // A limited node always starts with a snapshot, because the history does not say which tenant a removed record had.
     if (isKnown && hasSameAccess && !this.#tenants()) this.#begin(this.#source.resumption(fromRevision, this.#scope))
@@ -124,6 +126,15 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
     return (
       fromRevision > store.revision || (position !== undefined && history?.includes(position, fromRevision) === false)
     )
+  }
+
+  /**
+   * True if the store has revision nonces and the subscriber has none, as after an upgrade. Nothing then shows that the
+   * subscriber's revision belongs to this store's history, and not to one that a reverted disk has lost.
+   */
+  #lacksNonce(): boolean {
+    const { position, node } = this.#options
+    return position === undefined && !node?.getsNoNonces && isNonce(this.#source.history?.position())
   }
 
   /** Returns the tenants of a limited subscriber, or undefined for a subscriber that sees all tenants. */

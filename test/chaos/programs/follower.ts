@@ -5,6 +5,7 @@
 import { loadIdentity } from "../../../src/agent/host/identity.ts"
 import { systemClock } from "../../../src/linux/system-clock.ts"
 import type { ChangeBatch } from "../../../src/model/cluster-state.ts"
+import type { LogPosition } from "../../../src/model/store/log-position.ts"
 import { remoteCluster } from "../../../src/cluster/rpc/remote-cluster.ts"
 import { connectTls } from "../../../src/transport/tls/connect-tls.ts"
 import type { FollowedBatch } from "../judge-streams.ts"
@@ -18,9 +19,11 @@ if (identity === null) throw new Error(`${dataDir}: no identity`)
 const { clusterId, recoveryEpoch, certPem, keyPem, caPem, servers } = identity
 let attempt = Number(first)
 let revision = 0
+let position: LogPosition | undefined
 
 function print(batch: ChangeBatch): void {
   revision = batch.revision
+  if (batch.opening || batch.position) position = batch.position
   const networks = batch.changes.filter((change) => change.type === "network")
   const followed: FollowedBatch = {
     revision,
@@ -40,7 +43,7 @@ async function follow(): Promise<void> {
   })
   await new Promise<void>((resolve) => {
     const cluster = remoteCluster({ connection: () => connection, clock: systemClock })
-    cluster.follow(revision, print, () => resolve())
+    cluster.follow(revision, print, () => resolve(), undefined, position)
   })
   connection.close()
 }
