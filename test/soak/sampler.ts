@@ -15,7 +15,7 @@ const OBJECTS = {
     for ns in /run/netns/1-*; do
       [ -e $ns ] && nsenter --net=$ns sh -c 'ip -o link; ip neigh show nud permanent; bridge fdb; nft list ruleset'
     done | grep -v ' expires '`,
-  "firewall rules": "iptables-save | grep -v '^#'; nft list ruleset",
+  "firewall rules": "iptables-save | grep -v '^#'; nft list ruleset | grep -v ' expires '",
   "mounts, namespaces": "cat /proc/mounts; ip netns list-id",
   processes: "grep -sLxE 'bash|grep|wc' /proc/[0-9]*/comm",
   files: "find /run $DATA",
