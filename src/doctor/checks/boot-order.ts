@@ -16,7 +16,7 @@ export const bootOrder: Check = {
       return [
         warning(
           `${BOOT_GUARD_UNIT} is missing: during a boot, this host sends packets for a secure network unencrypted`,
-          "run `ovl install`, with `--force` if you have changed the generator ovl-order",
+          "run `ovl install`, which renews the generator ovl-order and keeps the service's options",
         ),
       ]
     if (readTextIfExists(`${GENERATED}/${ORDER_DROP_IN}`)?.includes("Before="))

@@ -42,14 +42,14 @@ export function* obsoleteUserChains(): Steps<ObsoleteChain[]> {
       if (!filter?.otherChains.has(FORMER_USER_CHAIN)) continue
       const isInEffect = filter.chains.size > 0 && !filter.chains.has(USER_CHAIN)
       if (isInEffect) continue
-      const message = `ovl has moved, so the IPv${family} chain ${FORMER_USER_CHAIN} in ${place.name} has no effect`
-      const hint = `check that ${USER_CHAIN} has its rules, then: ${deletionCommand(family, place, filter)}`
+      const message = `the IPv${family} chain ${FORMER_USER_CHAIN} in ${place.name} no longer has any effect`
+      const hint = `check that you have copied all your rules from there, then: ${deletionCommand(family, place, filter)}`
       found.push({ message, hint })
     }
   return found
 }
 
-/** Returns the command that deletes the renamed chain, or a table of ovl that has stayed only for that chain. */
+/** Returns the command that deletes the renamed chain, or its whole table if that is ovl's and no longer used. */
 function deletionCommand(family: Family, place: RulesPlace, filter: InstalledTable): string {
   if (place !== ownTables) {
     const program = variantOf(family, place)
