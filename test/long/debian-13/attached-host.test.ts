@@ -35,7 +35,7 @@ describeAsRoot("the boot of a host on a secure network", () => {
   }
 
   beforeAll(async () => {
-    cluster = await TestCluster.start({ nodes: [] })
+    cluster = await TestCluster.start({ nodes: [], start: false })
     cluster.outside.run(`ip addr add ${MEMBER} dev lo`)
     node = await addDebian13(cluster, "node")
     copyFileSync(Bun.which("wireguard-go")!, node.machine.file("/usr/bin/wireguard-go"))
