@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync, rmdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { unencryptedHostWarnings } from "../agent/endpoints/unencrypted-host.ts"
+import { unencryptedHostWarnings } from "../model/endpoints/unencrypted-host.ts"
 import { DATA_FILES, lifetimeOf } from "../agent/host/data-files.ts"
 import {
   cleanUpFailureFile,

@@ -13,7 +13,7 @@ import type { Problem } from "../../model/nodes/node.ts"
 import { hostMembers } from "../../overlay/desired-rules.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { readTextIfExists, writeFileAtomic } from "../host/atomic-files.ts"
-import { unencryptedHostWarnings } from "./unencrypted-host.ts"
+import { unencryptedHostWarnings } from "../../model/endpoints/unencrypted-host.ts"
 
 const recordSchema = z.array(
   z.object({

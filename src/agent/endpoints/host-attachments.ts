@@ -18,7 +18,7 @@ import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { type EndpointCreator, requestedFields } from "./endpoint-creator.ts"
-import { unencryptedHostWarnings } from "./unencrypted-host.ts"
+import { unencryptedHostWarnings } from "../../model/endpoints/unencrypted-host.ts"
 
 const NOT_FOR_HOSTS = [
   "netns",

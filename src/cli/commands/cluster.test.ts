@@ -2,7 +2,7 @@ import { expect, test } from "bun:test"
 import type { StatusView } from "../../model/nodes/node.ts"
 import { downgradeBlockers } from "../../model/versions/downgrade.ts"
 import { ovl } from "../testing.ts"
-import { ENDPOINT, line, NODE, STATUS, TOKEN } from "./fixtures.ts"
+import { ENDPOINT, line, RED, NODE, STATUS, TOKEN } from "./fixtures.ts"
 
 test("status of a healthy node", async () => {
   expect(await ovl(["status"], { client: { status: () => STATUS } })).toEqual({
@@ -111,7 +111,7 @@ test("endpoint ls --network", async () => {
   }
   expect((await ovl(line("endpoint ls --network red"), { client })).stdout).toBe(
     [
-      "NAME           NETWORK   NODE       VTEP           IP              MAC                 IFNAME   STATE",
+      "NAME           RED   NODE       VTEP           IP              MAC                 IFNAME   STATE",
       "namespace_01   red       swarm-01   192.168.1.51   10.65.10.2/24   02:42:0a:41:0a:02   eth0     up",
       "",
     ].join("\n"),
@@ -188,10 +188,42 @@ test("leave names this node's containers and guests, which it does not stop", as
     owned("route-1", "route"),
     owned("elsewhere", "docker", { node: "swarm-02" }),
   ]
-  const client = { leave: () => undefined, status: () => STATUS, "list endpoints": () => endpoints }
+  const client = {
+    leave: () => undefined,
+    status: () => STATUS,
+    "list endpoints": () => endpoints,
+    "list networks": () => [],
+  }
   expect((await ovl(["leave"], { client })).stderr).toBe(
     "warning: containers and guests are not stopped, and lose their networks of ovl: db, vm, web\nthis node has left its cluster\n",
   )
+})
+
+test("leave warns of the closed egress and the host's encryption that end with it", async () => {
+  const networks = [
+    { ...RED, name: "plain", tenant: "other", secure: true, closedEgress: true },
+    { ...RED, name: "plain" },
+    {
+      ...RED,
+      name: "sealed",
+      secure: true,
+      closedEgress: true,
+      subnets: [{ ...RED.subnets[0]!, subnet: "10.68.0.0/24" }],
+    },
+  ]
+  const endpoints = ["plain", "sealed"].flatMap((network) => [
+    { ...ENDPOINT, network, host: { expose: [] } },
+    { ...ENDPOINT, network, name: `on-${network}`, owner: { program: "docker", id: network } },
+  ])
+  const client = {
+    leave: () => undefined,
+    status: () => STATUS,
+    "list endpoints": () => endpoints,
+    "list networks": () => networks,
+  }
+  const { stderr } = await ovl(["leave"], { client })
+  expect(stderr).toContain("is open for: on-sealed\n")
+  expect(stderr).toContain("this host sends packets for 10.68.0.0/24 unencrypted")
 })
 
 test("status says what is different in a big cluster", async () => {

@@ -2,6 +2,9 @@ import { dirname } from "node:path"
 import { listOf } from "../../base/name-list.ts"
 import type { Client } from "../../client/client.ts"
 import { ROUTE_PROGRAM, WIREGUARD_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
+import type { EndpointView } from "../../model/endpoints/endpoint.ts"
+import { unencryptedHostWarnings } from "../../model/endpoints/unencrypted-host.ts"
+import { tenantOf } from "../../model/tenants/tenant.ts"
 import { ALL_TENANTS } from "../../model/name-rule.ts"
 import { localName } from "../../model/workloads/workload-name.ts"
 import { defineCommand } from "../command.ts"
@@ -23,10 +26,9 @@ export const leave = defineCommand({
     const runDir = isRemote ? null : dirname(socketBehind(socket))
     const client = await context.client()
     // A failed listing does not stop the command, which reports its own error.
-    const cutOff = await withProgress(context, containersAndGuests(client), "listing the endpoints").catch(() => [])
+    const warnings = await withProgress(context, consequences(client), "listing the endpoints").catch(() => [])
     await withProgress(context, client.leave(), "leaving the cluster")
-    if (cutOff.length > 0)
-      context.warn(`containers and guests are not stopped, and lose their networks of ovl: ${listOf(cutOff)}`)
+    for (const warning of warnings) context.warn(warning)
     const { awaitCleanUp } = await import("../daemon/await-cleanup.ts")
     const sleep = (ms: number) => context.sleep(ms)
     if (runDir !== null) await withProgress(context, awaitCleanUp(runDir, sleep), "cleaning up")
@@ -35,13 +37,33 @@ export const leave = defineCommand({
   },
 })
 
-/** Returns the names of the containers and guests that have an endpoint on the daemon's node. */
-async function containersAndGuests(client: Client): Promise<string[]> {
-  const [{ node: self }, endpoints] = await Promise.all([client.status(), client.of(ALL_TENANTS).list("endpoints")])
-  const names = endpoints
-    .filter(
-      ({ node, owner }) => node === self.name && owner && ![ROUTE_PROGRAM, WIREGUARD_PROGRAM].includes(owner.program),
-    )
-    .map(({ name, workload = name, tenant }) => localName({ name: workload, tenant }))
-  return [...new Set(names)].sort()
+/** Returns warnings about what runs on after the daemon's node has left: containers, guests and the host itself. */
+async function consequences(client: Client): Promise<string[]> {
+  const all = client.of(ALL_TENANTS)
+  const [{ node: self }, endpoints, networks] = await Promise.all([
+    client.status(),
+    all.list("endpoints"),
+    all.list("networks"),
+  ])
+  const own = endpoints.filter(({ node }) => node === self.name)
+  const networkOf = (endpoint: EndpointView) =>
+    networks.find((each) => each.name === endpoint.network && tenantOf(each) === tenantOf(endpoint))
+  const warnings: string[] = []
+
+  const cutOff = own.filter(({ owner }) => owner && ![ROUTE_PROGRAM, WIREGUARD_PROGRAM].includes(owner.program))
+  if (cutOff.length > 0)
+    warnings.push(`containers and guests are not stopped, and lose their networks of ovl: ${namesOf(cutOff)}`)
+  const closed = cutOff.filter((each) => networkOf(each)?.closedEgress)
+  if (closed.length > 0) warnings.push(`egress through networks of other programs is open for: ${namesOf(closed)}`)
+
+  const hostNetworks = own.filter(({ host }) => host).map(networkOf)
+  const subnets = hostNetworks.flatMap((each) => (each?.secure ? each.subnets.map(({ subnet }) => subnet) : []))
+  for (const { message, hint } of unencryptedHostWarnings(subnets, "unless it has an unreachable route"))
+    warnings.push(`${message}; ${hint}`)
+  return warnings
+}
+
+function namesOf(endpoints: readonly EndpointView[]): string {
+  const names = endpoints.map(({ name, workload = name, tenant }) => localName({ name: workload, tenant }))
+  return listOf([...new Set(names)].sort())
 }

@@ -1,6 +1,6 @@
 /** Warns that an attached host protects the subnets of secure networks only while ovl's tables exist. */
-import { LAST_METRIC } from "../../model/tunnel/addresses.ts"
-import type { Problem } from "../../model/nodes/node.ts"
+import { LAST_METRIC } from "../tunnel/addresses.ts"
+import type { Problem } from "../nodes/node.ts"
 
 /** `when` names the times without the tables. Returns no warning if there is no subnet. */
 export function unencryptedHostWarnings(subnets: readonly string[], when: string): Problem[] {
