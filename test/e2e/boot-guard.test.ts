@@ -55,13 +55,15 @@ describeUnless(NOT_ROOT, notInstalled("nft", "wireguard-go"))("an installed host
     await until(() => node.machine.read(RECORD) === intact, "the record is repaired")
   })
 
-  test("gets a warning from doctor until systemd has the unit", () => {
+  test("gets a warning from doctor while the unit is missing or has failed", () => {
     const wants = "/etc/systemd/system/multi-user.target.wants"
     node.machine.sh(`mkdir -p ${wants}; ln -sf ../ovl.service ${wants}`)
     node.ovl("attach --network sealed --host")
     expect(node.try("doctor").stdout).toMatch(/^warning +boot order +ovl-guard.service is missing/m)
     node.machine.run("/etc/systemd/system-generators/ovl-order /run/systemd/generator")
     expect(node.try("doctor").stdout).toMatch(/^ok +boot order/m)
+    node.machine.sh("echo ovl-guard.service > /run/failed-units")
+    expect(node.try("doctor").stdout).toMatch(/^warning +boot order +ovl-guard.service has failed/m)
   })
 
   test("warns in its status while the record cannot be written", async () => {

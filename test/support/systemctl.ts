@@ -21,12 +21,15 @@ start | restart | try-restart)
   echo $! >/run/unit.pid
   until grep -qE 'is ready|waiting for the cluster' /run/unit.log; do alive || exit 1; sleep 0.02; done
   ;;
-is-failed) false ;;
+is-failed) grep -qsxF "$word" /run/failed-units ;;
 stop) alive && kill "$(cat /run/unit.pid)"; while alive; do sleep 0.02; done ;;
 esac
 `
 
-/** Puts the script first in the machine's PATH. It logs its calls to /run/systemctl.log. */
+/**
+ * Puts the script first in the machine's PATH. It logs its calls to /run/systemctl.log, and reports the units in
+ * /run/failed-units as failed.
+ */
 export function replaceSystemctl(machine: TestHost, bin: string): void {
   mkdirSync(bin, { recursive: true })
   writeFileSync(join(bin, "systemctl"), SYSTEMCTL, { mode: 0o755 })

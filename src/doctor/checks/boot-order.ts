@@ -3,6 +3,7 @@ import { existsSync } from "node:fs"
 import { readTextIfExists } from "../../agent/host/atomic-files.ts"
 import { BOOT_GUARD_PATH, BOOT_GUARD_UNIT, ORDER_DROP_IN, UNIT_NAME } from "../../agent/host/unit-names.ts"
 import { type Check, ok, skipped, warning } from "../check.ts"
+import { outputOf } from "../host-programs.ts"
 
 const GENERATED = "/run/systemd/generator"
 
@@ -17,6 +18,13 @@ export const bootOrder: Check = {
         warning(
           `${BOOT_GUARD_UNIT} is missing: during a boot, this host sends packets for a secure network unencrypted`,
           "run `ovl install`, which renews the generator ovl-order and keeps the service's options",
+        ),
+      ]
+    if (existsSync(BOOT_GUARD_PATH) && outputOf("systemctl", ["is-failed", BOOT_GUARD_UNIT]) !== null)
+      return [
+        warning(
+          `${BOOT_GUARD_UNIT} has failed: during a boot, this host may send packets for a secure network unencrypted`,
+          `\`journalctl -u ${BOOT_GUARD_UNIT}\` has the cause; remove it, then \`systemctl restart ${BOOT_GUARD_UNIT}\``,
         ),
       ]
     if (readTextIfExists(`${GENERATED}/${ORDER_DROP_IN}`)?.includes("Before="))
