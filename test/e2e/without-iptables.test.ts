@@ -274,6 +274,8 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
     await isRepaired(from)
     expect(apart()?.message).toBe(message)
     machine.sh(ownChain)
+    // A table that cannot be read must not count as copied.
+    expect(machine.try(["bash", "-c", `iptables-${from}-save() { false; }; ${move}`]).status).not.toBe(0)
     expect(await answersDuringMove(move, () => apart() === undefined)).toBe("none")
     await isRepaired(to)
     expect(node.status().problems.map(({ code }) => code)).not.toContain("user_rules_lost")
