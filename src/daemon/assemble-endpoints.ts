@@ -52,16 +52,16 @@ export function createEndpointParts(
   const former = new FormerAddresses(common)
   const reservations = new Reservations({ ...common, former, contact })
   common.requests.handle("release", (params) => reservations.release(params))
-  const offline = { contact, unreported, pendingRemovals, former, reservations }
+  const saveClusterState = async () => cache?.flush()
+  const offline = { contact, unreported, pendingRemovals, former, reservations, saveClusterState }
   const wasTaken = (spec: EndpointSpec): boolean => taken.isOfFormerOwner(spec)
   const endpoints = new EndpointManager({ ...common, ...offline, tunnel, settlePaths, dataplane, wasTaken })
   const upstreams = new HostResolvers(common.clock)
   const nameParts = createNameParts(common, dataplane, upstreams)
   const searchDomains = () => upstreams.searchDomains()
   const restoredEndpoints = new RestoredEndpoints({ ...common, dataplane })
-  const saveClusterState = async () => cache?.flush()
   const taken: TakenEndpoints = new TakenEndpoints({
-    ...{ ...common, ...offline, saveClusterState, records: endpoints.allocator.records },
+    ...{ ...common, ...offline, records: endpoints.allocator.records },
     isInSync: async () => {
       await dataplane.settled()
       return dataplane.health().inSync
@@ -122,8 +122,8 @@ export function createEndpointParts(
   }
 }
 
-interface ClientDependencies
-  extends Pick<ClientNamespacesOptions, "daemonNamespaces" | "dataplane" | "saveClusterState"> {
+interface ClientDependencies extends Pick<ClientNamespacesOptions, "daemonNamespaces" | "dataplane"> {
+  saveClusterState(): Promise<void>
   endpoints: EndpointManager
 }
 

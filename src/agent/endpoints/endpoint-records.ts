@@ -8,7 +8,7 @@ import { asOvlError } from "../../base/errors.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
 import { takeTurn } from "../../linux/slices.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
+import { kindOf, lifecycleOf } from "../../model/endpoints/endpoint-kind.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { missingRules } from "../../model/rules/from-labels.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
@@ -44,6 +44,8 @@ export interface EndpointRecordsOptions extends Pick<AgentContext, "cluster" | "
   pendingRemovals: PendingRemovals
   unreported: Pick<UnreportedEndpoints, "has" | "put" | "forget">
   contact: LeaderContact
+  /** Resolves when this node's copy of the cluster state is on disk. */
+  saveClusterState(): Promise<void>
 }
 
 interface Created {
@@ -107,6 +109,7 @@ export class EndpointRecords {
       await dataplane.awaitRules(endpoints)
       const others = this.awaitOtherNodes(endpoints, revision)
       const [isConfirmed] = await Promise.all([others, alongside(), dataplane.settled()])
+      await this.#saveForBoot(endpoints)
       for (const endpoint of endpoints) this.#emitUp(endpoint)
       return { endpoints, revision, isConfirmed }
     } catch (error) {
@@ -118,6 +121,14 @@ export class EndpointRecords {
       attaching.settle()
       for (const { id } of wanted) this.#creating.delete(id)
     }
+  }
+
+  /**
+   * Saves the cluster state after a change of endpoints that the daemon recreates by itself. A boot without a server
+   * must neither lack such an endpoint nor bring a removed one back.
+   */
+  async #saveForBoot(endpoints: readonly EndpointRecord[]): Promise<void> {
+    if (endpoints.some((each) => lifecycleOf(each).onLoss === "recreate")) await this.#deps.saveClusterState()
   }
 
   /**
@@ -261,6 +272,7 @@ export class EndpointRecords {
     if (endpoints.length === 0) return
     await this.#removals.add(endpoints)
     const { revision } = this.#deps.replica.clusterState
+    await this.#saveForBoot(endpoints)
     // Endpoints withdrawn without a server are only gone here, so there is nothing to wait for.
     if (!endpoints.some((each) => this.#deps.pendingRemovals.has(each.id)))
       await this.awaitOtherNodes(endpoints, revision)

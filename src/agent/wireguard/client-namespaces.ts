@@ -30,8 +30,6 @@ export interface ClientNamespacesOptions
   dataplane: Pick<DataPlane, "isReconcileDeferred">
   daemonNamespaces: DaemonNamespaces
   configs: ServerConfigs
-  /** Resolves when this node's copy of the cluster state is on disk. */
-  saveClusterState(): Promise<void>
 }
 
 interface ClientNamespace {
@@ -132,8 +130,6 @@ export class ClientNamespaces {
     const isMeant = (client: EndpointRecord) => client.id === reference || isOfWorkload(client, reference)
     const networkIds = [...this.#clients.keys()].filter((networkId) => this.clientsOn(networkId).some(isMeant))
     await remove()
-    // A reboot without a server must not bring the client back.
-    if (networkIds.length > 0) await this.#deps.saveClusterState()
     await this.#settled(networkIds)
   }
 

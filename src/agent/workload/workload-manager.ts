@@ -370,6 +370,8 @@ export class WorkloadManager {
     } finally {
       const record = this.#get(workload)
       if (record) await networks.repair(record).then(() => this.#table.stateOf(record).wake())
+      // After a power cut, the workload must find its present endpoints without a server.
+      if (record && record.restart !== "no") await this.#options.saveClusterState()
     }
   }
 
