@@ -111,7 +111,7 @@ test("endpoint ls --network", async () => {
   }
   expect((await ovl(line("endpoint ls --network red"), { client })).stdout).toBe(
     [
-      "NAME           RED   NODE       VTEP           IP              MAC                 IFNAME   STATE",
+      "NAME           NETWORK   NODE       VTEP           IP              MAC                 IFNAME   STATE",
       "namespace_01   red       swarm-01   192.168.1.51   10.65.10.2/24   02:42:0a:41:0a:02   eth0     up",
       "",
     ].join("\n"),
