@@ -58,8 +58,9 @@ export function peerPaths(view: PathsView): PeerPath[] {
     ways.getOrInsertComputed(`${service.networkId} ${nodeId} ${service.publish.length > 0}`, () =>
       findWay(service, nodeId),
     )
+  const withMembers = [...view.services].filter(({ members, standbys }) => members.length + standbys.length > 0)
   // The oldest service comes first, because a kernel without a running daemon is most likely to know it.
-  for (const { service, members, standbys } of [...view.services].sort((a, b) => byAge(a.service, b.service)))
+  for (const { service, members, standbys } of withMembers.sort((a, b) => byAge(a.service, b.service)))
     for (const [at, { endpoint }] of [...members, ...standbys].entries()) {
       const { nodeId } = endpoint
       const way = nodeId === view.self.id ? undefined : wayTo(service, nodeId)

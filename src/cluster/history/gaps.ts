@@ -102,11 +102,12 @@ export class GapDetector {
    */
   #lastWrite(): number {
     const { store } = this.#context
-    const used = PREFIXES.filter(({ prefix }) => store.range(prefix, { limit: 1 }).entries.length > 0)
-    return Math.max(
-      ...used.map(({ prefix }) => store.lastChange(prefix)),
-      ...COUNT_KEYS.map((key) => store.get(key)?.modRevision ?? 0),
-    )
+    let last = Math.max(...COUNT_KEYS.map((key) => store.get(key)?.modRevision ?? 0))
+    for (const { prefix } of PREFIXES) {
+      const changed = store.lastChange(prefix)
+      if (changed > last && store.range(prefix, { limit: 1 }).entries.length > 0) last = changed
+    }
+    return last
   }
 }
 
