@@ -352,7 +352,7 @@ export const WORKLOAD_CODES = {
       "The rules that protect the host from the network's workloads cannot be installed, so the host gets no interface on the network.",
     causes:
       "The kernel lacks the family inet of nf_tables or connection tracking, another program owns the table, or the record for a boot is damaged.",
-    remedy: "Use a kernel with CONFIG_NF_TABLES_INET and CONFIG_NFT_CT.",
+    remedy: "Use a kernel with CONFIG_NF_TABLES_INET and CONFIG_NFT_CT. The daemon repairs the record when it starts.",
   },
   netns_is_hidden: {
     kinds: ["invalid"],

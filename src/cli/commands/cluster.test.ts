@@ -162,7 +162,7 @@ test("token ls", async () => {
 })
 
 test("leave", async () => {
-  const client = { leave: () => undefined }
+  const client = { leave: () => undefined, status: () => STATUS, "list endpoints": () => [], "list networks": () => [] }
   expect(await ovl(["leave"], { client })).toEqual({
     status: 0,
     stdout: "",
@@ -199,6 +199,11 @@ test("leave names this node's containers and guests, which it does not stop", as
   )
 })
 
+test("leave goes on if it cannot list the endpoints, and says so", async () => {
+  const { status, stderr } = await ovl(["leave"], { client: { leave: () => undefined } })
+  expect({ status, stderr }).toEqual({ status: 0, stderr: expect.stringContaining("warning: cannot tell what") })
+})
+
 test("leave warns of the closed egress and the host's encryption that end with it", async () => {
   const networks = [
     { ...RED, name: "plain", tenant: "other", secure: true, closedEgress: true },
@@ -221,8 +226,8 @@ test("leave warns of the closed egress and the host's encryption that end with i
     "list endpoints": () => endpoints,
     "list networks": () => networks,
   }
-  const { stderr } = await ovl(["leave"], { client })
-  expect(stderr).toContain("is open for: on-sealed\n")
+  const { stderr } = await ovl(["leave", "-q"], { client })
+  expect(stderr).toContain("closed egress has ended for: on-sealed")
   expect(stderr).toContain("this host sends packets for 10.68.0.0/24 unencrypted")
 })
 

@@ -1,4 +1,5 @@
 import { dirname } from "node:path"
+import { messageOf } from "../../base/errors.ts"
 import { listOf } from "../../base/name-list.ts"
 import type { Client } from "../../client/client.ts"
 import { ROUTE_PROGRAM, WIREGUARD_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
@@ -6,6 +7,7 @@ import type { EndpointView } from "../../model/endpoints/endpoint.ts"
 import { unencryptedHostWarnings } from "../../model/endpoints/unencrypted-host.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { ALL_TENANTS } from "../../model/name-rule.ts"
+import type { Problem } from "../../model/nodes/node.ts"
 import { localName } from "../../model/workloads/workload-name.ts"
 import { defineCommand } from "../command.ts"
 import { withProgress } from "../render/progress.ts"
@@ -15,7 +17,7 @@ export const leave = defineCommand({
   task: "Nodes",
   summary: "Remove this node from its cluster and stop its daemon",
   details:
-    "Stops its workloads as `ovl stop` does, withdraws its endpoints and removes its kernel state. A server transfers leadership first and gives up its vote; refused if the remaining servers would lose quorum. The node's data is deleted, and with a server's store its copy of the authority's key.",
+    "Stops its workloads as `ovl stop` does, withdraws its endpoints and removes its kernel state. A server transfers leadership first and gives up its vote; refused if the remaining servers would lose quorum. The node's data is deleted, and with a server's store its copy of the authority's key. On a host that is attached to a secure network, first add the unreachable route that `ovl attach` has printed.",
   examples: [
     { what: "Before a host is decommissioned", line: "ovl leave" },
     { what: "Move the host to another cluster", line: "ovl leave && ovl join 192.168.1.61 --token-file token" },
@@ -26,9 +28,10 @@ export const leave = defineCommand({
     const runDir = isRemote ? null : dirname(socketBehind(socket))
     const client = await context.client()
     // A failed listing does not stop the command, which reports its own error.
-    const warnings = await withProgress(context, consequences(client), "listing the endpoints").catch(() => [])
+    const left = await withProgress(context, consequences(client), "listing the endpoints").catch(unknownConsequences)
     await withProgress(context, client.leave(), "leaving the cluster")
-    for (const warning of warnings) context.warn(warning)
+    for (const warning of left.warnings) context.warn(warning)
+    context.warnOf(left.opened, { evenIfQuiet: true })
     const { awaitCleanUp } = await import("../daemon/await-cleanup.ts")
     const sleep = (ms: number) => context.sleep(ms)
     if (runDir !== null) await withProgress(context, awaitCleanUp(runDir, sleep), "cleaning up")
@@ -37,8 +40,18 @@ export const leave = defineCommand({
   },
 })
 
+interface Consequences {
+  warnings: string[]
+  /** The protections that end. */
+  opened: Pick<Problem, "message" | "hint">[]
+}
+
+function unknownConsequences(error: unknown): Consequences {
+  return { warnings: [`cannot tell what has lost its networks or their protection: ${messageOf(error)}`], opened: [] }
+}
+
 /** Returns warnings about what runs on after the daemon's node has left: containers, guests and the host itself. */
-async function consequences(client: Client): Promise<string[]> {
+async function consequences(client: Client): Promise<Consequences> {
   const all = client.of(ALL_TENANTS)
   const [{ node: self }, endpoints, networks] = await Promise.all([
     client.status(),
@@ -48,19 +61,22 @@ async function consequences(client: Client): Promise<string[]> {
   const own = endpoints.filter(({ node }) => node === self.name)
   const networkOf = (endpoint: EndpointView) =>
     networks.find((each) => each.name === endpoint.network && tenantOf(each) === tenantOf(endpoint))
-  const warnings: string[] = []
+  const { warnings, opened }: Consequences = { warnings: [], opened: [] }
 
   const cutOff = own.filter(({ owner }) => owner && ![ROUTE_PROGRAM, WIREGUARD_PROGRAM].includes(owner.program))
   if (cutOff.length > 0)
     warnings.push(`containers and guests are not stopped, and lose their networks of ovl: ${namesOf(cutOff)}`)
   const closed = cutOff.filter((each) => networkOf(each)?.closedEgress)
-  if (closed.length > 0) warnings.push(`egress through networks of other programs is open for: ${namesOf(closed)}`)
+  if (closed.length > 0)
+    opened.push({
+      message: `closed egress has ended for: ${namesOf(closed)}`,
+      hint: "stop those that have another network, such as a bridge of Docker",
+    })
 
   const hostNetworks = own.filter(({ host }) => host).map(networkOf)
   const subnets = hostNetworks.flatMap((each) => (each?.secure ? each.subnets.map(({ subnet }) => subnet) : []))
-  for (const { message, hint } of unencryptedHostWarnings(subnets, "unless it has an unreachable route"))
-    warnings.push(`${message}; ${hint}`)
-  return warnings
+  opened.push(...unencryptedHostWarnings(subnets, "unless it has an unreachable route"))
+  return { warnings, opened }
 }
 
 function namesOf(endpoints: readonly EndpointView[]): string {

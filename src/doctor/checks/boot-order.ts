@@ -24,7 +24,7 @@ export const bootOrder: Check = {
       return [
         warning(
           `${BOOT_GUARD_UNIT} has failed: during a boot, this host may send packets for a secure network unencrypted`,
-          `\`journalctl -u ${BOOT_GUARD_UNIT}\` has the cause; remove it, then \`systemctl restart ${BOOT_GUARD_UNIT}\``,
+          `\`journalctl -u ${BOOT_GUARD_UNIT}\` says why; after the repair: \`systemctl restart ${BOOT_GUARD_UNIT}\``,
         ),
       ]
     if (readTextIfExists(`${GENERATED}/${ORDER_DROP_IN}`)?.includes("Before="))
