@@ -28,6 +28,16 @@ describeAsRoot("a slow disk", () => {
   })
   afterAll(() => cluster.close())
 
+  test("`rm` waits until the removal of a workload with a restart policy is on disk", async () => {
+    const node = cluster.node("n2")
+    node.ovl("network create blue")
+    node.ovl("run -d --network blue --restart always --name gone")
+    const endTrace = await traceEventLoop(node)
+    node.ovl("rm --force gone")
+    const calls = (await endTrace()).filter((call) => call.includes("/workloads"))
+    expect(calls.slice(-2).join("\n")).toMatch(/^unlink.*gone\.json.*\nfsync.*workloads>/)
+  })
+
   test("a node saves the cluster state, flows and a silent host outside its event loop", async () => {
     const [n1, n2, n3] = [cluster.node("n1"), cluster.node("n2"), cluster.node("n3")]
     n1.ovl("network create red --closed")

@@ -38,7 +38,11 @@ export function writeFileAtomic(
     rmSync(temporaryPath, { force: true })
     throw error
   }
-  if (!durable) return
+  if (durable) syncDirectoryOf(path)
+}
+
+/** Makes the creation, renaming or removal of the file at `path` survive a power cut. */
+export function syncDirectoryOf(path: string): void {
   const dir = openSync(dirname(path), "r")
   try {
     fsyncSync(dir)

@@ -8,6 +8,7 @@ import { messageOf, OvlError } from "../../base/errors.ts"
 import { foldName } from "../../model/names.ts"
 import { localName, type WorkloadName } from "../../model/workloads/workload-name.ts"
 import { isRestoredAtStart, parseRestartPolicy, type WorkloadEnd } from "../../model/workloads/workload-options.ts"
+import { syncDirectoryOf } from "../host/atomic-files.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import { dataDirError } from "../host/identity.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
@@ -75,7 +76,11 @@ export class SavedWorkloads {
 
   delete(workload: WorkloadName): void {
     this.#readAhead.delete(fileNameOf(workload))
-    this.#file(fileNameOf(workload)).remove()
+    const file = this.#file(fileNameOf(workload))
+    const wasSaved = existsSync(file.path)
+    file.remove()
+    // A file that came back after a power cut would start the removed workload again.
+    if (wasSaved) syncDirectoryOf(file.path)
   }
 
   fileNames(): string[] {
