@@ -2,6 +2,7 @@
 import { BootGuardRecord } from "../agent/endpoints/boot-guard.ts"
 import { BOOT_GUARD_PATH } from "../agent/host/unit-names.ts"
 import { Acknowledger } from "../agent/cluster-state/acknowledger.ts"
+import { Restrictions } from "../agent/cluster-state/restrictions.ts"
 import { ForeignRecords } from "../agent/cluster-state/foreign-records.ts"
 import { Checker } from "../agent/checks/checker.ts"
 import { Components } from "../agent/components.ts"
@@ -30,8 +31,6 @@ import type { ChangeBatch } from "../model/cluster-state.ts"
 import { ServiceTracker } from "../model/services/tracker.ts"
 import { kindOf } from "../model/endpoints/endpoint-kind.ts"
 import { localName } from "../model/workloads/workload-name.ts"
-import { closesWorkload } from "../overlay/edge-workloads.ts"
-import { narrowsRules } from "../overlay/network-rules.ts"
 import type { AgentOptions, Common } from "./agent-options.ts"
 import { type ClusterStateParts, openClusterState } from "./assemble-cluster-state.ts"
 import { createDiagnostics, type DiagnosticParts } from "./assemble-diagnostics.ts"
@@ -64,7 +63,8 @@ export function assembleAgent(options: AgentOptions, components = new Components
       if (batch.changes.some(({ type }) => type !== "alive")) loopDelay.sample()
       serviceHealth.track(batch)
       components.applyBatch(batch, source)
-      if (source === "cluster") acknowledgeBatch(batch, common, agent)
+      const restricts = agent.cache !== null && restrictions.follow(batch)
+      if (source === "cluster") acknowledgeBatch(batch, common, agent, { restricts })
     },
     pendingWork: (): Promise<unknown> | null => agent.dataplane.settled(),
     isCreating: (id): boolean => agent.endpoints.isCreating(id),
@@ -72,6 +72,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
   })
   const { replica } = clusterStateParts
   const { clusterState, synced } = replica
+  const restrictions = new Restrictions({ clusterState, nodeId })
   const sources = { clock: systemClock, random: systemRandom }
   const serviceTracker = new ServiceTracker(clusterState, {
     verdictOf: (id) => serviceHealth.findings.verdictOf(id),
@@ -293,21 +294,21 @@ function createAcknowledger({ nodeId, cluster, clusterState, replica, clock }: C
   })
 }
 
-/** Reports a batch that all components have applied: to the leader, and as events. */
-function acknowledgeBatch(batch: ChangeBatch, { clusterState, events, nodeId }: Common, agent: Agent): void {
+/**
+ * Reports a batch that all components have applied: to the leader, and as events. If the batch restricts access, the
+ * leader hears of it only after the cluster state is saved.
+ */
+function acknowledgeBatch(
+  batch: ChangeBatch,
+  { clusterState, events }: Common,
+  agent: Agent,
+  { restricts }: { restricts: boolean },
+): void {
   const { acknowledger, withdrawals, containerLabels } = agent
   const changed = batch.changes.flatMap(({ type, value }) => (type === "service" && value?.publish.length ? value : []))
   const published = batch.opening ? [...clusterState.publishedNetworks()] : changed.map(({ networkId }) => networkId)
   const paths = published.length > 0 ? awaitPaths(agent, published) : null
-  // Save the cluster state to disk before acknowledging a change that restricts access. A host that boots without a
-  // server must not open a network or port again, bring back a removed rule or node, or lift a node's limits.
-  const narrows =
-    agent.tunnel?.hasNewLimits ||
-    closesWorkload(batch.changes, clusterState, nodeId) ||
-    narrowsRules(batch, clusterState, agent.dataplane.localNetworks())
-  const removesNode = batch.changes.some(({ type, value }) => type === "node" && value === null)
-  const restrictsPorts = changed.some(({ publishFrom }) => publishFrom)
-  const saved = narrows || removesNode || restrictsPorts ? agent.cache?.flush() : null
+  const saved = restricts || agent.tunnel?.hasNewLimits ? agent.cache?.saveOrDelete() : null
   // After a start from the disk, the reconcile that removes what has gone is requested only when `synced` resolves.
   const synced = batch.opening ? agent.synced : null
   const limited = agent.tunnel?.hasNewLimits ? agent.tunnel.reconciled() : null

@@ -1,9 +1,8 @@
 /** Keeps the desired state of one closed network's rules up to date. An update costs in proportion to what changed. */
 import { fnv1a } from "../base/hash.ts"
 import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
-import type { ClusterState, Change, ChangeBatch } from "../model/cluster-state.ts"
+import type { ClusterState, ChangeBatch } from "../model/cluster-state.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
-import type { NetworkRecord } from "../model/networks/network.ts"
 import type { RulesChange, RulesState, SelectedAddress, TaggedRule, TaggedSide } from "../model/rules/tables.ts"
 import { publicNodeAddresses, subnetsNotOutside } from "../model/rules/outside.ts"
 import { type RuleSide, resolveForKernel, servicesTextOf } from "../model/rules/resolve.ts"
@@ -268,22 +267,6 @@ export class NetworkRules {
   #ownRecord<T extends { networkId: string }>(record: T | undefined): T | undefined {
     return record?.networkId === this.#networkId ? record : undefined
   }
-}
-
-/**
- * True if the batch may have closed one of the networks or its egress, removed one of its rules, or narrowed `net:outside` by a
- * route.
- */
-export function narrowsRules(
-  { changes }: ChangeBatch,
-  clusterState: ClusterState,
-  networkIds: Iterable<string>,
-): boolean {
-  const isClosed = (network?: NetworkRecord | null) => network?.closed || network?.closedEgress
-  const mayNarrow = ({ type, value }: Change) =>
-    (type === "network" && isClosed(value)) || (type === "rule" && !value) || (type === "route" && value)
-  if (!changes.some(mayNarrow)) return false
-  return [...networkIds].some((id) => isClosed(clusterState.networks.get(id)))
 }
 
 /**

@@ -56,6 +56,8 @@ export class ClusterStateCache {
   #writing: Promise<void> | null = null
   /** Whether the cluster state has changed since the last write. */
   #stale = false
+  /** Whether one of these changes restricts access. */
+  #lacksRestriction = false
   /** The error of the last write, or null if it succeeded. */
   #failure: unknown = null
 
@@ -101,6 +103,15 @@ export class ClusterStateCache {
     if (this.#failure !== null) throw this.#failure
   }
 
+  /**
+   * Writes the changes so far like `flush`, and deletes the file if that fails. Call it after a change that restricts
+   * access: a boot must then wait for a server rather than use the earlier state. Never rejects.
+   */
+  saveOrDelete(): Promise<void> {
+    this.#lacksRestriction = true
+    return this.flush()
+  }
+
   /** Writes pending changes synchronously, and resolves when a background write has ended too. No write follows. */
   async close(): Promise<void> {
     this.#timer.close()
@@ -129,7 +140,9 @@ export class ClusterStateCache {
    * CLUSTER_STATE_CACHE_PAUSE_FACTOR limits its share of the time.
    */
   async #write(): Promise<void> {
+    const lackedRestriction = this.#lacksRestriction
     this.#stale = false
+    this.#lacksRestriction = false
     try {
       const file = await runInBackground(this.#serialise())
       const hasCloseWritten = this.#timer.isClosed && this.#stale
@@ -138,6 +151,17 @@ export class ClusterStateCache {
     } catch (error) {
       this.#stale = true
       this.#logFailure(error)
+      if (lackedRestriction) await this.#delete()
+    }
+  }
+
+  async #delete(): Promise<void> {
+    const { log } = this.#options
+    try {
+      await this.#file.remove()
+      log.warn("deleted the outdated copy of the cluster state; a boot needs a server until it is saved again")
+    } catch (error) {
+      log.warn("cannot delete the outdated copy of the cluster state", { why: asOvlError(error).message })
     }
   }
 

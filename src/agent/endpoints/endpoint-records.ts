@@ -44,7 +44,7 @@ export interface EndpointRecordsOptions extends Pick<AgentContext, "cluster" | "
   pendingRemovals: PendingRemovals
   unreported: Pick<UnreportedEndpoints, "has" | "put" | "forget">
   contact: LeaderContact
-  /** Resolves when this node's copy of the cluster state is on disk. */
+  /** Resolves when this node's copy of the cluster state is on disk, or writing it has failed. */
   saveClusterState(): Promise<void>
 }
 

@@ -61,6 +61,16 @@ export class BackgroundFile {
     rmSync(this.#temporaryPath, { force: true })
   }
 
+  /** Removes the file, if it exists. Call it while no `replace` is pending. Rejects with the system's error. */
+  async remove(): Promise<void> {
+    await rm(this.path, { force: true })
+    await this.#syncDirectory()
+  }
+
+  async #syncDirectory(): Promise<void> {
+    if (this.durable) await withFile(dirname(this.path), "r", (dir) => dir.sync())
+  }
+
   async #run(write: Write): Promise<boolean> {
     this.#waiting = null
     if (write.isCancelled) return false
@@ -69,7 +79,7 @@ export class BackgroundFile {
       await this.#writeTemporary(write.content)
       if (write.isCancelled) return await this.#discard()
       await rename(this.#temporaryPath, this.path)
-      if (this.durable) await withFile(dirname(this.path), "r", (dir) => dir.sync())
+      await this.#syncDirectory()
       return true
     } catch (error) {
       await this.#discard()

@@ -15,6 +15,7 @@ export class ClusterStateCache implements Pick<real.ClusterStateCache, keyof rea
   readonly changed = () => {}
   readonly flush = async () => {}
   readonly save = async () => {}
+  readonly saveOrDelete = async () => {}
   readonly close = async () => {}
 }
 

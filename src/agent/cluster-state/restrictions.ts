@@ -1,0 +1,53 @@
+/**
+ * Finds the changes of the cluster state that may take access away on this node. The node saves them before it
+ * acknowledges them, so that a boot without a server does not give that access back.
+ */
+import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
+import { lifecycleOf } from "../../model/endpoints/endpoint-kind.ts"
+import { closesWorkload } from "../../overlay/edge-workloads.ts"
+import type { AgentContext } from "../components.ts"
+
+export class Restrictions {
+  /**
+   * The records of which any further change may restrict access, as `kind/id`. They are listed here because a change
+   * does not carry the record's former value.
+   */
+  readonly #watched = new Set<string>()
+
+  constructor(private readonly deps: Pick<AgentContext, "clusterState" | "nodeId">) {}
+
+  /** Returns true if the batch may restrict access. Call it with every batch, after the cluster state has it. */
+  follow({ snapshot, changes }: ChangeBatch): boolean {
+    const { clusterState, nodeId } = this.deps
+    if (snapshot) this.#watched.clear()
+    // A snapshot does not say what was removed.
+    let restricts = snapshot
+    for (const change of changes) {
+      // Most changes are endpoints of other nodes.
+      if (change.type === "endpoint" && change.value && change.value.nodeId !== nodeId) continue
+      const key = `${change.type}/${change.id}`
+      if (this.#watched.delete(key) || alwaysRestricts(change)) restricts = true
+      if (isWatched(change)) this.#watched.add(key)
+    }
+    return restricts || this.#removesRule(changes) || closesWorkload(changes, clusterState, nodeId)
+  }
+
+  /** A rule allows something only on a network that is closed, or whose egress is. */
+  #removesRule(changes: readonly Change[]): boolean {
+    if (!changes.some(({ type, value }) => type === "rule" && value === null)) return false
+    return this.deps.clusterState.networks.values().some(({ closed, closedEgress }) => closed || closedEgress)
+  }
+}
+
+/** A new route takes packets off the default route, and a removed route or node ends a way into the network. */
+function alwaysRestricts({ type, value }: Change): boolean {
+  return type === "route" || (type === "node" && value === null)
+}
+
+/** True for networks, services with published ports, and endpoints that the daemon recreates at a boot. */
+function isWatched({ type, value }: Change): boolean {
+  if (value === null) return false
+  if (type === "service") return value.publish.length > 0
+  if (type === "endpoint") return lifecycleOf(value).onLoss === "recreate"
+  return type === "network"
+}
