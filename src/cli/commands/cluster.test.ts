@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test"
+import { OvlError } from "../../base/errors.ts"
 import type { StatusView } from "../../model/nodes/node.ts"
 import { downgradeBlockers } from "../../model/versions/downgrade.ts"
 import { ovl } from "../testing.ts"
@@ -202,6 +203,12 @@ test("leave names this node's containers and guests, which it does not stop", as
 test("leave goes on if it cannot list the endpoints, and says so", async () => {
   const { status, stderr } = await ovl(["leave"], { client: { leave: () => undefined } })
   expect({ status, stderr }).toEqual({ status: 0, stderr: expect.stringContaining("warning: cannot tell what") })
+})
+
+test("leave without a daemon names the command for a node that was removed", async () => {
+  const leave = () => Promise.reject(new OvlError("no_daemon", "cannot reach the daemon"))
+  const { status, stderr } = await ovl(["leave"], { client: { leave } })
+  expect({ status, stderr }).toEqual({ status: 6, stderr: expect.stringContaining("`ovl down --all`") })
 })
 
 test("leave warns of the closed egress and the host's encryption that end with it", async () => {

@@ -1,5 +1,5 @@
 import { dirname } from "node:path"
-import { messageOf } from "../../base/errors.ts"
+import { messageOf, OvlError } from "../../base/errors.ts"
 import { listOf } from "../../base/name-list.ts"
 import type { Client } from "../../client/client.ts"
 import { ROUTE_PROGRAM, WIREGUARD_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
@@ -29,7 +29,9 @@ export const leave = defineCommand({
     const client = await context.client()
     // A failed listing does not stop the command, which reports its own error.
     const left = await withProgress(context, consequences(client), "listing the endpoints").catch(unknownConsequences)
-    await withProgress(context, client.leave(), "leaving the cluster")
+    await withProgress(context, client.leave(), "leaving the cluster").catch((error) => {
+      throw isRemote ? error : withHintForRemovedNode(error)
+    })
     for (const warning of left.warnings) context.warn(warning)
     context.warnOf(left.opened, { evenIfQuiet: true })
     const { awaitCleanUp } = await import("../daemon/await-cleanup.ts")
@@ -39,6 +41,14 @@ export const leave = defineCommand({
     context.notice(isRemote ? "the node has left its cluster, and is cleaning up" : "this node has left its cluster")
   },
 })
+
+/** Replaces the usual hint of `no_daemon`, because the daemon of a node that was removed does not start again. */
+function withHintForRemovedNode(error: unknown): unknown {
+  if (!(error instanceof OvlError) || error.code !== "no_daemon") return error
+  const hint =
+    "start the daemon, or name its socket with --socket; if the node was removed or its cluster is gone, `ovl down --all` ends the workloads here and deletes this node's data"
+  return new OvlError("no_daemon", error.message, { hint, cause: error.cause })
+}
 
 interface Consequences {
   warnings: string[]
