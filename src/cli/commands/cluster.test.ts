@@ -200,8 +200,8 @@ test("leave names this node's containers and guests, which it does not stop", as
   )
 })
 
-test("leave goes on if it cannot list the endpoints, and says so", async () => {
-  const { status, stderr } = await ovl(["leave"], { client: { leave: () => undefined } })
+test("leave goes on if it cannot list the endpoints, and says so also with --quiet", async () => {
+  const { status, stderr } = await ovl(["leave", "-q"], { client: { leave: () => undefined } })
   expect({ status, stderr }).toEqual({ status: 0, stderr: expect.stringContaining("warning: cannot tell what") })
 })
 

@@ -57,7 +57,8 @@ interface Consequences {
 }
 
 function unknownConsequences(error: unknown): Consequences {
-  return { warnings: [`cannot tell what has lost its networks or their protection: ${messageOf(error)}`], opened: [] }
+  const message = `cannot tell what has lost its networks or their protection: ${messageOf(error)}`
+  return { warnings: [], opened: [{ message, hint: "check this host's containers, guests and routes" }] }
 }
 
 /** Returns warnings about what runs on after the daemon's node has left: containers, guests and the host itself. */
@@ -80,7 +81,7 @@ async function consequences(client: Client): Promise<Consequences> {
   if (closed.length > 0)
     opened.push({
       message: `closed egress has ended for: ${namesOf(closed)}`,
-      hint: "stop those that have another network, such as a bridge of Docker",
+      hint: "stop them if they have another way out, such as a bridge network of Docker",
     })
 
   const hostNetworks = own.filter(({ host }) => host).map(networkOf)
