@@ -16,10 +16,13 @@ import {
 import type { Problem } from "../../model/nodes/node.ts"
 import { flagSchema, type ApiRoute, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
+import { settleRemoval } from "./settle.ts"
+import { tenantOf } from "../../model/tenants/tenant.ts"
 import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import { openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 
 const { remove } = standardRoutes("networks")
+const RISK = "the network's endpoints and published ports may still work there"
 
 export const networkRemovalRoutes: ApiRoute[] = [
   route({
@@ -28,11 +31,13 @@ export const networkRemovalRoutes: ApiRoute[] = [
     query: z.strictObject({ force: flagSchema, prune: flagSchema }),
     answer: { status: 204, mayWarn: true },
     async handle({ node, params, query, author, waitFor }) {
-      const { id, name, closed, closedEgress } = node.clusterState.get("networks", params.ref!)
+      const network = node.clusterState.get("networks", params.ref!)
+      const { id, name, closed, closedEgress } = network
       const rules = ruleTexts(node.clusterState, id)
       const routes = routeTexts(node.clusterState, id)
       const names = nameTexts(node.clusterState, id)
       const opened = closedEgress && query.force ? await egressOpenedBy(node, id) : []
+      const nodeNames = query.force ? await otherNodesUsing(node, id) : new Set<string>()
       const { revision, undo } = await node.cluster.removeNetwork({
         id,
         force: query.force,
@@ -40,6 +45,8 @@ export const networkRemovalRoutes: ApiRoute[] = [
         author: author(),
       })
       await waitFor(revision)
+      const change = { what: `network ${name}`, revision, tenant: tenantOf(network), nodeNames, risk: RISK }
+      const unconfirmed = nodeNames.size > 0 ? await settleRemoval({ node, waitFor }, change) : []
       const warnings = [
         ...removedWith(name, "rule", rules, closed || closedEgress ? "open, and without rules" : "without rules"),
         ...removedWith(name, "route", routes, "without routes"),
@@ -47,7 +54,7 @@ export const networkRemovalRoutes: ApiRoute[] = [
       ]
       const last = warnings.at(-1)
       if (last && undo) last.hint += `; \`${undo}\` brings it back as it was`
-      return [...warnings, ...openedEgressWarning(opened)]
+      return [...warnings, ...openedEgressWarning(opened), ...unconfirmed]
     },
   }),
   route({
@@ -62,6 +69,14 @@ export const networkRemovalRoutes: ApiRoute[] = [
     handle: ({ node, params, query }) => previewRemoval(node, params.ref!, query.force),
   }),
 ]
+
+/** Returns the names of the other nodes that have endpoints of the network, or publish a port of its services. */
+async function otherNodesUsing(node: LocalNode, networkId: string): Promise<Set<string>> {
+  const clusterState = await node.completeClusterState([networkId])
+  const isPublished = [...clusterState.servicesOf(networkId)].some(({ publish }) => publish.length > 0)
+  const nodeIds = [...(isPublished ? clusterState.nodes.keys() : clusterState.nodesOf(networkId))]
+  return new Set(nodeIds.filter((id) => id !== node.id).map((id) => clusterState.nameOf("nodes", id)))
+}
 
 /** Returns the workloads whose egress a network's removal opens. A workload of `ovl run` loses its egress instead. */
 async function egressOpenedBy(node: LocalNode, networkId: string): Promise<string[]> {

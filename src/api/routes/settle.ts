@@ -23,6 +23,8 @@ export interface StoredChange {
   networkIds: string[] | null
   /** If `networkIds` is null, only the nodes that may serve this tenant must confirm the change. */
   tenant?: string | undefined
+  /** If set, the warnings name only these nodes, because the change does not matter on the others. */
+  nodeNames?: ReadonlySet<string> | undefined
   /** The wait for the nodes also covers the first health checks of the members of these services. */
   serviceIds?: string[]
   /**
@@ -38,13 +40,15 @@ export interface StoredChange {
  */
 export async function settle(
   { node, waitFor }: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
-  { what, revision, networkIds, tenant, serviceIds = [], ifUnconfirmed }: StoredChange,
+  { what, revision, networkIds, tenant, nodeNames, serviceIds = [], ifUnconfirmed }: StoredChange,
 ): Promise<Problem[]> {
   await waitFor(revision)
   const timeoutMs = ifUnconfirmed ? STOP_WAIT_MS : CHANGE_WAIT_MS
   const nodes = { networkIds, ...(hasLimitedNodes(node.clusterState) && { tenant }) }
-  const { lagging, failed, ...seen } = await node.cluster.awaitChange({ ...nodes, serviceIds, revision, timeoutMs })
+  const seen = await node.cluster.awaitChange({ ...nodes, serviceIds, revision, timeoutMs })
   await node.waitForRevision(seen.revision)
+  const isConcerned = (name: string) => nodeNames?.has(name) ?? true
+  const [lagging, failed] = [seen.lagging.filter(isConcerned), seen.failed.filter(isConcerned)]
   const warning = (code: Problem["code"], nodes: string[], why: string, hint: string): Problem[] =>
     nodes.length === 0 ? [] : [{ code, message: `${what}: ${why}: ${nodes.join(", ")}`, hint, level: "warning" }]
   const problems = [
@@ -57,20 +61,20 @@ export async function settle(
 }
 
 /**
- * Calls `settle` for all nodes, after the removal of a node or a token. Never rejects: the removal is stored, and a
- * repeated request would not find its object. `risk` describes the danger on a node that lacks the change.
+ * Calls `settle` for all nodes, after the removal of a node, a token or a network. Never rejects: the removal is
+ * stored, and a repeated request would not find its object. `risk` describes the danger on a node that lacks the change.
  */
 export async function settleRemoval(
   call: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
-  { what, revision, risk }: Pick<StoredChange, "what" | "revision"> & { risk: string },
+  { risk, ...change }: Pick<StoredChange, "what" | "revision" | "tenant" | "nodeNames"> & { risk: string },
 ): Promise<Problem[]> {
-  const problems = await settle(call, { what, revision, networkIds: null }).catch((error): Problem[] => {
+  const problems = await settle(call, { ...change, networkIds: null }).catch((error): Problem[] => {
     const { nodes, alive } = call.node.clusterState
     const failed = [...nodes.values()].filter(({ id, state }) => state === "member" && !alive.has(id))
     const named = failed.length > 0 ? `; failed nodes: ${failed.map(({ name }) => name).join(", ")}` : ""
     const { code, message } = asOvlError(error)
     const why = code === "method_unknown" ? "a server is older than 0.3.0" : message
-    const text = `${what}: removed, but no node has confirmed the change: ${why}${named}`
+    const text = `${change.what}: removed, but no node has confirmed the change: ${why}${named}`
     return [{ code: "nodes_lagging", message: text, hint: "see `ovl status` on each", level: "warning" }]
   })
   return problems.map((problem) => ({ ...problem, hint: `${risk}; ${problem.hint}` }))
