@@ -296,7 +296,7 @@ function createAcknowledger({ nodeId, cluster, clusterState, replica, clock }: C
 
 /**
  * Reports a batch that all components have applied: to the leader, and as events. If the batch restricts access, the
- * leader hears of it only after the cluster state is saved.
+ * report to the leader waits until the cluster state is saved.
  */
 function acknowledgeBatch(
   batch: ChangeBatch,

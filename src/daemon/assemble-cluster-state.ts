@@ -39,7 +39,11 @@ export function openClusterState(
   const { nodeId, clusterId } = identity
   const isClient = identity.role === "client"
   const common = { clusterId, stateFiles, cluster, clock: systemClock, log }
-  const withdrawals = new PendingRemovals(common)
+  // Only a client, or a server on etcd, can have a cluster state that is ahead of the store. On other servers the
+  // cluster state goes back together with the embedded store.
+  const mayBeAhead = isClient || history !== undefined
+  const cache = mayBeAhead ? new ClusterStateCache({ ...common, nodeId }, () => replica.snapshot()) : null
+  const withdrawals: PendingRemovals = new PendingRemovals({ ...common, cache })
   const contact = new LeaderContact(systemClock, (): boolean => replica.following)
   const local = {
     nodeId,
@@ -55,9 +59,6 @@ export function openClusterState(
     knowsTakeovers: (): boolean => nodesWithout(replica.clusterState.nodes.values(), "takeovers").length === 0,
     serversKnow: (feature): boolean => serversKnow(replica.clusterState.nodes.values(), feature),
   })
-  // Only a client, or a server on etcd, can have a cluster state that is ahead of the store. On other servers the
-  // cluster state goes back together with the embedded store.
-  const mayBeAhead = isClient || history !== undefined
   const lostRecords = mayBeAhead ? new LostRecords({ ...common, ...local, kept, unreported, isCreating }) : undefined
   const lossReporter = new LossReporter({
     ...{ ...common, nodeId, nodeName: identity.name },
@@ -71,7 +72,6 @@ export function openClusterState(
     // Only a client limits its cluster state to the networks of its own endpoints.
     ...(isClient ? { nodeId } : {}),
   })
-  const cache = mayBeAhead ? new ClusterStateCache({ ...common, nodeId }, () => replica.snapshot()) : null
   // A server needs the cache only if the cache has changes that the server's store lacks.
   const isNeeded = ({ epoch, position }: ClusterStateSnapshot) =>
     isClient || (epoch === identity.recoveryEpoch && position !== undefined && !history?.includes(position))

@@ -1,4 +1,4 @@
-/** A client node loses power as soon as a command has returned, and boots while no server answers. */
+/** A client node loses power or its daemon as soon as a command has returned, and starts while no server answers. */
 import { afterEach, beforeEach, expect, setDefaultTimeout, test } from "bun:test"
 import type { WorkloadView } from "../../src/model/workloads/workload.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
@@ -11,6 +11,11 @@ setDefaultTimeout(60_000)
 const CONNECT = "network connect back web --ifname back0"
 const ATTACH_HOST = "attach --network back --host"
 const ATTACH_GUEST = "attach --network back --tap vm0 --name vm"
+
+function removeUnusedNetwork(server: TestNode) {
+  server.ovl("network create unused")
+  return server.try("network rm --force unused")
+}
 
 describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
   let cluster: TestCluster
@@ -64,6 +69,38 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(succeeds(show)).toBe(false)
   })
 
+  test.each([
+    { add: "network connect back plain --ifname back0", remove: "network disconnect back plain", netns: "ovl-plain" },
+    { add: "attach --network back --netns mine --name mine --ifname back0", remove: "detach mine", netns: "mine" },
+  ])("lacks the interface after `$remove` if only the daemon was killed", async ({ add, remove, netns }) => {
+    const hasInterface = () => succeeds(`ip -n ${netns} link show back0`)
+    node.machine.run("ip netns add mine")
+    node.ovl("run -d --network front --name plain")
+    node.ovl(add)
+    await restart()
+    expect(hasInterface()).toBe(true)
+    node.ovl(remove)
+    await node.stop("SIGKILL")
+    await cluster.node("n1").stop()
+    await node.resume()
+    expect(hasInterface()).toBe(false)
+  })
+
+  test("is announced by `network rm --force` if the node has not confirmed the removal", () => {
+    node.ovl(ATTACH_HOST)
+    const server = cluster.node("n1")
+    node.daemon!.signal("SIGSTOP")
+    const [ofBack, ofUnused] = [server.try("network rm --force back"), removeUnusedNetwork(server)]
+    node.daemon!.signal("SIGCONT")
+    expect({ back: ofBack, unused: ofUnused }).toMatchObject({
+      back: {
+        status: 0,
+        stderr: expect.stringMatching(/network back: (nodes have not confirmed|failed nodes lack) the change: n2/),
+      },
+      unused: { status: 0, stderr: expect.not.stringContaining("n2") },
+    })
+  })
+
   test.each(["service update api --unpublish", "service rm api"])(
     "has no rule for the port after `%s`",
     async (close) => {
@@ -86,17 +123,28 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(reachesOutside()).toBe(false)
   })
 
-  test("lacks an interface that was detached while the disk was full", async () => {
+  async function fillDisk(): Promise<void> {
     const { machine, dataDir } = node
-    node.ovl(ATTACH_HOST)
     await node.stop()
     machine.sh(
       `cp -a ${dataDir} /run/data && mount -t tmpfs -o size=4m,mode=700 small ${dataDir} && cp -a /run/data/. ${dataDir}`,
     )
     await node.resume()
     expect(machine.try(`cp /dev/zero ${dataDir}/filler`).stderr).toContain("No space left")
+  }
+
+  test("lacks an interface that was detached while the disk was full", async () => {
+    node.ovl(ATTACH_HOST)
+    await fillDisk()
     node.ovl("detach n2")
     await bootAlone()
     expect(succeeds("ip link show ovlh-back")).toBe(false)
+  })
+
+  test("has the saved cluster state after a change of labels while the disk was full", async () => {
+    await fillDisk()
+    node.ovl("network update front --label team=a")
+    expect(node.daemon!.stderr).not.toContain("deleted the outdated copy")
+    expect(succeeds(`test -e ${node.dataDir}/catalog.json`)).toBe(true)
   })
 })

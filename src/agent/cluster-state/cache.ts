@@ -56,8 +56,10 @@ export class ClusterStateCache {
   #writing: Promise<void> | null = null
   /** Whether the cluster state has changed since the last write. */
   #stale = false
-  /** Whether one of these changes restricts access. */
+  /** Whether a change since the last write restricts access. */
   #lacksRestriction = false
+  /** The listeners of `afterNextWrite` that no running write has taken. */
+  readonly #listeners: (() => void)[] = []
   /** The error of the last write, or null if it succeeded. */
   #failure: unknown = null
 
@@ -87,6 +89,12 @@ export class ClusterStateCache {
   changed(): void {
     this.#stale = true
     if (!this.#writing) this.#timer.setUnlessPending(this.#pauseMs)
+  }
+
+  /** Schedules a write like `changed`, and calls `listener` once the file has the changes so far, or is deleted. */
+  afterNextWrite(listener: () => void): void {
+    this.#listeners.push(listener)
+    this.changed()
   }
 
   /** Resolves when the changes so far are on disk, or writing them has failed. Calls at the same time share a write. */
@@ -141,6 +149,7 @@ export class ClusterStateCache {
    */
   async #write(): Promise<void> {
     const lackedRestriction = this.#lacksRestriction
+    const listeners = this.#listeners.splice(0)
     this.#stale = false
     this.#lacksRestriction = false
     try {
@@ -151,17 +160,23 @@ export class ClusterStateCache {
     } catch (error) {
       this.#stale = true
       this.#logFailure(error)
-      if (lackedRestriction) await this.#delete()
+      const isDeleted = lackedRestriction && (await this.#delete())
+      if (!isDeleted) this.#listeners.push(...listeners.splice(0))
     }
+    // After `close`, this write may have been cancelled.
+    if (!this.#timer.isClosed) for (const listener of listeners) listener()
   }
 
-  async #delete(): Promise<void> {
+  /** Resolves to true if the file is gone. */
+  async #delete(): Promise<boolean> {
     const { log } = this.#options
     try {
       await this.#file.remove()
       log.warn("deleted the outdated copy of the cluster state; a boot needs a server until it is saved again")
+      return true
     } catch (error) {
       log.warn("cannot delete the outdated copy of the cluster state", { why: asOvlError(error).message })
+      return false
     }
   }
 

@@ -1,17 +1,18 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { mkdtempSync, rmSync } from "node:fs"
+import { mkdtempSync, readFileSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { StateFiles } from "../host/state-file.ts"
-import { PendingRemovals } from "./pending-removals.ts"
+import { PendingRemovals, type PendingRemovalsOptions } from "./pending-removals.ts"
 
 let dir: string
 let clock: ManualClock
 let calls: string[][]
 let reachable: boolean
+let options: PendingRemovalsOptions
 let removals: PendingRemovals
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "ovl-removals-"))
@@ -25,7 +26,8 @@ beforeEach(() => {
   }
   const cluster = { removeEndpoints }
   const stateFiles = new StateFiles(dir, clock, silentLog)
-  removals = new PendingRemovals({ stateFiles, clusterId: "c", cluster, clock, log: silentLog })
+  options = { stateFiles, clusterId: "c", cluster, clock, log: silentLog, cache: null }
+  removals = new PendingRemovals(options)
 })
 afterEach(() => {
   removals.close()
@@ -53,4 +55,39 @@ test("an endpoint of unknown outcome is removed at once, and again when no serve
   expect(removals.has("a")).toBe(false)
   await pass(5_000)
   expect(calls.length).toBe(2)
+})
+
+/** Gives `removals` a cache whose writes the test ends. */
+function useCache() {
+  const cache = { listeners: [] as (() => void)[], forcedWrites: 0 }
+  const afterNextWrite = (listener: () => void) => void cache.listeners.push(listener)
+  const saveOrDelete = async () => void cache.forcedWrites++
+  removals = new PendingRemovals({ ...options, cache: { afterNextWrite, saveOrDelete } })
+  return cache
+}
+const idsOnDisk = (): string[] => JSON.parse(readFileSync(join(dir, "withdrawn.json"), "utf8")).ids
+
+test("a removal stays on disk until the saved cluster state has it, without forcing that write", async () => {
+  const cache = useCache()
+  await removals.keepUntilSaved(["a"])
+  const before = idsOnDisk()
+  for (const listener of cache.listeners) listener()
+  removals.close()
+  expect({ before, after: idsOnDisk(), forced: cache.forcedWrites }).toEqual({ before: ["a"], after: [], forced: 0 })
+})
+
+test("a removal that was reported late also stays on disk until the saved cluster state has it", async () => {
+  useCache()
+  removals.add(["a"])
+  await removals.send()
+  removals.clusterStateReached(1)
+  removals.close()
+  expect({ isPending: removals.has("a"), onDisk: idsOnDisk() }).toEqual({ isPending: false, onDisk: ["a"] })
+})
+
+test("the cluster state is saved or deleted if a removal cannot be written", async () => {
+  options.stateFiles = new StateFiles(join(dir, "missing"), clock, silentLog)
+  const cache = useCache()
+  await removals.keepUntilSaved(["a"])
+  expect(cache.forcedWrites).toBe(1)
 })

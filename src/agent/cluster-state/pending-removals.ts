@@ -1,6 +1,7 @@
 /**
- * Endpoints removed on this node while no server answered. They are kept on disk, so that neither a reconcile nor a
- * restart brings them back, and are removed from the cluster as soon as a server answers.
+ * Endpoints that this node has removed, and that the cluster or the saved copy of the cluster state may still have.
+ * Their ids are kept on disk, so that neither a reconcile nor a restart brings them back. They are removed from the
+ * cluster as soon as a server answers.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
@@ -29,11 +30,15 @@ interface PendingRemoval {
 export interface PendingRemovalsOptions extends Pick<AgentContext, "clusterId" | "clock" | "log"> {
   stateFiles: StateFiles
   cluster: Pick<Cluster, "removeEndpoints">
+  /** The node's `ClusterStateCache`, or null on a server that starts from its own store. */
+  cache: { afterNextWrite(listener: () => void): void; saveOrDelete(): Promise<void> } | null
 }
 
 export class PendingRemovals {
   readonly #options: PendingRemovalsOptions
   readonly #entries = new Map<string, PendingRemoval>()
+  /** Ids of endpoints that the cluster has removed, and that the saved cluster state may still have. */
+  readonly #unsaved = new Set<string>()
   readonly #file: StateFile<z.infer<typeof removalsFileSchema>>
   readonly #sending: Job
   #warned = false
@@ -42,7 +47,7 @@ export class PendingRemovals {
     this.#options = options
     this.#sending = new Job(() => this.#sendAll(), { retry: { clock: options.clock, ms: REMOVALS_RETRY_MS } })
     const { stateFiles, clusterId } = options
-    const content = () => ({ format: 1 as const, clusterId, ids: [...this.#entries.keys()] })
+    const content = () => ({ format: 1 as const, clusterId, ids: [...this.#entries.keys(), ...this.#unsaved] })
     this.#file = stateFiles.open(STATE_FILES.withdrawn, removalsFileSchema, { content })
     const saved = this.#file.load()
     if (saved?.clusterId !== clusterId) return
@@ -92,16 +97,36 @@ export class PendingRemovals {
     return this.#sending.running ?? this.#sending.run()
   }
 
-  /** Forgets the removals up to `revision`, which are complete. Call when the cluster state has reached it. */
+  /** Completes the removals up to `revision`. Call when the cluster state has reached it. */
   clusterStateReached(revision: number): void {
-    let forgotten = false
-    for (const [id, { removedAt }] of this.#entries)
-      if (removedAt !== null && removedAt <= revision) forgotten = this.#entries.delete(id)
-    if (forgotten) this.#file.trySave()
+    const complete: string[] = []
+    for (const [id, { removedAt }] of this.#entries) if (removedAt !== null && removedAt <= revision) complete.push(id)
+    if (complete.length === 0) return
+    for (const id of complete) this.#entries.delete(id)
+    if (this.#options.cache) void this.keepUntilSaved(complete)
+    else this.#file.trySave()
+  }
+
+  /**
+   * Keeps removals on disk until the saved cluster state has them too, which costs less than saving that at once. Call
+   * it when the cluster state no longer has the endpoints. Resolves when no restart can bring them back. Never rejects.
+   */
+  async keepUntilSaved(ids: readonly string[]): Promise<void> {
+    const { cache } = this.#options
+    if (!cache) return
+    for (const id of ids) this.#unsaved.add(id)
+    cache.afterNextWrite(() => {
+      for (const id of ids) this.#unsaved.delete(id)
+      this.#file.saveSoon(0)
+    })
+    this.#file.changed()
+    const isKept = this.#unsaved.size <= PENDING_REMOVALS_MAX && (await this.#file.flushInBackground())
+    if (!isKept) await cache.saveOrDelete()
   }
 
   close(): void {
     this.#sending.close()
+    this.#file.close()
   }
 
   /** Whether a server may still create an endpoint whose creation this node has given up. */

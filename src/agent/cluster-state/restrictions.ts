@@ -9,10 +9,10 @@ import type { AgentContext } from "../components.ts"
 
 export class Restrictions {
   /**
-   * The records of which any further change may restrict access, as `kind/id`. They are listed here because a change
-   * does not carry the record's former value.
+   * The last change of each record whose next change may restrict access, by `kind/id`. A change does not carry the
+   * record's former value.
    */
-  readonly #watched = new Set<string>()
+  readonly #watched = new Map<string, Change>()
 
   constructor(private readonly deps: Pick<AgentContext, "clusterState" | "nodeId">) {}
 
@@ -26,8 +26,10 @@ export class Restrictions {
       // Most changes are endpoints of other nodes.
       if (change.type === "endpoint" && change.value && change.value.nodeId !== nodeId) continue
       const key = `${change.type}/${change.id}`
-      if (this.#watched.delete(key) || alwaysRestricts(change)) restricts = true
-      if (isWatched(change)) this.#watched.add(key)
+      const former = this.#watched.get(key)
+      if (alwaysRestricts(change) || (former && !changesOnlyLabels(former, change))) restricts = true
+      if (isWatched(change)) this.#watched.set(key, change)
+      else this.#watched.delete(key)
     }
     return restricts || this.#removesRule(changes) || closesWorkload(changes, clusterState, nodeId)
   }
@@ -39,9 +41,19 @@ export class Restrictions {
   }
 }
 
-/** A new route takes packets off the default route, and a removed route or node ends a way into the network. */
+/**
+ * A new route takes packets off the default route, a removed route or node ends a way into the network, and a takeover
+ * shuts out the endpoint's former owner.
+ */
 function alwaysRestricts({ type, value }: Change): boolean {
-  return type === "route" || (type === "node" && value === null)
+  return type === "route" || (type === "node" && value === null) || (type === "takeover" && value !== null)
+}
+
+/** True if two versions of a network differ only in their labels, which no rule selects. */
+function changesOnlyLabels(former: Change, next: Change): boolean {
+  if (former.type !== "network" || next.type !== "network" || next.value === null) return false
+  const ignored = { labels: null, updated: null }
+  return Bun.deepEquals({ ...former.value, ...ignored }, { ...next.value, ...ignored })
 }
 
 /** True for networks, services with published ports, and endpoints that the daemon recreates at a boot. */

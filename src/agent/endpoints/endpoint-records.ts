@@ -123,10 +123,7 @@ export class EndpointRecords {
     }
   }
 
-  /**
-   * Saves the cluster state after a change of endpoints that the daemon recreates by itself. A boot without a server
-   * must neither lack such an endpoint nor bring a removed one back.
-   */
+  /** Saves the cluster state if the daemon recreates one of the new endpoints, which a boot must then find. */
   async #saveForBoot(endpoints: readonly EndpointRecord[]): Promise<void> {
     if (endpoints.some((each) => lifecycleOf(each).onLoss === "recreate")) await this.#deps.saveClusterState()
   }
@@ -272,10 +269,11 @@ export class EndpointRecords {
     if (endpoints.length === 0) return
     await this.#removals.add(endpoints)
     const { revision } = this.#deps.replica.clusterState
-    await this.#saveForBoot(endpoints)
-    // Endpoints withdrawn without a server are only gone here, so there is nothing to wait for.
-    if (!endpoints.some((each) => this.#deps.pendingRemovals.has(each.id)))
-      await this.awaitOtherNodes(endpoints, revision)
+    const { pendingRemovals } = this.#deps
+    const ids = endpoints.map(({ id }) => id)
+    // Endpoints withdrawn without a server are already on disk and only gone here, so there is nothing to wait for.
+    if (!ids.some((id) => pendingRemovals.has(id)))
+      await Promise.all([pendingRemovals.keepUntilSaved(ids), this.awaitOtherNodes(endpoints, revision)])
     for (const { name, ip, tenant } of endpoints)
       this.#deps.events.emit(
         "endpoint_gone",

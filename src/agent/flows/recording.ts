@@ -132,8 +132,8 @@ export abstract class Recording<Options extends RecordingOptions = RecordingOpti
   }
 
   /** Writes the file if the history has changed. */
-  save(): Promise<void> {
-    return this.file.flushInBackground()
+  async save(): Promise<void> {
+    await this.file.flushInBackground()
   }
 
   forgetCounters(deleted: readonly KernelFlow[]): void {

@@ -202,19 +202,23 @@ export class StateFile<T> {
     if (this.isChanged && !this.isClosed) this.trySave()
   }
 
-  /** Writes changed content in the background. The event loop waits for the disk only if the file is removed. */
-  async flushInBackground(): Promise<void> {
-    if (!this.isChanged || this.isClosed) return
+  /**
+   * Writes changed content in the background, and resolves to whether the file has the changes so far. The event loop
+   * waits for the disk only if the file is removed.
+   */
+  async flushInBackground(): Promise<boolean> {
     const changes = this.#changes
-    try {
-      const value = this.options.content!()
-      if (value === null) return this.save(null)
-      this.#prepare(value)
-      if (await this.#background.replace(this.#serialize(value)))
-        this.#savedChanges = Math.max(this.#savedChanges, changes)
-    } catch (error) {
-      this.#logFailure(error)
-    }
+    if (this.isChanged && !this.isClosed) await this.#writeInBackground().catch((error) => this.#logFailure(error))
+    return this.#savedChanges >= changes
+  }
+
+  async #writeInBackground(): Promise<void> {
+    const changes = this.#changes
+    const value = this.options.content!()
+    if (value === null) return this.save(null)
+    this.#prepare(value)
+    if (await this.#background.replace(this.#serialize(value)))
+      this.#savedChanges = Math.max(this.#savedChanges, changes)
   }
 
   /** Writes the last changes. Only `save` writes afterwards. */

@@ -13,6 +13,7 @@ export function openProbeSocket(): ProbeSocket {
 export class ClusterStateCache implements Pick<real.ClusterStateCache, keyof real.ClusterStateCache> {
   readonly load = () => null
   readonly changed = () => {}
+  readonly afterNextWrite = (listener: () => void) => listener()
   readonly flush = async () => {}
   readonly save = async () => {}
   readonly saveOrDelete = async () => {}
