@@ -42,6 +42,8 @@ export interface RouteCall<Body, Query> extends NodeApi {
   params: Record<string, string>
   body: Body
   query: Query
+  /** True if the caller has sent `Prefer: return=representation`, and so accepts 200 with warnings in place of 204. */
+  wantsBody: boolean
   /** Aborted when the client disconnects. */
   signal: AbortSignal
   disableIdleTimeout(): void
@@ -178,6 +180,7 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
       const user = () => bindings.user?.()
       const author = () => authorOf(nodeApi.node.name, caller, user())
       const share = shareOf(caller)
+      const wantsBody = /\breturn=representation\b/.test(request.headers.get("prefer") ?? "")
       const call = {
         ...nodeApi,
         log,
@@ -186,6 +189,7 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
         params,
         body,
         query,
+        wantsBody,
         signal,
         disableIdleTimeout,
         user,
@@ -205,7 +209,6 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
       })
       nameIt(result)
       if (result instanceof Response) return result
-      const wantsBody = /\breturn=representation\b/.test(request.headers.get("prefer") ?? "")
       const mayWarn = answer.mayWarn === "on request" ? wantsBody : answer.mayWarn
       if (mayWarn && (result as unknown[]).length > 0) return Response.json({ problems: result })
       if (answer.status === 204) return new Response(null, { status: 204 })

@@ -58,7 +58,7 @@ function objectsOf(removal: NetworkRemoval): string[] {
 
 /**
  * Returns warnings about the services and endpoints that only `--force` removes. The daemon's answer to the removal
- * warns only of rules and routes, and stays 204 without any, as programs expect. An older daemon cannot list the
+ * does not list them, so that it stays 204 as programs expect. An older daemon cannot list the
  * services and endpoints, and removes the network without these warnings.
  */
 async function forcedLosses(client: Client, name: string): Promise<Problem[]> {

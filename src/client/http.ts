@@ -83,7 +83,7 @@ async function transmit(
   { method, target, body, bytes, signal }: HttpRequest,
 ): Promise<Response> {
   // A route that otherwise answers with 204 sends its warnings to a caller with this preference.
-  const headers: Record<string, string> = method === "POST" ? { Prefer: "return=representation" } : {}
+  const headers: Record<string, string> = method === "GET" ? {} : { Prefer: "return=representation" }
   const options: BunFetchOptions = { method, headers, signal, timeout: false }
   // Changes use a new connection. When a reused connection breaks, Bun sends the request again, so a change could be
   // made twice or look as if it was never sent.

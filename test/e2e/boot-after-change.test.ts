@@ -4,6 +4,7 @@ import type { WorkloadView } from "../../src/model/workloads/workload.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
+import { requestSync } from "../support/socket-request.ts"
 import { until } from "../support/wait.ts"
 
 setDefaultTimeout(60_000)
@@ -11,11 +12,6 @@ setDefaultTimeout(60_000)
 const CONNECT = "network connect back web --ifname back0"
 const ATTACH_HOST = "attach --network back --host"
 const ATTACH_GUEST = "attach --network back --tap vm0 --name vm"
-
-function removeUnusedNetwork(server: TestNode) {
-  server.ovl("network create unused")
-  return server.try("network rm --force unused")
-}
 
 describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
   let cluster: TestCluster
@@ -86,18 +82,20 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(hasInterface()).toBe(false)
   })
 
-  test("is announced by `network rm --force` if the node has not confirmed the removal", () => {
-    node.ovl(ATTACH_HOST)
+  test("is foreseen by a forced removal of a network, which names only that network's silent nodes", () => {
     const server = cluster.node("n1")
+    node.ovl(ATTACH_HOST)
+    server.ovl("network create local")
+    server.ovl("run -d --network local --name db")
     node.daemon!.signal("SIGSTOP")
-    const [ofBack, ofUnused] = [server.try("network rm --force back"), removeUnusedNetwork(server)]
+    const [local, back] = [server.try("network rm --force local"), server.try("network rm --force back")]
+    const api = requestSync(server.machine.file("/run/ovl/ovl.sock"), "DELETE", "/api/v1/networks/front?force=true")
     node.daemon!.signal("SIGCONT")
-    expect({ back: ofBack, unused: ofUnused }).toMatchObject({
-      back: {
-        status: 0,
-        stderr: expect.stringMatching(/network back: (nodes have not confirmed|failed nodes lack) the change: n2/),
-      },
-      unused: { status: 0, stderr: expect.not.stringContaining("n2") },
+    const warning = /network back: (nodes have not confirmed|failed nodes lack) the change: n2/
+    expect({ local, back, api }).toMatchObject({
+      local: { status: 0, stderr: expect.not.stringContaining("n2") },
+      back: { status: 0, stderr: expect.stringMatching(warning) },
+      api: { status: 204 },
     })
   })
 
@@ -141,9 +139,11 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(succeeds("ip link show ovlh-back")).toBe(false)
   })
 
-  test("has the saved cluster state after a change of labels while the disk was full", async () => {
+  test("has the saved cluster state after changes of labels and workloads while the disk was full", async () => {
+    node.ovl("run -d --network front --name job")
     await fillDisk()
     node.ovl("network update front --label team=a")
+    node.ovl("rm --force job")
     expect(node.daemon!.stderr).not.toContain("deleted the outdated copy")
     expect(succeeds(`test -e ${node.dataDir}/catalog.json`)).toBe(true)
   })

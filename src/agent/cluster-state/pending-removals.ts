@@ -108,8 +108,9 @@ export class PendingRemovals {
   }
 
   /**
-   * Keeps removals on disk until the saved cluster state has them too, which costs less than saving that at once. Call
-   * it when the cluster state no longer has the endpoints. Resolves when no restart can bring them back. Never rejects.
+   * Keeps the ids on disk until the saved cluster state lacks their endpoints, which costs less than a write of the
+   * whole state. Call it after the endpoints have left the cluster state. Resolves when no restart can bring them
+   * back. Never rejects.
    */
   async keepUntilSaved(ids: readonly string[]): Promise<void> {
     const { cache } = this.#options

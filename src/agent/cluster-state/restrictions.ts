@@ -49,7 +49,7 @@ function alwaysRestricts({ type, value }: Change): boolean {
   return type === "route" || (type === "node" && value === null) || (type === "takeover" && value !== null)
 }
 
-/** True if two versions of a network differ only in their labels, which no rule selects. */
+/** True if two versions of a network differ only in their labels. A network's labels do not affect access. */
 function changesOnlyLabels(former: Change, next: Change): boolean {
   if (former.type !== "network" || next.type !== "network" || next.value === null) return false
   const ignored = { labels: null, updated: null }

@@ -138,6 +138,7 @@ export class EndpointManager extends EndpointCreator {
       this.clusterState
         .endpointsOfWorkloadOn(this.options.nodeId, name, tenant)
         .filter((each) => kindOf(each) === "workload"),
+      { endsNamespace: true },
     )
   }
 
@@ -157,7 +158,7 @@ export class EndpointManager extends EndpointCreator {
     if (gone.length === 0) return
     for (const { id } of gone) this.#withdrawing.add(id)
     try {
-      await this.allocator.records.remove(gone)
+      await this.allocator.records.remove(gone, { endsNamespace: true })
     } finally {
       for (const { id } of gone) this.#withdrawing.delete(id)
     }

@@ -264,16 +264,22 @@ export class EndpointRecords {
     this.#deps.events.emit("nodes_lagging", message, { endpoint, nodes }, tenantOf({ tenant }))
   }
 
-  /** Removes the endpoints, and waits for the other nodes. Removals at the same time share one call of the cluster. */
-  async remove(endpoints: EndpointRecord[]): Promise<void> {
+  /**
+   * Removes the endpoints, and waits for the other nodes. Removals at the same time share one call of the cluster. Set
+   * `endsNamespace` if their namespace is gone or about to be deleted: no restart can then bring them back, so the
+   * removal does not wait for the disk.
+   */
+  async remove(endpoints: EndpointRecord[], { endsNamespace = false } = {}): Promise<void> {
     if (endpoints.length === 0) return
     await this.#removals.add(endpoints)
     const { revision } = this.#deps.replica.clusterState
     const { pendingRemovals } = this.#deps
     const ids = endpoints.map(({ id }) => id)
-    // Endpoints withdrawn without a server are already on disk and only gone here, so there is nothing to wait for.
-    if (!ids.some((id) => pendingRemovals.has(id)))
-      await Promise.all([pendingRemovals.keepUntilSaved(ids), this.awaitOtherNodes(endpoints, revision)])
+    // A removal without a server is already on disk, and the other nodes cannot learn of it yet.
+    if (!ids.some((id) => pendingRemovals.has(id))) {
+      const kept = endsNamespace ? null : pendingRemovals.keepUntilSaved(ids)
+      await Promise.all([kept, this.awaitOtherNodes(endpoints, revision)])
+    }
     for (const { name, ip, tenant } of endpoints)
       this.#deps.events.emit(
         "endpoint_gone",

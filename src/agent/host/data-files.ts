@@ -42,7 +42,7 @@ export const STATE_FILES = {
   withdrawn: {
     path: "withdrawn.json",
     lifetime: "host",
-    lost: "removals of endpoints that no server knew yet",
+    lost: "removals of endpoints that no server knew yet, or that were not saved yet",
     safeSide: "these endpoints keep their addresses, and come back if their namespace still exists",
     remedy: "detach what `ovl endpoint ls` should not list",
     hasEntries: true,

@@ -30,14 +30,14 @@ export const networkRemovalRoutes: ApiRoute[] = [
     summary: "Remove a network; with force, its endpoints too; with prune, only if no stopped container needs it",
     query: z.strictObject({ force: flagSchema, prune: flagSchema }),
     answer: { status: 204, mayWarn: true },
-    async handle({ node, params, query, author, waitFor }) {
+    async handle({ node, params, query, wantsBody, author, waitFor }) {
       const network = node.clusterState.get("networks", params.ref!)
       const { id, name, closed, closedEgress } = network
       const rules = ruleTexts(node.clusterState, id)
       const routes = routeTexts(node.clusterState, id)
       const names = nameTexts(node.clusterState, id)
       const opened = closedEgress && query.force ? await egressOpenedBy(node, id) : []
-      const nodeNames = query.force ? await otherNodesUsing(node, id) : new Set<string>()
+      const nodeIds = query.force ? await nodesUsing(node, id) : []
       const { revision, undo } = await node.cluster.removeNetwork({
         id,
         force: query.force,
@@ -45,8 +45,8 @@ export const networkRemovalRoutes: ApiRoute[] = [
         author: author(),
       })
       await waitFor(revision)
-      const change = { what: `network ${name}`, revision, tenant: tenantOf(network), nodeNames, risk: RISK }
-      const unconfirmed = nodeNames.size > 0 ? await settleRemoval({ node, waitFor }, change) : []
+      const change = { what: `network ${name}`, revision, tenant: tenantOf(network), nodeIds, risk: RISK }
+      const unconfirmed = nodeIds.length > 0 ? await settleRemoval({ node, waitFor }, change) : []
       const warnings = [
         ...removedWith(name, "rule", rules, closed || closedEgress ? "open, and without rules" : "without rules"),
         ...removedWith(name, "route", routes, "without routes"),
@@ -54,7 +54,8 @@ export const networkRemovalRoutes: ApiRoute[] = [
       ]
       const last = warnings.at(-1)
       if (last && undo) last.hint += `; \`${undo}\` brings it back as it was`
-      return [...warnings, ...openedEgressWarning(opened), ...unconfirmed]
+      // Programs that remove a network beside a failed node expect 204.
+      return [...warnings, ...openedEgressWarning(opened), ...(wantsBody ? unconfirmed : [])]
     },
   }),
   route({
@@ -70,12 +71,11 @@ export const networkRemovalRoutes: ApiRoute[] = [
   }),
 ]
 
-/** Returns the names of the other nodes that have endpoints of the network, or publish a port of its services. */
-async function otherNodesUsing(node: LocalNode, networkId: string): Promise<Set<string>> {
+/** Returns the ids of the nodes that have endpoints of the network, or publish a port of its services. */
+async function nodesUsing(node: LocalNode, networkId: string): Promise<string[]> {
   const clusterState = await node.completeClusterState([networkId])
   const isPublished = [...clusterState.servicesOf(networkId)].some(({ publish }) => publish.length > 0)
-  const nodeIds = [...(isPublished ? clusterState.nodes.keys() : clusterState.nodesOf(networkId))]
-  return new Set(nodeIds.filter((id) => id !== node.id).map((id) => clusterState.nameOf("nodes", id)))
+  return [...(isPublished ? clusterState.nodes.keys() : clusterState.nodesOf(networkId))]
 }
 
 /** Returns the workloads whose egress a network's removal opens. A workload of `ovl run` loses its egress instead. */

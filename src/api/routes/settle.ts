@@ -4,8 +4,10 @@
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
+import { AWAITED_NODES_MAX } from "../../cluster/nodes/convergence-methods.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { hasLimitedNodes } from "../../model/tunnel/paths.ts"
+import { serversKnow } from "../../model/versions/features.ts"
 import type { RouteCall } from "../route.ts"
 
 const CHANGE_WAIT_MS = 5_000
@@ -23,8 +25,8 @@ export interface StoredChange {
   networkIds: string[] | null
   /** If `networkIds` is null, only the nodes that may serve this tenant must confirm the change. */
   tenant?: string | undefined
-  /** If set, the warnings name only these nodes, because the change does not matter on the others. */
-  nodeNames?: ReadonlySet<string> | undefined
+  /** If set, only these nodes must confirm the change. With an older server or a very long list, all nodes must. */
+  nodeIds?: string[]
   /** The wait for the nodes also covers the first health checks of the members of these services. */
   serviceIds?: string[]
   /**
@@ -40,15 +42,16 @@ export interface StoredChange {
  */
 export async function settle(
   { node, waitFor }: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
-  { what, revision, networkIds, tenant, nodeNames, serviceIds = [], ifUnconfirmed }: StoredChange,
+  { what, revision, networkIds, tenant, nodeIds, serviceIds = [], ifUnconfirmed }: StoredChange,
 ): Promise<Problem[]> {
   await waitFor(revision)
   const timeoutMs = ifUnconfirmed ? STOP_WAIT_MS : CHANGE_WAIT_MS
-  const nodes = { networkIds, ...(hasLimitedNodes(node.clusterState) && { tenant }) }
-  const seen = await node.cluster.awaitChange({ ...nodes, serviceIds, revision, timeoutMs })
+  const { clusterState } = node
+  const isListed =
+    nodeIds && nodeIds.length <= AWAITED_NODES_MAX && serversKnow(clusterState.nodes.values(), "awaited_nodes")
+  const nodes = { networkIds, ...(hasLimitedNodes(clusterState) && { tenant }), ...(isListed && { nodeIds }) }
+  const { lagging, failed, ...seen } = await node.cluster.awaitChange({ ...nodes, serviceIds, revision, timeoutMs })
   await node.waitForRevision(seen.revision)
-  const isConcerned = (name: string) => nodeNames?.has(name) ?? true
-  const [lagging, failed] = [seen.lagging.filter(isConcerned), seen.failed.filter(isConcerned)]
   const warning = (code: Problem["code"], nodes: string[], why: string, hint: string): Problem[] =>
     nodes.length === 0 ? [] : [{ code, message: `${what}: ${why}: ${nodes.join(", ")}`, hint, level: "warning" }]
   const problems = [
@@ -61,12 +64,12 @@ export async function settle(
 }
 
 /**
- * Calls `settle` for all nodes, after the removal of a node, a token or a network. Never rejects: the removal is
+ * Calls `settle` after the removal of a node, a token or a network. Never rejects: the removal is
  * stored, and a repeated request would not find its object. `risk` describes the danger on a node that lacks the change.
  */
 export async function settleRemoval(
   call: Pick<RouteCall<unknown, unknown>, "node" | "waitFor">,
-  { risk, ...change }: Pick<StoredChange, "what" | "revision" | "tenant" | "nodeNames"> & { risk: string },
+  { risk, ...change }: Pick<StoredChange, "what" | "revision" | "tenant" | "nodeIds"> & { risk: string },
 ): Promise<Problem[]> {
   const problems = await settle(call, { ...change, networkIds: null }).catch((error): Problem[] => {
     const { nodes, alive } = call.node.clusterState

@@ -17,10 +17,12 @@ const FIRST_CHECKS_POLL_MS = 5
 export async function awaitChange(
   { clock, store }: ClusterContext,
   { clusterState: current, convergence }: { clusterState: () => ClusterState; convergence: ConvergenceTracker },
-  { networkIds, tenant, serviceIds, revision, timeoutMs }: Params<"awaitChange">,
+  { networkIds, tenant, nodeIds, serviceIds, revision, timeoutMs }: Params<"awaitChange">,
 ): Promise<Answer<"awaitChange">> {
   if (store.revision < revision) await store.barrier()
-  const isExempt = (id: string) => tenant !== undefined && !mayServe(current().nodes.get(id) ?? {}, tenant)
+  const listed = nodeIds && new Set(nodeIds)
+  const isExempt = (id: string) =>
+    listed?.has(id) === false || (tenant !== undefined && !mayServe(current().nodes.get(id) ?? {}, tenant))
   let lagging = await convergence.wait(networkIds, revision, timeoutMs, isExempt)
   const waitWhile = async (isPending: (clusterState: ClusterState, id: string) => boolean, ms: number) => {
     const deadline = clock.monotonic() + ms

@@ -7,6 +7,9 @@ import { idSchema as id, method, revisionSchema as revision } from "../rpc/schem
 /** The longest wait for other nodes to program a change. */
 const PROGRAMMED_WAIT_MAX_MS = 60_000
 
+/** The most nodes that one wait can list. */
+export const AWAITED_NODES_MAX = 1_024
+
 const waitMs = z.number().min(0).max(PROGRAMMED_WAIT_MAX_MS)
 
 export const CONVERGENCE_METHODS = {
@@ -21,6 +24,8 @@ export const CONVERGENCE_METHODS = {
       networkIds: z.array(id).max(NETWORKS_MAX).nullable(),
       /** If set, limited nodes that do not serve this tenant are not waited for. Needs the feature `tenants`. */
       tenant: z.string().optional(),
+      /** If set, other nodes are not waited for. Needs the feature `awaited_nodes`. */
+      nodeIds: z.array(id).max(AWAITED_NODES_MAX).optional(),
       serviceIds: z.array(id).max(SERVICES_MAX),
       revision,
       timeoutMs: waitMs,

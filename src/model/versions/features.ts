@@ -135,6 +135,8 @@ export const FEATURES = {
   wireguard_settings: "0.5.0",
   /** A WireGuard client is detached from another node, and a removed node stops serving its clients. */
   wireguard_revocation: "0.5.0",
+  /** The leader can wait for a list of nodes to program a change. */
+  awaited_nodes: "0.5.0",
   /** The kernel answers the probe that a node limited to tenants sends over the network for published service ports. */
   limited_probes: "0.4.0",
 } as const
