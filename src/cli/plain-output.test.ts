@@ -16,6 +16,7 @@ const APART = ["doctor", "kv watch"]
 const HOSTILE = "\x1b[31mred"
 
 const ANSWERS: Record<string, unknown> = {
+  list: [],
   networks: [RED],
   network: { ...RED, labels: { a: HOSTILE } },
   createNetwork: RED,

@@ -89,6 +89,14 @@ export const NODE_ROWS: Row<Hosts>[] = [
     },
   },
   {
+    text: "if the node was removed or its cluster is gone",
+    async situation(hosts) {
+      const { s1, c1 } = await withFailedClient(hosts)
+      s1.ovl("node rm c1")
+      return { printed: printedBy(c1, "ovl leave", this.text), ...joinAgain(c1, s1) }
+    },
+  },
+  {
     text: "to join again: ",
     async situation(hosts) {
       const [s1, c1] = await hosts.start(["s1", "c1"])
