@@ -70,9 +70,15 @@ test.each([{ heap: SHRINK_HEAP_MAX_BYTES + 1 }, { mayPause: false }])("a daemon 
   expect(pass(2 * IDLE_AFTER_MS)).toEqual(["normal", "lazy"])
 })
 
-test("the runtime reports what this process uses", () => {
-  const before = bunRuntime.anonymousBytes()
-  const kept = new Uint8Array(4 * SHRINK_GAIN_MIN_BYTES).fill(1)
-  expect(bunRuntime.anonymousBytes() - before).toBeGreaterThan(kept.length / 2)
+test("the runtime reports what its process uses", () => {
+  const bytes = 4 * SHRINK_GAIN_MIN_BYTES
+  // The growth is measured in a new process, because this one may reuse or release the memory of earlier tests.
+  const script = `
+    import { bunRuntime } from ${JSON.stringify(import.meta.resolve("../linux/runtime.ts"))}
+    const before = bunRuntime.anonymousBytes()
+    globalThis.kept = new Uint8Array(${bytes}).fill(1)
+    console.log(String(bunRuntime.anonymousBytes() - before))`
+  const { stdout } = Bun.spawnSync([process.execPath, "-e", script], { stderr: "inherit" })
+  expect(Number(stdout.toString())).toBeGreaterThan(bytes / 2)
   expect(Math.min(bunRuntime.loopMs(), bunRuntime.heapBytes())).toBeGreaterThan(0)
 })
