@@ -12,6 +12,7 @@ setDefaultTimeout(60_000)
 const CONNECT = "network connect back web --ifname back0"
 const ATTACH_HOST = "attach --network back --host"
 const ATTACH_GUEST = "attach --network back --tap vm0 --name vm"
+const RUN_JOB = "run -d --network front --name job"
 
 describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
   let cluster: TestCluster
@@ -41,6 +42,7 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     await node.resume()
   }
   const succeeds = (command: string) => node.machine.try(command).status === 0
+  const isPublished = () => /\b18081\b/.test(node.machine.run("nft list ruleset"))
 
   const CHANGES = [
     { add: CONNECT, remove: "network disconnect back web", show: "ip -n ovl-web link show back0" },
@@ -82,6 +84,20 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(hasInterface()).toBe(false)
   })
 
+  test.each([
+    { how: "`rm` and `run`", commands: ["rm --force job", RUN_JOB] },
+    { how: "`run --replace`", commands: [`${RUN_JOB} --replace`] },
+  ])("gives a workload no port of its predecessor after $how if only the daemon was killed", async ({ commands }) => {
+    node.ovl(`${RUN_JOB} -p 18081:80`)
+    await restart()
+    expect(isPublished()).toBe(true)
+    for (const command of commands) node.ovl(command)
+    await node.stop("SIGKILL")
+    await cluster.node("n1").stop()
+    await node.resume()
+    expect(isPublished()).toBe(false)
+  })
+
   test("is foreseen by a forced removal of a network, which names only that network's silent nodes", () => {
     const server = cluster.node("n1")
     node.ovl(ATTACH_HOST)
@@ -102,7 +118,6 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
   test.each(["service update api --unpublish", "service rm api"])(
     "has no rule for the port after `%s`",
     async (close) => {
-      const isPublished = () => /\b18081\b/.test(node.machine.run("nft list ruleset"))
       node.ovl("service create api --network front --select web --port 80 --check none -p 18081:80")
       await restart()
       expect(isPublished()).toBe(true)

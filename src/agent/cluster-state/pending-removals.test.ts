@@ -91,3 +91,24 @@ test("the cluster state is saved or deleted if a removal cannot be written", asy
   await removals.keepUntilSaved(["a"])
   expect(cache.forcedWrites).toBe(1)
 })
+
+test("the cluster state is saved only for a namespace whose former endpoint it may still have", async () => {
+  const cache = useCache()
+  const writesFor = async (netns: string) => {
+    const before = cache.forcedWrites
+    await removals.forgetPredecessors([{ id: "new", netns }])
+    return cache.forcedWrites - before
+  }
+  removals.namespacesEnded([{ id: "first", netns: "/run/netns/job" }])
+  removals.namespacesEnded([{ id: "second", netns: "/run/netns/job" }])
+  const ofOtherPath = await writesFor("/run/netns/other")
+  cache.listeners[0]!()
+  const afterOlderWrite = await writesFor("/run/netns/job")
+  cache.listeners[1]!()
+  const afterLastWrite = await writesFor("/run/netns/job")
+  expect({ ofOtherPath, afterOlderWrite, afterLastWrite }).toEqual({
+    ofOtherPath: 0,
+    afterOlderWrite: 1,
+    afterLastWrite: 0,
+  })
+})

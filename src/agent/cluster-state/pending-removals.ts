@@ -8,6 +8,7 @@ import { Job, type JobResult } from "../../base/job.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import * as z from "zod"
 import type { Cluster } from "../../cluster/cluster.ts"
+import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { AgentContext } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
@@ -16,6 +17,8 @@ const PENDING_REMOVALS_MAX = 16_384
 const REMOVALS_RETRY_MS = 1_000
 
 export const removalsFileSchema = z.object({ format: z.literal(1), clusterId: z.string(), ids: z.array(z.string()) })
+
+type Placed = Pick<EndpointRecord, "id" | "netns">
 
 interface PendingRemoval {
   /**
@@ -39,6 +42,8 @@ export class PendingRemovals {
   readonly #entries = new Map<string, PendingRemoval>()
   /** Ids of endpoints that the cluster has removed, and that the saved cluster state may still have. */
   readonly #unsaved = new Set<string>()
+  /** The id of the last endpoint that ended with its namespace, by path, while the saved cluster state may have it. */
+  readonly #ended = new Map<string, string>()
   readonly #file: StateFile<z.infer<typeof removalsFileSchema>>
   readonly #sending: Job
   #warned = false
@@ -123,6 +128,28 @@ export class PendingRemovals {
     this.#file.changed()
     const isKept = this.#unsaved.size <= PENDING_REMOVALS_MAX && (await this.#file.flushInBackground())
     if (!isKept) await cache.saveOrDelete()
+  }
+
+  /**
+   * Remembers endpoints that the cluster has removed together with their namespace. They need no write, because a
+   * restart can bring them back only if a new namespace gets the same path.
+   */
+  namespacesEnded(endpoints: readonly Placed[]): void {
+    const { cache } = this.#options
+    if (!cache) return
+    for (const { id, netns } of endpoints) {
+      if (!netns) continue
+      this.#ended.set(netns, id)
+      cache.afterNextWrite(() => {
+        if (this.#ended.get(netns) === id) this.#ended.delete(netns)
+      })
+    }
+    if (this.#ended.size > PENDING_REMOVALS_MAX) void cache.saveOrDelete()
+  }
+
+  /** Resolves when no restart can put an ended endpoint into the namespace of one of these new ones. Never rejects. */
+  async forgetPredecessors(endpoints: readonly Placed[]): Promise<void> {
+    if (endpoints.some(({ netns }) => netns && this.#ended.has(netns))) await this.#options.cache?.saveOrDelete()
   }
 
   close(): void {

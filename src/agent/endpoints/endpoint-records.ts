@@ -123,8 +123,12 @@ export class EndpointRecords {
     }
   }
 
-  /** Saves the cluster state if the daemon recreates one of the new endpoints, which a boot must then find. */
+  /**
+   * Saves the cluster state if its saved copy has former endpoints of these namespaces, or if the daemon recreates one
+   * of the new endpoints, which a boot must then find.
+   */
   async #saveForBoot(endpoints: readonly EndpointRecord[]): Promise<void> {
+    await this.#deps.pendingRemovals.forgetPredecessors(endpoints)
     if (endpoints.some((each) => lifecycleOf(each).onLoss === "recreate")) await this.#deps.saveClusterState()
   }
 
@@ -266,8 +270,8 @@ export class EndpointRecords {
 
   /**
    * Removes the endpoints, and waits for the other nodes. Removals at the same time share one call of the cluster. Set
-   * `endsNamespace` if their namespace is gone or about to be deleted: no restart can then bring them back, so the
-   * removal does not wait for the disk.
+   * `endsNamespace` if their namespace is gone or about to be deleted: the removal then does not wait for the disk,
+   * which is left to the next creation in a namespace of the same path.
    */
   async remove(endpoints: EndpointRecord[], { endsNamespace = false } = {}): Promise<void> {
     if (endpoints.length === 0) return
@@ -277,6 +281,7 @@ export class EndpointRecords {
     const ids = endpoints.map(({ id }) => id)
     // A removal without a server is already on disk, and the other nodes cannot learn of it yet.
     if (!ids.some((id) => pendingRemovals.has(id))) {
+      if (endsNamespace) pendingRemovals.namespacesEnded(endpoints)
       const kept = endsNamespace ? null : pendingRemovals.keepUntilSaved(ids)
       await Promise.all([kept, this.awaitOtherNodes(endpoints, revision)])
     }
