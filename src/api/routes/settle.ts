@@ -25,7 +25,7 @@ export interface StoredChange {
   networkIds: string[] | null
   /** If `networkIds` is null, only the nodes that may serve this tenant must confirm the change. */
   tenant?: string | undefined
-  /** If set, only these nodes must confirm the change. With an older server or a very long list, all nodes must. */
+  /** If set, only these nodes must confirm the change. With an older server or a very long list, the wait covers all. */
   nodeIds?: string[]
   /** The wait for the nodes also covers the first health checks of the members of these services. */
   serviceIds?: string[]
@@ -50,8 +50,11 @@ export async function settle(
   const isListed =
     nodeIds && nodeIds.length <= AWAITED_NODES_MAX && serversKnow(clusterState.nodes.values(), "awaited_nodes")
   const nodes = { networkIds, ...(hasLimitedNodes(clusterState) && { tenant }), ...(isListed && { nodeIds }) }
-  const { lagging, failed, ...seen } = await node.cluster.awaitChange({ ...nodes, serviceIds, revision, timeoutMs })
+  const seen = await node.cluster.awaitChange({ ...nodes, serviceIds, revision, timeoutMs })
   await node.waitForRevision(seen.revision)
+  const listedNames = nodeIds && new Set(nodeIds.map((id) => clusterState.nameOf("nodes", id)))
+  const isConcerned = (name: string) => listedNames?.has(name) ?? true
+  const [lagging, failed] = [seen.lagging.filter(isConcerned), seen.failed.filter(isConcerned)]
   const warning = (code: Problem["code"], nodes: string[], why: string, hint: string): Problem[] =>
     nodes.length === 0 ? [] : [{ code, message: `${what}: ${why}: ${nodes.join(", ")}`, hint, level: "warning" }]
   const problems = [
