@@ -70,7 +70,7 @@ async function firstSync(options: ClusterSyncOptions, closing: AbortSignal): Pro
   const hasCache = agent.restore()
   // Ended workloads and vanished namespaces are handled even if no server can be reached.
   if (hasCache) await restoreNamespaces(agent)
-  const resumed = hasCache ? resume(agent, closing) : null
+  const resumed = hasCache ? resume(options, closing) : null
   agent.replica.start()
   const sync = agent.synced.then(async () => {
     // A server that starts before the others has no leader yet. Heartbeats and reports are repeated; its workloads are
@@ -80,15 +80,15 @@ async function firstSync(options: ClusterSyncOptions, closing: AbortSignal): Pro
       .then(() => facts.report())
       .then(() => resumed === null && node.catchUp())
       .catch((error) => log.warn("cannot announce this node yet, will retry", { why: messageOf(error) }))
-    if (resumed) await resumed.then(() => withdrawVanished(agent))
-    else if (isCurrent) await restoreNamespaces(agent).then(() => resume(agent, closing))
+    if (resumed) await resumed.then(() => afterSync(options))
+    else if (isCurrent) await restoreNamespaces(agent).then(() => resume(options, closing))
     else {
       const release = agent.workloads.lifecycle.holdRestores("the server's store is catching up")
       const waited = awaitStore(options, closing).finally(() => {
         // A daemon that stops while its store is behind must not start the workloads on its way out.
         if (!closing.aborted) release()
       })
-      await Promise.all([waited, restoreNamespaces(agent).then(() => resume(agent, closing))])
+      await Promise.all([waited, restoreNamespaces(agent).then(() => resume(options, closing))])
     }
     if (!closing.aborted) await agent.endpoints.renumberEgress()
   })
@@ -124,10 +124,11 @@ async function restoreNamespaces(agent: Agent): Promise<void> {
  * Restores workloads with a restart policy. Withdraws endpoints whose namespace vanished, and ends workloads whose
  * command exited, while no daemon was running. Call it after `restoreNamespaces`.
  */
-async function resume(agent: Agent, closing: AbortSignal): Promise<void> {
+async function resume(options: ClusterSyncOptions, closing: AbortSignal): Promise<void> {
+  const { agent } = options
   // A daemon that stops may have left namespaces uncreated, whose endpoints must stay for the next daemon.
   if (closing.aborted) return
-  await agent.endpoints.withdrawVanished(true)
+  await withdrawVanished(options)
   await agent.workloads.lifecycle.resume()
   agent.workloads.tenantsChanged()
   await agent.dataplane.reconcileEnded()
@@ -137,9 +138,16 @@ async function resume(agent: Agent, closing: AbortSignal): Promise<void> {
  * Restores and withdraws endpoints again after the first synchronisation, because the cluster may know endpoints that
  * the cached cluster state did not have.
  */
-function withdrawVanished(agent: Agent): Promise<void> {
-  agent.workloads.lifecycle.restoreEndpoints()
-  return agent.endpoints.withdrawVanished(true)
+function afterSync(options: ClusterSyncOptions): Promise<void> {
+  options.agent.workloads.lifecycle.restoreEndpoints()
+  return withdrawVanished(options)
+}
+
+/** Never rejects, because the workloads must be restored even if an endpoint of an ended one stays. */
+function withdrawVanished({ agent, log }: ClusterSyncOptions): Promise<void> {
+  return agent.endpoints
+    .withdrawVanished(true)
+    .catch((error) => log.warn("cannot withdraw endpoints whose namespace is gone", { why: messageOf(error) }))
 }
 
 /**

@@ -1,5 +1,6 @@
 /** A client node loses power or its daemon as soon as a command has returned, and starts while no server answers. */
 import { afterEach, beforeEach, expect, setDefaultTimeout, test } from "bun:test"
+import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
 import type { WorkloadView } from "../../src/model/workloads/workload.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
@@ -152,6 +153,52 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     node.ovl("detach n2")
     await bootAlone()
     expect(succeeds("ip link show ovlh-back")).toBe(false)
+  })
+
+  test.each([
+    { how: "was removed", commands: ["rm --force job"] },
+    { how: "ended with the power", commands: [] },
+  ])("restores workloads on a full disk, without the port of one that $how", async ({ commands }) => {
+    node.ovl(`${RUN_JOB} -p 18081:80`)
+    await fillDisk()
+    for (const command of commands) node.ovl(command)
+    await loseAndRegainPower()
+    await until(() => !isPublished(), "the port is closed")
+    await cluster.node("n1").resume()
+    const names = () =>
+      cluster
+        .node("n1")
+        .get<EndpointView[]>("endpoints")
+        .map(({ name }) => name)
+    await until(() => !names().includes("job"), "the cluster has freed the endpoint")
+    expect(names()).toEqual(["web"])
+  })
+
+  // The full disk keeps the saved cluster state outdated for longer than the usual second.
+  test("gives a workload no port of its predecessor if the daemon was killed in the middle of its start", async () => {
+    node.ovl(`${RUN_JOB} -p 18081:80`)
+    await fillDisk()
+    node.ovl("rm --force job")
+    const server = cluster.node("n1").daemon!
+    server.signal("SIGSTOP")
+    const run = node.machine.start([...node.program, ...RUN_JOB.split(" ")])
+    await until(() => succeeds("test -e /run/netns/ovl-job"), "the new namespace exists")
+    await node.stop("SIGKILL")
+    server.signal("SIGKILL")
+    server.signal("SIGCONT")
+    await Promise.all([server.ended, run.ended])
+    await node.resume()
+    expect(isPublished()).toBe(false)
+  })
+
+  test("stops a workload on a full disk while no server answers, and refuses a detach that it cannot save", async () => {
+    node.ovl(ATTACH_HOST)
+    node.ovl(`${RUN_JOB} -p 18081:80`)
+    await fillDisk()
+    await cluster.node("n1").stop()
+    node.ovl("rm --force job")
+    expect(isPublished()).toBe(false)
+    expect(node.try("detach n2")).toMatchObject({ status: 1, stderr: expect.stringContaining("no space left") })
   })
 
   test("has the saved cluster state after changes of labels and workloads while the disk was full", async () => {

@@ -96,7 +96,7 @@ test("the cluster state is saved only for a namespace whose former endpoint it m
   const cache = useCache()
   const writesFor = async (netns: string) => {
     const before = cache.forcedWrites
-    await removals.forgetPredecessors([{ id: "new", netns }])
+    await removals.forgetPredecessors(netns)
     return cache.forcedWrites - before
   }
   removals.namespacesEnded([{ id: "first", netns: "/run/netns/job" }])

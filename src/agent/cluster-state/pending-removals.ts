@@ -18,8 +18,6 @@ const REMOVALS_RETRY_MS = 1_000
 
 export const removalsFileSchema = z.object({ format: z.literal(1), clusterId: z.string(), ids: z.array(z.string()) })
 
-type Placed = Pick<EndpointRecord, "id" | "netns">
-
 interface PendingRemoval {
   /**
    * Until this time of the monotonic clock a server may still create the endpoint. An earlier removal deletes the
@@ -78,8 +76,9 @@ export class PendingRemovals {
   /**
    * Queues the removal of endpoints, and saves the queue to disk before returning. `delayMs` is how long a server may
    * still create the endpoints. Throws `withdrawals_full` (unavailable) or the system's error; then nothing was added.
+   * Without `needsDisk`, a failed write is only logged.
    */
-  add(ids: readonly string[], delayMs = 0): void {
+  add(ids: readonly string[], delayMs = 0, { needsDisk = true } = {}): void {
     const added = ids.filter((id) => !this.#entries.has(id))
     if (this.#entries.size + added.length > PENDING_REMOVALS_MAX)
       throw new OvlError("withdrawals_full", `too many removed endpoints wait for a server: ${this.#entries.size}`, {
@@ -88,7 +87,8 @@ export class PendingRemovals {
     const settledAt = this.#options.clock.monotonic() + delayMs
     for (const id of added) this.#entries.set(id, { settledAt, removedAt: null })
     try {
-      this.#file.save()
+      if (needsDisk) this.#file.save()
+      else this.#file.trySave()
     } catch (error) {
       for (const id of added) this.#entries.delete(id)
       throw error
@@ -131,10 +131,10 @@ export class PendingRemovals {
   }
 
   /**
-   * Remembers endpoints that the cluster has removed together with their namespace. They need no write, because a
+   * Remembers endpoints that were removed together with their namespace. They need no write, because a
    * restart can bring them back only if a new namespace gets the same path.
    */
-  namespacesEnded(endpoints: readonly Placed[]): void {
+  namespacesEnded(endpoints: readonly Pick<EndpointRecord, "id" | "netns">[]): void {
     const { cache } = this.#options
     if (!cache) return
     for (const { id, netns } of endpoints) {
@@ -147,9 +147,9 @@ export class PendingRemovals {
     if (this.#ended.size > PENDING_REMOVALS_MAX) void cache.saveOrDelete()
   }
 
-  /** Resolves when no restart can put an ended endpoint into the namespace of one of these new ones. Never rejects. */
-  async forgetPredecessors(endpoints: readonly Placed[]): Promise<void> {
-    if (endpoints.some(({ netns }) => netns && this.#ended.has(netns))) await this.#options.cache?.saveOrDelete()
+  /** Resolves when no restart can put an ended endpoint into a new namespace at `netns`. Never rejects. */
+  async forgetPredecessors(netns: string | null): Promise<void> {
+    if (netns && this.#ended.has(netns)) await this.#options.cache?.saveOrDelete()
   }
 
   close(): void {

@@ -64,6 +64,8 @@ export class EndpointRecords {
   readonly #waits = new SharedTasks<{ lagging: string[] }>()
   /** Ids of endpoints that are being created. */
   readonly #creating = new Set<string>()
+  /** Endpoints that are being removed together with their namespace. */
+  readonly #ending = new WeakSet<EndpointRecord>()
 
   constructor(options: EndpointRecordsOptions) {
     this.#deps = options
@@ -115,7 +117,7 @@ export class EndpointRecords {
     } catch (error) {
       const ids = wanted.map((each) => each.id)
       if (created) await this.#undo(ids)
-      else if (mayHaveSucceeded(error)) this.#withdraw(ids, UNKNOWN_OUTCOME_DELAY_MS)
+      else if (mayHaveSucceeded(error)) this.#withdraw(ids, { delayMs: UNKNOWN_OUTCOME_DELAY_MS })
       throw error
     } finally {
       attaching.settle()
@@ -128,8 +130,13 @@ export class EndpointRecords {
    * of the new endpoints, which a boot must then find.
    */
   async #saveForBoot(endpoints: readonly EndpointRecord[]): Promise<void> {
-    await this.#deps.pendingRemovals.forgetPredecessors(endpoints)
+    for (const { netns } of endpoints) await this.forgetPredecessors(netns)
     if (endpoints.some((each) => lifecycleOf(each).onLoss === "recreate")) await this.#deps.saveClusterState()
+  }
+
+  /** See `PendingRemovals.forgetPredecessors`. */
+  forgetPredecessors(netns: string | null): Promise<void> {
+    return this.#deps.pendingRemovals.forgetPredecessors(netns)
   }
 
   /**
@@ -253,9 +260,12 @@ export class EndpointRecords {
     }
   }
 
-  /** Removes the endpoints here at once and from the cluster when a server answers. */
-  #withdraw(ids: readonly string[], delayMs = 0): void {
-    this.#deps.pendingRemovals.add(ids, delayMs)
+  /**
+   * Removes the endpoints here at once and from the cluster when a server answers. With `needsDisk`, it throws and
+   * changes nothing if the removal cannot be saved.
+   */
+  #withdraw(ids: readonly string[], { delayMs = 0, needsDisk = false } = {}): void {
+    this.#deps.pendingRemovals.add(ids, delayMs, { needsDisk })
     this.#deps.unreported.forget(ids)
     this.#deps.replica.removeEndpoints(ids)
   }
@@ -270,18 +280,19 @@ export class EndpointRecords {
 
   /**
    * Removes the endpoints, and waits for the other nodes. Removals at the same time share one call of the cluster. Set
-   * `endsNamespace` if their namespace is gone or about to be deleted: the removal then does not wait for the disk,
-   * which is left to the next creation in a namespace of the same path.
+   * `endsNamespace` if their namespace is gone or about to be deleted: the removal then neither waits for the disk
+   * nor fails if it is full.
    */
   async remove(endpoints: EndpointRecord[], { endsNamespace = false } = {}): Promise<void> {
     if (endpoints.length === 0) return
+    if (endsNamespace) for (const endpoint of endpoints) this.#ending.add(endpoint)
     await this.#removals.add(endpoints)
     const { revision } = this.#deps.replica.clusterState
     const { pendingRemovals } = this.#deps
     const ids = endpoints.map(({ id }) => id)
-    // A removal without a server is already on disk, and the other nodes cannot learn of it yet.
+    if (endsNamespace) pendingRemovals.namespacesEnded(endpoints)
+    // A removal without a server is already queued, and the other nodes cannot learn of it yet.
     if (!ids.some((id) => pendingRemovals.has(id))) {
-      if (endsNamespace) pendingRemovals.namespacesEnded(endpoints)
       const kept = endsNamespace ? null : pendingRemovals.keepUntilSaved(ids)
       await Promise.all([kept, this.awaitOtherNodes(endpoints, revision)])
     }
@@ -298,10 +309,13 @@ export class EndpointRecords {
   async #removeTogether(endpoints: EndpointRecord[]): Promise<void> {
     const { cluster, replica, contact, unreported, log } = this.#deps
     const ids = endpoints.map((each) => each.id)
+    const needsDisk = endpoints.some((each) => !this.#ending.has(each))
     // The report of an endpoint that no server knows yet may be under way, so its removal is sent later.
-    if (ids.some((id) => unreported.has(id))) return this.#withdraw(ids, UNKNOWN_OUTCOME_DELAY_MS)
+    if (ids.some((id) => unreported.has(id)))
+      return this.#withdraw(ids, { delayMs: UNKNOWN_OUTCOME_DELAY_MS, needsDisk })
     // An engine stops its containers one after the other, so none of them waits for a server that is known to be away.
-    if (!contact.isUp && endpoints.every((each) => kindOf(each) === "container")) return this.#withdraw(ids)
+    if (!contact.isUp && endpoints.every((each) => kindOf(each) === "container"))
+      return this.#withdraw(ids, { needsDisk })
     try {
       const { revision } = await contact.call(() => cluster.removeEndpoints(ids))
       await replica.waitForRevision(revision)
@@ -309,7 +323,7 @@ export class EndpointRecords {
       const { kind, message } = asOvlError(error)
       if (kind !== "unavailable") throw error
       log.warn("no server reachable to remove endpoints, will retry", { why: message })
-      this.#withdraw(ids)
+      this.#withdraw(ids, { needsDisk })
     }
   }
 }

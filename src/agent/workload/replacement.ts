@@ -12,7 +12,7 @@ import type { WorkloadLifecycle } from "./workload-lifecycle.ts"
 import type { WorkloadOptions } from "./workload-options.ts"
 import type { WorkloadTable } from "./workload-table.ts"
 
-interface Parts extends Pick<WorkloadOptions, "catchUp" | "runDir"> {
+interface Parts extends Pick<WorkloadOptions, "catchUp" | "endpoints" | "runDir"> {
   lifecycle: WorkloadLifecycle
   table: WorkloadTable
   /** This signal is aborted when the caller has disconnected. */
@@ -37,6 +37,8 @@ export async function replaceWorkload(parts: Parts, former: WorkloadRecord, next
   const warnings = await lifecycle.stop(former, {})
   // A supervisor reports its command's end by the workload's name, which is about to mean the new workload.
   await lifecycle.ends.processes.whenEnded(supervisor)
+  // The new workload's start would wait for this write while neither of the two is on disk.
+  await parts.endpoints.allocator.records.forgetPredecessors(former.netns)
   const log = tryOr(null, () => readFileSync(new WorkloadPaths(runDir, former).log))
   table.forget(former)
   try {

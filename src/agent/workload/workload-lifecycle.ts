@@ -157,6 +157,7 @@ export class WorkloadLifecycle {
       // A supervisor that does not wait yet starts during the attach.
       if (isSupervised(record)) this.#spare.prepare()
       try {
+        await this.options.endpoints.allocator.records.forgetPredecessors(record.netns)
         // Save the records first: after a crash they name the namespace to remove or to restore.
         this.table.save(record)
         if (cause !== "run") deleteCommandFiles(this.options.runDir, record)
