@@ -201,6 +201,60 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(node.try("detach n2")).toMatchObject({ status: 1, stderr: expect.stringContaining("no space left") })
   })
 
+  /** Fills the disk so that deleting ovl's files frees nothing, as if another program took each free block at once. */
+  async function keepDiskFull(): Promise<void> {
+    await fillDisk()
+    node.machine.sh(`cd ${node.dataDir}; for file in workloads/*.json catalog.json; do ln $file filler-$RANDOM; done`)
+  }
+  const web = () => node.get<WorkloadView[]>("workloads").find(({ name }) => name === "web")
+  const unsavedWarnings = () => node.status().problems.filter(({ message }) => message.includes("is not saved"))
+  async function freeDisk(): Promise<void> {
+    node.machine.sh(`rm ${node.dataDir}/filler*`)
+    await until(() => unsavedWarnings().length === 0, "the workloads are saved")
+  }
+
+  test("restarts a running workload on a full disk", async () => {
+    await keepDiskFull()
+    const before = web()!.pid
+    node.ovl("restart web")
+    expect(web()).toMatchObject({ status: "running", pid: expect.any(Number) })
+    expect(web()!.pid).not.toBe(before)
+  })
+
+  test("has the former workload after `run --replace` has failed on a full disk", async () => {
+    await keepDiskFull()
+    const { stderr } = node.try("run -d --network front --restart always --name web --replace -- sleep 2000")
+    expect(stderr).toContain("the former web runs again")
+    expect(unsavedWarnings()).toMatchObject([{ code: "disk_full", message: expect.stringContaining("web") }])
+    await freeDisk()
+    await loseAndRegainPower()
+    expect(web()?.command).toEqual(["sleep", "1000"])
+  })
+
+  test.each([false, true])(
+    "has a workload that was stopped on a full disk (daemon restarted: %p)",
+    async (restarts) => {
+      node.ovl("run -d --network front --restart unless-stopped --name web --replace -- sleep 1000")
+      await keepDiskFull()
+      node.ovl("stop web")
+      if (restarts) await restart()
+      expect(unsavedWarnings()).toHaveLength(1)
+      await freeDisk()
+      await bootAlone()
+      expect(web()?.status).toBe("exited")
+    },
+  )
+
+  test("keeps the saved cluster state and the workload if `start` fails on a full disk", async () => {
+    node.ovl(`${RUN_JOB} --restart unless-stopped -- sleep 1000`)
+    node.ovl("stop job")
+    await keepDiskFull()
+    node.ovl("stop web")
+    await cluster.node("n1").stop()
+    expect([node.try("start web").status, node.try("start job").status]).not.toContain(0)
+    expect(succeeds(`ls ${node.dataDir}/catalog.json ${node.dataDir}/workloads/job.json`)).toBe(true)
+  })
+
   test("has the saved cluster state after changes of labels and workloads while the disk was full", async () => {
     node.ovl("run -d --network front --name job")
     await fillDisk()

@@ -86,6 +86,7 @@ export class PendingRemovals {
       })
     const settledAt = this.#options.clock.monotonic() + delayMs
     for (const id of added) this.#entries.set(id, { settledAt, removedAt: null })
+    if (!needsDisk) this.#file.changed()
     try {
       if (needsDisk) this.#file.save()
       else this.#file.trySave()

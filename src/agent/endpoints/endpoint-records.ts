@@ -280,8 +280,8 @@ export class EndpointRecords {
 
   /**
    * Removes the endpoints, and waits for the other nodes. Removals at the same time share one call of the cluster. Set
-   * `endsNamespace` if their namespace is gone or about to be deleted: the removal then neither waits for the disk
-   * nor fails if it is full.
+   * `endsNamespace` if their namespace is gone or about to be deleted: the removal then needs no write to the
+   * disk.
    */
   async remove(endpoints: EndpointRecord[], { endsNamespace = false } = {}): Promise<void> {
     if (endpoints.length === 0) return

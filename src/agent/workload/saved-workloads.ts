@@ -4,7 +4,8 @@
  */
 import { existsSync } from "node:fs"
 import * as z from "zod"
-import { messageOf, OvlError } from "../../base/errors.ts"
+import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
+import { Job, type JobResult } from "../../base/job.ts"
 import { foldName } from "../../model/names.ts"
 import { localName, type WorkloadName } from "../../model/workloads/workload-name.ts"
 import { isRestoredAtStart, parseRestartPolicy, type WorkloadEnd } from "../../model/workloads/workload-options.ts"
@@ -15,6 +16,7 @@ import type { StateFile, StateFiles } from "../host/state-file.ts"
 import { recordSchema, type WorkloadRecord } from "./record.ts"
 
 const SAVED_WORKLOADS_MAX = 4_096
+const WRITE_RETRY_MS = 2_000
 
 const savedSchema = z.object({
   format: z.literal(1),
@@ -27,27 +29,62 @@ export type SavedWorkload = Omit<z.infer<typeof savedSchema>, "format">
 export class SavedWorkloads {
   /** The contents of the files that `readAhead` has read, and that have not been written or removed since. */
   readonly #readAhead = new Map<string, SavedWorkload | null>()
+  /** The workloads that exist but have no file, because it could not be written. */
+  readonly #unsaved = new Map<string, SavedWorkload>()
+  readonly #retrying: Job
 
-  constructor(private readonly stateFiles: StateFiles) {}
+  constructor(private readonly stateFiles: StateFiles) {
+    this.#retrying = new Job(async () => this.#writeUnsaved(), {
+      retry: { clock: stateFiles.clock, ms: WRITE_RETRY_MS },
+    })
+  }
 
   /**
-   * Saves a workload that has a restart policy, and ignores any other. It throws only if `end` is null:
-   * `workloads_saved_full`, `disk_full`.
+   * Saves a workload that has a restart policy, and ignores any other. It throws only if `end` is null, and the
+   * workload's file is not already waiting for a retry: `workloads_saved_full`, `disk_full`.
    */
   save(record: WorkloadRecord, end: WorkloadEnd | null): void {
     if (record.restart === "no") return
+    if (end !== null || this.isUnsaved(record)) return this.saveOrRetry(record, end)
     try {
       this.#write(record, end)
     } catch (error) {
-      if (end === null)
-        throw error instanceof OvlError ? error : dataDirError(this.stateFiles.pathOf(STATE_FILES.workloads), error)
-      // The workload that fills the disk must be stoppable. Without its file it does not come back either.
-      this.stateFiles.log.warn("cannot record the end of a workload", {
-        workload: localName(record),
-        why: messageOf(error),
-      })
-      if (record.restart !== "always") this.delete(record)
+      throw error instanceof OvlError ? error : dataDirError(this.stateFiles.pathOf(STATE_FILES.workloads), error)
     }
+  }
+
+  /**
+   * Saves an existing workload, and only logs a failed write: the workload that fills the disk must be stoppable. If
+   * the workload then has no file, the write is repeated until it succeeds.
+   */
+  saveOrRetry(record: WorkloadRecord, end: WorkloadEnd | null): void {
+    try {
+      this.#write(record, end)
+    } catch (error) {
+      this.stateFiles.log.warn("cannot save a workload", { workload: localName(record), why: messageOf(error) })
+      const former = this.#file(fileNameOf(record)).load()
+      const policy = parseRestartPolicy(record.restart)
+      // The former file stays, unless a boot would then start a workload that must stay down.
+      if (former && (isRestoredAtStart(policy, end) || !isRestoredAtStart(policy, former.end))) return
+      if (former) this.delete(record)
+      this.#unsaved.set(fileNameOf(record), { record, end })
+      this.#retrying.request()
+    }
+  }
+
+  /** True if the workload has no file because a write has failed, so that a reboot would lose it. */
+  isUnsaved(workload: WorkloadName): boolean {
+    return this.#unsaved.has(fileNameOf(workload))
+  }
+
+  #writeUnsaved(): JobResult {
+    for (const { record, end } of this.#unsaved.values()) tryOr(null, () => this.#write(record, end))
+    return this.#unsaved.size > 0 ? "again" : "done"
+  }
+
+  close(): void {
+    this.#retrying.close()
+    this.#writeUnsaved()
   }
 
   /** Saves a changed description. The file of an exited workload keeps how it has ended. */
@@ -72,9 +109,11 @@ export class SavedWorkloads {
       )
     this.#readAhead.delete(fileNameOf(record))
     file.save({ format: 1, end, record })
+    this.#unsaved.delete(fileNameOf(record))
   }
 
   delete(workload: WorkloadName): void {
+    this.#unsaved.delete(fileNameOf(workload))
     this.#readAhead.delete(fileNameOf(workload))
     const file = this.#file(fileNameOf(workload))
     const wasSaved = existsSync(file.path)
@@ -97,12 +136,6 @@ export class SavedWorkloads {
     const saved = this.fileNames().flatMap((name) => this.#readAhead.get(name) ?? this.#file(name).load() ?? [])
     this.#readAhead.clear()
     return saved.map(({ end, record }) => ({ end, record }))
-  }
-
-  /** True if only a damaged copy is left of the workload's file. Call it after `load`. */
-  isLost(workload: WorkloadName): boolean {
-    const file = this.#file(fileNameOf(workload))
-    return file.isDamaged && file.load() === null
   }
 
   /** Returns the workload's saved record, or undefined if its file is missing or damaged. */

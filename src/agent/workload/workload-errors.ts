@@ -18,6 +18,12 @@ export function pausedProblem({ name }: WorkloadRecord): Problem {
   return { code: "workload_paused", level: "warning", message: `workload ${name} is paused`, hint: unpauseHint(name) }
 }
 
+export function unsavedProblem({ name }: WorkloadRecord): Problem {
+  const message = `workload ${name} is not saved in the data directory, so a reboot would lose it`
+  const hint = "free some disk space; the daemon then saves it"
+  return { code: "disk_full", level: "warning", message, hint }
+}
+
 export function killedProblem({ name }: WorkloadRecord, signal: number, graceMs: number): Problem {
   const message = `workload ${name} was killed with SIGKILL: it had not ended ${graceMs / 1_000}s after ${signalName(signal)}`
   const hint = "run it with a longer --stop-timeout, or with the --stop-signal that its program expects"

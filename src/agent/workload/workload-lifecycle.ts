@@ -70,7 +70,7 @@ export class WorkloadLifecycle {
 
   close(): Promise<void> {
     this.#isClosed = true
-    for (const part of [this.#etcMounts, this.networks, this.namespaces, this.ends]) part.close()
+    for (const part of [this.#etcMounts, this.networks, this.namespaces, this.ends, this.table.saved]) part.close()
     for (const cancel of this.#cancels) cancel()
     return this.#spare.close()
   }
@@ -157,9 +157,10 @@ export class WorkloadLifecycle {
       // A supervisor that does not wait yet starts during the attach.
       if (isSupervised(record)) this.#spare.prepare()
       try {
-        await this.options.endpoints.allocator.records.forgetPredecessors(record.netns)
+        if (cause === "run") await this.options.endpoints.allocator.records.forgetPredecessors(record.netns)
         // Save the records first: after a crash they name the namespace to remove or to restore.
-        this.table.save(record)
+        if (cause === "restart") this.#saveRestarted(record)
+        else this.table.save(record)
         if (cause !== "run") deleteCommandFiles(this.options.runDir, record)
         await this.#bringUp(record, cause)
       } catch (error) {
@@ -171,6 +172,12 @@ export class WorkloadLifecycle {
       this.table.emit("workload_started", record, cause === "run" ? "started" : "started again")
     }
     return this.table.stateOf(record).run("start", start())
+  }
+
+  /** A restart works on a full disk too, because the data directory already has the workload as running. */
+  #saveRestarted(record: WorkloadRecord): void {
+    saveRecord(this.options.runDir, record)
+    this.table.attempt("save", record, () => this.table.saved.update(record))
   }
 
   /** Resolves when no start is in progress, and the record has the present process. Never rejects. */

@@ -25,6 +25,7 @@ import { readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./reco
 import { replaceWorkload } from "./replacement.ts"
 import {
   pausedProblem,
+  unsavedProblem,
   withStartHint,
   workloadExited,
   workloadInForeground,
@@ -382,7 +383,10 @@ export class WorkloadManager {
   problems(): Problem[] {
     return this.#table.all().flatMap((record) => {
       const problemsWhileExited = () => (record.restart === "no" ? [] : this.lifecycle.networks.problems(record))
-      const problems = record.status === "running" ? this.#problemsOf(record) : problemsWhileExited()
+      const problems = [
+        ...(record.status === "running" ? this.#problemsOf(record) : problemsWhileExited()),
+        ...(this.#table.saved.isUnsaved(record) ? [unsavedProblem(record)] : []),
+      ]
       return hasLostTenant(record, this.#options) ? [] : problems.map((each) => problemOfTenant(each, record.tenant))
     })
   }
