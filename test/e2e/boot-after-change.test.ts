@@ -231,6 +231,26 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(web()?.command).toEqual(["sleep", "1000"])
   })
 
+  test("has the former workload if only its own file fits after a failed `run --replace`", async () => {
+    await fillDisk()
+    node.machine.sh(`cd ${node.dataDir}; ln catalog.json filler-catalog`)
+    const large = `-e LARGE=${"x".repeat(5_000)}`
+    const { stderr } = node.try(`run -d --network front --restart always --name web --replace ${large} -- sleep 2000`)
+    expect(stderr).toContain("the former web runs again")
+  })
+
+  test("has a workload that was asked to stop, and then restarted on a full disk", async () => {
+    const options = "--network front --restart unless-stopped --stop-timeout 1s --name web --replace"
+    node.ovl(["run", "-d", ...options.split(" "), "--", "sh", "-c", "trap '' TERM; echo ready; sleep 1000"])
+    await until(() => node.ovl("logs web") === "ready", "the workload ignores SIGTERM")
+    node.ovl("kill -s TERM web")
+    await keepDiskFull()
+    node.ovl("restart web")
+    expect(unsavedWarnings()).toHaveLength(1)
+    await freeDisk()
+    await loseAndRegainPower()
+  })
+
   test.each([false, true])(
     "has a workload that was stopped on a full disk (daemon restarted: %p)",
     async (restarts) => {
@@ -238,6 +258,7 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
       await keepDiskFull()
       node.ovl("stop web")
       if (restarts) await restart()
+      expect(node.try(`down --dry-run --data-dir ${node.dataDir}`).stderr).toContain("workload web is not saved")
       expect(unsavedWarnings()).toHaveLength(1)
       await freeDisk()
       await bootAlone()

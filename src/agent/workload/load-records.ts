@@ -30,8 +30,8 @@ export const FILES_PER_SLICE = 128
 export type IntactRecords = ReadonlyMap<string, WorkloadRecord>
 
 /**
- * Reads the intact records in slices for `loadRecords`, and changes no file. Call it with the lock of the run directory,
- * so that no other program writes a record meanwhile.
+ * Reads the intact records in slices, and changes no file. For `loadRecords`, call it with the lock of the run
+ * directory, so that no other program writes a record meanwhile.
  */
 export async function readIntactRecords(runDir: string, dataDir: string): Promise<IntactRecords> {
   const stateFiles = StateFiles.readOnly(dataDir)

@@ -64,7 +64,8 @@ async function putBack(
 ): Promise<string> {
   table.add(former)
   table.save(former)
-  table.saved.save(former, former.stopRequested ? "stopped" : "exited")
+  const end = former.stopRequested ? "stopped" : "exited"
+  table.saved.saveOrRetry(former, wasRunning ? null : end)
   if (log) writeFileSync(new WorkloadPaths(runDir, former).log, log, { mode: 0o600 })
   if (!wasRunning) return "is kept"
   await lifecycle.restart(former, 0)

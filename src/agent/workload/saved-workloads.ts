@@ -4,7 +4,7 @@
  */
 import { existsSync } from "node:fs"
 import * as z from "zod"
-import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
+import { asOvlError, OvlError, tryOr } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import { foldName } from "../../model/names.ts"
 import { localName, type WorkloadName } from "../../model/workloads/workload-name.ts"
@@ -29,62 +29,71 @@ export type SavedWorkload = Omit<z.infer<typeof savedSchema>, "format">
 export class SavedWorkloads {
   /** The contents of the files that `readAhead` has read, and that have not been written or removed since. */
   readonly #readAhead = new Map<string, SavedWorkload | null>()
-  /** The workloads that exist but have no file, because it could not be written. */
-  readonly #unsaved = new Map<string, SavedWorkload>()
+  /** The writes that wait for a retry, by the file's name. */
+  readonly #failedWrites = new Map<string, SavedWorkload & { error: OvlError; affectsBoot: boolean }>()
   readonly #retrying: Job
 
   constructor(private readonly stateFiles: StateFiles) {
-    this.#retrying = new Job(async () => this.#writeUnsaved(), {
+    this.#retrying = new Job(async () => this.#repeatWrites(), {
       retry: { clock: stateFiles.clock, ms: WRITE_RETRY_MS },
     })
   }
 
   /**
-   * Saves a workload that has a restart policy, and ignores any other. It throws only if `end` is null, and the
-   * workload's file is not already waiting for a retry: `workloads_saved_full`, `disk_full`.
+   * Saves a workload that has a restart policy, and ignores any other. It throws only if `end` is null:
+   * `workloads_saved_full`, `disk_full`.
    */
   save(record: WorkloadRecord, end: WorkloadEnd | null): void {
     if (record.restart === "no") return
-    if (end !== null || this.isUnsaved(record)) return this.saveOrRetry(record, end)
-    try {
-      this.#write(record, end)
-    } catch (error) {
-      throw error instanceof OvlError ? error : dataDirError(this.stateFiles.pathOf(STATE_FILES.workloads), error)
-    }
+    if (end === null) this.#write(record, end)
+    else this.saveOrRetry(record, end)
   }
 
   /**
-   * Saves an existing workload, and only logs a failed write: the workload that fills the disk must be stoppable. If
-   * the workload then has no file, the write is repeated until it succeeds.
+   * Saves a workload like `save`, but repeats a failed write until it succeeds, instead of throwing. The workload that
+   * fills the disk must be stoppable.
    */
   saveOrRetry(record: WorkloadRecord, end: WorkloadEnd | null): void {
+    if (record.restart === "no") return
     try {
       this.#write(record, end)
-    } catch (error) {
-      this.stateFiles.log.warn("cannot save a workload", { workload: localName(record), why: messageOf(error) })
+    } catch (thrown) {
+      const error = asOvlError(thrown)
+      this.stateFiles.log.warn("cannot save a workload, will retry", {
+        workload: localName(record),
+        why: error.message,
+      })
       const former = this.#file(fileNameOf(record)).load()
       const policy = parseRestartPolicy(record.restart)
-      // The former file stays, unless a boot would then start a workload that must stay down.
-      if (former && (isRestoredAtStart(policy, end) || !isRestoredAtStart(policy, former.end))) return
-      if (former) this.delete(record)
-      this.#unsaved.set(fileNameOf(record), { record, end })
+      const mustReturn = isRestoredAtStart(policy, end)
+      const affectsBoot = !former || isRestoredAtStart(policy, former.end) !== mustReturn
+      // Without its file, a workload that must stay down does not come back either.
+      if (former && affectsBoot && !mustReturn) this.delete(record)
+      this.#failedWrites.set(fileNameOf(record), { record, end, error, affectsBoot })
       this.#retrying.request()
     }
   }
 
-  /** True if the workload has no file because a write has failed, so that a reboot would lose it. */
-  isUnsaved(workload: WorkloadName): boolean {
-    return this.#unsaved.has(fileNameOf(workload))
+  /** True if the workload's file says that it runs, or will say so after a retry. */
+  hasAsRunning(workload: WorkloadName): boolean {
+    const name = fileNameOf(workload)
+    return (this.#failedWrites.get(name) ?? this.#file(name).load())?.end === null
   }
 
-  #writeUnsaved(): JobResult {
-    for (const { record, end } of this.#unsaved.values()) tryOr(null, () => this.#write(record, end))
-    return this.#unsaved.size > 0 ? "again" : "done"
+  /** Returns the error of a failed write if a boot would lose the workload, or not start it. */
+  whyUnsaved(workload: WorkloadName): OvlError | null {
+    const failed = this.#failedWrites.get(fileNameOf(workload))
+    return failed?.affectsBoot ? failed.error : null
+  }
+
+  #repeatWrites(): JobResult {
+    for (const { record, end } of this.#failedWrites.values()) tryOr(null, () => this.#write(record, end))
+    return this.#failedWrites.size > 0 ? "again" : "done"
   }
 
   close(): void {
     this.#retrying.close()
-    this.#writeUnsaved()
+    this.#repeatWrites()
   }
 
   /** Saves a changed description. The file of an exited workload keeps how it has ended. */
@@ -108,12 +117,16 @@ export class SavedWorkloads {
         },
       )
     this.#readAhead.delete(fileNameOf(record))
-    file.save({ format: 1, end, record })
-    this.#unsaved.delete(fileNameOf(record))
+    try {
+      file.save({ format: 1, end, record })
+    } catch (error) {
+      throw dataDirError(this.stateFiles.pathOf(STATE_FILES.workloads), error)
+    }
+    this.#failedWrites.delete(fileNameOf(record))
   }
 
   delete(workload: WorkloadName): void {
-    this.#unsaved.delete(fileNameOf(workload))
+    this.#failedWrites.delete(fileNameOf(workload))
     this.#readAhead.delete(fileNameOf(workload))
     const file = this.#file(fileNameOf(workload))
     const wasSaved = existsSync(file.path)

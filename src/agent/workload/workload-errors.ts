@@ -18,10 +18,10 @@ export function pausedProblem({ name }: WorkloadRecord): Problem {
   return { code: "workload_paused", level: "warning", message: `workload ${name} is paused`, hint: unpauseHint(name) }
 }
 
-export function unsavedProblem({ name }: WorkloadRecord): Problem {
-  const message = `workload ${name} is not saved in the data directory, so a reboot would lose it`
-  const hint = "free some disk space; the daemon then saves it"
-  return { code: "disk_full", level: "warning", message, hint }
+export function unsavedProblem({ name }: WorkloadRecord, why: OvlError): Problem {
+  const message = `workload ${name} is not saved, so it would not come back after a reboot: ${why.message}`
+  const hint = "remove the cause; the daemon then saves it"
+  return { code: why.code === "disk_full" ? "disk_full" : "data_read_only", level: "warning", message, hint }
 }
 
 export function killedProblem({ name }: WorkloadRecord, signal: number, graceMs: number): Problem {

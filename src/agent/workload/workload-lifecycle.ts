@@ -159,8 +159,7 @@ export class WorkloadLifecycle {
       try {
         if (cause === "run") await this.options.endpoints.allocator.records.forgetPredecessors(record.netns)
         // Save the records first: after a crash they name the namespace to remove or to restore.
-        if (cause === "restart") this.#saveRestarted(record)
-        else this.table.save(record)
+        this.#saveStarting(record, cause)
         if (cause !== "run") deleteCommandFiles(this.options.runDir, record)
         await this.#bringUp(record, cause)
       } catch (error) {
@@ -174,10 +173,13 @@ export class WorkloadLifecycle {
     return this.table.stateOf(record).run("start", start())
   }
 
-  /** A restart works on a full disk too, because the data directory already has the workload as running. */
-  #saveRestarted(record: WorkloadRecord): void {
-    saveRecord(this.options.runDir, record)
-    this.table.attempt("save", record, () => this.table.saved.update(record))
+  /** A full disk refuses the start, unless the workload was running until this request stopped it. */
+  #saveStarting(record: WorkloadRecord, cause: StartCause): void {
+    const wasRunning = cause === "restart" || (cause === "start" && this.table.saved.hasAsRunning(record))
+    if (wasRunning) {
+      saveRecord(this.options.runDir, record)
+      this.table.saved.saveOrRetry(record, null)
+    } else this.table.save(record)
   }
 
   /** Resolves when no start is in progress, and the record has the present process. Never rejects. */

@@ -383,9 +383,10 @@ export class WorkloadManager {
   problems(): Problem[] {
     return this.#table.all().flatMap((record) => {
       const problemsWhileExited = () => (record.restart === "no" ? [] : this.lifecycle.networks.problems(record))
+      const whyUnsaved = this.#table.saved.whyUnsaved(record)
       const problems = [
         ...(record.status === "running" ? this.#problemsOf(record) : problemsWhileExited()),
-        ...(this.#table.saved.isUnsaved(record) ? [unsavedProblem(record)] : []),
+        ...(whyUnsaved ? [unsavedProblem(record, whyUnsaved)] : []),
       ]
       return hasLostTenant(record, this.#options) ? [] : problems.map((each) => problemOfTenant(each, record.tenant))
     })

@@ -101,7 +101,7 @@ export class WorkloadTable {
     for (const { record, end } of saved)
       this.attempt("save", record, () => complete(record) && this.saved.save(record, end))
     for (const record of this.all()) this.attempt("save", record, () => complete(record) && saveRecord(runDir, record))
-    // The run directory still has the record of a workload whose file is damaged, or did not fit on the disk.
+    // The run directory still has the record of a workload whose file is damaged or missing, as after a full disk.
     const savedKeys = new Set(saved.map(({ record }) => workloadKey(record)))
     for (const record of this.all().filter((each) => each.restart !== "no" && !savedKeys.has(workloadKey(each))))
       this.attempt("save", record, () => this.saved.saveOrRetry(record, endOf(record)))

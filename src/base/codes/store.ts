@@ -245,7 +245,7 @@ export const STORE_CODES = {
   disk_full: {
     kinds: ["failed"],
     problem: "warning",
-    means: "There is no space for the daemon's files; nothing was lost.",
+    means: "There is no space for the daemon's files.",
     causes: "A full disk.",
     remedy: "Free some space.",
   },

@@ -43,6 +43,8 @@ export const down = defineCommand({
     const ended = await objectsOfNode(runDir)
     if (all) ended.push(`data in ${dataDir}`)
     const restarts = all ? [] : await workloadsToRestore(dataDir)
+    for (const name of all ? [] : await unsavedWorkloads(runDir, dataDir))
+      context.warn(`workload ${name} is not saved in ${dataDir}, so the next start will not have it`)
     if (!announceEnd(context, dryRun, ended, { restarts })) return
     const { cleanUpHost } = await import("../../daemon/cleanup.ts")
     const progress = progressOf(context)
@@ -60,6 +62,16 @@ async function workloadsToRestore(dataDir: string): Promise<string[]> {
   const { StateFiles } = await import("../../agent/host/state-file.ts")
   const restored = restorable(new SavedWorkloads(StateFiles.readOnly(dataDir)).load(), () => undefined)
   return restored.flatMap((record) => (record.status === "running" ? localName(record) : [])).sort()
+}
+
+/** Names of the workloads that have a restart policy but no file in the data directory, as on a full disk. */
+async function unsavedWorkloads(runDir: string, dataDir: string): Promise<string[]> {
+  const { readIntactRecords } = await import("../../agent/workload/load-records.ts")
+  const { SavedWorkloads } = await import("../../agent/workload/saved-workloads.ts")
+  const { StateFiles } = await import("../../agent/host/state-file.ts")
+  const saved = new SavedWorkloads(StateFiles.readOnly(dataDir))
+  const records = [...(await readIntactRecords(runDir, dataDir)).values()]
+  return records.filter((record) => record.restart !== "no" && !saved.find(record)).map(localName)
 }
 
 /** Lists the daemon and the workloads of this run directory, whether or not the daemon runs. Changes nothing. */
