@@ -21,7 +21,8 @@ export function reconnect(node: TestNode): void {
 /** Recovers the running server as soon as it has lost its leader. */
 export async function recoverAlone(node: TestNode): Promise<void> {
   await until(() => node.status().cluster.leader === null, `${node.name} has no leader`)
-  node.ovl("raft recover --yes")
+  const { status, stderr } = node.try("raft recover --yes")
+  if (status !== 0) throw new Error(`${node.name} does not recover: ${stderr}\n${node.daemon?.stderr.slice(-3_000)}`)
 }
 
 /** Waits until `ovl status` on the node has the problem. */

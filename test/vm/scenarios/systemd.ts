@@ -9,8 +9,8 @@ const LIMIT_VALUES = "67108864\n50000 100000\n20"
 const DAYS = { old: "100d", new: "200d", kept: "300d" }
 type Workload = keyof typeof DAYS
 
-const run = (name: Workload) =>
-  `ovl run -d --network red --name ${name} --restart unless-stopped --memory 64m --cpus 0.5 --pids-limit 20 -- sleep ${DAYS[name]}`
+const OPTIONS = "--network red --restart unless-stopped --memory 64m --cpus 0.5 --pids-limit 20"
+const run = (host: Guest, name: Workload) => host.untilStarted(name, `${OPTIONS} -- sleep ${DAYS[name]}`)
 const pidOf = (name: Workload) => `pgrep -fx '[^ ]*sleep ${DAYS[name]}'`
 const groupOf = (name: Workload) => `sed -n s/^0:://p /proc/$(${pidOf(name)} || echo none)/cgroup`
 const limitsOf = (name: Workload) => `cd /sys/fs/cgroup$(${groupOf(name)}); cat memory.max cpu.max pids.max`
@@ -21,13 +21,14 @@ const DOCKER_STATE_LATER = "sleep 15; systemctl show --value -p ActiveState dock
 const cgroupChecks = (host: Guest) => ({
   "a workload with limits outlives the upgrade from the released build": async () => {
     await host.sh(`${IN_MEDIA}/released; ./ovl install serve`)
-    await host.sh(`ovl network create red; ${run("old")}`)
+    await host.sh("ovl network create red")
+    await run(host, "old")
     const before = await host.until(pidOf("old"))
     await host.sh(`${IN_MEDIA}; ./ovl install`)
     assert.equal(await host.sh(`${pidOf("old")}; ${limitsOf("old")}`), `${before}\n${LIMIT_VALUES}`)
   },
   "a new one is in a delegated scope, in the slice of the service": async () => {
-    await host.sh(run("new"))
+    await run(host, "new")
     const [group, scope] = [await host.until(groupOf("new")), await host.sh(`${SCOPES} | grep ^ovl-new-`)]
     assert.equal(group, `/system.slice/${scope}/workload`)
     assert.equal(await host.sh(`systemctl show --value -p Delegate ${scope}`), "yes")
@@ -80,7 +81,8 @@ export const systemd: Scenario = {
     ...networkdChecks(server),
     ...dockerChecks(server),
     "a workload with limits is back after a reboot, in the slice that a drop-in names": async () => {
-      await server.sh(`${run("kept")}; mkdir /etc/systemd/system/ovl.service.d
+      await run(server, "kept")
+      await server.sh(`mkdir /etc/systemd/system/ovl.service.d
         printf '[Service]\\nSlice=ovl.slice\\n' > /etc/systemd/system/ovl.service.d/slice.conf`)
       await server.reboot()
       assert.equal(await server.until(limitsOf("kept")), LIMIT_VALUES)
