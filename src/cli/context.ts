@@ -8,11 +8,15 @@ import { errorText } from "./render/error.ts"
 import { escapeLines } from "./render/text.ts"
 import { withTenant } from "../model/tenants/tenant-hints.ts"
 
-/**
- * The codes of warnings that a command takes services or rules away from their clients. `-q` does not hide these
- * warnings.
- */
-const OUTAGES = ["service_unavailable", "service_cut_off", "apply_emptied"]
+/** The codes of warnings that `-q` does not hide. */
+const NEVER_HIDDEN = [
+  // The command has taken services or rules away from their clients.
+  ...["service_unavailable", "service_cut_off", "apply_emptied"],
+  // More traffic passes than before, or than the rules say.
+  ...["network_open", "egress_open", "port_opened"],
+  // Some nodes still act as they did before the command.
+  ...["nodes_lagging", "nodes_failed"],
+]
 
 /** The values of the global options. */
 export interface Settings {
@@ -202,7 +206,7 @@ export class BaseContext {
     { evenIfQuiet = false } = {},
   ): void {
     for (const { code = "", message, hint } of problems)
-      if (!this.settings.quiet || evenIfQuiet || OUTAGES.includes(code))
+      if (!this.settings.quiet || evenIfQuiet || NEVER_HIDDEN.includes(code))
         this.#writeNotice(`warning: ${message}\nhint: ${hint}`)
   }
 

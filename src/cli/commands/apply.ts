@@ -69,8 +69,7 @@ export const apply = defineCommand({
       return `${escapeLines([...view.changes.map(changeText), ...unlisted, summary].join("\n"))}\n`
     })
     if (context.settings.json) return
-    for (const problem of view.problems ?? [])
-      context.warnOf([problem], { evenIfQuiet: ["network_open", "egress_open", "port_opened"].includes(problem.code) })
+    context.warnOf(view.problems)
     const isInWarning = view.problems?.some(({ code }) => code === "apply_emptied")
     if (view.undo && !isInWarning && context.io.stderrIsTerminal) context.notice(`to undo this: ${view.undo}`)
   },

@@ -1,0 +1,23 @@
+import { expect, test } from "bun:test"
+import { ovl } from "./testing.ts"
+
+const warning = (code: string) => ({ code, message: `about ${code}`, hint: "a hint", level: "warning" as const })
+
+test.each(["nodes_lagging", "nodes_failed", "egress_open"])("`network rm -q` still warns of %s", async (code) => {
+  const client = { "remove networks": () => [warning("rules_removed"), warning(code)] }
+  expect(await ovl(["network", "rm", "-q", "red"], { client })).toEqual({
+    status: 0,
+    stdout: "red\n",
+    stderr: `warning: about ${code}\nhint: a hint\n`,
+  })
+})
+
+test("`rule rm -q` still warns of a node that keeps the rule", async () => {
+  const client = { "remove rules": () => [warning("nodes_failed")] }
+  expect((await ovl(["rule", "rm", "-q", "0123abcd"], { client })).stderr).toContain("about nodes_failed")
+})
+
+test("`network disconnect -q` still warns that egress has opened", async () => {
+  const client = { disconnect: () => [warning("egress_open")] }
+  expect((await ovl(["network", "disconnect", "-q", "red", "web"], { client })).stderr).toContain("about egress_open")
+})
