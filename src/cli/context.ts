@@ -199,7 +199,7 @@ export class BaseContext {
 
   /**
    * Prints the warnings in the answer to a successful request. `evenIfQuiet` prints them despite `--quiet`, and is
-   * meant for warnings that a change allows more access than before.
+   * meant for warnings that a change allows more access than before, or loses data.
    */
   warnOf(
     problems: readonly { code?: string; message: string; hint: string }[] = [],

@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, setDefaultTimeout, test } from "bun:test"
 import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
 import type { WorkloadView } from "../../src/model/workloads/workload.ts"
-import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 import { requestSync } from "../support/socket-request.ts"
@@ -239,16 +239,35 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(stderr).toContain("the former web runs again")
   })
 
-  test("has a workload that was asked to stop, and then restarted on a full disk", async () => {
-    const options = "--network front --restart unless-stopped --stop-timeout 1s --name web --replace"
-    node.ovl(["run", "-d", ...options.split(" "), "--", "sh", "-c", "trap '' TERM; echo ready; sleep 1000"])
+  test.each([false, true])(
+    "has a workload that was asked to stop, and then restarted on a full disk (daemon restarted: %p)",
+    async (restarts) => {
+      const options = "--network front --restart unless-stopped --stop-timeout 1s --name web --replace"
+      node.ovl(["run", "-d", ...options.split(" "), "--", "sh", "-c", "trap '' TERM; echo ready; sleep 1000"])
+      await until(() => node.ovl("logs web") === "ready", "the workload ignores SIGTERM")
+      node.ovl("kill -s TERM web")
+      await keepDiskFull()
+      node.ovl("restart web")
+      if (restarts) await restart()
+      expect(unsavedWarnings()).toHaveLength(1)
+      expect(node.try(`down -q --dry-run --data-dir ${node.dataDir}`).stderr).toContain("workload web is not saved")
+      await freeDisk()
+      await loseAndRegainPower()
+    },
+  )
+
+  test("leaves a workload stopped whose daemon was killed during `stop`", async () => {
+    const options = "--network front --restart unless-stopped --stop-timeout 50s --name web --replace"
+    const command = "trap 'echo asked' TERM; echo ready; while :; do sleep 0.1; done"
+    node.ovl(["run", "-d", ...options.split(" "), "--", "sh", "-c", command])
     await until(() => node.ovl("logs web") === "ready", "the workload ignores SIGTERM")
-    node.ovl("kill -s TERM web")
-    await keepDiskFull()
-    node.ovl("restart web")
-    expect(unsavedWarnings()).toHaveLength(1)
-    await freeDisk()
-    await loseAndRegainPower()
+    const stop = node.machine.start([...ovlCommand(), "stop", "web"])
+    await until(() => node.ovl("logs web").includes("asked"), "the stop has begun")
+    await node.stop("SIGKILL")
+    await stop.ended
+    await node.resume()
+    await bootAlone()
+    expect(web()?.status).toBe("exited")
   })
 
   test.each([false, true])(

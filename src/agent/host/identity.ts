@@ -156,7 +156,7 @@ export function dataDirError(dir: string, cause: unknown): OvlError {
   const code = (cause as NodeJS.ErrnoException).code ?? "unknown"
   if (code === "ENOSPC")
     return new OvlError("disk_full", `cannot write to ${dir}: no space left on the device`, {
-      hint: "free some disk space; nothing was lost",
+      hint: "free some disk space",
       cause,
     })
   if (code === "EROFS")

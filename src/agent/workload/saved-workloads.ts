@@ -7,7 +7,7 @@ import * as z from "zod"
 import { asOvlError, OvlError, tryOr } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import { foldName } from "../../model/names.ts"
-import { localName, type WorkloadName } from "../../model/workloads/workload-name.ts"
+import { localName, workloadKey, type WorkloadName } from "../../model/workloads/workload-name.ts"
 import { isRestoredAtStart, parseRestartPolicy, type WorkloadEnd } from "../../model/workloads/workload-options.ts"
 import { syncDirectoryOf } from "../host/atomic-files.ts"
 import { STATE_FILES } from "../host/data-files.ts"
@@ -164,6 +164,28 @@ export class SavedWorkloads {
 
 function fileNameOf(workload: WorkloadName): string {
   return `${foldName(localName(workload))}.json`
+}
+
+/**
+ * Returns the records of the run directory that a boot would lose or not start, because their file is missing, damaged
+ * or describes an earlier run that has ended. A full disk leaves such records.
+ */
+export function unsaved(records: readonly WorkloadRecord[], saved: readonly SavedWorkload[]): WorkloadRecord[] {
+  const files = new Map(saved.map((file) => [workloadKey(file.record), file]))
+  return records.filter((record) => {
+    if (record.restart === "no") return false
+    const file = files.get(workloadKey(record))
+    if (!file) return true
+    // A stop writes the file before the record, so the file is right if both have the same supervisor.
+    const hasStartedSince = endOf(record) === null && record.supervisor?.pid !== file.record.supervisor?.pid
+    return hasStartedSince && !isRestoredAtStart(parseRestartPolicy(record.restart), file.end)
+  })
+}
+
+/** Returns how the workload has ended, or null if it runs and was not asked to stop. */
+export function endOf({ status, stopRequested }: WorkloadRecord): WorkloadEnd | null {
+  if (stopRequested) return "stopped"
+  return status === "running" ? null : "exited"
 }
 
 /**

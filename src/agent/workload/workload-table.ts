@@ -5,12 +5,11 @@ import type { EventType } from "../../base/event-types.ts"
 import { featureOfPorts } from "../../model/ports/sources.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { localName, workloadKey, type WorkloadName } from "../../model/workloads/workload-name.ts"
-import type { WorkloadEnd } from "../../model/workloads/workload-options.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import { loadRecords } from "./load-records.ts"
 import { completeDescription } from "./network-references.ts"
 import { deleteRecord, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
-import { restorable, SavedWorkloads } from "./saved-workloads.ts"
+import { endOf, restorable, SavedWorkloads, unsaved } from "./saved-workloads.ts"
 import type { WorkloadOptions } from "./workload-options.ts"
 import { type Phase, WorkloadState } from "./workload-state.ts"
 
@@ -101,9 +100,7 @@ export class WorkloadTable {
     for (const { record, end } of saved)
       this.attempt("save", record, () => complete(record) && this.saved.save(record, end))
     for (const record of this.all()) this.attempt("save", record, () => complete(record) && saveRecord(runDir, record))
-    // The run directory still has the record of a workload whose file is damaged or missing, as after a full disk.
-    const savedKeys = new Set(saved.map(({ record }) => workloadKey(record)))
-    for (const record of this.all().filter((each) => each.restart !== "no" && !savedKeys.has(workloadKey(each))))
+    for (const record of unsaved(this.all(), saved))
       this.attempt("save", record, () => this.saved.saveOrRetry(record, endOf(record)))
     const restored = restorable(saved, (each) => this.get(each))
     for (const record of restored) this.add(record)
@@ -122,9 +119,4 @@ export class WorkloadTable {
   emit(type: Extract<EventType, `workload_${string}`>, { name, tenant }: WorkloadRecord, what: string): void {
     this.options.events.emit(type, `workload ${name} ${what}`, { workload: name }, tenantOf({ tenant }))
   }
-}
-
-function endOf({ status, stopRequested }: WorkloadRecord): WorkloadEnd | null {
-  if (stopRequested) return "stopped"
-  return status === "running" ? null : "exited"
 }

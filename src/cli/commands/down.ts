@@ -43,8 +43,15 @@ export const down = defineCommand({
     const ended = await objectsOfNode(runDir)
     if (all) ended.push(`data in ${dataDir}`)
     const restarts = all ? [] : await workloadsToRestore(dataDir)
-    for (const name of all ? [] : await unsavedWorkloads(runDir, dataDir))
-      context.warn(`workload ${name} is not saved in ${dataDir}, so the next start will not have it`)
+    const unsaved = all ? [] : await unsavedWorkloads(runDir, dataDir)
+    const hint = "a running daemon saves it when the disk has room; otherwise run it again after the next start"
+    context.warnOf(
+      unsaved.map((name) => ({
+        message: `workload ${name} is not saved in ${dataDir}, so it will not come back`,
+        hint,
+      })),
+      { evenIfQuiet: true },
+    )
     if (!announceEnd(context, dryRun, ended, { restarts })) return
     const { cleanUpHost } = await import("../../daemon/cleanup.ts")
     const progress = progressOf(context)
@@ -64,14 +71,14 @@ async function workloadsToRestore(dataDir: string): Promise<string[]> {
   return restored.flatMap((record) => (record.status === "running" ? localName(record) : [])).sort()
 }
 
-/** Names of the workloads that have a restart policy but no file in the data directory, as on a full disk. */
+/** Names of the workloads that the next start would lose or leave stopped, despite their restart policy. */
 async function unsavedWorkloads(runDir: string, dataDir: string): Promise<string[]> {
   const { readIntactRecords } = await import("../../agent/workload/load-records.ts")
-  const { SavedWorkloads } = await import("../../agent/workload/saved-workloads.ts")
+  const { SavedWorkloads, unsaved } = await import("../../agent/workload/saved-workloads.ts")
   const { StateFiles } = await import("../../agent/host/state-file.ts")
-  const saved = new SavedWorkloads(StateFiles.readOnly(dataDir))
+  const saved = new SavedWorkloads(StateFiles.readOnly(dataDir)).load()
   const records = [...(await readIntactRecords(runDir, dataDir)).values()]
-  return records.filter((record) => record.restart !== "no" && !saved.find(record)).map(localName)
+  return unsaved(records, saved).map(localName)
 }
 
 /** Lists the daemon and the workloads of this run directory, whether or not the daemon runs. Changes nothing. */
