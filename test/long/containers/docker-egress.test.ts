@@ -115,6 +115,8 @@ for (const release of ["installed", "current"] as const)
       await node.resume()
       await expectBlocked()
       engine.docker("network disconnect shut app")
+      // A connection fails if it waits on an ARP lookup whose last request was sent while the container was blocked.
+      node.machine.run([...edge.inside("app").prefix!, "ip", "neighbour", "flush", "all"])
       expect(answering(edge.inside("app"), ["other.example.test:80"])).toEqual(["other.example.test:80"])
     })
 
