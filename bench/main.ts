@@ -20,7 +20,7 @@ import { kvPut } from "./kv/put.ts"
 import { kvWatchers } from "./kv/watchers.ts"
 import { faults } from "./faults.ts"
 import { growth } from "./growth/growth.ts"
-import { lab } from "./lab.ts"
+import { lab, labRun } from "./lab.ts"
 import { capture } from "./observe/capture.ts"
 import { page, trace } from "./observe/trace-and-page.ts"
 import { peers } from "./peers.ts"
@@ -66,7 +66,7 @@ const GROUPS: Record<string, Benchmark[]> = {
   Services: [services, apply],
   Rules: [rules],
   "Closed egress": [egress],
-  "Start and memory": [daemon, lab],
+  "Start and memory": [daemon, lab, labRun],
   "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleStalls, scaleTraffic, scaleJoin, peers, replicatedFollowers],
   "Ten times the usual size": growth,
