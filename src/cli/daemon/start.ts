@@ -45,6 +45,8 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   const { loadIdentity } = await import("../../agent/host/identity.ts")
   const { refuseSecondFounding } = await import("../../agent/host/service-cluster.ts")
   if (mode === "serve" && !request.restore) refuseSecondFounding(options["data-dir"])
+  // The daemon's code is loaded before the token is read, because a lab sends the token only when its server is up.
+  const { startDaemon } = await import("../../daemon/daemon.ts")
   const isFirstJoin = mode === "join" && loadIdentity(options["data-dir"]) === null
   const { token, preshared } = isFirstJoin
     ? await readFirstToken(context, request)
@@ -53,7 +55,6 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   const store = storeChoice(context.io, options)
   const prepareServer = () => prepareAsServer(context, options, store)
   if (role === "server") await prepareServer()
-  const { startDaemon } = await import("../../daemon/daemon.ts")
   modulesLoaded()
   const { log, output } = await openLog(context, options)
   const auditLog = options["audit-log"] ?? "off"
