@@ -45,6 +45,21 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
   const succeeds = (command: string) => node.machine.try(command).status === 0
   const isPublished = () => /\b18081\b/.test(node.machine.run("nft list ruleset"))
 
+  test("filters the VXLAN of a running network that its saved cluster state lacks", async () => {
+    await restart()
+    node.machine.sh(`cp ${node.dataDir}/catalog.json /run/earlier.json`)
+    node.ovl("network create late")
+    node.ovl("run -d --network late --name job")
+    const filter = () => node.machine.sh("iptables -S OVL-INPUT | grep OVL-VXLAN")
+    const before = filter()
+    await node.stop("SIGKILL")
+    await cluster.node("n1").stop()
+    node.machine.sh(`cp /run/earlier.json ${node.dataDir}/catalog.json`)
+    await node.resume()
+    await until(() => node.status().kernel.lastReconcile !== null, "the daemon has compared the kernel")
+    expect(filter()).toBe(before)
+  })
+
   const CHANGES = [
     { add: CONNECT, remove: "network disconnect back web", show: "ip -n ovl-web link show back0" },
     { add: ATTACH_HOST, remove: "detach n2", show: "ip link show ovlh-back" },

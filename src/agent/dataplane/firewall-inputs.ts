@@ -24,6 +24,8 @@ export interface FirewallNeeds {
   egress: boolean
   /** True if the rules have to cover an egress bridge with IPv6, whether or not it exists. */
   ipv6Egress?: boolean
+  /** The VNIs of the networks that are in the kernel but not in the saved cluster state, until a server has answered. */
+  unknownVnis?: readonly number[]
 }
 
 export interface FirewallInputsOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel"> {
@@ -90,10 +92,11 @@ export class FirewallInputs {
     const ipv6Egress = all.some((needs) => needs.ipv6Egress)
     const networks = servicePorts !== null || all.some((needs) => needs.networks)
     const egress = servicePorts !== null || ipv6Egress || all.some((needs) => needs.egress)
-    const needs = { networks, egress, ipv6Egress }
+    const unknownVnis = all.flatMap((needs) => needs.unknownVnis ?? [])
+    const needs = { networks, egress, ipv6Egress, unknownVnis }
     const { generation, usesTunnel, vnis } = this.#clusterInputs()
     const bridge = this.bridgeOf(needs)
-    const cluster = networks ? generation : usesTunnel
+    const cluster = networks ? [generation, unknownVnis] : usesTunnel
     const key = JSON.stringify([networks, cluster, bridge, this.#foreignDevices, this.#featureRules(), version])
     const coversNetwork = (id: string) => networks && (vnis.has(id) || (servicePorts !== null && transitIds.has(id)))
     const ports = egress ? this.publishedPorts() : NO_PORTS
@@ -135,6 +138,8 @@ export class FirewallInputs {
       ? { address: egress.address(), forwarding: forwardingDevices(facts), sources: egressSources(facts, nodeAddress) }
       : null
     const base = desiredFirewall(clusterState, needs.networks, bridge, facts, ports, ipv6, familyOf(nodeAddress))
+    if (base.vxlan?.vnis && needs.unknownVnis?.length)
+      base.vxlan.vnis = [...new Set([...base.vxlan.vnis, ...needs.unknownVnis])].sort((a, b) => a - b)
     const features = this.#featureRules()
     features.routerInputs &&= this.#readRouterInputs()
     return { ...(servicePorts ? withServicePorts(base, servicePorts, facts) : base), ...features }

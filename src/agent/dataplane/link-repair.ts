@@ -64,6 +64,7 @@ export class LinkRepair implements Part {
    * created.
    */
   #wanted = { networks: false, egress: false }
+  #unknownVnis: number[] = []
   /** True from the beginning of a full reconcile until its links are written, also while the reconcile is deferred. */
   #isUnfinished = false
 
@@ -81,6 +82,7 @@ export class LinkRepair implements Part {
     return {
       networks: removals.includes("netns-del") || programmed.hasNetworks || (networks && this.mayHoldMore),
       egress: removals.includes("sysctl-restore") || programmed.egressAddress !== null || (egress && this.mayHoldMore),
+      unknownVnis: this.#unknownVnis,
     }
   }
 
@@ -100,10 +102,13 @@ export class LinkRepair implements Part {
       egress: bridges.egress === undefined ? this.firewallNeeds.egress : bridges.egress !== null || keepsEgress(),
     }
     this.#isUnfinished = true
+    this.#unknownVnis = []
     for (const { netns, networkId } of namespaces) {
       if (networkId !== null && wanted.has(networkId)) continue
       scheduler.attempt({ part: "namespaces", step: netns }, () => {
         const network = kernel.observeNetwork(netns)
+        const isUnknown = !scheduler.mayRemove && !clusterState.networks.has(networkId ?? "")
+        if (isUnknown && network?.vxlan) this.#unknownVnis.push(network.vxlan.vni)
         this.#removeBridge(planNetwork(null, network), { network }, mayDefer)
       })
     }
