@@ -61,7 +61,7 @@ export async function attachWireguard(
     spec.labels,
   )
   for (const notice of notices) context.notice(notice)
-  for (const warning of warnings) context.warn(warning)
+  for (const warning of warnings) context.warn(warning, { evenIfQuiet: true })
   for (const notice of clientNotices(endpoint, address === undefined)) context.notice(notice)
   for (const notice of deviceNotices(endpoint)) context.notice(notice)
   context.warnOf(endpoint.problems)

@@ -13,7 +13,7 @@ const NEVER_HIDDEN = [
   // The command has taken services or rules away from their clients.
   ...["service_unavailable", "service_cut_off", "apply_emptied"],
   // More traffic passes than before, or than the rules say.
-  ...["network_open", "egress_open", "port_opened"],
+  ...["network_open", "egress_open", "port_opened", "route_opens_lan"],
   // Some nodes still act as they did before the command.
   ...["nodes_lagging", "nodes_failed"],
 ]
@@ -192,9 +192,9 @@ export class BaseContext {
     this.io.stderr(`${escapeLines(this.withTenant(text))}\n`)
   }
 
-  /** A notice about input that is accepted, but probably not as it was meant. */
-  warn(message: string): void {
-    this.notice(`warning: ${message}`)
+  /** Warns of input that is accepted, but probably not as it was meant. `warnOf` describes `evenIfQuiet`. */
+  warn(message: string, { evenIfQuiet = false } = {}): void {
+    if (!this.settings.quiet || evenIfQuiet) this.#writeNotice(`warning: ${message}`)
   }
 
   /**

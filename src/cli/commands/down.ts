@@ -55,9 +55,8 @@ export const down = defineCommand({
     if (!announceEnd(context, dryRun, ended, { restarts })) return
     const { cleanUpHost } = await import("../../daemon/cleanup.ts")
     const progress = progressOf(context)
-    await progress.track(
-      cleanUpHost({ runDir, dataDir, all, progress: progress.step, warn: (text) => context.warn(text) }),
-    )
+    const warn = (text: string) => context.warn(text, { evenIfQuiet: true })
+    await progress.track(cleanUpHost({ runDir, dataDir, all, progress: progress.step, warn }))
     context.writeResult({ dryRun, ends: ended, restarts }, () => "")
   },
 })

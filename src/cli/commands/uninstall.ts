@@ -69,7 +69,7 @@ export const uninstall = defineCommand({
             ...directories,
             uninstalls: true,
             progress: progress.step,
-            warn: (text) => context.warn(text),
+            warn: (text) => context.warn(text, { evenIfQuiet: true }),
           })
         },
       }),

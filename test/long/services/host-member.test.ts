@@ -259,7 +259,7 @@ describeAsRoot("a host on a secure network", () => {
     const node = own.node("n1")
     node.ovl("network create sealed --secure --subnet 10.68.0.0/24 --subnet fd00:68::/64")
     node.ovl("attach --network sealed --host")
-    const { stderr } = node.try("down")
+    const { stderr } = node.try("down --quiet")
     expect(stderr).toContain("sends packets for 10.68.0.0/24, fd00:68::/64 unencrypted")
     node.machine.sh(/ip route add.*/.exec(stderr)![0])
     await node.serve()

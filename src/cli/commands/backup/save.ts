@@ -51,7 +51,9 @@ export const backupSave = defineCommand({
     })
     const { asLastBackup, backupDocument } = await import("../../../backup/contents.ts")
     if (options.stale && cluster.leader === null)
-      context.warn("no leader: the backup may lack the last changes, and have tokens and nodes that were removed")
+      context.warn("no leader: the backup may lack the last changes, and have tokens and nodes that were removed", {
+        evenIfQuiet: true,
+      })
     else await client.recordBackup(asLastBackup(info)).catch((error) => warnUnrecorded(context, asOvlError(error)))
     if (settings.json) context.writeJson({ file, ...backupDocument(info) })
     else
