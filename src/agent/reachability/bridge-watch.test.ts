@@ -6,7 +6,7 @@ import type { NetworkRecord } from "../../model/networks/network.ts"
 import { clusterStateOf, endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord } from "../../overlay/fixture.ts"
 import { passTime } from "../observations/test-time.ts"
 import { PROBED_PORTS_MAX } from "./bridge-check.ts"
-import { BRIDGE_TURN_MS, BRIDGES_PER_TURN_MAX, BridgeWatch } from "./bridge-watch.ts"
+import { BRIDGE_TURN_MS, BRIDGES_PER_TURN_MAX, BridgeWatch, LOOK_PAUSE_MS } from "./bridge-watch.ts"
 
 const RULE = { text: "a rule drops it", hint: "list the rule" }
 
@@ -131,9 +131,19 @@ test.each([
 
 test("a turn's work is bounded, and successive turns reach every network and port", async () => {
   const { probes, pass, seen } = start({ networks: 9, workloads: 20 })
-  await pass(BRIDGE_TURN_MS + 1)
+  await pass(2 * BRIDGE_TURN_MS - 1)
   const ports = () => new Set(probes.flat().map(({ exit }) => exit.port)).size
   expect({ probes: probes.length, ports: ports() }).toEqual({ probes: BRIDGES_PER_TURN_MAX, ports: PROBED_PORTS_MAX })
   await pass(5 * BRIDGE_TURN_MS)
   expect({ ports: ports(), states: new Set(seen().states) }).toEqual({ ports: 20, states: new Set(["working"]) })
+})
+
+test("the networks of a turn are probed one at a time, so that other work runs between them", async () => {
+  const { probes, pass } = start({ networks: 3 })
+  const counts: number[] = []
+  for (const ms of [BRIDGE_TURN_MS + 1, LOOK_PAUSE_MS, LOOK_PAUSE_MS]) {
+    await pass(ms)
+    counts.push(probes.length)
+  }
+  expect(counts).toEqual([1, 2, 3])
 })

@@ -19,6 +19,8 @@ import { BridgeCheck, type BridgeCheckOptions } from "./bridge-check.ts"
 export const BRIDGE_TURN_MS = 10_000
 /** The most networks that one turn looks at, however many the node has. */
 export const BRIDGES_PER_TURN_MAX = 8
+/** The pause between two looks of a turn. A look and its probe occupy the event loop for some milliseconds. */
+export const LOOK_PAUSE_MS = 100
 /** A look reads the counters of all ports, so a bridge skips one look for each this many ports. */
 const PORTS_READ_PER_LOOK = 128
 /** The time after which a bridge that has been probed is probed again, even if nothing has happened. */
@@ -40,6 +42,9 @@ export class BridgeWatch {
   readonly #deps: BridgeWatchOptions
   readonly #bridges = new Map<string, WatchedBridge>()
   readonly #timer: Timer
+  readonly #nextLook: Timer
+  /** The ids of the networks at which this turn has not looked yet. */
+  #due: string[] = []
   /** The position of the network at which the next turn begins. */
   #next = 0
   /** The networks that the daemon has found at its start, until their first look. They are not new. */
@@ -48,6 +53,7 @@ export class BridgeWatch {
   constructor(options: BridgeWatchOptions) {
     this.#deps = options
     this.#timer = new Timer(options.clock, () => this.#turn())
+    this.#nextLook = new Timer(options.clock, () => this.#lookAtNext())
   }
 
   clusterStateSynced(): void {
@@ -57,6 +63,7 @@ export class BridgeWatch {
 
   close(): void {
     this.#timer.close()
+    this.#nextLook.close()
     for (const { monitor } of this.#bridges.values()) monitor.close()
   }
 
@@ -102,8 +109,17 @@ export class BridgeWatch {
       this.#bridges.delete(id)
     }
     if (this.#next >= networks.length) this.#next = 0
-    for (const network of networks.slice(this.#next, this.#next + BRIDGES_PER_TURN_MAX)) this.#look(network)
+    this.#due = networks.slice(this.#next, this.#next + BRIDGES_PER_TURN_MAX).map(({ id }) => id)
     this.#next += BRIDGES_PER_TURN_MAX
+    this.#lookAtNext()
+  }
+
+  /** Looks at the next network of the turn, unless that network has been removed meanwhile. */
+  #lookAtNext(): void {
+    const id = this.#due.shift()
+    if (this.#due.length > 0) this.#nextLook.set(LOOK_PAUSE_MS)
+    const network = id && this.#deps.clusterState.networks.get(id)
+    if (network) this.#look(network)
   }
 
   /** Asks for a probe if something has happened at the bridge since the last one. */
