@@ -12,10 +12,16 @@ import { withTenant } from "../model/tenants/tenant-hints.ts"
 const NEVER_HIDDEN = [
   // The command has taken services or rules away from their clients.
   ...["service_unavailable", "service_cut_off", "apply_emptied"],
+  // A workload or route does not work as it was asked for, or a program had no time to save its data.
+  ...["workload_incomplete", "route_down", "workload_killed"],
   // More traffic passes than before, or than the rules say.
-  ...["network_open", "egress_open", "port_opened", "route_opens_lan"],
+  ...["network_open", "egress_open", "egress_uncovered", "port_opened", "route_opens_lan", "apply_not_pruned"],
+  // Others can read what a network has kept to itself.
+  ...["host_unencrypted", "consul_prefix_shared"],
+  // Access remains that the removal of a node or a token was meant to end.
+  ...["tokens_remain", "nodes_remain", "authority_key_remains"],
   // Some nodes still act as they did before the command.
-  ...["nodes_lagging", "nodes_failed"],
+  ...["nodes_lagging", "nodes_failed", "service_change_pending"],
 ]
 
 /** The values of the global options. */

@@ -69,6 +69,7 @@ for (const [command, method] of [
       stderr: `${command} ends: ${ended}\n${warning}`,
     })
     expect(calls).toEqual(["swarm-01"])
+    expect((await ovl(line(`${command} swarm-01 --quiet`), { client })).stderr).toBe(warning)
     const json = JSON.parse((await ovl(line(`${command} swarm-02 --dry-run --json`), { client })).stdout)
     expect(json).toEqual({
       dryRun: true,

@@ -27,3 +27,19 @@ test("`route add -q` still warns that the route opens a LAN", async () => {
   const words = ["route", "add", "-q", "red", "--to", "default", "--node", "n1"]
   expect((await ovl(words, { client })).stderr).toContain("about route_opens_lan")
 })
+
+test.each([
+  "apply_not_pruned",
+  "consul_prefix_shared",
+  "egress_uncovered",
+  "host_unencrypted",
+  "nodes_remain",
+  "route_down",
+  "service_change_pending",
+  "tokens_remain",
+  "workload_incomplete",
+  "workload_killed",
+])("`-q` does not hide %s, which says that the result is not what was asked for", async (code) => {
+  const client = { "remove rules": () => [warning(code)] }
+  expect((await ovl(["rule", "rm", "-q", "0123abcd"], { client })).stderr).toContain(`about ${code}`)
+})
