@@ -12,7 +12,7 @@ export function configurationPage(): string {
     `Precedence: command-line option, environment variable, configuration file, default. The file is ${code(DEFAULT_CONFIG)} unless ${code("--config")} or ${code("OVL_CONFIG")} names another one; only the default file may be missing. ${code("ovl config show --origin")} shows the effective values and where each comes from.`,
     "The file is a YAML mapping. Options of the node stand at the top, options of a single command below its name. A flag is true or false, a list is a YAML list. An unknown key is an error.",
     block("yaml", EXAMPLE),
-    "The variable of a flag is true for `1`, `true`, `yes` and `on`, and false for `0`, `false`, `no` and `off`. The variable of a list has its items separated by commas. An empty variable counts as unset. `NO_COLOR` disables colours. `--quiet` hides warnings too, except those of an outage, of lost data, of access that has opened, and of nodes that lack a change.",
+    "The variable of a flag is true for `1`, `true`, `yes` and `on`, and false for `0`, `false`, `no` and `off`. The variable of a list has its items separated by commas. An empty variable counts as unset. `NO_COLOR` disables colours. `--quiet` hides warnings too, except those of an outage, of lost data, of access that has opened or has not ended, and of nodes that lack a change.",
     `## Options of every command\n\n${table(OPTION_HEAD, globalRows())}`,
     `## Options of the node\n\n${table(OPTION_HEAD, rowsOf(false))}`,
     `## Options of single commands\n\nA variable applies to every command with that option, a key only to one command.\n\n${table(

@@ -53,8 +53,8 @@ export interface NodeApi {
   }
   /** Whether a backup without a leader can be saved only through the Unix socket (`--stale-backup socket`). */
   staleBackupNeedsSocket?: boolean
-  /** Removes this node from the cluster and its state from the kernel, then ends the daemon. */
-  leave(): Promise<void>
+  /** Removes this node from the cluster and its state from the kernel, then ends the daemon. Resolves with warnings. */
+  leave(): Promise<Problem[]>
 }
 
 /** This node as a part of the cluster. Writes go through `cluster`, reads through `clusterState`. */

@@ -125,6 +125,11 @@ export function asOvlError(thrown: unknown, what = "internal error"): OvlError {
       hint: "free some space; `df /run /var/lib` shows the file systems of the default directories",
       cause: thrown,
     })
+  if (thrown instanceof Error && "code" in thrown && thrown.code === "EROFS")
+    return new OvlError("data_read_only", `cannot write a file: ${thrown.message}`, {
+      hint: "mount its file system read-write",
+      cause: thrown,
+    })
   return new OvlError("internal", `${what}: ${messageOf(thrown)}`, { cause: thrown })
 }
 

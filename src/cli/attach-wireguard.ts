@@ -53,6 +53,7 @@ export async function attachWireguard(
   else if (givenKey === undefined)
     context.warn(
       `${endpoint.name} exists, and ovl does not have its private key: copy that line from its first file, or use --new-key`,
+      { evenIfQuiet: true },
     )
   const { notices, warnings } = clientChanges(
     existing?.id === endpoint.id ? existing : null,

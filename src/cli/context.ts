@@ -14,12 +14,14 @@ const NEVER_HIDDEN = [
   ...["service_unavailable", "service_cut_off", "apply_emptied"],
   // A workload or route does not work as it was asked for, or a program had no time to save its data.
   ...["workload_incomplete", "route_down", "workload_killed"],
+  // A workload stays disconnected from a network that was created again with less protection.
+  ...["network_not_closed", "network_not_internal", "network_not_secure"],
   // More traffic passes than before, or than the rules say.
   ...["network_open", "egress_open", "egress_uncovered", "port_opened", "route_opens_lan", "apply_not_pruned"],
   // Others can read what a network has kept to itself.
   ...["host_unencrypted", "consul_prefix_shared"],
-  // Access remains that the removal of a node or a token was meant to end.
-  ...["tokens_remain", "nodes_remain", "authority_key_remains"],
+  // Access remains that the removal of a node, a token or a tenant was meant to end.
+  ...["tokens_remain", "nodes_remain", "authority_key_remains", "wireguard_still_served", "records_not_erased"],
   // Some nodes still act as they did before the command.
   ...["nodes_lagging", "nodes_failed", "service_change_pending"],
 ]

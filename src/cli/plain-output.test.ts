@@ -35,18 +35,21 @@ const ANSWERS: Record<string, unknown> = {
   createToken: { ...TOKEN, token: "ovl1.x" },
   workloads: [WORKLOAD],
   run: { workload: WORKLOAD, enter: {} },
+  raft: { servers: [] },
   transferLeader: { leader: "swarm-02" },
 }
 /** Matches the names of the client's methods that resolve to nothing. */
 const DONE = /^(remove|detach|disconnect|leave|stop|restore)/
 
 function scripted(prototype: object): Record<string, () => unknown> {
-  const names = Object.getOwnPropertyNames(prototype).filter((name) => name !== "constructor")
+  // The method `of` asks nothing of the daemon, so the fake client has its own.
+  const names = Object.getOwnPropertyNames(prototype).filter((name) => name !== "constructor" && name !== "of")
   const methods = names.map((name) => [name, () => (STREAMS.includes(name) ? stream(name) : asked(name))])
-  // The method `of` asks nothing of the daemon. It returns the client for another tenant.
-  return { ...Object.fromEntries(methods), of: () => scripted(prototype) }
+  const lists = LISTED.map((plural) => [`list ${plural}`, () => asked(plural)])
+  return Object.fromEntries([...methods, ...lists])
 }
 
+const LISTED = ["networks", "endpoints", "nodes", "tokens"]
 const STREAMS = ["logs", "capture", "events", "pingLines", "entries"]
 
 async function* stream(name: string): AsyncGenerator<unknown> {

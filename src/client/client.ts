@@ -194,8 +194,8 @@ export class Client {
   }
 
   /** Removes the daemon's own node from the cluster. The daemon then stops. */
-  leave(): Promise<void> {
-    return this.#done({ method: "POST", target: "/api/v1/leave" })
+  leave(): Promise<Problem[] | undefined> {
+    return this.#withWarnings({ method: "POST", target: "/api/v1/leave" })
   }
 
   /** The servers and their Raft state. */

@@ -244,7 +244,11 @@ function nodeApiOf(
     ]),
   })
   const health = nodeHealth({ ...parts, sections, requests: agent.requests, peerCauses: agent.peerCauses })
-  const leave = () => leaveCluster(node, agent).then(afterLeaving)
+  const leave = async () => {
+    const warnings = await leaveCluster(node, agent)
+    afterLeaving()
+    return warnings
+  }
   const faultsOfOwnLab = parts.ownLab?.faultsOfOwnLab ?? (() => [])
   const sites = () => parts.ownLab?.sitesOfOwnLab()
   const trace: NodeApi["trace"] = async (request, scope) =>

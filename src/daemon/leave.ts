@@ -1,6 +1,7 @@
 /** `ovl leave`: ends this node's workloads and takes it out of the cluster. */
 import { asOvlError, OvlError } from "../base/errors.ts"
 import { checkQuorumWithout } from "../cluster/servers/servers.ts"
+import type { Problem } from "../model/nodes/node.ts"
 import type { EndpointManager } from "../agent/endpoints/endpoint-manager.ts"
 import type { LocalNode } from "../agent/node-api.ts"
 import type { MemberWithdrawals } from "../agent/services/withdrawal.ts"
@@ -14,17 +15,22 @@ interface Parts {
 
 /**
  * Removes this node's workloads, endpoints and identity. It asks the cluster first, and removes nothing before the
- * cluster has agreed. Errors: last_server, quorum_would_be_lost (conflict), and the cluster's errors.
+ * cluster has agreed. Resolves with a warning for each workload that had to be killed. Errors: last_server,
+ * quorum_would_be_lost (conflict), and the cluster's errors.
  */
-export async function leaveCluster(node: LocalNode, { workloads, endpoints, serviceHealth }: Parts): Promise<void> {
+export async function leaveCluster(
+  node: LocalNode,
+  { workloads, endpoints, serviceHealth }: Parts,
+): Promise<Problem[]> {
   if (node.role === "server") await checkServerMayLeave(node)
   else await node.cluster.info()
   await serviceHealth.memberWithdrawals.withdrawNode()
-  await workloads.removeAll()
+  const warnings = await workloads.removeAll()
   await endpoints.withdrawAll()
   await node.cluster.removeNode({ id: node.id, leave: true }).catch(async (thrown) => {
     if (!(await wasRemoved(node, asOvlError(thrown)))) throw thrown
   })
+  return warnings
 }
 
 /**

@@ -475,6 +475,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     },
     async leave() {
       node.left = true
+      return []
     },
     events: {
       subscribe(onEvent, { since = Infinity } = {}) {

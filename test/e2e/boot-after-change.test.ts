@@ -236,6 +236,29 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(web()!.pid).not.toBe(before)
   })
 
+  test("refuses a connect that a full disk cannot save, and changes nothing", async () => {
+    await keepDiskFull()
+    expect(node.try(CONNECT)).toMatchObject({ status: 1, stderr: expect.stringContaining("no space left") })
+    expect(succeeds("ip -n ovl-web link show back0")).toBe(false)
+    expect(succeeds(`test -e ${node.dataDir}/catalog.json`)).toBe(true)
+    await freeDisk()
+    node.ovl(CONNECT)
+    await loseAndRegainPower()
+    expect(succeeds("ip -n ovl-web link show back0")).toBe(true)
+  })
+
+  test("names a read-only disk as the cause, and removes a workload that has no file on it", async () => {
+    const errorOf = (command: string) => JSON.parse(node.try(`${command} --json`).stderr).error.code
+    node.ovl(ATTACH_HOST)
+    node.ovl(RUN_JOB)
+    await fillDisk()
+    node.machine.sh(`rm ${node.dataDir}/filler && mount -o remount,ro ${node.dataDir}`)
+    node.ovl("rm --force job")
+    expect(errorOf("rm --force web")).toBe("data_read_only")
+    await cluster.node("n1").stop()
+    expect(errorOf("detach n2")).toBe("data_read_only")
+  })
+
   test("has the former workload after `run --replace` has failed on a full disk", async () => {
     await keepDiskFull()
     const { stderr } = node.try("run -d --network front --restart always --name web --replace -- sleep 2000")

@@ -78,6 +78,18 @@ describeAsRoot("cluster membership", () => {
     await three.daemon.ended
   })
 
+  test("leave warns of a workload that it has killed, also with --quiet", async () => {
+    await three.join(one)
+    const run = "run -d --network red --name deaf --stop-timeout 100ms -- sh -c".split(" ")
+    three.ovl([...run, "trap '' TERM; touch /run/deaf; sleep 1000"])
+    await until(() => existsSync(three.machine.file("/run/deaf")), "the program ignores its stop signal")
+    expect(three.try("leave --quiet")).toMatchObject({
+      status: 0,
+      stderr: expect.stringContaining("workload deaf was killed with SIGKILL"),
+    })
+    await three.daemon?.ended
+  })
+
   test("resuming needs no token; serve never starts a new cluster on existing data", async () => {
     const id = one.status().cluster.id
     await one.stop()

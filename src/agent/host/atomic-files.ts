@@ -35,7 +35,7 @@ export function writeFileAtomic(
     }
     renameSync(temporaryPath, path)
   } catch (error) {
-    rmSync(temporaryPath, { force: true })
+    tryOr(undefined, () => rmSync(temporaryPath))
     throw error
   }
   if (durable) syncDirectoryOf(path)

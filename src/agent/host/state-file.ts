@@ -1,5 +1,5 @@
 /** The JSON files in which the daemon keeps its state: loaded and validated once, and replaced atomically. */
-import { mkdirSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs"
+import { lstatSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type * as z from "zod"
 import { type Clock, Timer } from "../../base/clock.ts"
@@ -232,7 +232,8 @@ export class StateFile<T> {
   remove(): void {
     this.#background.cancel()
     this.files.damaged.remove(this.path)
-    rmSync(this.path, { recursive: true, force: true })
+    // A read-only file system refuses even the removal of a missing file.
+    if (lstatSync(this.path, { throwIfNoEntry: false })) rmSync(this.path, { recursive: true, force: true })
     this.#savedChanges = this.#changes
   }
 }

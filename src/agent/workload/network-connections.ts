@@ -2,7 +2,7 @@
  * Connects running workloads to further networks and disconnects them. Works for workloads of `run` and for attached
  * namespaces.
  */
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { addressesOf, type ConnectSpec, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isGuest, isHost, isRouterEndpoint, isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
 import { endpointOfRoute } from "../../model/routing/routers.ts"
@@ -27,7 +27,7 @@ import type { WorkloadNetworks } from "./workload-networks.ts"
 export interface NetworkConnectionsOptions extends Pick<AgentContext, "nodeId" | "clusterState"> {
   endpoints: Pick<EndpointManager, "connect" | "disconnect">
   workloads: Pick<WorkloadManager, "changeNetworks">
-  networks: Pick<WorkloadNetworks, "accept" | "describe" | "forget">
+  networks: Pick<WorkloadNetworks, "accept" | "describe" | "forget" | "requireSavable">
   hostAttachments: Pick<HostAttachments, "attach">
   secureContainers: Pick<SecureContainers, "release">
   taken: Pick<TakenEndpoints, "dismiss">
@@ -74,6 +74,8 @@ export class NetworkConnections {
   async #connectWorkload(record: WorkloadRecord, network: NetworkRecord, options: InterfaceOptions) {
     const { networks, endpoints } = this.#deps
     if (record.status === "exited") throw hasExited(record)
+    networks.requireSavable(record)
+    const isNew = !record.networks.some((each) => each.id === network.id || isNamed(each, network.name))
     const isPlain = Object.values(options).every((value) => value === undefined)
     const isAccepted = isPlain && (await networks.accept(record, network))
     const present = this.#endpointsOf(record).find(({ networkId }) => networkId === network.id)
@@ -90,8 +92,22 @@ export class NetworkConnections {
       })
     }
     const egress = options.egress ?? (endpoint === rejoined ? egressOptionOf(record, network) : undefined)
-    networks.describe(record, { ...options, egress, networkId: network.id })
+    try {
+      networks.describe(record, { ...options, egress, networkId: network.id })
+    } catch (error) {
+      if (isNew) await this.#takeBack(record, network, endpoint)
+      throw error
+    }
     return endpoint
+  }
+
+  /** Ends a connection that could not be saved, and that the next boot would therefore not know. */
+  async #takeBack(record: WorkloadRecord, network: NetworkRecord, endpoint: EndpointRecord): Promise<void> {
+    const { networks } = this.#deps
+    // Both calls change the record in memory and in the run directory before the data directory refuses them.
+    tryOr(false, () => networks.forget(record, network.name))
+    await this.#remove(record, network, endpoint)
+    tryOr(undefined, () => networks.describe(record))
   }
 
   /**

@@ -339,18 +339,19 @@ export class WorkloadManager {
       if (result.status === "rejected") throw result.reason
   }
 
-  /** Stops and removes the workloads of all tenants. */
-  async removeAll(): Promise<void> {
-    await Promise.all(this.#table.all().map((record) => this.#discard(record)))
+  /** Stops and removes the workloads of all tenants. Resolves with a warning for each one that had to be killed. */
+  async removeAll(): Promise<Problem[]> {
+    return (await Promise.all(this.#table.all().map((record) => this.#discard(record)))).flat()
   }
 
-  async #discard(record: WorkloadRecord, graceMs?: number): Promise<void> {
-    await this.lifecycle.stop(record, { graceMs })
+  async #discard(record: WorkloadRecord, graceMs?: number): Promise<Problem[]> {
+    const warnings = await this.lifecycle.stop(record, { graceMs })
     // A restart may have replaced the record meanwhile.
     const current = this.#table.get(record)
     if (current !== record && current?.id === record.id) return this.#discard(current, graceMs)
     this.#table.forget(record)
     this.#options.taken.forget(record)
+    return warnings
   }
 
   has(workload: WorkloadName): boolean {

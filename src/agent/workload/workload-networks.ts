@@ -154,6 +154,11 @@ export class WorkloadNetworks {
     return true
   }
 
+  /** Saves the unchanged record, so that a full or read-only disk refuses a connect before anything has changed. */
+  requireSavable(record: WorkloadRecord): void {
+    this.table.save(record)
+  }
+
   /**
    * Makes the networks in the workload's record match its endpoints. Call it within `inTurn`, after a connect or a
    * disconnect.

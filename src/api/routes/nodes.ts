@@ -220,11 +220,9 @@ export const nodeRoutes: ApiRoute[] = [
     operationId: "leaveCluster",
     summary: "Remove this node from the cluster and its state from the kernel, and stop its daemon",
     requirement: "full",
-    answer: { status: 204 },
+    answer: { status: 204, mayWarn: "on request" },
     change: "leave",
-    async handle({ leave }) {
-      await leave()
-    },
+    handle: ({ leave }) => leave(),
   }),
 ]
 

@@ -198,6 +198,7 @@ test("leave names this node's containers and guests, which it does not stop", as
   expect((await ovl(["leave"], { client })).stderr).toBe(
     "warning: containers and guests are not stopped, and lose their networks of ovl: db, vm, web\nthis node has left its cluster\n",
   )
+  expect((await ovl(["leave", "-q"], { client })).stderr).toContain("lose their networks of ovl: db, vm, web")
 })
 
 test("leave goes on if it cannot list the endpoints, and says so also with --quiet", async () => {

@@ -28,10 +28,11 @@ export const leave = defineCommand({
     const client = await context.client()
     // A failed listing does not stop the command, which reports its own error.
     const left = await withProgress(context, consequences(client), "listing the endpoints").catch(unknownConsequences)
-    await withProgress(context, client.leave(), "leaving the cluster").catch((error) => {
+    const killed = await withProgress(context, client.leave(), "leaving the cluster").catch((error) => {
       throw isRemote ? error : withHintForRemovedNode(error)
     })
-    for (const warning of left.warnings) context.warn(warning)
+    for (const warning of left.warnings) context.warn(warning, { evenIfQuiet: true })
+    context.warnOf(killed)
     context.warnOf(left.opened, { evenIfQuiet: true })
     const { awaitCleanUp } = await import("../daemon/await-cleanup.ts")
     const sleep = (ms: number) => context.sleep(ms)

@@ -61,7 +61,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
     const phone = await WireguardDevice.start(cluster, "phone")
     const ofPhone = two.ovl("attach --network red --wireguard phone")
     one.ovl(`route add red --to ${OUTSIDE} --via gw --from laptop`)
-    const { stdout, stderr } = two.try("attach --network red --wireguard laptop")
+    const { stdout, stderr } = two.try("attach --network red --wireguard laptop --quiet")
     expect(stdout).not.toMatch(/^PrivateKey/m)
     expect(stderr).toContain("laptop exists, and ovl does not have its private key")
     expect(settingOf(stdout, "AllowedIPs")).toBe(`10.65.10.0/24, fd00:65:10::/64, ${OUTSIDE}/32`)
