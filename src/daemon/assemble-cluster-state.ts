@@ -42,7 +42,11 @@ export function openClusterState(
   // Only a client, or a server on etcd, can have a cluster state that is ahead of the store. On other servers the
   // cluster state goes back together with the embedded store.
   const mayBeAhead = isClient || history !== undefined
-  const cache = mayBeAhead ? new ClusterStateCache({ ...common, nodeId }, () => replica.snapshot()) : null
+  const stateToSave = () => {
+    withdrawals.requireSaved()
+    return replica.snapshot()
+  }
+  const cache = mayBeAhead ? new ClusterStateCache({ ...common, nodeId }, stateToSave) : null
   const withdrawals: PendingRemovals = new PendingRemovals({ ...common, cache })
   const contact = new LeaderContact(systemClock, (): boolean => replica.following)
   const local = {

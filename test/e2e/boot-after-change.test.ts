@@ -236,6 +236,29 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(web()!.pid).not.toBe(before)
   })
 
+  test("starts a workload that was stopped on a full disk without a server, once a server answers", async () => {
+    const savedState = () => node.machine.read(`${node.dataDir}/catalog.json`)
+    node.ovl("run -d --network front --restart always --name other -- sleep 1000")
+    const { id } = node.get<EndpointView[]>("endpoints").find(({ name }) => name === "web")!
+    await keepDiskFull()
+    await cluster.node("n1").stop()
+    node.ovl("stop web")
+    await freeDisk()
+    const isSaved = () => succeeds(`test -e ${node.dataDir}/catalog.json`) && !savedState().includes(id)
+    await until(isSaved, "the saved cluster state lacks the endpoint")
+    await reboot(node)
+    await node.resume()
+    const isNamed = () => node.status().problems.some(({ message }) => message.startsWith("workload web has not"))
+    await until(isNamed, "the status names the workload that waits for a server")
+    await cluster.node("n1").resume()
+    await until(
+      () => web()?.pid != null,
+      () => `the workload runs: ${node.ovl("ps -a")}`,
+      30_000,
+    )
+    expect(isNamed()).toBe(false)
+  })
+
   test("refuses a connect that a full disk cannot save, and changes nothing", async () => {
     await keepDiskFull()
     expect(node.try(CONNECT)).toMatchObject({ status: 1, stderr: expect.stringContaining("no space left") })

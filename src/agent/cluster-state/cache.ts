@@ -63,7 +63,7 @@ export class ClusterStateCache {
   /** The error of the last write, or null if it succeeded. */
   #failure: unknown = null
 
-  /** `read` returns the cluster state to write. */
+  /** `read` returns the cluster state to write. If it throws, the write has failed. */
   constructor(options: ClusterStateCacheOptions, read: () => ClusterStateSnapshot | null) {
     this.#options = options
     this.#path = options.stateFiles.pathOf(STATE_FILES.clusterState)

@@ -45,6 +45,8 @@ export class PendingRemovals {
   readonly #file: StateFile<z.infer<typeof removalsFileSchema>>
   readonly #sending: Job
   #warned = false
+  /** True while the file lacks a removal, because the disk has refused its write. */
+  #lacksRemoval = false
 
   constructor(options: PendingRemovalsOptions) {
     this.#options = options
@@ -94,7 +96,17 @@ export class PendingRemovals {
       for (const id of added) this.#entries.delete(id)
       throw error
     }
+    this.#lacksRemoval = this.#file.isChanged
     this.#sending.request(REMOVALS_RETRY_MS)
+  }
+
+  /**
+   * Repeats a write that the disk has refused, and throws the system's error if it fails again. Call it before the
+   * cluster state is saved: a boot with that state alone would never learn that the cluster still has the endpoints.
+   */
+  requireSaved(): void {
+    if (this.#lacksRemoval) this.#file.save()
+    this.#lacksRemoval = false
   }
 
   /** Removes all pending endpoints from the cluster. Never throws; failures are retried. */

@@ -18,6 +18,11 @@ export function pausedProblem({ name }: WorkloadRecord): Problem {
   return { code: "workload_paused", level: "warning", message: `workload ${name} is paused`, hint: unpauseHint(name) }
 }
 
+export function notRestoredProblem({ name, reason }: WorkloadRecord): Problem {
+  const message = `workload ${name} has not started again: ${reason}`
+  return { code: "workload_incomplete", level: "warning", message, hint: "remove the cause; the daemon keeps trying" }
+}
+
 export function unsavedProblem({ name }: WorkloadRecord, why: OvlError): Problem {
   const message = `workload ${name} is not saved, so it would not come back after a reboot: ${why.message}`
   const hint = "remove the cause; the daemon then saves it"

@@ -24,6 +24,7 @@ import { hasLostTenant, isNamed, unforwardedRoutes } from "./network-references.
 import { readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import { replaceWorkload } from "./replacement.ts"
 import {
+  notRestoredProblem,
   pausedProblem,
   unsavedProblem,
   withStartHint,
@@ -395,9 +396,11 @@ export class WorkloadManager {
 
   #problemsOf(record: WorkloadRecord): Problem[] {
     const { networks, namespaces } = this.lifecycle
+    const ofNetworks = networks.problems(record)
+    const hasFailedToStart = record.reason !== null && this.#table.stateOf(record).is("waiting", "starting")
     return [
       ...(this.#isPaused(record) ? [pausedProblem(record)] : []),
-      ...networks.problems(record),
+      ...(hasFailedToStart && ofNetworks.length === 0 ? [notRestoredProblem(record)] : ofNetworks),
       ...namespaces.problems(record),
       ...unforwardedRoutes(record, this.#options.clusterState),
     ]

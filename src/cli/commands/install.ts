@@ -224,8 +224,7 @@ async function warnAboutNewArguments(context: InstallContext, start: Start, data
   if (known === null && mode === "join" && origins["kv-prefix"] === "variable")
     context.warn("--kv-prefix has no effect: a node that joins takes the prefix of its cluster")
   if (known === null) return
-  const why =
-    "this host is a node already, and the service starts with its data; to join anew, first run `ovl leave`, or `ovl down --all` if the node was removed"
+  const why = "this host is a node already, and the service starts with its data; to join anew, run `ovl leave` first"
   context.warnIgnored(["token", "token-file", "founder"], why)
   if (start.servers.length > 0) context.warn(`SERVER has no effect: ${why}`)
 }
