@@ -397,7 +397,10 @@ export class WorkloadManager {
   #problemsOf(record: WorkloadRecord): Problem[] {
     const { networks, namespaces } = this.lifecycle
     const ofNetworks = networks.problems(record)
-    const hasFailedToStart = record.reason !== null && this.#table.stateOf(record).is("waiting", "starting")
+    const state = this.#table.stateOf(record)
+    // The reason of the last attempt holds during the next one, until that attempt has got an endpoint.
+    const isRetrying = state.is("starting") && this.#options.restoredEndpoints.of(record).length === 0
+    const hasFailedToStart = record.reason !== null && (state.is("waiting") || isRetrying)
     return [
       ...(this.#isPaused(record) ? [pausedProblem(record)] : []),
       ...(hasFailedToStart && ofNetworks.length === 0 ? [notRestoredProblem(record)] : ofNetworks),
