@@ -111,6 +111,8 @@ describeAsRoot("a killed daemon", () => {
     await one.stop("SIGKILL")
     one.machine.run(`ip link del ${port}`)
     one.machine.run(`ip link add ${port} type bridge`)
+    const foreignLink = () => one.machine.run(`ip -details link show ${port}`).replace(/\w+_timer +[\d.]+/g, "")
+    const asCreated = foreignLink()
     await one.resume()
     const status = one.status()
     expect([status.health, status.kernel.inSync]).toEqual(["degraded", false])
@@ -119,6 +121,9 @@ describeAsRoot("a killed daemon", () => {
     two.ovl("run -d --network green --name passing")
     two.ovl("rm --force passing")
     expect(rulesOf(one)).toBe(JSON.stringify((JSON.parse(before) as unknown[]).at(-1)))
+    const { lastReconcile } = one.status().kernel
+    await until(() => one.status().kernel.lastReconcile !== lastReconcile, "the daemon has tried again")
+    expect(foreignLink()).toBe(asCreated)
     one.machine.run(`ip link del ${port}`)
     await until(() => one.try("status").status === 0, "it repairs by itself")
     expect(kernelText(one)).toBe(before)

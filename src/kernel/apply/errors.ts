@@ -54,7 +54,10 @@ export function operationError(operation: Operation, thrown: unknown): OvlError 
   })
 }
 
-function interfaceTaken(operation: Extract<Operation, { op: "veth-add" }>, options: { cause: unknown }): OvlError {
+export function interfaceTaken(
+  operation: Extract<Operation, { op: "veth-add" }>,
+  options: { cause?: unknown } = {},
+): OvlError {
   const { peer, name } = operation
   return new OvlError(
     "ifname_taken",

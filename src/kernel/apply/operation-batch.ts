@@ -1,10 +1,11 @@
 /** A netlink batch that is filled with operations, with the indexes of the devices that its requests name. */
 import { OvlError } from "../../base/errors.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
 import { NETLINK_SEND_MAX_REQUESTS } from "../../netlink/batch.ts"
 import { type Batch, link, type NetlinkError, type NetlinkSocket } from "../../netlink/index.ts"
 import { ABSENT_ERRORS, needsIndexOf, type NetlinkOperation, request } from "./operation-requests.ts"
-import { namespaceNotFound } from "./errors.ts"
+import { interfaceTaken, namespaceNotFound } from "./errors.ts"
 import type { OpenNamespace } from "../namespace-sockets.ts"
 
 /** Collects the requests of operations in one namespace, and resolves the interface indexes that they need. */
@@ -27,6 +28,7 @@ export class OperationBatch {
   isReadyFor(operation: NetlinkOperation): boolean {
     if (this.batch.length > REQUESTS_PER_BATCH_MAX) return false
     if (this.pending.size === 0) return true
+    if (isHostPair(operation) && this.pending.has(operation.name)) return false
     const name = needsIndexOf(operation)
     return name === null || !this.pending.has(name)
   }
@@ -47,9 +49,17 @@ export class OperationBatch {
     for (const { name } of deleted) this.indexes.delete(name)
   }
 
-  /** Adds an operation's requests; returns an error if a device or namespace that it names does not exist. */
+  /**
+   * Adds an operation's requests. Returns an error instead if a device or namespace that it names does not exist, or if
+   * the name of a new veth pair is taken on the host.
+   */
   push(operation: NetlinkOperation): OvlError | null {
     if (operation.op === "veth-add" && !this.peers.has(operation.peer.ns)) return namespaceNotFound(operation.peer.ns)
+    // The requests that follow a failed creation would mark another program's link as ovl's, and a repair delete it.
+    if (isHostPair(operation) && link.indexOf(this.socket, operation.name) !== null) {
+      this.indexes.set(operation.name, null)
+      return interfaceTaken(operation)
+    }
     const name = needsIndexOf(operation)
     const index = name === null ? 0 : this.indexOf(name)
     if (index === null) return new OvlError("device_not_found", `${name}: no such device`)
@@ -95,6 +105,10 @@ export class OperationBatch {
     for (const name of this.pending) this.indexes.delete(name)
     this.pending.clear()
   }
+}
+
+function isHostPair(operation: NetlinkOperation): operation is Extract<NetlinkOperation, { op: "veth-add" }> {
+  return operation.op === "veth-add" && operation.ns === HOST_NAMESPACE
 }
 
 /**
