@@ -136,7 +136,7 @@ export const WORKLOAD_CODES = {
   workload_incomplete: {
     kinds: [],
     problem: "warning",
-    means: "A workload lacks a network, its egress or its published ports, or cannot start again.",
+    means: "A workload lacks a network, its egress or its published ports, or cannot get them back after a boot.",
     causes: "A network was removed, or a port or an address has been taken since.",
     remedy: "Create the network again, connect the workload to another, or remove the cause that the message names.",
   },
