@@ -129,6 +129,8 @@ function checkSoftware({ name }: Suite): void {
   const rows = SOFTWARE.filter(({ runs }) => runs.includes(name))
   const { found, problems } = findSoftware(rows, ROOT)
   if (found.length > 0) console.log(`software: ${found.join(", ")}`)
+  const engine = process.env.OVL_TEST_DOCKER
+  if (engine !== undefined) console.log(`software: OVL_TEST_DOCKER replaces the suite's Docker by ${engine}`)
   if (problems.length > 0) throw new Refusal(problems.join("; "))
 }
 

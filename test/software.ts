@@ -19,6 +19,13 @@ export interface Software {
   probe?: string
 }
 
+/** Software that no package source has, so that only a run with a variable such as OVL_TEST_DOCKER takes it. */
+export interface RunApart {
+  name: string
+  /** What has passed on it. */
+  passed: string
+}
+
 /** Software that users have, and that no test runs. */
 export interface Untested {
   name: string
@@ -205,13 +212,17 @@ export const SOFTWARE: readonly Software[] = [
   application("Java", "17", "ls .cache/resolvers/usr/lib/jvm | grep openjdk-17"),
 ]
 
+export const RUN_APART: readonly RunApart[] = [
+  {
+    name: "Docker 29, built from moby/moby at b985e2313a86 (after 29.7.2), with iptables",
+    passed: "`test/e2e/docker.test.ts`",
+  },
+]
+
 export const UNTESTED: readonly Untested[] = [
   { name: "Consul after 1.7", instead: "tests of what its source and documentation say of `Ports`, filters and DNS" },
   { name: "etcd 3.6", instead: "a mock of the answers in which its source differs, in front of a real member" },
-  {
-    name: "Docker 29",
-    instead: "its calls of the driver and its nftables table as its source has them, and its image store in Docker 28",
-  },
+  { name: "A release of Docker 29", instead: "the development build above, and in `rare` replays of its calls" },
   { name: "Grafana", instead: "promtool evaluates the queries of the dashboard" },
   { name: "Kamal and kamal-proxy", instead: "the Docker commands of Kamal 2's source, with nginx as the proxy" },
   { name: "The WireGuard apps", instead: "`wg-quick`, and what the apps' sources accept in a file" },

@@ -1,5 +1,5 @@
 /** The page of the software that tests run, and its summary for the README. */
-import { SOFTWARE, type Software, UNTESTED } from "../../test/software.ts"
+import { RUN_APART, SOFTWARE, type Software, UNTESTED } from "../../test/software.ts"
 import { code, page, prose, table } from "./markdown.ts"
 
 function byName(): Map<string, Software[]> {
@@ -19,12 +19,16 @@ export function versionsPage(): string {
     const runs = same.flatMap((each) => each.runs)
     return [name, version, origin, runs.map(code).join(", ")]
   })
+  const apart = RUN_APART.map(({ name, passed }) => [name, prose(passed)])
   const untested = UNTESTED.map(({ name, instead }) => [name, prose(instead)])
   return page(
     "# Tested versions",
     "The [suites and proofs](../development/tests.md) of `make test-all` run these programs, on a machine with Debian 12.\n" +
       "Debian unstable and conda-forge move on: a later run takes their newer versions, and prints them.",
     table(["Software", "Version", "From", "Run by"], rows),
+    "## Run apart",
+    "No package source has these programs, so `make test-all` does not repeat these runs. They took [another engine](../development/tests.md#another-docker).",
+    table(["Software", "What has passed"], apart),
     "## Not run",
     table(["Software", "Instead"], untested),
   )

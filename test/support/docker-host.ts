@@ -1,6 +1,6 @@
 /** A real dockerd on a test machine, with files of its own and an image of busybox. */
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
-import { basename, join } from "node:path"
+import { basename, isAbsolute, join } from "node:path"
 import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
 import type { TestNode } from "./cluster.ts"
 import { ROOT } from "./environment.ts"
@@ -24,22 +24,31 @@ const APPLETS = ["sh", "sleep", "ping", "nslookup", "ip", "httpd", "true"]
 
 /** What `CURRENT_PROGRAMS` of test/suites.ts unpacks. Its other programs stay out of PATH. */
 const CURRENT = join(ROOT, ".cache/current/usr")
-const CURRENT_DOCKER = [
-  "sbin/dockerd",
+const BESIDE_CURRENT_ENGINE = [
   "sbin/docker-proxy",
   "bin/docker",
   "bin/containerd",
   "bin/containerd-shim-runc-v2",
+  "libexec/docker/cli-plugins",
 ]
 
 /** `installed`: the first Docker of the machine's PATH. `current`: Debian's newest one, with its Compose and buildx. */
 export type DockerRelease = "installed" | "current"
 
+/** The dockerd that OVL_TEST_DOCKER names by its path, or null. It replaces the engine of `current`. */
+function namedEngine(): string | null {
+  const path = process.env.OVL_TEST_DOCKER ?? ""
+  if (!isAbsolute(path)) return null
+  if (Bun.which(path) === null) throw new Error(`OVL_TEST_DOCKER is ${path}, which is not an executable`)
+  return path
+}
+
 /** A suite names it in its `env`. */
-function releaseOfSuite(): DockerRelease {
+export function releaseOfSuite(): DockerRelease {
+  if (namedEngine() !== null) return "current"
   const release = process.env.OVL_TEST_DOCKER ?? "installed"
   if (release === "installed" || release === "current") return release
-  throw new Error(`OVL_TEST_DOCKER is ${release}: use installed or current`)
+  throw new Error(`OVL_TEST_DOCKER is ${release}: use installed, current or the absolute path of a dockerd`)
 }
 
 /** Why there is no Docker for a test here, or null. */
@@ -57,10 +66,13 @@ export class DockerHost {
   #daemon: Background | null = null
 
   readonly #group: string
+  /** OVL_TEST_DOCKER_FLAGS, unless the test asks for another release than its suite. */
+  readonly #flags: string
 
   constructor(node: TestNode, release = releaseOfSuite()) {
     this.node = node
     this.#group = `ovl-test-${process.pid}-${node.name}`
+    this.#flags = release === releaseOfSuite() ? (process.env.OVL_TEST_DOCKER_FLAGS ?? "") : ""
     if (release === "current") this.#useCurrentPrograms()
   }
 
@@ -68,11 +80,12 @@ export class DockerHost {
     const { env } = this.node.machine
     const directory = join(this.#files.path, "programs")
     mkdirSync(directory)
-    for (const part of [...CURRENT_DOCKER, "libexec/docker/cli-plugins"]) {
+    for (const part of BESIDE_CURRENT_ENGINE) {
       const path = join(CURRENT, part)
       if (!existsSync(path)) throw new Error(`${path} is missing: the suite must prepare CURRENT_PROGRAMS`)
       symlinkSync(path, join(directory, basename(part)))
     }
+    symlinkSync(namedEngine() ?? join(CURRENT, "sbin/dockerd"), join(directory, "dockerd"))
     Object.assign(env, { PATH: `${directory}:${env.PATH}`, DOCKER_CONFIG: directory })
   }
 
@@ -88,7 +101,10 @@ export class DockerHost {
     const { machine } = this.node
     this.writeSettings()
     machine.sh(MOUNT_CONTROLLERS)
-    const own = "--exec-root /run/docker --pidfile /run/docker.pid"
+    // With its nftables back end, dockerd leaves forwarding to the administrator and does not start without it.
+    if (/--firewall-backend[= ]nftables/.test(`${this.#flags} ${extra}`))
+      machine.run("sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1")
+    const own = `--exec-root /run/docker --pidfile /run/docker.pid ${this.#flags}`
     const options = `--cgroup-parent /${this.#group} --storage-driver vfs -H unix:///run/docker.sock`
     // Not a pipe: nobody reads it during synchronous commands, and the engine stops when it is full.
     this.#daemon = machine.start(["sh", "-c", `exec dockerd ${own} ${options} ${extra} >>${this.#log} 2>&1`])
