@@ -162,7 +162,8 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
         if (definition.object) record.object = definition.object({ params, body, query, result })
       }
       const input = await readInput(rules, request, bindings.target)
-      const [query, body] = [input.query as z.infer<Query>, input.body as z.infer<Body>]
+      const query = input.query as z.infer<Query>
+      const body = input.body as z.infer<Body>
       // A change disables the idle timeout, because kernel changes and waiting for other nodes may exceed it.
       if (method !== "GET") bindings.disableIdleTimeout()
       const { signal } = request

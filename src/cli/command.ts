@@ -73,7 +73,8 @@ export const SAME_VERBS: readonly (readonly string[])[] = [
 
 /** Returns the command's path, followed by its aliases with each synonym of its verb. */
 export function pathsOf({ path }: Command): readonly (readonly string[])[] {
-  const [noun, verb] = [path.slice(0, -1), path.at(-1)!]
+  const noun = path.slice(0, -1)
+  const verb = path.at(-1)!
   const same = noun.length === 0 ? [] : (SAME_VERBS.find((verbs) => verbs.includes(verb)) ?? [])
   return [path, ...same.filter((each) => each !== verb).map((each) => [...noun, each])]
 }

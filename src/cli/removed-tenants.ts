@@ -20,7 +20,8 @@ export async function removeTenants(
   { force, dryRun }: { force: boolean; dryRun: boolean },
 ): Promise<number> {
   const client = await context.client()
-  const [objects, refusals]: [string[][], OvlError[]] = [[], []]
+  const objects: string[][] = []
+  const refusals: OvlError[] = []
   for (const name of dryRun || force ? names : [])
     try {
       objects.push(await preview(client, name, force))

@@ -86,7 +86,8 @@ export function* recordsByIndex<P extends Plural>(store: Records, plural: P, pre
 /** Writes a record and its index keys. `before` is the record that it replaces: only keys that differ are changed. */
 export function writeRecord<P extends Plural>(plural: P, record: RecordOf<P>, before?: RecordOf<P>): Operation[] {
   const { indexKeys } = resourceOf(plural)
-  const [wanted, present] = [indexKeys(record), before ? indexKeys(before) : []]
+  const wanted = indexKeys(record)
+  const present = before ? indexKeys(before) : []
   return [
     put(recordKey(plural, record.id), record),
     ...wanted.filter((key) => !present.includes(key)).map((key) => put(key, record.id)),

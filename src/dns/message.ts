@@ -121,7 +121,10 @@ interface WireName {
  * cannot have.
  */
 function readName(bytes: Uint8Array, start: number): WireName | null {
-  let [at, labels, text, isText] = [start, 0, "", true]
+  let at = start
+  let labels = 0
+  let text = ""
+  let isText = true
   for (;;) {
     const length = bytes[at]
     if (length === undefined || length > 63 || at + 1 + length - start >= NAME_MAX_BYTES + 1) return null
@@ -406,7 +409,8 @@ export function responseCode(query: Query, id: number, bytes: Uint8Array): numbe
   if (u16(bytes, 4) === 0 && rcode !== RCODE.ok && rcode !== RCODE.nameError) return rcode
   if (u16(bytes, 4) !== 1 || bytes.length < end) return null
   for (let at = 0; at < question.length; at++) {
-    const [sent, received] = [question[at]!, bytes[HEADER_BYTES + at]!]
+    const sent = question[at]!
+    const received = bytes[HEADER_BYTES + at]!
     // Only the case of letters in the name may differ.
     const same = at < question.length - 4 ? foldByte(sent) === foldByte(received) : sent === received
     if (!same) return null

@@ -2,7 +2,9 @@ import { expect, test } from "bun:test"
 import type { NameSettings } from "../model/dns/name.ts"
 import { endpoint, GREEN, network, RED, World } from "./fixture.ts"
 
-const [APP, DB, HOST] = ["10.1.0.2", "10.1.0.3", "10.1.0.4"]
+const APP = "10.1.0.2"
+const DB = "10.1.0.3"
+const HOST = "10.1.0.4"
 const PHONE = "10.1.0.5"
 const FORWARD = ["192.168.1.2"]
 

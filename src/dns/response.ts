@@ -91,7 +91,9 @@ function answerRecords({ question }: Query, response: Uint8Array): ResponseRecor
 function readName(bytes: Uint8Array, start: number): { text: string; end: number } | null {
   const labels: string[] = []
   let end: number | undefined
-  let [at, nameBytes, pointers] = [start, 1, 0]
+  let at = start
+  let nameBytes = 1
+  let pointers = 0
   while (at < bytes.length && nameBytes <= NAME_MAX_BYTES && pointers <= POINTERS_MAX) {
     const length = bytes[at]!
     if (length === 0) return { text: labels.join(".") || ".", end: end ?? at + 1 }

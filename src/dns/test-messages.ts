@@ -68,8 +68,11 @@ export function readable(bytes: Uint8Array): string {
   }
   for (let left = view.getUint16(6) + view.getUint16(8) + view.getUint16(10); left > 0; left--) {
     const name = readName(bytes, at)
-    const [type, ttl, length] = [view.getUint16(name.end), view.getUint32(name.end + 4), view.getUint16(name.end + 8)]
-    const [start, end] = [name.end + 10, name.end + 10 + length]
+    const type = view.getUint16(name.end)
+    const ttl = view.getUint32(name.end + 4)
+    const length = view.getUint16(name.end + 8)
+    const start = name.end + 10
+    const end = name.end + 10 + length
     if (end > bytes.length) throw new Error("a record is cut off")
     if (type === TYPE.OPT) parts.push(describeOpt(view, name.end))
     else parts.push(`${name.text} ${ttl} ${typeName(type)} ${data(bytes, type, start, end)}`)
@@ -100,7 +103,9 @@ function data(bytes: Uint8Array, type: number, start: number, end: number): stri
 
 function readName(bytes: Uint8Array, start: number): { text: string; end: number } {
   const labels: string[] = []
-  let [at, end, jumps] = [start, -1, 0]
+  let at = start
+  let end = -1
+  let jumps = 0
   for (;;) {
     const length = bytes[at]
     if (length === undefined || jumps > 10) throw new Error("a name that does not end")

@@ -59,7 +59,8 @@ export class LinuxBridgeProber implements BridgeProber {
     const cables = new Map<BridgeEnd, Cable | null>()
     const cableOf = (end: BridgeEnd) => cables.getOrInsertComputed(end, () => this.#cableOf(ns, end))
     const passings = crossings.map(({ entry: from, exit: to, probe }): Passing | null => {
-      const [entry, exit] = [cableOf(from), cableOf(to)]
+      const entry = cableOf(from)
+      const exit = cableOf(to)
       return entry && exit && { entry, exit, mac: probe.macs.to, frame: bridgeProbeFrame(probe), outcome: "unsent" }
     })
     const sendable = passings.filter((each) => each !== null)

@@ -52,7 +52,8 @@ function busy({ lab }: LabPaths): OvlError {
 
 function isSameDirectory(fd: number, path: string): boolean {
   if (!existsSync(path)) return false
-  const [held, onDisk] = [fstatSync(fd), statSync(path)]
+  const held = fstatSync(fd)
+  const onDisk = statSync(path)
   return held.ino === onDisk.ino && held.dev === onDisk.dev
 }
 

@@ -11,7 +11,10 @@ const CONTROL_BYTES = 20
 /** The descriptor's index among the control message's 32-bit words. */
 const DESCRIPTOR_WORD = 4
 /** Offsets in a message, on a 64-bit machine: `struct msghdr`, `struct iovec`, one data byte, the control message. */
-const [IOVEC_AT, DATA_AT, CONTROL_AT, MESSAGE_BYTES] = [56, 72, 80, 104]
+const IOVEC_AT = 56
+const DATA_AT = 72
+const CONTROL_AT = 80
+const MESSAGE_BYTES = 104
 
 /** Connects a blocking Unix socket and returns its descriptor, or null if the connection fails for any reason. */
 export function connectUnix(path: string): number | null {

@@ -8,10 +8,13 @@ const SIOCETHTOOL = 0x8946
 const COMMAND = { strings: 0x1b, setInfo: 0x37, getFeatures: 0x3a, setFeatures: 0x3b } as const
 const ETH_SS_FEATURES = 4
 const STRING_BYTES = 32
-/** `struct ifreq` has the name, and then here the address of the command. */
-const [IFREQ_BYTES, NAME_BYTES] = [40, 16]
-/** The features are bits in blocks of 32. The blocks follow the command's number and their own count. */
-const [BLOCK_BITS, HEADER_WORDS] = [32, 2]
+const IFREQ_BYTES = 40
+/** The length of the name in `struct ifreq`. The address of the command follows the name. */
+const NAME_BYTES = 16
+/** The features are bits in blocks of this size. */
+const BLOCK_BITS = 32
+/** The command's number and the count of the blocks precede the blocks. */
+const HEADER_WORDS = 2
 /** The words of `struct ethtool_get_features_block` and `struct ethtool_set_features_block`. */
 const GET_BLOCK = { words: 4, active: 2 } as const
 const SET_BLOCK = { words: 2, valid: 0, requested: 1 } as const

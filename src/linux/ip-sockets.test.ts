@@ -13,12 +13,10 @@ function listing(program: Uint8Array): string[] {
     6: "ret",
   }
   return Array.from({ length: program.length / 8 }, (_, i) => {
-    const [code, jt, jf, k] = [
-      view.getUint16(i * 8, true),
-      view.getUint8(i * 8 + 2),
-      view.getUint8(i * 8 + 3),
-      view.getUint32(i * 8 + 4, true),
-    ]
+    const code = view.getUint16(i * 8, true)
+    const jt = view.getUint8(i * 8 + 2)
+    const jf = view.getUint8(i * 8 + 3)
+    const k = view.getUint32(i * 8 + 4, true)
     const name = names[code] ?? `? ${code}`
     if (code === 21) return `(${i}) jeq #0x${k.toString(16)} jt ${i + 1 + jt} jf ${i + 1 + jf}`
     return `(${i}) ${name.replace("k", String(k))}`

@@ -176,7 +176,8 @@ export function openUdpCapture(options: UdpCaptureOptions): DatagramReader {
     setSocketFilter(fd, filterProgram(options))
     setsockopt(fd, SOL_SOCKET, SO_RCVBUF, options.bufferBytes)
     const deliver = (udp: Uint8Array, source: Uint8Array, destination: Uint8Array | null) => {
-      const [sourcePort, port] = [(udp[0]! << 8) | udp[1]!, (udp[2]! << 8) | udp[3]!]
+      const sourcePort = (udp[0]! << 8) | udp[1]!
+      const port = (udp[2]! << 8) | udp[3]!
       options.onPacket(udp.slice(UDP_HEADER_BYTES), { source, sourcePort, port, destination })
     }
     if (family === AF_INET6) return readWithSenders(fd, (udp, sender) => deliver(udp, sender.slice(8, 24), null))

@@ -157,7 +157,9 @@ const STATX_INO = 0x100
  */
 export function fileIdentityReader(path: string): () => string {
   // The buffers are reused, because creating them takes longer than the system call.
-  const [name, fields, operation] = [cstring(path), new Uint32Array(64), `statx ${path}`]
+  const name = cstring(path)
+  const fields = new Uint32Array(64)
+  const operation = `statx ${path}`
   return () => {
     check(libc().calls.statx(AT_FDCWD, name, 0, STATX_INO, fields), operation)
     // `struct statx`: the halves of stx_ino are at byte 32, stx_dev_major and stx_dev_minor at byte 136.

@@ -98,7 +98,8 @@ describe("processes", () => {
   })
 
   test("a lock has one owner", () => {
-    const [one, other] = [open(import.meta.path, O_RDONLY), open(import.meta.path, O_RDONLY)]
+    const one = open(import.meta.path, O_RDONLY)
+    const other = open(import.meta.path, O_RDONLY)
     expect(tryLock(one)).toBe(true)
     expect(tryLock(other)).toBe(false)
     close(one)

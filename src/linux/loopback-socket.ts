@@ -75,7 +75,8 @@ export class LoopbackSocket {
     this.#overflows = slots.controlInt(count - 1, SOL_SOCKET, SO_RXQ_OVFL) ?? before
     slots.rearm()
     for (let index = 0; index < count; index++) {
-      const [sender, start] = [index * SOCKADDR_IN_BYTES, index * slotBytes]
+      const sender = index * SOCKADDR_IN_BYTES
+      const start = index * slotBytes
       if (getUint32(senders, sender + 4) !== LOCALHOST_NUMBER) continue
       onDatagram(arena.subarray(start, start + slots.length(index)), portAt(senders, sender))
     }

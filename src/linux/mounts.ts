@@ -97,7 +97,8 @@ export function createMountPoint(path: string, isDirectory: boolean): void {
 export function bindEntries(from: string, to: string, except?: string): void {
   for (const entry of nullOnErrno(["EACCES"], () => readdirSync(from, { withFileTypes: true })) ?? []) {
     if (entry.name === except) continue
-    const [original, mirror] = [join(from, entry.name), join(to, entry.name)]
+    const original = join(from, entry.name)
+    const mirror = join(to, entry.name)
     nullOnErrno(["ENOENT", "EACCES"], () => {
       if (entry.isSymbolicLink()) symlinkSync(readlinkSync(original), mirror)
       else if (existsSync(original)) {

@@ -116,7 +116,8 @@ export function namespaceInode(path: string): number | null {
 }
 
 export function sameNamespace(a: NamespaceRef, b: NamespaceRef): boolean {
-  const [one, other] = [namespaceId(a), namespaceId(b)]
+  const one = namespaceId(a)
+  const other = namespaceId(b)
   return one.dev === other.dev && one.ino === other.ino
 }
 

@@ -117,7 +117,8 @@ export class PacketSocket {
     const bytes = hasEthernetHeader(sender.getUint16(8, true))
       ? packet
       : Buffer.concat([new Uint8Array(ETHERNET_BYTES - 2), this.sender.subarray(2, 4), packet])
-    const [outgoing, isForOtherHost] = [this.sender[10] === PACKET_OUTGOING, this.sender[10] === PACKET_OTHERHOST]
+    const outgoing = this.sender[10] === PACKET_OUTGOING
+    const isForOtherHost = this.sender[10] === PACKET_OTHERHOST
     return { bytes, outgoing, isForOtherHost, interfaceIndex: sender.getInt32(4, true) }
   }
 

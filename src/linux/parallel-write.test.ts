@@ -40,7 +40,8 @@ test("works with sockets, which have no file position", () => {
 test("throws for a failed write after the others have finished", () => {
   const directory = mkdtempSync(join(tmpdir(), "ovl-parallel-"))
   const path = join(directory, "right")
-  const [right, wrong] = [openSync(path, "w"), openSync("/dev/null", "r")]
+  const right = openSync(path, "w")
+  const wrong = openSync("/dev/null", "r")
   try {
     const writes = [wrong, right].map((fd) => ({ fd, bytes: bytesOf("text") }))
     expect(() => writeInParallel(writes)).toThrow("EBADF")

@@ -47,7 +47,8 @@ function frozen(pid: number, cgroupRoot: string): Obstacle | null {
 function outOfDescriptors(pid: number): Obstacle | null {
   const limits = /^Max open files +(\d+) +(\d+)/m.exec(textOf(`/proc/${pid}/limits`))
   if (!limits) return null
-  const [soft, hard] = [Number(limits[1]), Number(limits[2])]
+  const soft = Number(limits[1])
+  const hard = Number(limits[2])
   const open = tryOr([], () => readdirSync(`/proc/${pid}/fd`))
   // The limit applies to a descriptor's number, so a process can still open a file while a lower number is free.
   if (open.filter((fd) => Number(fd) < soft).length < soft) return null

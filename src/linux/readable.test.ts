@@ -91,8 +91,10 @@ test("a reader that its handler closes delivers nothing more", async () => {
 })
 
 test("an error between two datagrams is reported once, and closes the socket", async () => {
-  const [IPPROTO_IP, IP_RECVERR] = [0, 11]
-  const [{ fd, send }, gone] = [udpSocket(), udpSocket()]
+  const IPPROTO_IP = 0
+  const IP_RECVERR = 11
+  const { fd, send } = udpSocket()
+  const gone = udpSocket()
   close(gone.fd)
   setsockopt(fd, IPPROTO_IP, IP_RECVERR, 1)
   for (const byte of [1, 2]) send(byte)

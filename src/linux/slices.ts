@@ -65,7 +65,8 @@ export async function forEachInSlices<T>(
   visit: (item: T) => void,
   itemsPerReading = ITEMS_PER_READING,
 ): Promise<void> {
-  let [count, end] = [0, performance.now() + SLICE_MS]
+  let count = 0
+  let end = performance.now() + SLICE_MS
   for (const item of items) {
     visit(item)
     if (++count % itemsPerReading > 0 || performance.now() < end) continue

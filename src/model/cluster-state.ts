@@ -412,7 +412,8 @@ export class ClusterState {
     if (type === "node") this.#common.nodesVersion++
     const plural = pluralOf(type)
     assert(plural, `a server sent a change of the unknown kind ${type}`)
-    const [records, byNetwork] = [this.#records.get(plural)!, this.#byNetwork.get(plural)]
+    const records = this.#records.get(plural)!
+    const byNetwork = this.#byNetwork.get(plural)
     const before = records.get(id) as Located | undefined
     this.#passOn(plural, change, (value as Identified | null) ?? before)
     if (before) byNetwork?.remove(before.networkId, before)
@@ -455,7 +456,8 @@ export class ClusterState {
     if (this.publishedServices.delete(id) || value?.publish.length) this.presenceVersion++
     if (value?.publish.length) this.publishedServices.set(id, value)
     // A service's name and network never change, so only the keys of its addresses need updating.
-    const [networkId, name] = [service.networkId, foldName(service.name)]
+    const networkId = service.networkId
+    const name = foldName(service.name)
     for (const key of [`${networkId}/${name}`, `/${name}`]) this.#services[value ? "add" : "remove"](key, service)
     for (const vip of before?.vips ?? []) this.#services.remove(`${networkId}@${vip}`, service)
     for (const vip of value?.vips ?? []) this.#services.add(`${networkId}@${vip}`, service)

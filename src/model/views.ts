@@ -77,10 +77,8 @@ type MtuLimits = ReturnType<typeof findMtuLimits>
 const lastLimits = new WeakMap<ClusterState, { network: SizedNetwork; key: string; limits: MtuLimits }>()
 
 function mtuLimits(clusterState: ClusterState, network: SizedNetwork, nodeId?: string): MtuLimits {
-  const [last, key] = [
-    lastLimits.get(clusterState),
-    `${clusterState.nodesVersion} ${clusterState.presenceVersion} ${nodeId}`,
-  ]
+  const last = lastLimits.get(clusterState)
+  const key = `${clusterState.nodesVersion} ${clusterState.presenceVersion} ${nodeId}`
   if (last?.network === network && last.key === key) return last.limits
   const limits = findMtuLimits(clusterState, network, nodeId)
   lastLimits.set(clusterState, { network, key, limits })

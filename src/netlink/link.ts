@@ -129,7 +129,8 @@ export interface NewMacvlan extends NewLink {
 }
 
 /** The macvlan mode attribute and its value for bridge mode (include/uapi/linux/if_link.h). */
-const [IFLA_MACVLAN_MODE, MACVLAN_MODE_BRIDGE] = [1, 4]
+const IFLA_MACVLAN_MODE = 1
+const MACVLAN_MODE_BRIDGE = 4
 
 export type LinkSpec = NewBridge | NewVxlan | NewVeth | NewWireguard | NewMacvlan
 

@@ -36,7 +36,9 @@ export interface NamespaceDump {
 }
 
 /** Lengths of `struct ifinfomsg`, `ifaddrmsg` and `rtmsg` in words. */
-const [IFINFOMSG_WORDS, IFADDRMSG_WORDS, RTMSG_WORDS] = [4, 2, 3]
+const IFINFOMSG_WORDS = 4
+const IFADDRMSG_WORDS = 2
+const RTMSG_WORDS = 3
 /** The buffer sizes for the whole dump and for each of its parts, which have 32 KiB at most. */
 const DUMP_BYTES = 131_072
 const PART_BYTES = 32_768

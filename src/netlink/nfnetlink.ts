@@ -139,7 +139,8 @@ function writeAttributes(buffer: Buffer, start: number, attributes: readonly Att
     if (attribute instanceof Uint8Array) buffer.set(attribute, at)
     else {
       const { type, value, valueBytes } = attribute
-      const [length, valueAt] = [ATTRIBUTE_HEADER_BYTES + valueBytes, at + ATTRIBUTE_HEADER_BYTES]
+      const length = ATTRIBUTE_HEADER_BYTES + valueBytes
+      const valueAt = at + ATTRIBUTE_HEADER_BYTES
       assert(length <= ATTRIBUTE_MAX_BYTES, "netlink: an attribute is too long")
       buffer.writeUInt16LE(length, at)
       buffer.writeUInt16LE(type, at + 2)

@@ -63,7 +63,8 @@ export interface MapType {
 }
 
 export function newMap(table: string, name: string, type: MapType, id: number): NftChange {
-  const [key, value] = [concatenation(type.key), concatenation(type.value)]
+  const key = concatenation(type.key)
+  const value = concatenation(type.value)
   // A value that is only a port is not padded. With padding, nft would print another number.
   if (type.value.join() === "inet_service") value.length = 2
   const types = [number(4, key.type), number(5, key.length), number(6, value.type), number(7, value.length)]

@@ -64,14 +64,17 @@ export class NftTrace {
     for (const { family, attributes } of this.#socket.notifications(DATAGRAMS_MAX)) {
       const found = attributesOf(attributes)
       const id = found.get(TRACE.id)?.readUInt32BE(0) ?? 0
-      const [network, transport] = [found.get(TRACE.network), found.get(TRACE.transport)]
+      const network = found.get(TRACE.network)
+      const transport = found.get(TRACE.transport)
       if (network) headers.set(id, { network, transport: transport ?? Buffer.alloc(0) })
       const ruleVerdict = found.get(TRACE.verdict)
       const code = ruleVerdict ? attributesOf(ruleVerdict).get(VERDICT_CODE) : found.get(TRACE.policy)
-      const [verdict, packet] = [code && VERDICTS[code.readInt32BE(0)], headers.get(id)]
+      const verdict = code && VERDICTS[code.readInt32BE(0)]
+      const packet = headers.get(id)
       if (!verdict || !packet) continue
       const handle = ruleVerdict ? Number(found.get(TRACE.handle)?.readBigUInt64BE(0) ?? 0) : null
-      const [table, chain] = [readString(found.get(TRACE.table)), readString(found.get(TRACE.chain))]
+      const table = readString(found.get(TRACE.table))
+      const chain = readString(found.get(TRACE.chain))
       verdicts.push({ id, verdict, family: FAMILIES[family] ?? String(family), table, chain, handle, ...packet })
     }
     return verdicts

@@ -101,7 +101,8 @@ export function replaceNetem(target: RequestTarget, spec: NetemSpec): void {
   const writer = target.begin(RTM_NEWQDISC, NLM_F_CREATE | NLM_F_REPLACE)
   putHeader(writer, spec.index)
   writer.attributeString(TCA_KIND, "netem")
-  const [latency, jitter] = [spec.delayMs * TICKS_PER_MS, spec.jitterMs * TICKS_PER_MS]
+  const latency = spec.delayMs * TICKS_PER_MS
+  const jitter = spec.jitterMs * TICKS_PER_MS
   // The fields of `struct tc_netem_qopt` are latency, limit, loss, gap, duplicate and jitter.
   const options = Uint32Array.of(latency, spec.limitFrames, (spec.lossPercent / 100) * U32_MAX, 0, 0, jitter)
   writer.attributeBytes(TCA_OPTIONS, new Uint8Array(options.buffer))
@@ -138,7 +139,8 @@ export function listDrops(socket: QuerySocket): QdiscDrops[] {
 
 function decodeDrops(message: ReceivedMessage): QdiscDrops {
   const { view, start } = message
-  const [index, handle] = [view.getUint32(start + 4, true), view.getUint32(start + 8, true)]
+  const index = view.getUint32(start + 4, true)
+  const handle = view.getUint32(start + 8, true)
   const qdisc = { index, handle, kind: "", drops: 0, queued: 0 }
   const reader = attributesAfter(message, TCMSG_BYTES)
   while (reader.next()) {

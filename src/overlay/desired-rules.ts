@@ -94,7 +94,8 @@ export function antiSpoofPort({ device, workload, linkLocal = [], isRouter, hasS
 export function formerOwners(clusterState: ClusterState, nodeId: string): FormerOwner[] {
   const takeovers = [...clusterState.records("takeovers").values()].sort((a, b) => (a.id < b.id ? -1 : 1))
   return takeovers.flatMap(({ networkId, nodeId: owner, mac }) => {
-    const [network, node] = [clusterState.networks.get(networkId), clusterState.nodes.get(owner)]
+    const network = clusterState.networks.get(networkId)
+    const node = clusterState.nodes.get(owner)
     if (!network || node?.state !== "member" || owner === nodeId) return []
     if (clusterState.indexOfNode(nodeId).byNetwork.count(networkId) === 0) return []
     const underlay = network.secure || isNeverPlain(node) || node.displaced ? [] : [node.address]
@@ -165,7 +166,8 @@ export function withServicePorts(
   servicePorts: ServicePortsState,
   { replyTables }: HostFacts,
 ): FirewallState {
-  const [vxlan, egress] = [rules.vxlan!, rules.egress!]
+  const vxlan = rules.vxlan!
+  const egress = rules.egress!
   const vnis = new Set([...(vxlan.vnis ?? []), ...servicePorts.transits.map(({ vni }) => vni)])
   return {
     ...rules,

@@ -120,7 +120,8 @@ function neighbourRows(network: ServiceNetwork, { addresses, members }: Services
 
 function neighbour({ netns: ns }: ServiceNetwork, device: string, ip: string, mac: string): ServiceObject {
   const row = { ns, name: device, ip, mac }
-  const [write, remove] = [[{ op: "neigh-replace", ...row } as const], [{ op: "neigh-del", ...row } as const]]
+  const write = [{ op: "neigh-replace", ...row } as const]
+  const remove = [{ op: "neigh-del", ...row } as const]
   return { object: "neigh", device, name: ip, text: `${ip} lladdr ${mac} PERMANENT`, write, remove }
 }
 
@@ -131,7 +132,8 @@ function neighbour({ netns: ns }: ServiceNetwork, device: string, ip: string, ma
 function defaultRoute({ netns: ns }: ServiceNetwork, family: Family): ServiceObject {
   const dst = family === 4 ? "0.0.0.0/0" : "::/0"
   const route = { ns, name: BRIDGE_NAME, dst, via: null }
-  const [write, remove] = [[{ op: "route-replace", ...route } as const], [{ op: "route-del", ...route } as const]]
+  const write = [{ op: "route-replace", ...route } as const]
+  const remove = [{ op: "route-del", ...route } as const]
   return { object: "route", device: BRIDGE_NAME, name: dst, text: dst, write, remove }
 }
 

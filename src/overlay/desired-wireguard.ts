@@ -60,7 +60,8 @@ function withRouter(routes: WorkloadRoute[], network: NetworkRecord, endpoint: E
 
 /** Returns the UDP ports that the firewall must open for WireGuard clients, or undefined if the node has no clients. */
 export function wireguardPorts(clusterState: ClusterState, nodeId: string): FirewallState["wireguard"] {
-  const [clients, node] = [clusterState.indexOfNode(nodeId).wireguardClients, clusterState.nodes.get(nodeId)]
+  const clients = clusterState.indexOfNode(nodeId).wireguardClients
+  const node = clusterState.nodes.get(nodeId)
   if (clients.size === 0 || !node) return undefined
   const ports = Array.from(clients.keys(), (id) => [...clients.get(id)][0]!.owner!.server!.port)
   return { ports: ports.sort((a, b) => a - b), ipv6: candidateAddresses(node).some((each) => familyOf(each) === 6) }

@@ -174,7 +174,8 @@ export class EdgeWorkloads {
 
   /** Returns the workloads that these endpoints have touched so far, and the groups that their endpoints form now. */
   #regroup(endpointIds: readonly string[]): { former: Set<EdgeWorkload>; groups: EndpointRecord[][] } {
-    const [due, grouped] = [new Set(endpointIds), new Set<string>()]
+    const due = new Set(endpointIds)
+    const grouped = new Set<string>()
     const former = new Set<EdgeWorkload>()
     const groups: EndpointRecord[][] = []
     // The loop also visits the ids that it adds.

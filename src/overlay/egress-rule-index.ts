@@ -50,7 +50,8 @@ export class EgressRuleIndex {
   #replace(record: RuleRecord, rule: EgressRule | null): string[] {
     const known = this.#resolved.get(record)
     if (known && rule && isSameList(inputsOf(known), inputsOf(rule))) return []
-    const [before, after] = [clientKeys(known), clientKeys(rule)]
+    const before = clientKeys(known)
+    const after = clientKeys(rule)
     for (const key of before) {
       this.#byClient.get(key)?.delete(record)
       if (this.#byClient.get(key)?.size === 0) this.#byClient.delete(key)

@@ -202,7 +202,8 @@ function staticSides(
   found: readonly string[],
   nameOf: (mac: string) => string | null,
 ): Sides[] {
-  const [expected, present] = [new Set(wanted), new Set(found)]
+  const expected = new Set(wanted)
+  const present = new Set(found)
   return [...expected.union(present)].map((mac) => {
     const facts: LinkText = [[`${mac} master ${BRIDGE_NAME} static`]]
     const isWanted = expected.has(mac)

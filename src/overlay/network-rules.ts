@@ -98,7 +98,8 @@ export class NetworkRules {
    * `change` is null if the kernel needs no change, and `released` has the addresses that endpoints have lost.
    */
   apply(batch: Pick<ChangeBatch, "snapshot" | "changes">): { change: RulesChange | null; released: string[] } {
-    const [removed, added]: [Part, Part] = [[], []]
+    const removed: Part = []
+    const added: Part = []
     const before = { families: this.#families, groups: this.#groups, addresses: removed }
     const released = this.#followEndpoints(this.#endpointIds(batch), removed, added)
     const hasLostRule = this.#followRules(this.#ruleIds(batch), removed, added)
@@ -128,9 +129,11 @@ export class NetworkRules {
   }
 
   #followEndpoints(ids: Set<string>, removed: Part, added: Part): string[] {
-    const [former, released]: [EndpointRecord[], string[]] = [[], []]
+    const former: EndpointRecord[] = []
+    const released: string[] = []
     for (const id of ids) {
-      const [before, after] = [this.#endpoints.get(id), this.#ownRecord(this.#clusterState.endpoints.get(id))]
+      const before = this.#endpoints.get(id)
+      const after = this.#ownRecord(this.#clusterState.endpoints.get(id))
       if (before === after) continue
       if (after) this.#endpoints.set(id, after)
       else this.#endpoints.delete(id)
@@ -182,7 +185,8 @@ export class NetworkRules {
       )
     let hasLostRule = false
     for (const id of ids) {
-      const [before, record] = [this.#rules.get(id), this.#ownRecord(this.#clusterState.records("rules").get(id))]
+      const before = this.#rules.get(id)
+      const record = this.#ownRecord(this.#clusterState.records("rules").get(id))
       const inputs = record && `${inputsOf(record.from)} ${inputsOf(record.to)}`
       if (before?.inputs === inputs) continue
       const resolved = record && this.#resolve(record, added)

@@ -64,7 +64,8 @@ function repairPort(bridge: PortBridge, wanted: PortState, observed: ObservedPor
   const rejoined = change?.master !== undefined
   if (rejoined || !sameFlags(observed.flags, wanted.flags))
     operations.push({ op: "port-set", ns, name, ...wanted.flags })
-  const [present, macs] = [rejoined ? [] : observed.staticMacs, staticMacsOf(wanted)]
+  const present = rejoined ? [] : observed.staticMacs
+  const macs = staticMacsOf(wanted)
   for (const mac of present) if (!macs.includes(mac)) operations.push({ op: "fdb-del", ns, name, mac, dst: null })
   for (const mac of macs) if (!present.includes(mac)) operations.push({ op: "fdb-replace", ns, name, mac, dst: null })
   return operations
@@ -82,7 +83,8 @@ export function withheldOperations(
   const withheld = new Map<string, Operation[]>()
   for (const port of observed) {
     const id = port.endpointId ?? ""
-    const [wanted, farEnd] = [desired.get(id), interfaces.get(id)]
+    const wanted = desired.get(id)
+    const farEnd = interfaces.get(id)
     if (wanted && farEnd) withheld.set(id, planInterface(wanted, port, farEnd).withheld)
   }
   return withheld

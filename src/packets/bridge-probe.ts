@@ -54,7 +54,8 @@ export function bridgeProbeFrame({ kind, isValid, macs, from, to }: BridgeProbe)
     const frame = probeFrame(macs, { ...BRIDGE_PROBE_PORTS, protocol: kind, mark: 0, nonce: 0, from, to })
     return isValid ? frame : frame.with(ETHERNET_BYTES + IP_HEADER_BYTES[familyOf(to)] + LENGTH_AT[kind], 0)
   }
-  const [sender, receiver] = [macBytes(macs.from), macBytes(macs.to)]
+  const sender = macBytes(macs.from)
+  const receiver = macBytes(macs.to)
   if (familyOf(to) === 6) return concat(receiver, sender, uint16(ETHERTYPE[6]), advertisement(from, to))
   return concat(receiver, sender, uint16(ETHERTYPE.arp), ARP_REPLY, sender, ipBytes(from), receiver, ipBytes(to))
 }

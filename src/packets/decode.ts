@@ -176,7 +176,8 @@ function tcp(bytes: Bytes, at: number, dataBytes: number): string {
 }
 
 function udp(bytes: Bytes, at: number, dataBytes: number): string {
-  const [from, to] = [bytes.half(at), bytes.half(at + 2)]
+  const from = bytes.half(at)
+  const to = bytes.half(at + 2)
   const dns = DNS_PORTS.some((port) => port === from || port === to) ? dnsSummary(bytes.slice(at + 8)) : null
   const kind = TUNNEL_PORTS.some((port) => port === from || port === to) ? "WireGuard, " : ""
   return `UDP ${from} > ${to}, ${dns ?? `${kind}${Math.max(0, dataBytes - 8)} bytes`}`
@@ -211,7 +212,8 @@ const ICMP6_TYPES: Record<number, string> = {
 }
 
 function icmp(bytes: Bytes, at: number, types: Record<number, string>, codes: Record<number, string>): string {
-  const [type, code] = [bytes.byte(at), bytes.byte(at + 1)]
+  const type = bytes.byte(at)
+  const code = bytes.byte(at + 1)
   const name = type === 3 ? (codes[code] ?? types[type]) : types[type]
   const isEcho = name?.startsWith("echo") === true
   return `ICMP ${name ?? `type ${type}`}${isEcho ? ` id ${bytes.half(at + 4)} seq ${bytes.half(at + 6)}` : ""}`

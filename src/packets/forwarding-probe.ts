@@ -55,7 +55,8 @@ export interface ForwardingProbe extends ProbeId {
 /** Returns the probe from its transport header on, as a raw IP socket takes it. */
 export function probeSegment(probe: ForwardingProbe): Uint8Array {
   const { protocol, mark, nonce, sourcePort, port } = probe
-  const [from, to] = [ipBytes(probe.from), ipBytes(probe.to)]
+  const from = ipBytes(probe.from)
+  const to = ipBytes(probe.to)
   if (protocol === "tcp") return probePacket(probe, "syn").subarray(IP_HEADER_BYTES[to.length === 4 ? 4 : 6])
   const datagram = udpDatagram(sourcePort, port, concat(uint32(mark), uint32(nonce)))
   const sum = checksum(concat(from, to, uint16(PROTOCOL.udp), uint16(datagram.length), datagram))
@@ -78,7 +79,8 @@ export function probeFrame(
 }
 
 function udpPacket(probe: ForwardingProbe): Uint8Array {
-  const [addresses, datagram] = [concat(ipBytes(probe.from), ipBytes(probe.to)), probeSegment(probe)]
+  const addresses = concat(ipBytes(probe.from), ipBytes(probe.to))
+  const datagram = probeSegment(probe)
   const header = probe.to.includes(":")
     ? concat([0x60, 0, 0, 0], uint16(datagram.length), [PROTOCOL.udp, HOP_LIMIT], addresses)
     : ipv4Header(addresses, PROTOCOL.udp, HOP_LIMIT, datagram.length)
@@ -86,10 +88,8 @@ function udpPacket(probe: ForwardingProbe): Uint8Array {
 }
 
 function probePacket({ mark, nonce, from, to, sourcePort, port }: TcpProbe, flag: "syn" | "rst"): Uint8Array {
-  const [source, destination] = [
-    { address: ipBytes(from), port: sourcePort },
-    { address: ipBytes(to), port },
-  ]
+  const source = { address: ipBytes(from), port: sourcePort }
+  const destination = { address: ipBytes(to), port }
   if (flag === "rst") return tcpPacket(source, destination, TCP_FLAGS.rst, mark + 1)
   return tcpPacket(source, destination, TCP_FLAGS.syn, mark, nonce)
 }

@@ -51,8 +51,10 @@ function isOutside({ subnet, otherSubnets }: GuestAddress): Condition {
 export function answerOversize(frame: Uint8Array, link: GuestLink): { error?: Uint8Array; fragments?: Uint8Array[] } {
   const family = readUint16(frame, 12) === ETHERTYPE[4] ? 4 : 6
   const ip = frame.subarray(ETHERNET_BYTES)
-  const [at, size] = [SOURCE_AT[family], family === 4 ? 4 : 16]
-  const [source, destination] = [ip.subarray(at, at + size), ip.subarray(at + size, at + 2 * size)]
+  const at = SOURCE_AT[family]
+  const size = family === 4 ? 4 : 16
+  const source = ip.subarray(at, at + size)
+  const destination = ip.subarray(at + size, at + 2 * size)
   const own = family === 4 ? link.ipv4 : link.ipv6
   const to = { family, value: BigInt(`0x${destination.toHex()}`) } as const
   const isRouted = own && readMacText(frame, 0) === link.gatewayMac && !subnetContains(parseSubnet(own.subnet), to)
@@ -85,7 +87,8 @@ function fragmentsOf(frame: Uint8Array, mtu: number): Uint8Array[] {
   }
   const step = (mtu - headerBytes) & ~7
   return Array.from({ length: Math.ceil(payload.length / step) }, (_, index) => {
-    const [start, end] = [index * step, (index + 1) * step]
+    const start = index * step
+    const end = (index + 1) * step
     const fragment = Buffer.concat([frame.subarray(0, ETHERNET_BYTES + headerBytes), payload.subarray(start, end)])
     const header = fragment.subarray(ETHERNET_BYTES, ETHERNET_BYTES + headerBytes)
     header.set(uint16(fragment.length - ETHERNET_BYTES), 2)

@@ -26,7 +26,8 @@ const ECHOED = ipv4(17, DATAGRAM.subarray(2, 4), DATAGRAM.subarray(0, 2), DATAGR
 const refusal = (packet: Buffer) => ipv4(1, Uint8Array.of(3, 3, 0, 0, 0, 0, 0, 0), packet)
 
 test("tells a datagram from its echo and its refusal, and ignores the refusal of the echo", () => {
-  const [request, masqueraded] = [ipv4(17, DATAGRAM), ipv4(17, Uint8Array.of(4, 0), DATAGRAM.subarray(2))]
+  const request = ipv4(17, DATAGRAM)
+  const masqueraded = ipv4(17, Uint8Array.of(4, 0), DATAGRAM.subarray(2))
   const packets = [request, masqueraded, ECHOED, refusal(masqueraded), unreachable(request), refusal(ECHOED)]
   const kinds = (token: Buffer) => packets.map((each) => readDatagramMark(frame(each), token)?.kind ?? "-").join(" ")
   expect(kinds(TOKEN)).toBe("request request reply reset error -")

@@ -32,7 +32,8 @@ export function encodeEchoMark(family: Family, token: Uint8Array, size: number):
  */
 export function encodeSynMark(options: { token: Uint8Array; from: string; to: string; port: number }): Uint8Array {
   const { token, port } = options
-  const [from, to] = [ipBytes(options.from), ipBytes(options.to)]
+  const from = ipBytes(options.from)
+  const to = ipBytes(options.to)
   const segment = new Uint8Array(TCP_BYTES)
   const view = new DataView(segment.buffer)
   view.setUint16(0, identifierOf(token))
@@ -112,7 +113,8 @@ export function readMark(frame: Uint8Array, token: Uint8Array): SeenMark | null 
  */
 export function readDatagramMark(frame: Uint8Array, token: Uint8Array): SeenMark | null {
   const { protocol, payload } = payloadOf(frame.subarray(ETHERNET_BYTES))
-  const [port, size] = [datagramPortOf(token), TRACE_SIZE_MIN_BYTES]
+  const port = datagramPortOf(token)
+  const size = TRACE_SIZE_MIN_BYTES
   const hasToken = (udp: Uint8Array) => token.subarray(0, 4).every((byte, at) => byte === udp[DATAGRAM_TOKEN_AT + at])
   if (payload.length < UDP_BYTES) return null
   if (protocol === PROTOCOL.udp) {
@@ -154,7 +156,9 @@ export function readTtlAndPort(frame: Uint8Array): { ttl: number; port: number |
 }
 
 function readSegment(segment: Uint8Array, token: Uint8Array): SeenMark | null {
-  const [view, number, size] = [viewOf(segment), viewOf(token).getUint32(0), TRACE_SIZE_MIN_BYTES]
+  const view = viewOf(segment)
+  const number = viewOf(token).getUint32(0)
+  const size = TRACE_SIZE_MIN_BYTES
   if (view.getUint32(4) === number && segment[13] === SYN) return { kind: "request", size }
   if (view.getUint32(8) !== (number + 1) % 2 ** 32) return null
   return { kind: (segment[13]! & RST) === 0 ? "reply" : "reset", size }
@@ -164,7 +168,8 @@ function readSegment(segment: Uint8Array, token: Uint8Array): SeenMark | null {
 function readQuoted(quoted: Uint8Array, token: Uint8Array): SeenMark | null {
   const { protocol, payload } = payloadOf(quoted)
   if (payload.length < ICMP_HEADER_BYTES) return null
-  const [view, isTcp] = [viewOf(payload), protocol === PROTOCOL.tcp]
+  const view = viewOf(payload)
+  const isTcp = protocol === PROTOCOL.tcp
   if (view.getUint16(isTcp ? 0 : 4) !== identifierOf(token)) return null
   return { kind: "error", size: isTcp ? TRACE_SIZE_MIN_BYTES : view.getUint16(6) }
 }

@@ -96,7 +96,8 @@ export class Capturer {
   /** Starts this node's part of a capture that another node has requested. */
   #captureFor(part: CapturePart, share: string): CaptureProcess {
     try {
-      const [node, sources] = [this.#nameOf(this.#deps.nodeId), captureSources(this.#here(), part)]
+      const node = this.#nameOf(this.#deps.nodeId)
+      const sources = captureSources(this.#here(), part)
       const limits = { snaplen: part.snaplen, count: null, forMs: null, handover: null }
       return this.#start(share, { node, sources, remotes: [], comments: [], ...limits })
     } catch (error) {

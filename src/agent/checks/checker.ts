@@ -108,7 +108,8 @@ export class Checker {
   measures(): Measure[] {
     const values = Object.entries(this.#counts).map(([result, count]) => [{ result }, count] as const)
     const { members, registry } = this.#pools
-    const [running, waiting] = [members.running + registry.running, members.due.size + registry.due.size]
+    const running = members.running + registry.running
+    const waiting = members.due.size + registry.due.size
     return [
       gauge("ovl_health_checks", "Health checks that this node runs; equal ones count once.", this.#entries.size),
       gauge("ovl_health_probes_running", "Probes of health checks that wait for an answer.", running),

@@ -41,7 +41,8 @@ test("flush writes a change that came during another write", async () => {
 })
 
 test("a large cluster state is serialised in several turns, and read back whole", async () => {
-  let [turn, isWriting] = [0, true]
+  let turn = 0
+  let isWriting = true
   const turns = new Set<number>()
   const change = (id: string): Change => ({
     type: "alive",

@@ -188,7 +188,8 @@ export class ClusterStateCache {
     if (known === null) return null
     const { revision, epoch, position, seenAtMs, networks, changes } = known
     const format = changes.some((change) => featureOf(change) !== undefined) ? 2 : 1
-    const [hash, parts]: [Hash, Buffer[]] = [createHash("sha256"), []]
+    const hash: Hash = createHash("sha256")
+    const parts: Buffer[] = []
     const append = (text: string) => {
       parts.push(Buffer.from(text))
       hash.update(parts.at(-1)!)

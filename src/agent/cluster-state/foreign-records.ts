@@ -44,7 +44,8 @@ export class ForeignRecords implements Component {
   /** Starts an erasure if this node has lost a tenant. A change of the node's access always arrives as a snapshot. */
   applyBatch({ snapshot }: ChangeBatch): void {
     if (!snapshot) return
-    const [before, tenants] = [this.#tenants, this.#ownTenants()]
+    const before = this.#tenants
+    const tenants = this.#ownTenants()
     this.#tenants = tenants
     if (tenants && !before?.every((each) => tenants.includes(each))) void this.erase()
   }

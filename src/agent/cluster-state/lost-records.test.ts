@@ -167,7 +167,8 @@ for (const [what, now, update = now] of CHANGES)
   })
 
 test("an endpoint that the older state has stays when another one of its workload is refused", async () => {
-  const [old, late] = [endpoint("old", "c1", "red", "10.0.0.2"), endpoint("late", "c1", "blue", "10.0.1.2")]
+  const old = endpoint("old", "c1", "red", "10.0.0.2")
+  const late = endpoint("late", "c1", "blue", "10.0.1.2")
   arrive({ ...old, value: { ...old.value, workload: "late", netnsId: "after-reboot" } }, late)
   refusal = new OvlError("network_name_taken", "taken")
   restore()
@@ -195,7 +196,8 @@ test.each([
 
 /** The container `web` on red as `web`, and on blue as `web.blue`, which the cluster state lists first. */
 function containerOnTwoNetworks(): void {
-  const [first, second] = [endpoint("web", "c1", "red", "10.0.0.5"), endpoint("late", "c1", "blue", "10.0.1.2")]
+  const first = endpoint("web", "c1", "red", "10.0.0.5")
+  const second = endpoint("late", "c1", "blue", "10.0.1.2")
   const container = { origin: "attach", owner: { program: "docker", id: "web", ifname: "eth0" } } as const
   arrive(
     { ...second, value: { ...second.value, ...container, workload: "web", name: "web.blue" } },
@@ -273,7 +275,8 @@ test("a renamed container is reported before the one that has got its former nam
 })
 
 test("changes without a server are reported in their order, also those of an endpoint that was new", async () => {
-  const [old, added] = [endpoint("old", "c1", "red", "10.0.0.2").value, endpoint("new", "c1", "red", "10.0.0.7").value]
+  const old = endpoint("old", "c1", "red", "10.0.0.2").value
+  const added = endpoint("new", "c1", "red", "10.0.0.7").value
   unreported.put(added)
   unreported.put({ ...old, workload: "former", name: "former" })
   unreported.put({ ...added, workload: "old", name: "old" })

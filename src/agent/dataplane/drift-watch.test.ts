@@ -392,7 +392,8 @@ test("a change on the host that concerns no egress port reads the ports of a lar
   }
   dataplane.reconcile()
   settle()
-  const [before, reads] = [world(), spyOn(kernel, "observeEgress")]
+  const before = world()
+  const reads = spyOn(kernel, "observeEgress")
   kernel.watching!.namesEgressPorts = false
   kernel.watching!.changed([HOST_NAMESPACE], false)
   clock.advance(REPAIRED_WITHIN_MS)

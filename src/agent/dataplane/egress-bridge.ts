@@ -95,7 +95,8 @@ export class EgressBridge {
     const current = currentEgressIpv6(kernel.observeEgress("without-ports")?.bridge.addresses ?? [])
     if (current !== null) return current
     const stored = (this.deps.storedSubnets?.() ?? []).map((dst) => ({ dst, via: null, device: null }))
-    const [{ addresses }, routes] = [kernel.hostFacts(), [...kernel.ipv6Facts().routes, ...stored]]
+    const { addresses } = kernel.hostFacts()
+    const routes = [...kernel.ipv6Facts().routes, ...stored]
     return this.#choose(6, [addresses, routes], () => chooseEgressIpv6(addresses, routes, clusterState, null))
   }
 

@@ -222,7 +222,8 @@ export class FastPaths implements Part {
   /** Writes the changes of these endpoints. If they are more than one slice, the new ones are left to a job. */
   #follow(id: string, fastPath: FastPath, endpointIds: Iterable<string>): void {
     if (!fastPath.isWritten) return
-    const [gone, added]: [FastPathEndpoint[], FastPathEndpoint[]] = [[], []]
+    const gone: FastPathEndpoint[] = []
+    const added: FastPathEndpoint[] = []
     const ids = [...endpointIds]
     for (const endpointId of ids) {
       const before = fastPath.endpoints.get(endpointId)
@@ -267,7 +268,8 @@ export class FastPaths implements Part {
   }
 
   #endpointOf(id: string, endpointId: string): FastPathEndpoint | undefined {
-    const [network, record] = [this.deps.programmed.networks.get(id), this.deps.clusterState.endpoints.get(endpointId)]
+    const network = this.deps.programmed.networks.get(id)
+    const record = this.deps.clusterState.endpoints.get(endpointId)
     const device = network?.ports.get(endpointId) ?? null
     // A remote endpoint that shares its MAC with a local one stays in the bridge, which has that MAC on a local port.
     if (!record || (device === null && !network?.peers.get(endpointId)?.pinned)) return undefined
@@ -303,9 +305,11 @@ export class FastPaths implements Part {
   #setKeptPorts(id: string, portsOf: (present: Set<number>) => Set<number>): void {
     const fastPath = this.#networks.get(id)
     if (!fastPath) return
-    const [before, after] = [fastPath.keptPorts, portsOf(fastPath.keptPorts)]
+    const before = fastPath.keptPorts
+    const after = portsOf(fastPath.keptPorts)
     fastPath.keptPorts = after
-    const [gone, added] = [[...before.difference(after)], [...after.difference(before)]]
+    const gone = [...before.difference(after)]
+    const added = [...after.difference(before)]
     this.#attempt(id, () => this.#change(id, fastPath, { keptPorts: gone }, { keptPorts: added }))
   }
 

@@ -49,7 +49,8 @@ export class Faults {
     const { clock, log, retrySoon } = this.deps
     const { part, networkId } = subject
     const what = networkId ? `${part} of network ${networkId.slice(0, 10)}` : part
-    const [reason, { hint }] = [messageOf(error), asOvlError(error)]
+    const reason = messageOf(error)
+    const { hint } = asOvlError(error)
     const known = this.#faults.get(keyOf(subject))?.failure
     if (known?.reason !== reason) log.error("cannot reconcile", { what, step: subject.step, why: reason })
     const since = known?.since ?? new Date(clock.now()).toISOString()

@@ -118,7 +118,8 @@ export class FirewallInputs {
   /** Returns the published ports of this node's workloads. The list is the same object while their records are. */
   publishedPorts(): readonly PublishedPort[] {
     const { clusterState, nodeId } = this.deps
-    const [before, publishers] = [this.#published.publishers, [...clusterState.indexOfNode(nodeId).publishers.values()]]
+    const before = this.#published.publishers
+    const publishers = [...clusterState.indexOfNode(nodeId).publishers.values()]
     if (publishers.length !== before.length || publishers.some((publisher, at) => publisher !== before[at]))
       this.#published = { publishers, ports: publishedPorts(clusterState, nodeId) }
     return this.#published.ports

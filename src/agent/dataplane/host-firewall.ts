@@ -260,7 +260,8 @@ export class HostFirewall implements Part {
   }
 
   *#writeChanges(): Steps<void> {
-    const [before, inputs] = [this.#written, this.#currentInputs()]
+    const before = this.#written
+    const inputs = this.#currentInputs()
     if (before && isSame(before.inputs, inputs)) return
     this.#attempted.push(inputs)
     this.#sources.beforeNat(inputs)
@@ -287,7 +288,8 @@ export class HostFirewall implements Part {
   *#repair(): Steps<void> {
     const { kernel, scheduler } = this.deps
     this.#inputs.readForeignDevices()
-    const [before, inputs] = [this.#written, this.#currentInputs()]
+    const before = this.#written
+    const inputs = this.#currentInputs()
     const wanted = this.#inputs.rulesFor(inputs)
     this.#attempted.push(inputs)
     if (!this.#suffices(inputs)) this.#written = null
@@ -328,7 +330,8 @@ export class HostFirewall implements Part {
   /** `wasRepaired` means that connections to any published port may have begun without the port's rules. */
   #recordWritten(inputs: Inputs, rules: FirewallState, wasRepaired: boolean): void {
     const { clusterState, nodeId, kernel, onPublished } = this.deps
-    const [before, { ports, servicePorts }] = [this.#published, inputs]
+    const before = this.#published
+    const { ports, servicePorts } = inputs
     this.#written = { inputs, rules }
     this.#published = ports
     kernel.untrackVxlan(ownVxlan(rules, clusterState.nodes.get(nodeId)?.address))
@@ -353,8 +356,10 @@ function isSameButForVnis(a: Inputs, b: Inputs): boolean {
 /** Returns the ports that have gone and come. Ports of unchanged records are the same objects, and are not compared. */
 function portChanges(before: readonly PublishedPort[], now: readonly PublishedPort[]) {
   const byText = (ports: Set<PublishedPort>) => new Map([...ports].map((port) => [portText(port), port]))
-  const [old, fresh] = [new Set(before), new Set(now)]
-  const [left, came] = [byText(old.difference(fresh)), byText(fresh.difference(old))]
+  const old = new Set(before)
+  const fresh = new Set(now)
+  const left = byText(old.difference(fresh))
+  const came = byText(fresh.difference(old))
   return {
     gone: [...left].flatMap(([text, port]) => (came.has(text) ? [] : port)),
     added: [...came].flatMap(([text, port]) => (left.has(text) ? [] : port)),

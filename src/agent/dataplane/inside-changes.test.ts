@@ -56,7 +56,8 @@ test("an address and a route that nothing of their family replaced are restored"
 })
 
 test("a new MTU reaches an interface only if it has the former one", () => {
-  const [before, wanted] = [portOf(EGRESS), portOf(EGRESS, 9000)]
+  const before = portOf(EGRESS)
+  const wanted = portOf(EGRESS, 9000)
   expect(planAfter(before, [], wanted).repairs).toEqual(["ip link set eth1 mtu 9000"])
   expect(planAfter(before, [set({ mtu: 1300 })], wanted).repairs).toEqual([])
 })

@@ -176,7 +176,8 @@ export class Jobs {
   }
 
   *#run(id: string, slot: Slot): Steps<Failure | null> {
-    const [before, run] = [this.#lastRun, slot.job.running]
+    const before = this.#lastRun
+    const run = slot.job.running
     const isCancelled = () => this.#slots.get(id) !== slot
     this.#lastRun = run
     if (before && this.kind.stage === "connections") yield* waitFor(before)

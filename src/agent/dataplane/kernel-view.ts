@@ -23,7 +23,8 @@ export async function viewOfNetwork(deps: PartContext, parts: readonly Part[], i
   await removals.idle()
   removals.finish()
   const view = presence.viewpoint(({ networkId }) => networkId === id)
-  const [desired, observed] = [desiredNetwork(clusterState, view, id), kernel.observeNetwork(netns)]
+  const desired = desiredNetwork(clusterState, view, id)
+  const observed = kernel.observeNetwork(netns)
   const found = kernelView(desired, observed, clusterState.endpointsOf(id), desired && observed ? rows : [])
   const kept = desired && observed ? await keptValues(deps, desired.ports, observed.ports) : []
   return found && kept.length > 0 ? { ...found, kept } : found

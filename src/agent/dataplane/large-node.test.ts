@@ -139,7 +139,8 @@ describe("a restart from the cluster state on the disk", () => {
     const { kernel, dataplane: former } = await start(endpoints)
     await former.close()
     kernel.performed.length = 0
-    const [reads, firewallWrites] = [spyOn(kernel, "observeEgress"), spyOn(kernel, "applyFirewall")]
+    const reads = spyOn(kernel, "observeEgress")
+    const firewallWrites = spyOn(kernel, "applyFirewall")
     const node = new FakeNode(kernel, [networkRecord(RED, 256)], endpoints)
     const { dataplane } = node
     node.apply([], "disk")

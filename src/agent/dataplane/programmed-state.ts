@@ -168,7 +168,8 @@ export class ProgrammedState {
   }
 
   #hasMoved(id: string): boolean {
-    const [before, node] = [this.#nodes.get(id), this.clusterState.nodes.get(id)]
+    const before = this.#nodes.get(id)
+    const node = this.clusterState.nodes.get(id)
     if (before === undefined) return false
     if (node === undefined) return true
     const now = this.#addressing(node)

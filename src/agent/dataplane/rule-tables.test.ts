@@ -97,10 +97,8 @@ test("the gate and a member's elements exist before its port, also after a reboo
   expect(write).not.toHaveBeenCalled()
   kernel.apply([{ op: "netns-del", ns: NS }], "best-effort")
   dataplane.reconcile()
-  const [first, both] = [
-    ["db 10.65.10.3", "web 10.65.10.2"],
-    ["db 10.65.10.3", "web 10.65.10.2", "web 10.65.10.4"],
-  ]
+  const first = ["db 10.65.10.3", "web 10.65.10.2"]
+  const both = ["db 10.65.10.3", "web 10.65.10.2", "web 10.65.10.4"]
   expect(seen).toEqual([first, both, both].map((each) => [true, each]))
 })
 
@@ -160,7 +158,8 @@ test("a change that the kernel refuses is not in sync until it is repaired", asy
 
 test("an address that passes to a member of the same name in one batch keeps its element, and loses its flows", async () => {
   await attach(LOCAL)
-  const [change, deleteFlows] = [spyOn(kernel.rules, "change"), spyOn(kernel.rules, "deleteFlows")]
+  const change = spyOn(kernel.rules, "change")
+  const deleteFlows = spyOn(kernel.rules, "deleteFlows")
   const successor = { ...REMOTE, id: "5".repeat(64) }
   const changes: Change[] = [
     { type: "endpoint", id: REMOTE.id, value: null },

@@ -413,13 +413,15 @@ export class RuleTables implements Part {
  * changed.
  */
 function* parseInSlices(records: readonly RuleRecord[]): Steps<boolean> {
-  let [ports, hasPaused] = [0, false]
+  let ports = 0
+  let hasPaused = false
   for (const record of records) {
     if (hasParsedPorts(record)) continue
     ports += parsedPorts(record).length + 1
     if (ports < PORTS_PER_SLICE) continue
     yield* endOfSlice()
-    ;[ports, hasPaused] = [0, true]
+    ports = 0
+    hasPaused = true
   }
   return hasPaused
 }

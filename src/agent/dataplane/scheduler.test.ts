@@ -15,7 +15,9 @@ const REFUSAL = new Error("refused")
 const nextTurn = () => new Promise(setImmediate)
 
 function setUp() {
-  const [clock, logged, retrySoon] = [new ManualClock(), mock(), mock()]
+  const clock = new ManualClock()
+  const logged = mock()
+  const retrySoon = mock()
   const scheduler = new Scheduler({
     clock,
     kernel: new FakeKernel(),
@@ -39,7 +41,8 @@ function setUp() {
 
 test("a failure that outlasts full passes keeps its time and is logged once, and again after a success", () => {
   const { clock, logged, scheduler } = setUp()
-  const [subject, since] = [{ part: "rules", networkId: RED }, new Date(clock.now()).toISOString()]
+  const subject = { part: "rules", networkId: RED }
+  const since = new Date(clock.now()).toISOString()
   for (let passes = 0; passes < 3; passes++) {
     scheduler.faults.expire()
     scheduler.faults.failed(subject, REFUSAL)
@@ -129,7 +132,8 @@ test("settled does not wait for an unawaited run", () => {
 
 test("networks write their tables side by side, but list conntrack one after the other", async () => {
   const { heldJobs } = setUp()
-  const [tables, connections] = [heldJobs(), heldJobs({ stage: "connections" })]
+  const tables = heldJobs()
+  const connections = heldJobs({ stage: "connections" })
   for (const { jobs } of [tables, connections]) for (const id of ["a", "b", "c"]) jobs.request(id)
   connections.runs[0]!.resolve()
   await nextTurn()

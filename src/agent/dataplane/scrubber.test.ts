@@ -65,7 +65,8 @@ test("a difference or an error ends the scrub, and starts a full pass", () => {
     throw new Error("refused")
   }
   for (const comparison of [() => false, fail]) {
-    const [clock, later] = [new ManualClock(), mock(() => true)]
+    const clock = new ManualClock()
+    const later = mock(() => true)
     const { reconcile } = timerOf(clock, [comparison, later])
     clock.advance(RECONCILE_INTERVAL_MS + 100)
     expect({ passes: reconcile.mock.calls.length, later: later.mock.calls.length }).toEqual({ passes: 1, later: 0 })

@@ -49,7 +49,8 @@ export class SegmentLimits implements Part {
 
   /** Adds and removes limits, and compares those that stay and for which `isSuspect` is true. */
   #write(isSuspect: (ns: NamespacePath) => boolean): void {
-    const [before, after] = [this.#limited, this.#wanted()]
+    const before = this.#limited
+    const after = this.#wanted()
     this.#limited = after
     for (const ns of before.difference(after)) this.#attempt(ns, null)
     for (const ns of after) if (!before.has(ns) || isSuspect(ns)) this.#attempt(ns, this.#nested.mtu)

@@ -52,7 +52,8 @@ export class StaleConnections {
    * are in force. `wasRepaired` means that connections may have begun without them.
    */
   servicePortsChanged(state: ServicePortsState | null, wasRepaired: boolean): void {
-    const [before, now] = [this.#servicePorts, state?.ports ?? []]
+    const before = this.#servicePorts
+    const now = state?.ports ?? []
     this.#servicePorts = now
     // The cluster state from the disk may be older than the tracked connections, so its first ports delete none. Later
     // changes of those ports come only from this node's own health checks.
@@ -72,7 +73,8 @@ export class StaleConnections {
 
   *#delete(): Steps<void> {
     const { kernel } = this.deps
-    const [changed, changedServicePorts] = [[...this.#changed], this.#changedServicePorts]
+    const changed = [...this.#changed]
+    const changedServicePorts = this.#changedServicePorts
     this.#changed.clear()
     this.#changedServicePorts = []
     const both = (ports: readonly PublishedPort[]) => [...portsOfFamily(ports, 4), ...portsOfFamily(ports, 6)]

@@ -71,7 +71,8 @@ test.each<[string, Operation[]]>([
 test("the warning is for a running workload only, and ends with the cure", async () => {
   await start()
   change(DOWN, { op: "addr-del", ...ETH0, address: "fd00:65::2/64" })
-  const [paused, running] = [await warningsAfter(UNUSABLE_AFTER_MS, false), await warningsAfter(0)]
+  const paused = await warningsAfter(UNUSABLE_AFTER_MS, false)
+  const running = await warningsAfter(0)
   // A link that goes down loses its IPv6 address, which the reconcile after the cure restores.
   change({ ...DOWN, up: true })
   expect({ paused, running: running.length, cured: await warningsAfter(0) }).toEqual({

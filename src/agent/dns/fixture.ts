@@ -31,7 +31,8 @@ function withEgress(host: number, workload: string): EndpointRecord {
   return endpointRecord(host, RED, NODE_1, `10.65.10.${host}/24`, { workload, egress, created: "1970-01-01T00:00:00Z" })
 }
 
-export const [APP, JOB] = [withEgress(2, "app"), withEgress(3, "job")]
+export const APP = withEgress(2, "app")
+export const JOB = withEgress(3, "job")
 
 export class EgressWorld implements Disposable {
   readonly #clock = new ManualClock()

@@ -8,7 +8,8 @@ import { rcodeOf } from "../../dns/response.ts"
 import { systemRandom } from "../../linux/system-clock.ts"
 import { ForwardedZones } from "./forwarded-zones.ts"
 
-const [FIRST, SECOND] = ["192.168.1.2", "10.1.0.53"]
+const FIRST = "192.168.1.2"
+const SECOND = "10.1.0.53"
 const ZONE = { id: "z", networkId: RED, name: "lan", forward: [FIRST, SECOND], created: "" }
 const APP = endpoint(RED, "app", "10.1.0.2/24")
 const GONE = endpoint(RED, "gone", "10.1.0.3/24")

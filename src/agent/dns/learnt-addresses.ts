@@ -164,7 +164,8 @@ export class LearntAddresses implements Component {
 
   #evict(client: Client): void {
     const evicted: AnsweredAddress[] = []
-    let [pairs, spared] = [0, 0]
+    let pairs = 0
+    let spared = 0
     // A spared address moves to the end, where the loop meets it again.
     for (const entry of client.answers.values()) {
       if (spared < SPARED_MAX && this.#hasNewPacket(client, entry)) {
@@ -293,7 +294,8 @@ export class LearntAddresses implements Component {
 
   #emptyClient(fileName: string): Client {
     const { stateFiles, clock } = this.#deps
-    const [endpointIds, answers] = [new Set<string>(), new AnsweredNames()]
+    const endpointIds = new Set<string>()
+    const answers = new AnsweredNames()
     const file = stateFiles.open(STATE_FILES.answers, savedSchema, {
       path: stateFiles.pathOf(STATE_FILES.answers, fileName),
       content: () => ({ endpointIds: [...endpointIds], addresses: [...answers.values()] }),

@@ -107,7 +107,8 @@ export class EndpointAllocator {
       if (!["address_taken", "addresses_exhausted"].includes(asOvlError(first).code)) throw first
       // Creations on one network reclaim one after another, so that each gets the address that it has reclaimed.
       return this.#reclaiming.run(specs[0]!.networkId, async () => {
-        for (let [refusal, reclaims] = [asOvlError(first), 0]; reclaims < RECLAIMS_MAX * specs.length; reclaims++) {
+        let refusal = asOvlError(first)
+        for (let reclaims = 0; reclaims < RECLAIMS_MAX * specs.length; reclaims++) {
           await reclaim(this.#deps, specs, refusal)
           const created = await create().catch(asOvlError)
           if (!(created instanceof OvlError)) return created

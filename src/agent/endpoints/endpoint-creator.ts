@@ -411,7 +411,8 @@ function takeOverField(name: string | undefined, { ip, ip6 }: Partial<Pick<Endpo
 
 /** The fields of a new endpoint that its request chooses. */
 export function requestedFields(network: NetworkRecord, name: string, spec: AttachSpec) {
-  const [ip, ip6] = [requestedOn(network, spec.ip), requestedOn(network, spec.ip6)]
+  const ip = requestedOn(network, spec.ip)
+  const ip6 = requestedOn(network, spec.ip6)
   return { networkId: network.id, ip, ip6, mac: spec.mac ?? null, ...takeOverField(name, spec) }
 }
 

@@ -59,7 +59,8 @@ function ask(port: number, text: string): Promise<string> {
 }
 
 test("forwards a connection in both directions, to its end", async () => {
-  const [port, to] = [await freePort(), await echo()]
+  const port = await freePort()
+  const to = await echo()
   const ports = loopback()
   ports.update(published("tcp", port, to))
   const much = "x".repeat(3_000_000)
@@ -75,7 +76,8 @@ test("forwards a connection in both directions, to its end", async () => {
 })
 
 test("ignores other addresses, and workloads without IPv6", async () => {
-  const [port, to] = [await freePort(), await echo()]
+  const port = await freePort()
+  const to = await echo()
   const ports = loopback()
   ports.update([...published("tcp", port, to, "127.0.0.1"), ...published("tcp", port, to, "2001:db8::1")])
   expect(await ask(port, "hello")).toBe("ECONNREFUSED")
@@ -84,7 +86,8 @@ test("ignores other addresses, and workloads without IPv6", async () => {
 })
 
 test("the connection ends if the workload does not listen", async () => {
-  const [port, nobody] = [await freePort(), await freePort()]
+  const port = await freePort()
+  const nobody = await freePort()
   loopback().update(published("tcp", port, nobody))
   expect(await ask(port, "hello")).toMatch(/^(ECONNRESET|)$/)
 })
@@ -147,7 +150,8 @@ test("forwards datagrams; each client gets its own answers", async () => {
 })
 
 test("only the workload's answers are forwarded", async () => {
-  const [server, stranger] = [createSocket("udp6"), createSocket("udp6")]
+  const server = createSocket("udp6")
+  const stranger = createSocket("udp6")
   open.push(server, stranger)
   // Packets from other addresses to the flow's port must not reach the client.
   server.on("message", (_, { port, address }) =>
@@ -164,7 +168,8 @@ test("only the workload's answers are forwarded", async () => {
 })
 
 test("a long range, as TURN has, gets no sockets and takes no place from others", async () => {
-  const [target, port] = [await echo(), await freePort()]
+  const target = await echo()
+  const port = await freePort()
   const warnings: string[] = []
   const turn = { protocol: "udp" as const, address: null, hostPort: 49_152, port: 49_152, count: 16_384 }
   loopback(

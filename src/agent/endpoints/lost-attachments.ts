@@ -70,7 +70,8 @@ export class LostAttachments {
       .map(({ id }) => id)
     let hasOwnChanges = hasNetworks
     for (const id of hasNetworks ? new Set([...this.#attached.keys(), ...changed]) : changed) {
-      const [before, endpoint] = [this.#attached.get(id), clusterState.endpoints.get(id)]
+      const before = this.#attached.get(id)
+      const endpoint = clusterState.endpoints.get(id)
       this.#attached.delete(id)
       if (endpoint?.nodeId === nodeId) {
         this.#remember(endpoint)

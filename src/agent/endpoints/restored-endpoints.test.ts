@@ -8,7 +8,8 @@ import { RECORD_RETRY_MS, RestoredEndpoints, type RestoredEndpointsOptions } fro
 
 /** The number of calls that record a new namespace, if the cluster answers them with these errors and then accepts. */
 async function callsAfter(...errors: OvlError[]): Promise<number> {
-  const [clock, clusterState] = [new ManualClock(), new ClusterState()]
+  const clock = new ManualClock()
+  const clusterState = new ClusterState()
   const value = { id: "e", nodeId: "n", workload: "web", name: "web", origin: "run", netns: "/ns", netnsId: "old" }
   const endpoint = { ...value, networkId: "red", ip: "10.0.0.2/24" } as EndpointRecord
   clusterState.apply({ revision: 1, snapshot: true, changes: [{ type: "endpoint", id: "e", value: endpoint }] })

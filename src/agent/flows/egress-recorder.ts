@@ -92,7 +92,8 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
   override add(row: FlowRow): void {
     if (this.history.has(row)) return super.add(row)
     const client = `${row.verdict} ${row.from}`
-    const [ofAll, ofClient] = [this.#added.get(row.verdict) ?? 0, this.#added.get(client) ?? 0]
+    const ofAll = this.#added.get(row.verdict) ?? 0
+    const ofClient = this.#added.get(client) ?? 0
     if (ofAll >= FLOWS_MAX && ofClient >= RESERVED_FLOWS) {
       this.history.lose(row.verdict, row.last)
       return this.file.changed()

@@ -20,7 +20,8 @@ test.each([
   ["a reboot", JSON.stringify(new FlowHistory({ began: 0, isLate: false, isRecording: true }).saved())],
   ["a power cut that has emptied the file", ""],
 ])("after %s, the record is complete only since then, also if no endpoint returns", async (_, saved) => {
-  const [clock, path] = [new ManualClock(), join(directory, "flows", `${NETWORK}.json`)]
+  const clock = new ManualClock()
+  const path = join(directory, "flows", `${NETWORK}.json`)
   const kernel = new FakeKernel()
   kernel.flows.read = () => null
   const stateFiles = new StateFiles(directory, clock, silentLog)
@@ -38,7 +39,9 @@ test.each([
 })
 
 test("a reading that cannot be counted is a warning, and a gap in the record", async () => {
-  const [clock, kernel, log] = [new ManualClock(), new FakeKernel(), { ...silentLog, warn: mock() }]
+  const clock = new ManualClock()
+  const kernel = new FakeKernel()
+  const log = { ...silentLog, warn: mock() }
   const undecodable = Iterator.from([0]).map((): never => {
     throw new Error("truncated element")
   })

@@ -64,7 +64,8 @@ function viewOf({
   address,
   ...ends
 }: SeenFlow): Omit<FlowView, "allowedBy"> {
-  const [[fromKind, from], [toKind, to]] = [splitFlowEnd(ends.from), splitFlowEnd(ends.to)]
+  const [fromKind, from] = splitFlowEnd(ends.from)
+  const [toKind, to] = splitFlowEnd(ends.to)
   // A recorded flow had at least one connection, even if its start was not counted.
   const counts = { connections: Math.max(1, connections), last: new Date(last).toISOString() }
   return { from, fromKind, to, toKind, protocol, port, verdict, ...counts, ...(address && { address }) }
@@ -91,13 +92,15 @@ export async function suggestionFor(
   const found = widen ? await widerRules(peers, existing) : []
   // Flows to services come first: a rule for a service also allows connections to its members' own addresses.
   for (const isToService of [true, false]) {
-    const [finder, ruleOf] = [new RuleFinder(ends), ends.judge([...existing, ...joinRules(found)])]
+    const finder = new RuleFinder(ends)
+    const ruleOf = ends.judge([...existing, ...joinRules(found)])
     const part = seen.filter(({ to }) => to.startsWith("service ") === isToService)
     await forEachInSlices(part, (flow) => finder.add(flow, !ruleOf(flow)))
     await forEachInSlices(finder.find(found), () => {})
   }
   const rules = joinRules(found)
-  const [ruleOf, left] = [ends.judge([...existing, ...rules]), [] as SeenFlow[]]
+  const ruleOf = ends.judge([...existing, ...rules])
+  const left = [] as SeenFlow[]
   await forEachInSlices(seen, (flow) => ruleOf(flow) ?? left.push(flow))
   const problems = [...coverage.problems]
   const wider = widen ? [] : await widerRules(peers, [...existing, ...rules])
@@ -115,8 +118,10 @@ export async function egressSuggestionFor(collected: Collected): Promise<Suggest
   const found: EgressRules = { connections: [], allowedLookups: [], refusedLookups: [] }
   await forEachInSlices(egress.findRules(seen, existing, found), () => {})
   const rules = [...found.connections, ...found.allowedLookups, ...found.refusedLookups]
-  const [ruleOf, existingRuleOf] = [egress.judge([...existing, ...rules]), egress.judge(existing)]
-  const [left, gained] = [[] as SeenFlow[], [] as SeenFlow[]]
+  const ruleOf = egress.judge([...existing, ...rules])
+  const existingRuleOf = egress.judge(existing)
+  const left = [] as SeenFlow[]
+  const gained = [] as SeenFlow[]
   await forEachInSlices(seen, (flow) => {
     if (!ruleOf(flow)) left.push(flow)
     else if (!existingRuleOf(flow)) gained.push(flow)

@@ -231,7 +231,8 @@ interface Sent {
 
 /** Reads the evidence, which a workload can neither forge nor spoil by changing the frames at its own interface. */
 function readOutcome({ forwarding }: ProbeKernel, evidence: Evidence, { ids, target, frames, device }: Sent): Outcome {
-  const [passed, answered] = [forwarding.probeKeys("probes-passed"), forwarding.probeKeys("probes-answered")]
+  const passed = forwarding.probeKeys("probes-passed")
+  const answered = forwarding.probeKeys("probes-answered")
   const sightings = evidence.sightings()
   const seen = (id: ProbeId) => sightings.filter(({ nonce }) => nonce === id.nonce)
   const left = seen(ids.target).findLast(({ outgoing }) => outgoing)

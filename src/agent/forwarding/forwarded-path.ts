@@ -64,7 +64,8 @@ export class ForwardedPath {
 
   constructor(private readonly deps: ForwardedPathOptions) {
     const { clock, subject } = deps
-    const [probe, findCause] = [() => this.#probe(), () => this.#findCause()]
+    const probe = () => this.#probe()
+    const findCause = () => this.#findCause()
     this.#monitor = new Monitor({ clock, subject, idleMs: IDLE_PROBE_MS, probe, findCause })
     this.#pause = new Timer(clock, () => this.suspect())
   }

@@ -161,7 +161,8 @@ export class ForwardingMonitor implements Component {
     const outbound = opened.length > 0 ? forwarding.records("egress-passed-public") : []
     for (const { family, target, path } of this.#egress.values()) {
       const ofFamily = (records: ForwardingRecord[]) => records.filter((record) => record.family === family)
-      const [isOpened, ownAnswered] = [ofFamily(opened).length > 0, ofFamily(answered)]
+      const isOpened = ofFamily(opened).length > 0
+      const ownAnswered = ofFamily(answered)
       if (ownAnswered.length > 0) this.#egressProbes[family].noteAnswer()
       // Users' connections to other addresses say nothing about a target of `--egress-probe`.
       if (target !== null) {
@@ -185,7 +186,8 @@ export class ForwardingMonitor implements Component {
   #readPorts(): void {
     const { opened, answered } = this.#connections("ports")
     if (opened.length === 0) return
-    const [ofOpened, ofAnswered] = [recordFinder(opened), recordFinder(answered)]
+    const ofOpened = recordFinder(opened)
+    const ofAnswered = recordFinder(answered)
     for (const { port, path } of this.#ports.values()) {
       const ownAnswered = ofAnswered(port)
       if (ownAnswered.length > 0) path.sawAnswer(youngestMs(ownAnswered))

@@ -66,7 +66,8 @@ export class HostProber {
       // A probe would leave the host if the rule that stops it were missing.
       if (!forwarding.isRecording()) throw new Error(NOT_RECORDING)
       for (const pending of this.#pending) if (++pending.tries <= TRIES_MAX) this.#send(pending)
-      const [passed, local] = [forwarding.probeKeys("probes-passed"), forwarding.probeKeys("probes-local")]
+      const passed = forwarding.probeKeys("probes-passed")
+      const local = forwarding.probeKeys("probes-local")
       for (const pending of this.#pending) this.#settle(pending, passed, local)
     } catch (error) {
       for (const pending of this.#pending) this.#reject(pending, error)

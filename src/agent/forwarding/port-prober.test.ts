@@ -26,7 +26,8 @@ async function probe({
   isFull = false,
   recorded = (nonce: number) => nonce,
 }) {
-  const [clock, kernel] = [new ManualClock(), new FakeKernel()]
+  const clock = new ManualClock()
+  const kernel = new FakeKernel()
   kernel.forwarding.isRecording = () => isRecording
   let sent: PortProbes["probes"] = []
   kernel.forwarding.records = () => (isFull ? [{ family: 4, protocol: "udp", port: 0, ageMs: 0 }] : [])

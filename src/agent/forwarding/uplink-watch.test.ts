@@ -22,7 +22,8 @@ interface Host {
 
 /** Returns a watch whose probes and workloads have been answered, unless `first` says otherwise. */
 async function watched(peers = 1, first: Partial<Host> = {}) {
-  const [clock, kernel] = [new ManualClock(), new FakeKernel()]
+  const clock = new ManualClock()
+  const kernel = new FakeKernel()
   const way = { device: "uplink0", via: "192.0.2.254", leftAs: "192.0.2.1", from: SOURCE.address }
   const host: Host = { ...way, isSilent: false, arePeersRunning: true, ...first }
   const uplink = kernel.host.addLink(HOST_NAMESPACE, { name: "uplink0", addresses: new Set(["192.0.2.1/24"]) })
@@ -75,7 +76,8 @@ test.each(CHANGES)("lost connections after the change %j are a fault beyond the 
 
 test.each(CHANGES)("the change %j is no fault without a lasting loss", async (change) => {
   const { after } = await watched()
-  const [idle, brief] = [await after(change, "none"), await after({}, "lost", 2)]
+  const idle = await after(change, "none")
+  const brief = await after({}, "lost", 2)
   expect({ idle, brief, answered: await after({}, "answered") }).toEqual({ idle: null, brief: null, answered: null })
 })
 

@@ -73,7 +73,8 @@ export class UplinkWatch {
 
   /** Reports that connections to the outside have passed the host without an answer. Returns true if an outage begins. */
   sawUnanswered(): boolean {
-    const [at, hadOutage] = [this.deps.clock.monotonic(), this.#hasOutage()]
+    const at = this.deps.clock.monotonic()
+    const hadOutage = this.#hasOutage()
     const since = this.#loss && at - this.#loss.at < OUTAGE_KEPT_MS ? this.#loss.since : at
     this.#loss = { since, at }
     return !hadOutage && this.#hasOutage()

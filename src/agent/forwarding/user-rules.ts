@@ -34,7 +34,8 @@ export class UserRules implements Component {
   /** Rules that go while ovl's own stay in place were deleted on purpose, and are not missed. */
   follow({ family, fingerprints, wasReloaded }: UserRulesReading): void {
     this.#acceptIfRemoved()
-    const [before, found] = [this.#present[family], new Set(fingerprints)]
+    const before = this.#present[family]
+    const found = new Set(fingerprints)
     if (before.symmetricDifference(found).size === 0) return
     const vanished = wasReloaded ? [...before.difference(found)] : []
     if (vanished.length > 0)

@@ -11,7 +11,8 @@ import { saveIdentity } from "./identity.ts"
 
 const warnings: unknown[] = []
 let dataDir: string
-let [own, other] = ["", ""]
+let own = ""
+let other = ""
 /** A TLS server whose certificate is signed by the node's own certificate authority. */
 let ownServer: Bun.TCPSocketListener
 beforeAll(async () => {

@@ -14,7 +14,8 @@ const dataDir = mkdtempSync(join(tmpdir(), "ovl-guard-"))
 afterAll(() => rmSync(dataDir, { recursive: true }))
 
 const tenant = { id: "acme", name: "acme", maxNetworks: 1, maxEndpoints: null, created: "" }
-const [service, node] = [serviceRecord(1, RED), nodeRecord(NODE_1, "192.0.2.1")]
+const service = serviceRecord(1, RED)
+const node = nodeRecord(NODE_1, "192.0.2.1")
 
 test.each([
   ["a quota of services", "tenant", tenant, { ...tenant, maxServices: 1 }],
@@ -23,7 +24,8 @@ test.each([
   ["a drained node", "node", node, { ...node, drained: true }],
   ["a rotation", "rotation", null, { id: "authority" }],
 ])("version 0.3 is kept off the data directory while there is %s", (_what, type, known, newer) => {
-  const [clusterState, identity] = [new ClusterState(), { format: 1 } as Identity]
+  const clusterState = new ClusterState()
+  const identity = { format: 1 } as Identity
   const options = { dataDir, identity, clusterState, clock: new ManualClock(), log: silentLog }
   const guard = downgradeGuard({ ...options, hasRegistrations: () => false })
   const marked = [known, newer, known, newer, null].map((value, at) => {

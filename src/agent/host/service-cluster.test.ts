@@ -4,7 +4,9 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { forgetServiceCluster, recordServiceCluster, refuseSecondFounding } from "./service-cluster.ts"
 
-let [root, dataDir, path] = ["", "", ""]
+let root = ""
+let dataDir = ""
+let path = ""
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), "ovl-service-cluster-"))
   ;[dataDir, path] = [join(root, "data"), join(root, "etc/cluster.json")]

@@ -67,7 +67,8 @@ export class StateFiles {
 
   /** The names of a folder's files, including those of which only a damaged copy is left. */
   list(kind: StateFileKind): string[] {
-    let [folder, entries] = [this.dataDir, [] as string[]]
+    let folder = this.dataDir
+    let entries = [] as string[]
     for (const part of kind.path.split("/")) {
       folder = join(folder, part)
       this.damaged.findCopies(folder, kind)

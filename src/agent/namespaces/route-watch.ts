@@ -75,7 +75,8 @@ export class RouteWatch {
   }
 
   get fault(): RouteFault | null {
-    const [host, destination] = [this.#failureOf("host"), this.#failureOf("destination")]
+    const host = this.#failureOf("host")
+    const destination = this.#failureOf("destination")
     if (host) return { ...host, kind: this.path.known ? "host" : "filter" }
     return destination && { ...destination, kind: this.#servers.length > 0 ? "server" : "connections" }
   }
@@ -215,7 +216,8 @@ export class RouteWatch {
   async #findCause(source: WatchSource): Promise<FoundCause | null> {
     const { causes, kernel } = this.#deps
     if (!this.#silent) return null
-    const [{ to, protocol, port }, from] = [this.#silent, this.#addressOf(source)]
+    const { to, protocol, port } = this.#silent
+    const from = this.#addressOf(source)
     if (!from) return causes.find([{ to, protocol, port, from: null, netns: source.ns }])
     const host = kernel.diagnostics.route(HOST_NAMESPACE, to, null)?.source ?? from
     return causes.find([

@@ -25,7 +25,8 @@ const TRIAL: WatchSource = { ns: "/run/netns/trial", egress: EGRESS, isRouter: f
 const BLOCKED = `does not forward packets to ${LAN}`
 
 function world() {
-  const [clock, kernel] = [new ManualClock(), new FakeKernel()]
+  const clock = new ManualClock()
+  const kernel = new FakeKernel()
   const state = { forwards: true, isChanging: false }
   kernel.diagnostics.route = (ns) => ({
     device: ns === HOST_NAMESPACE ? "lan" : "eth1",
@@ -122,7 +123,8 @@ test.each([
   ["has never passed a probe", 0, "cannot be probed"],
   ["has ceased to forward", 500, null],
 ])("the offer of a standby that cannot be probed, to a node that %s", async (_, passingMs, why) => {
-  const [router, standby] = [world(), world()]
+  const router = world()
+  const standby = world()
   await router.run(ROUTER, passingMs)
   router.state.forwards = false
   await router.run(ROUTER)

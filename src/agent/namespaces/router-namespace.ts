@@ -216,7 +216,8 @@ export class RouterNamespace {
 
   /** Renews the router's lease on its LAN, if it has a lease. Call every few seconds. Never throws. */
   renew(): void {
-    const [{ endpoint }, lan] = [this, this.#written?.state.lan]
+    const { endpoint } = this
+    const lan = this.#written?.state.lan
     if (!endpoint || !lan?.isLeased) return
     const { kernel, clock, log } = this.#deps
     const options = { endpoint, device: lan.parent, sockets: kernel.sockets, clock, onSuperseded: () => this.program() }

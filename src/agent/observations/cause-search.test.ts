@@ -19,7 +19,8 @@ function setUp() {
 
 test("a search begins when the one before it has ended, also if that has failed", async () => {
   const { running, causes } = setUp()
-  const [first, second] = [causes.find([]), causes.find([])]
+  const first = causes.find([])
+  const second = causes.find([])
   await Bun.sleep(0)
   expect(running).toHaveLength(1)
   running[0]?.reject(new Error("no netlink"))

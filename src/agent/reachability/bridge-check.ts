@@ -88,7 +88,8 @@ export class BridgeCheck {
 
   /** Searches for what has stopped a frame of the last probe. */
   async findCause(): Promise<FoundCause | null> {
-    const [lost, netns] = [this.#lost, hiddenNamespace(this.#networkId)]
+    const lost = this.#lost
+    const netns = hiddenNamespace(this.#networkId)
     if (!lost) return null
     return this.#deps.causes.find([{ ...packetOf(lost), netns }], async () => this.#cross([lost]))
   }

@@ -110,7 +110,8 @@ test("a closed network gets only the probes that its rules pass, and is not call
 })
 
 test("a single workload is probed only against the vxlan device, if the network is on another node too", async () => {
-  const [alone, shared] = [start({ workloads: 1 }), start({ workloads: 1, remote: 1 })]
+  const alone = start({ workloads: 1 })
+  const shared = start({ workloads: 1, remote: 1 })
   for (const { pass } of [alone, shared]) await pass(BRIDGE_TURN_MS + 1)
   const legs = new Set(shared.probes.flat().map(({ entry, exit }) => `${entry.port} ${exit.port}`))
   expect({ alone: alone.seen().states, legs }).toEqual({ alone: [], legs: new Set(["veth2 vxlan1", "vxlan1 veth2"]) })

@@ -129,7 +129,8 @@ export class BridgeWatch {
     if (bridge.looksToSkip-- > 0) return
     const ports = [...clusterState.indexOfNode(nodeId).byNetwork.get(network.id)].length
     bridge.looksToSkip = Math.floor(ports / PORTS_READ_PER_LOOK)
-    const [before, now] = [bridge.activity, this.#activityOf(network.id)]
+    const before = bridge.activity
+    const now = this.#activityOf(network.id)
     bridge.activity = now
     if (!this.#atStart.delete(network.id) && now !== before) bridge.monitor.suspect()
   }

@@ -27,7 +27,8 @@ const EDNS = { udpBytes: 1_232, version: 0, dnssecOk: false }
 export function judgeEgress(host: Host, { endpointId, name, ...connection }: EgressQuestion): Verdict | null {
   const { edge } = host.dataplane
   const endpoints = endpointsBeside(host, endpointId)
-  const [netns, workload] = [endpoints.map(managedNamespace).find(Boolean), edge.workloadOf(endpointId)]
+  const netns = endpoints.map(managedNamespace).find(Boolean)
+  const workload = edge.workloadOf(endpointId)
   if (!netns || !workload) return null
   const device = host.kernel.diagnostics.route(netns, connection.address, null)?.device
   if (!device || device === "lo" || endpoints.some(({ ifname }) => ifname === device)) return null

@@ -85,7 +85,8 @@ function ownNameOf(clusterState: ClusterState, source: EndpointRecord, name: str
   const networks = workloadOf(clusterState, source).flatMap(
     ({ networkId }) => clusterState.networks.get(networkId) ?? [],
   )
-  const [ownNames, client] = [new OwnNames(clusterState), { workload: source.workload, networks }]
+  const ownNames = new OwnNames(clusterState)
+  const client = { workload: source.workload, networks }
   return ownNames.exactRecord(client, name) ?? ownNames.covering(client, name)
 }
 

@@ -70,7 +70,8 @@ export class PathList {
 
   #entries(self: NodeRecord): [string, PathFault][] {
     const { clusterState, monitor, clock } = this.#deps
-    const [before, now] = [this.#history, clock.monotonic()]
+    const before = this.#history
+    const now = clock.monotonic()
     this.#history = new Map()
     const ids = new Set([...Object.keys(self.paths ?? {}), ...monitor.shared().keys()])
     for (const id of this.#measured.keys()) if (!ids.has(id)) this.#measured.delete(id)
@@ -91,7 +92,8 @@ export class PathList {
   #entry(self: NodeRecord, peer: NodeRecord, now: number): PathFault {
     const { monitor, tunnel, fallback } = this.#deps
     const listed = { ...self.paths?.[peer.id], ...(!fallback && { tunnel: undefined }) }
-    const [history, shared] = [this.#history.get(peer.id)!, monitor.shared().get(peer.id)]
+    const history = this.#history.get(peer.id)!
+    const shared = monitor.shared().get(peer.id)
     if (!shared) {
       const isLasting = listed.tunnel === "used" && (isForwardedTo(self) || isForwardedTo(peer))
       return isLasting || now - history.sharedAt < UNSHARED_KEPT_MS ? listed : {}

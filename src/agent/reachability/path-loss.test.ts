@@ -8,7 +8,8 @@ const PATH = { peer: nodeRecord(NODE_2, "192.168.1.52"), way: "plain" } as const
 
 /** Returns the reported loss after each turn. Only the first turn has a gap, and each measures the next share. */
 async function reported(...shares: (number | null)[]): Promise<(number | null)[]> {
-  const [clock, found] = [new ManualClock(), [] as (number | null)[]]
+  const clock = new ManualClock()
+  const found = [] as (number | null)[]
   const takeGaps = () => new Map(found.length === 0 ? [[NODE_2, PATH.way]] : [])
   const loss = new PathLoss({ takeGaps, measureLoss: async () => shares[found.length] ?? null }, clock)
   for (const _ of shares) {

@@ -152,7 +152,8 @@ export class PathMonitor {
   /** Whether a path without a shared network should carry plain VXLAN, has not answered, and has no detour by the tunnel. */
   #isUnresolved(id: string): boolean {
     const { clusterState, nodeId } = this.#deps
-    const [self, peer] = [clusterState.nodes.get(nodeId), clusterState.nodes.get(id)]
+    const self = clusterState.nodes.get(nodeId)
+    const peer = clusterState.nodes.get(id)
     if (!self || !peer || this.#shared.has(id) || this.answeredAt(id) !== null) return false
     return mayBePlain(clusterState, self, peer) && ![self, peer].some(isForwardedTo) && !self.paths?.[id]?.tunnel
   }
@@ -281,7 +282,8 @@ function sharedByNode(clusterState: ClusterState, nodeId: string): Map<string, S
   const self = clusterState.nodes.get(nodeId)
   if (!self) return peers
   for (const [network, nodeIds] of sharedNetworks(clusterState, nodeId)) {
-    const [full, lowest] = [unhinderedMtu(clusterState, network, nodeId), lowestMtu(network)]
+    const full = unhinderedMtu(clusterState, network, nodeId)
+    const lowest = lowestMtu(network)
     for (const id of nodeIds) {
       const node = clusterState.nodes.get(id)
       if (id === nodeId || node?.state !== "member") continue

@@ -10,7 +10,8 @@ const SHUT = { small: false, full: false }
 const BLOCKED = { node: "h2", there: SHUT, back: SHUT, largest: null } as ProbeView
 
 function pair(ofPeer: Partial<NodeRecord>, more: Partial<PairFacts> = {}): PairFacts {
-  const [self, peer] = [nodeRecord(NODE_1, "192.168.1.51"), { ...nodeRecord(NODE_2, "10.0.0.2"), ...ofPeer }]
+  const self = nodeRecord(NODE_1, "192.168.1.51")
+  const peer = { ...nodeRecord(NODE_2, "10.0.0.2"), ...ofPeer }
   const clusterState = clusterStateOf({ nodes: [self, peer], networks: [], endpoints: [] })
   return {
     clusterState,

@@ -43,7 +43,8 @@ function isCarried(facts: PairFacts): boolean {
 }
 
 export function hasLoweredMtu(facts: PairFacts): boolean {
-  const [mtu, { plain }] = [listedMtu(facts), facts.shared]
+  const mtu = listedMtu(facts)
+  const { plain } = facts.shared
   return plain !== undefined && Number.isFinite(mtu) && mtu >= plain.lowestMtu
 }
 

@@ -124,7 +124,8 @@ export function listedMtu({ clusterState, self, peer }: PairFacts): number {
 }
 
 function narrowRemedy(facts: PairFacts): string {
-  const [mtu, { shared }] = [listedMtu(facts), facts]
+  const mtu = listedMtu(facts)
+  const { shared } = facts
   if (!Number.isFinite(mtu)) return ""
   return mtu < (shared.plain?.lowestMtu ?? 0)
     ? "; a network with --mtu or IPv6 keeps a larger MTU, and without WireGuard its TCP can hang"

@@ -98,7 +98,8 @@ export class Paths {
     const doubtful = [...others].filter((id) => clusterState.alive.has(id) && this.#isDoubtful(id))
     if (doubtful.length === 0 || !tunnel?.hasWireguard()) return
     const isOpen = (id: string) => {
-      const [self, peer] = [clusterState.nodes.get(nodeId), clusterState.nodes.get(id)]
+      const self = clusterState.nodes.get(nodeId)
+      const peer = clusterState.nodes.get(id)
       if (!this.#monitor.shared().get(id)?.plain) return false
       if (self?.paths?.[id]?.tunnel === "used") return !(self.tunnel?.probeKey && peer?.tunnel?.probeKey)
       return this.#monitor.finding(id)?.isBlocked ?? true
@@ -171,10 +172,8 @@ export class Paths {
       const peer = clusterState.nodes.get(id)
       if (!self || !peer) return []
       const shared = this.#monitor.shared().get(id) ?? { hasSecure: false, hasPlain: false }
-      const [isBlockedInTunnel, isSecureBlocked] = [
-        this.#tunnelled.tunnel.isBlocked(id),
-        this.#tunnelled.secure.isBlocked(id),
-      ]
+      const isBlockedInTunnel = this.#tunnelled.tunnel.isBlocked(id)
+      const isSecureBlocked = this.#tunnelled.secure.isBlocked(id)
       const found = {
         faults: this.#monitor.faults(id),
         isBlockedInTunnel,

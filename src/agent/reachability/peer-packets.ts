@@ -44,7 +44,8 @@ function packetsInTunnel({ tunnel: own }: NodeRecord, { tunnel: other }: NodeRec
 /** Returns the packets of the connections that either node opens to the other, if that is a server. */
 export function controlPackets(self: NodeRecord, peer: NodeRecord): SoughtPacket[] {
   const packets: SoughtPacket[] = []
-  const [own, other] = [listenerOf(self), listenerOf(peer)]
+  const own = listenerOf(self)
+  const other = listenerOf(peer)
   const isDirect = (address: string) => familyOf(address) === familyOf(self.address)
   const arriving = { protocol: "tcp", to: self.address, arrivesAt: true } as const
   if (other) packets.push({ protocol: "tcp", from: null, nodeAddress: self.address, to: other.host, port: other.port })

@@ -315,7 +315,8 @@ export class Prober {
     }
     const isLimit = async (size: number) => !(await passes(size + 1, CONFIRM_TRIES)) && passes(size, CONFIRM_TRIES)
     if (known !== undefined && known < full && (await isLimit(known))) return known
-    let [low, high] = [PROBE_SMALL_BYTES, full]
+    let low = PROBE_SMALL_BYTES
+    let high = full
     while (high - low > 1 && !this.#closed) {
       const size = Math.floor((low + high) / 2)
       if (await passes(size, SEARCH_TRIES)) low = size

@@ -7,7 +7,8 @@ const PEER = nodeRecord(NODE_2, "192.168.1.52")
 
 /** Whether the pair counts as blocked after each result. Null: the peer's daemon takes no part. */
 async function verdicts(results: (boolean | null)[], hasHellos = true): Promise<boolean[]> {
-  const [clock, found] = [new ManualClock(), [] as boolean[]]
+  const clock = new ManualClock()
+  const found = [] as boolean[]
   let result: boolean | null = null
   const passesInTunnel = async () => new Map(result === null ? [] : [[PEER.id, result]])
   const vxlan = new TunnelledVxlan({ passesInTunnel }, clock, "tunnel")

@@ -41,7 +41,8 @@ export function readInside(
     const endpoint = clusterState.endpoints.get(endpointId)
     if (endpoint?.nodeId !== nodeId || endpoint.netns === null) return []
     const { netns, ifname, networkId } = endpoint
-    const [observed, network] = [kernel.observeInterface(netns, ifname), clusterState.networks.get(networkId)]
+    const observed = kernel.observeInterface(netns, ifname)
+    const network = clusterState.networks.get(networkId)
     if (!observed || !network) return []
     const routed = request.to.flatMap((to) => {
       const route = kernel.diagnostics.route(netns, to, namespaceSource(endpoint, to))

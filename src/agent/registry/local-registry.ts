@@ -204,7 +204,8 @@ export class LocalRegistry implements Component {
   }
 
   #addStatus(draft: Entries, id: string): void {
-    const [spec, running] = [draft.check(id), this.#running.get(id)]
+    const spec = draft.check(id)
+    const running = this.#running.get(id)
     if (!spec || !running) return
     const { check, run } = spec
     if (running.isOverdue && check.ServiceID !== "") draft.removeInstance(check.ServiceID)

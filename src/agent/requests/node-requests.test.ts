@@ -74,7 +74,8 @@ test("a probe waits for the next heartbeat, and a node that fails reports nothin
 test("without a leader a query ends in time, and a ping has the error of its call", async () => {
   const election = Promise.withResolvers<never>()
   const alone = start("a", { ...broker.calls, queryRound: () => election.promise, pingRound: () => election.promise })
-  const [query, ping] = [alone.call(["b"], "kernel", "red"), alone.call(["b"], "ping", { b: [] })]
+  const query = alone.call(["b"], "kernel", "red")
+  const ping = alone.call(["b"], "ping", { b: [] })
   clock.advance(4_500)
   expect((await query).get("b")).toEqual({ failure: "the leader cannot be reached", atLeader: true })
   election.reject(new Error("no leader"))
@@ -101,7 +102,8 @@ test("a stream has the bytes of the nodes that take part, and names the others",
 test("a tenant's requests that hang hold up neither another tenant nor an administrator", async () => {
   const versions = { a: "0.4.0", b: "0.4.0" }
   broker = new RequestBroker(clock)
-  const [asker, target] = [start("a", broker.calls, versions), start("b", broker.calls, versions)]
+  const asker = start("a", broker.calls, versions)
+  const target = start("b", broker.calls, versions)
   target.handle("finishTrace", (_token, { share }) => (share === "acme" ? new Promise(() => {}) : Promise.resolve([])))
   target.poll()
   const finish = async (share: string) => (await asker.of(share).call(["b"], "finishTrace", TOKEN)).get("b")

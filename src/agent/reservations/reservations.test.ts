@@ -23,7 +23,8 @@ afterEach(() => rmSync(dataDir, { recursive: true }))
 
 /** A node with one stopped container, before it has the cluster state. */
 function world() {
-  const [clock, clusterState] = [new ManualClock(), new ClusterState()]
+  const clock = new ManualClock()
+  const clusterState = new ClusterState()
   const server = { isUp: true, refusal: null as OvlError | null }
   const reserveAddresses = async () => {
     if (server.refusal) throw server.refusal

@@ -12,7 +12,8 @@ import {
 import type { Identity } from "../host/identity.ts"
 import { pinnedKeys } from "./key-pins.ts"
 
-const [old, next] = [await createAuthority(), await createAuthority()]
+const old = await createAuthority()
+const next = await createAuthority()
 
 async function certify(authority: Authority, role: Role) {
   const peer = { nodeId: role, name: role, role }
@@ -38,7 +39,8 @@ test.each(["server", "client"] as const)("a %s's real, forged and new certificat
 })
 
 test.each(["server", "client"] as const)("a %s's connection from before the last rotation stays open", async (role) => {
-  const [earlier, forged] = [await certify(await createAuthority(), role), await certify(old, role)]
+  const earlier = await certify(await createAuthority(), role)
+  const forged = await certify(old, role)
   const accepted = (recorded: string | null, isOpen: boolean, { peer, pem } = earlier) => {
     const rotation = { oldCaPem: old.certPem, serverKeys: Object.fromEntries(recorded ? [["server", recorded]] : []) }
     const identity = { certPem: "", keyPem: "", caPem: old.certPem, rotation, formerAuthorities: ["earlier"] }

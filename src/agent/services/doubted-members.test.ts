@@ -8,7 +8,8 @@ import { healthIn, membersOf } from "../../model/services/members.ts"
 import { memberId } from "../../model/services/service.ts"
 
 const web = serviceRecord(1, RED, { select: "any" })
-const [own, far] = [endpointRecord(1, RED, NODE_1, "10.65.10.2/24"), endpointRecord(2, RED, NODE_2, "10.65.10.3/24")]
+const own = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
+const far = endpointRecord(2, RED, NODE_2, "10.65.10.3/24")
 
 /** Returns a cluster state with two nodes that have one endpoint each. Neither node counts as alive. */
 function clusterStateOfBoth(): ClusterState {

@@ -38,7 +38,8 @@ test.each([
 })
 
 test("the newest member with settings defines the service; one of a failed node only if the service exists", () => {
-  const [old, newer] = [member(1, { port: "80" }), member(2, { port: "81" }, { nodeId: NODE_2 })]
+  const old = member(1, { port: "80" })
+  const newer = member(2, { port: "81" }, { nodeId: NODE_2 })
   const clusterState = world(old, newer, member(3, { name: "web" }), member(4, { port: "82" }, { networkId: GREEN }))
   expect(definingMember(clusterState, RED, "web")).toBe(old)
   const value = serviceRecord(1, RED, { name: "web" })

@@ -39,7 +39,8 @@ function member(isPassing: boolean, { id: endpointId, netnsId } = own, serviceId
 }
 
 function world(...first: Change[]) {
-  const [clock, clusterState] = [new ManualClock(), new ClusterState()]
+  const clock = new ManualClock()
+  const clusterState = new ClusterState()
   const serviceTracker = new ServiceTracker(clusterState)
   const state = {
     isPassing: true,

@@ -45,7 +45,8 @@ export async function probeAll(
   signal: AbortSignal,
 ): Promise<MemberProbeResult | null> {
   const results = await Promise.all(targets.map((target) => probeOne(target, signal)))
-  const [passing, at] = [results.find((each) => each?.isPassing), results.findIndex((each) => !each?.isPassing)]
+  const passing = results.find((each) => each?.isPassing)
+  const at = results.findIndex((each) => !each?.isPassing)
   if (!passing) return results.every((each) => each !== null) ? failureOf(results, targets) : null
   if (at < 0) return passing
   // Probe the failed address again: a starting program may have opened its port between the two probes.

@@ -52,7 +52,8 @@ type Way = Pick<PeerPath, "newest"> & { secure: boolean; vtep: string | null; pr
 
 export function peerPaths(view: PathsView): PeerPath[] {
   const paths = new Map<string, PeerPath>()
-  const [findWay, ways] = [wayFinder(view), new Map<string, Way | undefined>()]
+  const findWay = wayFinder(view)
+  const ways = new Map<string, Way | undefined>()
   // The way to a node is cached per network and node, so only the kernel probe of the first service is used.
   const wayTo = (service: ServiceRecord, nodeId: string) =>
     ways.getOrInsertComputed(`${service.networkId} ${nodeId} ${service.publish.length > 0}`, () =>
@@ -106,11 +107,14 @@ function wayFinder({ clusterState, self, transits }: PathsView) {
     return { secure: transit.secure, vtep, probes: [transitProbe(transit, number)], newest: undefined }
   }
   return (service: ServiceRecord, nodeId: string): Way | undefined => {
-    const [network, node] = [clusterState.networks.get(service.networkId), clusterState.nodes.get(nodeId)]
+    const network = clusterState.networks.get(service.networkId)
+    const node = clusterState.nodes.get(nodeId)
     if (!network || node?.state !== "member") return undefined
-    const [endpoints, published] = [own.get(network.id), byTransit(service, network, node)]
+    const endpoints = own.get(network.id)
+    const published = byTransit(service, network, node)
     if (!endpoints) return published
-    const [ip, vtep] = [service.vips[0]!, vtepOf(clusterState, network, self, node)]
+    const ip = service.vips[0]!
+    const vtep = vtepOf(clusterState, network, self, node)
     const probeFrom = ({ mac }: EndpointRecord): KernelProbe => ({
       vni: network.vni,
       source: { mac, ip },

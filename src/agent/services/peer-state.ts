@@ -172,7 +172,8 @@ export class PeerState {
    * verdicts: all, those confirmed by a second comparison, or only those that are verdicts already.
    */
   #compare(clusterState: ClusterState, counts: "all" | "confirmed" | "known"): void {
-    const [suspects, verdicts] = [new Set<string>(), new Map<string, Verdict>()]
+    const suspects = new Set<string>()
+    const verdicts = new Map<string, Verdict>()
     for (const { service, endpoint, isStandby } of this.path.members) {
       if (isStandby) continue
       const id = memberId(service.id, endpoint.id)
@@ -196,7 +197,8 @@ export class PeerState {
       const output = "its node says that it does not answer in time; no server has that yet"
       return { isPassing: false, isStalled: true, failsIn: this.#passing.get(stalled), output }
     }
-    const [isPassing, failsIn] = [this.#passing.has(tag), this.#passing.get(tag)]
+    const isPassing = this.#passing.has(tag)
+    const failsIn = this.#passing.get(tag)
     const result = isPassing ? (failsIn ? `passes, but not in IPv${failsIn}` : "passes") : "does not pass"
     return { isPassing, failsIn, output: `its node says that it ${result}; no server has that yet` }
   }

@@ -16,9 +16,11 @@ const SECOND_MS = ASK_TURNS * TURN_MS
 
 /** Sets up two nodes: this node has one service member, and the other node has `count` members. */
 function world(count: number, saved: string[] | null = null, services = [web]) {
-  const [clock, clusterState] = [new ManualClock(), new ClusterState()]
+  const clock = new ManualClock()
+  const clusterState = new ClusterState()
   const serviceTracker = new ServiceTracker(clusterState)
-  const [self, other] = [nodeRecord(NODE_1, "192.0.2.1"), nodeRecord(NODE_2, "192.0.2.2")]
+  const self = nodeRecord(NODE_1, "192.0.2.1")
+  const other = nodeRecord(NODE_2, "192.0.2.2")
   const remote = Array.from({ length: count }, (_, at) => endpointRecord(2 + at, RED, NODE_2, `10.65.10.${3 + at}/24`))
   const state = {
     runs: saved === null,

@@ -167,7 +167,8 @@ export class PeerWatch implements Component {
     if (!this.#isOutdated || !self) return
     this.#isOutdated = false
     this.#turnsSinceUpdate = 0
-    const [before, placed] = [this.#peers, this.#byPlace]
+    const before = this.#peers
+    const placed = this.#byPlace
     const all = peerPaths({ clusterState, self, services: serviceTracker.services.values(), transits: transits() })
     const paths = all.filter(({ vtep }) => canReceive(vtep))
     const isFirst = !this.#hasPeersOfClusterState

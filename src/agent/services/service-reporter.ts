@@ -69,10 +69,8 @@ export class ServiceReporter implements Component {
     const { service } = (after ?? before)!
     const verb = after ? (before ? "updated" : "created") : "removed"
     const fields = { ...this.#names(service), vip: service.vips[0]!, id: service.id }
-    const [message, tenant] = [
-      `service ${service.name} at ${fields.vip} on ${fields.network} ${verb}`,
-      this.#tenantOf(service),
-    ]
+    const message = `service ${service.name} at ${fields.vip} on ${fields.network} ${verb}`
+    const tenant = this.#tenantOf(service)
     this.#waiting.push(() => this.#deps.events.emit(`service_${verb}`, message, fields, tenant))
   }
 
@@ -81,7 +79,8 @@ export class ServiceReporter implements Component {
     const known = (member: Member) =>
       member.health === "critical" && member.output === NOT_CHECKED ? null : member.health
     const earlier = new Map(before?.members.map((member) => [member.endpoint.id, known(member)]))
-    const [names, tenant] = [this.#names(after.service), this.#tenantOf(after.service)]
+    const names = this.#names(after.service)
+    const tenant = this.#tenantOf(after.service)
     for (const member of after.members) {
       const { endpoint, health, output } = member
       if (known(member) === null || earlier.get(endpoint.id) === health) continue

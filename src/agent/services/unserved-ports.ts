@@ -47,7 +47,8 @@ export class UnservedPorts {
   }
 
   #socketsOf(endpoint: EndpointRecord, netns: string): readonly ListeningPort[] {
-    const [now, last] = [this.deps.clock.monotonic(), this.#readings.get(endpoint)]
+    const now = this.deps.clock.monotonic()
+    const last = this.#readings.get(endpoint)
     if (last && now < last.nextAt) return last.sockets
     const sockets = tryOr([], () => this.deps.diagnostics.listeningPorts(netns))
     const firstAt = last?.firstAt ?? now

@@ -57,7 +57,8 @@ export async function leaderSkewProblems(
 
 /** Describes how this host's clock differs from another, or returns null. The duration of the call never counts. */
 function differenceTo(other: number, sent: number, received: number): string | null {
-  const [behindMs, aheadMs] = [other - received, sent - other]
+  const behindMs = other - received
+  const aheadMs = sent - other
   const skewMs = Math.max(behindMs, aheadMs)
   return skewMs < CLOCK_SKEW_MAX_MS ? null : `${spanText(skewMs)} ${aheadMs > 0 ? "ahead of" : "behind"}`
 }

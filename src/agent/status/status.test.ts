@@ -167,7 +167,8 @@ test("a cluster that rejects this node differs from one that is unreachable", ()
 })
 
 test("kernel not in sync: degraded", () => {
-  const [message, since] = ["links: vxlan1 cannot be made", "2026-01-01T00:00:00.000Z"]
+  const message = "links: vxlan1 cannot be made"
+  const since = "2026-01-01T00:00:00.000Z"
   const kernel = {
     ...facts({}).kernel,
     inSync: false,

@@ -83,7 +83,8 @@ describe("the store", () => {
 
 describe("the directories", () => {
   const root = mkdtempSync(join(tmpdir(), "ovl-writes-"))
-  const [dataDir, runDir] = [join(root, "data"), join(root, "run")]
+  const dataDir = join(root, "data")
+  const runDir = join(root, "run")
   beforeEach(() => {
     for (const path of [dataDir, join(runDir, "workloads")]) mkdirSync(path, { recursive: true })
     writeFileSync(join(dataDir, "node.json"), "")

@@ -64,7 +64,9 @@ function isUnansweredDatagram({ plan, source, target }: TraceFacts, there: reado
  * an ICMP error counts as a broken step.
  */
 function afterArrival(facts: TraceFacts, there: readonly Step[]): Cause {
-  const [{ plan }, target, step] = [facts, facts.target!, there.length - 1]
+  const { plan } = facts
+  const target = facts.target!
+  const step = there.length - 1
   const refusal = target.onward?.refusal ? { step, ...target.onward.refusal } : refusalIn(target, step)
   if (refusal) return refusal
   const { inner } = plan.ports!

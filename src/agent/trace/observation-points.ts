@@ -89,7 +89,9 @@ export class ObservationPoints {
     const inner = bytes.subarray(vxlan?.innerAt ?? 0)
     const mark = this.#marks.read(inner, netns === HOST_NAMESPACE && !vxlan)
     if (!mark || (vxlan && end.task.way === "egress")) return
-    const [{ kind }, { ttl, port }, packet] = [mark, readTtlAndPort(inner), end.task.leg?.packet]
+    const { kind } = mark
+    const { ttl, port } = readTtlAndPort(inner)
+    const packet = end.task.leg?.packet
     if (packet?.kind === kind && ttl > packet.ttl) return
     const device = this.#captures.get(netns)!.interfaceName(interfaceIndex) ?? ""
     if (kind !== "error" && !vxlan && workloadNamespaces(end).includes(netns)) {

@@ -108,7 +108,8 @@ class PortPath {
       const detail = `${node} passes the packet to no member of ${service.name}: it has none that passes, its firewall drops the packet, or the member does not answer ARP`
       return this.#break(translation, { code: "trace_service", detail, hint: "ovl doctor" })
     }
-    const [name, port] = [member?.workload ?? delivery.to, delivery.port!]
+    const name = member?.workload ?? delivery.to
+    const port = delivery.port!
     this.#pass(translation, `${service.name} leads to ${member?.name ?? "no member"} at ${delivery.to} port ${port}`)
     const last = this.#hop(node, delivery.device, WHY.port, delivery)
     const hint = `ovl capture ${name} port ${port}`
@@ -128,7 +129,9 @@ class PortPath {
 
   #back(entry: PortReport, { seen }: PortReport, node: string, transit: string): Path {
     const back = (hop: TraceHop): TraceHop => ({ ...hop, direction: "back" })
-    const [answer, sent, received] = [seen.answer!, seen.answerToTransit, entry.seen.answerFromTransit]
+    const answer = seen.answer!
+    const sent = seen.answerToTransit
+    const received = entry.seen.answerFromTransit
     this.#pass(back(this.#hop(node, answer.device, WHY.port, answer)), `${addresses(answer)} is the answer`)
     const leaving = back(this.#hop(node, transit, WHY.transit, sent))
     if (!sent)

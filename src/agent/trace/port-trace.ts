@@ -23,7 +23,8 @@ import type { RunContext } from "./trace-run.ts"
  */
 export async function traceHostPort(context: RunContext, plan: TracePlan, follow: () => Promise<Path>): Promise<Path> {
   const { clusterState, flow, random } = context
-  const [entry, { protocol, called: port }] = [plan.host!, plan.ports!]
+  const entry = plan.host!
+  const { protocol, called: port } = plan.ports!
   const service = servicesOn(clusterState, entry).find((each) => publishes(each, plan))
   if (!service) return withoutPublisher(clusterState, plan, await follow())
   const ids = { networkId: service.networkId, serviceId: service.id, entryId: entry.id }

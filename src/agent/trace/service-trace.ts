@@ -49,7 +49,8 @@ export async function traceService(
   request: TraceRequest,
   traceAddress: (request: TraceRequest) => Promise<Path>,
 ): Promise<Path> {
-  const [{ clusterState }, { service, source, vip }] = [context, target]
+  const { clusterState } = context
+  const { service, source, vip } = target
   const network = clusterState.nameOf("networks", service.networkId)
   const inspect = `ovl service inspect ${service.name}.${network}`
   const members = membersOf(clusterState, service, context.findings).map((member) => ({

@@ -92,7 +92,8 @@ export async function run(
     const end = ends.find((each) => each.role === role)
     return end && endpoint ? { ...end, node: nodeOf(endpoint), workload: endpoint.workload } : null
   }
-  const [sender, receiver] = [sideOf("source", source), sideOf("target", target)]
+  const sender = sideOf("source", source)
+  const receiver = sideOf("target", target)
   if (failures.has(origin.nodeId)) throw cannotSend(origin.name, silenceOf(origin))
   if (!sender) throw cannotSend(source.name, silenceOf(source))
   const silent = target && !receiver ? silenceOf(target) : null

@@ -188,7 +188,9 @@ class Watch {
 
   /** Repeats the packets until the largest is answered. For a leg of a routed path, it sends for all of `waitMs`. */
   async #send(): Promise<void> {
-    const [{ clock, kernel }, task, sender] = [this.#host, this.#task, this.#sender]
+    const { clock, kernel } = this.#host
+    const task = this.#task
+    const sender = this.#sender
     if (sender === null) return
     const until = clock.monotonic() + task.waitMs
     for (let sendAt = 0; clock.monotonic() < until; await sleep(clock, READ_MS)) {
@@ -232,7 +234,8 @@ function senderOf({ clusterState, nodeId }: TraceHost, task: TraceTask, [end]: r
     return netns === null ? null : { ...task.leg.origin, netns, source: namespaceSource(origin!, task.leg.origin.to) }
   }
   if (end?.role !== "source" || end.netns === null || end.route === null) return null
-  const [source, port] = [namespaceSource(end.endpoint, task.to), task.ports?.called ?? null]
+  const source = namespaceSource(end.endpoint, task.to)
+  const port = task.ports?.called ?? null
   return { netns: end.netns, from: end.route.source ?? task.from, to: task.to, port, source }
 }
 
@@ -241,7 +244,8 @@ function senderOf({ clusterState, nodeId }: TraceHost, task: TraceTask, [end]: r
  * interface; the checks of routes, MTU and rules then say why.
  */
 function sendMarks(sockets: PacketSockets, { netns, from, to, port, source }: Sender, task: TraceTask): void {
-  const [token, family] = [Buffer.from(task.token, "hex"), familyOf(to)]
+  const token = Buffer.from(task.token, "hex")
+  const family = familyOf(to)
   if (port !== null) {
     const protocol = task.ports?.protocol ?? "tcp"
     const encode = protocol === "udp" ? encodeDatagramMark : encodeSynMark

@@ -7,7 +7,8 @@ import { DeviceSync, type DeviceSyncOptions } from "./device-sync.ts"
 import { HOLDS_MAX } from "./endpoint-hold.ts"
 import { HANDSHAKE_BYTES, ONE_WAY_AFTER_MS } from "./handshake-turns.ts"
 
-const [RELAYED, DIRECT] = ["247.111.0.2:4794", "203.0.113.2:4794"]
+const RELAYED = "247.111.0.2:4794"
+const DIRECT = "203.0.113.2:4794"
 const CONFIG = { publicKey: "peer", allowedIps: ["247.110.0.2/32"], keepaliveSeconds: 25 }
 const DESIRED: DesiredPeer = { ...CONFIG, endpoint: DIRECT, isVerified: true, turn: "first", instance: "1" }
 

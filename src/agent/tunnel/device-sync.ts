@@ -192,7 +192,8 @@ export class DeviceSync {
     const { kernel, name } = this.#deps
     // Remove the routes first: a device that is being deleted drops packets routed to it.
     if (this.device && this.#settings) {
-      const [device, settings] = [this.device, { ...this.#settings, routes: [] }]
+      const device = this.device
+      const settings = { ...this.#settings, routes: [] }
       this.device = this.#settings = null
       this.peers = new Map()
       device.ensureSettings(settings)

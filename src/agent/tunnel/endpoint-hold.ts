@@ -37,7 +37,8 @@ export class EndpointHold {
 
   /** Starts a hold for each verified endpoint that the device has set back. Call after each reading of the device. */
   update(desired: readonly DesiredPeer[], observed: ReadonlyMap<string, ObservedPeer>): void {
-    const [before, now] = [this.#verified, this.clock.monotonic()]
+    const before = this.#verified
+    const now = this.clock.monotonic()
     this.#verified = new Map()
     for (const { publicKey, endpoint, isVerified } of desired) {
       if (!isVerified || endpoint === null) continue
@@ -59,7 +60,8 @@ export class EndpointHold {
 
   /** Rewrites the held endpoints without pause for `SLICE_MS`. */
   async write(device: Pick<WireguardDevice, "configure">): Promise<void> {
-    const [peers, end] = [this.held(), this.clock.monotonic() + SLICE_MS]
+    const peers = this.held()
+    const end = this.clock.monotonic() + SLICE_MS
     while (peers.length > 0 && this.clock.monotonic() < end) {
       await device.configure({ peers })
       await nextTurn()

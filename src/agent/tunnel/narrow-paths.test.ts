@@ -66,13 +66,15 @@ test("a relayed peer's smaller packets are merged unless the path to the relay i
 })
 
 test("a low MTU outlasts the kernel's memory of it for a while, but not a change of the endpoint", () => {
-  let [mtu, sentBytes] = [1400, 0]
+  let mtu = 1400
+  let sentBytes = 0
   const paths = new NarrowPaths(() => mtu)
   const find = (now: number, endpoint = "192.0.2.2:4794") =>
     paths.find([peerAt(PEER, endpoint, { sentBytes: ++sentBytes })], settingsWith(), now).narrow
   find(0)
   mtu = 1500
-  const [held, ended] = [find(LOW_MTU_HOLD_MS - 1), find(LOW_MTU_HOLD_MS)]
+  const held = find(LOW_MTU_HOLD_MS - 1)
+  const ended = find(LOW_MTU_HOLD_MS)
   mtu = 1400
   find(LOW_MTU_HOLD_MS)
   mtu = 1500

@@ -23,7 +23,10 @@ const IDS = [NODE_1, NODE_2, HOME, LAPTOP]
  * some hops apart.
  */
 const OUTSIDE = ["192.168.1.51:4794", "192.168.1.52:4794", "203.0.113.3:4794", "203.0.113.4:4794"]
-const [S1, S2, A, B] = [0, 1, 2, 3]
+const S1 = 0
+const S2 = 1
+const A = 2
+const B = 3
 const FAILOVER_MS = (LOST_MAX + 1) * PROBE_INTERVAL_MS.fast
 
 /**

@@ -173,7 +173,8 @@ export class PathFinder {
 
   #newPair(peer: TunnelPeer, now: number): Pair {
     const traversal = new NatTraversal(initiates(this.#topology!, peer), randomHex(this.#deps.random, 32), now)
-    const [paths, requests] = [new PairPaths(peer, now), new BindingRequests()]
+    const paths = new PairPaths(peer, now)
+    const requests = new BindingRequests()
     const own = { recent: 0, carried: 0 }
     return { peer, paths, traversal, requests, lastPassthrough: null, bytes: 0, own, trafficUntil: 0, linkUntil: 0 }
   }
@@ -294,7 +295,8 @@ export class PathFinder {
     if (probe.kind === "bind") return void (destination && this.#answerBinding(peer, probe, source, destination))
     if (probe.kind === "bound") return this.#takeBinding(peer, probe)
     const { target, sentAt } = probe
-    const [pair, now] = [this.#pairs.get(peer.id), this.#deps.clock.monotonic()]
+    const pair = this.#pairs.get(peer.id)
+    const now = this.#deps.clock.monotonic()
     const tls = isRelayed(source) && isLinkEndpoint(this.#legOf(source)?.endpoint ?? "")
     if (probe.kind === "answer") {
       if (!pair || now - sentAt > ANSWER_AGE_MAX_MS) return
@@ -402,7 +404,8 @@ export class PathFinder {
   takeHello(nodeId: string, { seen, offer }: Hello, bytes: number): void {
     if (seen && nodeId === this.#topology?.relays[0]?.id) this.#seenByRelay = seen
     this.countOwnPacket(nodeId, bytes)
-    const [pair, now] = [this.#pairs.get(nodeId), this.#deps.clock.monotonic()]
+    const pair = this.#pairs.get(nodeId)
+    const now = this.#deps.clock.monotonic()
     if (!pair || !offer) return
     for (const target of pair.traversal.takeOffer(offer, this.#ownEndpoints, now))
       if (pair.paths.takeHint(target, now)) this.#ask(pair, target)

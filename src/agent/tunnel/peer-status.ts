@@ -131,7 +131,8 @@ function whyRelayed(topology: Topology, status: PeerStatus): { why: string; hint
   const names = `${topology.self.name} and ${peer.name}`
   const port = `UDP port ${TUNNEL_PORT}`
   if (usesTls(status) && isRelayed(observed.endpoint ?? "")) {
-    const [end, relay] = [chosen?.overLink === "self" ? topology.self.name : peer.name, relayName(topology, status)]
+    const end = chosen?.overLink === "self" ? topology.self.name : peer.name
+    const relay = relayName(topology, status)
     return { why: `no UDP passes between ${end} and ${relay}`, hint: `allow ${port} to ${relay}`, isFault: true }
   }
   if (peer.candidates.length === 0)
@@ -150,7 +151,8 @@ function whyRelayed(topology: Topology, status: PeerStatus): { why: string; hint
 function nestingNote(topology: Topology, status: PeerStatus): string {
   const { peer, observed } = status
   if (!isRelayed(observed.endpoint ?? "") || usesTls(status)) return ""
-  const [id, name] = [relayOf(topology, observed.endpoint!)?.id ?? "", relayName(topology, status)]
+  const id = relayOf(topology, observed.endpoint!)?.id ?? ""
+  const name = relayName(topology, status)
   const nested = `the packets are nested, and the relay ${name} is faster`
   if (!passingRelays(peer).some((relay) => relay.id === id))
     return `; ${nested} once it and both nodes run version ${FEATURES.passthrough}`

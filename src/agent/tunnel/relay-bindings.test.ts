@@ -32,7 +32,8 @@ class Relay {
   }
 
   restart(isSynced = true): void {
-    const [wake, onRepair] = [async () => this.sync(), (objects: readonly string[]) => this.repairs.push(...objects)]
+    const wake = async () => this.sync()
+    const onRepair = (objects: readonly string[]) => this.repairs.push(...objects)
     this.#bindings = new RelayBindings({
       driver: this.driver,
       clock: this.clock,
@@ -86,7 +87,8 @@ test("packets pass only after both nodes have asked", async () => {
 test("a cookie binds no other source, and none after some minutes", async () => {
   const relay = await new Relay().pair()
   const elsewhere = "198.51.100.9:4794"
-  const [own, old] = [await relay.request(HOME, LAPTOP), await relay.send(HOME, LAPTOP, elsewhere)]
+  const own = await relay.request(HOME, LAPTOP)
+  const old = await relay.send(HOME, LAPTOP, elsewhere)
   relay.clock.advance(CHANGE_INTERVAL_MS)
   await relay.send(HOME, LAPTOP, elsewhere, own!.cookie)
   relay.clock.advance(120_000)
@@ -178,7 +180,8 @@ test("a kernel that refuses the table fails no reconcile, and no node is told th
 
 test("a refused table is reported while the relay has two nodes to serve, until a write succeeds", () => {
   const relay = new Relay()
-  const [topology, passThrough] = [relay.topology, relay.driver.passThrough]
+  const topology = relay.topology
+  const passThrough = relay.driver.passThrough
   const failureWith = (peers: Topology["peers"]) => {
     relay.topology = { ...topology, peers }
     relay.sync({ recheck: true })
@@ -187,7 +190,8 @@ test("a refused table is reported while the relay has two nodes to serve, until 
   relay.driver.passThrough = () => {
     throw new Error("not supported")
   }
-  const [onePeer, allPeers] = [failureWith(topology.peers.slice(0, 1)), failureWith(topology.peers)]
+  const onePeer = failureWith(topology.peers.slice(0, 1))
+  const allPeers = failureWith(topology.peers)
   relay.driver.passThrough = passThrough
   const mended = failureWith(topology.peers)
   expect({ onePeer, allPeers, mended }).toEqual({ onePeer: null, allPeers: "not supported", mended: null })

@@ -157,7 +157,8 @@ export class RelayBindings {
    * to the answer, or to null if there is none to give.
    */
   async take(node: TunnelPeer, request: PathProbe, source: string, local: string): Promise<BindingAnswer | null> {
-    const [port, peerPort] = [passthroughPort(node.tunnel.address), splitEndpoint(request.target).port]
+    const port = passthroughPort(node.tunnel.address)
+    const peerPort = splitEndpoint(request.target).port
     const isServed = [node, this.#peerByPort.get(peerPort)].every((each) => this.#serves(each))
     if (!this.#bindings || !isServed || port === peerPort || !isCandidate(source)) return null
     const now = this.#deps.clock.monotonic()

@@ -292,7 +292,8 @@ export class TunnelManager {
 
   async #pass(): Promise<number | null> {
     const { clock } = this.#deps
-    const [topology, isSynced] = [this.#topology, this.#isSynced]
+    const topology = this.#topology
+    const isSynced = this.#isSynced
     if (topology === null) return isSynced && !this.#isUsed ? this.#remove() : null
     const recheck = clock.monotonic() >= this.#recheckAt
     try {

@@ -247,7 +247,8 @@ export class Tunnel {
       const waitedMs = waitingSince === null ? null : now - waitingSince
       const probed = { chosen: this.#finder.chosen(peer.id), linkFailure: this.#deps.links.failure(peer.id) }
       const hellos = { loss: this.#hellos.loss(peer.id), passesFullSize: this.#hellos.passesFullSize(peer.id) }
-      const [isConfirmed, helloAt] = [this.#hellos.isConfirmed(peer.id), this.#hellos.answeredAt(peer.id)]
+      const isConfirmed = this.#hellos.isConfirmed(peer.id)
+      const helloAt = this.#hellos.answeredAt(peer.id)
       const pairedRelays = this.#finder.pairedRelays(peer.id)
       return { peer, observed, waitedMs, isConfirmed, helloAt, handshakes, pairedRelays, ...probed, ...hellos }
     })

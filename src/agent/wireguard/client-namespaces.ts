@@ -94,7 +94,8 @@ export class ClientNamespaces {
   /** Updates the routing in the client namespaces. Call with each batch after the data plane has applied it. */
   applyBatch(): void {
     for (const networkId of this.#networkIds()) {
-      const [state, namespace] = [this.#desired(networkId), this.#namespaces.get(networkId)]
+      const state = this.#desired(networkId)
+      const namespace = this.#namespaces.get(networkId)
       if (Bun.deepEquals(state, namespace?.routed)) continue
       if (state && namespace?.routed) this.#attempt(namespace, () => this.#route(namespace, state))
       void this.sync(networkId)

@@ -150,7 +150,8 @@ function createGroup(
   const parent = join(path, PARENT)
   mkdirSync(parent, { recursive: true })
   if (version === 2) for (const above of [path, parent]) passOn(above, controller)
-  const [plain, unique] = [join(parent, name), join(parent, `${name}-${id.slice(0, 12)}`)]
+  const plain = join(parent, name)
+  const unique = join(parent, `${name}-${id.slice(0, 12)}`)
   for (const group of [plain, unique]) if (created.has(group)) return group
   // Another node on this machine, such as a host of a lab, may have a workload of the same name. The name may
   // also be that of a control file, such as `tasks`.

@@ -7,7 +7,8 @@ import { CommandProcesses } from "./command-processes.ts"
 import { readExit, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 
 test("the stop of a command that was just killed waits until its supervisor has written the status", async () => {
-  const [runDir, clock] = [mkdtempSync(join(tmpdir(), "ovl-stop-")), new ManualClock()]
+  const runDir = mkdtempSync(join(tmpdir(), "ovl-stop-"))
+  const clock = new ManualClock()
   try {
     const ended = { pid: Bun.spawnSync(["true"]).pid, startTime: 1 }
     const record = { name: "web", process: ended, supervisor: null } as WorkloadRecord

@@ -83,7 +83,8 @@ function connectionsOf(
   const routes = parseRoutes(spec.routes ?? [], networks)
   if (routes.length > 0) requireFeature(clusterState, "routes", "--route")
   const interfaces = networks.map((network, index) => {
-    const [first, own] = [index === 0 ? spec : undefined, spec.addresses?.[index]]
+    const first = index === 0 ? spec : undefined
+    const own = spec.addresses?.[index]
     const given = (field: "ip" | "ip6" | "mac") => first?.[field] ?? own?.[field] ?? null
     return { network, ip: given("ip"), ip6: given("ip6"), mac: given("mac") }
   })

@@ -170,7 +170,8 @@ type Merge = (current: string, written: string, next: string) => string
 
 function update(path: string, next: string, merge: Merge): void {
   const copy = `${path}.written`
-  const [current, written] = [readTextIfExists(path), readTextIfExists(copy)]
+  const current = readTextIfExists(path)
+  const written = readTextIfExists(copy)
   rewriteInPlace(path, current === null || written === null ? next : merge(current, written, next), MODE)
   // Keep a copy of the generated text, to find the user's edits at the next update. The workload does not see the copy.
   rewriteInPlace(copy, next, 0o600)

@@ -49,7 +49,8 @@ export function attachEtcMounts(mounts: readonly EtcMount[]): void {
 }
 
 function isSameFile(tree: number, target: string): boolean {
-  const [own, seen] = [fstatSync(tree), statSync(target, { throwIfNoEntry: false })]
+  const own = fstatSync(tree)
+  const seen = statSync(target, { throwIfNoEntry: false })
   return seen !== undefined && own.dev === seen.dev && own.ino === seen.ino
 }
 

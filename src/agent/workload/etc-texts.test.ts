@@ -140,10 +140,8 @@ test("a workload that starts without a network has files of its own, which follo
   const runDir = mkdtempSync(join(tmpdir(), "ovl-etc-"))
   try {
     const record = { name: "a", hostname: "a", netns, networks: [] } as unknown as WorkloadRecord
-    const [paths, files] = [
-      new WorkloadPaths(runDir, record),
-      new EtcFiles({ runDir, clusterState, searchDomains: () => [] }),
-    ]
+    const paths = new WorkloadPaths(runDir, record)
+    const files = new EtcFiles({ runDir, clusterState, searchDomains: () => [] })
     const servers = () => readFileSync(paths.resolvConf, "utf8").match(/^nameserver .*/gm)
     mkdirSync(paths.dir, { recursive: true })
     files.write(record)

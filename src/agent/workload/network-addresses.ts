@@ -29,7 +29,8 @@ export function addressChoices(
 ): RequestedAddresses[] {
   const required = mayGiveUp ? { ...NOTHING_REQUESTED, mac: requested.mac } : requested
   const best = (family: "ip" | "ip6") => required[family] ?? insideOf(network, requested[family] ?? last?.[family])
-  const [ip, ip6] = [best("ip"), best("ip6")]
+  const ip = best("ip")
+  const ip6 = best("ip6")
   const choices = [{ ...required, ip, ip6 }, { ...required, ip }, { ...required, ip6 }, required]
   if (mayGiveUp) choices.push({ ip, ip6, mac: null }, NOTHING_REQUESTED)
   return choices.filter((choice, index) => choices.findIndex((each) => Bun.deepEquals(each, choice)) === index)

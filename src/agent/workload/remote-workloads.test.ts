@@ -83,7 +83,8 @@ beforeEach(() => {
 afterEach(() => clearInterval(ticking))
 
 test("a change that outlasts many requests runs once, also when its first answer is lost", async () => {
-  let [started, isDone] = [0, false]
+  let started = 0
+  let isDone = false
   perform = async () => {
     started++
     await new Promise<void>((resolve) => clock.after(60_000, resolve))

@@ -126,7 +126,8 @@ function faultOf(
 }
 
 function viewOf(clusterState: ClusterState, record: RouteRecord, answers: Answers): RouteView {
-  const [view, fault] = [routeView(clusterState, record), faultOf(clusterState, record, answers)]
+  const view = routeView(clusterState, record)
+  const fault = faultOf(clusterState, record, answers)
   if (fault?.isDown) return { ...view, state: "down", reason: fault.reason }
   const hasAnswered = record.nodeIds
     ? answers.obstacles.has(routerOf(clusterState, record)?.nodeId ?? "")

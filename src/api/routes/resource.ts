@@ -12,7 +12,9 @@ export function capitalised(word: string): string {
  */
 export function standardRoutes<P extends Plural>(plural: P) {
   const { kind, view, spec, rights } = resourceOf(plural)
-  const [all, one, Kind] = [`/api/v1/${plural}`, `/api/v1/${plural}/:ref`, capitalised(kind)]
+  const all = `/api/v1/${plural}`
+  const one = `/api/v1/${plural}/:ref`
+  const Kind = capitalised(kind)
   const list = { method: "GET", path: all, requirement: rights.read } as const
   const get = { ...list, path: one } as const
   const create = { method: "POST", path: all, requirement: rights.write, change: `${kind} create` } as const

@@ -21,7 +21,8 @@ export async function connectionsOf(
   const nodeIds = [...clusterState.nodesOf(networkId)]
   const options = { timeoutMs: COUNT_TIMEOUT_MS, share }
   const counts = new Map<string, number>()
-  const [lagging, failed]: [string[], string[]] = [[], []]
+  const lagging: string[] = []
+  const failed: string[] = []
   while (nodeIds.length > 0) {
     const some = nodeIds.splice(0, REQUEST_NODES_MAX)
     for (const [nodeId, result] of await requests.call(some, "connections", { networkId, serviceId }, options)) {

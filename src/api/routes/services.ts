@@ -237,7 +237,8 @@ export async function lossWarnings(
   const hasRouter = ({ networkId, publish }: ServiceRecord) =>
     publish.length > 0 && node.clusterState.networks.get(networkId)?.routers
   const changed = ids.flatMap((id) => node.clusterState.records("services").get(id) ?? [])
-  const [services, routed] = [changed.filter(mayLose), changed.filter(hasRouter)]
+  const services = changed.filter(mayLose)
+  const routed = changed.filter(hasRouter)
   let clusterState: ClusterState
   try {
     clusterState = await node.completeClusterState([

@@ -54,7 +54,8 @@ export async function settle(
   await node.waitForRevision(seen.revision)
   const listedNames = nodeIds && new Set(nodeIds.map((id) => clusterState.nameOf("nodes", id)))
   const isConcerned = (name: string) => listedNames?.has(name) ?? true
-  const [lagging, failed] = [seen.lagging.filter(isConcerned), seen.failed.filter(isConcerned)]
+  const lagging = seen.lagging.filter(isConcerned)
+  const failed = seen.failed.filter(isConcerned)
   const warning = (code: Problem["code"], nodes: string[], why: string, hint: string): Problem[] =>
     nodes.length === 0 ? [] : [{ code, message: `${what}: ${why}: ${nodes.join(", ")}`, hint, level: "warning" }]
   const problems = [

@@ -35,7 +35,8 @@ export async function withClients(
   // Each node gets a request of its own, because a request to a limited node is refused if it names an endpoint of
   // another tenant.
   const askNode = async ([nodeId, own]: (typeof byNode)[number]) => {
-    const [ids, options] = [own.map(({ id }) => id), { timeoutMs: HANDSHAKES_TIMEOUT_MS, share: caller.share }]
+    const ids = own.map(({ id }) => id)
+    const options = { timeoutMs: HANDSHAKES_TIMEOUT_MS, share: caller.share }
     const result = (await caller.requests.call([nodeId], "handshakes", ids, options)).get(nodeId)!
     for (const id of ids) if ("answer" in result && id in result.answer) times.set(id, result.answer[id]!)
   }
@@ -43,7 +44,8 @@ export async function withClients(
     await Promise.all(byNode.slice(start, start + NODES_AT_ONCE_MAX).map(askNode))
   const settings = new Map(clients.map((endpoint) => [endpoint.id, clientView(clusterState, endpoint)]))
   return views.map((view) => {
-    const [wireguard, time] = [settings.get(view.id), times.get(view.id)]
+    const wireguard = settings.get(view.id)
+    const time = times.get(view.id)
     const handshake = time !== undefined && { lastHandshake: time === 0 ? null : new Date(time).toISOString() }
     return wireguard ? { ...view, wireguard: { ...wireguard, ...handshake } } : view
   })

@@ -8,7 +8,8 @@ function elf(machine: number, content: string = EGRESS_BRIDGE_NAME): Buffer {
   return bytes
 }
 
-const [x64, arm64] = [executableOf(elf(62), "x64"), executableOf(elf(183), "arm64")]
+const x64 = executableOf(elf(62), "x64")
+const arm64 = executableOf(elf(183), "arm64")
 
 test("each host gets the executable for its processor", () => {
   expect(executableFor("Linux x86_64", [arm64, x64])).toBe(x64)

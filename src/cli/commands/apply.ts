@@ -45,7 +45,8 @@ export const apply = defineCommand({
     },
   },
   async run(context) {
-    const [{ file: path }, { prune, adopt, "dry-run": dryRun }] = [context.arguments, context.options]
+    const { file: path } = context.arguments
+    const { prune, adopt, "dry-run": dryRun } = context.options
     const { CLUSTER_FILE_MAX_BYTES, readClusterFile } = await import("../../model/file/cluster-file.ts")
     const { changeText, checkNamed, summaryOf, unlistedText } = await import("../../model/file/apply.ts")
     const text = decodeTextFile(

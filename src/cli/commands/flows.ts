@@ -82,7 +82,10 @@ async function followFlows(
 ): Promise<number> {
   const show = changeWriter(context)
   show(first)
-  for (let [last, isLost, tookMs] = [first, false, 0]; ; ) {
+  let last = first
+  let isLost = false
+  let tookMs = 0
+  for (;;) {
     // The pause is at least as long as the last read took, so that a large network is not read continuously.
     await context.sleep(Math.max(FOLLOW_PAUSE_MS, tookMs))
     if (signal.aborted) return last.complete && !isLost ? 0 : DEGRADED

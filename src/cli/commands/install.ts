@@ -129,7 +129,8 @@ async function installRequest(context: InstallContext): Promise<InstallOptions> 
   const { isPackageInstalled, PACKAGED_PROGRAM } = await import("../install/installed-files.ts")
   const { systemdOf } = await import("../install/systemd.ts")
   const { runningDaemon } = await import("../../agent/host/run-dir.ts")
-  const [dataDir, runDir] = [resolve(io.cwd(), options["data-dir"]), resolve(io.cwd(), settings.runDir)]
+  const dataDir = resolve(io.cwd(), options["data-dir"])
+  const runDir = resolve(io.cwd(), settings.runDir)
   const before = readManifest(root)
   const isNode = root === "" && resumes(dataDir) && !(await joinsAgain(context, dataDir))
   const start = unitArguments({

@@ -166,7 +166,8 @@ export const serviceCreate = defineCommand({
     ...laterSettings("CREATE"),
   },
   async run(context) {
-    const [{ name }, { network, port }] = [context.arguments, context.options]
+    const { name } = context.arguments
+    const { network, port } = context.options
     if (network === undefined) throw optionMissing("service create", "--network", "name one of `ovl network ls`")
     if (port.length === 0)
       throw optionMissing("service create", "--port", "add --port PORT[:TARGET][/udp], such as --port 80:8080")
@@ -252,7 +253,8 @@ export const serviceDrain = defineCommand({
     },
   },
   async run(context) {
-    const [{ name, member }, { undo, wait }] = [context.arguments, context.options]
+    const { name, member } = context.arguments
+    const { undo, wait } = context.options
     if (undo && wait) throw usageError("options_conflict", "--undo and --wait exclude each other", "leave one out")
     const client = await context.client()
     const request = client.drainMember(name, { member, undo, ...(wait && { counted: true }) })
@@ -325,7 +327,8 @@ export const serviceInspect = defineCommand({
   arguments: { name: referenceTo(SERVICES, "one") },
   options: {},
   async run(context) {
-    const [client, { name }] = [await context.client(), context.arguments]
+    const client = await context.client()
+    const { name } = context.arguments
     // A daemon before 0.5.0 refuses the query. Any other mistake in the request is refused again without it.
     const service = await client.get("services", name, { connections: true }).catch((error) => {
       if (asOvlError(error).kind !== "usage") throw error

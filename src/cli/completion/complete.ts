@@ -152,7 +152,8 @@ type Parameter = (Option & { name?: string }) | Argument
 async function valuesFor(parameter: Parameter, typed: string, before: string, names: NameLookup): Promise<Completion> {
   if ("kind" in parameter && parameter.kind === "list") {
     const comma = typed.lastIndexOf(",") + 1
-    const [earlierItems, last] = [typed.slice(0, comma), typed.slice(comma)]
+    const earlierItems = typed.slice(0, comma)
+    const last = typed.slice(comma)
     const { candidates, shell } = await oneValue(parameter, last, before + earlierItems, names)
     const alreadyListed = new Set(earlierItems.split(",").map((each) => before + earlierItems + each))
     return { candidates: candidates.filter(({ word }) => !alreadyListed.has(word)), shell }

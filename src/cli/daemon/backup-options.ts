@@ -55,7 +55,8 @@ export const BACKUP_OPTIONS = {
  */
 export function backupSchedule(options: OptionValues<typeof BACKUP_OPTIONS>): BackupSchedule | null {
   const { "backup-every": everyMs, "backup-dir": dir, "backup-keep": keep } = options
-  const [passphraseFile, recipient] = [options["backup-passphrase-file"], options["backup-recipient"]]
+  const passphraseFile = options["backup-passphrase-file"]
+  const recipient = options["backup-recipient"]
   if (everyMs === undefined) return null
   if (dir === undefined)
     throw usageError("option_missing", "--backup-every: --backup-dir is missing", "name the directory of the backups")

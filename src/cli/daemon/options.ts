@@ -298,7 +298,8 @@ export function checkHttps(
   const source = sources.https ?? "--https"
   checkListener(source, https, 1, "0.0.0.0:8501 or [::]:8501")
   if (http === "off") return
-  const [plain, secure] = [addressAndPort(sources.http ?? "--http", http, 0), addressAndPort(source, https, 1)]
+  const plain = addressAndPort(sources.http ?? "--http", http, 0)
+  const secure = addressAndPort(source, https, 1)
   if (plain.port !== secure.port || !addressesOverlap(plain.address, secure.address)) return
   throw usageError(
     "option_value_invalid",

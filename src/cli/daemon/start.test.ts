@@ -105,7 +105,8 @@ test("--token and --token-file from different sources: the one with higher prece
 
 test("unpack directory: below the run directory, else below the data directory, else an error", () => {
   const dir = mkdtempSync(join(tmpdir(), "ovl-tmp-"))
-  const [run, data] = [join(dir, "run/tmp"), join(dir, "data/tmp")]
+  const run = join(dir, "run/tmp")
+  const data = join(dir, "data/tmp")
   const space = 100_000_000
   const noexec =
     (...paths: string[]) =>

@@ -162,7 +162,8 @@ test("a corrupt record is an error, and nothing is removed", async () => {
 
 /** A fake systemctl that logs its calls. `is-active` succeeds if the file `active-<unit>` exists. */
 function fakeSystemd() {
-  const [bin, log] = [join(root, "bin"), join(root, "calls")]
+  const bin = join(root, "bin")
+  const log = join(root, "calls")
   mkdirSync(bin)
   const script = `#!/bin/sh
 echo "$(basename "$0") $*" >> ${log}

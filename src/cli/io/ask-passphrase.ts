@@ -1,7 +1,11 @@
 /** Asks for a passphrase on the terminal, without showing it. */
 import { OvlError } from "../../base/errors.ts"
 
-const [CTRL_C, CTRL_D, CTRL_U, BACKSPACE, DELETE] = ["\x03", "\x04", "\x15", "\b", "\x7f"]
+const CTRL_C = "\x03"
+const CTRL_D = "\x04"
+const CTRL_U = "\x15"
+const BACKSPACE = "\b"
+const DELETE = "\x7f"
 
 /** Resolves to the typed line. Errors: `interrupted` after Ctrl-C. */
 export async function askPassphrase(question: string): Promise<string> {

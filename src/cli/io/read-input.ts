@@ -29,7 +29,8 @@ function readFile(io: Io, path: string, maxBytes: number, what: string): Uint8Ar
 
 /** An existing file to suggest: one with another extension or a similar name. */
 function similarFile(io: Io, path: string): string | undefined {
-  const [directory, stem] = [dirname(path), parse(path).name]
+  const directory = dirname(path)
+  const stem = parse(path).name
   const near = io.listDirectory(directory).filter((file) => nearest(stem, [parse(file).name]) !== undefined)
   const suggestion = nearest(basename(path), near)
   return suggestion && join(directory, suggestion)

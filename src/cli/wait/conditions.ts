@@ -158,6 +158,7 @@ async function member(client: Client, path: string, wanted: string): Promise<See
   const names = [name, `${name}.${network}`].map((each) => each.toLowerCase())
   const found = members.find((each) => names.includes(each.name.toLowerCase()))
   if (!found) return { met: wanted === "gone", now: `service ${of} has no member ${name}` }
-  const [health, { output }] = [found.unverified ? "of unknown health" : found.health, found]
+  const health = found.unverified ? "of unknown health" : found.health
+  const { output } = found
   return { met: health === wanted, now: `member ${name} of service ${of} is ${health}${output && `: ${output}`}` }
 }

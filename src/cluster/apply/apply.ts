@@ -97,7 +97,8 @@ async function decide(
   }
   const counts = PART_PLURALS.map((plural) => changeCount(store, plural, 0).compare)
   draft.add({ compare: [cursor, ...counts], operations: [] })
-  const [steps, operations]: [Step[], Operation[]] = [[], []]
+  const steps: Step[] = []
+  const operations: Operation[] = []
   await forEachInSlices(new FilePlan(clusterState, request).steps(), (step) => steps.push(step))
   // The time slice may end after each function that adds some of the file's changes to the transaction, because one
   // such function may build an index or read all networks.

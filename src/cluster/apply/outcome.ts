@@ -239,7 +239,8 @@ export function concernedBy(clusterState: ClusterState, steps: readonly Step[]) 
  * endpoints get no warning, because a network of a file is often still empty.
  */
 export async function warningsOf(clusterState: ClusterState, steps: readonly Step[]): Promise<Problem[]> {
-  const [general, selectors]: [Problem[], Problem[]] = [[], []]
+  const general: Problem[] = []
+  const selectors: Problem[] = []
   /** The networks and kinds of destination of which a rule was judged. One rule shows whether they are open. */
   const judged = new Set<string>()
   const mayHaveGaps = new Set<NetworkRecord>()

@@ -136,7 +136,8 @@ function fixedAddresses(step: Step): number {
 
 /** Frees the addresses and published ports that a service loses, so that two services can exchange them. */
 function release({ found, wanted }: StepOf<"service">): Transaction {
-  const [requested, hostPorts] = [vipsOf(wanted!), wanted!.publish!.map(parsePortMapping).map(hostPortKey)]
+  const requested = vipsOf(wanted!)
+  const hostPorts = wanted!.publish!.map(parsePortMapping).map(hostPortKey)
   const vips = found!.vips.filter((vip) => requested.every((each) => each === vip || familyOf(each) !== familyOf(vip)))
   const publish = found!.publish.filter((mapping) => hostPorts.includes(hostPortKey(mapping)))
   return { operations: writeRecord("services", { ...found!, vips, publish }, found) }

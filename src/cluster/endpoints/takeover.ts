@@ -41,7 +41,8 @@ export interface Taken {
  * to one node, so a claimed workload loses its endpoints on all networks. Returns null if nothing is claimed.
  */
 export function takenByRequests(store: Store, requests: readonly EndpointRequest[]): Taken | null {
-  const [endpoints, reservations] = [new Map<string, EndpointRecord>(), new Map<string, ReservationRecord>()]
+  const endpoints = new Map<string, EndpointRecord>()
+  const reservations = new Map<string, ReservationRecord>()
   for (const { spec, addresses } of requests) {
     const { takeOver: name, networkId } = spec
     if (name === undefined) continue

@@ -35,7 +35,8 @@ export async function changedObjects(store: Store, operations: Operation[]): Pro
   await forEachInSlices(written, ([key, entry]) => {
     const plural = pluralAt(key)
     if (plural === undefined) return
-    const [before, after] = [recordIn(plural, store.get(key)), recordIn(plural, entry)]
+    const before = recordIn(plural, store.get(key))
+    const after = recordIn(plural, entry)
     const records = [before, after].filter((each) => each !== undefined)
     const network = records[0] && networkOf(networkIdOf(records[0].record))
     const object = network && objectChange(store, network.name, before, after)

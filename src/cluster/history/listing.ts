@@ -34,7 +34,8 @@ export async function listHistory(
   const removed = !isAdministrator ? "none" : isOfAll ? "all" : "latest"
   const tenants = isOfAll ? new Set([DEFAULT_TENANT, ...storedHeads(store).map((head) => head.tenant)]) : [tenant]
   const view: HistoryView = { begins: null, entries: [] }
-  let [bytes, isNetworkKnown] = [0, false]
+  let bytes = 0
+  let isNetworkKnown = false
   for (const each of tenants) {
     const history = await tenantHistory(context, gaps, { tenant: each, removed })
     let entries = await entriesOf(history)

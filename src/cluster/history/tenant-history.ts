@@ -44,7 +44,8 @@ export async function tenantHistory(
   const owner = created ?? all.at(-1)?.tenantCreated ?? head.begins
   const changes = removed === "all" ? all : all.filter((change) => change.tenantCreated === owner)
   const begins = removed === "all" || head.begins > owner ? head.begins : owner
-  const [sentinel, now] = [gaps.sentinel(), timestamp(clock)]
+  const sentinel = gaps.sentinel()
+  const now = timestamp(clock)
   const digest = await digestWith("0", created === undefined ? [] : fileRecords(clusterState().of(tenant)))
   const gap = openGap(head, sentinel, digest, now)
   return { tenant: created === undefined ? head.tenant : tenant, created, begins, changes, last: head.last, gap }

@@ -44,7 +44,8 @@ export function overlapsOfNetworks(store: Records, clusterState: ClusterState, t
 }
 
 function overlapsOf(networks: Iterable<NetworkRecord>, tenant: string, besides?: Overlaps): Overlaps {
-  const [own, foreign]: [Cidr[], Cidr[]] = [[], []]
+  const own: Cidr[] = []
+  const foreign: Cidr[] = []
   for (const network of networks) collectIpv4Subnets(network, network.tenant === tenant ? own : foreign)
   return {
     own: defaultSubnetsOverlapping(own, besides?.own),

@@ -32,7 +32,8 @@ export function livenessCalls(context: ClusterContext, requests: RequestBroker, 
     announceNodes: async ({ via, announcements }) => {
       const { nodes, alive } = context.clusterState()
       const { term } = context.replication.status()
-      const [admitted, declined]: [string[], string[]] = [[], []]
+      const admitted: string[] = []
+      const declined: string[] = []
       for (const announcement of announcements) {
         const { nodeId } = announcement
         const node = nodes.get(nodeId)

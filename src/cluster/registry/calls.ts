@@ -85,7 +85,8 @@ function orWithoutOutputs<T>(write: (stored: (spec: CheckSpec) => CheckSpec) => 
 
 /** Returns one page of a node's registry entries. The instances come first, then the checks. */
 function listEntries(store: Store, { nodeId, after }: Params<"listEntries">): Answer<"listEntries"> {
-  const [ofInstances, ofChecks] = [recordsPrefix("instances"), recordsPrefix("checks")]
+  const ofInstances = recordsPrefix("instances")
+  const ofChecks = recordsPrefix("checks")
   const range = (prefix: string) => {
     const own = prefix + entryId(nodeId, "")
     return store.range(own, { after: after?.startsWith(own) ? after : undefined, limit: PAGE_MAX_ENTRIES })

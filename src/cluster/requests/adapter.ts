@@ -99,7 +99,8 @@ export class RequestAdapter {
    * for a failure, so the node sends no report if one fails.
    */
   decode({ probes, pings, queries, captures }: PendingRequests): { calls: IncomingCall[]; streams: IncomingStream[] } {
-    const [calls, nodeId] = [this.#calls, this.#nodeId]
+    const calls = this.#calls
+    const nodeId = this.#nodeId
     const decodedProbes = probes.map(({ asker, round }): IncomingCall => {
       const reply = async ({ answer, failure }: Outcome) => {
         if (failure === null) await calls.reportProbe({ nodeId, asker, round, ...(answer as RequestAnswer<"probe">) })

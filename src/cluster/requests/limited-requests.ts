@@ -76,7 +76,8 @@ export function withLimitedNodes(calls: RequestCalls, scopes: NodeScopes): Reque
 function checkRequester(scopes: NodeScopes, requester: string, name: string, params: unknown) {
   const scope = scopes.scopeOf(requester)
   if (scope === null) return (answer: unknown) => answer
-  const [access, subjects] = [ACCESS.get(name), subjectsOf(name, params)]
+  const access = ACCESS.get(name)
+  const subjects = subjectsOf(name, params)
   if (access?.requires !== "tenant" || !subjects)
     throw limitedNode(scopes.nameOf(requester), "make this request of other nodes")
   const missing = missingFrom(scope, subjects)

@@ -106,7 +106,8 @@ test("pings: one node cannot use up the rounds of all", async () => {
 
 test("a request ends the wait of its node, also when it came between two waits", async () => {
   const waiters = new RequestWaiters(new ManualClock())
-  const [a, b] = [waiters.wait("a", 1_000), waiters.wait("b", 1_000)]
+  const a = waiters.wait("a", 1_000)
+  const b = waiters.wait("b", 1_000)
   waiters.wake(["a", "c"])
   expect([await a, await waiters.wait("c", 1_000)]).toEqual([true, true])
   const again = waiters.wait("c", 1_000)

@@ -31,7 +31,8 @@ test("small batches are sent at once, and none overtakes a large one", () => {
 
 test("a batch that one subscriber has left half-way reaches another whole", () => {
   const batch = batchOf(1, 3 * PART)
-  const [left, stays] = [connect(), connect()]
+  const left = connect()
+  const stays = connect()
   for (const { sender } of [left, stays]) sender.push(batch, () => {})
   left.sender.close()
   for (const { clock } of [left, stays]) clock.advance(10)

@@ -112,7 +112,8 @@ export class ServicePorts extends PortIndex<ServiceRecord> implements Index {
     this.count -= publish.length
     this.ranged -= rangedPorts(publish)
     for (const mapping of publish) {
-      const [owners, first] = [this.transitPorts[mapping.protocol], transitPortOf(service, mapping)]
+      const owners = this.transitPorts[mapping.protocol]
+      const first = transitPortOf(service, mapping)
       // The owner is checked, because an earlier change of the same transaction may have given the port to another
       // service.
       for (let port = first; port < first + mapping.count; port++) if (owners.get(port) === id) owners.delete(port)

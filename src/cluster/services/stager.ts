@@ -108,10 +108,8 @@ export class ServiceStager {
     const others = this.#ready.values().filter((each) => each !== service && this.#isDue(each))
     const services = [service, ...others.take(STAGES_PER_COMMIT_MAX - 1)]
     const decisions = services.map((each) => decideNextStage(this.#context.store, each))
-    const [compare, operations] = [
-      decisions.flatMap((each) => each.compare),
-      decisions.flatMap((each) => each.operations),
-    ]
+    const compare = decisions.flatMap((each) => each.compare)
+    const operations = decisions.flatMap((each) => each.operations)
     return { compare, operations, result: null }
   }
 

@@ -112,10 +112,8 @@ export class ServiceSweeper {
    */
   async #sweepOnce(): Promise<boolean> {
     const { store } = this.#context
-    const [services, members] = [
-      () => this.#clusterState().records("services"),
-      () => this.#clusterState().records("members"),
-    ]
+    const services = () => this.#clusterState().records("services")
+    const members = () => this.#clusterState().records("members")
     const rules = this.#clusterState().records("rules")
     this.#hasRecords = members().size + services().size > 0 || rules.values().some(({ fromLabels }) => fromLabels)
     const found = [
@@ -154,7 +152,8 @@ export class ServiceSweeper {
     isDue: (clusterState: ClusterState, record: T) => boolean,
     change: (due: T[]) => Changes,
   ): Promise<boolean> {
-    const [clusterState, ids]: [ClusterState, string[]] = [this.#clusterState(), []]
+    const clusterState: ClusterState = this.#clusterState()
+    const ids: string[] = []
     await forEachInSlices([...records().values()], (record) => isDue(clusterState, record) && ids.push(record.id))
     let hasChanged = false
     for (let at = 0; at < ids.length; at += ENDPOINTS_PER_CALL_MAX) {
@@ -189,7 +188,8 @@ function usedKept(clusterState: ClusterState, service: ServiceRecord): string[] 
 }
 
 function isOrphan(clusterState: ClusterState, { serviceId, endpointId }: MemberRecord): boolean {
-  const [service, endpoint] = [clusterState.records("services").get(serviceId), clusterState.endpoints.get(endpointId)]
+  const service = clusterState.records("services").get(serviceId)
+  const endpoint = clusterState.endpoints.get(endpointId)
   return !service || !endpoint || !STAGES.some((stage) => selects(selectorOf(clusterState, service, stage), endpoint))
 }
 

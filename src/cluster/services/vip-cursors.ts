@@ -98,7 +98,8 @@ export class VipCursors implements Index {
 function addGap({ subnet, next, gaps }: Cursor, address: string): void {
   const ip = parseIp(address)!
   if (!subnetContains(subnet, ip) || ip.value <= next) return
-  let [low, high] = [0, gaps.length]
+  let low = 0
+  let high = gaps.length
   while (low < high) {
     const middle = (low + high) >>> 1
     if (gaps[middle]!.value > ip.value) low = middle + 1

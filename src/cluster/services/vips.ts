@@ -30,7 +30,8 @@ export function rememberVips(store: Records, removed: readonly ServiceRecord[]):
     const key = keys.formerVipsKey(networkId)
     const earlier = readVersioned<FormerVips>(store, key).value ?? []
     const added = services.map(({ name, vips }) => ({ name: foldName(name), vips }))
-    const [names, vips] = [new Set(added.map(({ name }) => name)), new Set(added.flatMap(({ vips }) => vips))]
+    const names = new Set(added.map(({ name }) => name))
+    const vips = new Set(added.flatMap(({ vips }) => vips))
     const kept = earlier.filter((each) => !names.has(each.name) && !each.vips.some((vip) => vips.has(vip)))
     return put(key, [...kept, ...added].slice(-FORMER_VIPS_MAX))
   })

@@ -105,7 +105,8 @@ function summary(clusterState: ClusterState, networkId: string) {
 test("every subscriber ends with the store's nodes, liveness and endpoints of its network", async () => {
   const property = fc.asyncProperty(steps, async (sequence) => {
     const { clock, store, stream, followers } = await open()
-    const [writes, left]: [Promise<unknown>[], Set<Follower>] = [[], new Set()]
+    const writes: Promise<unknown>[] = []
+    const left: Set<Follower> = new Set()
     for (const [step, [what, n]] of sequence.entries()) {
       const follower = followers[n]!
       // Consecutive writes are not awaited one by one, so that the store applies them together.

@@ -42,7 +42,8 @@ export class HeldChanges {
 
   /** Returns the changes strictly between two revisions as one batch, or null if there are no such changes. */
   between(after: number, before: number): ChangeBatch | null {
-    const [start, end] = [this.#indexAfter(after), this.#indexAfter(before - 1)]
+    const start = this.#indexAfter(after)
+    const end = this.#indexAfter(before - 1)
     return start < end ? this.#merged(start, end, this.#sources[end - 1]!) : null
   }
 
@@ -63,7 +64,8 @@ export class HeldChanges {
   }
 
   #indexAfter(revision: number): number {
-    let [low, high] = [0, this.#sources.length]
+    let low = 0
+    let high = this.#sources.length
     while (low < high) {
       const middle = (low + high) >>> 1
       if (this.#sources[middle]!.revision <= revision) low = middle + 1

@@ -24,7 +24,8 @@ const onRed: Change = { type: "endpoint", id: "e", value: endpointRecord(1, RED,
 function open(count = UNPACED_STREAMS_MAX + 1, select = (all: ChangeBatch) => all) {
   const clock = new ManualClock()
   const pacer = new StreamPacer(clock)
-  const [sent, visits]: [string[], number[]] = [[], []]
+  const sent: string[] = []
+  const visits: number[] = []
   const streams = Array.from({ length: count }, (_, n) => {
     const stream = pacer.open(`n${n}`, ({ revision, changes }) =>
       sent.push([`n${n}`, revision, ...changes.map(({ id }) => id)].join(" ")),

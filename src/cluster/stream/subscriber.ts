@@ -111,7 +111,8 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
 
   #sendFirst(): void {
     if (this.#closed) return
-    const [{ fromRevision }, { store }] = [this.#options, this.#source]
+    const { fromRevision } = this.#options
+    const { store } = this.#source
     if (this.#isAhead()) return this.#beginWithSnapshot(true)
     const isKnown = fromRevision > 0 && !this.#lacksNonce()
     const hasSameAccess = (store.get(nodeAccessKey(this.nodeId))?.modRevision ?? 0) <= fromRevision
@@ -122,7 +123,8 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
 
   /** True if the subscriber has seen a change that this server's store lacks. */
   #isAhead(): boolean {
-    const [{ fromRevision, position }, { store, history }] = [this.#options, this.#source]
+    const { fromRevision, position } = this.#options
+    const { store, history } = this.#source
     return (
       fromRevision > store.revision || (position !== undefined && history?.includes(position, fromRevision) === false)
     )

@@ -116,7 +116,8 @@ async function replaceIdentity(
   former: Identity | null,
   joined: Identity,
 ): Promise<BootstrapResult> {
-  const [folder, store] = [join(dataDir, DATA_FILES.former.path), join(dataDir, DATA_FILES.store.path)]
+  const folder = join(dataDir, DATA_FILES.former.path)
+  const store = join(dataDir, DATA_FILES.store.path)
   if (former) {
     rmSync(folder, { recursive: true, force: true })
     mkdirSync(folder, { mode: 0o700 })

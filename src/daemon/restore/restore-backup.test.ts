@@ -20,7 +20,8 @@ import { finishRestore, restoreBackup } from "./restore-backup.ts"
 import { RESTORE_WARNING_MS, restoreWarnings } from "./restored-access.ts"
 import { recordKey } from "../../model/resources.ts"
 
-const [S1, S2] = ["a".repeat(64), "b".repeat(64)]
+const S1 = "a".repeat(64)
+const S2 = "b".repeat(64)
 const where = { clock: systemClock, random: systemRandom, log: silentLog, kernel: { observeMarked: () => null } }
 const secret = { passphrase: "correct horse" }
 
@@ -147,7 +148,8 @@ test("the tokens and nodes that return are logged, and are a warning for a day",
   const open = openCluster({ ...where, store, replication, self: S1 })
   await Bun.sleep(2)
   await open.createToken({ name: "later" })
-  const [atOnce, nextDay] = [after(0), after(RESTORE_WARNING_MS)]
+  const atOnce = after(0)
+  const nextDay = after(RESTORE_WARNING_MS)
   await open.removeToken({ id: tokenId })
   const revoked = after(0)
   open.close()

@@ -8,7 +8,9 @@ import { FakeReplication } from "../../cluster/servers/replication-fake.ts"
 import type { RaftPeerState } from "../../transport/raft/raft-transport.ts"
 import { openLocalServer } from "./local-server.ts"
 
-const [SELF, NEAR, FAR] = ["a".repeat(64), "b".repeat(64), "c".repeat(64)]
+const SELF = "a".repeat(64)
+const NEAR = "b".repeat(64)
+const FAR = "c".repeat(64)
 
 function peer(nodeId: string, connected: boolean, lastError: OvlError | null = null): RaftPeerState {
   return { nodeId, connected, lastError, raftId: 1, address: "", queuedBytes: 0, droppedMessages: 0 }

@@ -195,7 +195,8 @@ test("a server cannot answer the call-back that another one was asked for", asyn
   await start("a", "10.0.0.1")
   const connectAs = (id: string) =>
     network.connect({ address: "10.0.0.1:1", expect: CLUSTER, credentials: credentialsOf(id) })
-  const [b, c] = [await connectAs("b"), await connectAs("c")]
+  const b = await connectAs("b")
+  const c = await connectAs("c")
   const seenByC: string[] = []
   const see = (what: string) => () => void seenByC.push(what)
   const answerAsC = (message: unknown) =>

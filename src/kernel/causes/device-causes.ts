@@ -55,7 +55,8 @@ export function droppingQdisc(
   // The packet also crosses a port of a bridge or a member of a bond.
   const withPorts = (device: Device | null) =>
     device ? [device, ...stack.links.filter(({ master }) => master === device.index)] : []
-  const [incoming, outgoing] = [withPorts(arrival), withPorts(exit)]
+  const incoming = withPorts(arrival)
+  const outgoing = withPorts(exit)
   for (const { index, kind, handle, drops } of qdiscs) {
     const earlier = before.find((each) => each.index === index && each.handle === handle)?.drops ?? 0
     if (drops <= earlier || FAIR_QDISCS.includes(kind)) continue

@@ -103,7 +103,8 @@ function elementsOf(
 ): Elements {
   const elements: Elements = new Map()
   for (const { selector, address, leftMs = LEARNT_LIFETIME_MS } of addresses) {
-    const [tag, destination] = [client.tags.get(selector), addressHex(address)]
+    const tag = client.tags.get(selector)
+    const destination = addressHex(address)
     if (tag === undefined) continue
     for (const source of client.addresses) {
       const key = source + tag + destination

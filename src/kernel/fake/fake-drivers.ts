@@ -31,7 +31,8 @@ const EADDRINUSE = 98
 export function fakeTunnel(host: FakeHost): TunnelDriver {
   const { links } = host.namespaceAt(HOST_NAMESPACE)
   const devices = new WeakMap<FakeLink, WireguardDevice>()
-  let [isContained, created] = [false, 0]
+  let isContained = false
+  let created = 0
   const removeDevice = (name: string) => links.get(name)?.alias === TUNNEL_MARK && links.delete(name)
   const setContained = (wanted: boolean) => {
     const changed = isContained === wanted ? [] : ["containment"]
@@ -173,7 +174,9 @@ export function fakeGuests(host: FakeHost): GuestDriver {
       if (links.has(tap)) throw tapTaken(tap)
     },
     ensure({ tap, endpointId, overlayDevice, mtu }) {
-      const [inside, veth, alias] = [tapNamespace(tap), guestVethName(endpointId), GUEST_MARK + tap]
+      const inside = tapNamespace(tap)
+      const veth = guestVethName(endpointId)
+      const alias = GUEST_MARK + tap
       if (!host.namespaceAt(inside).links.has(overlayDevice))
         throw new OvlError("tap_failed", `interface ${overlayDevice} is missing`)
       if (links.get(tap)?.alias !== alias) {
@@ -212,7 +215,8 @@ export function fakeDiagnostics(host: FakeHost): Diagnostics {
      */
     route(ns, to) {
       const holds = (cidr: string) => {
-        const [own, other] = [parseIp(bareIp(cidr))!, parseIp(to)!]
+        const own = parseIp(bareIp(cidr))!
+        const other = parseIp(to)!
         const hostBits = BigInt((own.family === 4 ? 32 : 128) - Number(cidr.split("/")[1]))
         return own.family === other.family && own.value >> hostBits === other.value >> hostBits
       }

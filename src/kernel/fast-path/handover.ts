@@ -108,7 +108,8 @@ const inTransportHeader: TcpField = (offset, bytes) => ({ base: "transport", off
 
 /** Returns the fields of a segment that form its connection's key in a `flowSet`. */
 export function connectionKey(family: Family, role: Role, tcp = inTransportHeader): nft.Field[] {
-  const [source, destination] = [ADDRESS_FIELDS.saddr[family], ADDRESS_FIELDS.daddr[family]]
+  const source = ADDRESS_FIELDS.saddr[family]
+  const destination = ADDRESS_FIELDS.daddr[family]
   return role === "request"
     ? [source, destination, PROTOCOL_FIELDS[family], tcp(2, 2)]
     : [destination, source, PROTOCOL_FIELDS[family], tcp(0, 2)]
@@ -184,7 +185,8 @@ function resets(): FirewallRule[] {
  */
 function returns(): FirewallRule[] {
   const skip = (family: Family) => {
-    const [set, key] = [handedSet(family), connectionKey(family, "request")]
+    const set = handedSet(family)
+    const key = connectionKey(family, "request")
     return rule(
       [IS_FIRST, not(IS_EXCLUDED), network(family), ...PORTS_OF.request, TCP_ANSWER, memberOf(set, ...key)],
       sequence(setMark(RETURNED_TAG), EXCLUDE, update(set, key)),

@@ -241,7 +241,9 @@ function closedChains(family: Family, settings: Settings): Chains {
     ...PORTS_OF[role],
     memberOf(allowedSet(family, generation), ...connectionKey(family, role)),
   ]
-  const [deliver, record, candidate] = [`deliver-${family}`, `record-${family}`, `candidate-${family}`] as const
+  const deliver = `deliver-${family}` as const
+  const record = `record-${family}` as const
+  const candidate = `candidate-${family}` as const
   return [
     [deliver, [toRemote(family, vxlanIndex), rule([], toLocal(family))]],
     [record, recording(family, goto(deliver))],
@@ -265,7 +267,8 @@ function closedChains(family: Family, settings: Settings): Chains {
  */
 function recording(family: Family, deliver: Action): FirewallRule[] {
   const key = connectionKey(family, "request")
-  const [seen, opened] = [update(seenSet("allowed", family), key), update(openedSet("allowed", family), key, true)]
+  const seen = update(seenSet("allowed", family), key)
+  const opened = update(openedSet("allowed", family), key, true)
   // An attempt is identified by source port and sequence number, which a repeated SYN keeps.
   const attempt = [SOURCE_PORT, SEQUENCE_NUMBER]
   return [

@@ -183,7 +183,8 @@ function decode(attributes: Map<number, Buffer>): TrackedConnection | null {
   const original = attributes.get(TUPLE_ORIGINAL)
   const reply = attributes.get(TUPLE_REPLY)
   if (original === undefined || reply === undefined) return null
-  const [originalTuple, replyTuple] = [tupleOf(original), tupleOf(reply)]
+  const originalTuple = tupleOf(original)
+  const replyTuple = tupleOf(reply)
   const status = attributes.get(STATUS)?.readUInt32BE(0) ?? 0
   const tcp = tcpStateOf(attributes.get(PROTOCOL_INFO))
   return {

@@ -360,7 +360,8 @@ export const FROM_THIS_HOST: Match = {
 
 export const BRIDGES_SET = "OVL-BRIDGES"
 const BRIDGES_TIMEOUT_MS = 600_000
-const [IIFNAME, OIFNAME] = [{ meta: "iifname" }, { meta: "oifname" }] as const
+const IIFNAME = { meta: "iifname" } as const
+const OIFNAME = { meta: "oifname" } as const
 
 /**
  * Matches a packet that passes between two ports of a bridge. In nf_tables that means that the packet leaves by the

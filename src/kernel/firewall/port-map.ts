@@ -61,7 +61,8 @@ export function portMapChains(families: readonly Family[], hasTunnel: boolean): 
 }
 
 function lookUp(family: Family, byAddress: boolean): FirewallRule {
-  const [map, ip] = [mapName(family, byAddress), family === 4 ? "ip" : "ip6"]
+  const map = mapName(family, byAddress)
+  const ip = family === 4 ? "ip" : "ip6"
   const key = [...(byAddress ? [ADDRESS_FIELDS.daddr[family]] : []), { meta: "l4proto" } as const, DESTINATION_PORT]
   const text = `dnat ${ip} to ${byAddress ? `${ip} daddr . ` : ""}meta l4proto . th dport map @${map}`
   return rule([], { text, netlink: () => dnatByMap(key, map, family), network: family })
@@ -76,7 +77,8 @@ export function portElements(families: readonly Family[], published: readonly Pu
   const hexOf = new Map<string, string>()
   const addressHex = (address: string) => hexOf.getOrInsertComputed(address, () => ipBytes(address).toHex())
   for (const family of families) {
-    const [onAll, byAddress] = [maps.get(mapName(family, false))!, maps.get(mapName(family, true))!]
+    const onAll = maps.get(mapName(family, false))!
+    const byAddress = maps.get(mapName(family, true))!
     for (const { protocol, address, hostPort, port, count, to } of portsOfFamily(
       published.filter(isMappable),
       family,

@@ -138,12 +138,14 @@ function load(name: string, data: Expression, { meta, headers }: Packet): Uint8A
 }
 
 function masked(data: Expression, value: Uint8Array | null): Uint8Array | null {
-  const [mask, xor] = [bytesOf(data.get(BITWISE.mask)), bytesOf(data.get(BITWISE.xor))]
+  const mask = bytesOf(data.get(BITWISE.mask))
+  const xor = bytesOf(data.get(BITWISE.xor))
   return value?.length === mask.length ? value.map((byte, at) => (byte & mask[at]!) ^ xor[at]!) : null
 }
 
 function fails(comparison: Expression, loaded: Uint8Array): boolean {
-  const [operator, value] = [comparison.get(CMP.operator)?.readUInt32BE(0), bytesOf(comparison.get(CMP.data))]
+  const operator = comparison.get(CMP.operator)?.readUInt32BE(0)
+  const value = bytesOf(comparison.get(CMP.data))
   return value.length === loaded.length && operator === (value.equals(loaded) ? COMPARE.notEqual : COMPARE.equal)
 }
 

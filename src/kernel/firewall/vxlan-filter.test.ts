@@ -9,7 +9,8 @@ function accepts(match: string, vni: number): boolean {
   const packet = Buffer.alloc(60)
   packet[0] = 0x46 // a header of 24 bytes
   packet.writeUIntBE(vni, 24 + 12, 3)
-  let [a, x] = [0, 0]
+  let a = 0
+  let x = 0
   for (let at = 0; at < code.length; at++) {
     const [op, jt = 0, jf = 0, k = 0] = code[at]!.split(" ").map(Number)
     if (op === 177) x = 4 * (packet[k]! & 15)

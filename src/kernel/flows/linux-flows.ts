@@ -53,7 +53,8 @@ export function linuxFlows(context: TableContext, fastPaths: Pick<LinuxFastPath,
       return found
     },
     delete(ns, flows) {
-      const [bySource, fastPath] = [Map.groupBy(flows, ({ key }) => fastPathOf(key)), fastPaths.recording(ns)]
+      const bySource = Map.groupBy(flows, ({ key }) => fastPathOf(key))
+      const fastPath = fastPaths.recording(ns)
       table(ns).changeElements(elementsOf(bySource.get(undefined)), new Map())
       fastPath?.table.changeElements(elementsOf(bySource.get(fastPath.id)), new Map())
     },
@@ -100,7 +101,8 @@ function* flowsOf({ verdict, family, fastPath, opened, seen }: Dump): Generator<
   const done = new Set<string>()
   const bytes = family === 4 ? 4 : 16
   for (const { key, expiresInMs } of timedElements(seen)) {
-    const [hex, number] = [key.toHex(), key[2 * bytes]!]
+    const hex = key.toHex()
+    const number = key[2 * bytes]!
     if (number === IGMP || done.has(hex)) continue
     done.add(hex)
     const protocol = NAMES.get(number) ?? String(number)

@@ -46,7 +46,8 @@ export function ensureGuest(state: GuestState): string[] {
   using inside = NetlinkSocket.open({ namespace: tapNamespace(state.tap) })
   const overlay = requireLink(inside, state.overlayDevice).index
   const created = ensureObjects([tapDevice(host, state), vethPair(host, inside, state)])
-  const [tap, guest] = [requireLink(host, state.tap), requireLink(inside, GUEST_DEVICE)]
+  const tap = requireLink(host, state.tap)
+  const guest = requireLink(inside, GUEST_DEVICE)
   const hostEnd = requireLink(host, guest.link!)
   // The veth has at least Ethernet's MTU, so that the tap namespace sees the frames of a guest that keeps that MTU. A
   // tap device does not check frame sizes.
@@ -93,7 +94,8 @@ function vethPair(
   inside: NetlinkSocket,
   { tap, endpointId, gatewayMac }: GuestState,
 ): NamespaceObject {
-  const [name, alias] = [guestVethName(endpointId), GUEST_MARK + tap]
+  const name = guestVethName(endpointId)
+  const alias = GUEST_MARK + tap
   return {
     name: `link ${name}`,
     isCorrect: () => link.get(host, name)?.alias === alias && link.get(inside, GUEST_DEVICE)?.mac === gatewayMac,

@@ -50,7 +50,8 @@ export function ensureRouterNamespace(state: RouterNamespaceState): string[] {
 
 function filterTable({ families, translated, refused, lan }: RouterNamespaceState): Table {
   const narrowestFirst = [...translated, ...refused].sort((a, b) => parseSubnet(b).prefix - parseSubnet(a).prefix)
-  const [fromOverlay, toOverlay] = [iif(OVERLAY_DEVICE), oif(OVERLAY_DEVICE)]
+  const fromOverlay = iif(OVERLAY_DEVICE)
+  const toOverlay = oif(OVERLAY_DEVICE)
   const forward = [
     ...(mayWritePayload() ? [errorsFromDestination()] : []),
     ...contactRules(families),

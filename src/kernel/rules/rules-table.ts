@@ -205,12 +205,14 @@ function commitInSlices(table: OwnedTable, pieces: readonly Piece<NftChange>[]):
 
 /** Groups the pieces into slices of about SLICE_COST, calls `use` once for each slice, and yields between slices. */
 function* inSlices<T>(pieces: readonly Piece<T>[], use: (made: T[]) => void): Steps<void> {
-  let [slice, spent]: [T[][], number] = [[], 0]
+  let slice: T[][] = []
+  let spent: number = 0
   for (const { cost, make } of pieces) {
     if (spent >= SLICE_COST && cost > 0) {
       use(slice.flat())
       yield* endOfSlice()
-      ;[slice, spent] = [[], 0]
+      slice = []
+      spent = 0
     }
     slice.push(make())
     spent += cost

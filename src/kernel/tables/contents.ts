@@ -178,7 +178,8 @@ export function compareElements(socket: NetfilterSocket, base: Table, wanted: Co
   const installed = new Map(
     names.map((name) => [name, installedElements(socket, base, name, wanted.elements.get(name))]),
   )
-  const [surplus, missing] = [without(installed, wanted.elements), without(wanted.elements, installed)]
+  const surplus = without(installed, wanted.elements)
+  const missing = without(wanted.elements, installed)
   const sets = names.filter((name) => surplus.has(name) || missing.has(name))
   return { sets, surplus, missing }
 }
@@ -186,7 +187,8 @@ export function compareElements(socket: NetfilterSocket, base: Table, wanted: Co
 function differentChains(comments: string[], base: Table, { chains }: Contents): string[] {
   const all = [...base.chains, ...Array.from(chains, ([name, rules]) => ({ name, rules }))]
   const byChain = (lines: string[]) => Map.groupBy(lines, (line) => line.slice(0, line.indexOf(" ")))
-  const [wanted, installed] = [byChain(wantedComments({ chains: all })), byChain(comments)]
+  const wanted = byChain(wantedComments({ chains: all }))
+  const installed = byChain(comments)
   const names = new Set([...wanted.keys(), ...installed.keys()])
   return [...names].filter((name) => !Bun.deepEquals(wanted.get(name), installed.get(name)))
 }

@@ -104,7 +104,8 @@ export function hasChain(socket: NetfilterSocket, { family, name }: TableId, cha
 export function ruleComments(socket: NetfilterSocket, { family, name }: TableId, chain?: string): string[] {
   const filter = chain === undefined ? [text(1, name)] : [text(1, name), text(2, chain)]
   return socket.dump(GET_RULE, filter, FAMILY_NUMBERS[family]).flatMap((rule) => {
-    const [itsTable, itsChain] = [readString(attributeOf(rule, 1)), readString(attributeOf(rule, 2))]
+    const itsTable = readString(attributeOf(rule, 1))
+    const itsChain = readString(attributeOf(rule, 2))
     // The rules are filtered again, because older kernels list the whole family.
     if (itsTable !== name || itsChain !== (chain ?? itsChain)) return []
     return `${itsChain} ${nft.commentText(attributeOf(rule, 7))}`

@@ -105,7 +105,8 @@ function setRules(host: NetlinkSocket, wanted: readonly OwnRule[]): boolean {
 const FILTER_PRIORITY = -10
 
 export function filterTable(): Table {
-  const [fromTunnel, toTunnel] = [iif({ prefix: TUNNEL_DEVICE }), oif({ prefix: TUNNEL_DEVICE })]
+  const fromTunnel = iif({ prefix: TUNNEL_DEVICE })
+  const toTunnel = oif({ prefix: TUNNEL_DEVICE })
   const elsewhere = [dport("udp", SECURE_VXLAN_PORT), daddr(TUNNEL_RANGE), saddr(TUNNEL_RANGE)]
   const drops = elsewhere.map((match) => rule([match], DROP))
   const served = [dport("udp", TUNNEL_PORT, HELLO_PORT), dport("udp", VXLAN_PORT), l4proto("icmp")]

@@ -158,7 +158,8 @@ export function installedTagging(): Contents {
 
 /** Adds or removes the chain that tags packets. Returns false if it was as wanted. */
 function setTagging(isWanted: boolean): boolean {
-  const [before, after] = [installedTagging(), isWanted ? TAGGING : NO_CONTENTS]
+  const before = installedTagging()
+  const after = isWanted ? TAGGING : NO_CONTENTS
   if (before !== after) new OwnedTable(HOST_NAMESPACE, TAG_TABLE).change(before, after)
   return before !== after
 }

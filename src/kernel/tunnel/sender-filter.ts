@@ -131,7 +131,8 @@ function contentsOf({ unlimited, limited }: TunnelSenders): Contents {
   const contents: Contents = { chains: new Map(), elements: new Map() }
   for (const address of unlimited) setOf(contents, "unlimited").set(addressHex(address), "")
   for (const sender of limited) {
-    const [chain, rules] = [`from-${sender.address}`, rulesOf(sender)]
+    const chain = `from-${sender.address}`
+    const rules = rulesOf(sender)
     if (rules.length === 0) continue
     contents.chains.set(chain, rules)
     setOf(contents, "limited").set(addressHex(sender.address), jumpValue(chain))

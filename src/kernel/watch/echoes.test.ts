@@ -4,7 +4,8 @@ import type { NamespaceSockets } from "../namespace-sockets.ts"
 import { operationEchoes } from "./echoes.ts"
 
 test("a notification about a row beyond those of the own operations is a change by others", () => {
-  const [ns, index] = [hiddenNamespace("a".repeat(64)), 3]
+  const ns = hiddenNamespace("a".repeat(64))
+  const index = 3
   const sockets = { with: () => index } as unknown as NamespaceSockets
   const row = { ns, name: VXLAN_NAME, mac: "02:42:0a:41:0a:09" }
   const isEcho = operationEchoes(
@@ -25,7 +26,8 @@ test("a notification about a row beyond those of the own operations is a change 
 })
 
 test.each(["fdb-replace", "fdb-del"] as const)("%s on a workload's port, as in a bridge probe, has one echo", (op) => {
-  const [ns, index] = [hiddenNamespace("a".repeat(64)), 100_002]
+  const ns = hiddenNamespace("a".repeat(64))
+  const index = 100_002
   const sockets = { with: () => index } as unknown as NamespaceSockets
   const isEcho = operationEchoes([{ op, ns, name: "veth2", mac: "06:6f:76:70:72:01", dst: null }], sockets)
   const notify = () => isEcho(ns, { kind: "fdb", index, nsid: 1, isRequested: false })

@@ -119,7 +119,8 @@ function wantedRules(family: Family, device: string, clients: readonly LinkedCli
   const clientRules = clients.flatMap(({ addresses, ifname, table }) => {
     const address = addresses.find((each) => familyOf(each) === family)
     if (address === undefined) return []
-    const [own, marked] = [hostPrefix(address), { mark: FOR_CLIENT, mask: FOR_CLIENT }]
+    const own = hostPrefix(address)
+    const marked = { mark: FOR_CLIENT, mask: FOR_CLIENT }
     return [
       { priority: PRIORITY.toClient, device: ifname, dst: own, ...marked, table: TABLE.toClients },
       ...[device, "lo"].map((from) => ({ priority: PRIORITY.fromClient, device: from, source: own, table })),

@@ -29,7 +29,8 @@ export function requireCurrentDaemons(paths: LabPaths, faults: readonly Fault[])
 function otherVersionOf(pid: number | null): string | null {
   const program = `/proc/${pid}/exe`
   return tryOr(null, () => {
-    const [its, own] = [statSync(program), statSync("/proc/self/exe")]
+    const its = statSync(program)
+    const own = statSync("/proc/self/exe")
     if (its.ino === own.ino && its.dev === own.dev) return null
     const { stdout } = Bun.spawnSync([program, "version", "--json"], { env: {} })
     return (JSON.parse(stdout.toString()) as { version: string }).version

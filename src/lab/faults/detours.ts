@@ -55,7 +55,8 @@ export function detourName({ bridge, from, sourceMac, to, mtu, fault }: FaultPat
  */
 export function hasDetour(path: FaultPath): boolean {
   const named = (name: string) => path.bridge.links.find((each) => each.name === name)
-  const [detour, port] = [named(detourName(path)), named(path.to)!]
+  const detour = named(detourName(path))
+  const port = named(path.to)!
   if (!detour?.up) return false
   using socket = NetlinkSocket.open({ namespace: path.bridge.netns })
   const isEntered = egress.list(socket, port.index).some(({ from, to }) => from === path.from && to === detour.index)
@@ -149,7 +150,8 @@ function addVethPair(socket: NetlinkSocket, path: FaultPath): void {
 function connect(path: FaultPath): void {
   const { bridge, fault, from, sourceMac, mtu } = path
   using socket = NetlinkSocket.open({ namespace: bridge.netns })
-  const [detour, port] = [link.indexOf(socket, detourName(path))!, link.indexOf(socket, path.to)!]
+  const detour = link.indexOf(socket, detourName(path))!
+  const port = link.indexOf(socket, path.to)!
   // A tap device holds this many frames until the delay process reads them.
   link.set(socket, detour, { queueFrames: DELAY_QUEUE_MAX_FRAMES })
   if (fault.rateBits > 0) setRate(socket, detour, fault.rateBits, mtu)

@@ -152,7 +152,8 @@ function enforce(paths: LabPaths, listed: readonly Fault[]): boolean {
   const byName = new Map(faultPaths.filter(({ fault }) => !dropsAll(fault)).map((path) => [detourName(path), path]))
   const impaired = [...byName.values()]
   const missing = impaired.filter((path) => !hasDetour(path))
-  const [wanted, broken] = [new Set(byName.keys()), new Set(missing.map(detourName))]
+  const wanted = new Set(byName.keys())
+  const broken = new Set(missing.map(detourName))
   // New faults begin before the old ones end, so that no frame passes in between.
   const changes = bridges.all.map((bridge) => removeDetours(bridge, (name) => broken.has(name)))
   addDetours(underlay.netns, missing)

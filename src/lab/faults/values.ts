@@ -72,7 +72,8 @@ export function parseDuration(text: string): number {
 
 /** Formats a duration, as in `1m30s` or `500ms`. */
 export function formatDuration(ms: number): string {
-  let [text, rest] = ["", ms]
+  let text = ""
+  let rest = ms
   for (const unit of ["d", "h", "m", "s", "ms"]) {
     const count = Math.floor(rest / UNIT_MS[unit]!)
     if (count > 0) text += count + unit

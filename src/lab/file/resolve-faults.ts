@@ -94,7 +94,10 @@ function namesOf(objects: LabObjects): LabNames {
 function impairmentOf(entry: LinkEntry, path: Path, report: MistakeReport): Impairment | null {
   const value = (key: ValueName) =>
     entry[key] === undefined ? 0 : report.validate([...path, key], () => parseValue(key, String(entry[key])))
-  const [delayMs, jitterMs, lossPercent, rateBits] = [value("delay"), value("jitter"), value("loss"), value("rate")]
+  const delayMs = value("delay")
+  const jitterMs = value("jitter")
+  const lossPercent = value("loss")
+  const rateBits = value("rate")
   if (delayMs === null || jitterMs === null || lossPercent === null || rateBits === null) return null
   report.validate([...path, "jitter"], () => checkJitter(delayMs, jitterMs))
   return { delayMs, jitterMs, lossPercent, rateBits }

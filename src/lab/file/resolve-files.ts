@@ -55,7 +55,8 @@ function compareTargets(a: LabWorkloadFile, b: LabWorkloadFile): number {
 
 function readEntry(path: Path, text: string, machine: Machine | undefined, report: MistakeReport): Placed | null {
   const colon = text.lastIndexOf(":")
-  const [source, given] = [colon < 0 ? null : text.slice(0, colon), text.slice(colon + 1)]
+  const source = colon < 0 ? null : text.slice(0, colon)
+  const given = text.slice(colon + 1)
   const malformed = whyMalformed(source, given)
   if (malformed !== null) {
     report.add(path, `${text}: ${malformed}`)

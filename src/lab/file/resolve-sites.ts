@@ -24,7 +24,8 @@ export function siteSegments(file: LabFile, underlay: Segment, outside: string, 
     const path = ["sites", name, "subnet"]
     const segment = Segment.parse(text, "site", path, report)
     if (segment === null) continue
-    const [own, internet] = [segment.subnet, underlay.subnet]
+    const own = segment.subnet
+    const internet = underlay.subnet
     if (containsAddress(own, internet.address) || containsAddress(internet, own.address))
       report.add(path, `${text} overlaps the underlay subnet ${formatCidr(internet)}`)
     else if (containsAddress(own, parseIpv4(bareIp(outside)) ?? 0))

@@ -229,7 +229,8 @@ function interfaceOf(
   const routerAddress = (family: Family) =>
     entry.router ? addressAsRouter(file, name, network, family, report) : undefined
   const [[path, text = routerAddress(4)], [path6, text6 = routerAddress(6)]] = given
-  const [address, address6] = [addressOf(path, text, space, name, report), addressOf(path6, text6, space, name, report)]
+  const address = addressOf(path, text, space, name, report)
+  const address6 = addressOf(path6, text6, space, name, report)
   return { network, address, address6, mac, own: [] }
 }
 

@@ -51,7 +51,8 @@ export function portOf({ port = PEER_PORT }: LabHost): number {
 /** Why the node cannot connect to the server's port; null if it can. */
 export function obstacleTo(lab: Sites, from: LabHost, server: LabHost): string | null {
   if (from.site === server.site) return null
-  const [traffic, port] = [onePort("tcp", portOf(server)), `tcp ${portOf(server)}`]
+  const traffic = onePort("tcp", portOf(server))
+  const port = `tcp ${portOf(server)}`
   if (!isForwardedTo(server, traffic)) return `${server.name} has neither public-address nor forward: [${port}]`
   if (includes(siteOf(lab, server.name)?.block ?? [], traffic)) return `site ${server.site} blocks ${port}`
   return mayLeave(siteOf(lab, from.name), traffic) ? null : `site ${from.site} does not let ${port} out`

@@ -49,7 +49,8 @@ export const TRAFFIC_FORMS = ["udp", "tcp 443", "udp 4794-4795", "icmp"]
 export function parseTraffic(text: string): Traffic | null {
   if (text === "tcp" || text === "udp" || text === "icmp") return { protocol: text, ports: null }
   const [, protocol, from, to = from] = /^(tcp|udp) +(\d+)(?:-(\d+))?$/.exec(text) ?? []
-  const [first, last] = [Number(from), Number(to)]
+  const first = Number(from)
+  const last = Number(to)
   const isRange = first >= 1 && first <= last && last <= PORT_MAX
   return isRange ? { protocol: protocol as "tcp" | "udp", ports: [first, last] } : null
 }

@@ -135,7 +135,8 @@ export function planUnderlay(wanted: DesiredUnderlay, observed: ObservedUnderlay
   const ports = observed.switch?.ports ?? new Map<string, ObservedLink>()
   const state = { ports, indexes: new Set([...ports.values()].map((port) => port.index)) }
   for (const { name: site } of wanted.hosts.filter(({ router }) => router)) {
-    const [ns, name] = [SWITCH_NAMESPACE, SITE_BRIDGE_PREFIX + site]
+    const ns = SWITCH_NAMESPACE
+    const name = SITE_BRIDGE_PREFIX + site
     if (!ports.has(name)) steps.push({ do: "bridge-add", ns, name, index: freeIndex(state.indexes) })
     else if (!ports.get(name)!.up) steps.push({ do: "link-set", ns, name, up: true })
   }

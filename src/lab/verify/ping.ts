@@ -9,7 +9,8 @@ const BUFFER_BYTES = 65_536
 
 /** Whether the address replies within `timeoutMs`. */
 export async function ping(namespace: string, address: string, timeoutMs: number): Promise<boolean> {
-  const [family, token] = [familyOf(address), randomBytes(ECHO_TOKEN_BYTES)]
+  const family = familyOf(address)
+  const token = randomBytes(ECHO_TOKEN_BYTES)
   const echo = { family, identifier: token.readUint16BE(), sequence: 1, token }
   let hasReplied = false
   const onPacket = (packet: Uint8Array) => {

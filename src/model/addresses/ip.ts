@@ -90,7 +90,8 @@ export function ipBytes(text: string): Uint8Array {
   const ipv4 = parseIpv4(text)
   if (ipv4 !== null) return Uint8Array.of(ipv4 >>> 24, ipv4 >>> 16, ipv4 >>> 8, ipv4)
   assert(isIpv6(text), "no address", text)
-  const [groups, bytes] = [ipv6Groups(text), new Uint8Array(2 * GROUPS)]
+  const groups = ipv6Groups(text)
+  const bytes = new Uint8Array(2 * GROUPS)
   for (let at = 0; at < GROUPS; at++) {
     bytes[2 * at] = groups[at]! >> 8
     bytes[2 * at + 1] = groups[at]!

@@ -19,7 +19,9 @@ export function aliasesOf({ aliases = [], moreAliases }: Partial<AliasFields>): 
  * feature `container_names`. `omitted` has the aliases that fit in no field.
  */
 export function splitAliases(all: readonly string[], hasMore: boolean): { fields: AliasFields; omitted: string[] } {
-  const [aliases, moreAliases, omitted]: [string[], string[], string[]] = [[], [], []]
+  const aliases: string[] = []
+  const moreAliases: string[] = []
+  const omitted: string[] = []
   for (const alias of new Set(all.map((each) => each.replace(/\.$/, "")))) {
     if (aliases.length + moreAliases.length >= CONTAINER_ALIASES_MAX) omitted.push(alias)
     else if (aliases.length < WORKLOAD_ALIASES_MAX && NAME_PATTERN.test(alias)) aliases.push(alias)

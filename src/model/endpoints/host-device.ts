@@ -69,7 +69,8 @@ export function parseExposedPorts(texts: readonly (string | number)[]): ExposedP
 
 function parseExposedPort(text: string): ExposedPort {
   const [, from, to = from, protocol] = /^(\d{1,5})(?:-(\d{1,5}))?(?:\/(tcp|udp))?$/.exec(text.toLowerCase()) ?? []
-  const [port, last] = [Number(from), Number(to)]
+  const port = Number(from)
+  const last = Number(to)
   const hint = "write PORT[-LAST][/udp] or all, such as 9100, 8000-8100 or 514/udp"
   if (!(port >= 1 && Math.max(port, last) <= PORT_MAX))
     throw invalid(JSON.stringify(text), `not a port from 1 to ${PORT_MAX}`, hint)

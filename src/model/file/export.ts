@@ -55,7 +55,8 @@ export function fileObject({ plural, record }: FileRecord, network: string, name
  * iterates.
  */
 export function fileObjects(clusterState: ClusterState): Iterable<FileObject> {
-  const [networks, nodes] = [new Map(clusterState.networks), new Map(clusterState.nodes)]
+  const networks = new Map(clusterState.networks)
+  const nodes = new Map(clusterState.nodes)
   const nameOfNode = (id: string) => nodes.get(id)?.name ?? id
   return fileRecords(clusterState)
     .values()

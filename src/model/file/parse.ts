@@ -107,7 +107,9 @@ function checkShape<File>(format: FileFormat<File>, source: YamlSource, mistakes
  * people write `name: 7`. Returns whether the value was changed.
  */
 function retype({ format, source, data }: ReadFile, path: Path): boolean {
-  const [value, text, types] = [valueAt(data, path), source.textOf(path), typesAt(format.schema, path)]
+  const value = valueAt(data, path)
+  const text = source.textOf(path)
+  const types = typesAt(format.schema, path)
   if (text === null) return false
   const parent = valueAt(data, path.slice(0, -1)) as Record<string | number, unknown>
   const key = path.at(-1)!

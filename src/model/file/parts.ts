@@ -155,7 +155,8 @@ export function* matchParts<K extends PartKind, Wanted extends RequestedPart<K>,
   const present = new Map(Array.from(existing, (part) => [keyOf(part), part]))
   const seen = new Map<string, Wanted>()
   for (const wanted of requested) {
-    const [key, name] = [keyOf(wanted), nameOf(wanted)]
+    const key = keyOf(wanted)
+    const name = nameOf(wanted)
     const first = seen.getOrInsert(key, wanted)
     if (first !== wanted) {
       if (differences && JSON.stringify(first) !== JSON.stringify(wanted)) throw listedTwice({ kind, name, network })

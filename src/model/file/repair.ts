@@ -30,7 +30,8 @@ export function repair(original: Record<string, unknown>, repairs: readonly Repa
     if (isDropped && (path[0] !== SELF_CONTAINED || path.length < 3)) return null
     // If part of a value is wrong, the workload's whole key is dropped.
     const at = isDropped ? path.slice(0, 3) : path
-    const [parentPath, key] = [at.slice(0, -1), at.at(-1)!]
+    const parentPath = at.slice(0, -1)
+    const key = at.at(-1)!
     const parent = parentPath.reduce<Mapping | undefined>((value, part) => value?.[part] as Mapping | undefined, data)
     if (parent === undefined) continue
     if (meantKey !== undefined) parent[meantKey] ??= parent[key]

@@ -32,7 +32,9 @@ export function resolveNetworks(
   published: PublishedPort[],
 ) {
   const entries = Object.entries(file.networks ?? {})
-  const [names, vnis, taken] = [new UniqueValues(), new UniqueValues(), [...published]]
+  const names = new UniqueValues()
+  const vnis = new UniqueValues()
+  const taken = [...published]
   const networks = entries.map(([name, entry]) => {
     const path = ["networks", name]
     claimName(names, path, name, report)

@@ -65,7 +65,8 @@ export function unknownKey(file: ReadFile, parent: Path, key: string): { why: st
  */
 export function bareKey({ format, source }: ReadFile, path: Path): string | null {
   const bare = source.bareKeyAt(path)
-  const [parent, key] = [path.slice(0, -1), String(path.at(-1))]
+  const parent = path.slice(0, -1)
+  const key = String(path.at(-1))
   const known = keysAt(format.schema, parent)
   if (!bare || known.includes(key)) return null
   if (!bare.previous || known.includes(key.split(/[:= ]/)[0]!)) return separatorAdvice(key)
@@ -92,7 +93,8 @@ export function valueAdvice(file: ReadFile, path: Path): string {
 
 /** Returns the advice to write the value in another form that the schema accepts, or null. */
 function rewrite({ format, source }: ReadFile, path: Path, value: unknown): string | null {
-  const [parent, key] = [path.slice(0, -1), path.at(-1)!]
+  const parent = path.slice(0, -1)
+  const key = path.at(-1)!
   if (typeof key === "number") {
     // YAML reads a command that contains a colon and a space as a mapping.
     const text = isObject(value) && format.isScript?.(path) ? source.sourceOf(path) : null

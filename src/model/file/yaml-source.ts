@@ -251,7 +251,8 @@ export class YamlSource {
 
   /** Makes the path `other` lead to the nodes at `path`, so that a misspelt key is found under its correct name. */
   alias(path: Path, other: Path): void {
-    const [from, to] = [keyOf(path), keyOf(other)]
+    const from = keyOf(path)
+    const to = keyOf(other)
     for (const map of [this.#values, this.#keys, this.#keyOrder] as Map<string, unknown>[])
       for (const [key, value] of [...map])
         if (`${key}/`.startsWith(`${from}/`)) map.getOrInsert(to + key.slice(from.length), value)

@@ -56,7 +56,8 @@ export class ChangingPortFinder {
     if (ephemeral.length === 0) return []
     // A program announces a chosen port over another flow, so a flow on another port must exist. Peers that use one
     // port in both directions have not chosen it.
-    const [forth, back] = [this.#between(from, to, protocol), this.#between(to, from, protocol)]
+    const forth = this.#between(from, to, protocol)
+    const back = this.#between(to, from, protocol)
     return ephemeral.filter(({ port, connections }) => {
       const hasOtherPort = (flows: SeenFlow[]) => flows.some((other) => other.port !== port)
       // A client that keeps its socket gets the answers of several transfers on one port.

@@ -27,7 +27,8 @@ export class EndsWithComposeRuns extends FlowEnds {
   }
 
   override traitsOf(end: FlowEnd): Traits {
-    const [traits, service] = [super.traitsOf(end), this.#serviceOf(end)]
+    const traits = super.traitsOf(end)
+    const service = this.#serviceOf(end)
     return service ? { ...traits, labels: { ...traits.labels, [SERVICE_LABEL]: service } } : traits
   }
 

@@ -206,7 +206,8 @@ export class FlowEnds {
   #translated(flow: SeenFlow, family: Family): { connection: Connection; service?: ServiceRecord } {
     // Any other protocol is treated as TCP port 0: no range has that port, so only a rule without ports allows it.
     const protocol = flow.protocol === "icmp" || flow.protocol === "udp" ? flow.protocol : "tcp"
-    const [[kind, name], port] = [splitFlowEnd(flow.to), flow.port ?? 0]
+    const [kind, name] = splitFlowEnd(flow.to)
+    const port = flow.port ?? 0
     const ends = { from: this.#connectionEnd(flow.from, family), to: this.#connectionEnd(flow.to, family) }
     const service = kind === "service" ? this.clusterState.serviceNamed(this.networkId, name) : undefined
     const target = service && protocol !== "icmp" ? findPort(service, { protocol, port })?.target : undefined

@@ -9,10 +9,8 @@ test("beyond the bound, the clients with the most flows lose their oldest, in sm
       const ends = { from: `workload ${name}`, to: "workload db", family: 4, protocol: "tcp" } as const
       return { ...ends, port, verdict: "refused" as const, connections: 1, last: last - port }
     })
-  const [scans, others] = [
-    [...flowsOf("a", FLOWS_MAX, now), ...flowsOf("b", 5_000, now)],
-    [...flowsOf("web", 2, now - 60_000), ...flowsOf("expired", 1, 0)],
-  ]
+  const scans = [...flowsOf("a", FLOWS_MAX, now), ...flowsOf("b", 5_000, now)]
+  const others = [...flowsOf("web", 2, now - 60_000), ...flowsOf("expired", 1, 0)]
   const history = new FlowHistory({ began: 0, isLate: false, rows: [...scans, ...others] })
   expect(Array.from(history.trim(now)).length).toBeGreaterThan(FLOWS_MAX)
   const kept = Map.groupBy(history.saved().rows, ({ from }) => from)

@@ -103,7 +103,8 @@ export class FlowHistory {
     if (outcome === "pending") return false
     this.counters.set(key, [counter, last])
     if (outcome === "passed") return true
-    const [from, to] = [this.owners.endAt(source, last), this.owners.endAt(destination, last)]
+    const from = this.owners.endAt(source, last)
+    const to = this.owners.endAt(destination, last)
     // A counter below the last reading belongs to a new element, so it counts in full.
     record({ from, to, ...rest, connections: counter < counted ? counter : counter - counted, last })
     return true

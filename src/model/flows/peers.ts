@@ -33,7 +33,8 @@ export class PeerRuleFinder {
     // Services and aliases come first, because a label such as `env=test` may also cover the clients of their peers.
     for (const flow of flows) yield this.#notePeers(flow, isNamed)
     for (const flow of flows) yield this.#notePeers(flow, () => !this.#isToNamedPeer(flow))
-    const [clients, servers] = [new Outsiders(), new Outsiders()]
+    const clients = new Outsiders()
+    const servers = new Outsiders()
     for (const flow of flows) yield this.#classify(flow, clients, servers)
     for (const { flow, peers, seen } of clients.entries)
       yield this.#add(this.#exactGroup(flow, "from", seen), peers, flow)

@@ -19,7 +19,9 @@ function flowEndsOf(endpoints: EndpointRecord[], services: ServiceRecord[] = [],
 }
 
 function rulesFor(ends: FlowEnds, flows: string[], existing: RuleSettings[] = []): RuleSettings[] {
-  const [finder, found, ruleOf] = [new RuleFinder(ends), [] as RuleSettings[], ends.judge(existing)]
+  const finder = new RuleFinder(ends)
+  const found = [] as RuleSettings[]
+  const ruleOf = ends.judge(existing)
   for (const each of flows.map(flow)) finder.add(each, !ruleOf(each))
   Array.from(finder.find(found))
   return joinRules(found)

@@ -34,7 +34,9 @@ export function isIn(prefix: string, { to }: Pick<RouteTarget, "to">): boolean {
 /** Returns targets at both ends of the prefix, for a route whose servers are not known. */
 export function guessedTargets(prefix: string): RouteTarget[] {
   const subnet = parseSubnet(prefix)
-  const [{ family }, first, last] = [subnet, firstHostIp(subnet), lastHostIp(subnet)]
+  const { family } = subnet
+  const first = firstHostIp(subnet)
+  const last = lastHostIp(subnet)
   const values = [last - 1n, last, first].filter((value) => value >= first && value <= last)
   const inside = (values.length > 0 ? values : [subnet.address]).map((value) => formatIp({ family, value }))
   const addresses = subnet.prefix <= 1 ? [PUBLIC_ADDRESSES[family], ...inside] : inside

@@ -107,7 +107,8 @@ export function workloadRoutes(
 
 function hopOf(endpoint: EndpointRecord, router: EndpointRecord | null, dst: string): WorkloadRoute["hop"] {
   const addressOf = (of: EndpointRecord) => addressesOf(of).find((each) => familyOf(each) === familyOf(dst))
-  const [from, via] = [addressOf(endpoint), router && addressOf(router)]
+  const from = addressOf(endpoint)
+  const via = router && addressOf(router)
   return from && via ? { via: bareIp(via), from: bareIp(from) } : null
 }
 

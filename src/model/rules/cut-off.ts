@@ -35,7 +35,8 @@ export function cutOffWarnings(
     resolved: rules.map((rule) => resolveRule(clusterState, rule, stageOf(version))),
     members: membersIn(version).map(endOf),
   })
-  const [former, present] = [under(before), under(after)]
+  const former = under(before)
+  const present = under(after)
   const warnings = rules.values().flatMap((rule, at) => {
     const resolved = former.resolved[at]!
     const from = clientOf(clusterState, network.id, resolved.from)
@@ -72,7 +73,8 @@ export function missingPortWarnings(
   service: ServiceRecord,
   rules: RulesByTarget,
 ): Problem[] {
-  const [name, network] = [foldName(service.name), clusterState.nameOf("networks", service.networkId)]
+  const name = foldName(service.name)
+  const network = clusterState.nameOf("networks", service.networkId)
   if (selectEndpoints(clusterState, service.networkId, { kind: "name", name }).length === 0) return []
   const toName = sortedRules(rules.naming(name))
   const warnings = toName.values().flatMap((rule): Problem[] => {

@@ -61,7 +61,8 @@ export function hasParsedPorts(rule: RuleSettings): boolean {
 /** Resolves a rule. The result depends on the network's services and routes and on the nodes, but not on endpoints. */
 export function resolveRule(clusterState: ClusterState, rule: NetworkRule, stage = REQUESTED): ResolvedRule {
   const sideOf = (text: string) => resolveSide(clusterState, rule.networkId, text, stage)
-  const [from, to] = [sideOf(rule.from), sideOf(rule.to)]
+  const from = sideOf(rule.from)
+  const to = sideOf(rule.to)
   const ports = parsedPorts(rule)
   const targets = to.service ? mergePorts(ports.flatMap(targetsIn(stage(to.service)))) : ports
   return { from: from.side, to: to.side, ports: targets }

@@ -93,7 +93,8 @@ export function parseRulePort(text: string): RulePort {
       correction: "write N[-M][/tcp|udp] or icmp, such as 5432, 8000-8100 or 53/udp",
     })
   if (!match) throw invalid("malformed")
-  const [first, last] = [Number(match[1]), Number(match[2] ?? match[1])]
+  const first = Number(match[1])
+  const last = Number(match[2] ?? match[1])
   if (first > last) throw invalid("the range ends before it begins")
   if (first < 1 || last > PORT_MAX) throw invalid(`ports are from 1 to ${PORT_MAX}`)
   return { protocol: match[3] === "udp" ? "udp" : "tcp", first, last }

@@ -17,7 +17,8 @@ export function bucketsOf<T>(members: readonly T[], keyOf: (member: T) => string
   const hashes = members.map((member) => hashOf(keyOf(member)))
   return Array.from({ length: members.length > 0 ? AFFINITY_BUCKETS : 0 }, (_, bucket) => {
     const salt = mixed(bucket)
-    let [winner, highest] = [0, -1]
+    let winner = 0
+    let highest = -1
     for (let at = 0; at < hashes.length; at++) {
       const weight = mixed(hashes[at]! ^ salt)
       if (weight <= highest) continue

@@ -228,7 +228,8 @@ function memberOf(
   endpoint: EndpointRecord,
   findings: Findings,
 ): Member {
-  const [id, { nodeId }] = [memberId(service.id, endpoint.id), endpoint]
+  const id = memberId(service.id, endpoint.id)
+  const { nodeId } = endpoint
   const record = clusterState.records("members").get(id)
   const found = whyNotReady(endpoint) ? undefined : findings.verdictOf(id)
   const { isPassing, output, failsIn, isStalled, unserved } = found ?? checkResultOf(service, endpoint, record)

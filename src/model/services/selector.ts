@@ -74,7 +74,8 @@ export function isDnsSelector(text: string): boolean {
 function labelSelector(text: string): Selector {
   const at = text.indexOf("=")
   if (at <= LABEL_PREFIX.length) throw invalid(text, "a label needs a key and a value")
-  const [key, value] = [text.slice(LABEL_PREFIX.length, at), text.slice(at + 1)]
+  const key = text.slice(LABEL_PREFIX.length, at)
+  const value = text.slice(at + 1)
   if (Math.max(key.length, value.length) > LABEL_MAX_CHARS)
     throw invalid(text, `the key or the value is longer than ${LABEL_MAX_CHARS} characters`)
   return { kind: "label", key, value }

@@ -76,7 +76,8 @@ export function sizeOf({ ports, members, hasAffinity }: VirtualAddress): number 
  * Splits items into slices of about SLICE_MAX_ELEMENTS. A slice is never empty, and ends with the item that fills it.
  */
 export function* slicesOf<T>(items: Iterable<T>, sizeOfItem: (item: T) => number): Generator<T[], undefined> {
-  let [slice, size]: [T[], number] = [[], 0]
+  let slice: T[] = []
+  let size: number = 0
   for (const item of items) {
     slice.push(item)
     size += sizeOfItem(item)

@@ -104,7 +104,8 @@ export class ServiceTracker {
     }
     for (const id of ids) {
       this.#outdated.set(id, isRepeated && this.#outdated.get(id) !== false)
-      const [service, tracked] = [records.get(id), this.services.get(id)]
+      const service = records.get(id)
+      const tracked = this.services.get(id)
       this.#index(id, service)
       // A changed or published service is refreshed at once, because another service may take over its address.
       if ((tracked && tracked.service !== service) || service?.publish.length) refresh(id)
@@ -151,14 +152,16 @@ export class ServiceTracker {
   #refresh(id: string): ServiceChange | undefined {
     const isRepeated = this.#outdated.get(id)
     this.#outdated.delete(id)
-    const [before, service] = [this.services.get(id), this.#clusterState.records("services").get(id)]
+    const before = this.services.get(id)
+    const service = this.#clusterState.records("services").get(id)
     const after = service && {
       service,
       members: membersOf(this.#clusterState, service, this.#findings),
       standbys: standbysOf(this.#clusterState, service, this.#findings),
     }
     if (isSame(before, after)) return undefined
-    const [former, present] = [placesOf(before), placesOf(after)]
+    const former = placesOf(before)
+    const present = placesOf(after)
     for (const key of former) if (!present.has(key)) this.#byMember.remove(key, { id })
     for (const key of present) if (!former.has(key)) this.#byMember.add(key, { id })
     if (after) this.services.set(id, after)

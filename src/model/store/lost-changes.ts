@@ -104,7 +104,8 @@ function compare<P extends Plural>(
   describe: (record: RecordOf<P>, clusterState: ClusterState) => string,
   changeOf: (seen: RecordOf<P>, present: RecordOf<P>) => string | null = () => null,
 ): string[] {
-  const [before, after] = [seen.records(plural), present.records(plural)]
+  const before = seen.records(plural)
+  const after = present.records(plural)
   const lostOrChanged = [...before].flatMap(([id, record]) => {
     const other = after.get(id)
     if (other === undefined) return `${describe(record, seen)} was lost`

@@ -32,7 +32,8 @@ export function etcdUrl(text: string = EMBEDDED): string | null {
  */
 export function requireSameStore(recorded: string, given: string): void {
   if (recorded === given) return
-  const [before, now] = [parseStoreUrl(recorded), parseStoreUrl(given)]
+  const before = parseStoreUrl(recorded)
+  const now = parseStoreUrl(given)
   const isSamePrefix = before !== null && before.prefix === now?.prefix
   if (isSamePrefix && now.addresses.some((address) => before.addresses.includes(address))) return
   throw storeDiffers(

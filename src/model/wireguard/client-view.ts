@@ -39,7 +39,8 @@ export function clientView(
   endpoint: EndpointRecord,
   routes?: readonly RouteRecord[],
 ): ClientView | undefined {
-  const [{ owner, nodeId }, network] = [endpoint, clusterState.networks.get(endpoint.networkId)]
+  const { owner, nodeId } = endpoint
+  const network = clusterState.networks.get(endpoint.networkId)
   if (!owner?.server || !network) return undefined
   const own = addressesOf(endpoint).map(bareIp)
   const view = {

@@ -24,7 +24,8 @@ export function outdatedByRoutes(
   const outdated = new Map<string, EndpointRecord[]>()
   const omitted = new Map<string, EndpointRecord[]>()
   for (const client of clients) {
-    const [former, present] = [clientView(clusterState, client, before), clientView(clusterState, client)]
+    const former = clientView(clusterState, client, before)
+    const present = clientView(clusterState, client)
     if (!former || !present) continue
     const why = differenceOf(former, present)
     if (why !== "") outdated.getOrInsert(why, []).push(client)
@@ -43,7 +44,8 @@ export function outdatedByAttach(
   after: EndpointRecord,
 ): Problem[] {
   if (before?.id !== after.id || before.owner?.id !== after.owner?.id) return []
-  const [former, present] = [clientView(clusterState, before), clientView(clusterState, after)]
+  const former = clientView(clusterState, before)
+  const present = clientView(clusterState, after)
   const why = former && present ? differenceOf(former, present) : ""
   return why === "" ? [] : [{ ...outdatedFiles(clusterState, [after], why), hint: "copy the new lines to the device" }]
 }

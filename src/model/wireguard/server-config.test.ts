@@ -2,7 +2,9 @@ import { expect, test } from "bun:test"
 import type { NodeRecord } from "../nodes/node.ts"
 import { configOfFile, hasFormerAddress, publicAddressOf, withPublicAddress } from "./server-config.ts"
 
-const [LAN, OLD, NEW] = ["192.168.1.2", "203.0.113.1", "203.0.113.2"]
+const LAN = "192.168.1.2"
+const OLD = "203.0.113.1"
+const NEW = "203.0.113.2"
 const CONFIG = { networkId: "red", privateKey: "key", port: 51820, publicPort: 51820 }
 const node = (facts: Partial<NodeRecord>) => ({ address: LAN, ...facts }) as NodeRecord
 const fileWith = (publicAddress: string) => ({ publicKey: "", port: 4500, publicAddress, publicPort: 443 })

@@ -152,7 +152,8 @@ interface PortTarget extends Target {
 
 /** Returns the members of the service that connections can reach from this node. */
 function reachableTargets(tracked: TrackedService, family: Family, view: PortsView): PortTarget[] {
-  const [{ service }, { nodeId, clusterState, transit, numbers }] = [tracked, view]
+  const { service } = tracked
+  const { nodeId, clusterState, transit, numbers } = view
   return targetsIn(tracked, family).flatMap((member): PortTarget[] => {
     const { endpoint } = member
     const number = numbers.get(endpoint.nodeId)

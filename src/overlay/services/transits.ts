@@ -50,7 +50,8 @@ const PORT_INDEX = 100_001
  */
 export function nodeNumbers({ nodes }: Pick<ClusterState, "nodes">): Map<string, number> {
   const byAge = [...nodes.values()].sort((a, b) => (`${a.joined} ${a.id}` < `${b.joined} ${b.id}` ? -1 : 1))
-  const [numbers, taken] = [new Map<string, number>(), new Set<number>()]
+  const numbers = new Map<string, number>()
+  const taken = new Set<number>()
   for (const { id, state } of byAge) {
     let position = Number.parseInt(id.slice(0, 8), 16) % NUMBERS
     while (taken.has(position)) position = (position + 1) % NUMBERS
@@ -73,12 +74,14 @@ export interface TransitNeeds {
  */
 export function desiredTransit(clusterState: ClusterState, transit: Transit, needs: TransitNeeds): TransitLinks | null {
   const { nodeId, numbers, families, vni } = needs
-  const [self, number] = [clusterState.nodes.get(nodeId), numbers.get(nodeId)]
+  const self = clusterState.nodes.get(nodeId)
+  const number = numbers.get(nodeId)
   const vtep = self && vtepOf(clusterState, transit, self, self)
   if (!vtep || number === undefined) return null
   const peers = new Map<string, PeerState>()
   for (const [id, each] of numbers) {
-    const [mac, to] = [transitMac(transit, each), vtepOf(clusterState, transit, self, clusterState.nodes.get(id)!)]
+    const mac = transitMac(transit, each)
+    const to = vtepOf(clusterState, transit, self, clusterState.nodes.get(id)!)
     if (id !== nodeId && to !== null) peers.set(mac, { ips: [], mac, vtep: to, pinned: true })
   }
   const { id } = transit

@@ -54,7 +54,8 @@ export function answerDhcp6(message: Uint8Array, lease: GuestLease, own: GuestAd
   if (options === null) return null
   const type = message[0]!
   const serverId = concat(DUID_LL, macBytes(lease.gatewayMac))
-  const [client, server] = [find(options, OPTION.clientId), find(options, OPTION.serverId)]
+  const client = find(options, OPTION.clientId)
+  const server = find(options, OPTION.serverId)
   if (client ? client.length > DUID_MAX_BYTES : type !== TYPE.informationRequest) return null
   if (server ? !sameBytes(server, serverId) : TO_ONE_SERVER.includes(type)) return null
   const body = replyOptions(type, options, lease, own)

@@ -44,7 +44,8 @@ export function readIpPacket(frame: Uint8Array): IpPacket | null {
     return { family: 6, source: ip.subarray(8, 24), protocol: ip[6]!, payload: ip.subarray(IP_HEADER_BYTES[6], end) }
   }
   if (type !== ETHERTYPE[4] || readUint16(ip, 6) & IPV4_FRAGMENT_BITS) return null
-  const [start, end] = [((ip[0] ?? 0) & 0xf) * 4, readUint16(ip, 2)]
+  const start = ((ip[0] ?? 0) & 0xf) * 4
+  const end = readUint16(ip, 2)
   if (start < IP_HEADER_BYTES[4] || start > end || end > ip.length) return null
   return { family: 4, source: ip.subarray(12, 16), protocol: ip[9]!, payload: ip.subarray(start, end) }
 }

@@ -103,7 +103,8 @@ export function longerThan(bytes: number): Condition {
 }
 
 export function hasMac(side: "src" | "dst", mac: string): Condition {
-  const [at, bytes] = [side === "dst" ? 0 : 6, Buffer.from(macBytes(mac))]
+  const at = side === "dst" ? 0 : 6
+  const bytes = Buffer.from(macBytes(mac))
   return all(match(at + 2, 4, bytes.readUInt32BE(2)), match(at, 2, bytes.readUInt16BE(0)))
 }
 

@@ -101,10 +101,8 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
   const args = parseArgs(call.args)
   const { names, uniqueName, aliases } = namesOf(args, call.containerId)
   const network = resolveNetwork(host, config)
-  const [options, settings] = [
-    givenOptions(call.config),
-    { ...network, mtu: networkMtu(host.node.clusterState, network) },
-  ]
+  const options = givenOptions(call.config)
+  const settings = { ...network, mtu: networkMtu(host.node.clusterState, network) }
   checkOptions("cni", options, settings)
   const bandwidth = requestedBandwidth(config)
   const storesBandwidth = nodesWithout(host.node.clusterState.nodes.values(), "bandwidth").length === 0

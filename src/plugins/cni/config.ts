@@ -149,7 +149,8 @@ export function parseArgs(text: string): Map<string, string> {
 
 /** Addresses and MAC that the runtime asks for, in its configuration or as arguments. Errors: cni_config_invalid. */
 export function requestedAddresses(config: CniConfig, args: ReadonlyMap<string, string>) {
-  const [capabilities, conventional] = [config.runtimeConfig, config.args?.cni]
+  const capabilities = config.runtimeConfig
+  const conventional = config.args?.cni
   const mac = capabilities?.mac || conventional?.mac || args.get("MAC")
   // nerdctl passes --ip as an argument and --ip6 as a capability.
   return {
@@ -250,13 +251,16 @@ export interface ContainerNames {
  * name. Any other container has its id, if that is short enough for a name.
  */
 export function namesOf(args: ReadonlyMap<string, string>, containerId: string): ContainerNames {
-  const [pod, namespace] = [args.get("K8S_POD_NAME"), args.get("K8S_POD_NAMESPACE")]
+  const pod = args.get("K8S_POD_NAME")
+  const namespace = args.get("K8S_POD_NAMESPACE")
   if (pod && namespace) {
     const [short, qualified] = podNames({ name: pod, namespace })
     return { names: [short, qualified], uniqueName: qualified, aliases: [qualified] }
   }
   if (pod) return { names: [pod], aliases: [] }
-  const [job, group, allocation] = [args.get("NOMAD_JOB_ID"), args.get("NOMAD_GROUP_NAME"), args.get("NOMAD_ALLOC_ID")]
+  const job = args.get("NOMAD_JOB_ID")
+  const group = args.get("NOMAD_GROUP_NAME")
+  const allocation = args.get("NOMAD_ALLOC_ID")
   if (!group || !allocation)
     return { names: [args.get(NERDCTL_HOSTNAME) || containerId.replace(DEFAULT_NAMESPACE, "")], aliases: [] }
   return {

@@ -29,7 +29,8 @@ function selecting(select: string): Change {
 }
 
 function world(version = "0.3.0") {
-  const [clusterState, clock] = [new ClusterState(), new ManualClock()]
+  const clusterState = new ClusterState()
+  const clock = new ManualClock()
   const labels = new ContainerLabels({
     clusterState,
     clock,

@@ -126,7 +126,8 @@ export class ContainerLabels {
 
   #followSelectors(): void {
     const { clock } = this.#deps
-    const [before, sharedKeys] = [this.#selected.union(this.#namedByRules), this.#sharedKeys]
+    const before = this.#selected.union(this.#namedByRules)
+    const sharedKeys = this.#sharedKeys
     const rules = [...this.#rules.values()]
     // While a service is being changed, the selectors of all stages count, so that their members keep their labels.
     const services = [...this.#services.values()].flatMap((service) =>

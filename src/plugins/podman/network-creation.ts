@@ -172,7 +172,8 @@ function routeOptions(routes: readonly StaticRoute[], subnets: NonNullable<Netwo
  * Restores the CIDR of `--ip-range`, which Podman passes as its second and its last address. Errors: ip_range_invalid.
  */
 function cidrOfRange(start: string, end: string): string {
-  const [first, last] = [parseIp(start), parseIp(end)]
+  const first = parseIp(start)
+  const last = parseIp(end)
   if (first && last?.family === first.family) {
     const bits = (first.value ^ last.value).toString(2).length
     const subnet = { family: first.family, address: first.value & ~1n, prefix: ADDRESS_BITS[first.family] - bits }

@@ -98,7 +98,8 @@ export class RenamedContainers {
     // list.
     const byContainer = Map.groupBy(this.#endpoints(), ({ owner }) => owner.id)
     for (const { Id, Names, IsInfra } of await listContainers()) {
-      const [name, endpoints] = [Names?.[0], byContainer.get(Id)]
+      const name = Names?.[0]
+      const endpoints = byContainer.get(Id)
       // Infra containers are skipped: a pod's endpoints have the pod's name, which cannot change.
       if (name && endpoints && !IsInfra) await this.#follow(endpoints, name)
     }

@@ -52,7 +52,8 @@ export function addRoutes(network: NetworkRecord, container: RoutedContainer): v
   for (const each of routes) {
     const hop = nextHop(each.gateway, network, container)
     if (hop === null) continue
-    const [index, via] = [link.get(socket, hop.ifname)?.index, hop.via]
+    const index = link.get(socket, hop.ifname)?.index
+    const via = hop.via
     try {
       route.append(socket, { dst: each.destination, via, index, metric: each.metric ?? DEFAULT_METRIC })
     } catch (cause) {

@@ -9,7 +9,8 @@ afterEach(() => {
 })
 
 test("NODE_TLS_REJECT_UNAUTHORIZED=0 does not make a server trust an etcd with an unknown certificate", async () => {
-  const [own, foreign] = [await createAuthority(), await createAuthority()]
+  const own = await createAuthority()
+  const foreign = await createAuthority()
   const subject = { nodeId: "0123456789abcdef", name: "etcd", role: "server", days: 1 } as const
   const { keyPem, csrPem } = await createKeyAndRequest(subject)
   let requests = 0

@@ -149,7 +149,8 @@ export function decodeChunk(key: string, value: Buffer): Uint8Array | null {
 // The layout of a record: its chain hash, the previous chain hash, u48 number, u8 flags, and a part of a batch.
 const NUMBER_AT = 2 * HASH_CHARS
 const FLAGS_AT = NUMBER_AT + 6
-const [FIRST_PART, LAST_PART] = [1, 2]
+const FIRST_PART = 1
+const LAST_PART = 2
 
 export interface LogRecord extends RecordId {
   previous: RecordId
@@ -200,7 +201,8 @@ export interface Batch {
   elected?: Elected
 }
 
-const [COMMANDS, ELECTION] = [1, 2]
+const COMMANDS = 1
+const ELECTION = 2
 
 export function encodeBatch({ commands, elected }: Batch): Uint8Array {
   const to = new ByteWriter(256)

@@ -83,7 +83,8 @@ test("a row at the wrong index is damaged", async () => {
 test("small batches are committed on the event loop, unless the disk is slow", async () => {
   const backend = memoryBackend()
   const { commitNow } = backend
-  let [now, commitMs] = [0, 5]
+  let now = 0
+  let commitMs = 5
   backend.commitNow = (work) => {
     now += commitMs
     return commitNow(work)

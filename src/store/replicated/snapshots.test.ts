@@ -3,7 +3,9 @@ import { memoryTables } from "../tables/tables.ts"
 import { SnapshotPins } from "./snapshots.ts"
 
 test("a state is released as soon as all servers that were offered it have installed it", () => {
-  const [pins, tables, release] = [new SnapshotPins(), memoryTables(), mock()]
+  const pins = new SnapshotPins()
+  const tables = memoryTables()
+  const release = mock()
   pins.pin(7, { tables, pin: () => ({ tables, release }) }, 0)
   pins.offered(2, 7)
   pins.offered(3, 7)

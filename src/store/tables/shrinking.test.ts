@@ -73,7 +73,8 @@ test("a reader keeps its state while the file is replaced", async () => {
 
 test("a copy that is interrupted leaves the data file as it was, and the next start removes its remains", async () => {
   await fillAndDelete()
-  const [before, { ino }] = [digest(backend), file()]
+  const before = digest(backend)
+  const { ino } = file()
   void backend.shrink()
   await backend.close()
   mkdirSync(join(dir, "store/shrinking"))

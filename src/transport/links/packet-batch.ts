@@ -81,7 +81,8 @@ export class BatchWriter {
   }
 
   #continuesRun(from: Device, to: Device, packet: Uint8Array): boolean {
-    const [bytes, run] = [this.#bytes, this.#openRun]
+    const bytes = this.#bytes
+    const run = this.#openRun
     if (run === 0 || packet[0] !== WIREGUARD_DATA || bytes[run] !== from || bytes[run + 1] !== to) return false
     const total = bytes.readUInt16BE(run + 4) + packet.length
     return packet.length <= bytes.readUInt16BE(run + 2) && total <= UDP_PAYLOAD_MAX_BYTES
@@ -116,12 +117,10 @@ export function readBatch(message: unknown): Batch {
 function readRun(bytes: Buffer, at: number): Run {
   const start = at + RUN_HEAD_BYTES
   if (start > bytes.length) throw malformed()
-  const [from, to, segmentBytes, total] = [
-    bytes[at],
-    bytes[at + 1],
-    bytes.readUInt16BE(at + 2),
-    bytes.readUInt16BE(at + 4),
-  ]
+  const from = bytes[at]
+  const to = bytes[at + 1]
+  const segmentBytes = bytes.readUInt16BE(at + 2)
+  const total = bytes.readUInt16BE(at + 4)
   if (!isDevice(from) || !isDevice(to) || segmentBytes === 0 || total === 0 || start + total > bytes.length)
     throw malformed()
   return {

@@ -15,7 +15,10 @@ interface Path {
 function flood(...paths: Path[]): { share: number; queueMs: number } {
   const window = new SendWindow()
   const acknowledgements: number[] = []
-  let [now, freeAt, bytes, queueMs] = [0, 0, 0, 0]
+  let now = 0
+  let freeAt = 0
+  let bytes = 0
+  let queueMs = 0
   for (const { megabits, roundTripMs } of paths) {
     for (let ms = 0; ms < 20_000; ms++, now++) {
       if (ms === 10_000) bytes = queueMs = 0

@@ -242,7 +242,10 @@ function readSnapshot(reader: ByteReader): Snapshot {
   const index = readNumber(reader)
   const term = readNumber(reader)
   const zero = reader.uint8()
-  const [voters, second, learners, fourth] = [readIds(), readIds(), readIds(), readIds()]
+  const voters = readIds()
+  const second = readIds()
+  const learners = readIds()
+  const fourth = readIds()
   if (zero + second.length + fourth.length > 0) throw malformed("its configuration has more than voters and learners")
   return { index, term, configuration: { voters, learners }, data: readData(reader) }
 }

@@ -153,7 +153,8 @@ describe("identity", () => {
  */
 function withSignatureOf(csrPem: string, otherPem: string): string {
   const der = (pem: string) => Buffer.from(pem.replace(/-----.*-----/g, ""), "base64")
-  const [one, other] = [der(csrPem), der(otherPem)]
+  const one = der(csrPem)
+  const other = der(otherPem)
   // The last 16 bytes lie inside the ECDSA signature's second integer, whatever the exact lengths are.
   const forged = Buffer.concat([one.subarray(0, -16), other.subarray(-16)])
   return `-----BEGIN CERTIFICATE REQUEST-----\n${forged.toString("base64")}\n-----END CERTIFICATE REQUEST-----\n`

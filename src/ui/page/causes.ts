@@ -141,7 +141,8 @@ function connectedGroups(reports: Report[]): Report[][] {
   const leaders = new Map<string, string>()
   const leaderOf = (name: string): string => (leaders.has(name) ? leaderOf(leaders.get(name)!) : name)
   for (const { host, problem } of reports) {
-    const [one, other] = [leaderOf(host), leaderOf(problem.peer!)]
+    const one = leaderOf(host)
+    const other = leaderOf(problem.peer!)
     if (one !== other) leaders.set(other, one)
   }
   return [...Map.groupBy(reports, ({ host }) => leaderOf(host)).values()]

@@ -105,7 +105,8 @@ export class ClusterFollower {
     if (this.#isLoading) return
     try {
       for (this.#isLoading = true; this.#isWanted && !this.#ended.signal.aborted; ) {
-        const [start, known] = [performance.now(), this.#isStale ? null : this.#cluster]
+        const start = performance.now()
+        const known = this.#isStale ? null : this.#cluster
         this.#isWanted = this.#isStale = false
         const silence = setTimeout(() => this.listener.onConnection(false), SILENCE_MAX_MS)
         this.#cluster = await loadCluster(known).finally(() => clearTimeout(silence))

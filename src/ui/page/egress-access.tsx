@@ -102,7 +102,8 @@ function planToClose({ network, report }: EgressProps): Plan {
 /** The rules come first, so that no running client is cut off. If a rule is refused, the egress stays open. */
 function planToAllowAndClose(props: EgressProps): Plan {
   const { network, report, suggested, warnings } = props
-  const [allowing, closing] = [planToAllow(network.name, suggested), planToClose(props)]
+  const allowing = planToAllow(network.name, suggested)
+  const closing = planToClose(props)
   const doubts = [...warnings, ...(report?.problems ?? [])].map(({ message }) => `Warning: ${message}.`)
   return {
     effect: [`${network.name} gets the rules below for its recorded flows.`, CLOSING, ...doubts].join(" "),

@@ -14,11 +14,13 @@ const serverOf = (flow: FlowView) => `${flow.to} ${flowPortText(flow)}`
 export function FlowPicture({ flows }: { flows: FlowView[] }) {
   const wanted = flows.filter((flow) => flow.verdict === "allowed" || isStillRefused(flow))
   const ends = (nameOf: (flow: FlowView) => string) => new Set([...new Set(wanted.map(nameOf))].slice(0, ENDS_MAX))
-  const [first, firstServers] = [ends(({ from }) => from), ends(serverOf)]
+  const first = ends(({ from }) => from)
+  const firstServers = ends(serverOf)
   const drawn = wanted.filter((flow) => first.has(flow.from) && firstServers.has(serverOf(flow))).slice(0, LINES_MAX)
   if (drawn.length === 0) return null
   const sorted = (nameOf: (flow: FlowView) => string) => [...new Set(drawn.map(nameOf))].sort(compareNames)
-  const [clients, servers] = [sorted(({ from }) => from), sorted(serverOf)]
+  const clients = sorted(({ from }) => from)
+  const servers = sorted(serverOf)
   const heightOf = (names: string[], name: string) => ((names.indexOf(name) + 0.5) / names.length) * 100
   const column = (names: string[]) => (
     <ul>
@@ -36,7 +38,8 @@ export function FlowPicture({ flows }: { flows: FlowView[] }) {
         <div>
           <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
             {drawn.toReversed().map((flow) => {
-              const [start, end] = [heightOf(clients, flow.from), heightOf(servers, serverOf(flow))]
+              const start = heightOf(clients, flow.from)
+              const end = heightOf(servers, serverOf(flow))
               const path = `M0 ${start} C50 ${start} 50 ${end} 100 ${end}`
               const key = `${flow.from} ${serverOf(flow)} ${flow.toKind} ${flow.verdict}`
               return <path key={key} class={classes(isStillRefused(flow) && "refused")} d={path} />

@@ -71,7 +71,8 @@ export function editable(original: string): EditedText {
 export function edit(before: EditedText, shown: string, caret: number): EditedText {
   const old = before.shown
   const shorter = Math.min(old.length, shown.length)
-  let [head, tail] = [0, 0]
+  let head = 0
+  let tail = 0
   const matchTail = (max: number) => {
     while (tail < max && old.at(-1 - tail) === shown.at(-1 - tail)) tail++
   }

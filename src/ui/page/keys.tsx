@@ -119,7 +119,8 @@ function keyActions(state: ReturnType<typeof useKeysState>) {
     })
 
   const save = (replaced: StoredKey | null) => {
-    const [key, text] = [keyOf(form), exactText(form.value)]
+    const key = keyOf(form)
+    const text = exactText(form.value)
     run(putLine(key, text, replaced?.flags ?? "0"), async () => {
       const isWritten = await writeKey(key, text, replaced)
       const stored = await readKey(key)

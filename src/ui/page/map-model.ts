@@ -96,7 +96,8 @@ function networkText({ name, subnets, labels }: NetworkView): string {
 function addRails(hosts: readonly HostModel[], network: string): void {
   const rows = hosts.flatMap((host) => [host, ...host.lanes])
   const isOwn = (row: HostModel | Lane) => "network" in row && row.network === network
-  const [first, last] = [rows.findIndex(isOwn), rows.findLastIndex(isOwn)]
+  const first = rows.findIndex(isOwn)
+  const last = rows.findLastIndex(isOwn)
   if (first < 0) return
   for (const [at, row] of rows.entries())
     row.rails.push({ network, up: first < at && at <= last, down: first <= at && at < last })

@@ -16,7 +16,8 @@ export function usePolled<Value>(
   const [value, setValue] = useState<Value | null>(null)
   const [failure, setFailure] = useState<Failure | null>(null)
   useFrameEffect(() => {
-    let [timer, isEnded] = [0, false]
+    let timer = 0
+    let isEnded = false
     const loadOnce = async () => {
       const loaded = await load()
       if (!isEnded) setValue(loaded)

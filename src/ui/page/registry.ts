@@ -44,7 +44,8 @@ export class RegistryReader {
     const query = new URLSearchParams({ stale: "", tenant, filter: REGISTERED })
     const get = (path: string) => send("GET", `/v1/${path}?${query}`)
     const list = await get("catalog/services")
-    const [index, names] = [list.headers.get("x-consul-index"), Object.keys((await list.json()) as object)]
+    const index = list.headers.get("x-consul-index")
+    const names = Object.keys((await list.json()) as object)
     if (names.length === 0) return { instances: [], checks: [] }
     if (index === null || index !== this.#index) {
       const instancesOf = async (name: string) =>
@@ -54,7 +55,8 @@ export class RegistryReader {
       const waiting = [...new Set(names.map((name) => name.toLowerCase()))]
       while (waiting.length > 0)
         instances.push(...(await Promise.all(waiting.splice(0, REQUESTS_AT_ONCE).map(instancesOf))).flat())
-      ;[this.#index, this.#instances] = [index, instances]
+      this.#index = index
+      this.#instances = instances
     }
     return { instances: this.#instances, checks: (await (await get("health/state/any")).json()) as RegistryCheck[] }
   }

@@ -95,7 +95,8 @@ export function PublishPorts({ service }: { service: ServiceView }) {
         from: sourcesField(service.publishFrom),
       }}
       plan={({ ports, from }) => {
-        const [publish, sources] = [wordsOf(ports), wordsOf(from)]
+        const publish = wordsOf(ports)
+        const sources = wordsOf(from)
         const publishFrom = sources.length > 0 ? sources : service.publishFrom && ["any"]
         const ended = present.filter((each) => !publish.includes(each))
         const effects = [

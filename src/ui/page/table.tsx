@@ -46,7 +46,8 @@ export function Table<Row>(props: TableProps<Row>) {
     const own = Object.entries({ page: null, ...changed }).map(([name, value]) => [prefix + name, value])
     navigate(linkWith(Object.fromEntries(own)), how)
   }
-  const [search, sort] = [get("q"), get("sort")]
+  const search = get("q")
+  const sort = get("sort")
   const wanted = columns.map((column) => (column.isChoice ? get(columnId(column)) : ""))
   const all = useMemo(() => indexRows(rows ?? [], columns, more), [rows])
   const sorted = useMemo(() => sortRows(all, columns, sort), [all, sort])

@@ -82,7 +82,9 @@ export function useTrace({ networks, services, lab }: Cluster): Tracer {
 }
 
 export function TraceForm({ tracer: { names, targets, ends, choose, send, failure } }: { tracer: Tracer }) {
-  const [from, to, port] = [ends.from.trim(), ends.to.trim(), ends.port.trim()]
+  const from = ends.from.trim()
+  const to = ends.to.trim()
+  const port = ends.port.trim()
   const field = (name: keyof Ends) => ({
     value: ends[name],
     onValue: (value: string) => choose({ ...ends, [name]: value }),

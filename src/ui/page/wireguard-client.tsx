@@ -59,7 +59,8 @@ function addressesIn(text: string): string[] {
 }
 
 function settingsOf(dns: string, mtu: string, ttl: string): Settings {
-  const [nameServers, ttlMs] = [addressesIn(dns), durationMs(ttl) || undefined]
+  const nameServers = addressesIn(dns)
+  const ttlMs = durationMs(ttl) || undefined
   if (ttl !== "" && !ttlMs) throw refusal(`"${ttl}" is not a duration.`, "Write it as 10m, 24h or 30d.")
   return { ...(nameServers.length > 0 && { nameServers }), ...(mtu !== "" && { mtu: Number(mtu) }), ttlMs }
 }

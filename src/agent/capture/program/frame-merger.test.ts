@@ -9,7 +9,8 @@ test("frames of any size come out whole, once, and in the order of their time to
   const frame = fc.record({ late: fc.nat(25), size: fc.constantFrom(1, 60, 1_514, 65_535, 262_144) })
   const property = fc.property(fc.array(fc.array(frame)), (rounds) => {
     const merger = new FrameMerger(ORIGIN)
-    const [added, taken]: [bigint, number | bigint][][] = [[], []]
+    const added: [bigint, number | bigint][] = []
+    const taken: [bigint, number | bigint][] = []
     const take = (until: bigint) =>
       merger.take(until, Number.POSITIVE_INFINITY, (blocks) => {
         for (const block of parseBlocks(blocks))
@@ -18,7 +19,8 @@ test("frames of any size come out whole, once, and in the order of their time to
     for (const [round, frames] of rounds.entries()) {
       const now = ORIGIN + BigInt(round * 10)
       for (const { late, size } of frames) {
-        const [time, bytes] = [now + BigInt(late), new Uint8Array(size).fill(added!.length)]
+        const time = now + BigInt(late)
+        const bytes = new Uint8Array(size).fill(added!.length)
         merger.add({ interface: 0, time, length: size, bytes })
         added!.push([time, Bun.hash(bytes)])
       }

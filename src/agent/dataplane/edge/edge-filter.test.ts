@@ -78,7 +78,8 @@ describe("a workload's filter", () => {
 
   test("precedes its port in an attach, which writes no other workload", async () => {
     await start(APP)
-    const [seen, write] = [filteredAt("veth-add"), spyOn(node.kernel.edge, "change")]
+    const seen = filteredAt("veth-add")
+    const write = spyOn(node.kernel.edge, "change")
     await node.attach(SECOND)
     expect(seen).toEqual([["172.18.0.2", "172.18.0.4"]])
     expect(write.mock.calls.map(([{ clients }]) => clients.size)).toEqual([1])

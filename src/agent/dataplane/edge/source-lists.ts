@@ -14,7 +14,8 @@ export class SourceLists {
   /** Writes the lists of these ports, and keeps those of former ports. If it throws, NAT must not be written. */
   beforeNat(inputs: Inputs): void {
     const { edge, scheduler } = this.deps
-    const [present, wanted] = [edge.published, listsOf(inputs)]
+    const present = edge.published
+    const wanted = listsOf(inputs)
     if (wanted.length === 0) return
     // The cluster state from the disk may be older than the kernel, whose lists then stay.
     edge.setPublished(distinctTargets(scheduler.mayRemove ? [...present, ...wanted] : [...wanted, ...present]))

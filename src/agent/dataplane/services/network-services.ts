@@ -20,10 +20,8 @@ export class NetworkServices {
 
   /** Applies the changes, and returns the part of the state that they concern, as it was before and is after them. */
   apply(changes: readonly ServiceChange[]): { before: ServicesState; after: ServicesState } {
-    const [former, present] = [
-      changes.flatMap(({ before }) => before ?? []),
-      changes.flatMap(({ after }) => after ?? []),
-    ]
+    const former = changes.flatMap(({ before }) => before ?? [])
+    const present = changes.flatMap(({ after }) => after ?? [])
     // Count the present members before subtracting the former ones, so that a member that stays is listed neither in
     // `before.members` nor in `after.members`.
     const wanted = present.flatMap((each) => virtualAddresses(each, this.nodeId))

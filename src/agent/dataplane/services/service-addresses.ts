@@ -107,7 +107,8 @@ export class ServiceAddresses implements Part {
     for (const id of this.#networks.keys()) if (!programmed.networks.has(id)) this.#networks.delete(id)
     const byNetwork = Map.groupBy(serviceTracker.changes, ({ before, after }) => (before ?? after)!.service.networkId)
     for (const [id, changes] of byNetwork) {
-      const [served, netns] = [this.#networks.get(id), programmed.networks.get(id)?.netns]
+      const served = this.#networks.get(id)
+      const netns = programmed.networks.get(id)?.netns
       // What this node has found out itself about a member's health is newer than the kernel's state, even if the
       // cluster state is not.
       if (served && hasServices(clusterState, id)) this.#change(served, changes, isFinding || scheduler.mayRemove)

@@ -35,7 +35,8 @@ function publishing(port: number, { check = "none", secure = false, refusal = nu
     networks: [networkRecord(RED, 256, { secure })],
     endpoints: [LOCAL, REMOTE],
   })
-  const [kernel, serviceTracker] = [new FakeKernel(), new ServiceTracker(clusterState)]
+  const kernel = new FakeKernel()
+  const serviceTracker = new ServiceTracker(clusterState)
   const common = { nodeId: NODE_1, clusterState, kernel, serviceTracker, log: silentLog }
   kernel.servicePortsRefusal = () => refusal
   const reports: unknown[] = []

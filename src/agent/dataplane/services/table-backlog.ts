@@ -32,7 +32,8 @@ export class TableBacklog {
 
   /** Adds a change that replaces the part `before` of the table by `after`. */
   add(before: ServicesState, after: ServicesState): void {
-    const [former, present] = [byAddress(before), byAddress(after)]
+    const former = byAddress(before)
+    const present = byAddress(after)
     for (const key of new Set([...former.keys(), ...present.keys()])) {
       const written = this.#changes.get(key)?.before ?? former.get(key) ?? EMPTY_TABLE
       this.#changes.set(key, { before: written, after: present.get(key) ?? EMPTY_TABLE })
@@ -53,7 +54,8 @@ export class TableBacklog {
     const slice = slicesOf(this.#changes, ([, change]) => sizeOfChange(change)).next().value
     if (!slice) return
     for (const [key] of slice) this.#changes.delete(key)
-    const [before, after] = [slice.map(([, { before }]) => before), slice.map(([, { after }]) => after)]
+    const before = slice.map(([, { before }]) => before)
+    const after = slice.map(([, { after }]) => after)
     try {
       this.driver.change(this.netns, joined(before), joined(after))
     } catch {

@@ -85,7 +85,8 @@ export class Transits implements Part {
    */
   #repairLinks({ id, device, network: desired }: TransitLinks): boolean {
     const { kernel, scheduler } = this.deps
-    const [network, observed] = [kernel.observeNetwork(desired.netns), kernel.observeInterface(HOST_NAMESPACE, device)]
+    const network = kernel.observeNetwork(desired.netns)
+    const observed = kernel.observeInterface(HOST_NAMESPACE, device)
     const workloadInterfaces = [{ netns: HOST_NAMESPACE, ifname: device, observed }]
     return scheduler.apply(planNetwork(desired, network, new Map([[id, observed]])), { network, workloadInterfaces })
   }

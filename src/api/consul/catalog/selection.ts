@@ -119,7 +119,8 @@ export class Selection {
   }
 
   #registered() {
-    const [scope, { registry }] = [this.#scope, this.#reader]
+    const scope = this.#scope
+    const { registry } = this.#reader
     if (!this.#hasRegistry) return []
     if (scope.of === "service") return registry.byName.get(foldName(scope.name))
     return scope.of === "node" ? registry.byNode.get(this.node?.id ?? "") : registry.instances.values()
@@ -136,7 +137,8 @@ export class Selection {
     const scope = this.#scope
     const pick = (always: string[], ofChecks: string[]) => (scope.withChecks ? [...always, ...ofChecks] : always)
     if (!this.#hasRegistry) return pick([recordsPrefix("nodes")], [ALIVE_PREFIX])
-    const [instances, checks] = [recordsPrefix("instances"), recordsPrefix("checks")]
+    const instances = recordsPrefix("instances")
+    const checks = recordsPrefix("checks")
     if (scope.of === "cluster") return pick([...NODES, instances], [checks, ALIVE_PREFIX])
     if (scope.of === "service") {
       const serverPrefixes = foldName(scope.name) === CONSUL_SERVICE ? [recordsPrefix("nodes")] : []
@@ -151,7 +153,8 @@ export class Selection {
    * the folder that has recorded the removal of the last one.
    */
   #ownSources(): string[] {
-    const [scope, { store, clusterState }] = [this.#scope, this.#reader]
+    const scope = this.#scope
+    const { store, clusterState } = this.#reader
     if (scope.of === "nodes") return []
     const services = recordsPrefix("services")
     const folder = scope.of === "service" ? namedServicesPrefix(scope.name) : services
@@ -166,7 +169,8 @@ export class Selection {
   }
 
   #ownServices(askedNode: string): OwnService[] {
-    const [scope, { own, clusterState }] = [this.#scope, this.#reader]
+    const scope = this.#scope
+    const { own, clusterState } = this.#reader
     const host = memberNamed(clusterState, askedNode)
     const listed = host ? own.listed(host, scope, scope.of === "service" ? scope.name : undefined) : []
     const isOnNode = ({ tracked }: OwnService) => tracked.members.some((each) => each.endpoint.nodeId === this.node?.id)

@@ -147,7 +147,8 @@ describe("fuzzing", () => {
     }
     for (let round = 0; round < 400; round++) {
       const source = pattern(random.below(4))
-      const [ours, theirs] = [new Pattern(source), RE2JS.compile(source)]
+      const ours = new Pattern(source)
+      const theirs = RE2JS.compile(source)
       for (let texts = 0; texts < 8; texts++) {
         const text = Array.from({ length: random.below(6) }, () => random.pick([..."abkK_ \né😀"])).join("")
         const search = ours.search(text)

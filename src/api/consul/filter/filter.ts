@@ -54,7 +54,9 @@ export async function compileFilter(source: string | undefined, shape: Shape): P
 
 async function select<T>(expression: Expression<Condition>, items: readonly T[], elementOf: (item: T) => unknown) {
   const selected: T[] = []
-  let [steps, nextReading, sliceEnd] = [0, STEPS_PER_READING, 0]
+  let steps = 0
+  let nextReading = STEPS_PER_READING
+  let sliceEnd = 0
   for (const item of items) {
     const evaluation = holds(expression, elementOf(item))
     let step = evaluation.next()

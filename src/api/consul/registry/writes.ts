@@ -160,7 +160,8 @@ async function changeExternal(call: LocalCall, change: (fields: Fields, name: st
 
 function registerExternal(call: LocalCall): Promise<Response> {
   return changeExternal(call, (fields, Node) => {
-    const [Address, keepsNode] = [fields.name("Address"), fields.flag("SkipNodeUpdate")]
+    const Address = fields.name("Address")
+    const keepsNode = fields.flag("SkipNodeUpdate")
     if (Address === "" && !keepsNode) throw invalid("Must provide address if SkipNodeUpdate is not set")
     const TaggedAddresses = fields.map("TaggedAddresses", readString)
     const node = { ID: fields.name("ID"), Node, Address, TaggedAddresses, Meta: fields.map("NodeMeta", readString) }
@@ -175,7 +176,8 @@ function registerExternal(call: LocalCall): Promise<Response> {
 
 function deregisterExternal(call: LocalCall): Promise<Response> {
   return changeExternal(call, (fields, name) => {
-    const [serviceId, checkId] = [notOwn(fields.name("ServiceID")), notOwn(fields.name("CheckID"))]
+    const serviceId = notOwn(fields.name("ServiceID"))
+    const checkId = notOwn(fields.name("CheckID"))
     return call.node.cluster.deregisterExternal({ name, serviceId, checkId }).catch((error) => {
       // An older server does not know `deregisterExternal`, and has no external nodes to remove.
       if (asOvlError(error).code !== "method_unknown") throw error

@@ -40,10 +40,12 @@ export const networkUpdate = defineCommand({
     "label-rm": { kind: "list", value: "KEY", description: "Remove a label", commandLineOnly: true },
   },
   async run(context) {
-    const [{ name }, { options, origins }] = [context.arguments, context]
+    const { name } = context.arguments
+    const { options, origins } = context
     const given = (flag: Switch) => (origins[flag] === "line" ? options[flag] : undefined)
     const isClosed = (closing: Switch, opening: Switch) => {
-      const [closed, open] = [given(closing), given(opening)]
+      const closed = given(closing)
+      const open = given(opening)
       if (closed !== undefined && closed === open)
         throw usageError("options_conflict", `--${closing} and --${opening} exclude each other`, "leave one out")
       return open === undefined ? closed : !open

@@ -34,7 +34,8 @@ export const nodeUpdate = defineCommand({
     },
   },
   async run(context) {
-    const [{ name }, { access, tenant }] = [context.arguments, context.options]
+    const { name } = context.arguments
+    const { access, tenant } = context.options
     if (access !== "admin" && access !== "limited")
       throw optionMissing("node update", "--access", "give --access admin or --access limited")
     if (access === "admin" && tenant.length > 0)

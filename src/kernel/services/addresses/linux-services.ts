@@ -58,7 +58,8 @@ export function tryServices(): void {
 }
 
 function readServices(socket: NetlinkSocket): ObservedServices {
-  const [bridge, responder] = [link.get(socket, BRIDGE_NAME), link.get(socket, RESPONDER_NAME)]
+  const bridge = link.get(socket, BRIDGE_NAME)
+  const responder = link.get(socket, RESPONDER_NAME)
   const links = [bridge, responder].filter((each) => each !== null)
   const routes = bridge ? route.list(socket, { index: bridge.index }) : []
   return {

@@ -101,7 +101,8 @@ function count(family: Family): Action {
  * match of the protocol.
  */
 function translations(family: Family): FirewallRule[] {
-  const [ip, daddr] = [ipOf(family), ADDRESS_FIELDS.daddr[family]]
+  const ip = ipOf(family)
+  const daddr = ADDRESS_FIELDS.daddr[family]
   const address = { map: `members${family}`, key: [daddr, { meta: "mark" }] } as const
   const port = { map: `ports${family}`, key: [daddr, { meta: "l4proto" }, DESTINATION_PORT] } as const
   const action = {
@@ -166,7 +167,8 @@ export function contentsOf({ addresses, members }: ServicesState): Contents {
 }
 
 function addAddress(contents: Contents, { vip, ports, members, hasAffinity }: VirtualAddress): void {
-  const [key, family] = [addressHex(vip), familyOf(vip)]
+  const key = addressHex(vip)
+  const family = familyOf(vip)
   setOf(contents, `vips${family}`).set(key, "")
   const targetPorts = setOf(contents, `ports${family}`)
   for (const { protocol, port, target, count = 1 } of ports.filter((each) => !isUnshiftedRange(each))) {
@@ -191,7 +193,8 @@ function addAddress(contents: Contents, { vip, ports, members, hasAffinity }: Vi
 
 /** Returns the rules that translate only the address, with the same fallback to member 0 as the chain `balance`. */
 function rangeRules(range: ServicePort, family: Family): FirewallRule[] {
-  const [ip, map] = [ipOf(family), `members${family}`]
+  const ip = ipOf(family)
+  const map = `members${family}`
   const netlink = () => nft.dnatByMaps({ map, key: [ADDRESS_FIELDS.daddr[family], { meta: "mark" }] }, null, family)
   const translate = { text: `dnat ${ip} to ${ip} daddr . meta mark map @${map}`, netlink, network: family }
   const inRange = dport(range.protocol, range.port, lastPort(range))

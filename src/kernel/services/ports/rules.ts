@@ -187,7 +187,8 @@ export function limitedRanges(limited: readonly LimitedEntry[] = []): LimitedRan
  * and the probe's port, and not from a client address whose reply would go elsewhere.
  */
 function limitedRules(transit: TransitState, family: Family, ranges: readonly LimitedRange[]): FirewallRule[] {
-  const [from, destination] = [iif(transit.device), ADDRESS_FIELDS.daddr[family]]
+  const from = iif(transit.device)
+  const destination = ADDRESS_FIELDS.daddr[family]
   const request = [from, network(family), memberOf(`limited${family}`, destination)]
   return [
     rule([from, saddr(PAIR_RANGES[family]), daddr(PAIR_RANGES[family])], DROP),

@@ -45,11 +45,13 @@ interface Indexed extends Pick<ServicePortState, "transitPort" | "target" | "isO
 }
 
 function indexOf(ports: readonly ServicePortState[]) {
-  const [byTransitPort, byHostPort] = [new Map<string, Indexed>(), new Map<string, Indexed>()]
+  const byTransitPort = new Map<string, Indexed>()
+  const byHostPort = new Map<string, Indexed>()
   for (const port of ports) {
     const { family, protocol, hostPort, count, takenPorts } = port
     const address = addressHex(port.address ?? "")
-    const [present, usable] = [new Set(port.present.map(addressHex)), new Set(port.usable.map(addressHex))]
+    const present = new Set(port.present.map(addressHex))
+    const usable = new Set(port.usable.map(addressHex))
     for (let at = 0; at < count; at++) {
       const isOpen = port.isOpen && !takenPorts?.includes(hostPort + at)
       const indexed = { transitPort: port.transitPort + at, target: port.target + at, isOpen, present, usable }

@@ -44,7 +44,8 @@ export class ServicePortsTable {
    * slices, but each port within one transaction. Throws `LinuxError`.
    */
   *apply(state: ServicePortsState | undefined): Steps<boolean> {
-    const [before, table] = [this.#written, tableOf(state)]
+    const before = this.#written
+    const table = tableOf(state)
     this.#written = undefined
     const canChange = state?.transits.length && before && shapeOf(before) === shapeOf(state)
     let hasWritten = canChange ? yield* tryChange(table, before, state) : false
@@ -248,7 +249,8 @@ function portSource(contents: Contents, port: ServicePortState, targets: Targets
   const first = targets.stage === 0 ? port.hostPort : port.transitPort
   if (first === targets.port) return "unchanged"
   const map = `range-ports${port.family}`
-  const [elements, prefix] = [setOf(contents, map), markPart(tag)]
+  const elements = setOf(contents, map)
+  const prefix = markPart(tag)
   for (let at = 0; at < port.count; at++) elements.set(prefix + keyPart(first + at, 2), portValue(targets.port + at))
   return { map, tag, field: DESTINATION_PORT }
 }

@@ -57,7 +57,8 @@ export function ensureTransit(host: NetlinkSocket, transit: TransitLinks): strin
 function ensureGateway(host: NetlinkSocket, transit: TransitState, family: Family): string[] {
   const { device, table } = transit
   const index = link.indexOf(host, device) ?? 0
-  const [ip, mac] = [gatewayAddress(transit, family), transitMac(transit, GATEWAY_NUMBER)]
+  const ip = gatewayAddress(transit, family)
+  const mac = transitMac(transit, GATEWAY_NUMBER)
   const hasRow = neigh
     .list(host, { index })
     .some((row) => row.ip === ip && row.mac === mac && row.state === "permanent")

@@ -205,7 +205,8 @@ async function checkOutsideBlocked(context: VerifyContext, findings: Findings): 
 
 function sendFromGateway(host: VerifiedHost, captures: CaptureSet, packet: Omit<UdpFrameSpec, "mac" | "sourceMac">) {
   const device = host.wanted.site === undefined ? HOST_LINK : LAN_LINK
-  const [mac, sourceMac] = [macOf(host.netns, HOST_LINK), macOf(host.gatewayNetns, device)]
+  const mac = macOf(host.netns, HOST_LINK)
+  const sourceMac = macOf(host.gatewayNetns, device)
   captures.open(host.gatewayNetns, device).send(udpFrame({ ...packet, mac, sourceMac }))
 }
 

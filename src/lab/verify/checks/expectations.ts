@@ -330,7 +330,8 @@ async function checkHear(
   { from, to, group, holds }: HearExpectation,
   findings: Findings,
 ): Promise<void> {
-  const [receiver, sender] = [participant(context, from).workload!, participant(context, to).workload!]
+  const receiver = participant(context, from).workload!
+  const sender = participant(context, to).workload!
   const on = (workload: VerifiedWorkload, network: string) =>
     workload.endpoints.find((each) => each.network.id === network)?.endpoint
   const shared = sender.endpoints.find(({ network }) => on(receiver, network.id))

@@ -39,8 +39,10 @@ function obstacleToHost(context: VerifyContext, { from, port }: ReachExpectation
   if (fault) return `lost by a fault of the lab: ${faultText(fault)}`
 
   const { protocol, number } = port ?? { protocol: "udp", number: ECHO_PORT }
-  const [traffic, words] = [onePort(protocol, number), `${protocol} ${number}`]
-  const [source, target] = [siteOf(topology, from), siteOf(topology, to.name)]
+  const traffic = onePort(protocol, number)
+  const words = `${protocol} ${number}`
+  const source = siteOf(topology, from)
+  const target = siteOf(topology, to.name)
   const node = topology.hosts.find(({ name }) => name === to.name)
   if (source !== target) {
     if (source && !mayLeave(source, traffic)) return `site ${source.name} does not let ${words} out`

@@ -25,7 +25,8 @@ type Marker = (name: string) => string
 type CaptureByWorkload = Map<VerifiedWorkload, Capture>
 
 export function isolationChecks(fullContext: VerifyContext): Check[] {
-  const [context, ipv6] = [withPlainWorkloads(fullContext), withPlainWorkloads(fullContext, 6)]
+  const context = withPlainWorkloads(fullContext)
+  const ipv6 = withPlainWorkloads(fullContext, 6)
   const checks: Check[] = []
   const reservation = besideFaults(context)
   if (canCross(context))

@@ -20,7 +20,8 @@ export function nameChecks(context: VerifyContext): Check[] {
 async function checkName({ hosts, workloads }: VerifyContext, wanted: NameSpec, findings: Findings): Promise<void> {
   const found = hosts[0]!.names.find(({ network, name }) => network === wanted.network && name === wanted.name)
   if (!found) return findings.fail("it is missing; `ovl lab up` adds it")
-  const [present, expected] = [describeName(found), describeName(wanted)]
+  const present = describeName(found)
+  const expected = describeName(wanted)
   findings.expect(present === expected, present, `it is ${present}, not ${expected}`)
   // A workload with further networks may get another network's record of this name.
   const client = workloads.find(

@@ -132,7 +132,8 @@ async function report(context: VerifyContext, pair: Pair, family: Family, findin
  * Returns the fault that separates a pair. It can only be a `link down` command: pairs across other faults are skipped.
  */
 function faultBetween({ topology, faults }: VerifyContext, { network, from, to }: Pair): Fault | undefined {
-  const [a, b] = [from.workload, to.workload]
+  const a = from.workload
+  const b = to.workload
   return faults
     .filter(dropsAll)
     .find((fault) =>

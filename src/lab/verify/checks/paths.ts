@@ -36,7 +36,8 @@ function wantedPaths(topology: Topology): WantedPath[] {
   const networksOf = ({ name }: LabHost) =>
     new Set(workloads.flatMap((each) => (each.host === name ? each.networks : [])))
   const between = (a: LabHost, b: LabHost): WantedPath[] => {
-    const [from, to] = [a.name, b.name]
+    const from = a.name
+    const to = b.name
     if (a === b || networksOf(a).isDisjointFrom(networksOf(b))) return []
     if (!areConnected(withCuts, from, to)) return [{ from, to, kinds: ["relay", "tls"] }]
     // Plain VXLAN does not count between sites: a node assumes it until its probes fail, but it never passes a router.

@@ -33,7 +33,8 @@ function appliesTo({ network, from, via }: LabNetworkRoute, { endpoints, wanted 
 function checkRoute({ hosts, workloads }: VerifyContext, wanted: LabNetworkRoute, findings: Findings): void {
   const route = hosts[0]!.routes.find((each) => routeName(each) === routeName(wanted))
   if (!route) return findings.fail("it is missing; `ovl lab up` adds it")
-  const [router, expected] = [routerWords(route).join(" "), routerWords(wanted).join(" ")]
+  const router = routerWords(route).join(" ")
+  const expected = routerWords(wanted).join(" ")
   findings.expect(router === expected, router, `it has ${router}, not ${expected}`)
   findings.expect(route.state === "up", `up on ${route.node}`, `it is down: ${route.reason}`)
   for (const workload of workloads.filter((each) => appliesTo(route, each))) {

@@ -66,7 +66,8 @@ export function targetsOf(context: VerifyContext, { from, to, holds, port }: Rea
   const common = addresses.filter((each) => families.includes(familyOf(each)))
   return [...new Set(holds && common.length > 0 ? common : addresses)].map((each) => {
     const names = ownersOf(context, each, source, nodesAt(each)).map(({ name }) => name)
-    const [isShadowed, isAmbiguous] = [!names.includes(to), names.some((name) => name !== to)]
+    const isShadowed = !names.includes(to)
+    const isAmbiguous = names.some((name) => name !== to)
     return { address: each, owners: [owner], isShadowed, isAmbiguous }
   })
 }

@@ -102,7 +102,8 @@ function checkInterfaces(context: VerifyContext, workload: VerifiedWorkload, fin
       findings.fail(`${expected.name} is missing`)
       continue
     }
-    const [is, wanted] = [linkText(actual), linkText({ ...expected, up: true })]
+    const is = linkText(actual)
+    const wanted = linkText({ ...expected, up: true })
     if (is === wanted) findings.pass(is)
     else findings.expect(mayChange, `${is}, by the workload`, `${is}, not ${wanted}`)
     if (actual.up) checkAddressesAndRoutes(expected, actual, inside, allowsSpoof(workload), findings)
@@ -166,7 +167,8 @@ function expectedInterfaces(context: VerifyContext, workload: VerifiedWorkload):
     { dst: formatCidr(subnetOf(address)), via: null },
     { dst: "default", via: egress.gateway, isOptional: allowsSpoof(workload) },
   ]
-  const [mac, mtu] = [macOfIpv4(address.address), underlayMtu(host)]
+  const mac = macOfIpv4(address.address)
+  const mtu = underlayMtu(host)
   return [...own, { name: egress.ifname, mac, mtu, addresses: [egress.ip], routes }]
 }
 

@@ -19,7 +19,8 @@ afterEach(() => {
 
 /** Sets up a `DnsRedirects` with one container that has one `ovl_dns` table, and spies on its reads and writes. */
 function redirected(rulesVersion: number | null) {
-  const [clock, dataDir] = [new ManualClock(), mkdtempSync(join(tmpdir(), "ovl-redirects-"))]
+  const clock = new ManualClock()
+  const dataDir = mkdtempSync(join(tmpdir(), "ovl-redirects-"))
   cleanup.defer(() => rmSync(dataDir, { recursive: true }))
   const state = { rulesVersion }
   const reads = cleanup.use(spyOn(OwnedTable.prototype, "matches").mockReturnValue(true))

@@ -37,7 +37,9 @@ const row =
     text,
     ...details,
   })
-const [honoured, warning, refused] = [row("honoured"), row("warning"), row("refused")]
+const honoured = row("honoured")
+const warning = row("warning")
+const refused = row("refused")
 
 const is = (text: string, pattern: RegExp): Exception => ({ text: `it is ${text}`, applies: (v) => pattern.test(v) })
 /** The spellings of true, and below of false, follow Go's strconv.ParseBool. */

@@ -104,7 +104,8 @@ export class DefaultSubnets {
 
 /** Returns the subnets between `before` and `after`, or null unless `after` follows closely in the same pool. */
 function subnetsBetween(before: string, after: string): Subnet[] | null {
-  const [first, last] = [parseSubnet(before), parseSubnet(after)]
+  const first = parseSubnet(before)
+  const last = parseSubnet(after)
   const size = subnetSize(first)
   const distance = (last.address - first.address) / size
   if (first.prefix !== last.prefix || distance <= 0n || distance > POOL_DISTANCE_MAX) return null

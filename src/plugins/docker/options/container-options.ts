@@ -92,7 +92,8 @@ export class ContainerOptions {
         const own = all.find(({ EndpointID }) => EndpointID === dockerEndpoint)
         if (own) this.#read.set(dockerEndpoint, { own, all })
       }
-      const [endpoint, read] = [this.#endpointOf(dockerEndpoint), this.#read.get(dockerEndpoint)]
+      const endpoint = this.#endpointOf(dockerEndpoint)
+      const read = this.#read.get(dockerEndpoint)
       if (!endpoint || !read) return
       const { usable } = linkLocal(node.clusterState, endpoint, read.own)
       if (usable.join() === (endpoint.linkLocal ?? []).join()) return

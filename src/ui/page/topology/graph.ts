@@ -121,7 +121,8 @@ function interfaceLines(network: NetworkView, byName: ReadonlyMap<string, Worklo
   return network.endpoints
     .filter((endpoint) => (byName.get(workloadName(endpoint))?.endpoints.length ?? 0) > 1)
     .map((endpoint) => {
-      const [from, to] = [boxId("workload", workloadName(endpoint)), boxId("network", network.name)]
+      const from = boxId("workload", workloadName(endpoint))
+      const to = boxId("network", network.name)
       return { kind: "interface", id: `interface ${endpoint.id}`, from, to, endpoint }
     })
 }
@@ -140,7 +141,8 @@ function memberLines({ name, network, members }: ServiceView, frames: readonly N
   return endpoints
     .filter((each) => names.has(each.name) || names.has(workloadName(each)))
     .map((each) => {
-      const [from, to] = [serviceId(name, network), boxId("workload", workloadName(each))]
+      const from = serviceId(name, network)
+      const to = boxId("workload", workloadName(each))
       return { kind: "member", id: `member ${from} ${to}`, from, to }
     })
 }

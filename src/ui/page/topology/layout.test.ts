@@ -255,7 +255,8 @@ function enters(points: readonly Point[], { x, y, width, height }: Rect): boolea
   return points.slice(1).some((end, index) =>
     shares.some((share) => {
       const start = points[index]!
-      const [left, top] = [start.x + share * (end.x - start.x) - x, start.y + share * (end.y - start.y) - y]
+      const left = start.x + share * (end.x - start.x) - x
+      const top = start.y + share * (end.y - start.y) - y
       return left > 0 && left < width && top > 0 && top < height
     }),
   )

@@ -145,7 +145,8 @@ function orientation(boxes: readonly Box[], lines: readonly Line[]): (line: Line
   const frames = new Map(boxes.map(({ id, frame }) => [id, frame ?? id]))
   const neighbours = new Map(boxes.map(({ id }): [string, string[]] => [id, []]))
   for (const line of lines) {
-    const [from, to] = [frames.get(line.from)!, frames.get(line.to)!]
+    const from = frames.get(line.from)!
+    const to = frames.get(line.to)!
     neighbours.get(from)!.push(to)
     neighbours.get(to)!.push(from)
   }

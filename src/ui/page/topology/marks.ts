@@ -54,7 +54,8 @@ function groupOf(fault: ShownFault, endpoint: EndpointView): number {
 export function faultsBetween([a, b]: readonly EndpointView[], faults: readonly ShownFault[]): ShownFault[] {
   if (!a || !b) return []
   return faults.filter((fault) => {
-    const [one, other] = [groupOf(fault, a), groupOf(fault, b)]
+    const one = groupOf(fault, a)
+    const other = groupOf(fault, b)
     return one !== other && (fault.isOfCable || (one >= 0 && other >= 0))
   })
 }

@@ -41,7 +41,8 @@ export function Part({ part, view, marks, ways, room }: PartProps) {
   ])
   const layout = useMemo(() => layOut({ ...part, labelSize, widthMax: room.full }), [shape, room.full])
   const paths = ways.map((way) => pathOf(pointsOf(way, layout)))
-  const [current, path] = [ways.at(-1), paths.at(-1)]
+  const current = ways.at(-1)
+  const path = paths.at(-1)
   const reached = new Set(ways.flatMap(({ from, to, ok }) => (ok ? [from, to] : [from])))
   const zoom = Math.max(SCALE_MIN, Math.min(1, room.now / layout.width))
   const hueOf = (network: string) => hueStyle(view.hues.get(network))
@@ -225,7 +226,8 @@ function pathOf(points: readonly Point[]): string {
     return { x: corner.x + share * (x - corner.x), y: corner.y + share * (y - corner.y) }
   }
   const pieces = points.map((point, index) => {
-    const [before, after] = [points[index - 1], points[index + 1]]
+    const before = points[index - 1]
+    const after = points[index + 1]
     if (!before || !after) return `${before ? "L" : "M"}${text(point)}`
     return `L${text(towards(point, before))}Q${text(point)} ${text(towards(point, after))}`
   })

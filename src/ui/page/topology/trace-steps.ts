@@ -23,7 +23,8 @@ export function stepsOf(trace: TraceView): Step[] {
 function legsOf({ from, to, hops }: TraceView): Leg[] {
   const legs: Leg[] = []
   for (const [index, { leg, direction, ok, service }] of hops.entries()) {
-    const [before, last] = [hops[index - 1], legs.at(-1)]
+    const before = hops[index - 1]
+    const last = legs.at(-1)
     const isTurning = last !== undefined && last.direction !== direction
     const usual = isTurning ? { ...last, from: last.to, to: last.from } : (last ?? { from, to, network: null })
     const next: Leg = { ...(endsOf(leg) ?? usual), direction, ok }

@@ -21,7 +21,8 @@ export function withTrace(
 ): { ways: Way[]; lines: Line[] } {
   const lines = [...given]
   const ways = steps.map((step): Way => {
-    const [from, to] = [endId(step, "from", boxes), endId(step, "to", boxes)]
+    const from = endId(step, "from", boxes)
+    const to = endId(step, "to", boxes)
     const way = { from, to, direction: step.direction, ok: step.ok, line: null }
     if (from === to) return way
     const fitting = lines.find((line) => fits(line, way, step.network))
