@@ -10,7 +10,8 @@ export async function compare(
   context: Context,
   released: { version: string; path: string },
 ): Promise<Row[]> {
-  const [before, now]: [Row[][], Row[][]] = [[], []]
+  const before: Row[][] = []
+  const now: Row[][] = []
   for (let round = 0; round < ROUNDS; round++) {
     before.push(await withProgram(released.path, () => benchmark.run(context)))
     now.push(await benchmark.run(context))

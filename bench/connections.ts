@@ -20,7 +20,8 @@ export const ACCEPTING_PORT = 80
 const TCP = { family: 2, type: 1, protocol: 0 }
 const UDP = { ...TCP, type: 2 }
 const DATAGRAM_BYTES_MAX = 1_500
-const [TCP_LEVEL, TCP_NODELAY] = [6, 1]
+const TCP_LEVEL = 6
+const TCP_NODELAY = 1
 const MSG_WAITALL = 0x100
 const SO_REUSEADDR = 2
 const SO_LINGER = 13
@@ -74,7 +75,8 @@ export function connectionRate({ sender, receiver, to, port }: ConnectionPath, c
 
 /** Sends one datagram, and returns the answer with the time of the round trip. */
 export function exchangeDatagram({ sender, to, port }: Omit<ConnectionPath, "receiver">, data: Uint8Array) {
-  const [destination, answer] = [socketAddress(to, port), new Uint8Array(DATAGRAM_BYTES_MAX)]
+  const destination = socketAddress(to, port)
+  const answer = new Uint8Array(DATAGRAM_BYTES_MAX)
   const opened = withNamespace(sender, () => socket(UDP.family, UDP.type, UDP.protocol))
   return closeAfter(opened, (fd) => {
     setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, TIMEOUT)

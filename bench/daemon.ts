@@ -22,7 +22,8 @@ const WORKLOADS = 20
 async function run(context: Context): Promise<Row[]> {
   requireDocker()
   return withCluster({ nodes: ["ovl", "docker"], start: false }, async (cluster) => {
-    const [node, other] = [cluster.node("ovl"), cluster.node("docker")]
+    const node = cluster.node("ovl")
+    const other = cluster.node("docker")
     const starts = await startRows(node, other)
     const idle = await withDocker(other, (docker) => idleRows(node, docker))
     if (context.profile) context.say(`daemon: heap and stacks: ${mebibytesOf(node.daemon!.pid!, "RssAnon")} MiB`)
@@ -41,7 +42,8 @@ async function withDocker<T>(node: TestNode, use: (docker: DockerHost) => Promis
 }
 
 async function startRows(node: TestNode, other: TestNode): Promise<Row[]> {
-  const [fresh, again]: [Pair[], Pair[]] = [[], []]
+  const fresh: Pair[] = []
+  const again: Pair[] = []
   let manager = ""
   for (let round = 0; round < STARTS; round++) {
     rmSync(node.dataDir, { recursive: true, force: true })
@@ -119,7 +121,8 @@ async function idleRows(node: TestNode, docker: DockerHost): Promise<Row[]> {
   const counters = sides.map(countUsage)
   await Bun.sleep(MINUTE_MS)
   const used = counters.map((count) => count())
-  const [processor, wakeUps] = [used.map((each) => each.processorMs), used.map((each) => each.wakeUps)]
+  const processor = used.map((each) => each.processorMs)
+  const wakeUps = used.map((each) => each.wakeUps)
   return [
     headline(
       row(`resident memory of a server with one network, after ${IDLE_MS / 1_000} s idle`, "MiB", resident),

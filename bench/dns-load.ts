@@ -11,7 +11,10 @@ const REFILL_MS = 100
 const HEADER_ANSWERS_AT = 7
 
 const questions = Array.from({ length: Number(workloads) }, (_, n) => question(n % 2 === 0 ? `w${n}` : `w${n}.red`))
-let [sent, answered, wrong, seen] = [0, 0, 0, 0]
+let sent = 0
+let answered = 0
+let wrong = 0
+let seen = 0
 
 const socket = await Bun.udpSocket({
   connect: { hostname: server, port: 53 },

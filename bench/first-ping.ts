@@ -37,7 +37,8 @@ function run(): Promise<Row[]> {
     const ovl = cluster.nodes.map(ovlHost)
     return withSwarm(cluster, SUBNET, async (engines) => {
       const swarm = engines.map(swarmHost)
-      const [ours, theirs]: [Try[], Try[]] = [[], []]
+      const ours: Try[] = []
+      const theirs: Try[] = []
       while (theirs.length < SWARM_TRIES) {
         for (let n = 0; n < TRIES_PER_ROUND; n++) ours.push(await attachAndPing(ovl, ours.length))
         theirs.push(await attachAndPing(swarm, theirs.length))
@@ -72,8 +73,10 @@ function swarmHost(engine: DockerHost, place: number): Host {
 }
 
 async function attachAndPing(hosts: readonly Host[], n: number): Promise<Try> {
-  const [host, other] = [hosts[n % 2]!, hosts[(n + 1) % 2]!]
-  const [name, ip] = [`w${n}`, `10.65.${1 + (n >> 7)}.${1 + (n & 127)}`]
+  const host = hosts[n % 2]!
+  const other = hosts[(n + 1) % 2]!
+  const name = `w${n}`
+  const ip = `10.65.${1 + (n >> 7)}.${1 + (n & 127)}`
   const start = performance.now()
   await host.attach(name, ip)
   const { answeredAt, isFirstLost } = await pingUntilAnswered(other.pinger, ip)

@@ -171,7 +171,8 @@ async function main(options: Values<typeof OPTIONS>, names: string[]): Promise<b
   if (!existsSync(join(ROOT, "dist/ovl"))) throw new Error("dist/ovl is missing\nhint: make build")
   const context: Context = { profile, long, say: (line) => console.error(line) }
   const { sections, failed } = await runAll(chosen, released ? besideLastRelease(context) : ({ run }) => run(context))
-  const [date, host] = [new Date().toISOString().slice(0, 10), describeHost()]
+  const date = new Date().toISOString().slice(0, 10)
+  const host = describeHost()
   const method = released ? `Medians of ${ROUNDS} runs` : `One run of \`make bench${long ? " ARGS=--long" : ""}\``
   const caption = `${method} with ovl ${manifest.version}, on ${date}: ${host}.`
   const tables = sections.map(({ title, rows }) => `${title}\n${textTable(rows)}`)

@@ -33,7 +33,8 @@ async function measure(): Promise<Row[]> {
 }
 
 function peer(index: number): Peer {
-  const [high, low] = [index >> 8, index & 255]
+  const high = index >> 8
+  const low = index & 255
   const hex = (byte: number) => byte.toString(16).padStart(2, "0")
   return {
     ip: `10.65.${high}.${low}`,

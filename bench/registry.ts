@@ -62,7 +62,8 @@ async function timeFailure(agent: HttpConnection, check: string, watchers: Watch
 }
 
 async function watching(agent: ServerAddress) {
-  const [http, watchers] = [new HttpConnection(agent), await Watcher.open(agent, [`${PATH}?`])]
+  const http = new HttpConnection(agent)
+  const watchers = await Watcher.open(agent, [`${PATH}?`])
   return {
     side: () => timeFailure(http, checkId("web", 0), watchers, SETTLE_MS),
     [Symbol.dispose]: () => [http, ...watchers].forEach((each) => void each.close()),

@@ -31,7 +31,8 @@ async function run(): Promise<Row[]> {
       await until(() => pings(node, node.name, "laptop", { waitSeconds: 1 }), `${node.name} has a path`, PATH_WAIT_MS)
     const inKernel = hub.status().tunnel!.implementation === "kernel"
     const bare = await barePath(await cluster.addNode("bare-1"), await cluster.addNode("bare-2"), inKernel)
-    const [bareName, nestedName] = [bareTunnelName(inKernel), `the nested relay, with ${wireguardName(inKernel)}`]
+    const bareName = bareTunnelName(inKernel)
+    const nestedName = `the nested relay, with ${wireguardName(inKernel)}`
 
     await untilRelayed(home, laptop, "passthrough")
     const passed = await throughRelay(hub, pathOf(home, laptop), bare, { isNested: false })

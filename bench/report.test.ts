@@ -5,7 +5,8 @@ import { join } from "node:path"
 import { type Section, writeDocs } from "./report.ts"
 
 const root = mkdtempSync(join(tmpdir(), "ovl-bench-"))
-const [page, readme] = [join(root, "docs/benchmarks.md"), join(root, "README.md")]
+const page = join(root, "docs/benchmarks.md")
+const readme = join(root, "README.md")
 mkdirSync(join(root, "docs"))
 afterAll(() => rmSync(root, { recursive: true }))
 

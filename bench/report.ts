@@ -49,7 +49,8 @@ export function writeDocs(root: string, sections: readonly Section[], caption: s
 /** The text of a page, with `part` between its marks. */
 function withMarkedPart(path: string, part: string): string {
   const text = readFileSync(path, "utf8")
-  const [start, end] = [text.indexOf(START_MARK), text.indexOf(END_MARK)]
+  const start = text.indexOf(START_MARK)
+  const end = text.indexOf(END_MARK)
   if (start < 0 || end < start) throw new Error(`${path}: ${START_MARK} and ${END_MARK} are missing`)
   return `${text.slice(0, start)}${START_MARK}\n${part}\n${text.slice(end)}`
 }

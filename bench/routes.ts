@@ -11,7 +11,8 @@ import type { Benchmark, Row } from "./benchmark.ts"
 import { addWorkload, buildEgress, buildNetwork } from "./hand-built.ts"
 import { IPERF_PORT, inPairs, type Path, throughputRow } from "./iperf.ts"
 
-const [SENDER_IP, ROUTER_IP] = ["10.65.10.11", "10.65.10.12"]
+const SENDER_IP = "10.65.10.11"
+const ROUTER_IP = "10.65.10.12"
 
 const TAKEOVERS = 3
 const TAKEOVER_LIMIT_MS = 60_000
@@ -59,7 +60,8 @@ function ovlPath(cluster: TestCluster, nodes: string): Path {
  * Two more hosts. As with ovl, the router is a namespace behind an egress bridge, and both it and its host masquerade.
  */
 async function handBuiltPath(cluster: TestCluster): Promise<Path> {
-  const [sender, router] = [await cluster.addNode("hand-1"), await cluster.addNode("hand-2")]
+  const sender = await cluster.addNode("hand-1")
+  const router = await cluster.addNode("hand-2")
   join(sender, "sender", SENDER_IP, { ip: ROUTER_IP, vtep: router.address })
   join(router, "router", ROUTER_IP, { ip: SENDER_IP, vtep: sender.address })
   buildEgress(router)

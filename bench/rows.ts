@@ -16,7 +16,8 @@ export function slowestRow(what: string, unit: "ms" | "s", values: readonly numb
 
 /** The median of each side; `name` is that of the reference. */
 export function pairedRow(what: string, unit: Unit, name: string, pairs: readonly Pair[]): Row {
-  const [ours, theirs] = [pairs.map(([ovl]) => ovl), pairs.map(([, reference]) => reference)]
+  const ours = pairs.map(([ovl]) => ovl)
+  const theirs = pairs.map(([, reference]) => reference)
   return { ...medianRow(what, unit, ours), reference: { name, value: median(theirs) } }
 }
 

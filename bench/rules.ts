@@ -11,7 +11,8 @@ import { comparePaths, withHeadline } from "./services.ts"
 import { inTurn } from "./turns.ts"
 
 const SCALE = Number(process.env.SCALE ?? 1)
-const [RULES, MEMBERS] = [200 * SCALE, 1_000 * SCALE]
+const RULES = 200 * SCALE
+const MEMBERS = 1_000 * SCALE
 /** Below the limit of a bridge. */
 const MEMBERS_PER_NODE = 1_000
 const SERVER = "10.65.0.9"
@@ -49,7 +50,8 @@ async function pathOn([first, second]: TestNode[], network: string, rules: numbe
   const client = clientOf(first!)
   const subnets = [{ subnet: "10.65.0.0/16" }]
   await client.create("networks", { name: network, subnets, internal: true, closed: rules > 0 })
-  const [sender, receiver] = [`${network}-client`, `${network}-server`]
+  const sender = `${network}-client`
+  const receiver = `${network}-server`
   first!.ovl(`run -d --network ${network} --name ${sender} --label group=0`)
   second!.ovl(`run -d --network ${network} --name ${receiver} --ip ${SERVER}`)
   // All have the same port, so none is skipped without a lookup.
@@ -64,7 +66,8 @@ async function pathOn([first, second]: TestNode[], network: string, rules: numbe
     Array.from({ length: rules }, (_, at) => add(at)),
     8,
   )
-  const [from, into] = [workloadNamespace(first!, sender), workloadNamespace(second!, receiver)]
+  const from = workloadNamespace(first!, sender)
+  const into = workloadNamespace(second!, receiver)
   return { sender: from, receiver: into, to: SERVER, port: ACCEPTING_PORT }
 }
 
@@ -95,7 +98,8 @@ function attachTo(node: TestNode, network: string): () => Promise<number> {
 
 /** To a new network whose rules have two selectors each. The node has no other member, so it writes all of them. */
 async function firstAttachTo(node: TestNode, count: number): Promise<() => Promise<number>> {
-  const [client, network] = [clientOf(node), `first-${count}`]
+  const client = clientOf(node)
+  const network = `first-${count}`
   for (let first = 0; first < count; first += RULES_PER_FILE) {
     const rules = Array.from({ length: RULES_PER_FILE }, (_, at) => ({
       from: `a${first + at}`,

@@ -21,9 +21,11 @@ const BRIDGE = {
 
 function run(): Promise<Row[]> {
   return withCluster({ nodes: ["ovl"] }, async (cluster) => {
-    const [node, other] = [cluster.node("ovl"), await cluster.addNode("reference")]
+    const node = cluster.node("ovl")
+    const other = await cluster.addNode("reference")
     node.ovl("network create red --subnet 10.65.10.0/24")
-    const [shell, otherShell] = [new Shell(node.machine), new Shell(other.machine)]
+    const shell = new Shell(node.machine)
+    const otherShell = new Shell(other.machine)
     const ovl = node.program.join(" ")
     const start = (line: string) => () => timed(() => shell.run(`${line} >/dev/null`))
     try {

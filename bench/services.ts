@@ -9,11 +9,13 @@ import { headline, pairedRow } from "./rows.ts"
 import { inTurn } from "./turns.ts"
 
 const SERVICES = 1_000
-const [MEMBER, OTHER] = ["10.65.0.9", "10.65.0.10"]
+const MEMBER = "10.65.0.9"
+const OTHER = "10.65.0.10"
 const ROUNDS = { rounds: 1_001, warmUp: 50 }
 /** Few, so that most rounds are not interrupted. */
 const REPEATS = 10
-const [BULK, BYTE] = [new Uint8Array(60_000), new Uint8Array(1)]
+const BULK = new Uint8Array(60_000)
+const BYTE = new Uint8Array(1)
 
 function run(): Promise<Row[]> {
   return withCluster({ nodes: ["ovl-1", "ovl-2"] }, async ({ nodes }) => {
@@ -43,7 +45,8 @@ function run(): Promise<Row[]> {
 async function pathOn([first, second]: TestNode[], network: string, services: number): Promise<ConnectionPath> {
   const client = clientOf(first!)
   await client.create("networks", { name: network, subnets: [{ subnet: "10.65.0.0/16" }], internal: true })
-  const [sender, receiver] = [`${network}-client`, `${network}-member`]
+  const sender = `${network}-client`
+  const receiver = `${network}-member`
   first!.ovl(`run -d --network ${network} --name ${sender}`)
   second!.ovl(`run -d --network ${network} --name ${receiver} --ip ${MEMBER}`)
   let to = MEMBER
@@ -55,7 +58,8 @@ async function pathOn([first, second]: TestNode[], network: string, services: nu
     Array.from({ length: services }, (_, at) => () => create(at)),
     8,
   )
-  const [from, into] = [workloadNamespace(first!, sender), workloadNamespace(second!, receiver)]
+  const from = workloadNamespace(first!, sender)
+  const into = workloadNamespace(second!, receiver)
   return { sender: from, receiver: into, to, port: ACCEPTING_PORT }
 }
 

@@ -26,8 +26,10 @@ interface Overlay {
 
 function run(): Promise<Row[]> {
   return withCluster({ nodes: ["ovl-1", "ovl-2"] }, async (cluster) => {
-    const [ovl, byHand] = [ovlOverlay(cluster), await handBuiltOverlay(cluster)]
-    const [ovlPath, handPath] = [await streamPath(ovl), await streamPath(byHand)]
+    const ovl = ovlOverlay(cluster)
+    const byHand = await handBuiltOverlay(cluster)
+    const ovlPath = await streamPath(ovl)
+    const handPath = await streamPath(byHand)
     const { rounds, swarm } = await withSwarm(cluster, SUBNET, async ([manager, worker]) => {
       runOnOverlay(manager, "sender", SENDER_IP)
       runOnOverlay(worker, "receiver", RECEIVER_IP)
@@ -43,7 +45,8 @@ function run(): Promise<Row[]> {
         name,
         rounds.map((round) => [round[0], round[place]]),
       )
-    const [own, reference] = [connectionPath(ovl), connectionPath(byHand)]
+    const own = connectionPath(ovl)
+    const reference = connectionPath(byHand)
     return [
       headline(beside(BY_HAND, 1)),
       headline(beside(swarm, 2), "readme"),
@@ -84,7 +87,8 @@ async function jumboRow(cluster: TestCluster, overlay: Path): Promise<Row> {
 }
 
 function ovlOverlay(cluster: TestCluster): Overlay {
-  const [sender, receiver] = [cluster.node("ovl-1"), cluster.node("ovl-2")]
+  const sender = cluster.node("ovl-1")
+  const receiver = cluster.node("ovl-2")
   sender.ovl(`network create red --subnet ${SUBNET}`)
   sender.ovl(`run -d --network red --name sender --ip ${SENDER_IP}`)
   receiver.ovl(`run -d --network red --name receiver --ip ${RECEIVER_IP}`)
@@ -93,7 +97,8 @@ function ovlOverlay(cluster: TestCluster): Overlay {
 
 /** Two more hosts on the same underlay. */
 async function handBuiltOverlay(cluster: TestCluster): Promise<Overlay> {
-  const [sender, receiver] = [await cluster.addNode("hand-1"), await cluster.addNode("hand-2")]
+  const sender = await cluster.addNode("hand-1")
+  const receiver = await cluster.addNode("hand-2")
   const ends = [
     { node: sender, other: receiver, name: "sender", ip: SENDER_IP, otherIp: RECEIVER_IP },
     { node: receiver, other: sender, name: "receiver", ip: RECEIVER_IP, otherIp: SENDER_IP },

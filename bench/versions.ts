@@ -34,7 +34,8 @@ export function runningVersion(program: CurrentProgram, name: string = program):
  * test hosts are descendants. Files are compared by inode, because a host may have mounted another file at the path.
  */
 export function requireRunning(file: string): void {
-  const [name, wanted] = [basename(file), statSync(file)]
+  const name = basename(file)
+  const wanted = statSync(file)
   const isNamed = (pid: number) =>
     nullOnErrno(["ENOENT", "ESRCH"], () => readFileSync(`/proc/${pid}/comm`, "utf8")) === `${name}\n`
   // A process that has ended has no executable.
@@ -48,7 +49,8 @@ export function requireRunning(file: string): void {
 
 /** Returns the path of a program that ends too soon for `runningVersion`. Throws unless the PATH leads to the current one. */
 export function requireOnPath(program: CurrentProgram): string {
-  const [found, wanted] = [Bun.which(program), currentProgram(program)]
+  const found = Bun.which(program)
+  const wanted = currentProgram(program)
   if (found === null || realpathSync(found) !== realpathSync(wanted))
     throw new Error(`${program} on the PATH is ${found ?? "missing"}, and not ${wanted}`)
   return found

@@ -8,7 +8,8 @@ import { currentProgram } from "./versions.ts"
 
 async function run(): Promise<Row[]> {
   return withCluster({ nodes: ["ovl-1"] }, async (cluster) => {
-    const [node, laptop] = [cluster.nodes[0] as TestNode, await cluster.addNode("laptop")]
+    const node = cluster.nodes[0] as TestNode
+    const laptop = await cluster.addNode("laptop")
     // The file of an internal network has no line DNS, for which wg-quick would need resolvconf.
     node.ovl("network create red --internal")
     node.ovl("run -d --network red --name receiver")

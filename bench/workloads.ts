@@ -19,7 +19,8 @@ const FIRST_PORT = 10_000
 
 function run(): Promise<Row[]> {
   return withCluster({ nodes: ["ovl", "released"], start: false }, async (cluster) => {
-    const [node, released] = [cluster.node("ovl"), cluster.node("released")]
+    const node = cluster.node("ovl")
+    const released = cluster.node("released")
     released.program = [requireRelease(LAST_RELEASE)]
     for (const each of [node, released]) {
       await each.serve()
@@ -71,7 +72,8 @@ async function removalRow(node: TestNode): Promise<Row> {
 
 /** Sends a trivial request every millisecond, until `work` has ended and settled. */
 async function longestWait(connection: HttpConnection, work: Promise<void>): Promise<number> {
-  let [longest, isOver] = [0, false]
+  let longest = 0
+  let isOver = false
   const probe = async () => {
     for (; !isOver; await Bun.sleep(1))
       longest = Math.max(longest, await timed(() => connection.ask("GET", "/v1/status/leader")))

@@ -126,7 +126,8 @@ export async function compile(options: CompileOptions): Promise<void> {
   const directory = mkdtempSync(join(dirname(options.outfile), ".compile-"))
   try {
     const platform = options.platform ?? THIS_PLATFORM
-    const [outfile, runtime] = [join(directory, "program"), join(directory, "runtime")]
+    const outfile = join(directory, "program")
+    const runtime = join(directory, "runtime")
     const bytes = readFileSync(platform.runtime)
     const addon = stripElf(readFileSync(lmdbAddonPath(platform.lmdbPackage, bytes)))
     hideVariables(bytes)

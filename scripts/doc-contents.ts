@@ -34,7 +34,8 @@ export function contentsOf(root: string): Part[] {
     paths.flatMap((path) => {
       if (listed.has(path) || !existsSync(join(root, path))) return []
       listed.add(path)
-      const [text, folder] = [read(path), dirname(path)]
+      const text = read(path)
+      const folder = dirname(path)
       const linked = basename(path) === "README.md" ? linkedBy(folder, text) : []
       const below = entriesOf(linked.filter((each) => each.startsWith(`${folder}/`)))
       return [{ path, title: /^# (.*)$/m.exec(text)?.[1] ?? path, below }]

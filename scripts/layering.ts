@@ -198,7 +198,8 @@ function whyNotFile(file: string, specifier: string, isTest: boolean): string | 
 /** Why `file` must not import `target`, both in `agent`, or null when it may. */
 function whyNotInAgent(file: string, target: string): string | null {
   const partOf = (path: string) => path.split("/")[1]!.replace(/\.test\.ts$/, ".ts")
-  const [from, to] = [partOf(file), partOf(target)]
+  const from = partOf(file)
+  const to = partOf(target)
   const unknown = [from, to].find((part) => !AGENT_ORDER.includes(part))
   if (unknown) return `src/agent/${unknown} has no place in the order: add it to AGENT_ORDER in scripts/layering.ts`
   if (AGENT_ORDER.indexOf(to) <= AGENT_ORDER.indexOf(from)) return null

@@ -95,7 +95,8 @@ export class ProjectSnapshot {
     // The transpiler removes comments and imports of types, which do not change what a test does.
     const transpiler = new Bun.Transpiler({ loader: path.endsWith("x") ? "tsx" : "ts" })
     const literals = transpiler.transformSync(text()).match(STRING_LITERAL)?.join(" ") ?? ""
-    const [named, below] = [this.#filesNamedIn(literals, folder), this.#filesInFoldersNamedIn(literals, folder)]
+    const named = this.#filesNamedIn(literals, folder)
+    const below = this.#filesInFoldersNamedIn(literals, folder)
     // Only tests run pages. Other code copies pages into packages, or writes figures into them.
     const isRead = (each: string) => !each.endsWith(".md") || (path.startsWith("test/") && each.startsWith("docs/"))
     // The test runner names the folders of tests only to order them.

@@ -79,7 +79,8 @@ describe("dist/ovl", () => {
 
   test("ignores the variables that configure Bun", async () => {
     const directory = directoryWith({ "x.ts": `console.log("preloaded")` })
-    const [socket, debuggerSocket] = [join(directory, "daemon"), join(directory, "debugger")]
+    const socket = join(directory, "daemon")
+    const debuggerSocket = join(directory, "debugger")
     let debuggers = 0
     await using _daemon = Bun.serve({ unix: socket, fetch: () => Response.json([]) })
     using _debugger = Bun.listen({ unix: debuggerSocket, socket: { open: () => void debuggers++, data() {} } })

@@ -152,7 +152,8 @@ test("a property that names no seed gets the fixed one", () => {
 
 test("tests get the caller's variables for tests, but neither its other variables nor its umask", async () => {
   const variables = { OVL_JSON: "1", http_proxy: "x", GIT_DIR: "/x", LC_ALL: "de_DE", OVL_TEST_AGENT: "consul" }
-  const [before, umask] = [{ ...process.env }, process.umask(0o077)]
+  const before = { ...process.env }
+  const umask = process.umask(0o077)
   Object.assign(process.env, variables)
   try {
     expect(await outcome("inherited.test.ts", "umask.test.ts")).toEqual(["2 passed, 0 failed, 0 skipped"])

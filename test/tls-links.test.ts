@@ -53,7 +53,8 @@ type Device = Awaited<ReturnType<typeof openDevice>>
 async function startNode(id: string, role: Role, options: Partial<TlsLinkManagerOptions> = {}) {
   const tunnel = { address: tunnelAddress(clusterState.nodes.size + 1) }
   clusterState.nodes.set(id, { id, name: id, role, state: "member", tunnel } as NodeRecord)
-  const [main, standby] = [await openDevice(), await openDevice()]
+  const main = await openDevice()
+  const standby = await openDevice()
   const credentials = { identity: { nodeId: id, name: id, role }, signedBy: "ca", trusts: "ca" }
   const connectServer: TlsLinkManagerOptions["connectServer"] = (server, more) => {
     node.attempts++
@@ -81,7 +82,8 @@ async function link(node: Node, server: Node): Promise<void> {
 }
 
 async function linkedPair(options: Partial<TlsLinkManagerOptions> = {}) {
-  const [server, client] = [await startNode("hub", "server"), await startNode("office", "client", options)]
+  const server = await startNode("hub", "server")
+  const client = await startNode("office", "client", options)
   const listener = await server.listen()
   await link(client, server)
   return { server, client, listener }
@@ -167,7 +169,8 @@ test("takes another port if its own is in use", async () => {
 })
 
 test("two servers that link to each other keep their endpoints when one link closes", async () => {
-  const [a, b] = [await startNode("a", "server"), await startNode("b", "server")]
+  const a = await startNode("a", "server")
+  const b = await startNode("b", "server")
   await Promise.all([a.listen(), b.listen()])
   await Promise.all([link(a, b), link(b, a)])
   await until(() => a.metric("links") + b.metric("links") === 4, "both links are open")
@@ -272,7 +275,8 @@ test.each([
   ["a malformed batch", true, [Uint8Array.of(0, 0, 9)], "malformed batch"],
   ["more than any window", true, Array(100).fill(FULL_BATCH), "more packets than the window"],
 ])("the server closes a connection that sends %s", async (_what, subscribes, posts, why) => {
-  const [server, client] = [await startNode("hub", "server"), await startNode("office", "client")]
+  const server = await startNode("hub", "server")
+  const client = await startNode("office", "client")
   await server.listen()
   const connection = await client.connectServer("hub")
   if (subscribes) await new Promise((resolve) => connection.subscribe(LINK_METHOD, {}, resolve, resolve))

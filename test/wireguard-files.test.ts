@@ -9,7 +9,8 @@ import { outdatedByRoutes } from "../src/model/wireguard/outdated-files.ts"
 import type { ClientSettings } from "../src/model/wireguard/schemas.ts"
 import { clusterStateOf, endpointRecord, NODE_1, networkRecord, nodeRecord, RED } from "../src/overlay/fixture.ts"
 
-const [LAN, NODE_SUBNET] = ["192.168.7.0/24", "203.0.113.0/24"]
+const LAN = "192.168.7.0/24"
+const NODE_SUBNET = "203.0.113.0/24"
 
 interface Situation extends ClientSettings {
   routes?: string[]

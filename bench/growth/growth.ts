@@ -83,10 +83,8 @@ async function measure(dimension: Dimension, context: Context): Promise<Row[]> {
   await using cleanup = new AsyncDisposableStack()
   const large = await startSite(dimension, dimension.usual * FACTOR, cleanup)
   const usual = await startSite(dimension, dimension.usual, cleanup)
-  const [size, reference] = [
-    `${grouped(dimension.usual * FACTOR)} ${dimension.what}`,
-    `the same with ${dimension.usual}`,
-  ]
+  const size = `${grouped(dimension.usual * FACTOR)} ${dimension.what}`
+  const reference = `the same with ${dimension.usual}`
 
   const slowest = async (kind: string, commands: string[]) => {
     const rows = [...(await costsOf(commands, large, usual))].map(([command, rounds]) => {

@@ -63,7 +63,8 @@ async function tableRows(page: Page): Promise<Row[]> {
   const times = new Map(Object.keys(steps).map((what) => [what, [] as number[]]))
   const show = (hash: string) =>
     page.evaluate(async (wanted) => {
-      const [start, main] = [performance.now(), () => document.querySelector("tbody")?.textContent]
+      const start = performance.now()
+      const main = () => document.querySelector("tbody")?.textContent
       const before = main()
       location.hash = wanted
       while (main() === before) await new Promise(requestAnimationFrame)

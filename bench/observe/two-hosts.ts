@@ -7,7 +7,8 @@ export const DB_PORT = "veth3"
 
 export function withTwoHosts<T>(use: (one: TestNode, two: TestNode) => Promise<T>): Promise<T> {
   return withCluster({ nodes: ["n1", "n2"], fallback: false }, async (cluster) => {
-    const [one, two] = [cluster.node("n1"), cluster.node("n2")]
+    const one = cluster.node("n1")
+    const two = cluster.node("n2")
     await clientOf(one).create("networks", { name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
     await clientOf(one).run({ networks: ["red"], name: "web", detach: true })
     await clientOf(two).run({ networks: ["red"], name: "db", ip: DB_IP, detach: true })

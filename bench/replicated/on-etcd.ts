@@ -12,7 +12,8 @@ const SETUPS = [
 function measure(context: Context, { what, ...setup }: (typeof SETUPS)[number]): Promise<Row[]> {
   return withServers(context, { ...setup, clients: 0 }, async (ovl) => {
     // The reference always asks etcd's leader, whichever member the servers use.
-    const [server, member] = [await leaderOf(ovl), await leaderOf(ovl.etcd!)]
+    const server = await leaderOf(ovl)
+    const member = await leaderOf(ovl.etcd!)
     const stores = { ovl: ovlPuts(server.machine), etcd: etcdJsonPuts(member.machine), protocol: "its JSON gateway" }
     return [
       await rateRow(context, `durable PUTs to ${what}`, stores),

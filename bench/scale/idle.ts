@@ -37,7 +37,8 @@ export async function idleRows(node: TestNode, client: Client): Promise<Row[]> {
   let last = await checkAfter(client, Date.now())
   const measured: Period[] = []
   while (measured.length < PERIODS) {
-    const [before, start] = [processorMs(node), performance.now()]
+    const before = processorMs(node)
+    const start = performance.now()
     await Bun.sleep(last.at + QUIET_SCRUB_INTERVAL_MS - SAMPLED_BEFORE_MS - Date.now())
     const pieceMs = longestPiece(node.daemon!.pid!)
     await Bun.sleep(start + QUIET_SCRUB_INTERVAL_MS - performance.now())

@@ -29,12 +29,14 @@ const PROBED_DAEMON = [
 
 function run({ say }: Context): Promise<Row[]> {
   return withCluster({ nodes: ["server", "client"], start: false }, async (cluster) => {
-    const [server, node] = [cluster.node("server"), cluster.node("client")]
+    const server = cluster.node("server")
+    const node = cluster.node("client")
     await server.serve()
     await startProbed(node, [server.address, "--token", server.ovl("token create"), "--name", node.name])
     const rows: Row[] = []
     for (const [step, work] of Object.entries(stepsOf(cluster, server, node))) {
-      const [daemon, offset] = [node.daemon, node.daemon!.stderr.length]
+      const daemon = node.daemon
+      const offset = node.daemon!.stderr.length
       const start = performance.now()
       await work()
       await Bun.sleep(AFTERMATH_MS)

@@ -20,7 +20,8 @@ async function run(): Promise<Row[]> {
 }
 
 async function endpointsRow(cluster: TestCluster): Promise<Row> {
-  const [full, empty] = [await pathOn(cluster, "full", "10.1.0.0/20"), await pathOn(cluster, "empty", "10.2.0.0/20")]
+  const full = await pathOn(cluster, "full", "10.1.0.0/20")
+  const empty = await pathOn(cluster, "empty", "10.2.0.0/20")
   const client = clientOf(cluster.node("full"))
   const attach = (name: string) => async () => void (await client.run({ networks: ["full"], name, detach: true }))
   await inParallel(names("idle", ENDPOINTS - 1).map(attach), ATTACHES_AT_ONCE)
@@ -30,7 +31,8 @@ async function endpointsRow(cluster: TestCluster): Promise<Row> {
 
 /** A new network with one workload on each host. */
 async function pathOn(cluster: TestCluster, network: string, subnet: string): Promise<Path> {
-  const [sender, receiver] = [cluster.node("full"), cluster.node("other")]
+  const sender = cluster.node("full")
+  const receiver = cluster.node("other")
   sender.ovl(`network create ${network} --subnet ${subnet} --internal`)
   sender.ovl(`run -d --network ${network} --name from-${network}`)
   receiver.ovl(`run -d --network ${network} --name to-${network}`)
@@ -41,7 +43,8 @@ async function pathOn(cluster: TestCluster, network: string, subnet: string): Pr
 
 /** The last published port is the slowest where rules are tried in order. */
 async function portsRow(cluster: TestCluster): Promise<Row> {
-  const [full, other] = [cluster.node("full"), cluster.node("other")]
+  const full = cluster.node("full")
+  const other = cluster.node("other")
   full.ovl("network create red")
   // No two are adjacent, so they do not form a range.
   const ports = Array.from({ length: PORTS }, (_, n) => FIRST_PORT + 2 * n)

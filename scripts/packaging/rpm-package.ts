@@ -23,7 +23,8 @@ const MACROS = {
 /** Writes `ovl-VERSION-1.ARCH.rpm` into `directory` and returns its name. */
 export function rpmPackage(release: Release, directory: string): string {
   const { version, platform, epoch } = release
-  const [staging, work] = [new Staging(epoch, directory), new Staging(epoch, directory)]
+  const staging = new Staging(epoch, directory)
+  const work = new Staging(epoch, directory)
   try {
     writeSystemFiles(staging, release, "usr/share/zsh/site-functions")
     staging.write("usr/share/licenses/ovl/LICENSE", readFileSync(join(ROOT, "LICENSE")))

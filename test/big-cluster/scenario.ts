@@ -68,7 +68,8 @@ export class Scenario {
   async #steadyAttaches() {
     const { agents } = this.#cluster
     const busyMs = () => agents.reduce((sum, { host }) => sum + host.usage.busyMs, 0) / agents.length
-    const [start, busyBefore] = [Host.operator.now, busyMs()]
+    const start = Host.operator.now
+    const busyBefore = busyMs()
     const times = await this.#attachFor(PHASE_MS)
     const agentBusy = (busyMs() - busyBefore) / (Host.operator.now - start)
     return { medianMs: median(times), worstMs: Math.max(...times), agentBusy }

@@ -30,7 +30,8 @@ export class Socket implements Wire {
   }
 
   static pair(client: Host, server: Host, address: string): [client: Socket, server: Socket] {
-    const [near, far] = [new Socket(client, address), new Socket(server, client.name)]
+    const near = new Socket(client, address)
+    const far = new Socket(server, client.name)
     near.#peer = far
     far.#peer = near
     return [near, far]

@@ -97,7 +97,8 @@ export class EtcdCluster implements ClusterUnderTest {
 
   async transfer(to: Member): Promise<void> {
     const target = this.members.find((member) => member === to)!
-    const [leader, status] = [await this.leader(), await target.status()]
+    const leader = await this.leader()
+    const status = await target.status()
     if (leader === null || status === null) throw new Error("no leader, or the target does not answer")
     const from = this.members.find((member) => member === leader)!
     const body = { targetID: status.header.member_id }
@@ -139,7 +140,8 @@ export class EtcdCluster implements ClusterUnderTest {
 
 function etcdCommand(member: { name: string; address: string; data: string; initial: string }): string[] {
   const { name, address, data, initial } = member
-  const [client, peer] = [`http://${address}:${CLIENT_PORT}`, `http://${address}:${PEER_PORT}`]
+  const client = `http://${address}:${CLIENT_PORT}`
+  const peer = `http://${address}:${PEER_PORT}`
   return [
     ...[
       process.env.OVL_TEST_ETCD ?? "etcd",

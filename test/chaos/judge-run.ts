@@ -45,7 +45,8 @@ export async function compareMembers(cluster: ClusterUnderTest): Promise<string[
 }
 
 function difference(one: string, other: string): string {
-  const [ours, theirs] = [one.split("\n"), other.split("\n")]
+  const ours = one.split("\n")
+  const theirs = other.split("\n")
   const at = ours.findIndex((line, index) => line !== theirs[index])
   const lineIndex = at < 0 ? ours.length : at
   return `line ${lineIndex + 1}: ${ours[lineIndex] ?? "(nothing)"}\n  ${theirs[lineIndex] ?? "(nothing)"}`

@@ -76,7 +76,8 @@ function completeness(
   const rebased = batches.slice(1).some(({ snapshot }) => snapshot)
   const missed = created.filter((id) => !seen.has(id))
   if (missed.length > 0 && !rebased) found.push(`${missed.length} created networks were never received: ${missed[0]}`)
-  const [ours, theirs] = [[...present].sort().join(" "), [...final].sort().join(" ")]
+  const ours = [...present].sort().join(" ")
+  const theirs = [...final].sort().join(" ")
   if (ours !== theirs) found.push(`at the end it has ${ours}, the cluster ${theirs}`)
   return found
 }

@@ -23,7 +23,8 @@ async function violationsOf(wrong: Wrong): Promise<string> {
   const store = new WrongStore(wrong)
   try {
     const { api, nodes } = store
-    const [recorder, random] = [new HistoryRecorder(), new SeededRandom(1)]
+    const recorder = new HistoryRecorder()
+    const random = new SeededRandom(1)
     const clients = new KvClients({ api, nodes, recorder, random, count: CLIENTS })
     const locks = new LockClients({ nodes, random, count: LOCKERS })
     const watchers = new BlockingQueries({ nodes, random })

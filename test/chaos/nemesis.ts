@@ -125,7 +125,8 @@ async function applyFault(
       return during([resolve(fault.target)], (one) => one.cut([ALL_ADDRESSES], fault.direction), heal)
     case "split": {
       const ordered = fault.order.map(resolve)
-      const [group, rest] = [ordered.slice(0, fault.size), ordered.slice(fault.size)]
+      const group = ordered.slice(0, fault.size)
+      const rest = ordered.slice(fault.size)
       return during(group, (one) => one.cut(addresses(rest), "both"), heal)
     }
     case "transfer":

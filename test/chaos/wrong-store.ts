@@ -107,7 +107,9 @@ export class WrongStore {
 
   #put(key: string, value: string, query: URLSearchParams): Response {
     const row = this.#read(key)
-    const [cas, acquire, release] = [query.get("cas"), query.get("acquire"), query.get("release")]
+    const cas = query.get("cas")
+    const acquire = query.get("acquire")
+    const release = query.get("release")
     if (cas !== null && Number(cas) !== (row?.modified ?? 0)) return Response.json(false)
     if (acquire !== null && row?.session && row.session !== acquire) {
       if (this.#wrong !== "two holders" || !this.#isTurn(5)) return Response.json(false)

@@ -102,7 +102,8 @@ export function situationOf(model: Model, step: Step): Situation {
 }
 
 export function isPossible(model: Model, step: Step): boolean {
-  const [chore, situation] = [choreOf(step), situationOf(model, step)]
+  const chore = choreOf(step)
+  const situation = situationOf(model, step)
   return fitsTenants(model, situation.host, step, chore.command) && chore.possible(situation)
 }
 

@@ -39,6 +39,7 @@ export class LoopDelays {
 
 function parseReading(metrics: string): Reading | null {
   const read = (name: string) => new RegExp(`^ovl_event_loop_${name} (\\S+)$`, "m").exec(metrics)?.[1]
-  const [seconds, stalls] = [read("delay_max_seconds"), read("stalls_total")]
+  const seconds = read("delay_max_seconds")
+  const stalls = read("stalls_total")
   return seconds && stalls ? { longestMs: Number(seconds) * 1_000, stalls: Number(stalls) } : null
 }

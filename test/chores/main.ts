@@ -68,7 +68,8 @@ async function run(settings: Settings, name: string, plan: Step[]): Promise<bool
   const seconds = (ms: number) => `${(ms / 1_000).toFixed(1)} s`
   const programs = { ...programsOf(program), wireguardGo: CURRENT_WIREGUARD_GO }
   const started = performance.now()
-  const [delays, watch] = [new LoopDelays(), new Watch()]
+  const delays = new LoopDelays()
+  const watch = new Watch()
   const { steps, failure } = await walk(plan, {
     programs,
     delays,

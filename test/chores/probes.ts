@@ -93,7 +93,8 @@ class Round {
 
   #listen(place: string): void {
     const open = () => this.#resources.adopt(libc.socket(AF_INET6, SOCK_DGRAM | FLAGS, 0), close)
-    const [listener, sender] = [open(), open()]
+    const listener = open()
+    const sender = open()
     libc.bind(listener, socketAddress(address6("::"), SERVICE_PORT))
     this.#sockets.set(place, { listener, sender })
     const greeter = { open: (socket: Bun.Socket) => void socket.write(place), data() {}, error() {} }
@@ -137,7 +138,8 @@ class Round {
   }
 
   *#datagrams(fd: number) {
-    const [buffer, source] = [Buffer.alloc(128), new Uint8Array(28)]
+    const buffer = Buffer.alloc(128)
+    const source = new Uint8Array(28)
     for (let length = libc.recvfrom(fd, buffer, source); length >= 0; length = libc.recvfrom(fd, buffer, source)) {
       const [round, id] = buffer.toString("latin1", 0, length).split(" ")
       if (round === this.#id) yield { outcome: this.outcomes[Number(id)]!, payload: buffer.subarray(0, length), source }

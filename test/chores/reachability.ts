@@ -67,7 +67,8 @@ function endOf(model: Model, from: Workload, address: string, hops = 0): Receive
   if (!link || !nextHop || hops > HOPS_MAX || (hops > 0 && !link.network.allowsSpoof && !isRouter(link))) return null
   if (!direct && from.guarded.some((network) => contains(network, address))) return undefined
   const next = neighbourOf(model, from, link, nextHop)
-  const [network, isIpv6] = [link.network.name, address.includes(":")]
+  const network = link.network.name
+  const isIpv6 = address.includes(":")
   const passes = !next || isAllowed(model, { network, from, to: next, protocol: "udp", isIpv6 })
   if (!passes || (!direct && model.closed.includes(network))) return passes === false && direct ? null : undefined
   if (!next || endpointsOf(next).some((each) => addressesOf(each).includes(address) && isUsable(each, address)))

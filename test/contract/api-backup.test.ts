@@ -47,7 +47,8 @@ describe("a backup from a follower", () => {
   })
 
   test("has a write that the leader has acknowledged and the follower has not applied", async () => {
-    const [leader, follower] = [all.servers[0]!, all.servers[1]!]
+    const leader = all.servers[0]!
+    const follower = all.servers[1]!
     follower.member.behind = true
     await leader.store.kv([{ verb: "set", key: "kv/late", value: new Uint8Array(1), flags: 0n }])
     const { revision } = leader.store

@@ -113,7 +113,8 @@ async function wakes(path: string, others: (() => Promise<unknown>)[], change: (
   await waitingFor(fixture)
   const between = indexOf(await ask(path))
   await change()
-  const [woken, elsewhere] = [await waiting, await askAs("swarm-01", path, restarted())]
+  const woken = await waiting
+  const elsewhere = await askAs("swarm-01", path, restarted())
   expect([indexOf(woken), indexOf(elsewhere)]).toEqual([fixture.store.revision, fixture.store.revision])
   expect(await woken.text()).toBe(await elsewhere.text())
   await untilNoWaiters(fixture)
@@ -192,7 +193,8 @@ describe("registered services", () => {
     const otherNode = () => write(...check(SELF, `disk${count++}`, "passing"))
     const ownService = async () => createService(await createNetwork(`net${count++}`), "own")
     const ofOthers = [key, otherService, otherCheck, otherNode, ownService]
-    const [api, apiCheck] = [instance(CLIENT, "api", "api"), check(CLIENT, "api", "critical", "api", "api")]
+    const api = instance(CLIENT, "api", "api")
+    const apiCheck = check(CLIENT, "api", "critical", "api", "api")
     const cases: Parameters<typeof wakes>[] = [
       ["catalog/services", [key, otherCheck, otherNode], otherService],
       ["health/state/any", [key], otherCheck],
@@ -283,11 +285,13 @@ describe("ovl's own services", () => {
   const listing = async (name: string) => (await fixture.client.get("services", name)).catalog
 
   test("a host is shown only what it can reach, of networks with the same subnet", async () => {
-    const [red, green] = [await createNetwork("red"), await createNetwork("green")]
+    const red = await createNetwork("red")
+    const green = await createNetwork("green")
     const labels = { app: "web", secret: "x", "traefik.rule": "Host(`a=b`)", "ovl.tags": "v1, blue," }
     await attach(red, SELF, "r1", { labels })
     await attach(green, CLIENT, "g1", WEB)
-    const [inRed, inGreen] = [await createService(red, "web"), await createService(green, "web")]
+    const inRed = await createService(red, "web")
+    const inGreen = await createService(green, "web")
     expect([await shown("swarm-01"), await json<unknown>("catalog/services")]).toEqual([[], { consul: [] }])
     expect((await listing("web.red"))!.hint).toMatch(/attach --network red --host.*update web.red -p HOSTPORT:80/)
 
@@ -326,7 +330,8 @@ describe("ovl's own services", () => {
     const member = { ...ids, serviceId: (await createService(red, "web", { check: "tcp", publish: ["81:80"] })).id }
     await attach(red, SELF, "swarm-01", HOST)
     const both = async () => [...(await shown("swarm-01")), ...(await shown("client"))]
-    const [direct, published] = ["client ovl:web:w1 10.65.10.2:8080", "client ovl:web :81"]
+    const direct = "client ovl:web:w1 10.65.10.2:8080"
+    const published = "client ovl:web :81"
     expect(await both()).toEqual([`${direct} service:ovl:web:w1`, `${published} service:ovl:web`])
     await cluster.reportChecks([{ ...member, result: { isPassing: true, output: "", netnsId: null } }])
     expect(await both()).toEqual([direct, published])
@@ -339,7 +344,8 @@ describe("ovl's own services", () => {
     const { cluster } = fixture.node
     let count = 0
     const others = [() => attach(red, SELF, `other${count++}`), () => createService(red, `other${count++}`)]
-    const [first, second] = [await attach(red, CLIENT, "w1", WEB), await attach(red, CLIENT, "w2", WEB)]
+    const first = await attach(red, CLIENT, "w1", WEB)
+    const second = await attach(red, CLIENT, "w2", WEB)
     const path = "health/service/web"
     const service = await createService(red, "web")
     const hostId = "d".repeat(64)

@@ -50,7 +50,8 @@ const PASSING = { ...TTL, Status: "passing" }
 
 describe("an instance", () => {
   test("is one commit with its checks, which no node's cluster state is sent", async () => {
-    const [revision, streamRevision] = [f.store.revision, clusterStateRevision(f.store)]
+    const revision = f.store.revision
+    const streamRevision = clusterStateRevision(f.store)
     await register({ name: "pg", id: "pg/p1", enable_tag_override: true, tags: ["b", "a"], Meta: null, check: TTL })
     expect([f.store.revision, clusterStateRevision(f.store)]).toEqual([revision + 1, streamRevision])
     const defaults = { Address: "", Port: 0, Meta: {}, TaggedAddresses: {}, Weights: { Passing: 1, Warning: 1 } }

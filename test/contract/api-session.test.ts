@@ -153,7 +153,8 @@ onBothRoles("Consul sessions", (kv) => {
 
 onBothRoles("Consul locks", (kv) => {
   test("one session holds a lock at a time; acquiring again keeps LockIndex", async () => {
-    const [a, b] = [await open(kv), await open(kv)]
+    const a = await open(kv)
+    const b = await open(kv)
     expect(await kv.text("PUT", `/v1/kv/lock?acquire=${a}&flags=3304740253564472344`, "1")).toBe("200 true")
     expect(await kv.entry("lock")).toMatchObject({ Session: a, LockIndex: 1 })
     expect(await kv.text("GET", "/v1/kv/lock")).toContain('"Flags":3304740253564472344,')
@@ -204,7 +205,8 @@ onBothRoles("Consul locks", (kv) => {
   })
 
   test("lock-delay blocks the lock after an invalidation, not after a release", async () => {
-    const [a, b] = [await open(kv, { LockDelay: "60s" }), await open(kv)]
+    const a = await open(kv, { LockDelay: "60s" })
+    const b = await open(kv)
     await kv.ask("PUT", `/v1/kv/s12?acquire=${a}`, "1")
     await kv.ask("PUT", `/v1/session/destroy/${a}`)
     expect(await kv.text("PUT", `/v1/kv/s12?acquire=${b}`, "2")).toBe("200 false")

@@ -66,7 +66,8 @@ test("the quota of keys holds for every writer and kind of write, and the tenant
   const kvBytes = acme.key.length + acme.secret.length
   const usage = { networks: 1, endpoints: 1, services: 1, rules: 0, keys: 1, kvBytes, sessions: 1 }
   expect(await client.updateTenant("acme", { maxKvBytes: 100 })).toMatchObject({ ...usage, maxKvBytes: 100 })
-  const [key, value] = [`${acme.folder}large`, "v".repeat(60)]
+  const key = `${acme.folder}large`
+  const value = "v".repeat(60)
   const refusal = `tenant acme: its quota of keys is 100 bytes, of which ${kvBytes} are in use`
   for (const as of [token, "socket"])
     for (const query of ["", "?cas=0", `?acquire=${acme.session}`])

@@ -69,7 +69,8 @@ test("a tenant's views of the store leave room for other listings and for a snap
 })
 
 test("a tenant's blocking queries leave room for those of others", () => {
-  const [queries, { store }] = [new BlockingQueries(), world.fixture]
+  const queries = new BlockingQueries()
+  const { store } = world.fixture
   const stop = new AbortController()
   const options = { ...NO_READ_OPTIONS, index: 1n }
   const wait = (share: string, target: { key: string }[]) =>
@@ -86,7 +87,8 @@ test("a tenant's blocking queries leave room for those of others", () => {
 
 test("a tenant's large writes wait in front of the store, and those of others pass them", async () => {
   const { store } = world.fixture
-  const [kv, disk] = [store.kv.bind(store), Promise.withResolvers<void>()]
+  const kv = store.kv.bind(store)
+  const disk = Promise.withResolvers<void>()
   let stalled = 0
   store.kv = async (verbs, options) => {
     if (verbs[0]!.key.startsWith("kv/tenants/acme/")) {

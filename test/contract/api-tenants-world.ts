@@ -42,7 +42,8 @@ export class World {
   async #addOwner(tenant: string): Promise<void> {
     const { node } = this.fixture
     const { cluster } = node
-    const [name, secret] = [`name-of-${tenant}`, `secret-of-${tenant}`]
+    const name = `name-of-${tenant}`
+    const secret = `secret-of-${tenant}`
     if (tenant !== "default") await cluster.createTenant({ name: tenant })
     const { network } = await cluster.createNetwork({ name: secret, tenant, subnets: [{ subnet: "10.65.10.0/24" }] })
     const publish = tenant === "default" ? ["8080:80"] : []
@@ -59,7 +60,8 @@ export class World {
     ])
     await node.waitForRevision(revision)
     const folder = tenant === "default" ? "test/" : `tenants/${tenant}/`
-    const [record, session] = [dockerRecordKey(node.kvPrefix, network.id), crypto.randomUUID()]
+    const record = dockerRecordKey(node.kvPrefix, network.id)
+    const session = crypto.randomUUID()
     this.owners.push({ tenant, name, secret, folder, key: folder + name, record, session })
   }
 

@@ -13,7 +13,8 @@ import {
 import { makeToken } from "../../src/transport/tls/join-token.ts"
 import { selfSigned } from "./api-certificate.ts"
 
-const [own, other] = [await createAuthority(), await createAuthority()]
+const own = await createAuthority()
+const other = await createAuthority()
 const { token } = makeToken(own.certPem, systemRandom)
 
 async function identity(signer: Authority, role: "server" | "client", chain = signer.certPem) {

@@ -104,7 +104,8 @@ describe.each([
 
   test("neither sees nor uses the session of another network with the same prefix", async () => {
     const green = await openNetwork(fixture, { tenant, consulPrefix: red.prefix })
-    const [own, other] = [await red.session(), await green.session()]
+    const own = await red.session()
+    const other = await green.session()
     await green.send(`PUT /v1/kv/${red.prefix}held?acquire=${other}`)
     await red.send(`PUT /v1/session/destroy/${other}`)
     expect({
@@ -118,7 +119,8 @@ describe.each([
   })
 
   test("only reads with --consul read", async () => {
-    const [Key, session] = [`${red.prefix}a`, await red.session()]
+    const Key = `${red.prefix}a`
+    const session = await red.session()
     await put(Key)
     await red.update({ consul: "read" })
     const sessions = ["create", `renew/${session}`, `destroy/${session}`].map((path) => `PUT /v1/session/${path}`)
@@ -183,7 +185,8 @@ describe("among several tenants", () => {
   })
 
   test("a limited node can ask only for the workloads of its tenants", async () => {
-    const [own, other] = [await openNetwork(world.fixture, { tenant: "acme" }), await openNetwork(world.fixture, {})]
+    const own = await openNetwork(world.fixture, { tenant: "acme" })
+    const other = await openNetwork(world.fixture, {})
     await world.limit(["acme"])
     const answers = {
       own: await own.send(`PUT /v1/kv/${own.prefix}a`),
@@ -195,7 +198,8 @@ describe("among several tenants", () => {
 
   test("a network with too many sessions is refused another, and other networks are not", async () => {
     const { store } = world.fixture
-    const [full, other] = [await openNetwork(world.fixture, {}), await openNetwork(world.fixture, {})]
+    const full = await openNetwork(world.fixture, {})
+    const other = await openNetwork(world.fixture, {})
     const first = store.session(await full.session())!
     const ids = Array.from({ length: NETWORK_SESSIONS_MAX - 1 }, (_, at) => `${first.id.slice(0, 24)}${at}`)
     await Promise.all(ids.map((id) => store.createSession({ ...first, id })))

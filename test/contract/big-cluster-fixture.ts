@@ -157,7 +157,8 @@ export class BigSite {
 
   async #serve(number: number): Promise<void> {
     const { store: own, replication } = this.stores.members[number]!
-    const [self, clock] = [SERVER_IDS[number]!, this.clock]
+    const self = SERVER_IDS[number]!
+    const clock = this.clock
     const connect = () => this.#connect(1 - number, self, "server")
     const leader = new LeaderConnection({ replication, connect, clock: systemClock, log })
     const store = forwardingStore({ local: own, replication, leader, clock })

@@ -10,7 +10,8 @@ import { endpointSpec, networkSpec, outcome, turn } from "./cluster-harness.ts"
 /** A lease and its usual grace period. */
 const LEASE_SECONDS = 12
 const EXTENDED_SECONDS = LEASE_SECONDS + LEASE_GRACE_MS / 1_000
-const [ONE, MANY] = ["cluster/announceNode", "cluster/announceNodes"]
+const ONE = "cluster/announceNode"
+const MANY = "cluster/announceNodes"
 const SIDES = [
   ["that is not big", BIG_ABOVE, false],
   ["that is big", BIG_ABOVE + 1, true],

@@ -21,10 +21,8 @@ export async function upgraded(harness: Harness, version = "0.3.0") {
   /** A dry run meets the same refusal, and neither writes. */
   const refusal = async (networks: ApplyRequest["networks"], more: ApplyRequest = {}) => {
     const { revision } = store
-    const [dry, real] = [
-      await outcome(apply(networks, { ...more, dryRun: true })),
-      await outcome(apply(networks, more)),
-    ]
+    const dry = await outcome(apply(networks, { ...more, dryRun: true }))
+    const real = await outcome(apply(networks, more))
     expect([dry, store.revision]).toEqual([real, revision])
     return real
   }
@@ -234,7 +232,8 @@ export function applyContract(harness: () => Harness): void {
 
   test("--adopt takes over a file's networks with all that is on them, and then --prune removes what it lacks", async () => {
     const { store, apply, exported } = await madeByOthers()
-    const [before, red] = [exported(), { ...RED, flows: true, services: { web: { port: 81 } } }]
+    const before = exported()
+    const red = { ...RED, flows: true, services: { web: { port: 81 } } }
     const lines = [
       "! rule a to b in red (no longer in the file, but still in force)",
       "! rule intern to db on 5432/tcp in red (no longer in the file, but still in force)",
@@ -297,10 +296,8 @@ export function applyContract(harness: () => Harness): void {
 
   test("the order of the entries decides no conflict, and services exchange addresses and ports", async () => {
     const { apply, refusal, exported } = await upgraded(harness())
-    const [first, second] = [
-      { port: 80, vip: "10.0.1.254", publish: "8001:80" },
-      { port: 80, vip: "10.0.1.253", publish: "8002:80" },
-    ]
+    const first = { port: 80, vip: "10.0.1.254", publish: "8001:80" }
+    const second = { port: 80, vip: "10.0.1.253", publish: "8002:80" }
     const file = (a: typeof first, b: typeof first) => ({
       chosen: { vni: 256 },
       fixed: { subnet: "10.0.1.0/24", services: { free: { port: 80 }, a, b } },
@@ -350,7 +347,8 @@ export function applyContract(harness: () => Harness): void {
     await apply(networks)
     const records = () =>
       [...allRecords(store, "networks")].map(({ id, created, ...settings }) => settings).sort((a, b) => a.vni - b.vni)
-    const [{ revision }, before] = [store, records()]
+    const { revision } = store
+    const before = records()
     const text = fileText({ networks: exported() })
     const again = readClusterFile("f", text).networks
     expect([await apply(networks), await apply(again), await apply(again, { name: undefined })]).toEqual([[], [], []])

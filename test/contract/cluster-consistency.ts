@@ -46,7 +46,8 @@ function expectNetwork(
   endpoints: EndpointRecord[],
   actual: Map<string, string>,
 ): void {
-  const [{ tenant }, name] = [network, network.name.toLowerCase()]
+  const { tenant } = network
+  const name = network.name.toLowerCase()
   expected.set(`ovl/network-names/${tenant}/${name}`, JSON.stringify(network.id))
   if (tenant !== "default")
     expected.set(`ovl/network-names/default/${name}.${tenant.toLowerCase()}`, JSON.stringify(network.id))

@@ -139,7 +139,8 @@ describe("rights of a client", () => {
   })
 
   test("its stream ends too if the server learns of the removal from a snapshot", async () => {
-    const [h, ahead] = [await remoteHarness(), await onMemory()]
+    const h = await remoteHarness()
+    const ahead = await onMemory()
     const seen: string[] = []
     h.cluster.follow(
       0,

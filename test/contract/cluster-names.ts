@@ -49,7 +49,8 @@ export function ownNamesContract(harness: () => Harness): void {
     const names = { "*.apps.lan": { to: ["db", "fd00::"] }, lan: { to: "db" } }
     const { store, apply, exported } = await withNames(harness(), names)
     expect(await apply(readClusterFile("-", fileText({ networks: exported() })).networks, { prune: true })).toEqual([])
-    const [revision, zone] = [store.revision, { lan: { forward: ["10.9.0.2", "10.9.0.1"] } }]
+    const revision = store.revision
+    const zone = { lan: { forward: ["10.9.0.2", "10.9.0.1"] } }
     await apply(red(zone), { prune: true })
     expect({ names: exported().red!.names, revisions: store.revision - revision }).toEqual({
       names: zone,

@@ -63,7 +63,8 @@ export function propertiesContract(harness: () => Harness): void {
       await Promise.all(n % 2 ? [create(), remove()] : [remove(), create()])
     }
     const [near, far] = [networkSpec("near"), networkSpec("far")].map((spec) => cluster.createNetwork(spec))
-    const [nearId, farId] = [(await near!).network.id, (await far!).network.id]
+    const nearId = (await near!).network.id
+    const farId = (await far!).network.id
     await Promise.all([
       outcome(other.createEndpoints([endpointSpec(farId, leaver, "far")])),
       outcome(local.createEndpoints([endpointSpec(nearId, leaver, "near")])),

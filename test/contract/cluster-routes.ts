@@ -195,7 +195,8 @@ export function routesContract(harness: () => Harness): void {
     expect([(await apply(red(...routes), { dryRun: true })).slice(1), stored()]).toEqual([created, []])
     expect((await apply(red(...routes, { to: "0.0.0.0/0", from: "APP", via: "VPN" }))).slice(1)).toEqual(created)
     expect([exported().red!.routes, await apply(exported(), { prune: true })]).toEqual([routes, []])
-    const [revision, before] = [store.revision, stored().find(({ to }) => to === LAN)!]
+    const revision = store.revision
+    const before = stored().find(({ to }) => to === LAN)!
     expect(await apply(red({ to: LAN, via: "gw" }, routes[1]!))).toEqual([
       `~ route to ${LAN} in red (via: none -> gw, node: ${nodeName} -> none)`,
     ])
@@ -238,10 +239,8 @@ export function routesContract(harness: () => Harness): void {
     await cluster.createTenant({ name: "acme" })
     const byAdministrator = { tenant: "acme" } as object
     const byTenant = { tenant: "acme", isByTenant: true, prune: true } as object
-    const [byNode, byWorkload] = [
-      { to: LAN, node: nodeName },
-      { to: LAN, via: "gw" },
-    ]
+    const byNode = { to: LAN, node: nodeName }
+    const byWorkload = { to: LAN, via: "gw" }
     const expectForbidden = async (networks: object, more = {}) =>
       expect(await refusal({ ...networks }, { ...byTenant, ...more })).toContain("is for administrators")
     await expectForbidden(red(byNode))

@@ -45,7 +45,8 @@ export function servicesContract(harness: () => Harness): void {
 
   test("a service that returns has its former addresses, and others get them last", async () => {
     const { cluster, create } = await withNetwork(harness())
-    const [shop, admin] = [await create("shop"), await create("admin")]
+    const shop = await create("shop")
+    const admin = await create("admin")
     for (const { id } of [shop, admin]) await cluster.removeService({ id })
     expect((await create("ADMIN")).vips).toEqual(admin.vips)
     const others = [await create("a"), await create("b"), await create("c"), await create("d")]
@@ -161,7 +162,8 @@ export function servicesContract(harness: () => Harness): void {
 
   test("the leader removes the records of former members, and a service from labels after its last member", async () => {
     const { cluster, clock, create, attach, stored } = await withNetwork(harness())
-    const [web, db] = [await attach("web"), await attach("db")]
+    const web = await attach("web")
+    const db = await attach("db")
     const services = [await create("web", { fromLabels: true }), await create("all", { select: "any" })]
     await cluster.reportChecks(services.map(({ id }) => ({ serviceId: id, endpointId: web.id, result: PASSING })))
     await cluster.reportChecks([{ serviceId: services[1]!.id, endpointId: db.id, result: PASSING }])

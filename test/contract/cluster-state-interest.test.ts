@@ -118,7 +118,8 @@ function expected(): string[] {
 
 describe("a client's interest", () => {
   test("drops an own endpoint that was removed before its network was followed", async () => {
-    const [other, own] = [await create(0), await create(0, server.otherNode)]
+    const other = await create(0)
+    const own = await create(0, server.otherNode)
     await turn()
     expect([replica.clusterState.endpoints.has(own.id), replica.covers(networks[0]!)]).toEqual([true, false])
     memoryNetwork.cut(server.otherNode)
@@ -178,7 +179,8 @@ describe("a client's interest", () => {
   })
 
   test("a first snapshot includes the networks on which the client has endpoints", async () => {
-    const [own, other] = [await create(2, server.otherNode), await create(2)]
+    const own = await create(2, server.otherNode)
+    const other = await create(2)
     replica.close()
     const seen: ChangeBatch[] = []
     const follow = server.local.follow.bind(server.local)

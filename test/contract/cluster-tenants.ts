@@ -31,8 +31,10 @@ export function tenantsContract(harness: () => Harness): void {
 
   test("two tenants have the same names and addresses, and lose them separately", async () => {
     const { cluster, otherNode, network, attach } = await withTenants(harness())
-    const [own, acme] = [await network("red"), await network("red", "acme")]
-    const [first, second] = [await attach(own, "web"), await attach(acme, "web", otherNode)]
+    const own = await network("red")
+    const acme = await network("red", "acme")
+    const first = await attach(own, "web")
+    const second = await attach(acme, "web", otherNode)
     expect([first.tenant, second.tenant, second.ip]).toEqual([undefined, "acme", first.ip])
     await cluster.removeNetwork({ id: acme, force: true })
     expect(await outcome(attach(own, "web", otherNode))).toContain("name_taken")
@@ -41,7 +43,8 @@ export function tenantsContract(harness: () => Harness): void {
 
   test("whichever creation would duplicate <network>.<tenant> is a conflict", async () => {
     const { cluster, network } = await withTenants(harness())
-    const [id] = [await network("red", "acme"), await network("green.acme")]
+    const id = await network("red", "acme")
+    await network("green.acme")
     expect(await outcome(network("Red.Acme"))).toMatch(/^conflict network_name_taken/)
     expect(await outcome(network("green", "acme"))).toMatch(/^conflict network_name_taken.* as green\.acme$/)
     await cluster.removeNetwork({ id, force: false })
@@ -120,7 +123,8 @@ export function tenantsContract(harness: () => Harness): void {
 
   test("the takeovers of one tenant leave room for those of another", async () => {
     const { cluster, store, node, otherNode, network, attach } = await withTenants(harness())
-    const [ofAcme, ofBlue] = [await network("red", "acme"), await network("red", "Blue")]
+    const ofAcme = await network("red", "acme")
+    const ofBlue = await network("red", "Blue")
     const lost = [
       await attach(ofAcme, "a", otherNode),
       await attach(ofAcme, "b", otherNode),

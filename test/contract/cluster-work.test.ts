@@ -24,7 +24,8 @@ afterEach(() => h.close())
 
 /** Keys that are asked for, and entries of ranges. */
 async function readsOf(work: () => Promise<unknown>): Promise<number> {
-  const [get, range] = [spyOn(h.store, "get"), spyOn(h.store, "range")]
+  const get = spyOn(h.store, "get")
+  const range = spyOn(h.store, "range")
   await work()
   const pages = range.mock.results.map(({ value }) => (value as { entries: unknown[] }).entries.length)
   const reads = pages.reduce((sum, length) => sum + length, get.mock.calls.length)
@@ -128,7 +129,8 @@ test("indexes that have followed random changes decide as new ones do", async ()
   const chosen = ({ vips, transit }: ServiceRecord) => JSON.stringify([vips, transit])
   const create = async () => {
     const request = { name: `s${below(2_000)}`, networkId, ports: [80], publish: publish() }
-    let [expected, found] = ["", ""]
+    let expected = ""
+    let found = ""
     const onDraft = async () => {
       const service = newService(request, { id: "0".repeat(64), created: "" })
       expected = chosen(decideService(new Draft(h.store), clusterState(), service, request).result)

@@ -12,7 +12,9 @@ import { ruleWarnings } from "../../src/model/rules/view.ts"
 import { clusterStateOf, endpointRecord, NODE_1, networkRecord, RED } from "../../src/overlay/fixture.ts"
 
 const BLUE = "b".repeat(64)
-const [PUBLIC, PRIVATE, ON_LINK] = ["203.0.113.80", "192.168.1.20", "2001:db8:1::20"]
+const PUBLIC = "203.0.113.80"
+const PRIVATE = "192.168.1.20"
+const ON_LINK = "2001:db8:1::20"
 const PREFIXES = ["2001:db8:1::/64"]
 const CLOSED = { closedEgress: true } as const
 type Settings = Partial<NetworkRecord>

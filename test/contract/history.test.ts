@@ -274,7 +274,8 @@ describe("an older leader", () => {
     await applyRed()
     const before = moment()
     await updateNetwork(older(), { id: idOf("red"), closed: false })
-    const [after, opened] = [moment(), await presentFile(h.local)]
+    const after = moment()
+    const opened = await presentFile(h.local)
     const atOnce = await commands()
     await h.local.removeNetwork({ id: idOf("red"), force: true })
     expect({
@@ -304,7 +305,8 @@ describe("an older leader", () => {
 
   test("does not keep the first mistake after the upgrade from being undone", async () => {
     const { network } = await createNetwork(older(), { name: "red" })
-    const [time, file] = [moment(), await presentFile(h.local)]
+    const time = moment()
+    const file = await presentFile(h.local)
     await h.local.removeNetwork({ id: network.id, force: false })
     expect(await pastFile(h.local, time)).toBe(file)
   })

@@ -65,7 +65,8 @@ function tunnelContract(kernelOf: () => Kernel, noWireguard: Obstacle): void {
     const settings = { mtu: 1400, forwarding: false, addresses: ["10.8.0.1/32"], routes: [] }
     expect(device.ensureSettings(settings)).toEqual([`link ${TUNNEL_DEVICE}`])
     expect(device.ensureSettings(settings)).toEqual([])
-    const [kept, gone] = [{ publicKey: newKey(), endpoint: "192.168.1.52:4790" }, { publicKey: newKey() }]
+    const kept = { publicKey: newKey(), endpoint: "192.168.1.52:4790" }
+    const gone = { publicKey: newKey() }
     await device.configure({ port: 4799, peers: [{ ...kept, allowedIps: ["10.8.0.2/32"] }, gone] })
     const change = { publicKey: kept.publicKey, endpoint: null, allowedIps: ["10.8.0.3/32"] }
     await device.configure({ peers: [change, { ...gone, remove: true }] })
@@ -171,7 +172,8 @@ function diagnosticsContract(kernelOf: () => Kernel): void {
   })
 
   test("sysctls are those of the namespace", () => {
-    const [kernel, key] = [kernelOf(), "net.ipv4.ip_forward"]
+    const kernel = kernelOf()
+    const key = "net.ipv4.ip_forward"
     for (const value of ["1", "0"]) {
       kernel.apply([{ op: "sysctl", ns: WORKLOAD, key, value, remember: false }], "best-effort")
       expect(kernel.diagnostics.sysctl(WORKLOAD, key)).toBe(value)

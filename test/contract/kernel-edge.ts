@@ -51,10 +51,8 @@ export function edgeContract(kernelOf: () => Kernel): void {
   })
 
   test("selectors whose FNV-1a hashes collide share no address", () => {
-    const [first, second] = [
-      { ...API, selector: "dns:dencblx.test" },
-      { ...API, selector: "dns:5bqxijg.test" },
-    ]
+    const first = { ...API, selector: "dns:dencblx.test" }
+    const second = { ...API, selector: "dns:5bqxijg.test" }
     const edge = start()
     edge.change(stateOf({ app: clientAt("172.18.0.2", first, second) }), () => [first])
     expect([first, second].filter((each) => edge.leftMs("app", each) > 0)).toEqual([first])

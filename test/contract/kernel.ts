@@ -183,7 +183,8 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
       kernel.prepareSpareNamespace()
       kernel.prepareSpareNamespace()
       expect(harness.snapshot()).toBe(before)
-      const [first, second] = ["/run/netns/w8", "/run/netns/w9"]
+      const first = "/run/netns/w8"
+      const second = "/run/netns/w9"
       for (const ns of [first, second]) kernel.apply([{ op: "netns-add", ns, loopback: true }], "all-or-nothing")
       expect(kernel.observeWorkload(first)?.interfaces).toEqual(["lo"])
       expect(new Set([first, second, "/run/netns/w1", ""].map((ns) => kernel.identify(ns))).size).toBe(4)
@@ -540,10 +541,8 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
 
       test("reports the removal of a bridge's neighbour row by others, and not the own changes of such rows", () => {
         const watch = begin()
-        const [write, remove] = [
-          { op: "neigh-replace", ...BRIDGE_ROW } as const,
-          { op: "neigh-del", ...BRIDGE_ROW } as const,
-        ]
+        const write = { op: "neigh-replace", ...BRIDGE_ROW } as const
+        const remove = { op: "neigh-del", ...BRIDGE_ROW } as const
         kernel.apply([write, remove, write], "best-effort")
         expect([plain(watch.read()), plain(watch.read())]).toEqual([noChanges, noChanges])
         harness.disturb(remove)

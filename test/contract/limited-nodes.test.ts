@@ -309,7 +309,8 @@ describe("requests between nodes", () => {
   /** The requester's outcome, and whether the other node was asked. That one reports `answer`. */
   async function ask(from: NodeName, to: NodeName, name: string, params: unknown, answer: unknown = null) {
     await using world = await openWorld(base)
-    const [asker, nodeId] = [world.ids[from], world.ids[to]]
+    const asker = world.ids[from]
+    const nodeId = world.ids[to]
     const asking = call(world, from, "queryRound", { asker, round, name, params, nodeIds: [nodeId], timeoutMs: 1_000 })
     const code = codeOf(() => asking)
     await turn()
@@ -379,7 +380,8 @@ describe("requests between nodes", () => {
 
   test("pings and captures reach a limited node only for its tenants", async () => {
     await using world = await openWorld(base)
-    const [asker, nodeId] = [world.ids.client, world.ids.limited]
+    const asker = world.ids.client
+    const nodeId = world.ids.limited
     for (const [at, { network, endpoints }] of [world.own, world.foreign].entries()) {
       const header = (number: number) => ({ asker, round: `${at}${number}`.repeat(8) })
       const tasks = [{ ...ping, nodeId, endpointId: endpoints.limited }]

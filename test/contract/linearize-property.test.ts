@@ -44,7 +44,8 @@ function placed<Call, Answer>(
   positions: number[],
 ): Operation<Call, Answer>[] {
   return pairs.map(({ call, answer }, index) => {
-    const [one, other] = [positions[2 * index]!, positions[2 * index + 1]!]
+    const one = positions[2 * index]!
+    const other = positions[2 * index + 1]!
     const returnedAt = answer === null ? Number.POSITIVE_INFINITY : Math.max(one, other)
     return { process: String(index), call, answer, invokedAt: Math.min(one, other), returnedAt }
   })

@@ -79,7 +79,8 @@ describe("the command", () => {
   })
 
   test("prints whole paths where file names are ambiguous", () => {
-    const [one, other] = [file("one/h.log"), file("other/h.log")]
+    const one = file("one/h.log")
+    const other = file("other/h.log")
     expect(linearize(one, other).stdout).toBe(`${one} unknown\n${other} unknown\n`)
   })
 

@@ -314,7 +314,8 @@ describe.each(rows)("%s", (name, cases) => {
     expect((await call("server", foreign)).code).toBe(admin)
     expect((await call("client", foreign)).code).toBe(limited[0] === "server_only" ? "server_only" : admin)
 
-    const [onOwn, onForeign] = [await call("limited", own), await call("limited", foreign)]
+    const onOwn = await call("limited", own)
+    const onForeign = await call("limited", foreign)
     expect([onOwn.code, onForeign.code]).toEqual(limited)
     expect([...onOwn.leaks, ...onForeign.leaks]).toEqual([])
     expect(onForeign.text).toBe((await call("limited", missing)).text)

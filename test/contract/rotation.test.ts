@@ -17,7 +17,8 @@ import { openFixture } from "./api-fixture.ts"
 import { eventually, type Harness, joinRequest, localHarness, outcome, SERVER_ID, turn } from "./cluster-harness.ts"
 
 const VERSION = "0.4.0"
-const [OLD_KEY, NEW_KEY] = ["1".repeat(64), "2".repeat(64)]
+const OLD_KEY = "1".repeat(64)
+const NEW_KEY = "2".repeat(64)
 
 let h: Harness
 

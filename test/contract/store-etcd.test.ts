@@ -28,7 +28,8 @@ describeUnless(NO_ETCD)("the store on etcd", () => {
 
   test("has one leader, whose term rises with a transfer, and the same state on all servers", async () => {
     await using servers = new EtcdServers(etcd)
-    const [a, b] = [await servers.start("a"), await servers.start("b")]
+    const a = await servers.start("a")
+    const b = await servers.start("b")
     const large = Array.from({ length: 4 }, (_, i) => put(`large/${i}`, `${i}`.repeat(500_000)))
     await a.store.transact({ operations: large })
     expect(await codeOf(write(b, "k"))).toBe("not_leader")

@@ -25,14 +25,17 @@ function recordsOf(tenant: string, name: string): [Plural, Identified][] {
 const added = (records: [Plural, Identified][]) => records.map(([plural, each]) => changeOf(plural, each.id, each))
 
 test("the cluster state of a tenant has exactly its records, through changes and snapshots", () => {
-  const [random, clusterState] = [seededRandom(), new ClusterState()]
+  const random = seededRandom()
+  const clusterState = new ClusterState()
   const node = changeOf("nodes", "n1", nodeRecord("n1", "192.168.1.51"))
   const present = new Map<string, [Plural, Identified][]>()
   clusterState.apply({ revision: 1, snapshot: true, changes: [node] })
   const kept = new Map(["acme", "blue"].map((tenant) => [tenant, clusterState.of(tenant)]))
   for (let revision = 2; revision < 300; revision++) {
-    const [tenant, name] = [random.pick(TENANTS), random.pick(["a", "bb", "ccc"])]
-    const [key, records] = [`${tenant}/${name}`, recordsOf(tenant, name)]
+    const tenant = random.pick(TENANTS)
+    const name = random.pick(["a", "bb", "ccc"])
+    const key = `${tenant}/${name}`
+    const records = recordsOf(tenant, name)
     // The network goes first, so that the tenant of its service is no longer known.
     const removed = records.map(([plural, { id }]) => changeOf(plural, id, null))
     const changes: Change[] = present.delete(key) ? removed : added(present.set(key, records).get(key)!)

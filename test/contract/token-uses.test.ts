@@ -20,7 +20,8 @@ const stored = () => readRecord(h.store, "tokens", created.id)
 const now = () => new Date(h.clock.now()).toISOString()
 
 test("a use is written once an hour", async () => {
-  const [first, revision] = [now(), h.store.revision]
+  const first = now()
+  const revision = h.store.revision
   for (let minute = 0; minute < 60; minute++) {
     await Promise.all([use(), use()])
     await h.clock.pass(TOKEN_USE_INTERVAL_MS / 60)

@@ -48,7 +48,8 @@ describe("a hostile peer", () => {
     [[0, 1_000], "peer_timeout"],
     [[0, 0, 1_000], "peer_timeout"],
   ])("a server that takes %j ms for TCP, TLS and the greeting, with a limit of 1 s: %s", async (stepsMs, outcome) => {
-    const [clock, left] = [new ManualClock(), [...stepsMs]]
+    const clock = new ManualClock()
+    const left = [...stepsMs]
     const onStep = () => clock.advance(left.shift() ?? 0)
     const to = { address: `127.0.0.1:${listener.port}`, expect: CLUSTER, timeoutMs: 1_000, onStep, clock }
     const connecting = connectTls({ ...to, credentials: await credentialsOf(CLIENT, "ours") })

@@ -80,7 +80,8 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
     })
 
     test("undelivered entries are dropped, oldest first, within limits; heartbeats are kept", async () => {
-      const [a, b] = [await start(1), await start(2)]
+      const a = await start(1)
+      const b = await start(2)
       const held = await a.addPausablePeer(b, harness)
       await until(() => a.reached === 1)
       held.freeze()
@@ -130,7 +131,9 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
     })
 
     test("a different server at the address receives nothing, and is logged once", async () => {
-      const [a, b, c] = [await start(1), await start(2), await start(3)]
+      const a = await start(1)
+      const b = await start(2)
+      const c = await start(3)
       a.transport.setPeers(new Map([[b.raftId, { nodeId: b.identity.nodeId, address: c.address }]]))
       for (let i = 0; i < 20; i++) {
         a.transport.send([heartbeat(a, b)])

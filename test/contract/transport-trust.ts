@@ -36,10 +36,8 @@ export function trustContract(transport: string, makeHarness: () => Promise<Tran
       const { address } = await stage.listen({ limits })
       const oversized = await stage.harness.connectAnonymous({ address })
       expect(await codeOf(oversized.call("join", "x".repeat(1_000)))).toBe("frame_too_large")
-      const [first, second] = [
-        await stage.harness.connectAnonymous({ address }),
-        await stage.harness.connectAnonymous({ address }),
-      ]
+      const first = await stage.harness.connectAnonymous({ address })
+      const second = await stage.harness.connectAnonymous({ address })
       const third = await stage.harness.connectAnonymous({ address })
       expect(await closed(first)).toBe("peer_busy")
       expect(await codeOf(Promise.all([second.call("join", 2), third.call("join", 3)]))).toEqual({ resolved: [2, 3] })

@@ -176,7 +176,8 @@ describeAsRoot("a client that has changed since the backup", () => {
     (moment) =>
       withCluster({ nodes: ["server", "client"] }, async (cluster) => {
         const [server, client] = cluster.nodes as [TestNode, TestNode]
-        const [file, passphrase] = [join(cluster.scratch, "backup"), join(cluster.scratch, "passphrase")]
+        const file = join(cluster.scratch, "backup")
+        const passphrase = join(cluster.scratch, "passphrase")
         const run = () => client.ovl("run -d --network red --name web --restart always")
         writeFileSync(passphrase, "a passphrase for the test")
         client.ovl("network create red")
@@ -210,7 +211,8 @@ describeAsRoot("a client that has changed since the backup", () => {
     () =>
       withCluster({ nodes: ["server", "client"] }, async (cluster) => {
         const [server, client] = cluster.nodes as [TestNode, TestNode]
-        const [file, passphrase] = [join(cluster.scratch, "backup"), join(cluster.scratch, "passphrase")]
+        const file = join(cluster.scratch, "backup")
+        const passphrase = join(cluster.scratch, "passphrase")
         writeFileSync(passphrase, "a passphrase for the test")
         client.machine.run("ip netns add box")
         for (const network of ["red", "blue"]) {
@@ -241,7 +243,8 @@ describeUnless(whyNoDocker())("a restore beside Docker", () => {
     () =>
       withCluster({ nodes: ["server", "client"] }, async (cluster) => {
         const [server, client] = cluster.nodes as [TestNode, TestNode]
-        const [file, passphrase] = [join(cluster.scratch, "backup"), join(cluster.scratch, "passphrase")]
+        const file = join(cluster.scratch, "backup")
+        const passphrase = join(cluster.scratch, "passphrase")
         writeFileSync(passphrase, "a passphrase for the test")
         const host = new DockerHost(client)
         const names = () => server.network("red").endpoints.map(({ name, ip }) => `${name} ${ip}`)

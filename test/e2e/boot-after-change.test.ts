@@ -120,7 +120,8 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     server.ovl("network create local")
     server.ovl("run -d --network local --name db")
     node.daemon!.signal("SIGSTOP")
-    const [local, back] = [server.try("network rm --force local"), server.try("network rm --force back")]
+    const local = server.try("network rm --force local")
+    const back = server.try("network rm --force back")
     const api = requestSync(server.machine.file("/run/ovl/ovl.sock"), "DELETE", "/api/v1/networks/front?force=true")
     node.daemon!.signal("SIGCONT")
     const warning = /network back: (nodes have not confirmed|failed nodes lack) the change: n2/

@@ -99,7 +99,8 @@ describeAsRoot("frames of two hosts", () => {
   })
 
   test("an interrupt loses no frame from before it, and a workload that starts meanwhile has its name", async () => {
-    const [all, outer] = [start(one, "red icmp --json"), start(one, "web db --outer icmp --json")]
+    const all = start(one, "red icmp --json")
+    const outer = start(one, "web db --outer icmp --json")
     await started([all, outer])
     two.ovl("run -d --network red --name late")
     one.exec("web", "ping -c1 late")
@@ -173,10 +174,13 @@ describeAsRoot("frames of two hosts", () => {
     const counted = () => {
       const stats = (device: string) =>
         one.machine.json<{ stats64: Stats }[]>(`ip -n ovl-web -j -s link show ${device}`)[0]!.stats64
-      const [overlay, egress] = [stats("eth0"), stats("eth1")]
+      const overlay = stats("eth0")
+      const egress = stats("eth1")
       return [overlay.tx.bytes!, overlay.rx.packets!, egress.tx.packets!]
     }
-    const [before, text, after] = [counted(), one.ovl("metrics"), counted()]
+    const before = counted()
+    const text = one.ovl("metrics")
+    const after = counted()
     const value = (series: string) => Number(text.split(`\n${series} `)[1]?.split("\n")[0])
     const ofWeb = (name: string, way: string) =>
       value(`ovl_endpoint_${name}_total{network="red",endpoint="web",way="${way}"}`)
@@ -204,7 +208,8 @@ describeAsRoot("frames of two hosts", () => {
         () => traced().stdout,
         60_000,
       )
-      const [inner, outer] = [start(one, "vault icmp -c 8"), start(one, "vault --outer")]
+      const inner = start(one, "vault icmp -c 8")
+      const outer = start(one, "vault --outer")
       await started([inner, outer])
       expect(traced().stdout).toMatch(/ok +there +n1 +ovl-wg +WireGuard peer [\d.]+, direct to 192.168.1.52:4794/)
       expect((await inner.ended).stdout).toContain("safe-n1 > safe-n2  vault")

@@ -110,7 +110,8 @@ describeWithTools("closed egress", () => {
 
   test("a removed rule resets its connections, and no others", async () => {
     runClosed("narrow")
-    const [rule] = [allow("narrow", API), allow("narrow", OTHER)]
+    const rule = allow("narrow", API)
+    allow("narrow", OTHER)
     const client = { machine: node.machine, netns: netnsOf("narrow") }
     using ended = new Flow(client, API, 443)
     using kept = new Flow(client, OTHER, 443)
@@ -123,7 +124,8 @@ describeWithTools("closed egress", () => {
   test("a removed rule stops a server's datagrams to a silent client", async () => {
     const start = ({ machine, prefix = [] }: Place, own: string) =>
       machine.start([...prefix, "python3", "-uSc", DATAGRAM_PROGRAM, own, API])
-    const [server, client] = [start(outside, API), start(runClosed("stream"), "0.0.0.0")]
+    const server = start(outside, API)
+    const client = start(runClosed("stream"), "0.0.0.0")
     const rule = allow("stream", `${API} --port 5000/udp`)
     await server.waitForOutput("ready")
     client.write("request\n")
@@ -139,7 +141,8 @@ describeWithTools("closed egress", () => {
 
   test("only --closed-egress closes, and a rule to any does not open", () => {
     node.ovl("network create asked --closed --flows")
-    const [app, targets] = [run("asked", "asked"), [`${API}:80`, `${NAS}:80`]]
+    const app = run("asked", "asked")
+    const targets = [`${API}:80`, `${NAS}:80`]
     allow("asked", "any")
     expectOnly(app, targets)
     node.ovl("network update asked --closed-egress")

@@ -35,7 +35,8 @@ describeAsRoot("a closed network", () => {
     two.json<{ id: string }>(`rule add red --from web --to ${to} --port ${port} --port ${port}/udp`).id
 
   test("closing keeps the allowed connections, and a removed rule ends only its own", async () => {
-    const [toDb, toSsh] = [await web.open(TO_DB), await web.open(targetsOf(addressesAt(3), 22))]
+    const toDb = await web.open(TO_DB)
+    const toSsh = await web.open(targetsOf(addressesAt(3), 22))
     allow("db", 5432)
     const id = allow("db", 22)
     two.ovl("network update red --closed")
@@ -63,7 +64,8 @@ describeAsRoot("a closed network", () => {
 
   test("an exported file adopts the rules under traffic, and says even with -q that it opens the network", async () => {
     const id = allow("db", 22)
-    const [toDb, toSsh] = [await web.open(TO_DB), await web.open(targetsOf(addressesAt(3), 22))]
+    const toDb = await web.open(TO_DB)
+    const toSsh = await web.open(targetsOf(addressesAt(3), 22))
     const file = `name: all\n${two.ovl("export").replace(/^.*22\/udp.*\n/m, "")}`
     expect(one.ovl("apply - --prune", { input: file })).toMatch(/^\? rule web to db on 22\/tcp/m)
     expect(await toSsh()).toEqual(FROM_DB)

@@ -66,7 +66,8 @@ describeAsRoot("calls of CNI runtimes", () => {
 
   // pkg/ocihook/ocihook.go
   test("nerdctl: reserves its ports, calls DEL before ADD, and keeps the host's name servers", async () => {
-    const [task, reserver] = [await serve(`unshare -n ${SERVER}`), await serve("busybox httpd -f -p 8080")]
+    const task = await serve(`unshare -n ${SERVER}`)
+    const reserver = await serve("busybox httpd -f -p 8080")
     const container: Attachment = {
       id: `default-${"a".repeat(64)}`,
       netns: `/proc/${task.innerPid}/ns/net`,
@@ -178,7 +179,8 @@ describeAsRoot("calls of CNI runtimes", () => {
           })),
         },
       })
-    const [former, next] = [allocation("11111111-aaaa"), allocation("22222222-bbbb")]
+    const former = allocation("11111111-aaaa")
+    const next = allocation("22222222-bbbb")
     red.add(former)
     for (const _attempt of [1, 2]) expect(() => red.add(next)).toThrow("api-11111111")
     red.del(former)
@@ -200,7 +202,9 @@ describeAsRoot("calls of CNI runtimes", () => {
   test("CRI-O: VERSION and STATUS first, CHECK for a pod's status, GC of its own pods only", () => {
     expect(red.call("VERSION")).toContain('"1.1.0"')
     expect(red.call("STATUS")).toBe("")
-    const [kept, lost, foreign] = [pod("db", "shop"), pod("db", "blog"), sandbox("foreign", {})]
+    const kept = pod("db", "shop")
+    const lost = pod("db", "blog")
+    const foreign = sandbox("foreign", {})
     for (const each of [kept, lost, foreign]) red.add(each)
     expect(names()).toEqual(["db", "db.blog", "foreign"])
     red.check(kept)
@@ -235,7 +239,8 @@ describeAsRoot("calls of CNI runtimes", () => {
   })
 
   test("pods of one name: each namespace has its own, and its own former address", () => {
-    const [app, ...dbs] = [pod("app", "wiki"), pod("db", "mail"), pod("db", "wiki")]
+    const app = pod("app", "wiki")
+    const dbs = [pod("db", "mail"), pod("db", "wiki")]
     const addressOf = (each: Attachment) => red.add(each).ips[0]!.address.split("/")[0]!
     const [, ofMail, ofWiki] = [app, ...dbs].map(addressOf)
     expect(inside(app, "busybox nslookup -type=a db. 10.65.10.1").match(/(?<=Address: )[\d.]+/g)).toEqual([ofWiki!])

@@ -99,7 +99,8 @@ describeUnless(whyNoDocker())("the egress of Docker's containers", () => {
   test("a closed container reaches neither the outside nor its host between a flush and the repair", async () => {
     const { node, outside } = edge
     await edge.runSender("app", "--network shut")
-    const [app, before] = [edge.inside("app"), outside.arrivals()]
+    const app = edge.inside("app")
+    const before = outside.arrivals()
     node.daemon!.signal("SIGSTOP")
     node.machine.run("nft flush ruleset")
     const answers = answering(app, [], [`${WATCHED}:7/udp`, `${node.address}:80`])

@@ -13,7 +13,8 @@ const RESOLVER = "127.0.0.11"
 const KEPT_SOCKET = { port: 5_300 }
 const ALIASES = [...Array.from({ length: 40 }, (_, at) => `site${at}`), "_db._tcp", `${"long.".repeat(40)}example`]
 /** On the network `shared`, and those of `local` on the others. */
-const [FIRST, SECOND] = ["10.65.10.11", "10.65.10.12"]
+const FIRST = "10.65.10.11"
+const SECOND = "10.65.10.12"
 const LOCAL = { "a-bridge": "10.66.1.9", "z-bridge": "10.66.2.9", own: "10.66.3.9" }
 
 describeUnless(whyNoDocker())("names in Docker's containers", () => {

@@ -143,7 +143,8 @@ describeUnless(whyNoDocker())("the networks of Docker", () => {
   })
 
   testUnless(notInstalled("podman"))("Podman on the socket gets no networks, and Docker does after it", async () => {
-    const [files, log] = [join(cluster.scratch, "podman"), join(cluster.scratch, "podman.log")]
+    const files = join(cluster.scratch, "podman")
+    const log = join(cluster.scratch, "podman.log")
     const own = `--root ${files} --runroot /run/podman-files --network-config-dir ${files}/networks --storage-driver vfs`
     const service = `podman ${own} --cgroup-manager cgroupfs --log-level info system service -t0 unix:///run/other.sock`
     node.machine.start(["sh", "-c", `mount -t tmpfs private /dev/shm; exec ${service} >${log} 2>&1`])

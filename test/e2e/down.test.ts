@@ -49,7 +49,8 @@ describeAsRoot("down and leave", () => {
 
   /** Starts two workloads that end after SIGTERM only when both have got it. Returns the check that they did. */
   async function runSavers(node: TestNode, prefix: string): Promise<() => boolean> {
-    const [a, b] = [join(cluster.scratch, `${prefix}a`), join(cluster.scratch, `${prefix}b`)]
+    const a = join(cluster.scratch, `${prefix}a`)
+    const b = join(cluster.scratch, `${prefix}b`)
     const script = `trap 'touch $1.term; until [ -e $2.term ]; do sleep 0.05; done; touch $1.saved; exit' TERM
       touch $1.ready; while :; do sleep 0.1; done`
     for (const files of [

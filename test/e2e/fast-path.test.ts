@@ -8,7 +8,9 @@ import { bridgedFrames, hasFastPath } from "../support/fast-path.ts"
 
 setDefaultTimeout(60_000)
 const at = (host: number) => [`10.65.10.${host}`, `fd00:65::${host}`]
-const [NEAR, FAR, VIP] = [at(3), at(4), at(100)]
+const NEAR = at(3)
+const FAR = at(4)
+const VIP = at(100)
 const tcpOnly = (targets: Target[]) => targets.filter(([, , protocol]) => protocol === "tcp")
 
 describeAsRoot("the fast path", () => {

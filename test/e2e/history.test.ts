@@ -78,11 +78,13 @@ describeAsRoot("the history of a server and a client", () => {
   })
 
   test("a restart keeps the history, and a restore adds a gap that earlier changes cross", async () => {
-    const [entries, file] = [server.json<HistoryEntry[]>("history"), server.ovl("export --at 2")]
+    const entries = server.json<HistoryEntry[]>("history")
+    const file = server.ovl("export --at 2")
     await server.stop("SIGKILL")
     await server.resume()
     const afterRestart = server.json<HistoryEntry[]>("history")
-    const [backup, key] = [join(cluster.scratch, "backup"), join(cluster.scratch, "key")]
+    const backup = join(cluster.scratch, "backup")
+    const key = join(cluster.scratch, "key")
     const identity = await generateIdentity()
     writeFileSync(key, identity, { mode: 0o600 })
     server.ovl(`backup save ${backup} --recipient ${await identityToRecipient(identity)}`)

@@ -39,8 +39,10 @@ interface Path {
 }
 
 function closedPaths(family: 4 | 6): Path[] {
-  const [far, blue] = [namespaceOf(one, "far"), namespaceOf(two, "blue")]
-  const [host, lan] = [hostNamespace(two.machine), hostNamespace(cluster.outside)]
+  const far = namespaceOf(one, "far")
+  const blue = namespaceOf(two, "blue")
+  const host = hostNamespace(two.machine)
+  const lan = hostNamespace(cluster.outside)
   const paths: Path[] = [
     { name: "a listener of the host", from: far, to: [OWN[family], 7001], at: [host, 7001] },
     { name: "another address of the host", from: far, to: [LAN[family], EXPOSED], at: [host, EXPOSED] },

@@ -53,7 +53,8 @@ describeAsRoot("the key-value store", () => {
   test("a lock has one holder among the nodes, and is free when its session ends", async () => {
     const sessionOn = async (node: TestNode) =>
       (JSON.parse((await http(node, "PUT", "/v1/session/create", '{"LockDelay":"0s"}'))!) as { ID: string }).ID
-    const [first, second] = [await sessionOn(server), await sessionOn(client)]
+    const first = await sessionOn(server)
+    const second = await sessionOn(client)
     const acquire = (node: TestNode, session: string) => http(node, "PUT", `/v1/kv/lock?acquire=${session}`, "")
     const holder = await acquire(server, first)
     const whileHeld = await acquire(client, second)

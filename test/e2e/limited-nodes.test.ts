@@ -48,7 +48,8 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
 
   /** The files of the node's data and run directories that have a marker in their path or their content. */
   const markedFiles = ({ machine, dataDir }: TestNode) => {
-    const [patterns, places] = [markers.map((each) => `-e ${each}`).join(" "), `${dataDir} /run/ovl /run/netns`]
+    const patterns = markers.map((each) => `-e ${each}`).join(" ")
+    const places = `${dataDir} /run/ovl /run/netns`
     return machine.sh(`grep -rlsF -D skip ${patterns} ${places}; find ${places} | grep -F ${patterns}; true`).trim()
   }
   const marked = (text: string) => markers.filter((each) => text.includes(each))

@@ -25,7 +25,10 @@ workloads:
   c: { node: n1, network: red, ip: 10.1.0.12 }
 `
 const NODES: Record<string, string> = { a: "n1", b: "n2", c: "n1" }
-const [B_RED, B_BLUE, C, D] = ["10.1.0.11", "10.2.0.11", "10.1.0.12", "10.1.0.13"]
+const B_RED = "10.1.0.11"
+const B_BLUE = "10.2.0.11"
+const C = "10.1.0.12"
+const D = "10.1.0.13"
 
 let machine: LabCommands
 

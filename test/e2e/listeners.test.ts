@@ -92,7 +92,8 @@ describeAsRoot("a server with --https", () => {
     "after a restore, a join-only token is still refused at both listeners, and joins a node",
     async () => {
       const token = server.ovl("token create --join-only")
-      const [backup, passphrase] = [join(cluster.scratch, "backup"), join(cluster.scratch, "passphrase")]
+      const backup = join(cluster.scratch, "backup")
+      const passphrase = join(cluster.scratch, "passphrase")
       writeFileSync(passphrase, "a passphrase for the test")
       server.ovl(`backup save ${backup} --passphrase-file ${passphrase}`, { timeoutMs: PASSPHRASE_TIMEOUT_MS })
       await server.stop()

@@ -98,7 +98,8 @@ describeAsRoot("nodes behind NAT", () => {
         .run("nft --handle list table ip ovl-relay")
         .split(/[\s,{}]+/)
         .sort()
-    const [before, carried] = [table(), tunnelBytesOf(hub)]
+    const before = table()
+    const carried = tunnelBytesOf(hub)
     await hub.stop("SIGKILL")
     expect(await carriesTcp(home, "home", laptop, "laptop")).toBe(true)
     expect(tunnelBytesOf(hub) - carried).toBeLessThan(500_000)
@@ -119,7 +120,8 @@ describeAsRoot("nodes behind NAT", () => {
     const { why } = home.status().paths!.find(({ node }) => node === "laptop")!
     expect(why).toMatch(/the relay hub is faster once both nodes reach its UDP ports 2400\d and 2400\d/)
     const fragments = () => [home, laptop].map(fragmentsOf)
-    const [before, carried] = [fragments(), tunnelBytesOf(hub)]
+    const before = fragments()
+    const carried = tunnelBytesOf(hub)
     expect(await carriesTcp(home, "home", laptop, "laptop")).toBe(true)
     expect(tunnelBytesOf(hub) - carried).toBeGreaterThan(1_000_000)
     // Each full-size hello between the daemons is fragmented too. The megabyte alone would make 1,500 fragments.

@@ -12,7 +12,8 @@ describeUnless(NOT_ROOT, NO_OPENSSH)("ovl node add", () => {
     "makes an empty host a server, and changes nothing when it is repeated",
     () =>
       withCluster({ nodes: ["n1", "n2"], start: false }, async (cluster) => {
-        const [first, host] = [cluster.node("n1"), cluster.node("n2")]
+        const first = cluster.node("n1")
+        const host = cluster.node("n2")
         const key = join(cluster.scratch, "key")
         installSsh(first.machine, key)
         await Promise.all([first.serve(), startSshd(host.machine, key)])

@@ -9,10 +9,14 @@ import { until } from "../support/wait.ts"
 
 /** The network's own addresses are public ones, so that no private range hides them. */
 const SUBNETS = ["198.18.0.0/24", "2001:db8:10::/64"]
-const [APP, OTHER, OTHER6] = ["198.18.0.10", "198.18.0.11", "2001:db8:10::11"]
+const APP = "198.18.0.10"
+const OTHER = "198.18.0.11"
+const OTHER6 = "2001:db8:10::11"
 /** One host behind the router has all the following addresses. */
 const INTERNET = ["198.51.100.7", "2001:db8:7::7"]
-const [PRINTER, PARTNER, FUTURE_NODE] = ["192.168.7.9", "192.0.2.7", "198.51.100.99"]
+const PRINTER = "192.168.7.9"
+const PARTNER = "192.0.2.7"
+const FUTURE_NODE = "198.51.100.99"
 const NOT_PUBLIC = [PRINTER, "10.9.9.9", "172.31.0.9", "100.100.0.9", "fd00:7::9"]
 const FAR = [...INTERNET, ...NOT_PUBLIC, PARTNER, FUTURE_NODE]
 

@@ -36,7 +36,8 @@ describeUnless(
 
   /** Holds the next request for `url`. The result lets it go on, and waits for its answer. */
   const holdNext = async (url: RegExp) => {
-    const [held, released] = [Promise.withResolvers<Request>(), Promise.withResolvers<void>()]
+    const held = Promise.withResolvers<Request>()
+    const released = Promise.withResolvers<void>()
     const hold = async (route: Route) => {
       held.resolve(route.request())
       await released.promise

@@ -79,7 +79,8 @@ describeAsRoot("a pair's path", () => {
     const capture = await b.machine.start([...b.program, "capture", "b", "--outer", "--for", "500ms"]).ended
     expect(capture.stdout).toMatch(/tls@b .*UDP 4794 > 4798, WireGuard/)
     b.exec("b", "sysctl -w net.ipv4.icmp_echo_ignore_all=1")
-    const [traced, lost] = [hub.try("ping a b -c 1"), hub.try("ping a b -c 1 -q")]
+    const traced = hub.try("ping a b -c 1")
+    const lost = hub.try("ping a b -c 1 -q")
     b.exec("b", "sysctl -w net.ipv4.icmp_echo_ignore_all=0")
     expect(traced.stderr).toContain("b receives the packet and does not answer")
     expect(lost.stderr).toContain("the path to b is TLS through hub; no UDP passes")

@@ -20,7 +20,8 @@ import {
 import { Flow } from "../support/service-ports.ts"
 import { until } from "../support/wait.ts"
 
-const [OF_SERVICE, OF_WORKLOAD] = [8080, 9090]
+const OF_SERVICE = 8080
+const OF_WORKLOAD = 9090
 
 describeAsRoot("--publish-from", () => {
   let cluster: TestCluster

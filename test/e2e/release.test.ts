@@ -43,7 +43,10 @@ test("a version with a suffix is refused", () => {
 
 describeUnless(NO_RELEASE_TOOLS)("a release", () => {
   let publisher: Publisher
-  let [key, otherKey, packages, folder] = ["", "", "", ""]
+  let key = ""
+  let otherKey = ""
+  let packages = ""
+  let folder = ""
 
   beforeAll(() => {
     publisher = new Publisher()

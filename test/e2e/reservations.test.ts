@@ -167,7 +167,8 @@ describeAsRoot("reserved addresses", () => {
   })
 
   test("a restored backup gets the reservations that it lacks", async () => {
-    const [file, passphrase] = [join(cluster.scratch, "backup"), join(cluster.scratch, "passphrase")]
+    const file = join(cluster.scratch, "backup")
+    const passphrase = join(cluster.scratch, "passphrase")
     writeFileSync(passphrase, "a passphrase for the test")
     one.ovl(`backup save ${file} --passphrase-file ${passphrase}`)
     const addresses = await start(two, "late")

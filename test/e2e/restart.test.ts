@@ -60,7 +60,8 @@ describeAsRoot("a killed daemon", () => {
       links(one, "ovl-green_n1").map((link) =>
         `${link.ifname} ${JSON.stringify(link)}`.replace(/"(gc|hello)_timer":[^,]+/g, ""),
       )
-    const [before, wasUntouched] = [kernelText(one), untouched()]
+    const before = kernelText(one)
+    const wasUntouched = untouched()
     await one.stop("SIGKILL")
     one.machine.run(`ip netns exec ${hidden} bridge fdb del 02:42:0a:41:0a:03 dev vxlan1 dst ${two.address} self`)
     one.machine.run(

@@ -9,8 +9,12 @@ import { until } from "../support/wait.ts"
 
 const FORWARDS = "--sysctl net.ipv4.ip_forward=1 --sysctl net.ipv6.conf.all.forwarding=1"
 /** Behind the router, without NAT. */
-const [FAR, FAR6] = ["192.168.7.9", "fd00:7::9"]
-const [APP, APP6, ROUTER, ROUTER6] = ["10.65.10.10", "fd00:65:10::10", "10.65.10.254", "fd00:65:10::fe"]
+const FAR = "192.168.7.9"
+const FAR6 = "fd00:7::9"
+const APP = "10.65.10.10"
+const APP6 = "fd00:65:10::10"
+const ROUTER = "10.65.10.254"
+const ROUTER6 = "fd00:65:10::fe"
 
 describeUnless(NOT_ROOT, notInstalled("python3", "nft"))("a route by a workload", () => {
   let cluster: TestCluster
@@ -107,7 +111,8 @@ ip netns exec ovl-gw nft 'table ip out { chain nat { type nat hook postrouting p
 
   test("a default route is for the selected members, and their published ports answer as before", () => {
     const seenAs = (client: Client) => ask(client, OUTSIDE, 80).split(" ")[1]
-    const [ofOne, ofTwo] = [seenAs(inside(one, "app")), seenAs(inside(two, "gw"))]
+    const ofOne = seenAs(inside(one, "app"))
+    const ofTwo = seenAs(inside(two, "gw"))
     expect(ofOne).not.toBe(ofTwo)
     one.ovl("route add red --to default --via gw --from app")
     expect([seenAs(inside(one, "app")), seenAs(inside(one, "other"))]).toEqual([ofTwo, ofOne])

@@ -144,7 +144,8 @@ describeAsRoot("a secure network that is replaced", () => {
   })
 
   test("a restored backup connects nothing to the plain network that it was on before", async () => {
-    const [file, key] = [join(cluster.scratch, "backup.age"), join(cluster.scratch, "key")]
+    const file = join(cluster.scratch, "backup.age")
+    const key = join(cluster.scratch, "key")
     const identity = await generateIdentity()
     writeFileSync(key, identity, { mode: 0o600 })
     const restore = () =>

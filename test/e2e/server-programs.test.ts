@@ -74,7 +74,8 @@ describeAsRoot("a server program", () => {
   })
 
   test("gets the variables of its files, overridden by later files and by -e", () => {
-    const [first, second] = [join(cluster.scratch, "first.env"), join(cluster.scratch, "second,last.env")]
+    const first = join(cluster.scratch, "first.env")
+    const second = join(cluster.scratch, "second,last.env")
     writeFileSync(first, 'A="1"\r\nB=1\r\nC=1\r\n')
     writeFileSync(second, "B=2\nC=2\n")
     expect(

@@ -11,7 +11,8 @@ describeAsRoot("nodes that move", () => {
 
   beforeAll(async () => {
     cluster = await startServers(["s1", "s2", "s3"], ["c1"])
-    const [s1, c1] = [cluster.node("s1"), cluster.node("c1")]
+    const s1 = cluster.node("s1")
+    const c1 = cluster.node("c1")
     await c1.join(s1)
     c1.ovl("network create red")
     for (const node of [c1, s1]) await succeeds(node, `run -d --network red --name ${node.name}`)

@@ -19,7 +19,10 @@ const hintsOf = (node: TestNode) => node.status().problems.map(({ hint }: Proble
 
 describeAsRoot("two servers that were cut off during a recovery", () => {
   let cluster: TestCluster
-  let [s1, s2, s3, client]: TestNode[] = []
+  let s1: TestNode | undefined
+  let s2: TestNode | undefined
+  let s3: TestNode | undefined
+  let client: TestNode | undefined
   let pids: string[]
   const workloadPids = () => [pidOf(s2!, "w2"), pidOf(s3!, "w3"), pidOf(s3!, "twin")]
 
@@ -196,7 +199,8 @@ async function formCluster({ nodes }: TestCluster): Promise<[TestNode, TestNode,
 testUnless(NOT_ROOT)("servers that return after a restore stop, and join again with their workloads", () =>
   withCluster(THREE, async (cluster) => {
     const [s1, s2, s3] = await formCluster(cluster)
-    const [backup, passphrase] = [join(cluster.scratch, "backup.age"), join(cluster.scratch, "passphrase")]
+    const backup = join(cluster.scratch, "backup.age")
+    const passphrase = join(cluster.scratch, "passphrase")
     writeFileSync(passphrase, "a passphrase of several words", { mode: 0o600 })
     s2.ovl("network create red --subnet 10.65.10.0/24")
     s2.ovl("run -d --network red --name saved")

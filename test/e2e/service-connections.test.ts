@@ -9,7 +9,8 @@ import { healthBecomes, serviceOf, warningsOf } from "../support/service-health.
 import { ask, type Client, Flow } from "../support/service-ports.ts"
 import { until } from "../support/wait.ts"
 
-const [VIP, VIP6] = ["10.65.10.100", "fd00:65::100"]
+const VIP = "10.65.10.100"
+const VIP6 = "fd00:65::100"
 const CONNTRACK_LIST = "/proc/net/nf_conntrack"
 const NO_CONNTRACK_LIST = existsSync(CONNTRACK_LIST) ? null : `the kernel has no ${CONNTRACK_LIST}`
 

@@ -39,7 +39,9 @@ describeAsRoot("a slow disk", () => {
   })
 
   test("a node saves the cluster state, flows and a silent host outside its event loop", async () => {
-    const [n1, n2, n3] = [cluster.node("n1"), cluster.node("n2"), cluster.node("n3")]
+    const n1 = cluster.node("n1")
+    const n2 = cluster.node("n2")
+    const n3 = cluster.node("n3")
     n1.ovl("network create red --closed")
     n2.ovl("run -d --network red --name client")
     n3.ovl("run -d --network red --name web")

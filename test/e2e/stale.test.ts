@@ -59,7 +59,8 @@ describeAsRoot("stale state", () => {
     one.ovl("run -d --network red --name short")
     const hidden = two.hidden("red")
     const rows = () => [...remoteRows(two, hidden), ...neighbourRows(two, hidden)].join("\n")
-    const [ip, mac] = [one.endpoint("short").ip!.split("/")[0]!, one.endpoint("short").mac]
+    const ip = one.endpoint("short").ip!.split("/")[0]!
+    const mac = one.endpoint("short").mac
     expect([rows().includes(ip), rows().includes(mac)]).toEqual([true, true])
     await two.stop("SIGKILL")
     one.ovl("rm --force short")

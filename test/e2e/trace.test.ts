@@ -82,7 +82,8 @@ describeAsRoot("two hosts that do not repair", () => {
     const byOwnWay = await trace({ from: "own", to: "10.9.0.1" })
     expect(byOwnWay).toMatchObject({ ok: true, hops: [{ at: "mine0" }, { detail: "own has 10.9.0.2" }] })
     expect(await wayThere({ to: "10.65.10.1" })).toBe("eth0 veth2 br0")
-    const [out, into] = ["eth1 ovlID ovl_gwbridge firewall", "ovl_gwbridge ovlID eth1"]
+    const out = "eth1 ovlID ovl_gwbridge firewall"
+    const into = "ovl_gwbridge ovlID eth1"
     expect(await wayThere({ to: OUTSIDE })).toBe(`${out} underlay`)
     expect(await wayThere({ to: two.address, port: 9090 })).toBe(`${out} underlay`)
     expect(await wayThere({ to: two.address, port: 8080 })).toBe(`${out} underlay underlay firewall ${into}`)

@@ -5,8 +5,12 @@ import { describeUnless, NOT_ROOT } from "../support/needs.ts"
 import { ask, runMember } from "../support/service-ports.ts"
 import { NO_WG_QUICK, settingOf, WireguardDevice } from "../support/wireguard-device.ts"
 
-const [WEB, WEB6] = ["10.65.10.10", "fd00:65:10::10"]
-const [LAPTOP, LAPTOP6, PHONE, PHONE6] = ["10.65.10.21", "fd00:65:10::21", "10.65.10.22", "fd00:65:10::22"]
+const WEB = "10.65.10.10"
+const WEB6 = "fd00:65:10::10"
+const LAPTOP = "10.65.10.21"
+const LAPTOP6 = "fd00:65:10::21"
+const PHONE = "10.65.10.22"
+const PHONE6 = "fd00:65:10::22"
 const BRIEFLY = { waitSeconds: 1 }
 
 describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {

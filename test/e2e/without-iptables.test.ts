@@ -28,7 +28,8 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables-legacy", "python3"))("a h
   }
 
   const tables = () => (machine.run("nft list tables").match(/(?<=table ip )\S+/g) ?? []).sort().join(" ")
-  const [OWN, SHARED] = ["ovl-filter ovl-nat ovl-raw", "filter nat raw"]
+  const OWN = "ovl-filter ovl-nat ovl-raw"
+  const SHARED = "filter nat raw"
   const reaches = (address: string) => node.try(`exec a ping -c1 -W0.5 ${address}`).status === 0
   const finding = (name: string) =>
     (JSON.parse(node.try("doctor --json").stdout) as DoctorView).checks.find((check) => check.name === name)

@@ -307,7 +307,8 @@ describeAsRoot("workloads come back", () => {
 
   test("a stopped workload gets its address again, or another one if that is taken", async () => {
     for (const name of ["keeps", "loses"]) run(`--name ${name} --restart always`, "exec sleep 1000")
-    const [kept, lost] = [two.endpoint("keeps").ip, two.endpoint("loses").ip]
+    const kept = two.endpoint("keeps").ip
+    const lost = two.endpoint("loses").ip
     two.ovl("stop keeps loses")
     one.ovl(`run -d --network red --name taker --ip ${lost!.split("/")[0]}`)
     await two.stop()
@@ -353,7 +354,8 @@ describeAsRoot("a server without a majority", () => {
   afterAll(() => cluster.close())
 
   test("brings its workloads back after a reboot", async () => {
-    const [one, two] = [cluster.node("s1"), cluster.node("s2")]
+    const one = cluster.node("s1")
+    const two = cluster.node("s2")
     one.ovl("network create red --subnet 10.65.10.0/24")
     two.ovl("run -d --restart always --network red --name web -- sleep 1000")
     const { ip } = two.endpoint("web")

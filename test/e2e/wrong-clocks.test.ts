@@ -24,7 +24,9 @@ const joinWords = (client: TestNode, server: TestNode, token: string) => [
 ]
 
 async function saveBackup({ scratch }: TestCluster, server: TestNode): Promise<string[]> {
-  const [file, key, identity] = [join(scratch, "backup"), join(scratch, "key"), await generateIdentity()]
+  const file = join(scratch, "backup")
+  const key = join(scratch, "key")
+  const identity = await generateIdentity()
   writeFileSync(key, identity, { mode: 0o600 })
   server.ovl(["backup", "save", file, "--recipient", await identityToRecipient(identity)])
   return [file, "--passphrase-file", key]

@@ -26,7 +26,8 @@ function joinAgain(node: TestNode, server: TestNode): Pick<Scene, "follow" | "is
 /** Restores a backup that has the node c1 and a token. */
 async function restored(hosts: Hosts) {
   const [s1, c1] = await hosts.start(["s1", "c1"])
-  const [file, key] = [join(hosts.cluster.scratch, "backup"), join(hosts.cluster.scratch, "key")]
+  const file = join(hosts.cluster.scratch, "backup")
+  const key = join(hosts.cluster.scratch, "key")
   const identity = await generateIdentity()
   writeFileSync(key, identity)
   s1.ovl(["backup", "save", file, "--recipient", await identityToRecipient(identity)])

@@ -127,7 +127,8 @@ export const SERVER_ROWS: Row<Hosts>[] = [
   ),
   damaged({ text: "do not delete the file" }, ({ dataDir }) => truncateSync(join(dataDir, "store/wal"), 100)),
   damaged({ text: "the other servers have the current data", codes: ["data_outdated"] }, async (node) => {
-    const [store, copy] = [join(node.dataDir, "store"), join(node.dataDir, "../old-store")]
+    const store = join(node.dataDir, "store")
+    const copy = join(node.dataDir, "../old-store")
     cpSync(store, copy, { recursive: true })
     await node.resume()
     for (const key of "abc") node.ovl(`kv put ${key} 1`)

@@ -198,7 +198,8 @@ export const WORKLOAD_ROWS: Row<Hosts>[] = [
       const { node, root } = await imageOn(hosts)
       const install = `ovl install serve --root ${root}`
       run(node, install)
-      const [unit, config] = [findFile(root, /system\/ovl\.service$/), join(root, "etc/ovl/config.yaml")]
+      const unit = findFile(root, /system\/ovl\.service$/)
+      const config = join(root, "etc/ovl/config.yaml")
       for (const path of [unit, config]) writeFileSync(path, `${readFileSync(path, "utf8")}# edited\n`)
       const isEdited = (path: string) => readFileSync(path, "utf8").includes("# edited")
       return {

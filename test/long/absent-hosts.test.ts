@@ -187,7 +187,8 @@ describeAsRoot("a takeover", () => {
       withCluster({ nodes: NODES }, async (cluster) => {
         const [hub, old, near] = cluster.nodes as Three
         const identity = await generateIdentity()
-        const [file, key] = [join(cluster.scratch, "backup.age"), join(cluster.scratch, "key")]
+        const file = join(cluster.scratch, "backup.age")
+        const key = join(cluster.scratch, "key")
         writeFileSync(key, identity)
         hub.ovl("network create red --subnet 10.1.0.0/24")
         near.ovl("run -d --network red --name peer")

@@ -24,7 +24,8 @@ describeAsRoot("the Debian package", () => {
   let server: TestNode
   let node: TestNode
   let ping: Background
-  let [before, now] = ["", ""]
+  let before = ""
+  let now = ""
 
   const pack = (program: string, version: string): string => {
     const to = join(cluster.scratch, version)

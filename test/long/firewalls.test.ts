@@ -183,7 +183,8 @@ describeAsRoot("beside other firewalls", () => {
   test(
     "a service's port passes firewalld's reverse path filter for IPv6",
     async () => {
-      const [server, member] = [cluster.node("server"), cluster.node("firewalld-before")]
+      const server = cluster.node("server")
+      const member = cluster.node("firewalld-before")
       expect(member.machine.run("nft list table inet firewalld")).toContain("fib saddr . mark . iif oif missing drop")
       cluster.outside.run("ip addr add 2001:db8:1::1/64 dev eth0 nodad")
       server.machine.run("ip addr add 2001:db8:1::2/64 dev eth0 nodad")

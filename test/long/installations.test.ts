@@ -63,7 +63,8 @@ describeAsRoot("installed outside the checkout", () => {
     "npm from a clone",
     async () => {
       const prefix = join(cluster.scratch, "npm")
-      const [asCaller, cache] = [["env", `HOME=${process.env[CALLER_HOME_VARIABLE]}`], join(cluster.scratch, "cache")]
+      const asCaller = ["env", `HOME=${process.env[CALLER_HOME_VARIABLE]}`]
+      const cache = join(cluster.scratch, "cache")
       // npm writes to its cache, also when it is offline.
       run([...asCaller, "sh", "-c", 'mkdir "$0" && cp -r "$(npm config get cache)/_cacache" "$0"', cache])
       const command = typed("npm install -g git").replace("/path/to/clone", ROOT)

@@ -92,7 +92,8 @@ describeAsRoot("Kubernetes", () => {
   }
 
   test("without another CNI file, pods and ctr stay on the first network when a tenant creates one", async () => {
-    const [early, late] = [pod("early.solo", one), pod("late.solo", two)]
+    const early = pod("early.solo", one)
+    const late = pod("late.solo", two)
     await kubernetes.run(early)
     await createNetwork("aaa --tenant acme", "99-ovl-aaa.acme.conflist")
     await kubernetes.run(late)
@@ -111,7 +112,8 @@ describeAsRoot("Kubernetes", () => {
   test("beside a pod network, pods of two nodes reach each other on both networks", async () => {
     installPodNetwork()
     await createNetwork("0 --tenant acme", "99-ovl-0.acme.conflist")
-    const [app, db] = [pod("app.shop", one), pod("db.shop", two)]
+    const app = pod("app.shop", one)
+    const db = pod("db.shop", two)
     await kubernetes.run(app, db)
     expect([app, db].map(interfacesOf)).toEqual([["eth1 red"], ["eth1 red"]])
     expect(kubernetes.addressOf(db)).toStartWith("10.244.1.")
@@ -135,7 +137,8 @@ describeAsRoot("Kubernetes", () => {
   })
 
   test("the name of pods in two namespaces means that of the client's namespace, else both", async () => {
-    const [ofBlog, ofWiki] = [pod("reader.blog", two), pod("reader.wiki", one)]
+    const ofBlog = pod("reader.blog", two)
+    const ofWiki = pod("reader.wiki", one)
     await kubernetes.run(pod("db.blog", one), ofBlog, ofWiki)
     const ofShop = pod("app.shop", one)
     expect([ofShop, ofBlog, ofWiki].map((from) => getByName(from, "db"))).toEqual([
@@ -147,7 +150,8 @@ describeAsRoot("Kubernetes", () => {
   })
 
   test("nodes stay ready while ovl's only server is stopped; a new pod says why it waits, and starts afterwards", async () => {
-    const [app, waiting] = [pod("app.shop", one), pod("waiting.shop", two)]
+    const app = pod("app.shop", one)
+    const waiting = pod("waiting.shop", two)
     const [db] = resolve(app, "db")
     await expectReadyThrough(() => one.stop())
     expect(get(app, db!)).toBe("db.shop")
@@ -183,7 +187,9 @@ describeAsRoot("Kubernetes", () => {
   })
 
   test("the operator chooses another default network; when that is removed, no other takes its place", async () => {
-    const [chosen, orphan, plain] = [pod("chosen.shop", two), pod("orphan.shop", two), pod("plain.shop", two)]
+    const chosen = pod("chosen.shop", two)
+    const orphan = pod("orphan.shop", two)
+    const plain = pod("plain.shop", two)
     await createNetwork("green", "99-ovl-green.conflist")
     two.ovl("install cni --default-network green")
     await kubernetes.run(chosen)

@@ -88,7 +88,8 @@ describeAsRoot("the tunnel", () => {
 
   test("returns after a restore from a backup that is older than the network and its keys", async () => {
     const [lost, a, b] = await hosts(["lost", "a", "b"])
-    const [file, passphrase] = [join(cluster.scratch, "cluster.age"), join(cluster.scratch, "passphrase")]
+    const file = join(cluster.scratch, "cluster.age")
+    const passphrase = join(cluster.scratch, "passphrase")
     writeFileSync(passphrase, "a passphrase for a test\n", { mode: 0o600 })
     lost.ovl(`backup save ${file} --passphrase-file ${passphrase}`, { timeoutMs: WAIT_MS })
     connect([a, b])

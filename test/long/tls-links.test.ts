@@ -29,7 +29,8 @@ describeUnless(NOT_ROOT, notInstalled("iperf3"))("TLS links", () => {
   test("bulk transfers and floods to and from the leader cause no election", async () => {
     const cluster = await startServers(["s1", "s2", "s3"], ["a", "b"])
     try {
-      const [servers, offices] = [cluster.nodes.slice(0, 3), cluster.nodes.slice(3)]
+      const servers = cluster.nodes.slice(0, 3)
+      const offices = cluster.nodes.slice(3)
       const leader = await leaderOf(servers)
       for (const node of offices) {
         await putBehindFirewall(cluster, node)

@@ -20,7 +20,10 @@ const GATEWAY = "02:42:0a:41:0a:01"
 const BRIDGE = "172.18.0.1"
 const EVERYBODY = "ff:ff:ff:ff:ff:ff"
 const WAIT_MS = 150
-const [ICMP, TCP, UDP, OSPF] = [1, 6, 17, 89]
+const ICMP = 1
+const TCP = 6
+const UDP = 17
+const OSPF = 89
 const EXPERIMENT = 0x88b5
 
 /** An interface that sends frames and captures the replies. */

@@ -81,7 +81,8 @@ describeAsRoot("a workload that means no good", () => {
   const spoofed = (a: EndpointView, b: EndpointView): Record<string, Buffer> => {
     const ends: Ends = { from: a.mac, to: b.mac }
     const theirs: Ends = { from: STRANGER, to: b.mac }
-    const [ip, ip6] = [bare(a.ip), bare(a.ip6)]
+    const ip = bare(a.ip)
+    const ip6 = bare(a.ip6)
     const target = { mac: b.mac, ip: bare(b.ip) }
     const foreign = ipv4("10.65.10.99", target.ip, 17, udp(9, "not mine"))
     return {
@@ -110,7 +111,8 @@ describeAsRoot("a workload that means no good", () => {
     ["another node", "c"],
   ])("towards %s", (_, other) => {
     const send = (network: string, frames: (a: EndpointView, b: EndpointView) => Record<string, Buffer>) => {
-      const [a, b] = [one.endpoint(`${network}-a`), one.endpoint(`${network}-${other}`)]
+      const a = one.endpoint(`${network}-a`)
+      const b = one.endpoint(`${network}-${other}`)
       const node = other === "b" ? one : two
       return arriving(
         at(one, `${network}-a`, "eth0"),
@@ -181,7 +183,8 @@ describeAsRoot("a workload that means no good", () => {
   })
 
   const spoofing = () => {
-    const [a, b] = [one.endpoint("red-a"), one.endpoint("red-b")]
+    const a = one.endpoint("red-a")
+    const b = one.endpoint("red-b")
     return arriving(at(one, "red-a", "eth0"), at(one, "red-b", "eth0"), spoofed(a, b))
   }
 

@@ -193,7 +193,9 @@ describeAsRoot("the search for a cause", () => {
   let hosts: Record<"host" | "peer" | "inner", TestHost>
 
   beforeAll(async () => {
-    const [host, peer, inner] = [await startHost("host"), await startHost("peer"), await startHost("inner")]
+    const host = await startHost("host")
+    const peer = await startHost("peer")
+    const inner = await startHost("inner")
     hosts = { host, peer, inner }
     host.connect("uplink", peer, "eth0")
     host.connect("inside", inner, "eth0")

@@ -15,7 +15,8 @@ describeAsRoot("deleteLinks", () => {
   }
 
   test("deletes exactly the given links; missing ones are ignored", async () => {
-    const [one, other] = [await make("one"), await make("other")]
+    const one = await make("one")
+    const other = await make("other")
     const refusals = deleteLinks([
       { socket: one.socket, names: ["a0", "a1", "nothing"] },
       { socket: other.socket, names: ["nothing"] },
@@ -34,7 +35,8 @@ describeAsRoot("deleteLinks", () => {
   })
 
   test("reports a refusal by namespace, deletes the others, and works again afterwards", async () => {
-    const [one, other] = [await make("third"), await make("fourth")]
+    const one = await make("third")
+    const other = await make("fourth")
     // The loopback device cannot be deleted, nor a group that it is in.
     const refusals = deleteLinks([
       { socket: one.socket, names: ["a0", "lo"] },

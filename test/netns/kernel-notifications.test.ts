@@ -127,7 +127,8 @@ describeAsRoot("kernel notifications", () => {
   })
 
   test("change the version of a workload's rules with each change of them, and with nothing else", async () => {
-    const [watch, workload] = [watchOf(await startHost("rules-host")), await startHost("rules-workload")]
+    const watch = watchOf(await startHost("rules-host"))
+    const workload = await startHost("rules-workload")
     expect(watch.rulesVersionOf(workload.netns)).toBeNull()
     watch.follow(new Set([workload.netns]))
     const changesVersion = (command: string) => {
@@ -147,7 +148,8 @@ describeAsRoot("kernel notifications", () => {
   })
 
   test("report any change in a workload", async () => {
-    const [host, workload] = [await startHost("host"), await startHost("workload")]
+    const host = await startHost("host")
+    const workload = await startHost("workload")
     host.connect("port", workload, "eth0")
     for (const line of ["addr add 10.9.0.5/24 dev eth0", "-6 addr add fd00::5/64 dev eth0 nodad"])
       workload.run(`ip ${line}`)
@@ -163,7 +165,8 @@ describeAsRoot("kernel notifications", () => {
     const unheard: string[] = []
     for (const change of CHANGES.split("\n").map((line) => line.trim())) {
       if (change === "") continue
-      const [versionBefore, before] = [version(), state()]
+      const versionBefore = version()
+      const before = state()
       workload.run(change)
       expect(state(), change).not.toBe(before)
       // The kernel reports an IPv6 address a moment later.

@@ -29,7 +29,9 @@ expect:
   - a reaches c
 `
 const NODES: Record<string, string> = { a: "n1", b: "n2", c: "n2", left: "n1", right: "n2", third: "n2" }
-const [A, B, C] = ["10.1.0.10", "10.1.0.11", "10.1.0.12"]
+const A = "10.1.0.10"
+const B = "10.1.0.11"
+const C = "10.1.0.12"
 const OF_FILE = "link left right: in force"
 
 let machine: LabCommands
@@ -106,7 +108,8 @@ describeAsRoot("faults in a lab", () => {
     await expectDelay("b", "10.2.0.2", 40)
     const numbers = (await inside("a", `ping -c50 -l50 ${B}`)).match(/(?<=icmp_seq=)\d+/g)!.map(Number)
     expect(numbers).toEqual(Array.from({ length: 50 }, (_, at) => at + 1))
-    const [delayed, other] = [await trace("a", "b"), await trace("a", "c")]
+    const delayed = await trace("a", "b")
+    const other = await trace("a", "c")
     expect(delayed.warnings).toMatchObject([
       { code: "lab_fault", detail: expect.stringContaining("a and b: delay 20ms") },
     ])
@@ -167,7 +170,8 @@ describeAsRoot("faults in a lab", () => {
 
   test("a partition of workloads stops broadcasts too, and trace and verify name it", async () => {
     await lab("partition a b")
-    const [atB, atC] = [await echoesReceived("b"), await echoesReceived("c")]
+    const atB = await echoesReceived("b")
+    const atC = await echoesReceived("c")
     await inside("a", "ping -b -c1 -W0.2 10.1.0.255")
     expect([await echoesReceived("b"), await echoesReceived("c")]).toEqual([atB, atC + 1])
     expect([await isSilent("b", "10.2.0.2"), await reaches("c", A), await reaches("c", B)]).toEqual([true, true, true])

@@ -55,7 +55,8 @@ describeAsRoot("namespaces", () => {
   })
 
   test("withNamespace returns, also after an exception and when nested", async () => {
-    const [one, two] = [await startHost("one"), await startHost("two")]
+    const one = await startHost("one")
+    const two = await startHost("two")
     const home = namespaceId()
     expect(() =>
       withNamespace(one.netns, () => {
@@ -89,7 +90,8 @@ describeAsRoot("namespaces", () => {
 
 describeAsRoot("mounts", () => {
   test("bind mounts, tmpfs and propagation", () => {
-    const [source, target] = [join(scratch, "source"), join(scratch, "target")]
+    const source = join(scratch, "source")
+    const target = join(scratch, "target")
     mkdirSync(source)
     mkdirSync(target)
     cleanup.defer(() => void unmount(target, { detach: true }))
@@ -135,7 +137,8 @@ describeAsRoot("entering a workload", () => {
 
   test("a program in new namespaces, and a second one that enters them by pid", async () => {
     const here = await startHost("workload")
-    const [hosts, ready] = [join(scratch, "hosts"), join(scratch, "ready")]
+    const hosts = join(scratch, "hosts")
+    const ready = join(scratch, "ready")
     writeFileSync(hosts, "10.65.10.2 namespace_01\n")
     const first = script(`
       enterNetwork(${JSON.stringify(here.netns)})
@@ -167,7 +170,8 @@ describeAsRoot("entering a workload", () => {
 
 describeAsRoot("raw frames", () => {
   test("are sent and received over a veth pair", async () => {
-    const [left, right] = [await startHost("left"), await startHost("right")]
+    const left = await startHost("left")
+    const right = await startHost("right")
     const peer = { name: "eth0", mac: "02:00:00:00:00:02", namespace: right.fd }
     link.add(left.socket, { kind: "veth", name: "eth0", mac: "02:00:00:00:00:01", up: true, peer })
     using observer = PacketSocket.open({ namespace: left.fd, device: "eth0" })

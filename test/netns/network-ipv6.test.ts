@@ -10,7 +10,8 @@ import { describeAsRoot } from "../support/needs.ts"
 import { capture, nodeIdOf, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 
-const [ONE, TWO] = [nodeIdOf(0), nodeIdOf(1)]
+const ONE = nodeIdOf(0)
+const TWO = nodeIdOf(1)
 const RED_NS = `1-${RED.slice(0, 10)}`
 const NETWORKS = [
   networkRecord(RED, 256, {

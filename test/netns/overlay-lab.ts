@@ -35,7 +35,8 @@ export class Reconciler {
   namespacePath = (name: string) => this.host.file(`/run/netns/${name}`)
 
   async #ask(command: HostCommand): Promise<string> {
-    const [program, at] = [this.#program, this.#asked++]
+    const program = this.#program
+    const at = this.#asked++
     program.write(`${JSON.stringify(command)}\n`)
     const answer = () => program.stdout.split("\n").slice(0, -1)[at]
     await until(() => answer() !== undefined || !program.running, `an answer to ${command.do}`, ANSWER_TIMEOUT_MS)

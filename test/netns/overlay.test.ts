@@ -85,7 +85,8 @@ describeAsRoot("the overlay between two hosts", () => {
     await lab.h2.shell("ip netns exec w3 bash -c 'echo from-red > /dev/udp/10.65.10.2/9'")
     await lab.h2.shell("ip netns exec w4 bash -c 'echo from-green > /dev/udp/10.65.10.2/9'")
     const textOf = (seen: Buffer[]) => Buffer.concat(seen).toString("latin1")
-    const [redText, greenText] = [textOf(red.frames()), textOf(green.frames())]
+    const redText = textOf(red.frames())
+    const greenText = textOf(green.frames())
     expect([redText.includes("from-red"), redText.includes("from-green")]).toEqual([true, false])
     expect([greenText.includes("from-red"), greenText.includes("from-green")]).toEqual([false, true])
     red.close()

@@ -186,7 +186,8 @@ describeAsRoot("an owned table", () => {
   test("of anti-spoofing rules is found whatever its ports are, and not in a missing namespace", () => {
     const before = kernel.hasAntiSpoof(HOST_NAMESPACE)
     kernel.applyAntiSpoof(HOST_NAMESPACE, ANTI_SPOOF)
-    const [after, elsewhere] = [kernel.hasAntiSpoof(HOST_NAMESPACE), kernel.hasAntiSpoof("/run/netns/missing")]
+    const after = kernel.hasAntiSpoof(HOST_NAMESPACE)
+    const elsewhere = kernel.hasAntiSpoof("/run/netns/missing")
     expect({ before, after, elsewhere }).toEqual({ before: false, after: true, elsewhere: false })
   })
 

@@ -39,7 +39,8 @@ describeAsRoot("the port map", () => {
   const natRules = () => host.run("iptables -t nat -S").match(/-j DNAT/g)?.length ?? 0
 
   test("takes thousands of ports, and gives one to another workload in one step", () => {
-    const [before, after] = [port("[fd00::1]:80:80"), port("[fd00::1]:80:81")]
+    const before = port("[fd00::1]:80:80")
+    const after = port("[fd00::1]:80:81")
     apply([...PORTS, before])
     expect([natRules(), difference([...PORTS, before])]).toEqual([0, []])
     expect(change([...PORTS, after], [before], [after])).toBe(true)

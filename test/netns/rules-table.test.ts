@@ -76,7 +76,8 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("the table of rules", () => {
   test("has two lines in each direction for 64 ranges, which nft can load again", () => {
     write([ruleOf(0, RANGES)])
     expect(listing().match(/comment "a0 to b0"/g)).toHaveLength(4)
-    const [before, tag] = [listing(), `0x${rules.state.addresses[0]!.tag.toString(16).padStart(8, "0")}`]
+    const before = listing()
+    const tag = `0x${rules.state.addresses[0]!.tag.toString(16).padStart(8, "0")}`
     host.run("nft -f -", { input: `delete table inet ovl_rules\n${before}` })
     expect(listing()).toBe(before)
     expect(before).toContain(`meta mark & ${tag} | ${tag} . ip saddr @selected4`)
@@ -110,7 +111,8 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("the table of rules", () => {
   })
 
   test("loses the elements of a selector with its last rule", () => {
-    const [first, second] = [ruleOf(0), ruleOf(0, ["443"])]
+    const first = ruleOf(0)
+    const second = ruleOf(0, ["443"])
     write([first, second])
     const addresses = () =>
       listing()

@@ -29,7 +29,8 @@ describeAsRoot("inherited sysctls", () => {
   const startHost = hostsOfGroup()
 
   test("every value of the devices is replaced by a default", async () => {
-    const [plain, changed] = [await startHost("plain"), await startHost("changed")]
+    const plain = await startHost("plain")
+    const changed = await startHost("changed")
     changed.sh(CHANGE_ALL)
     expect(changed.sh(LIST)).toContain("ipv4/conf/all/rp_filter")
     expect(changed.sh(LIST)).not.toBe(plain.sh(LIST))

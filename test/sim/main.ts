@@ -59,7 +59,9 @@ async function simulateOnce(work: Partial<WorkerTask>): Promise<SimulationResult
 
 /** Runs the simulations of reverted disks for `count` seeds. */
 async function revertDisks(first: number, count: number): Promise<boolean> {
-  let [simulations, reverts, failed] = [0, 0, 0]
+  let simulations = 0
+  let reverts = 0
+  let failed = 0
   while (simulations < count && failed < FAILURES_MAX) {
     const seed = first + simulations++
     const result = await simulateReverts(seed)

@@ -72,7 +72,8 @@ class Life {
   async #event(): Promise<void> {
     const { random } = this
     const tenant = random.pick(TENANTS)
-    const [file, newest] = [await presentFile(this.#cluster, tenant), await this.#newest(tenant)]
+    const file = await presentFile(this.#cluster, tenant)
+    const newest = await this.#newest(tenant)
     const at = new Date(this.#clock.now()).toISOString()
     this.#snapshots.push({ tenant, at, file, unrecorded: this.#unrecorded })
     this.#clock.advance(1_000)
@@ -126,11 +127,14 @@ class Life {
   }
 
   async #change(tenant: string): Promise<unknown> {
-    const [{ random }, cluster] = [this, this.#cluster]
+    const { random } = this
+    const cluster = this.#cluster
     const clusterState = cluster.storedClusterState().of(tenant)
     const any = (plural: "networks" | "rules" | "routes" | "services" | "names") =>
       random.sample([...clusterState.records(plural).keys()], 1)[0] ?? "none"
-    const [networkId, name, port] = [any("networks"), random.pick(NAMES), `${random.whole(80, 82)}`]
+    const networkId = any("networks")
+    const name = random.pick(NAMES)
+    const port = `${random.whole(80, 82)}`
     return random.pick<() => Promise<unknown>>([
       () => cluster.createNetwork({ name: random.pick(NETWORKS), tenant }),
       () => cluster.updateNetwork({ id: networkId, closed: random.happens(0.5), labels: { team: name } }),

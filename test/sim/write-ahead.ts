@@ -113,7 +113,8 @@ export class WriteAheadMirror {
     if (lost !== null) this.write(lost)
     this.file.crash()
     this.disk = this.open()
-    const [found, wanted] = [contentOf(this.disk), contentOf(expected)]
+    const found = contentOf(this.disk)
+    const wanted = contentOf(expected)
     const at = wanted.findIndex((line, i) => line !== found[i])
     if (at >= 0) violated("I21", `after a crash the disk has ${found[at]}, not ${wanted[at]}`)
   }

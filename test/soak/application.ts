@@ -47,8 +47,11 @@ export async function allowClient(node: TestNode, turn: number): Promise<void> {
 
 /** A new service is called from another node and from outside, and its member is drained. */
 export function useService({ nodes, outside }: SoakCluster, turn: number): void {
-  const [node, other] = [nodes[turn % nodes.length]!, nodes[(turn + 1) % nodes.length]!]
-  const [name, member, port] = [`api-${turn}`, `member-${turn}`, FIRST_PORT + (turn % PORTS)]
+  const node = nodes[turn % nodes.length]!
+  const other = nodes[(turn + 1) % nodes.length]!
+  const name = `api-${turn}`
+  const member = `member-${turn}`
+  const port = FIRST_PORT + (turn % PORTS)
   node.ovl(`service create ${name} --network steady --port 80 --select ${member} --interval 200ms -p ${port}:80`)
   try {
     node.ovl(`run -d --network steady --name ${member} -- ${WEB_SERVER}`)
@@ -63,7 +66,8 @@ export function useService({ nodes, outside }: SoakCluster, turn: number): void 
 }
 
 export function useRoute({ nodes }: SoakCluster, turn: number): void {
-  const [node, router] = [nodes[turn % nodes.length]!, nodes[(turn + 1) % nodes.length]!]
+  const node = nodes[turn % nodes.length]!
+  const router = nodes[(turn + 1) % nodes.length]!
   const from = `on-${node.name}`
   const route = node.ovl(`route add steady --to ${OUTSIDE} --from ${from} --node ${router.name}`)
   try {
@@ -76,7 +80,8 @@ export function useRoute({ nodes }: SoakCluster, turn: number): void {
 
 /** The outside host is the device of a WireGuard client. */
 export function useClient({ nodes, outside }: SoakCluster, turn: number): void {
-  const [node, name] = [nodes[turn % nodes.length]!, `phone-${turn}`]
+  const node = nodes[turn % nodes.length]!
+  const name = `phone-${turn}`
   const device = new WireguardDevice(outside, OUTSIDE)
   device.up(node.ovl(`attach --network steady --wireguard ${name}`).replace(/^DNS.*\n/m, ""))
   try {

@@ -43,7 +43,9 @@ export async function startSoakCluster(): Promise<SoakCluster> {
   copyFileSync(ovlCommand()[0]!, program)
   for (const node of cluster.nodes) node.program = [program]
 
-  const [first, client, labHost] = [cluster.node("s1"), cluster.node("c1"), cluster.node("labs")]
+  const first = cluster.node("s1")
+  const client = cluster.node("c1")
+  const labHost = cluster.node("labs")
   const servers = cluster.nodes.slice(0, 3)
   await first.serve()
   for (const server of servers.slice(1)) await joinServer(server, first)
@@ -61,6 +63,7 @@ export async function startSoakCluster(): Promise<SoakCluster> {
     await docker.close()
     await cluster.close()
   }
-  const [restarted, { outside }] = [cluster.node("s3"), cluster]
+  const restarted = cluster.node("s3")
+  const { outside } = cluster
   return { nodes, servers, restarted, labHost, docker, outside, [Symbol.asyncDispose]: close }
 }

@@ -52,7 +52,8 @@ async function soak(options: Values<typeof OPTIONS>): Promise<boolean> {
   await startApplication(cluster)
   fillFormerWorkloads(cluster)
   const endWatch = watchAlarms(cluster.nodes)
-  let [rounds, failures] = [0, 0]
+  let rounds = 0
+  let failures = 0
   console.log(`soak: ${warmUpRounds} rounds to warm up`)
   while (rounds < warmUpRounds) failures += await runRound(cluster, rounds++)
   const sampler = new Sampler(cluster)

@@ -53,7 +53,8 @@ export class Sampler {
    * come at one a second, and so reach their limit only after 68 minutes. Only those beyond that limit are counted.
    */
   async #sampleRecords(server: TestNode): Promise<void> {
-    let [bytes, nonces] = [0, 0]
+    let bytes = 0
+    let nonces = 0
     const backup = await send(server, "/api/v1/backup", { signal: AbortSignal.timeout(TIMEOUT_MS) })
     await inspectSnapshot(backup.body!, ({ key, value }) => {
       if (key.startsWith(NONCES_PREFIX) && ++nonces <= NONCES_KEPT) return

@@ -6,7 +6,8 @@ import type { TestCluster, TestNode } from "./cluster.ts"
 
 /** Returns the file and its key as the words that follow `backup inspect` or `--restore`. */
 export async function saveBackup({ scratch }: TestCluster, node: TestNode): Promise<string[]> {
-  const [file, key] = [join(scratch, "backup.age"), join(scratch, "backup.key")]
+  const file = join(scratch, "backup.age")
+  const key = join(scratch, "backup.key")
   const identity = await generateIdentity()
   writeFileSync(key, identity, { mode: 0o600 })
   node.ovl(["backup", "save", file, "--recipient", await identityToRecipient(identity)])

@@ -15,11 +15,13 @@ import { forceReceiveBuffer, MSG_DONTWAIT, recv, send } from "../../src/linux/so
 import { NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_REQUEST } from "../../src/netlink/constants.ts"
 import { openNetlink } from "../../src/netlink/socket.ts"
 
-const [NEW, DELETE] = [SUBSYSTEM_CONNTRACK << 8, (SUBSYSTEM_CONNTRACK << 8) | 2]
+const NEW = SUBSYSTEM_CONNTRACK << 8
+const DELETE = (SUBSYSTEM_CONNTRACK << 8) | 2
 /** IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. */
 const STATUS = 14
 const TIMEOUT_S = 120
-const [SERVER, FIRST_CLIENT] = [0xc0000201, 0x0b000000]
+const SERVER = 0xc0000201
+const FIRST_CLIENT = 0x0b000000
 const ENTRIES_PER_SEND = 512
 
 /** A request for one UDP connection (enum ctattr_type), and the places of its client's address. */

@@ -23,7 +23,8 @@ export async function startDockerLab(
   nodes: [server: string, client: string] = ["n1", "n2"],
 ): Promise<DockerLab> {
   const cluster = await TestCluster.start({ nodes, serve })
-  const [one, two] = [new DockerHost(cluster.node(nodes[0]), release), new DockerHost(cluster.node(nodes[1]), release)]
+  const one = new DockerHost(cluster.node(nodes[0]), release)
+  const two = new DockerHost(cluster.node(nodes[1]), release)
   const close = async () => {
     await Promise.allSettled([one.close(), two.close()])
     await cluster.close()

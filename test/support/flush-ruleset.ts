@@ -9,8 +9,10 @@ const BATCH_END = 0x11
 const SUBSYS_NFTABLES = 10
 const DELTABLE = (SUBSYS_NFTABLES << 8) | 2
 const TABLE_NAME = 1
-const [REQUEST, ACK] = [1, 4]
-const [AF_UNSPEC, AF_INET] = [0, 2]
+const REQUEST = 1
+const ACK = 4
+const AF_UNSPEC = 0
+const AF_INET = 2
 
 function message(type: number, flags: number, family: number, resource: number, name?: string): Buffer {
   const length = name === undefined ? 0 : 4 + name.length + 1

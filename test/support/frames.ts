@@ -6,7 +6,8 @@ export const address4 = (text: string) => Buffer.from(text.split(".").map(Number
 export const address6 = (text: string) => {
   const [left = "", right = ""] = text.split("::")
   const words = (part: string) => part.split(":").filter((word) => word !== "")
-  const [head, tail] = [words(left), words(right)]
+  const head = words(left)
+  const tail = words(right)
   const all = [...head, ...Array.from({ length: 8 - head.length - tail.length }, () => "0"), ...tail]
   return Buffer.from(all.map((word) => word.padStart(4, "0")).join(""), "hex")
 }

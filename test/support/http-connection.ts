@@ -137,7 +137,8 @@ export class HttpConnection {
   }
 
   #fail(why: string): void {
-    const [socket, waiting] = [this.#socket, this.#waiting]
+    const socket = this.#socket
+    const waiting = this.#waiting
     this.#socket = null
     this.#waiting = null
     this.#received = Buffer.alloc(0)

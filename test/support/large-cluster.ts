@@ -3,7 +3,9 @@ import type { Page } from "playwright-core"
 import type { NetworkView } from "../../src/model/networks/network.ts"
 import type { NodeView } from "../../src/model/nodes/node.ts"
 
-export const [HOSTS, NETWORKS, ENDPOINTS_PER_NETWORK] = [200, 20, 250]
+export const HOSTS = 200
+export const NETWORKS = 20
+export const ENDPOINTS_PER_NETWORK = 250
 export const MARKUP = "<img src=x onerror=alert(1)>"
 
 /** Copies the real `node` and `network`, which has an endpoint. The first name of each kind contains markup. */

@@ -10,14 +10,18 @@ import type { Background, TestHost } from "./host.ts"
 import { WAIT_TIMEOUT_MS } from "./wait.ts"
 
 export const RESOLVER = "203.0.113.53"
-export const [API, API6] = ["203.0.113.80", "2001:db8:2::80"]
-export const [OTHER, OTHER6] = ["203.0.113.81", "2001:db8:2::81"]
+export const API = "203.0.113.80"
+export const API6 = "2001:db8:2::80"
+export const OTHER = "203.0.113.81"
+export const OTHER6 = "2001:db8:2::81"
 /** `Outside.arrivals` counts the packets to these two addresses. */
-export const [WATCHED, WATCHED6] = ["203.0.113.82", "2001:db8:2::82"]
+export const WATCHED = "203.0.113.82"
+export const WATCHED6 = "2001:db8:2::82"
 /** The addresses of `n0.eu.files.test` to `n3.eu.files.test`. */
 export const MIRRORS = [100, 101, 102, 103].map((last) => `203.0.113.${last}`)
 /** A host on the nodes' own link. Its IPv6 address is a global one. */
-export const [NAS, NAS6] = ["192.168.1.20", "2001:db8:1::20"]
+export const NAS = "192.168.1.20"
+export const NAS6 = "2001:db8:1::20"
 const ROUTER6 = "2001:db8:1::1"
 const SERVERS = [API, API6, OTHER, OTHER6, WATCHED, WATCHED6, ...MIRRORS]
 

@@ -4,8 +4,10 @@ import type { TestCluster, TestNode } from "./cluster.ts"
 import { TestHost } from "./host.ts"
 import { type Client, serveIn } from "./service-ports.ts"
 
-export const [LAN, LAN6] = ["192.168.7.0/24", "fd00:7::/64"]
-export const [NAS, NAS6] = ["192.168.7.9", "fd00:7::9"]
+export const LAN = "192.168.7.0/24"
+export const LAN6 = "fd00:7::/64"
+export const NAS = "192.168.7.9"
+export const NAS6 = "fd00:7::9"
 
 /** The NAS is the LAN's switch too. It has no route beyond the LAN. */
 export async function startLan(): Promise<TestHost> {

@@ -73,7 +73,8 @@ export class RuleWalk {
     while (this.#members.length < 4) await this.#addMember()
     while (this.#rules.size < 4) await this.#addRule()
     for (let step = 0; step < steps; step++) {
-      const [members, rules] = [this.#members.length, this.#rules.size]
+      const members = this.#members.length
+      const rules = this.#rules.size
       const weights = {
         ...{ addRule: 6, removeRule: rules / 2, service: 2, close: this.#isClosed ? 0.5 : 20, restart: restarts },
         ...{ addMember: HOSTS.length - members, removeMember: members - 2 },
@@ -140,7 +141,9 @@ export class RuleWalk {
     const { random } = this
     const name = random.pick(NAMES.filter((each) => !this.#members.some(({ name }) => name === each)))
     const host = random.pick(HOSTS.filter((each) => !this.#members.some(({ host }) => host === each)))
-    const [node, alias, tier] = [random.pick(this.nodes), random.pick(["g0", "g1"]), random.pick(["x", "y", "z"])]
+    const node = random.pick(this.nodes)
+    const alias = random.pick(["g0", "g1"])
+    const tier = random.pick(["x", "y", "z"])
     const addresses = addressesAt(host)
     const line = `run -d --network walk --name ${name} --alias ${alias} --label tier=${tier}`
     this.#history.push(`${node.name}: ${line} at ${host}`)

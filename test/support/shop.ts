@@ -3,7 +3,8 @@ import type { TestCluster, TestNode } from "./cluster.ts"
 
 /** Network `shop` has the service `web` and its client `front`. The member `web-2` listens on the wrong port, and logs it. */
 export function startShop(cluster: TestCluster): void {
-  const [n1, n2] = [cluster.node("n1"), cluster.node("n2")]
+  const n1 = cluster.node("n1")
+  const n2 = cluster.node("n2")
   const serve = (node: TestNode, name: string, port: number) => {
     const command = `echo "<b>${name}</b> listens on ${port}"; exec busybox httpd -f -p ${port} -h /usr`
     node.ovl(["run", "-d", "--network", "shop", "--name", name, "--label", "app=web", "--", "sh", "-c", command])

@@ -83,7 +83,8 @@ export class TapGuest {
 
   /** Adds the next ethN. */
   async plug({ tap, mac }: Device): Promise<void> {
-    const [name, ifname] = [`in-${tap}`, `eth${this.#hypervisors.length}`]
+    const name = `in-${tap}`
+    const ifname = `eth${this.#hypervisors.length}`
     const hypervisor = this.machine.start(["python3", "-Sc", COPY_FRAMES, tap, name])
     this.#hypervisors.push(hypervisor)
     await hypervisor.waitForOutput("open")

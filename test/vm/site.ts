@@ -20,7 +20,9 @@ export class Site {
 
   /** Builds what the cache lacks. Starts no machine. */
   constructor(program: string) {
-    const [image, media, directory] = [debianImage(), packageMedia(program), scratchDirectory().path]
+    const image = debianImage()
+    const media = packageMedia(program)
+    const directory = scratchDirectory().path
     this.link = new Link(join(directory, "link"))
     const hardware = { image, media: media.disk, link: this.link, directory }
     this.server = new Guest("host-a", "192.168.1.51", hardware)

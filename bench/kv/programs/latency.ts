@@ -26,9 +26,11 @@ const nextValue = () => String(writes).padEnd(Number(valueBytes), "x")
 const put = () => connection.ask("PUT", `/v1/kv/${nextKey()}`, nextValue())
 const commit = () => database.transactionSync(() => void database.put(nextKey(), Buffer.from(nextValue())))
 
-const [puts, commits]: [number[], number[]] = [[], []]
+const puts: number[] = []
+const commits: number[] = []
 for (let block = 0; block < WARM_UP_BLOCKS + BLOCKS; block++) {
-  const [ovl, lmdb] = [await timeEach(BLOCK, put), await timeEach(BLOCK, commit)]
+  const ovl = await timeEach(BLOCK, put)
+  const lmdb = await timeEach(BLOCK, commit)
   if (block < WARM_UP_BLOCKS) continue
   puts.push(...ovl)
   commits.push(...lmdb)

@@ -15,7 +15,8 @@ export const listeners: Check = (site, model) =>
     .filter((host) => isRunning(host) && !host.isOld)
     .flatMap((host) => {
       const node = site.node(host.name)
-      const [local, remote] = ["http://127.0.0.1:8500", `https://${node.address}:${HTTPS_PORT}`]
+      const local = "http://127.0.0.1:8500"
+      const remote = `https://${node.address}:${HTTPS_PORT}`
       const wanted = ["loopback 200", "remote 401"]
       const found = [
         `loopback ${statusOf(node, `${local}/openapi.json`)}`,

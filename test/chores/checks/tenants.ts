@@ -10,7 +10,8 @@ const URL = "http://127.0.0.1:8500/api/v1/networks?tenant=*"
 
 function networksFor({ machine }: TestNode, token: string): string[] {
   const answer = machine.run(["curl", "-sS", "-w", "\n%{http_code}", "-H", `Authorization: Bearer ${token}`, URL])
-  const [body, status] = [answer.slice(0, -3), answer.slice(-3)]
+  const body = answer.slice(0, -3)
+  const status = answer.slice(-3)
   if (status !== "200") return [`status ${status}`]
   return (JSON.parse(body) as NetworkView[]).map(({ tenant, name }) => nameIn(tenant, name))
 }

@@ -36,7 +36,8 @@ const rotateWithout: Chore = {
   },
   isAsynchronous: true,
   async perform(site, { model, host }) {
-    const [server, node] = [site.node(servers(model).find(isRunning)!.name), site.node(host.name)]
+    const server = site.node(servers(model).find(isRunning)!.name)
+    const node = site.node(host.name)
     server.ovl(["authority", "rotate", "--without", host.name])
     const limits = host.tenants ? ["--limited", ...host.tenants.map((name) => `--tenant=${name}`)] : []
     const token = server.ovl(["token", "create", "--role", host.role!, ...limits])

@@ -11,7 +11,8 @@ import { hasOldMember, isReady, isRunning, members, named } from "../model.ts"
 
 const NETWORK = "avoidance"
 /** No other step uses these subnets. */
-const [SUBNET, DESTINATION] = ["10.65.98.0/24", "198.18.3.0/24"]
+const SUBNET = "10.65.98.0/24"
+const DESTINATION = "198.18.3.0/24"
 const NOTICED_MS = 60_000
 
 /** Both steps use the step's host and one other node, neither of which may be drained or limited to tenants. */
@@ -50,7 +51,8 @@ const stallMember: Chore = {
   ...common,
   command: "stall-member",
   async perform(site, { host, operands: [other] }) {
-    const [node, stalling] = [site.node(host.name), site.node(other!)]
+    const node = site.node(host.name)
+    const stalling = site.node(other!)
     const server = "busybox httpd -f -p 80"
     const hasHealth = (health: string) => () => healthOf(node, "stalls") === `steady passing, stopped ${health}`
     node.ovl(`network create ${NETWORK} --subnet ${SUBNET}`)

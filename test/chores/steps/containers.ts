@@ -116,7 +116,8 @@ const run: Chore = {
     // Its addresses on other networks may still go to a container at a boot.
     const others = host.formerLinks[name]?.filter((each) => each !== former || link.isFixed) ?? []
     host.formerLinks[name] = others.map((each) => ({ ...each, isRemembered: false }))
-    const [policy, alias] = [step.value("restart") ?? "no", step.value("network-alias")]
+    const policy = step.value("restart") ?? "no"
+    const alias = step.value("network-alias")
     addWorkload(model, { name, host: host.name, kind: "container", policy, links: [link], alias, port })
   },
   isAsynchronous: true,

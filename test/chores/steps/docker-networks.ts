@@ -87,7 +87,8 @@ const prune: Chore = {
 /** The operands NETWORK CONTAINER, if both exist and the container runs. */
 function operandsOf(situation: Situation): { network: Network; container: Workload } | null {
   const { model, host, operands } = situation
-  const [network, container] = [named(model.networks, operands[0]), containerOf(situation)]
+  const network = named(model.networks, operands[0])
+  const container = containerOf(situation)
   return isReady(model, host) && network && container?.state === "running" ? { network, container } : null
 }
 

@@ -12,7 +12,8 @@ import type { Site } from "../site.ts"
 import { DEFAULT, tenantOf } from "../tenancy.ts"
 import { withoutNames } from "./clients.ts"
 
-const [MEMBER, CLIENT] = ["edge-member", "edge-client"]
+const MEMBER = "edge-member"
+const CLIENT = "edge-client"
 
 async function use(site: Site, { host, step, operands: [network] }: Situation): Promise<void> {
   const node = site.node(host.name)
@@ -38,7 +39,8 @@ const useEdges: Chore = {
   weight: 1.5,
   draw: (random, model) => [anyName(random, model.networks), `--node=${anyName(random, members(model))}`],
   possible({ model, host, step, operands: [name = ""] }) {
-    const [network, router] = [named(model.networks, name), named(members(model), step.value("node"))]
+    const network = named(model.networks, name)
+    const router = named(members(model), step.value("node"))
     const isOpen = !!network?.subnet && network.hasGateway && !model.closed.includes(name)
     const areCurrent = isSettled(model) && members(model).every(isRunning)
     const mayForward = [host, router].every((each) => each?.tenants === null)

@@ -8,7 +8,8 @@ import { hasReadyDocker, RUN_WORDS } from "./containers.ts"
 const NETWORK = "labelled"
 /** No other step uses this subnet. */
 const SUBNET = "10.65.96.0/24"
-const [CALLER, TARGET] = ["10.65.96.200", "10.65.96.201"]
+const CALLER = "10.65.96.200"
+const TARGET = "10.65.96.201"
 
 /** The step has a network of its own and removes it again, so the model does not change. */
 const useLabel: Chore = {

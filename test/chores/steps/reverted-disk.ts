@@ -30,8 +30,10 @@ const revert: Chore = {
   apply: restart.apply,
   isAsynchronous: true,
   async perform(site, { model, host }) {
-    const [server, client] = [site.node(host.name), site.node(witnessOf(model)!.name)]
-    const [store, copy] = [join(server.dataDir, "store"), site.file("store-copy")]
+    const server = site.node(host.name)
+    const client = site.node(witnessOf(model)!.name)
+    const store = join(server.dataDir, "store")
+    const copy = site.file("store-copy")
     client.ovl(`network create ${NETWORK} --subnet 10.77.0.0/24 --internal`)
     await site.stopDaemon(host.name, "SIGTERM")
     cpSync(store, copy, { recursive: true })

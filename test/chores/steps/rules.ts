@@ -97,7 +97,8 @@ const applyExport: Chore = {
     for (const node of rejoinedNodes(model)) node.isRemoved = false
   },
   async perform(site, { host, step }) {
-    const [node, file] = [site.node(host.name), site.file("export.yaml")]
+    const node = site.node(host.name)
+    const file = site.file("export.yaml")
     writeFileSync(file, node.ovl("export"))
     return node.try(["apply", file, ...(step.has("adopt") ? ["--adopt"] : [])])
   },

@@ -35,7 +35,8 @@ const create: Chore = {
     )[0]
     const network = member?.links[0]?.network ?? random.sample(model.networks, 1)[0]
     const name = nameIn(tenantOf(network?.name ?? ""), bare)
-    const [byte, hostPort] = [NUMBERS[bare]![0], hostPortOf(name)]
+    const byte = NUMBERS[bare]![0]
+    const hostPort = hostPortOf(name)
     const publish = `--publish=${hostPort}:${VIP_PORT},${hostPort}:${VIP_PORT}/udp`
     return [
       ...[name, `--network=${network?.name}`, `--select=${member?.alias ?? random.pick(ALIASES)}`, "--check=none"],
@@ -52,7 +53,9 @@ const create: Chore = {
     return isReady(model, host) && isInSubnet === true && !(network.internal && step.value("publish"))
   },
   apply({ model, step, operands: [name = ""] }) {
-    const [network, select, vip] = [step.value("network")!, step.value("select")!, step.value("vip")!]
+    const network = step.value("network")!
+    const select = step.value("select")!
+    const vip = step.value("vip")!
     const hostPort = step.value("publish") === null ? null : hostPortOf(name)
     model.services.push({ name, network, select, vip, hostPort, sources: null, drained: {} })
     noteServiceChange(model)

@@ -35,7 +35,8 @@ const suggestWider: Chore = {
   draw: (random, model) => [anyName(random, members(model))],
   possible: canRecord,
   async perform(site, { host, operands: [name] }) {
-    const [node, other] = [site.node(host.name), site.node(name!)]
+    const node = site.node(host.name)
+    const other = site.node(name!)
     node.ovl(`network create ${NETWORK} --subnet ${SUBNET} --internal --flows`)
     node.ovl(`run -d --network ${NETWORK} --name standby --alias pg`)
     other.ovl(`run -d --network ${NETWORK} --name primary --alias pg`)
@@ -61,7 +62,8 @@ const suggestEgress: Chore = {
   command: "suggest-egress",
   possible: (situation) => canRecord(situation) && !hasOldMember(situation.model),
   async perform(site, { host, operands: [name] }) {
-    const [node, other] = [site.node(host.name), site.node(name!)]
+    const node = site.node(host.name)
+    const other = site.node(name!)
     node.ovl(`network create ${NETWORK} --subnet ${SUBNET} --egress-flows`)
     other.ovl(`run -d --network ${NETWORK} --name job`)
     await untilPings(other, "job", OUTSIDE)

@@ -108,7 +108,8 @@ const run: Chore = {
     const usable = model.networks.filter(({ name }) => serves(host, name))
     const drawn = random.sample(usable, random.pick([1, 1, 2]))
     const tenant = tenantOf(drawn[0]?.name ?? "")
-    const [name, networks] = [nameIn(tenant, bare), drawn.filter((each) => tenantOf(each.name) === tenant)]
+    const name = nameIn(tenant, bare)
+    const networks = drawn.filter((each) => tenantOf(each.name) === tenant)
     const ports = `${random.pick(HOST_PORTS)}:${SERVICE_PORT}`
     const hasOwnSignal = !host.isOld && DATABASES.includes(bare)
     const sources = bare in RESTRICTED && !host.isOld && `--publish-from=${RESTRICTED[bare]}`

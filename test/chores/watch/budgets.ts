@@ -150,7 +150,8 @@ function ofService(change: Change, service: Service, lasting: Workload[]): Clien
   const later = named(after.services, service.name)
   if (!later || [service, later].some(({ drained }) => Object.values(drained).includes(null))) return []
   const isOnLiveHost = (each: Workload) => ["running", "stopped"].includes(hostOf(before, each).state)
-  const [selected, selectedLater] = [selectedBy(before, service).filter(isOnLiveHost), selectedBy(after, later)]
+  const selected = selectedBy(before, service).filter(isOnLiveHost)
+  const selectedLater = selectedBy(after, later)
   const staying = lasting.filter((each) => selectedLater.includes(twinIn(after, each)!))
   const ended = selected.filter((each) => !lasting.includes(each))
   // One that comes or returns with the step has no listener here.

@@ -123,13 +123,15 @@ for (const release of ["installed", "current"] as const)
     test("a port that Docker publishes for a closed container answers", async () => {
       await edge.runSender("app", "--network shut -p 8080:80")
       await startServer(edge.inside("app"), ["0.0.0.0"])
-      const [remote, local] = [[`${edge.node.address}:8080`], ["127.0.0.1:8080"]]
+      const remote = [`${edge.node.address}:8080`]
+      const local = ["127.0.0.1:8080"]
       expect({ remote: answering(edge.outside, remote), local: answering(edge.node, local) }).toEqual({ remote, local })
     })
 
     test("on a bridge network with IPv6, a container reaches its neighbour and not its host", async () => {
       const { engine, node } = edge
-      const [neighbour, host] = [["[fd00:99::9]:80"], ["[fd00:99::1]:80"]]
+      const neighbour = ["[fd00:99::9]:80"]
+      const host = ["[fd00:99::1]:80"]
       engine.docker("network create --ipv6 --subnet fd00:99::/64 six")
       engine.run("db", "--network six --ip6 fd00:99::9")
       for (const place of [node, edge.inside("db")]) await startServer(place)

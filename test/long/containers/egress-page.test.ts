@@ -84,7 +84,8 @@ describeUnless(NOT_ROOT, notInstalled("curl", "git", "apt-get", "openssl"))(
       const page = readFileSync(join(ROOT, "docs/reference/containers.md"), "utf8")
       const input = /## Rules from labels.*?```yaml\n(.*?)```/s.exec(page)![1]!
       const compose = (line: string) => node.machine.run(`docker compose -p labels -f - ${line}`, { input })
-      const [proxy, app] = ["labels-proxy-1", "labels-app-1"]
+      const proxy = "labels-proxy-1"
+      const app = "labels-app-1"
       compose("up -d")
       await until(() => node.get<object[]>("rules?network=labels_default").length === 2)
       for (const name of [proxy, app]) await startServer(edge.inside(name), ["0.0.0.0"])

@@ -10,7 +10,8 @@ import { eventually, WAIT_TIMEOUT_MS, until } from "../../support/wait.ts"
 
 setDefaultTimeout(120_000)
 
-const [ON_RED, ON_BRIDGE] = ["10.65.10.9", "10.89.7.9"]
+const ON_RED = "10.65.10.9"
+const ON_BRIDGE = "10.89.7.9"
 const SERVERS = ["10.65.10.1", "10.89.7.1", "fd00:89:7::1"]
 const LONG = `${"long.".repeat(20)}example`
 

@@ -212,7 +212,8 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     one.ovl("tenant create blue")
     one.ovl("node update n2 --access limited --tenant default")
     attach(one, "tablet")
-    const [file, key] = [attach(two, "phone"), nodeKeyOf(two)]
+    const file = attach(two, "phone")
+    const key = nodeKeyOf(two)
     expect(one.try("attach --network red --wireguard phone --new-key").stderr).toContain("run the command on n2")
     expect(refusal(two.try("detach tablet --json"))).toBe("5 node_limited")
     await one.stop()

@@ -180,7 +180,8 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the file of a WireGuard client", () => {
   })
 
   test("the removal of a node, and the binding of one of its routes, name its other routes", async () => {
-    const [first, second] = [await cluster.addNode("box"), await cluster.addNode("new")]
+    const first = await cluster.addNode("box")
+    const second = await cluster.addNode("new")
     await first.join(pi)
     for (const to of ["default", OUTSIDE]) pi.ovl(`route add family --to ${to} --node box`)
     expect(pi.try("node rm box").stderr).toContain("to default is down: node box has left the cluster")
@@ -201,7 +202,8 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the file of a WireGuard client", () => {
   })
 
   test("a service says in each command and in the status that it reaches neither a client nor the NAS", async () => {
-    const [ofClient, ofNas] = ["do not reach WireGuard clients: laptop", `${NAS} cannot be a member`]
+    const ofClient = "do not reach WireGuard clients: laptop"
+    const ofNas = `${NAS} cannot be a member`
     pi.ovl("service create cam --network family --select laptop --port 80 --check none -p 8080:80")
     expect(attach().stderr).toContain(ofClient)
     expect(pi.try("service update cam -p 8081:80").stderr).toContain(ofClient)

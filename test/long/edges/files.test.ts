@@ -83,10 +83,8 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("stored routes", () => {
       OVL_API_TOKEN: server.ovl("token create --tenant acme --access write"),
     }
     const asTenant = (line: string, ...routes: RouteEntry[]) => server.try(line, { ...fileOf(...routes), env })
-    const [byNode, byWorkload] = [
-      { to: LAN, node: "n2" },
-      { to: "default", via: "vpn" },
-    ]
+    const byNode = { to: LAN, node: "n2" }
+    const byWorkload = { to: "default", via: "vpn" }
     const refusal = { stderr: expect.stringContaining("a route by a node is for administrators") }
     expect(asTenant("apply -", byNode)).toMatchObject(refusal)
     expect(asTenant("apply -", byWorkload).status).toBe(0)

@@ -22,7 +22,10 @@ import {
 import { ask, Flow, runMember, serveIn } from "../../support/service-ports.ts"
 import { until } from "../../support/wait.ts"
 
-const [APP, APP6, MOVER, VIP] = ["192.168.7.200", "fd00:7::1:10", "192.168.7.201", "192.168.7.210"]
+const APP = "192.168.7.200"
+const APP6 = "fd00:7::1:10"
+const MOVER = "192.168.7.201"
+const VIP = "192.168.7.210"
 const BOTH = "--node first --node second --device lan"
 
 describeUnless(NOT_ROOT, notInstalled("python3", "nft"))("addresses on a LAN", () => {

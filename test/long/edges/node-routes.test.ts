@@ -129,7 +129,8 @@ describeFirewalls("a route by a node", (firewall) => {
     two.machine.run(`ip addr del ${lanAddressOf(two)}/24 dev lan`)
     const withoutDaemon = from("app")
     await two.resume()
-    const [afterRestart, { reason }] = [from("app"), routesOf(one).find(({ to }) => to === LAN)!]
+    const afterRestart = from("app")
+    const { reason } = routesOf(one).find(({ to }) => to === LAN)!
     cluster.outside.run(`ip addr del ${NAS}/32 dev lo`)
     two.machine.run(`ip addr add ${lanAddressOf(two)}/24 dev lan`)
     expect([withoutDaemon, afterRestart]).toEqual([expect.stringMatching(/^E(HOST|NET)UNREACH$/), "EHOSTUNREACH"])
@@ -147,7 +148,8 @@ describeFirewalls("a route by a node", (firewall) => {
   ] as const)(
     "in IPv%d, a VPN for all traffic gets no packet of a lost route",
     async (family, lan, lost, own, bits) => {
-      const [ip, address] = [`ip -${family}`, `${lanAddressOf(two, family)}/${bits} dev lan`]
+      const ip = `ip -${family}`
+      const address = `${lanAddressOf(two, family)}/${bits} dev lan`
       add("red", lan)
       // These are the routing rules of wg-quick. The VPN also has a route of its own into the destination.
       two.machine.sh(`set -e; ip link add vpn0 up arp off type veth peer name vpn1; ip link set vpn1 up

@@ -14,7 +14,10 @@ import { NO_WG_QUICK, settingOf, WireguardDevice, withKeyOf } from "../../suppor
 setDefaultTimeout(180_000)
 
 const SUBNETS = "--subnet 10.65.10.0/24 --subnet fd00:65:10::/64"
-const [WEB, WEB6, LAPTOP, LAPTOP6] = ["10.65.10.10", "fd00:65:10::10", "10.65.10.21", "fd00:65:10::21"]
+const WEB = "10.65.10.10"
+const WEB6 = "fd00:65:10::10"
+const LAPTOP = "10.65.10.21"
+const LAPTOP6 = "fd00:65:10::21"
 const MASQUERADE = "table ip out { chain nat { type nat hook postrouting priority 100; oifname eth1 masquerade; }; }"
 const BRIEFLY = { waitSeconds: 1 }
 const ANSWER = `web ${LAPTOP} 1`
@@ -202,7 +205,8 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
 
   test("a deleted device, rule, table, peer or client namespace is repaired", async () => {
     const file = await connect()
-    const [ns, key] = [clientNamespace(), two.endpoint("laptop").owner!.id]
+    const ns = clientNamespace()
+    const key = two.endpoint("laptop").owner!.id
     const device = two.machine.run(`ip netns exec ${ns} wg show interfaces`).trim()
     for (const damage of [
       `ip -n ${ns} link del ${device}`,
@@ -243,7 +247,8 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
     one.ovl(`network create red ${SUBNETS}`)
     await runMember(two, "web", `--network red --ip ${WEB}`)
     const file = one.ovl(`attach --network red --wireguard laptop --ip ${LAPTOP}`)
-    const [backup, key] = [join(cluster.scratch, "backup"), join(cluster.scratch, "key")]
+    const backup = join(cluster.scratch, "backup")
+    const key = join(cluster.scratch, "key")
     writeFileSync(key, "a long passphrase of a test")
     one.ovl(`backup save ${backup} --passphrase-file ${key}`)
     await one.stop("SIGKILL")

@@ -15,10 +15,14 @@ import { CniNetwork } from "../../support/libcni.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 const DNSMASQ = join(import.meta.dir, "../../../.cache/dnsmasq/usr/sbin/dnsmasq")
-const [GATEWAY, HOLE, HOLE6, RELAY] = ["10.65.10.1", "10.65.10.53", "fd00:65:10::53", "10.65.10.54"]
+const GATEWAY = "10.65.10.1"
+const HOLE = "10.65.10.53"
+const HOLE6 = "fd00:65:10::53"
+const RELAY = "10.65.10.54"
 /** An address of the network that no endpoint has. */
 const SILENT = "10.65.10.99"
-const [PRINTER, PRINTER6] = ["192.168.1.30", "2001:db8:1::30"]
+const PRINTER = "192.168.1.30"
+const PRINTER6 = "2001:db8:1::30"
 const DEVICE = { tap: "vm1", mac: "52:54:00:00:00:09" }
 const LONG_TEXT = Array.from({ length: 8 }, () => "x".repeat(200))
 

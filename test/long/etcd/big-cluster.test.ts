@@ -16,7 +16,8 @@ describeUnless(NO_ETCD)("on etcd", () => {
 
   bigClusterContract(async (clock) => {
     const servers = new EtcdServers(etcd)
-    const [first, second] = [await servers.start(FIRST, { clock }), await servers.start(SECOND, { clock })]
+    const first = await servers.start(FIRST, { clock })
+    const second = await servers.start(SECOND, { clock })
     return {
       members: [first, second],
       async changeLeader() {

@@ -109,7 +109,8 @@ describeUnless(NOT_ROOT, NO_ETCD)("a restored etcd", () => {
   test(
     "the hint brings back the lost changes from the other server, and ends the warning",
     async () => {
-      const [backup, key] = [join(site.cluster.scratch, "backup"), join(site.cluster.scratch, "key")]
+      const backup = join(site.cluster.scratch, "backup")
+      const key = join(site.cluster.scratch, "key")
       const identity = await generateIdentity()
       writeFileSync(key, identity)
       s2.ovl(["backup", "save", backup, "--stale", "--recipient", await identityToRecipient(identity)])

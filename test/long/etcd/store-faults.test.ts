@@ -54,7 +54,8 @@ describeUnless(NO_ETCD)("the store on an etcd that", () => {
   test("loses each member in turn, then its quorum, keeps what was acknowledged", async () => {
     await using etcd = await TestEtcd.start({ members: 3, tls: "server", auth: true })
     await using servers = new EtcdServers(etcd)
-    const [a, b] = [await servers.start("a", { leaseSeconds }), await servers.start("b", { leaseSeconds })]
+    const a = await servers.start("a", { leaseSeconds })
+    const b = await servers.start("b", { leaseSeconds })
     const writers = new Writers([a, b])
     for (const member of etcd.members) {
       member.signal("SIGSTOP")
@@ -96,7 +97,8 @@ describeUnless(NO_ETCD)("the store on an etcd that", () => {
   test("nobody compacts warns in time, refuses writes when it is full, and continues after the remedy", async () => {
     await using etcd = await TestEtcd.start({ flags: [QUOTA] })
     await using servers = new EtcdServers(etcd)
-    const [a, b] = [await servers.start("a", { leaseSeconds }), await servers.start("b", { leaseSeconds })]
+    const a = await servers.start("a", { leaseSeconds })
+    const b = await servers.start("b", { leaseSeconds })
     let written = 0
     const fillTo = async (bytes: number) => {
       while (JSON.parse(await etcd.ctl("endpoint status -w json"))[0].Status.dbSize < bytes)

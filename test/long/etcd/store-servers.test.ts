@@ -50,7 +50,8 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     await Promise.all(Array.from({ length: 200 }, (_, i) => write(a, `k${i}`)))
     expect(seen.appends).toBe(1)
     const revision = async () => JSON.parse(await etcd.ctl("get -w json none")).header.revision as number
-    const [before, checks] = [await revision(), seen.checks]
+    const before = await revision()
+    const checks = seen.checks
     await until(() => seen.checks > checks, "a check of the space")
     expect(await revision()).toBe(before)
   })
@@ -68,7 +69,8 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     const a = await servers.start("a", { ...through(servers, follower, leader), leaseSeconds })
     await until(() => asked.includes("/v3/kv/range"), "the leader is asked")
 
-    let [checks, refused] = [0, 0]
+    let checks = 0
+    let refused = 0
     follower.onAnswer = (path) => {
       checks += Number(path === "/metrics")
     }
@@ -435,7 +437,8 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
   test("a restore replaces the cluster's own keys, and none of a cluster below its prefix", async () => {
     await using outer = new EtcdServers(etcd)
     await using inner = new EtcdServers(etcd, `${outer.prefix}/log`, "cluster-2")
-    const [a, b] = [await outer.start("a"), await inner.start("b")]
+    const a = await outer.start("a")
+    const b = await inner.start("b")
     for (const server of [a, b]) await write(server, server.name)
     await a.store.close()
     await claimPrefix(outer.etcd, outer.clusterId, "replace")

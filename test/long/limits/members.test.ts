@@ -108,7 +108,8 @@ describeAsRoot("the most members and probes", () => {
 
   test("a published port has the most members, and warns of one more", async () => {
     server.ovl("network create red --subnet 10.65.0.0/16")
-    const [self, networkId] = [server.nodes()[0]!.id, server.network("red").id]
+    const self = server.nodes()[0]!.id
+    const networkId = server.network("red").id
     await bystanders.restart(server, async () => {
       await addAbsentMembers(server.dataDir, self, networkId)
       await server.serve()

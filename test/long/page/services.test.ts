@@ -15,7 +15,8 @@ function touchedBoxes(path: SVGPathElement): string[] {
   for (let length = 0; length < path.getTotalLength(); length += 2) {
     const { x, y } = path.getPointAtLength(length)
     for (const box of path.closest(".part")!.querySelectorAll<HTMLElement>(".box")) {
-      const [left, top] = [x - box.offsetLeft, y - box.offsetTop]
+      const left = x - box.offsetLeft
+      const top = y - box.offsetTop
       if (left > 0 && left < box.offsetWidth && top > 0 && top < box.offsetHeight)
         names.add(box.querySelector("b")!.textContent!)
     }

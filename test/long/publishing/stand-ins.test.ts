@@ -7,11 +7,14 @@ import type { SystemHost } from "../../support/system-host.ts"
 import { FROM_REPOSITORY, installedVersion, KINDS, type Kind, shell, startHost } from "./hosts.ts"
 
 /** The later version sorts first as a text. */
-const [FIRST, SECOND] = ["1.9.0", "1.10.0"]
+const FIRST = "1.9.0"
+const SECOND = "1.10.0"
 
 let publisher: Publisher
 let host: SystemHost
-let [first, second, byOtherKey] = ["", "", ""]
+let first = ""
+let second = ""
+let byOtherKey = ""
 const started: SystemHost[] = []
 
 beforeAll(() => {

@@ -22,7 +22,8 @@ function httpAnswer({ machine }: TestNode, method: string, path: string, body: s
   const data = body === "" ? [] : ["--data-binary", body]
   const output = machine.run(["curl", "-sSgi", "-X", method, ...data, `127.0.0.1:8500/v1/${path}`])
   const end = output.indexOf("\r\n\r\n")
-  const [head, text] = [output.slice(0, end), output.slice(end + 4)]
+  const head = output.slice(0, end)
+  const text = output.slice(end + 4)
   const isJson = /^content-type: application\/json/im.test(head) && text !== ""
   const status = Number(head.split(" ")[1])
   return {

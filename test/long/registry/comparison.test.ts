@@ -24,7 +24,8 @@ test("every exception is a row of the manual", () => {
 
 describeWithPrograms("Consul and ovl", () => {
   describe.each(["server", "client"] as const)("on a %s", (role) => {
-    const [consul, ovl] = [agentsOfGroup("consul"), agentsOfGroup("ovl")]
+    const consul = agentsOfGroup("consul")
+    const ovl = agentsOfGroup("ovl")
     const needed = new Set<object>()
 
     test.each(Object.keys(REQUESTS))("%s", (group) => {

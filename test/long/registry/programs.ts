@@ -47,7 +47,8 @@ export function agentsOfGroup(agent = process.env.OVL_TEST_AGENT ?? "ovl"): Agen
   const agents = {} as Agents
   beforeAll(async () => {
     const cluster = await TestCluster.start({ nodes: ["n1", "n2"], start: false })
-    const [server, client] = [cluster.node("n1"), cluster.node("n2")]
+    const server = cluster.node("n1")
+    const client = cluster.node("n2")
     Object.assign(agents, { cluster, server, client })
     for (const { machine } of cluster.nodes) addPrograms(machine)
     await (agent === "consul" ? startConsul(server) : server.serve({ extra: DNS_OPTION }))

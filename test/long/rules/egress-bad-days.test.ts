@@ -12,7 +12,8 @@ import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
 
-const [API, OTHER] = ["api.example.test", "other.example.test"]
+const API = "api.example.test"
+const OTHER = "other.example.test"
 
 async function withClients(
   servers: string[],
@@ -21,7 +22,8 @@ async function withClients(
   const cluster = await startServers(servers, ["one", "two"])
   try {
     await Outside.start(cluster)
-    const [one, two] = [cluster.node("one"), cluster.node("two")]
+    const one = cluster.node("one")
+    const two = cluster.node("two")
     for (const client of [one, two]) await client.join(cluster.node("s1"))
     one.ovl("network create red --closed-egress --label-rules")
     await use(cluster, one, two)
@@ -67,7 +69,8 @@ describeAsRoot("rules from labels", () => {
   test("hold without a server, and follow the running workloads after a restore", () =>
     withClients(["s1"], async (cluster, one, two) => {
       const server = cluster.node("s1")
-      const [file, key] = [join(cluster.scratch, "backup"), join(cluster.scratch, "key")]
+      const file = join(cluster.scratch, "backup")
+      const key = join(cluster.scratch, "key")
       const identity = await generateIdentity()
       writeFileSync(key, identity)
       run(one, "earlier", API)

@@ -62,7 +62,9 @@ describeAsRoot("a closed network", () => {
   async function setUp(options = `${DUAL} --closed`) {
     two.ovl(`network create red ${options}`)
     const start = (node: TestNode, name: string) => ServicePeer.run(node, name, "--network red", [8080, 22])
-    const [web, near, db] = [await start(one, "web"), await start(one, "near"), await start(two, "db")]
+    const web = await start(one, "web")
+    const near = await start(one, "near")
+    const db = await start(two, "db")
     const hidden = one.hidden("red")
     return { web, near, db, inside: (command: string) => inNetns(one, hidden, command) }
   }
@@ -113,7 +115,8 @@ describeAsRoot("a closed network", () => {
     const id = allow("--from any --to api --port 80 --port 80/udp")
     for (const client of [web, near, db]) expect(await answers(client, targets)).toBe("near")
     expect(await isRefused(web, [[vip, 81, "tcp"]])).toBe(true)
-    const [remote, hairpin] = [await db.open(targets), await near.open(targets)]
+    const remote = await db.open(targets)
+    const hairpin = await near.open(targets)
     expect([...(await remote()), ...(await hairpin())]).toEqual(Array(8).fill("near"))
     two.ovl(`rule rm ${id}`)
     expect([await db.briefly(remote), await near.briefly(hairpin)]).toEqual([ended(targets), ended(targets)])
@@ -151,7 +154,8 @@ describeAsRoot("a closed network", () => {
 
   test.each(["", "--flows"])("closing keeps what the server sends first, after the options '%s'", async (options) => {
     await setUp(DUAL)
-    const [client, server] = [scripted(one, "web"), scripted(two, "db")]
+    const client = scripted(one, "web")
+    const server = scripted(two, "db")
     await server(`listener = socket.create_server(("", 9000)); udp = socket.socket(type=2); udp.bind(("", 9000))`)
     const db = `("${ipsOf("db")[0]}", 9000)`
     await client(
@@ -225,8 +229,10 @@ describeAsRoot("a closed network", () => {
   test.each([false, true])("the next owner of an address gets no old flow; daemon down: %p", async (isDown) => {
     const { inside } = await setUp()
     allow("--from any --to near --port 9000/udp")
-    const [address, near] = [ipsOf("db")[0], `("${ipsOf("near")[0]}", 9000)`]
-    const [server, first] = [scripted(one, "near"), scripted(two, "db")]
+    const address = ipsOf("db")[0]
+    const near = `("${ipsOf("near")[0]}", 9000)`
+    const server = scripted(one, "near")
+    const first = scripted(two, "db")
     await server(`udp = socket.socket(type=2); udp.bind(("", 9000))`)
     await first(`udp = socket.socket(type=2); udp.bind(("", 7000)); udp.sendto(b"0", ${near})`)
     await server(`peer = udp.recvfrom(9)[1]; udp.sendto(b"1", peer)`)
@@ -252,7 +258,8 @@ describeAsRoot("a closed network", () => {
   ])("stays closed without a daemon, also after `%s`, which the next start repairs", async (fault) => {
     const { web, inside } = await setUp()
     allow(`--from web --to near ${BOTH}`)
-    const [allowed, refused] = [to("near"), to("near", 22)]
+    const allowed = to("near")
+    const refused = to("near", 22)
     await one.stop("SIGKILL")
     expect(await answers(web, allowed)).toBe("near")
     inside(fault)
@@ -302,7 +309,8 @@ describeAsRoot("a closed network", () => {
   test("a host that boots without a server right after the closing is closed", async () => {
     await setUp(DUAL)
     for (const name of ["a", "b"]) one.ovl(`run -d --network red --name ${name} --restart always -- sleep 600`)
-    const [hidden, address] = [one.hidden("red"), ipsOf("b")[0]]
+    const hidden = one.hidden("red")
+    const address = ipsOf("b")[0]
     allow("--from a --to b --port icmp")
     two.ovl("network update red --closed")
     await Promise.all([two.stop("SIGKILL"), one.stop("SIGKILL")])

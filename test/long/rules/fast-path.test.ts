@@ -16,7 +16,10 @@ setDefaultTimeout(180_000)
 const CHECKSUMS = `${import.meta.dir}/../../support/transmit-checksums.ts`
 const release = releasedProgram("0.3.0")
 const at = (host: number) => [`10.65.10.${host}`, `fd00:65::${host}`] as [string, string]
-const [WEB, NEAR, FAR, VIP] = [at(2), at(3), at(4), at(100)]
+const WEB = at(2)
+const NEAR = at(3)
+const FAR = at(4)
+const VIP = at(100)
 const tcp = (addresses: string[], port: number) => addresses.map((address): Target => [address, port, "tcp"])
 const SERVICE = `service create api --network red --select far --port 80:8080 --check none --vip ${VIP[0]} --vip ${VIP[1]}`
 

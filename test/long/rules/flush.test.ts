@@ -133,7 +133,8 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("after a flush of the r
     ["a secure", 4796, ["--secure"]],
   ])("VXLAN of %s network passes only from nodes, also from one that has joined later", async (_, port, options) => {
     await withCluster({ nodes: ["one", "two"], start: false }, async (own) => {
-      const [one, two] = [own.node("one"), own.node("two")]
+      const one = own.node("one")
+      const two = own.node("two")
       await one.serve()
       one.ovl(["network", "create", "red", "--subnet", "10.70.0.0/24", "--vni", "300", ...options])
       one.ovl(["run", "-d", "--name", "app", "--network", "red", "--ip", "10.70.0.5", "--", ...serverCommand()])
@@ -207,7 +208,8 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("after a flush of the r
 
   test("closed egress stays closed although iptables-legacy keeps its source NAT", async () => {
     await withCluster({ nodes: ["one"], start: false }, async (own) => {
-      const [one, beyond] = [own.node("one"), await Outside.start(own)]
+      const one = own.node("one")
+      const beyond = await Outside.start(own)
       useLegacyIptables(one.machine)
       await one.serve()
       one.ovl("network create red --closed-egress")

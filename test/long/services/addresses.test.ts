@@ -87,7 +87,8 @@ describeAsRoot("the address of a service", () => {
   })
 
   test("two networks have the same address, and a port does not get its own broadcasts back", async () => {
-    const [red, green] = [await setUp("red"), await setUp("green", `${DUAL} --multicast`)]
+    const red = await setUp("red")
+    const green = await setUp("green", `${DUAL} --multicast`)
     expect(red.targets).toEqual(green.targets)
     for (const { client, a, b, targets } of [red, green]) {
       const received = () => inNetns(one, `ovl-${a.name}`, "nft list table netdev probe").match(/packets (\d+)/g)
@@ -325,7 +326,8 @@ describeAsRoot("the address of a service", () => {
   })
 
   test("a daemon that was down deletes the flows of a removed member, and the objects of a removed service", async () => {
-    const [moved, gone] = [await setUp("moved"), await setUp("gone", `${DUAL} --multicast`)]
+    const moved = await setUp("moved")
+    const gone = await setUp("gone", `${DUAL} --multicast`)
     two.ovl(`service update moved --select ${moved.b.name}`)
     const exchange = await moved.client.open(moved.targets.filter(isUdp))
     expect(await exchange()).toEqual([moved.b.name, moved.b.name])

@@ -51,7 +51,8 @@ function badDay(title: string, servers: string[], play: (scene: Scene) => Promis
   const body = async () => {
     const cluster = await startServers(servers, ["near", "far"])
     try {
-      const [near, far] = [cluster.node("near"), cluster.node("far")]
+      const near = cluster.node("near")
+      const far = cluster.node("far")
       for (const client of [near, far]) await client.join(cluster.node("s1"))
       using kept = await switchWithKeptConnection(near, far)
       await play({ cluster, near, far, kept })
@@ -71,7 +72,8 @@ describeUnless(NOT_ROOT, notInstalled("python3", "curl"))("ranges, checks, kept 
 
   badDay("survive a restore", ["s1"], async ({ cluster, near, kept }) => {
     const server = cluster.node("s1")
-    const [file, key] = [join(cluster.scratch, "backup"), join(cluster.scratch, "key")]
+    const file = join(cluster.scratch, "backup")
+    const key = join(cluster.scratch, "key")
     const identity = await generateIdentity()
     writeFileSync(key, identity)
     server.ovl(`backup save ${file} --recipient ${await identityToRecipient(identity)}`)

@@ -117,7 +117,8 @@ describeAsRoot("health checks and labels", () => {
   })
 
   test("after a restore, nodes report what the backup lacks", async () => {
-    const [file, key] = [join(cluster.scratch, "backup"), join(cluster.scratch, "key")]
+    const file = join(cluster.scratch, "backup")
+    const key = join(cluster.scratch, "key")
     const identity = await generateIdentity()
     await Bun.write(key, identity)
     one.ovl(`backup save ${file} --recipient ${await identityToRecipient(identity)}`)

@@ -106,7 +106,8 @@ describeAsRoot("services in operation", () => {
   testUnless("missing" in thirdRelease ? thirdRelease.missing : null)(
     "0.3.0 does not start on a server's directory while a service or a node has what it lacks",
     async () => {
-      const [current, old] = [server.program, ["path" in thirdRelease ? thirdRelease.path : ""]]
+      const current = server.program
+      const old = ["path" in thirdRelease ? thirdRelease.path : ""]
       for (const [change, undo] of [
         ["service update web --affinity client", "service update web --affinity none"],
         ["node drain far", "node drain far --undo"],

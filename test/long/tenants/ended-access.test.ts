@@ -30,7 +30,9 @@ testAsRoot("a server that is cut off is named, warns, and audits or refuses a st
     for (const node of [s2, s3]) await joinServer(node, s1)
     await allVote(nodes)
     const create = () => s2.json<TokenCreated>("token create --access write")
-    const [kept, early, leaked] = [create(), create(), create()]
+    const kept = create()
+    const early = create()
+    const leaked = create()
     expect(s1.try(`token rm ${early.id}`)).toMatchObject({ status: 0, stderr: "" })
 
     const cut = (change: string) => s3.machine.sh(`iptables -t raw ${change} PREROUTING ! -i lo -j DROP`)
@@ -59,7 +61,9 @@ testAsRoot("a lost laptop's removal names its tokens and a stopped daemon, and a
     const [server, client, laptop] = nodes as [TestNode, TestNode, TestNode]
     const token = laptop.json<TokenCreated>("token create --access write --name alice")
     expect(tokenAt(server, token.id)?.createdBy).toMatchObject({ node: "laptop", user: "root" })
-    const [file, key, identity] = [join(scratch, "cluster.age"), join(scratch, "key.txt"), await generateIdentity()]
+    const file = join(scratch, "cluster.age")
+    const key = join(scratch, "key.txt")
+    const identity = await generateIdentity()
     writeFileSync(key, identity)
     server.ovl(`backup save ${file} --recipient ${await identityToRecipient(identity)}`)
 

@@ -226,7 +226,8 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("a limited node", () => {
 
   testUnless(inKernel)("without WireGuard says so, and gets no endpoint", () =>
     withCluster({ nodes: ["hub"] }, async (cluster) => {
-      const [hub, laptop] = [cluster.node("hub"), await cluster.addNode("laptop")]
+      const hub = cluster.node("hub")
+      const laptop = await cluster.addNode("laptop")
       hideWireguard(laptop)
       createTenants(hub)
       await laptop.launch(["join", hub.address, "--token", limitedToken(hub)])
@@ -239,7 +240,9 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("a limited node", () => {
 
   test("leaves a dead host out of a published port while no server answers, but not one without a daemon", () =>
     withCluster({ nodes: ["hub", "peer"] }, async (cluster) => {
-      const [hub, peer, laptop] = [cluster.node("hub"), cluster.node("peer"), await cluster.addNode("laptop")]
+      const hub = cluster.node("hub")
+      const peer = cluster.node("peer")
+      const laptop = await cluster.addNode("laptop")
       createTenants(hub)
       await laptop.launch(["join", hub.address, "--token", limitedToken(hub)])
       await Promise.all([attach(hub, "acme", 2), attach(peer, "acme", 3)])

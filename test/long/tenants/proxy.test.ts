@@ -61,7 +61,8 @@ describeUnless(NOT_ROOT, notInstalled("haproxy", "openssl"))("behind a proxy", (
     node.ovl("network create red --tenant acme --flows")
     token = node.ovl("token create --access write --tenant acme")
     authority = join(cluster.scratch, "proxy.crt")
-    const [pem, config] = [join(cluster.scratch, "proxy.pem"), join(cluster.scratch, "haproxy.cfg")]
+    const pem = join(cluster.scratch, "proxy.pem")
+    const config = join(cluster.scratch, "haproxy.cfg")
     const key = `-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout ${pem}`
     const names = "-subj /CN=proxy -addext subjectAltName=IP:127.0.0.1"
     node.machine.sh(`openssl req -x509 -days 2 ${key} ${names} -out ${authority}; cat ${authority} >> ${pem}`)

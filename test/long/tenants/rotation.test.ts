@@ -92,7 +92,8 @@ for (const { name, extra, obstacle } of STORES)
       ["presents it", ({ rotation, caPem }) => rotation && rotation.oldCaPem !== caPem],
     ]
     test.each(STEPS)("ends by itself after all daemons were killed when the leader %s", async (_, isReached) => {
-      const [before, leader] = [authorityOf(client), await leaderOf(servers)]
+      const before = authorityOf(client)
+      const leader = await leaderOf(servers)
       client.machine.start([...client.program, "authority", "rotate"])
       const end = performance.now() + 60_000
       while (!isReached(identityOf(leader)) && performance.now() < end) Bun.sleepSync(1)

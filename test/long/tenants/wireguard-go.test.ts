@@ -55,7 +55,8 @@ function upgrade(node: TestNode): Promise<void> {
  */
 async function framesOfBeta(hub: TestNode, laptop: TestNode): Promise<number> {
   const networkOf = (tenant: string) => hub.get<NetworkView>(`networks/red?tenant=${tenant}`)
-  const [acme, beta] = [networkOf("acme"), networkOf("beta")]
+  const acme = networkOf("acme")
+  const beta = networkOf("beta")
   const open = ({ local }: NetworkView) =>
     PacketSocket.open({ namespace: hub.machine.file(local!.netns), device: "vxlan1", protocol: ETH_P_ALL })
   using ofAcme = open(acme)
@@ -69,7 +70,8 @@ async function framesOfBeta(hub: TestNode, laptop: TestNode): Promise<number> {
   const sentBytes = () => Number(wgShow(laptop, "transfer")[0]!.split("\t")[2])
   const [, pid] = /ovl-wg\.sock.*pid=(\d+)/.exec(hub.machine.run("ss --unix --listening --processes"))!
   hub.machine.sh(`kill -STOP ${pid}`)
-  const [before, payload] = [sentBytes(), "a frame".padEnd(1_000)]
+  const before = sentBytes()
+  const payload = "a frame".padEnd(1_000)
   for (let round = 0; round < FRAMES; round++) for (const network of [acme, beta]) send(network, payload)
   send(acme, "the end")
   await until(() => sentBytes() > before + 2 * FRAMES * payload.length, "the frames are sent")

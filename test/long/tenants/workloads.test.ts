@@ -246,7 +246,8 @@ describeAsRoot("workloads of tenants", () => {
     // As if the backup had a lower quota, or endpoints that were removed later.
     one.ovl("tenant update late --max-endpoints 0")
     await until(() => two.get<{ maxEndpoints: number }>("tenants/late").maxEndpoints === 0)
-    const [tenant, { pid }] = [one.get<object>("tenants/late"), web("late")!]
+    const tenant = one.get<object>("tenants/late")
+    const { pid } = web("late")!
     await one.stop("SIGKILL")
     rmSync(one.dataDir, { recursive: true })
     await one.launch(["serve", "--restore", backup!, "--passphrase-file", passphrase!, "--advertise", one.address])

@@ -19,7 +19,8 @@ export function checkBounds({ id, roleState }: Raft): void {
 export function checkUnapplied({ id, log, term }: Raft, appliedIndex: number, entries: readonly Entry[]): void {
   const bytesOf = (some: readonly Entry[]) =>
     some.reduce((sum, entry) => sum + (entry.term === term && entry.type === "command" ? entry.data.length : 0), 0)
-  const [added, unapplied] = [bytesOf(entries), bytesOf(entriesOf(log, appliedIndex + 1))]
+  const added = bytesOf(entries)
+  const unapplied = bytesOf(entriesOf(log, appliedIndex + 1))
   if (added > 0 && unapplied > Math.max(RAFT_UNCOMMITTED_MAX_BYTES, added))
     violated("I20", `${id} has ${unapplied} bytes unapplied, the limit is ${RAFT_UNCOMMITTED_MAX_BYTES}`)
 }

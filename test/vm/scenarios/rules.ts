@@ -39,7 +39,8 @@ export const rules: Scenario = {
           "ip netns exec $(ovl network inspect shut --json | grep -o '1-[0-9a-f]\\{10\\}') sysctl -n net.netfilter.nf_conntrack_count"
         const counted = async () => Number(/80\/tcp +allowed +(\d+)/.exec(await server.until("ovl flows shut"))![1])
         for (const host of [server, client]) assert.match(await host.sh("ovl status || true"), /by the shortcut: shut/)
-        const [before, connections] = [Number(await client.sh(entries)), await counted()]
+        const before = Number(await client.sh(entries))
+        const connections = await counted()
         for (const address of ADDRESSES) await client.sh(`for n in 1 2 3 4 5; do ${fetchFrom(address, 20)}; done`)
         assert.ok(Number(await client.sh(entries)) < before + 5, "conntrack has seen the connections")
         assert.equal(await counted(), connections + 10)

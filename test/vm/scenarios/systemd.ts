@@ -29,7 +29,8 @@ const cgroupChecks = (host: Guest) => ({
   },
   "a new one is in a delegated scope, in the slice of the service": async () => {
     await run(host, "new")
-    const [group, scope] = [await host.until(groupOf("new")), await host.sh(`${SCOPES} | grep ^ovl-new-`)]
+    const group = await host.until(groupOf("new"))
+    const scope = await host.sh(`${SCOPES} | grep ^ovl-new-`)
     assert.equal(group, `/system.slice/${scope}/workload`)
     assert.equal(await host.sh(`systemctl show --value -p Delegate ${scope}`), "yes")
   },

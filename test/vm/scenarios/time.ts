@@ -21,7 +21,8 @@ async function jump(site: Site, host: Guest, by: string): Promise<void> {
   const { client } = site
   await healthy(site)
   const daemon = await host.sh(DAEMON_PID)
-  const [long, short] = [await createSession(client, "15m"), await createSession(client, "10s")]
+  const long = await createSession(client, "15m")
+  const short = await createSession(client, "10s")
   await host.sh(`date -s '${by}'`)
   await client.until(`${API}/v1/session/info/${short} | grep -Fx '[]'`)
   await client.sh(`${API}/v1/session/renew/${long} -X PUT`)

@@ -11,7 +11,9 @@ import { API, IN_MEDIA } from "./steps.ts"
 const ROUNDS = 3
 const STREAM_BYTES = 8_000_000
 /** The nodes by number. `LEFT` and `RIGHT` exchange no UDP, so the server relays between them. */
-const [SERVER, LEFT, RIGHT] = [1, 2, 3]
+const SERVER = 1
+const LEFT = 2
+const RIGHT = 3
 const NODES = [SERVER, LEFT, RIGHT]
 /** The UDP ports on which a relay passes WireGuard's packets through. */
 const FORWARDING_PORTS = "24001-32190"
@@ -92,7 +94,8 @@ async function costOf(machine: Guest, path: Path): Promise<number> {
 /** Measures the path and the bare tunnel in turn, and prints their figures. */
 async function compare(machine: Guest, name: string, path: Path): Promise<void> {
   await machine.until(`${path.enter} ping -c3 -w20 ${path.from}`)
-  const [ours, bare]: [number[], number[]] = [[], []]
+  const ours: number[] = []
+  const bare: number[] = []
   for (let round = 0; round < ROUNDS; round++) {
     ours.push(await costOf(machine, path))
     bare.push(await costOf(machine, BARE))
