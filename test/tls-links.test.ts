@@ -141,7 +141,11 @@ testUnless(NOT_ROOT)("probes of a raw socket reach the peer's raw socket one by 
   const { server, client } = await linkedPair()
   const probes: string[] = []
   const capture = openUdpCapture({
-    ...{ family: 4, port: server.main.port, words: [], bufferBytes: 65_536, onFailed: () => {} },
+    family: 4,
+    port: server.main.port,
+    words: [],
+    bufferBytes: 65_536,
+    onFailed: () => {},
     onPacket: (payload, { source, sourcePort }) =>
       void probes.push(`${Buffer.from(payload)} from ${source.join(".")}:${sourcePort}`),
   })

@@ -42,7 +42,9 @@ export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, l
   const { columns, word, notes, warn, options = {}, ...help } = listing
   const path = [kind, "ls"]
   return defineCommand({
-    ...{ path, task, ...help },
+    path,
+    task,
+    ...help,
     options: { ...options, ...(takesTenant(path) && allTenantsOption(path)) },
     async run(context) {
       const { "all-tenants": isOfAll, ...query } = { ...context.options, ...context.arguments } as Query
@@ -62,7 +64,11 @@ export function listCommand<P extends Plural>({ plural, kind, task }: Noun<P>, l
 export function inspectCommand<P extends Plural>(noun: Noun<P>, { options = {}, ...help }: Declaration): Command {
   const { plural, kind, task } = noun
   return defineCommand({
-    ...{ path: [kind, "inspect"], task, ...help, options, arguments: { name: referenceTo(noun, "one") } },
+    path: [kind, "inspect"],
+    task,
+    ...help,
+    options,
+    arguments: { name: referenceTo(noun, "one") },
     async run(context) {
       context.writeJson(await (await context.client()).get(plural, context.arguments.name, context.options as Query))
     },
@@ -82,7 +88,10 @@ export function removeCommand<P extends Plural>(
 ): Command {
   const { plural, kind, task } = noun
   return defineCommand({
-    ...{ path: [kind, "rm"], task, ...help, options },
+    path: [kind, "rm"],
+    task,
+    ...help,
+    options,
     arguments: { names: { ...referenceTo(noun, "many"), ...argument } },
     async run(context) {
       const client = await context.client()

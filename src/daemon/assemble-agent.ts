@@ -143,7 +143,11 @@ export function assembleAgent(options: AgentOptions, components = new Components
     ...diagnostics,
     ...checkParts,
     serviceHealth,
-    ...{ acknowledger: createAcknowledger(common, kernelParts), components, events, stateFiles, synced },
+    acknowledger: createAcknowledger(common, kernelParts),
+    components,
+    events,
+    stateFiles,
+    synced,
   }
   addComponents(common, agent)
   void synced.then(() => components.clusterStateSynced())

@@ -56,7 +56,10 @@ export function openClusterState(
   }
   const kept = new KeptRecords(local)
   const unreported = new UnreportedEndpoints({
-    ...{ ...common, ...local, kept, contact },
+    ...common,
+    ...local,
+    kept,
+    contact,
     pendingRemovals: withdrawals,
     refusals: new RefusedEndpoints((): ClusterState => replica.clusterState, systemClock),
     waitForRevision: (revision): Promise<void> => replica.waitForRevision(revision),
@@ -65,12 +68,18 @@ export function openClusterState(
   })
   const lostRecords = mayBeAhead ? new LostRecords({ ...common, ...local, kept, unreported, isCreating }) : undefined
   const lossReporter = new LossReporter({
-    ...{ ...common, nodeId, nodeName: identity.name },
+    ...common,
+    nodeId,
+    nodeName: identity.name,
     isRestoring: (networkId) => kept.networks.has(networkId),
     reload: () => replica.reload(),
   })
   const replica: ClusterStateReplica = new ClusterStateReplica({
-    ...{ ...common, ...callbacks, lostRecords, lossReporter, kept },
+    ...common,
+    ...callbacks,
+    lostRecords,
+    lossReporter,
+    kept,
     isWithdrawn: (id) => withdrawals.has(id),
     epoch: () => identity.recoveryEpoch,
     // Only a client limits its cluster state to the networks of its own endpoints.

@@ -61,7 +61,9 @@ export function createEndpointParts(
   const searchDomains = () => upstreams.searchDomains()
   const restoredEndpoints = new RestoredEndpoints({ ...common, dataplane })
   const taken: TakenEndpoints = new TakenEndpoints({
-    ...{ ...common, ...offline, records: endpoints.allocator.records },
+    ...common,
+    ...offline,
+    records: endpoints.allocator.records,
     isInSync: async () => {
       await dataplane.settled()
       return dataplane.health().inSync
@@ -70,7 +72,13 @@ export function createEndpointParts(
   })
   const labelRules = new LabelRules(common)
   const workloads = new WorkloadManager({
-    ...{ ...common, endpoints, restoredEndpoints, taken, searchDomains, saveClusterState, ...serviceHooks },
+    ...common,
+    endpoints,
+    restoredEndpoints,
+    taken,
+    searchDomains,
+    saveClusterState,
+    ...serviceHooks,
     edge: dataplane.edge,
     labelRules,
     nodeName: common.identity.name,

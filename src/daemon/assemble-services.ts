@@ -93,7 +93,10 @@ export function assembleServiceHealth(context: Common, parts: Parts) {
     capture: (filter, onPacket) => openProbeSocket(onPacket, { info: () => {} }, filter),
   })
   const transitWatch = new TransitWatch({
-    ...{ clock, dataplane, prober: context.hostProber, causes: context.causes },
+    clock,
+    dataplane,
+    prober: context.hostProber,
+    causes: context.causes,
     onChange() {
       for (const id of clusterState.publishedServices.keys()) onFinding(id)
     },
@@ -101,7 +104,13 @@ export function assembleServiceHealth(context: Common, parts: Parts) {
   const blockedFamilies = () => transitWatch.blockedFamilies
   const answers = new HealthAnswers({ nodeId, clusterState, memberChecks, blockedFamilies, send })
   const memberWithdrawals = new MemberWithdrawals({
-    ...{ nodeId, clusterState, cluster, clock, log, memberChecks, answers },
+    nodeId,
+    clusterState,
+    cluster,
+    clock,
+    log,
+    memberChecks,
+    answers,
     isWorkloadPaused: ({ workload, tenant }) => parts.workloads.isPaused({ name: workload, tenant }),
   })
   const onHealth: ProberOptions["onHealth"] = (packet, sender, source) =>

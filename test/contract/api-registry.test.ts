@@ -60,8 +60,17 @@ describe("an instance", () => {
     expect(await get("agent/service/pg%2Fp1")).toEqual(service)
     expect(await get("agent/checks")).toEqual({
       "service:pg/p1": {
-        ...{ Node: "swarm-01", CheckID: "service:pg/p1", Name: "Service 'pg' check", Status: "critical", Notes: "" },
-        ...{ Output: "", ServiceID: "pg/p1", ServiceName: "pg", ServiceTags: ["b", "a"], Type: "ttl", Definition: {} },
+        Node: "swarm-01",
+        CheckID: "service:pg/p1",
+        Name: "Service 'pg' check",
+        Status: "critical",
+        Notes: "",
+        Output: "",
+        ServiceID: "pg/p1",
+        ServiceName: "pg",
+        ServiceTags: ["b", "a"],
+        Type: "ttl",
+        Definition: {},
       },
     })
     expect(await get("health/service/PG")).toMatchObject([{ Service: service }])

@@ -98,7 +98,10 @@ async function objectsOf(local: LocalCluster, ids: Seed["ids"], tenant: string, 
   ]
   await local.reserveAddresses({ nodeId: ids.other, add, remove: [], list: false })
   return {
-    ...{ tenant, network, endpoints, reservation },
+    tenant,
+    network,
+    endpoints,
+    reservation,
     host: await create("other", "host", { host: { expose: [] }, origin: "attach", netns: "" }),
     service: await service("labelled", { fromLabels: true }),
     userService: await service("made", {}),
@@ -141,7 +144,10 @@ export async function openWorld(from: Seed, answer = noAnswer): Promise<World> {
   const replication = new FakeReplication(SERVER_ID)
   const local = openCluster({ store, replication, clock, random: systemRandom, log: silentLog, self: SERVER_ID })
   return {
-    ...{ ...from, store, local, clock },
+    ...from,
+    store,
+    local,
+    clock,
     handler: withAccessCheck(withForwarding(local, answer), local.usesTenants),
     contextOf: (name) => ({
       peer: name && {

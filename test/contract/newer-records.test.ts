@@ -65,7 +65,10 @@ test("is streamed to a node of this version", async () => {
   const identity = { clusterId: "c", recoveryEpoch: 0 }
   const credentials = { identity: PEER, signedBy: "authority", trusts: "authority" }
   const listener = await network.listen({
-    ...{ host: "127.0.0.1", port: 0, cluster: identity, handler: clusterHandler(cluster) },
+    host: "127.0.0.1",
+    port: 0,
+    cluster: identity,
+    handler: clusterHandler(cluster),
     credentials: { ...credentials, identity: { ...PEER, role: "server" } },
   })
   const connection = await network.connect({ address: `127.0.0.1:${listener.port}`, expect: identity, credentials })
@@ -96,7 +99,8 @@ test("a cached cluster state with one has a format that older releases ignore", 
     { stateFiles, clusterId: "c", nodeId: "n", clock: systemClock, log: silentLog },
     () => ({
       ...snapshotOf(fixture.node.clusterState, null),
-      ...{ epoch: 0, networks: null },
+      epoch: 0,
+      networks: null,
     }),
   )
   const format = async () => {

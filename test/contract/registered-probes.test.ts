@@ -63,8 +63,13 @@ test("the request is sent as given, and the output has no password", async () =>
   const { output } = (await probeRegistered(target, new AbortController().signal))!
   expect(output).toBe(`HTTP POST ${url.replace("s%40cret", "xxxxx")}: 200 OK Output: fine`)
   const headers = {
-    ...{ host: "web", "x-a": "1, 2", authorization: `Basic ${btoa("me:s@cret")}`, "content-length": "60000" },
-    ...{ "user-agent": "Consul Health Check", accept: "text/plain, text/*, */*", connection: "close" },
+    host: "web",
+    "x-a": "1, 2",
+    authorization: `Basic ${btoa("me:s@cret")}`,
+    "content-length": "60000",
+    "user-agent": "Consul Health Check",
+    accept: "text/plain, text/*, */*",
+    connection: "close",
   }
   expect(seen).toEqual([{ method: "POST", path: "/a?b=c", headers, body }])
 })

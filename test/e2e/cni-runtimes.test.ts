@@ -251,7 +251,7 @@ describeAsRoot("calls of CNI runtimes", () => {
         ?.toSorted(),
     ).toEqual([ofMail!, ofWiki!].sort())
     for (const each of [app, ...dbs]) red.del(each)
-    const again = sandbox("again", { args: dbs[0].args })
+    const again = sandbox("again", { args: dbs[0]!.args })
     expect(addressOf(again)).toBe(ofMail!)
     red.del(again)
   })

@@ -45,7 +45,9 @@ describeAsRoot("reserved addresses", () => {
 
   function call(node: TestNode, what: string, name: string, network: string, ip?: string): Promise<string> {
     const input = {
-      ...{ container_id: idOf(name), container_name: name, network: { name: network, id: "1", driver: "ovl" } },
+      container_id: idOf(name),
+      container_name: name,
+      network: { name: network, id: "1", driver: "ovl" },
       network_options: { interface_name: "eth0", static_ips: ip ? [ip] : null },
     }
     return callPodmanPlugin(node, what, `/run/netns/${name}`, input)

@@ -39,7 +39,9 @@ const takeovers = (node: TestNode) => node.get<unknown[]>("takeovers")
 function podmanSetup(node: TestNode, id: string, name: string, network: string, ip?: string): Promise<string> {
   node.machine.try(`ip netns add ${id}`)
   return callPodmanPlugin(node, "setup", `/run/netns/${id}`, {
-    ...{ container_id: id, container_name: name, network: { name: network, id: "1", driver: "ovl" } },
+    container_id: id,
+    container_name: name,
+    network: { name: network, id: "1", driver: "ovl" },
     network_options: { interface_name: `${network}0`, static_ips: ip ? [ip] : null },
   })
 }

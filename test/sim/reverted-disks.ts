@@ -145,7 +145,10 @@ class RevertSimulation {
     const follow: Cluster["follow"] = (from, onBatch, onEnd, _, position) =>
       stream.subscribe(from, onBatch, onEnd, null, position)
     const replica = new ClusterStateReplica({
-      ...{ cluster: { follow }, clock: this.#clock, log: silentLog, onBatch: () => {} },
+      cluster: { follow },
+      clock: this.#clock,
+      log: silentLog,
+      onBatch: () => {},
       lostRecords: {
         begin: () => {
           hasReported = true

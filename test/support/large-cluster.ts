@@ -13,26 +13,43 @@ export async function mockLargeCluster(page: Page, node: NodeView, network: Netw
   const named = (kind: string, n: number) => `${kind}-${n}${n === 0 ? MARKUP : ""}`
   const nodes = Array.from({ length: HOSTS }, (_, n) => ({
     ...node,
-    ...{ id: `node${n}`, name: named("host", n), address: `192.168.1.${n + 1}`, leader: n === 0 },
+    id: `node${n}`,
+    name: named("host", n),
+    address: `192.168.1.${n + 1}`,
+    leader: n === 0,
     state: n === 17 ? "failed" : "alive",
   }))
   const networks = Array.from({ length: NETWORKS }, (_, k) => ({
     ...network,
-    ...{ id: `network${k}`, name: named("net", k), vni: 256 + k },
+    id: `network${k}`,
+    name: named("net", k),
+    vni: 256 + k,
     subnets: [{ subnet: `10.65.${k}.0/24`, gateway: `10.65.${k}.1` }],
     endpoints: Array.from({ length: ENDPOINTS_PER_NETWORK }, (_, n) => ({
       ...network.endpoints[0],
-      ...{ id: `endpoint${k}-${n}`, name: named("app", k * ENDPOINTS_PER_NETWORK + n), ip: `10.65.${k}.${n + 2}/24` },
+      id: `endpoint${k}-${n}`,
+      name: named("app", k * ENDPOINTS_PER_NETWORK + n),
+      ip: `10.65.${k}.${n + 2}/24`,
       network: named("net", k),
       node: named("host", (k * 7 + (n % 50) * 3) % HOSTS),
     })),
   }))
   const services = networks.flatMap(({ name, endpoints }, k) =>
     Array.from({ length: 10 }, (_, n) => ({
-      ...{ id: `service${k}-${n}`, name: `service-${n}`, network: name, vip: `10.65.${k}.254`, vip6: null },
-      ...{ ports: [{ port: 80, target: 8080, protocol: "tcp" }], publish: [], select: `label:app=${n}`, check: "tcp" },
+      id: `service${k}-${n}`,
+      name: `service-${n}`,
+      network: name,
+      vip: `10.65.${k}.254`,
+      vip6: null,
+      ports: [{ port: 80, target: 8080, protocol: "tcp" }],
+      publish: [],
+      select: `label:app=${n}`,
+      check: "tcp",
       members: endpoints.slice(n * 25, n * 25 + 25).map(({ name, node, ip }) => ({
-        ...{ name, node, ip: ip.split("/")[0], output: "its node has failed" },
+        name,
+        node,
+        ip: ip.split("/")[0],
+        output: "its node has failed",
         health: node === "host-17" ? "critical" : "passing",
       })),
     })),

@@ -76,8 +76,13 @@ export class RuleWalk {
       const members = this.#members.length
       const rules = this.#rules.size
       const weights = {
-        ...{ addRule: 6, removeRule: rules / 2, service: 2, close: this.#isClosed ? 0.5 : 20, restart: restarts },
-        ...{ addMember: HOSTS.length - members, removeMember: members - 2 },
+        addRule: 6,
+        removeRule: rules / 2,
+        service: 2,
+        close: this.#isClosed ? 0.5 : 20,
+        restart: restarts,
+        addMember: HOSTS.length - members,
+        removeMember: members - 2,
       }
       await this.#steps[this.random.weighted(weights)]()
       this.#compare()

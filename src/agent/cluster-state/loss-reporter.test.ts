@@ -34,7 +34,11 @@ afterEach(() => rmSync(dataDir, { recursive: true }))
 
 function start(log = silentLog): LossReporter {
   return new LossReporter({
-    ...{ nodeId: "c1", nodeName: "c1", clusterId: "c", clock, log },
+    nodeId: "c1",
+    nodeName: "c1",
+    clusterId: "c",
+    clock,
+    log,
     stateFiles: new StateFiles(dataDir, clock, silentLog),
     isRestoring: () => false,
     reload: () => {},

@@ -41,8 +41,16 @@ const endpoint = (id: string, nodeId: string, networkId: string, ip: string) =>
     type: "endpoint",
     id,
     value: {
-      ...{ id, nodeId, networkId, workload: id, name: id, ip: `${ip}/24`, mac: id },
-      ...{ origin: "run", state: "up", egress: null },
+      id,
+      nodeId,
+      networkId,
+      workload: id,
+      name: id,
+      ip: `${ip}/24`,
+      mac: id,
+      origin: "run",
+      state: "up",
+      egress: null,
     } as EndpointRecord,
   }) as const
 const node = (id: string, role: "client" | "server"): Change => ({
@@ -70,13 +78,18 @@ beforeEach(() => {
   }
   dataDir = mkdtempSync(join(tmpdir(), "ovl-lost-"))
   const local = {
-    ...{ nodeId: "c1", clock, log: silentLog },
+    nodeId: "c1",
+    clock,
+    log: silentLog,
     withdraw: (ids: string[]) => void withdrawn.push(...ids),
     amend: (changes: Change[]) => clusterState.applyUnversioned(changes),
   }
   kept = new KeptRecords(local)
   unreported = new UnreportedEndpoints({
-    ...{ ...local, kept, stateFiles: new StateFiles(dataDir, clock, silentLog), clusterId: "c" },
+    ...local,
+    kept,
+    stateFiles: new StateFiles(dataDir, clock, silentLog),
+    clusterId: "c",
     contact: new LeaderContact(clock, () => true),
     refusals: { add: () => {}, problems: () => [] },
     pendingRemovals: { send: async () => {}, add: () => {} },

@@ -368,7 +368,12 @@ function specOf(endpoint: EndpointRecord, serversKnow: (feature: Feature) => boo
 function updateOf(endpoint: EndpointRecord, serversKnow: (feature: Feature) => boolean): EndpointUpdate {
   const { id, state, netns, netnsId, ifname, egress, routes, ports, linkLocal, mac, owner } = endpoint
   return {
-    ...{ id, state, netns, netnsId, ifname, egress },
+    id,
+    state,
+    netns,
+    netnsId,
+    ifname,
+    egress,
     ...(routes && { routes }),
     ...(ports && { ports }),
     ...(linkLocal && { linkLocal }),

@@ -531,7 +531,10 @@ test("the watch checks nothing during the pause after a large reconcile, and cat
   let isPaused = true
   const checked: string[] = []
   const paused = new DriftWatch({
-    ...{ kernel, clock, log: silentLog, checkAll() {} },
+    kernel,
+    clock,
+    log: silentLog,
+    checkAll() {},
     namespaces: () => new Set([NS]),
     isPaused: () => isPaused,
     check: (namespaces) => checked.push(...namespaces),

@@ -12,8 +12,16 @@ import { ProbeIds } from "./probe-tools.ts"
 const NODE_3 = "3".repeat(64)
 const MACS = { from: "02:00:00:00:00:02", to: "02:00:00:00:00:01" }
 const PORT: ObservedPort = {
-  ...{ protocol: "tcp", address: null, hostPort: 8080, count: 1, family: 4, subject: "0.0.0.0:8080/tcp" },
-  ...{ tenant: "default", owner: "web", target: { to: "172.18.0.2", port: 80, device: "ovl_gwbridge" }, members: 0 },
+  protocol: "tcp",
+  address: null,
+  hostPort: 8080,
+  count: 1,
+  family: 4,
+  subject: "0.0.0.0:8080/tcp",
+  tenant: "default",
+  owner: "web",
+  target: { to: "172.18.0.2", port: 80, device: "ovl_gwbridge" },
+  members: 0,
 }
 
 /** Probes a port. `recorded` turns the nonce of a probe into the key that the kernel's records have. */

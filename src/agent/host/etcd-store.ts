@@ -98,7 +98,11 @@ export interface AttachedStore extends EtcdStore {
 export async function attachStore(url: string, options: EtcdOptions, identity: Identity): Promise<AttachedStore> {
   const { dataDir: dir, store: choice, clock, log } = options
   const opened = await openEtcdStore({
-    ...{ dir, clock, log, etcd: settingsOf(url, choice), compactAfterMs: choice?.compactAfterMs },
+    dir,
+    clock,
+    log,
+    etcd: settingsOf(url, choice),
+    compactAfterMs: choice?.compactAfterMs,
     clusterId: identity.clusterId,
     self: identity.nodeId,
     isInCluster: (store) => refusalOf(store, identity) === null,

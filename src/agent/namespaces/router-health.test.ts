@@ -35,7 +35,11 @@ function world() {
     mtu: 1500,
   })
   const health = new RouterHealth({
-    ...{ clock, kernel, routeProbes: [], connect: async () => null, causes: { find: async () => null } },
+    clock,
+    kernel,
+    routeProbes: [],
+    connect: async () => null,
+    causes: { find: async () => null },
     prober: { probe: async (_, [target]) => (state.forwards ? [{ target: target!, isLocal: false }] : []) },
     isChanging: () => state.isChanging,
   })

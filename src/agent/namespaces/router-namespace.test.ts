@@ -29,7 +29,11 @@ test.each(["isAttaching", "isReconcileDeferred"] as const)(
       return []
     })
     const options = {
-      ...{ nodeId: NODE_1, clusterState, kernel, clock: new ManualClock(), log: silentLog },
+      nodeId: NODE_1,
+      clusterState,
+      kernel,
+      clock: new ManualClock(),
+      log: silentLog,
       watching: { clock: new ManualClock(), routeProbes: [] },
       dataplane: Object.assign(dataplane, { presence: { isAttaching: () => dataplane.isAttaching } }),
     }

@@ -169,7 +169,13 @@ export class RouterPlacement {
     const { allocator } = this.#deps.endpoints
     const network = clusterState.get("networks", networkId)
     const spec: EndpointSpec = {
-      ...{ networkId, nodeId, workload: relay, name: relay, origin: "attach", egress: null, mac: null },
+      networkId,
+      nodeId,
+      workload: relay,
+      name: relay,
+      origin: "attach",
+      egress: null,
+      mac: null,
       ...(former ? { ...bareAddresses(former), takeOver: relay } : { ip: null, ip6: null }),
       ifname: OVERLAY_DEVICE,
       netns: daemonNamespaces.ensure(ns),

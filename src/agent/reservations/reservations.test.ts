@@ -37,7 +37,10 @@ function world() {
     stateFiles: new StateFiles(dataDir, clock, silentLog),
   })
   const reservations = new Reservations({
-    ...{ ...common, former, log: silentLog, random: systemRandom },
+    ...common,
+    former,
+    log: silentLog,
+    random: systemRandom,
     cluster: { reserveAddresses } as unknown as ReservationsOptions["cluster"],
     contact: new LeaderContact(clock, () => server.isUp),
   })

@@ -67,8 +67,14 @@ function world(...first: Change[]) {
     return { revision: clusterState.revision }
   }
   const checks = new MemberChecks({
-    ...{ nodeId: NODE_1, clusterState, serviceTracker, clock, log: { debug() {} } as unknown as Log },
-    ...{ cluster: { reportChecks }, checker: new Checker(clock), isAttaching: () => state.isAttaching },
+    nodeId: NODE_1,
+    clusterState,
+    serviceTracker,
+    clock,
+    log: { debug() {} } as unknown as Log,
+    cluster: { reportChecks },
+    checker: new Checker(clock),
+    isAttaching: () => state.isAttaching,
     hasNamespace: () => state.hasNamespace,
     whyPaused: () => (state.isPaused ? WORKLOAD_PAUSED : null),
     diagnostics: {

@@ -38,7 +38,12 @@ function world(count: number, saved: string[] | null = null, services = [web]) {
     send: (_, payload) => watch.receive(decodeHealth(payload)!, other.address),
   })
   const watch: PeerWatch = new PeerWatch({
-    ...{ nodeId: NODE_1, clusterState, serviceTracker, clock, transits: () => [], onFinding: () => {} },
+    nodeId: NODE_1,
+    clusterState,
+    serviceTracker,
+    clock,
+    transits: () => [],
+    onFinding: () => {},
     random: { bytes: (length: number) => new Uint8Array(length).fill(7) },
     hasServer: () => state.hasServer,
     openFile: (content) => ({
@@ -183,7 +188,12 @@ test("members whose MACs differ in the first byte are told apart", () => {
 test("a kernel without a daemon is outdated only on the networks that have got an endpoint since", () => {
   const probe = { vni: 1, source: { mac: "", ip: "" }, destination: { mac: "", ip: "" } }
   const pathWith = (red: string): PeerPath => ({
-    ...{ key: "", nodeId: NODE_2, vtep: "", port: 0, members: [], kernelProbes: new Map([[1, probe]]) },
+    key: "",
+    nodeId: NODE_2,
+    vtep: "",
+    port: 0,
+    members: [],
+    kernelProbes: new Map([[1, probe]]),
     networkIds: new Set(["red", "green", "blue", "published"]),
     newest: { probe, created: "4" },
     newestOfNetwork: new Map(Object.entries({ red, green: red, blue: "1" })),

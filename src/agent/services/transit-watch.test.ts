@@ -6,9 +6,20 @@ import { TRANSIT_PROBE_MS, TransitWatch } from "./transit-watch.ts"
 
 const TRANSIT: TransitState = { ...transitOf({ secure: false }), number: 1, families: [4], vni: 1, mtu: 1450 }
 const PORT: ServicePortState = {
-  ...{ family: 4, protocol: "tcp", address: null, hostPort: 8080, count: 1, isOpen: true, awaitsCheck: false },
-  ...{ device: TRANSIT.device, transitPort: 8080, target: 80, nodes: [], members: ["172.18.0.2"] },
-  ...{ present: [], usable: [] },
+  family: 4,
+  protocol: "tcp",
+  address: null,
+  hostPort: 8080,
+  count: 1,
+  isOpen: true,
+  awaitsCheck: false,
+  device: TRANSIT.device,
+  transitPort: 8080,
+  target: 80,
+  nodes: [],
+  members: ["172.18.0.2"],
+  present: [],
+  usable: [],
 }
 
 test("a host's members are avoided only if its probe has passed before", async () => {

@@ -11,7 +11,10 @@ async function withdraw(report: () => Promise<number>, services = [serviceRecord
   const clock = new ManualClock()
   const outcome = { isDone: false, announcements: 0, waitedMs: 0 }
   const withdrawals = new MemberWithdrawals({
-    ...{ nodeId: NODE_1, clusterState: new ClusterState(), clock, log: { info() {} } as unknown as Log },
+    nodeId: NODE_1,
+    clusterState: new ClusterState(),
+    clock,
+    log: { info() {} } as unknown as Log,
     cluster: { awaitChange: async ({ revision }) => ({ lagging: [], failed: [], revision }) },
     memberChecks: { withdraw: () => ({ services, report, end() {} }), recheck: () => ({ services, report }) },
     isWorkloadPaused: () => false,

@@ -38,7 +38,11 @@ export function onwardOf(kernel: Kernel, end: LocalEnd, frames: readonly Workloa
   const [before, after] = [packet.isForwarded ? arrival! : packet, packet].map(({ from, to }) => `${from} > ${to}`)
   const verb = packet.isForwarded ? "forwards" : arrival ? "answers" : "sends"
   return {
-    ...{ packet, device, exit, via, mac: left?.mac ?? null },
+    packet,
+    device,
+    exit,
+    via,
+    mac: left?.mac ?? null,
     detail: `${endpoint.workload} ${verb}: ${how}${before === after ? "" : `; NAT ${before} becomes ${after}`}`,
     refusal: arrival && !left ? refusalOf(kernel, end, arrival) : null,
   }

@@ -105,7 +105,15 @@ function localEnd(host: TraceHost, task: TraceTask, role: LocalEnd["role"]): Loc
   const row = observed?.fdb.find(({ mac, dst }) => (flooded ? dst === flooded : mac === peer?.mac))
   const nextHost = isOverlay ? (row?.dst ?? null) : peerIp
   return {
-    ...{ task, role, endpoint, network, peer, peerIp, netns, observed, nextHost },
+    task,
+    role,
+    endpoint,
+    network,
+    peer,
+    peerIp,
+    netns,
+    observed,
+    nextHost,
     // Each tap device of a guest is an endpoint with its own name and tap namespace, so any guest's may be the exit.
     exits:
       task.leg && isGuest(endpoint)

@@ -57,7 +57,13 @@ export function planTrace(
   const large = request.port === undefined ? [request.size ?? mtu] : []
   const { protocol = "tcp" } = request
   const plan: TracePlan = {
-    ...{ source, target: owner, network, path: "overlay", from: sides.from.ip, to, isOwnHost: false },
+    source,
+    target: owner,
+    network,
+    path: "overlay",
+    from: sides.from.ip,
+    to,
+    isOwnHost: false,
     ports: request.port === undefined ? null : { called: request.port, inner: request.port, protocol },
     sizes: [...new Set([TRACE_SIZE_MIN_BYTES, ...large])],
     hasSize: request.size !== undefined,
@@ -78,7 +84,11 @@ export function byEgress(clusterState: ClusterState, plan: TracePlan): TracePlan
   const host = [source.egress?.gateway, source.egress?.gateway6].includes(to) ? own : nodeAt(clusterState, source, to)
   const published = host && ports && publishedAt(clusterState, host, to, ports)
   return {
-    ...{ ...plan, path: "egress", from, host, target: published?.endpoint ?? null },
+    ...plan,
+    path: "egress",
+    from,
+    host,
+    target: published?.endpoint ?? null,
     ports: ports && { ...ports, inner: published?.port ?? ports.called },
     isOwnHost: host?.id === source.nodeId,
   }

@@ -26,7 +26,11 @@ function busyDevice(sourceOf: (endpoint: string) => string) {
     clock.advance(1)
   }
   const device: WireguardDevice = {
-    ...{ name: "ovl-wg", index: 1, implementation: "kernel", mergesPackets: false, ensureSettings: () => [] },
+    name: "ovl-wg",
+    index: 1,
+    implementation: "kernel",
+    mergesPackets: false,
+    ensureSettings: () => [],
     read: async () => ({ privateKey: "key", port: 4794, peers: [{ ...peer }] }),
     configure: async ({ peers }) => {
       Object.assign(peer, ...peers)
@@ -72,7 +76,11 @@ test("a session counts as ended while the device is still being written", async 
   const sync = new DeviceSync({ port: 4794, clock } as Partial<DeviceSyncOptions> as DeviceSyncOptions)
   const duringWrites: boolean[] = []
   sync.device = {
-    ...{ name: "ovl-wg", index: 1, implementation: "kernel", mergesPackets: false, ensureSettings: () => [] },
+    name: "ovl-wg",
+    index: 1,
+    implementation: "kernel",
+    mergesPackets: false,
+    ensureSettings: () => [],
     read: async () => ({ privateKey: "key", port: 4794, peers: [peer] }),
     configure: async () => void duringWrites.push(sync.hasSession("peer")),
   }

@@ -9,8 +9,19 @@ const own = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
 
 function connectionsWith(parts: Pick<NetworkConnectionsOptions, "endpoints" | "networks">, present = [own]) {
   const record = recordSchema.parse({
-    ...{ id: "1", name: own.workload, hostname: own.workload, command: [], env: [], cwd: "/", networks: [] },
-    ...{ netns: own.netns, status: "running", process: null, exitCode: null, foreground: false, created: "" },
+    id: "1",
+    name: own.workload,
+    hostname: own.workload,
+    command: [],
+    env: [],
+    cwd: "/",
+    networks: [],
+    netns: own.netns,
+    status: "running",
+    process: null,
+    exitCode: null,
+    foreground: false,
+    created: "",
   })
   return new NetworkConnections({
     ...parts,

@@ -94,7 +94,11 @@ test("inspect shows what is readable without a key, and everything with it", asy
   const shown = async (...options: string[]) =>
     JSON.parse((await ovl(["backup", "inspect", file, "--json", ...options], world())).stdout)
   expect(await shown()).toEqual({
-    ...{ file, sealedWith: "key", size: expect.any(Number), cluster, revision: 2 },
+    file,
+    sealedWith: "key",
+    size: expect.any(Number),
+    cluster,
+    revision: 2,
     time: expect.any(String),
   })
   expect(await shown("--passphrase-file", key)).toMatchObject({ cluster, revision: 2, nodes: 1, networks: 0, keys: 0 })

@@ -42,7 +42,9 @@ export function withNames(endpoint: EndpointRecord, names: EndpointNames, name =
   const hasAliases = aliasesOf(endpoint).join() === aliasesOf(names).join()
   if (isSameName && isSameOwner && hasAliases) return labelled
   return {
-    ...{ ...unnamed, workload, name },
+    ...unnamed,
+    workload,
+    name,
     ...(aliases.length > 0 ? { aliases } : {}),
     ...(moreAliases ? { moreAliases } : {}),
     ...(owner ? { owner } : {}),

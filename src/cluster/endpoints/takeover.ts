@@ -122,7 +122,13 @@ export function takeoverRecords(
     ...reservations.map((each) => ({ ...each, workload: each.container, mac: macOfAddress(each.addresses[0]!) })),
   ]
   return lost.map(({ id, networkId, nodeId, workload, addresses, mac }) => ({
-    ...{ id, networkId, nodeId, workload, addresses, mac, created },
+    id,
+    networkId,
+    nodeId,
+    workload,
+    addresses,
+    mac,
+    created,
     network: readRecord(store, "networks", networkId)?.name ?? networkId,
     node: nodeName(store, nodeId),
     by: nodeName(store, by),

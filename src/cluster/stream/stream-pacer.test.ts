@@ -36,7 +36,9 @@ function open(count = UNPACED_STREAMS_MAX + 1, select = (all: ChangeBatch) => al
       stream.push(select(received))
     }
     const receiver = {
-      ...{ nodeId: `n${n}`, networks: n === 0 ? [RED] : [], revision: 1 },
+      nodeId: `n${n}`,
+      networks: n === 0 ? [RED] : [],
+      revision: 1,
       receive: (located) => push(located.batch),
       receiveHeld: push,
     } satisfies Receiver

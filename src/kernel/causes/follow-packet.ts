@@ -57,7 +57,9 @@ export function neighbourStopOf(ruleset: Ruleset, neighbour: string, device: str
     const ofArp = {
       ...Object.fromEntries(HEADERS.filter((each) => each !== "arp").map((each) => [each, null])),
       ...(isAnswer ? { iif: device, iifname: device } : { oif: device, oifname: device }),
-      ...{ protocol: "arp", l4proto: null, "arp operation": isAnswer ? "reply" : "request" },
+      protocol: "arp",
+      l4proto: null,
+      "arp operation": isAnswer ? "reply" : "request",
       [isAnswer ? "arp saddr ip" : "arp daddr ip"]: neighbour,
     }
     // conntrack does not track neighbour discovery.
@@ -101,12 +103,23 @@ function fieldsOf({ packet, way, arrival, exit }: FollowedPacket, chain: Chain, 
   }
   return {
     ...Object.fromEntries(HEADERS.filter((each) => each !== ip && each !== header).map((each) => [each, null])),
-    ...{ iif, iifname: iif, oif, oifname: oif },
+    iif,
+    iifname: iif,
+    oif,
+    oifname: oif,
     // A device that is not known is still not the loopback device.
-    ...{ "not iif": "lo", "not iifname": "lo" },
-    ...{ nfproto: isIpv4 ? "ipv4" : "ipv6", protocol: ip, l4proto, [isIpv4 ? "ip protocol" : "ip6 nexthdr"]: l4proto },
-    ...{ [`${ip} saddr`]: from ?? undefined, [`${ip} daddr`]: ["0.0.0.0", "::"].includes(to) ? undefined : to },
-    ...{ [`${header} dport`]: port, "th dport": port, [`${header} sport`]: sourcePort, "th sport": sourcePort },
+    "not iif": "lo",
+    "not iifname": "lo",
+    nfproto: isIpv4 ? "ipv4" : "ipv6",
+    protocol: ip,
+    l4proto,
+    [isIpv4 ? "ip protocol" : "ip6 nexthdr"]: l4proto,
+    [`${ip} saddr`]: from ?? undefined,
+    [`${ip} daddr`]: ["0.0.0.0", "::"].includes(to) ? undefined : to,
+    [`${header} dport`]: port,
+    "th dport": port,
+    [`${header} sport`]: sourcePort,
+    "th sport": sourcePort,
     ...((chain.prio ?? 0) > IP_PRIORITY.raw || isRouted ? tracking : {}),
     "fib daddr type": way === "output" ? undefined : isForHost ? "local" : "unicast",
   }

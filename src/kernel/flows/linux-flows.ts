@@ -107,7 +107,10 @@ function* flowsOf({ verdict, family, fastPath, opened, seen }: Dump): Generator<
     done.add(hex)
     const protocol = NAMES.get(number) ?? String(number)
     yield {
-      ...{ key: fastPath ? `${verdict} ${hex} ${fastPath}` : `${verdict} ${hex}`, verdict, family, protocol },
+      key: fastPath ? `${verdict} ${hex} ${fastPath}` : `${verdict} ${hex}`,
+      verdict,
+      family,
+      protocol,
       source: ipText(key.subarray(0, bytes)),
       destination: ipText(key.subarray(bytes, 2 * bytes)),
       port: protocol === "tcp" || protocol === "udp" ? key.readUInt16BE(2 * bytes + 4) : null,

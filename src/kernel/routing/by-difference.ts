@@ -86,7 +86,9 @@ function ownRules(socket: NetlinkSocket, family: Family): OwnRule[] {
 export function ruleSpecOf(found: rule.Rule, family: Family): OwnRule {
   const { table, priority, device, source, dst, mark, mask, udpSourcePorts, suppressPrefix, protocol } = found
   return {
-    ...{ family, table, priority },
+    family,
+    table,
+    priority,
     ...(device && { device }),
     ...(source && { source }),
     ...(dst && { dst }),

@@ -59,7 +59,11 @@ export function desiredServicePorts(tracked: TrackedService, view: PortsView): S
       const takenPorts = view.takenPorts(mapping)
       const isOpen = takenPorts.length < count
       return {
-        ...{ family, protocol, hostPort, count, address: translatedAddress(address, view.transit) },
+        family,
+        protocol,
+        hostPort,
+        count,
+        address: translatedAddress(address, view.transit),
         ...(service.publishFrom && { publishFrom: service.publishFrom }),
         isOpen,
         ...(isOpen && takenPorts.length > 0 && { takenPorts }),

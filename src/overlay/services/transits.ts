@@ -88,7 +88,13 @@ export function desiredTransit(clusterState: ClusterState, transit: Transit, nee
   const mtu = networkMtu(clusterState, transitNetwork(transit), nodeId)
   const state = { ...transit, number, vni, mtu, families }
   const network = {
-    ...{ networkId: id, netns: hiddenNamespace(id), vni, vtep, port: vxlanPortOf(transit), mtu, peers },
+    networkId: id,
+    netns: hiddenNamespace(id),
+    vni,
+    vtep,
+    port: vxlanPortOf(transit),
+    mtu,
+    peers,
     bridge: { mac: bridgeMac(id, nodeId), addresses: [] },
     vxlan: { mac: vxlanMac(id, nodeId) },
     ipv6: false,

@@ -139,7 +139,15 @@ function peerOf(clusterState: ClusterState, own: OwnFacts, node: NodeRecord, sha
   const isLimited = node.tenants != null
   const isDetoured = faults.some((fault) => fault.tunnel) || isTunnelled(clusterState, { secure: false }, self, node)
   return {
-    ...{ id, name, address, candidates, isServer, isLimited, tunnel, findsPath, mtu },
+    id,
+    name,
+    address,
+    candidates,
+    isServer,
+    isLimited,
+    tunnel,
+    findsPath,
+    mtu,
     underlayMtu: node.underlayMtu,
     interfaces: [address, ...(node.addresses ?? [])],
     reachedAt: candidates.includes(guess) ? guess : (candidates[0] ?? null),

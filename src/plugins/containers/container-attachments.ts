@@ -155,7 +155,9 @@ function rememberAddresses(
   // A fixed address is remembered under the first of `names`, because a takeover of the address asks for that name.
   const name = (fixed ? undefined : uniqueName) ?? names[0] ?? owner.id
   former.remember({
-    ...{ networkId: endpoint.networkId, containerId: owner.id, name },
+    networkId: endpoint.networkId,
+    containerId: owner.id,
+    name,
     manager: isOfPodman({ owner, netns }) ? "podman" : null,
     addresses: addressesOf(endpoint).map(bareIp),
     fixed,

@@ -52,7 +52,15 @@ function Page({ logOut }: { logOut(why: Failure | null): void }) {
   }, [])
   if (!cluster)
     return <p class="empty loading">{connected ? "Loading" : "The daemon does not answer. Trying again."}</p>
-  return <Frame {...{ cluster, activity, follower, connected }} logOut={() => logOut(null)} />
+  return (
+    <Frame
+      cluster={cluster}
+      activity={activity}
+      follower={follower}
+      connected={connected}
+      logOut={() => logOut(null)}
+    />
+  )
 }
 
 interface FrameProps extends Pick<View, "cluster" | "activity" | "connected"> {

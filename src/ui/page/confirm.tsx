@@ -135,7 +135,7 @@ function Dialog({ action, onChange, onClose }: DialogProps) {
           </footer>
         </div>
       ) : (
-        <ActionForm {...{ action, request, onChange, onDone }} onClose={close} />
+        <ActionForm action={action} request={request} onChange={onChange} onDone={onDone} onClose={close} />
       )}
     </dialog>
   )

@@ -83,7 +83,12 @@ export function endpointRows(
     const workload = workloadOf(endpoint)
     if (workload) unlisted.delete(workload)
     return {
-      ...{ id, name, network, node, labels: labelsText(labels), selection: { kind: "endpoint", name, network } },
+      id,
+      name,
+      network,
+      node,
+      labels: labelsText(labels),
+      selection: { kind: "endpoint", name, network },
       addresses: [...new Set([ip, ip6].flatMap((each) => each?.split("/")[0] ?? []))].join(", "),
       ports: formatPublished(ports),
       services: (memberships.get(memberKey(network, name)) ?? []).map(({ service }) => service.own!.name).join(", "),
@@ -98,7 +103,14 @@ export function endpointRows(
 function workloadRow(workload: WorkloadView): EndpointRow {
   const { id, name, node, networks, command } = workload
   return {
-    ...{ id, name, node, network: networks[0] ?? "", addresses: "", ports: "", labels: "", services: "" },
+    id,
+    name,
+    node,
+    network: networks[0] ?? "",
+    addresses: "",
+    ports: "",
+    labels: "",
+    services: "",
     status: statusOfWorkload(workload),
     selection: { kind: "workload", name, node },
     more: [...networks, ...command].join(" "),

@@ -66,7 +66,10 @@ export function updateRequest(changed: Values): ServiceUpdate {
   if (changed.vip !== undefined && vip === undefined) throw refusal("A service needs an address.")
   if (surplus.length > 0) throw refusal("A service has at most two addresses.", "Give one of each family.")
   return {
-    ...{ ports: listIn(changed.port), publish: listIn(changed.publish), vip, vip6 },
+    ports: listIn(changed.port),
+    publish: listIn(changed.publish),
+    vip,
+    vip6,
     select: changed.select,
     check: changed.check,
     intervalMs: durationIn(changed.interval),

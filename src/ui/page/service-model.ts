@@ -65,13 +65,19 @@ function ownService(own: ServiceView): Service {
   const { name, network, vip, vip6, ports, publish } = own
   const members = own.members.map(
     (member): Member => ({
-      ...{ name: member.name, node: member.node, address: member.ip, checks: [] },
+      name: member.name,
+      node: member.node,
+      address: member.ip,
+      checks: [],
       ...ownHealth(member),
       selection: { kind: "endpoint", name: member.name, network },
     }),
   )
   return {
-    ...{ title: `${name}.${network}`, selection: { kind: "service", name, network }, tags: [], own },
+    title: `${name}.${network}`,
+    selection: { kind: "service", name, network },
+    tags: [],
+    own,
     addresses: [...new Set([vip, vip6 ?? vip])],
     ports: ports.map(formatServicePort),
     published: publish.map(formatPortMapping),
@@ -91,13 +97,20 @@ function registeredServices({ instances, checks }: Registry): Service[] {
   const memberOf = ({ Node, Address, ServiceID, ServiceName, ServiceAddress }: RegistryInstance): Member => {
     const own = [...(byOwner.get(`${Node}\n${ServiceID}`) ?? []), ...(byOwner.get(`${Node}\n`) ?? [])]
     return {
-      ...{ name: ServiceID, node: Node, address: ServiceAddress || Address, checks: own },
+      name: ServiceID,
+      node: Node,
+      address: ServiceAddress || Address,
+      checks: own,
       ...registeredHealth(own),
       selection: { kind: "registry", name: ServiceName },
     }
   }
   return [...Map.groupBy(instances, ({ ServiceName }) => ServiceName)].map(([name, same]) => ({
-    ...{ title: name, selection: { kind: "registry", name }, addresses: [], published: [], own: null },
+    title: name,
+    selection: { kind: "registry", name },
+    addresses: [],
+    published: [],
+    own: null,
     ports: [...new Set(same.flatMap(({ ServicePort }) => (ServicePort ? String(ServicePort) : [])))],
     tags: [...new Set(same.flatMap(({ ServiceTags }) => ServiceTags))],
     ...withState(same.map(memberOf)),

@@ -190,7 +190,7 @@ export function ServiceDetails({ view, service }: { view: View; service: Service
         rows={members}
         columns={MEMBER_COLUMNS}
         keyOf={({ node, name }: Member) => `${node} ${name}`}
-        actions={own ? (member: Member) => <DrainMember {...{ view, service, member }} /> : undefined}
+        actions={own ? (member: Member) => <DrainMember view={view} service={service} member={member} /> : undefined}
         pageRows={MEMBER_PAGE_ROWS}
       />
       {own && <h3>On the command line</h3>}
@@ -215,7 +215,7 @@ export function Memberships({ view, endpoint: { network, name } }: { view: View;
             </div>
             {member.reason}
           </div>
-          <DrainMember {...{ view, service, member }} />
+          <DrainMember view={view} service={service} member={member} />
         </div>
       ))}
     </div>

@@ -67,11 +67,13 @@ export function Table<Row>(props: TableProps<Row>) {
         <Search label={`Search ${noun}s`} value={search} onValue={(q) => set({ q }, "replace")} />
         {columns.map(
           (column, at) =>
-            column.isChoice && <Filter key={column.title} {...{ column, all, at, set }} chosen={wanted[at]!} />,
+            column.isChoice && (
+              <Filter key={column.title} column={column} all={all} at={at} set={set} chosen={wanted[at]!} />
+            ),
         )}
         <span class="count">{matching}</span>
       </div>
-      <Grid {...{ table: props, shown, sort, set }} />
+      <Grid table={props} shown={shown} sort={sort} set={set} />
       {found.length === 0 && <p class="empty">No {noun} matches.</p>}
       {pages > 1 && (
         <div class="pager">

@@ -37,7 +37,14 @@ export function useView({
   const listed = workloads.value?.workloads ?? []
   const reports = reportsOf(cluster, activity)
   return {
-    ...{ cluster, connected, activity, changes, draw, workloads, registry, services },
+    cluster,
+    connected,
+    activity,
+    changes,
+    draw,
+    workloads,
+    registry,
+    services,
     workloadOf: useMemo(() => workloadFinder(listed), [workloads.value]),
     memberships: useMemo(() => membershipsOf(services), [services]),
     causes: causesOf({ tenant, reports, nodes, services, endpoints, lab, workloads: listed }),

@@ -20,7 +20,11 @@ function world() {
   const edge = { isCurrent: true, setContainer: (): boolean => edge.isCurrent }
   const start = ({ mayRemove } = { mayRemove: true }) => {
     const started = new ContainerPorts({
-      ...{ nodeId: NODE_1, clusterState, edge, clock: new ManualClock(), kernel: { containerPorts: kernel } },
+      nodeId: NODE_1,
+      clusterState,
+      edge,
+      clock: new ManualClock(),
+      kernel: { containerPorts: kernel },
       scheduler: { attempt: (_, step) => tryOr(undefined, step), report() {}, mayRemove },
     })
     started.beginPass({ kind: "full", namespaces: new Set(), endpoints: [], withHost: true })

@@ -26,7 +26,10 @@ function redirected(rulesVersion: number | null) {
   const reads = cleanup.use(spyOn(OwnedTable.prototype, "matches").mockReturnValue(true))
   const writes = cleanup.use(spyOn(OwnedTable.prototype, "ensure").mockReturnValue(true))
   const redirects = new DnsRedirects({
-    ...{ nodeId: NODE_1, clusterState: new ClusterState(), clock, log: silentLog },
+    nodeId: NODE_1,
+    clusterState: new ClusterState(),
+    clock,
+    log: silentLog,
     stateFiles: new StateFiles(dataDir, clock, silentLog),
     kernel: { identify: () => "4:1", rulesVersion: () => state.rulesVersion },
   })

@@ -61,7 +61,11 @@ export class AddressLeases {
     const { networkId } = endpoint
     const addresses = addressesOf(endpoint).map(bareIp)
     this.#c.former.remember({
-      ...{ networkId, addresses, containerId: container.Id, name: container.Name, manager: PROGRAM },
+      networkId,
+      addresses,
+      containerId: container.Id,
+      name: container.Name,
+      manager: PROGRAM,
       fixed: hasChosen(container, addresses),
       restarts: hasRestartPolicy(container),
     })

@@ -148,7 +148,11 @@ export class LocalContainers {
       if (network === DEFAULT_NETWORK || shown.EndpointID === "") continue
       const { isOvl, isOfSwarm, internal } = await this.#network(shown.NetworkID)
       attachments.push({
-        ...{ dockerNetwork: shown.NetworkID, dockerEndpoint: shown.EndpointID, network, internal, isOfSwarm },
+        dockerNetwork: shown.NetworkID,
+        dockerEndpoint: shown.EndpointID,
+        network,
+        internal,
+        isOfSwarm,
         priority: shown.GwPriority ?? 0,
         gateways: gatewaysOf(shown, isOvl, internal),
         links: new Map(shown.Links?.map(parseLink)),

@@ -61,7 +61,7 @@ function draw(
   const labelSize = () => ({ width: 80, height: 40 })
   return {
     graph,
-    parts: partsOf(graph).map((part) => ({ ...part, ...{ layout: layOut({ ...part, labelSize, widthMax }) } })),
+    parts: partsOf(graph).map((part) => ({ ...part, layout: layOut({ ...part, labelSize, widthMax }) })),
   }
 }
 

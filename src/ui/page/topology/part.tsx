@@ -49,7 +49,9 @@ export function Part({ part, view, marks, ways, room }: PartProps) {
   const workloadBox = (workload: Workload) => (
     <WorkloadBox
       key={workload.name}
-      {...{ workload, view, marks }}
+      workload={workload}
+      view={view}
+      marks={marks}
       lines={part.lines}
       isReached={reached.has(boxId("workload", workload.name))}
       rect={layout.boxes.get(boxId("workload", workload.name))!}

@@ -77,7 +77,9 @@ export function Topology({ view, tracer }: { view: View; tracer: Tracer }) {
           <p class="empty">{all.length === 0 ? "There is no workload yet." : "No workload matches."}</p>
         )}
         {room.full > 0 &&
-          partsOf(graph).map((part) => <Part key={part.boxes[0]!.id} {...{ part, view, marks, ways, room }} />)}
+          partsOf(graph).map((part) => (
+            <Part key={part.boxes[0]!.id} part={part} view={view} marks={marks} ways={ways} room={room} />
+          ))}
       </section>
       <Ended view={view} network={network} />
       {tracer.traced && <Steps trace={tracer.traced} tracer={tracer} steps={steps} onStep={setAt} />}
