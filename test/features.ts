@@ -133,7 +133,7 @@ export const FEATURES: readonly Feature[] = [
   }),
   feature(
     "help and settings",
-    "e2e/bad-input, src/cli/commands/explain, src/cli/commands/completion, e2e/shells, src/cli/commands/config",
+    "e2e/bad-input, src/cli/commands/help/explain, src/cli/commands/help/completion, e2e/shells, src/cli/commands/config/config",
     { commands: "version, explain, completion, config", pages: "operate/configuration" },
   ),
   feature("all of them in random order", "chores/walk"),

@@ -5,7 +5,7 @@ import { KvClient } from "../client/kv.ts"
 import { ENDPOINT, NODE, RED, STATUS, TOKEN, WORKLOAD } from "./commands/fixtures.ts"
 import { type Command, nameOf } from "./command.ts"
 import { COMMANDS } from "./all-commands.ts"
-import { doctorText } from "./commands/doctor.ts"
+import { doctorText } from "./commands/diagnostics/doctor.ts"
 import { styleFor } from "./render/style.ts"
 import { callsOf, type FakeWorld, ovl } from "./testing.ts"
 

@@ -4,7 +4,7 @@ import { LAB_OPTIONS } from "../../lab/options.ts"
 import { controlOf, LAB_WORKLOADS } from "../../lab/workload-options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { usageError } from "../../usage-error.ts"
-import { LOG_OPTIONS } from "../logs.ts"
+import { LOG_OPTIONS } from "../workload/logs.ts"
 
 /** A longer line is broken, so that a log without line ends is not collected in memory. */
 const LINE_MAX_CHARS = 65_536

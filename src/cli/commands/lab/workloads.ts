@@ -3,7 +3,7 @@ import { forEachName } from "../../for-each-name.ts"
 import { variableOfLab } from "../../lab/fault-options.ts"
 import { LAB_OPTIONS } from "../../lab/options.ts"
 import { controlOf, LAB_WORKLOADS, noWaitOption } from "../../lab/workload-options.ts"
-import { SIGNAL_OPTION } from "../kill.ts"
+import { SIGNAL_OPTION } from "../workload/kill.ts"
 
 export const labKill = defineCommand({
   path: ["lab", "kill"],

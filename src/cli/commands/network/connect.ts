@@ -1,6 +1,6 @@
 import { defineCommand } from "../../command.ts"
 import { withProgress } from "../../render/progress.ts"
-import { egressOption, INTERFACE_OPTIONS, warnIfNoEgress } from "../attach.ts"
+import { egressOption, INTERFACE_OPTIONS, warnIfNoEgress } from "../workload/attach.ts"
 
 export const networkConnect = defineCommand({
   path: ["network", "connect"],

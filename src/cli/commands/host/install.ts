@@ -1,0 +1,274 @@
+import { isAbsolute, join, resolve } from "node:path"
+import { OvlError } from "../../../base/errors.ts"
+import { EMBEDDED, requireSameStore } from "../../../model/store/store-url.ts"
+import { defineCommand } from "../../command.ts"
+import type { Context } from "../../context.ts"
+import { ignoredOptions } from "../../daemon/ignored-options.ts"
+import { type TokenSource, tokenSource } from "../../daemon/join-token.ts"
+import {
+  checkDaemonOptions,
+  checkJoin,
+  checkKvPrefix,
+  DAEMON_OPTIONS,
+  JOIN_OPTIONS,
+  KV_PREFIX_OPTION,
+  splitServers,
+} from "../../daemon/options.ts"
+import { PASSWORD_VARIABLE } from "../../daemon/store-options.ts"
+import { type OptionTable, type OptionValues, NO_CONFIG_KEY } from "../../option.ts"
+import { requireRoot } from "../../preconditions.ts"
+import { fileLines, rootOf } from "../../install/file-lines.ts"
+import type { Installed, InstallOptions, ServiceState } from "../../install/install.ts"
+import type { Start } from "../../install/unit-arguments.ts"
+import { usageError } from "../../usage-error.ts"
+
+const OPTIONS = {
+  "dry-run": { kind: "flag", config: NO_CONFIG_KEY, description: "Show what would be done, and change nothing" },
+  prefix: {
+    kind: "text",
+    value: "DIR",
+    default: "/usr/local",
+    description: "Install the program into bin below this directory",
+  },
+  root: {
+    kind: "text",
+    value: "DIR",
+    config: NO_CONFIG_KEY,
+    description: "Install below this directory and start nothing, for building images",
+  },
+  "no-start": { kind: "flag", description: "Start the service at the next boot, not now" },
+  force: {
+    kind: "flag",
+    short: "f",
+    config: NO_CONFIG_KEY,
+    description: "Replace existing files that `ovl install` did not write",
+  },
+  "default-network": {
+    kind: "list",
+    value: "NAME",
+    config: NO_CONFIG_KEY,
+    description:
+      "With `cni`: the network of containers that name none, or `none`; a second one is for containerd's max_conf_num = 2. Without it the choice stays, at first the oldest network that is not a tenant's",
+  },
+  ...JOIN_OPTIONS,
+  ...DAEMON_OPTIONS,
+  "kv-prefix": KV_PREFIX_OPTION,
+} as const satisfies OptionTable
+
+type InstallContext = Pick<Context, "io" | "settings" | "origins" | "sources" | "warn" | "warnIgnored" | "now"> & {
+  options: OptionValues<typeof OPTIONS>
+  arguments: { words: string[] }
+}
+
+export const install = defineCommand({
+  path: ["install"],
+  task: "Nodes",
+  summary: "Install this program as a systemd service and start it",
+  details:
+    "Copies the program, writes a unit that runs `serve` or `join` with the options given here, configures systemd-networkd, udev and NetworkManager to ignore ovl's interfaces, orders managers of containers and guests after the service, and writes a configuration file if there is none. Files written or changed by others are kept and listed. Run again, it repairs or upgrades the installation; without arguments it keeps those of the last time. Where the deb or the rpm is installed, the service runs its /usr/bin/ovl, and no program is copied unless --prefix is given. `ovl uninstall` reverts it. The token of a first join is stored in a file that only root can read, until the node has joined. On a host without systemd, everything else is installed.",
+  examples: [
+    { what: "The first host", line: "sudo ovl install serve --advertise 192.168.1.51" },
+    {
+      what: "Every other host, with a token that `ovl token create --join-only` printed",
+      line: "sudo ovl install join 192.168.1.51 --token-file token",
+    },
+    { what: "Show what it would do", line: "ovl install --dry-run" },
+    { what: "Let CNI runtimes, such as containerd and Nomad, use the networks", line: "sudo ovl install cni" },
+    { what: "Choose the network that they take by default", line: "sudo ovl install cni --default-network red" },
+    { what: "Let Podman use the networks", line: "sudo ovl install podman" },
+    { what: "Into the file tree of an image", line: "ovl install join 192.168.1.51 --root /tmp/image" },
+  ],
+  arguments: {
+    words: {
+      name: "serve|join SERVER",
+      description:
+        "How the service starts: as the first server of a new cluster, or joining one. `cni` or `podman` instead installs no service, but lets container runtimes use the networks",
+      optional: true,
+      takes: "many",
+      suggests: ["serve", "join", "cni", "podman"],
+    },
+  },
+  options: OPTIONS,
+  async run(context) {
+    const [runtime, ...more] = context.arguments.words
+    if (runtime !== "cni") context.warnIgnored(["default-network"], "it is an option of `ovl install cni`")
+    if ((runtime === "cni" || runtime === "podman") && more.length === 0) {
+      const unused = Object.keys(OPTIONS).filter((name) => !["dry-run", "root", "default-network"].includes(name))
+      context.warnIgnored(unused, `install ${runtime} installs no service and replaces no file of others`)
+      const { installRuntime } = await import("../../install/runtime-commands.ts")
+      return installRuntime(context, runtime, runtime === "cni" ? context.options["default-network"] : [])
+    }
+    const request = await installRequest(context)
+    const { install: installFiles } = await import("../../install/install.ts")
+    const done = await installFiles(request)
+    const { start, dryRun } = request
+    const { files, service, notices: remarks } = done
+    context.writeResult({ files, service, remarks, start, dryRun }, () => fileLines(done.files, dryRun))
+    for (const notice of [...done.notices, ...serviceNotices(done, start, dryRun)]) context.notice(notice)
+    if (service === "started" && start[0] === "serve" && !dryRun)
+      context.notice(
+        "next: `ovl node add [--server] USER@HOST...` installs ovl on further hosts by SSH, and joins them",
+      )
+  },
+})
+
+/** Checks the options and the host. Errors: of kind usage, not_root, lab_inside, install_record_corrupt. */
+async function installRequest(context: InstallContext): Promise<InstallOptions> {
+  const { options, settings, io, origins, arguments: args } = context
+  checkOptions(context)
+  const root = rootOf(options.root, io.cwd())
+  const dryRun = options["dry-run"]
+  if (root === "" && !dryRun) {
+    requireRoot(io, "install", "to write to /etc and /usr")
+    const { refuseOnLabHost } = await import("../../../lab/lock.ts")
+    refuseOnLabHost("install", "it shares the machine's file system")
+  }
+  const { unitArguments } = await import("../../install/unit-arguments.ts")
+  const { readManifest } = await import("../../install/manifest.ts")
+  const { ownProgram, resumes } = await import("../../install/install.ts")
+  const { isPackageInstalled, PACKAGED_PROGRAM } = await import("../../install/installed-files.ts")
+  const { systemdOf } = await import("../../install/systemd.ts")
+  const { runningDaemon } = await import("../../../agent/host/run-dir.ts")
+  const dataDir = resolve(io.cwd(), options["data-dir"])
+  const runDir = resolve(io.cwd(), settings.runDir)
+  const before = readManifest(root)
+  const isNode = root === "" && resumes(dataDir) && !(await joinsAgain(context, dataDir))
+  const start = unitArguments({
+    words: args.words,
+    values: { ...options, "run-dir": settings.runDir, config: settings.config },
+    origins,
+    cwd: io.cwd(),
+    resumes: isNode,
+    before: before?.start ?? null,
+  })
+  const systemd = systemdOf(io)
+  const token = start.joins ? tokenSource(origins, options.token, options["token-file"]) : null
+  if (start.joins) checkToken(start.servers, token, { isStaged: root !== "", storesToken: root === "" && systemd.runs })
+  const isUnchanged = args.words.length === 0 && before !== null && start.words.join(" ") === before.start.join(" ")
+  if (isUnchanged) await warnAboutKeptArguments(context, start)
+  else await warnAboutNewArguments(context, start, isNode ? dataDir : null)
+  const isPackagePrefix = origins.prefix === "default" || join(options.prefix, "bin/ovl") === PACKAGED_PROGRAM
+  const usesPackage = isPackagePrefix && isPackageInstalled(root)
+  return {
+    root,
+    prefix: options.prefix,
+    program: usesPackage ? null : ownProgram(),
+    start: start.words,
+    dataDir: isUnchanged ? before.dataDir : dataDir,
+    runDir: isUnchanged ? before.runDir : runDir,
+    token: token !== null && systemd.runs && !dryRun ? await readToken(context, token) : null,
+    force: options.force,
+    dryRun,
+    startNow: !options["no-start"],
+    systemd,
+    runningDaemon: () => runningDaemon(runDir),
+  }
+}
+
+/** Reads the token, and refuses a preshared one that the service could not use. */
+async function readToken(context: InstallContext, source: TokenSource): Promise<string> {
+  const { presharedTokenOf } = await import("../../daemon/first-token.ts")
+  const token = source.read(context.io)
+  presharedTokenOf(token, context.options.founder, context.now())
+  return token
+}
+
+/**
+ * Whether `install join` was given a token for a server that `raft recover` has left out of its cluster. The service
+ * then gets the token as for a first join.
+ */
+async function joinsAgain({ arguments: args, options, origins }: InstallContext, dataDir: string): Promise<boolean> {
+  const [verb, servers] = args.words
+  if (verb !== "join" || tokenSource(origins, options.token, options["token-file"]) === null) return false
+  const { loadIdentity } = await import("../../../agent/host/identity.ts")
+  const { isSeparatedFrom } = await import("../../../daemon/recovery/left-behind.ts")
+  const identity = loadIdentity(dataDir)
+  return identity !== null && (await isSeparatedFrom(identity, splitServers(servers)))
+}
+
+function checkOptions({ options, origins, sources }: InstallContext): void {
+  checkDaemonOptions({ origins, sources }, options)
+  if (options["store-user"] !== undefined && options["store-password-file"] === undefined)
+    throw usageError(
+      "option_missing",
+      `install --store-user: --store-password-file is missing; the service does not get ${PASSWORD_VARIABLE}`,
+      "write the password into a file that only root can read",
+    )
+  checkKvPrefix(options["kv-prefix"], sources)
+  if (!isAbsolute(options.prefix))
+    throw usageError(
+      "option_value_invalid",
+      `${sources.prefix ?? "--prefix"}: "${options.prefix}" is not an absolute path`,
+      "such as /usr/local",
+    )
+}
+
+async function warnAboutKeptArguments(context: InstallContext, { words }: Start): Promise<void> {
+  const { PASSED_OPTIONS } = await import("../../install/unit-arguments.ts")
+  const why = "the service keeps its arguments unless serve or join is given"
+  context.warnIgnored(["token", "token-file"], why)
+  for (const name of Object.keys(PASSED_OPTIONS)) {
+    const isMissing = context.origins[name] === "variable" && !words.some((word) => word.startsWith(`--${name}=`))
+    if (isMissing && name !== "config") context.warn(`${context.sources[name]} has no effect: ${why}`)
+  }
+}
+
+/** Warns about arguments that will have no effect. `dataDir` is null unless the service resumes an existing node. */
+async function warnAboutNewArguments(context: InstallContext, start: Start, dataDir: string | null): Promise<void> {
+  const { options, origins } = context
+  const mode = start.words[0] === "serve" ? "serve" : "join"
+  const { loadIdentity } = await import("../../../agent/host/identity.ts")
+  const known = dataDir === null ? null : loadIdentity(dataDir)
+  if (known?.role === "server" && options.store !== undefined) requireSameStore(known.store ?? EMBEDDED, options.store)
+  const node = known ?? { role: mode === "serve" || options.server ? "server" : "client" }
+  for (const warning of ignoredOptions({ mode, options, origins }, node)) context.warn(warning)
+  if (known === null && mode === "join" && origins["kv-prefix"] === "variable")
+    context.warn("--kv-prefix has no effect: a node that joins takes the prefix of its cluster")
+  if (known === null) return
+  const why = "this host is a node already, and the service starts with its data; to join anew, run `ovl leave` first"
+  context.warnIgnored(["token", "token-file", "founder"], why)
+  if (start.servers.length > 0) context.warn(`SERVER has no effect: ${why}`)
+}
+
+/**
+ * Checks the token and the servers of a join. An image must not get a token, and without systemd no token is required,
+ * because no service would use it.
+ */
+function checkToken(
+  servers: readonly string[],
+  token: TokenSource | null,
+  { isStaged, storesToken }: { isStaged: boolean; storesToken: boolean },
+): void {
+  if (isStaged && token !== null)
+    throw new OvlError("token_staged", "install --root: an image must not contain a join token", {
+      hint: "leave it out; put a token into /etc/ovl/join-token (mode 0600) of each host before its first start",
+    })
+  checkJoin({ servers, hasToken: token !== null || !storesToken }, "install join")
+}
+
+const STATES: Record<ServiceState, string> = {
+  started: "ovl.service was started, and starts at each boot",
+  restarted: "ovl.service was restarted; workloads kept running",
+  running: "ovl.service is running",
+  enabled: "ovl.service starts at the next boot; systemctl start ovl starts it now",
+  "not started": "ovl.service starts at the next boot",
+  "no systemd": "this host does not run systemd: nothing was started",
+  staged: "nothing was started, because of --root",
+}
+
+function serviceNotices({ service, files }: Installed, start: readonly string[], dryRun: boolean): string[] {
+  const noSystemd = service === "no systemd"
+  if (dryRun)
+    return ["nothing was changed", ...(noSystemd ? ["this host does not run systemd: nothing would be started"] : [])]
+  const isKept = files.some(({ action, why }) => action === "kept" && why !== "it is yours")
+  const call = noSystemd ? [`start the daemon by hand: ovl ${commandLine(start)}`] : []
+  return [STATES[service], ...call, ...(isKept ? ["--force replaces the files that were kept"] : [])]
+}
+
+/**
+ * Formats the daemon's arguments for a start by hand. The token file becomes a placeholder, because no token file is
+ * written on a host without systemd.
+ */
+function commandLine(start: readonly string[]): string {
+  return start.map((word) => (word.startsWith("--token-file=") ? "--token-file FILE" : word)).join(" ")
+}
