@@ -47,7 +47,7 @@ export const AGENT_ORDER = [
     "endpoints",
     "workload",
   ],
-  ...["namespaces", "guests", "wireguard", "reachability", "trace", "capture", "node-api.ts", "status"],
+  ...["namespaces", "routing", "guests", "wireguard", "reachability", "trace", "capture", "node-api.ts", "status"],
 ]
 
 /** These take time and randomness as arguments, so that tests and simulations control both. */
@@ -98,7 +98,7 @@ const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
 const BEHIND_KERNEL: { from: RegExp; target: RegExp }[] = [
   { from: /^agent\//, target: /^(netlink\/|kernel\/(?!kernel\.ts$))/ },
   {
-    from: /^agent\/(dataplane|namespaces|guests|wireguard|trace|tunnel)\//,
+    from: /^agent\/(dataplane|namespaces|routing|guests|wireguard|trace|tunnel)\//,
     target: /^linux\/(?!(errno|process)\.ts$)/,
   },
 ]

@@ -29,7 +29,7 @@ import {
 import { ACCEPT, DROP, type FirewallRule, type Match, MASQUERADE, REJECT_UNREACHABLE, rule } from "../firewall/rule.ts"
 import type { Table } from "../tables/table.ts"
 import { ensureLan } from "./lan-device.ts"
-import { ensureObjects, sysctlObject, tableObject } from "./objects.ts"
+import { ensureObjects, sysctlObject, tableObject } from "../namespaces/objects.ts"
 import { CONTACT_SETS, contactRules, ROUTER_TABLE } from "./router-contacts.ts"
 import { mayWritePayload } from "../tables/payload-writes.ts"
 

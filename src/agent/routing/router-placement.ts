@@ -21,7 +21,7 @@ import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { AgentContext } from "../components.ts"
 import type { EndpointManager } from "../endpoints/endpoint-manager.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
-import type { DaemonNamespaces } from "./daemon-namespaces.ts"
+import type { DaemonNamespaces } from "../namespaces/daemon-namespaces.ts"
 
 /** A node that has failed to create the router namespace is not chosen again for this long. */
 const FAILURE_KEPT_MS = 60_000

@@ -14,7 +14,7 @@ import { IP_PRIORITY, updateSet } from "../../netlink/nft-rules.ts"
 import { memberOf, not } from "../firewall/matches.ts"
 import { type Action, DROP, type FirewallRule, rule, sequence } from "../firewall/rule.ts"
 import type { Chain, Table } from "../tables/table.ts"
-import { ensureObjects, type NamespaceObject, sysctlObject, tableObject } from "./objects.ts"
+import { ensureObjects, type NamespaceObject, sysctlObject, tableObject } from "../namespaces/objects.ts"
 
 /** The metric that tells the LAN's routes from the routes that the data plane writes in the same namespace. */
 const ROUTE_METRIC = 111
