@@ -8,7 +8,7 @@ import { namespaceInode, openNamespace, OWN_NETWORK, tryOpenNamespace } from "..
 import { HOST_NAMESPACE, isHiddenPath, type NamespacePath } from "../model/kernel/dataplane.ts"
 import { NetlinkSocket } from "../netlink/index.ts"
 import { deleteMarkedLinks } from "./apply/delete-links.ts"
-import { Ruleset } from "./tables/ruleset.ts"
+import { RulesetHandle } from "./tables/ruleset-handle.ts"
 
 /**
  * The maximum number of namespaces of networks' bridges whose sockets stay open; the least recently used is closed
@@ -21,14 +21,14 @@ const HELD_NAMESPACES_MAX = 64
 /** An open namespace: a descriptor to place links in it, and sockets that are opened at first use. */
 export class OpenNamespace {
   private opened: NetlinkSocket | undefined
-  readonly ruleset: Ruleset
+  readonly ruleset: RulesetHandle
 
   constructor(
     readonly fd: number,
     socket?: NetlinkSocket,
   ) {
     this.opened = socket
-    this.ruleset = new Ruleset(fd)
+    this.ruleset = new RulesetHandle(fd)
   }
 
   get socket(): NetlinkSocket {

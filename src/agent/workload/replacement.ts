@@ -36,7 +36,7 @@ export async function replaceWorkload(parts: Parts, former: WorkloadRecord, next
   const supervisor = supervisorOf(former)
   const warnings = await lifecycle.stop(former, {})
   // A supervisor reports its command's end by the workload's name, which is about to mean the new workload.
-  await lifecycle.ends.processes.whenEnded(supervisor)
+  await lifecycle.exits.processes.whenEnded(supervisor)
   // The new workload's start would wait for this write while neither of the two is on disk.
   await parts.endpoints.allocator.records.forgetPredecessors(former.netns)
   const log = tryOr(null, () => readFileSync(new WorkloadPaths(runDir, former).log))

@@ -14,7 +14,7 @@ import { FILES_PER_SLICE } from "./load-records.ts"
 import { NOT_STARTED } from "./saved-workloads.ts"
 import { SpareSupervisor } from "./spare-supervisor.ts"
 import { startSupervisor } from "./start-supervisor.ts"
-import { killLeftovers, WorkloadEnds } from "./workload-ends.ts"
+import { killLeftovers, WorkloadExits } from "./workload-exits.ts"
 import { WorkloadNamespaces } from "./workload-namespace.ts"
 import { WorkloadNetworks } from "./workload-networks.ts"
 import type { WorkloadOptions } from "./workload-options.ts"
@@ -42,7 +42,7 @@ interface Restarted {
 export class WorkloadLifecycle {
   readonly networks: WorkloadNetworks
   readonly namespaces: WorkloadNamespaces
-  readonly ends: WorkloadEnds
+  readonly exits: WorkloadExits
   /** True while `restoreNamespaces` has slices left. It stays true if `close` has ended that work early. */
   isCreatingNamespaces = false
   readonly #etcMounts: EtcMountKeeper
@@ -58,7 +58,7 @@ export class WorkloadLifecycle {
   ) {
     this.namespaces = new WorkloadNamespaces(options)
     this.networks = new WorkloadNetworks(options, table, etcFiles)
-    this.ends = new WorkloadEnds(options, table, this.namespaces, (record) => this.#replaceSupervisor(record))
+    this.exits = new WorkloadExits(options, table, this.namespaces, (record) => this.#replaceSupervisor(record))
     this.#etcMounts = new EtcMountKeeper({ ...options, table })
     this.#spare = new SpareSupervisor(options)
     options.kernel.beforeInterface = (netns, ifname) =>
@@ -70,7 +70,7 @@ export class WorkloadLifecycle {
 
   close(): Promise<void> {
     this.#isClosed = true
-    for (const part of [this.#etcMounts, this.networks, this.namespaces, this.ends, this.table.saved]) part.close()
+    for (const part of [this.#etcMounts, this.networks, this.namespaces, this.exits, this.table.saved]) part.close()
     for (const cancel of this.#cancels) cancel()
     return this.#spare.close()
   }
@@ -140,13 +140,15 @@ export class WorkloadLifecycle {
     const keepsEndpoints = state.on("exit")
     if (keepsEndpoints) {
       followNetworks(record, restoredEndpoints.of(record), clusterState)
-      this.ends.emitExit(record, readExit(runDir, record))
+      this.exits.emitExit(record, readExit(runDir, record))
     }
     const next: WorkloadRecord = { ...structuredClone(record), ...NOT_STARTED, status: "running", exitCode: null }
     next.cgroups = record.cgroups
     await this.#start(next, keepsEndpoints ? "restart" : "start", async (error) => {
       next.stopRequested = true
-      await this.ends.end(next, "end", { exitCode: null, reason: error.message }).catch(() => this.ends.afterExit(next))
+      await this.exits
+        .end(next, "end", { exitCode: null, reason: error.message })
+        .catch(() => this.exits.afterExit(next))
     })
     return { next, warnings }
   }
@@ -203,7 +205,7 @@ export class WorkloadLifecycle {
     this.#requestStop(record)
     this.table.stateOf(record).on("stop")
     if (!options.crash) return this.#outOfServices(record, () => this.#stopAndEnd(record, options.graceMs))
-    this.ends.processes.crash(record)
+    this.exits.processes.crash(record)
     return this.#stopAndEnd(record, options.graceMs)
   }
 
@@ -218,12 +220,12 @@ export class WorkloadLifecycle {
 
   async #stopAndEnd(record: WorkloadRecord, graceMs?: number): Promise<Problem[]> {
     const warnings = await this.#stopCommand(record, graceMs)
-    await this.ends.end(record, "end", readExit(this.options.runDir, record))
+    await this.exits.end(record, "end", readExit(this.options.runDir, record))
     return warnings
   }
 
   async #stopCommand(record: WorkloadRecord, graceMs: number | undefined): Promise<Problem[]> {
-    const warnings = await this.ends.processes.stop(record, graceMs)
+    const warnings = await this.exits.processes.stop(record, graceMs)
     for (const { message: why } of warnings)
       this.options.log.warn("workload killed after its stop timeout", { workload: localName(record), why })
     return warnings
@@ -232,7 +234,7 @@ export class WorkloadLifecycle {
   /** Sends the stop signal and does not wait. When the command ends, the workload has stopped. */
   terminate(record: WorkloadRecord): void {
     this.#requestStop(record)
-    this.ends.processes.terminate(record)
+    this.exits.processes.terminate(record)
     saveRecord(this.options.runDir, record)
   }
 
@@ -246,7 +248,7 @@ export class WorkloadLifecycle {
     // Save first: after a crash, the next daemon must know that there is something to continue.
     saveRecord(this.options.runDir, { ...record, paused: true })
     record.paused = true
-    await this.ends.processes.pause(record)
+    await this.exits.processes.pause(record)
     this.table.emit("workload_paused", record, "paused")
     await this.options.pauseChanged(this.options.restoredEndpoints.of(record))
   }
@@ -332,7 +334,7 @@ export class WorkloadLifecycle {
       // The daemon ended after creating the workload and before starting its command.
       const neverStarted = lastProcess(record) === null && record.command.length > 0
       if (record.restart !== "no" && record.supervisor === null) void this.#restore(record, RESTORE_RETRY_MIN_MS)
-      else if (neverStarted || !this.namespaces.has(record) || this.hasEnded(record)) await this.ends.afterExit(record)
+      else if (neverStarted || !this.namespaces.has(record) || this.hasEnded(record)) await this.exits.afterExit(record)
       else if (state.on("adopt")) this.#follow(record)
     }
     void this.options.synced.then(() => this.networksChanged())
@@ -381,7 +383,7 @@ export class WorkloadLifecycle {
   }
 
   #follow(record: WorkloadRecord): void {
-    this.ends.watch(record)
+    this.exits.watch(record)
     // The networks may have changed during the start. The caller's answer does not wait for their repair.
     setImmediate(() => void this.networks.repair(record))
   }

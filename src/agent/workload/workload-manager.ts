@@ -168,7 +168,7 @@ export class WorkloadManager {
     const record = this.#find(workload)
     record.process = identifyProcess(pid) ?? record.process
     saveRecord(this.#options.runDir, record)
-    this.lifecycle.ends.watch(record)
+    this.lifecycle.exits.watch(record)
   }
 
   /** Call when the command has ended: ends the workload. */
@@ -179,7 +179,7 @@ export class WorkloadManager {
     // A supervisor writes the exit file before it reports. Without that file, the report is about the command from
     // before a restart.
     if (exit === null && isSupervised(record)) return
-    await this.lifecycle.ends.end(record, "commandEnded", exit ?? { exitCode, reason: null })
+    await this.lifecycle.exits.end(record, "commandEnded", exit ?? { exitCode, reason: null })
   }
 
   /**

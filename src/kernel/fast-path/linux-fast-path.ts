@@ -28,7 +28,7 @@ import type { OpenNamespace } from "../namespace-sockets.ts"
 import { type Contents, merged } from "../tables/contents.ts"
 import { networkTable } from "../tables/network-table.ts"
 import type { OwnedTable, TableContext } from "../tables/owned-table.ts"
-import type { Ruleset } from "../tables/ruleset.ts"
+import type { RulesetHandle } from "../tables/ruleset-handle.ts"
 import { hasChain, tableNames } from "../tables/table.ts"
 import { GENERATIONS, HANDOVER_TABLE, handedSet } from "./handover.ts"
 import { baseTable, contentsOf, type Settings, sharedContents } from "./rules.ts"
@@ -55,10 +55,10 @@ export class LinuxFastPath implements FastPathDriver {
   readonly #context: TableContext
   readonly #beforeRemoval: (ns: NamespacePath) => void
   /**
-   * The installed fast path table of each namespace. The key is the `Ruleset`, because a namespace that is created
+   * The installed fast path table of each namespace. The key is the `RulesetHandle`, because a namespace that is created
    * again has a new one.
    */
-  readonly #installed = new WeakMap<Ruleset, Installed>()
+  readonly #installed = new WeakMap<RulesetHandle, Installed>()
   /** The cached result of `#try` for open and for closed networks: the kernel's refusal, or null. */
   readonly #refusals = new Map<boolean, string | null>()
 

@@ -8,7 +8,7 @@ import { type NetfilterSocket, type NftChange, UNSUPPORTED } from "../../netlink
 import type { MapElements } from "../../netlink/nft-elements.ts"
 import type { NamespaceSockets } from "../namespace-sockets.ts"
 import { type Contents, compareContents, contentChanges, elementChanges, NO_CONTENTS } from "./contents.ts"
-import { Ruleset } from "./ruleset.ts"
+import { RulesetHandle } from "./ruleset-handle.ts"
 import { creationOf, deletionOf, FAMILY_NUMBERS, hasTable, type Table } from "./table.ts"
 
 const ENOENT = 2
@@ -141,11 +141,11 @@ export class OwnedTable {
     return nullOnErrno(UNSUPPORTED, () => this.#with(({ socket }) => hasTable(socket, this.base))) ?? false
   }
 
-  #generation({ socket }: Ruleset): number | null {
+  #generation({ socket }: RulesetHandle): number | null {
     return this.options.tracksGeneration ? socket.generation() : null
   }
 
-  #repair(ruleset: Ruleset, wanted: Contents): boolean {
+  #repair(ruleset: RulesetHandle, wanted: Contents): boolean {
     const found = compareContents(ruleset.socket, this.base, wanted)
     if (found?.chains.length === 0) {
       if (found.sets.length === 0) return false
@@ -155,7 +155,7 @@ export class OwnedTable {
     return true
   }
 
-  #replace(ruleset: Ruleset, wanted: Contents): void {
+  #replace(ruleset: RulesetHandle, wanted: Contents): void {
     const creation = [...creationOf(this.base), ...contentChanges(this.base, NO_CONTENTS, wanted)]
     // A deletion waits for the kernel's readers, so it is only sent if the table exists.
     const deletion = () => (hasTable(ruleset.socket, this.base) ? [deletionOf(this.base)] : [])
@@ -179,7 +179,7 @@ export class OwnedTable {
    * Commits the changes. Returns false if there are none or the kernel refuses them, as after another program has
    * changed the table.
    */
-  #tryCommit(ruleset: Ruleset, changes: readonly NftChange[]): boolean {
+  #tryCommit(ruleset: RulesetHandle, changes: readonly NftChange[]): boolean {
     if (changes.length === 0) return false
     try {
       this.#commit(ruleset, changes)
@@ -194,13 +194,13 @@ export class OwnedTable {
     if (changes.length > 0) this.#write((ruleset) => this.#commit(ruleset, changes))
   }
 
-  #commit(ruleset: Ruleset, changes: readonly NftChange[]): void {
+  #commit(ruleset: RulesetHandle, changes: readonly NftChange[]): void {
     const commit = () => ruleset.commit(changes, FAMILY_NUMBERS[this.base.family], this.base.endsWithProcess)
     if (this.options.context) this.options.context.duringWrite(this.ns, commit)
     else commit()
   }
 
-  #write<T>(write: (ruleset: Ruleset) => T): T {
+  #write<T>(write: (ruleset: RulesetHandle) => T): T {
     const { refusal } = this.options
     this.#ensured = null
     try {
@@ -210,9 +210,9 @@ export class OwnedTable {
     }
   }
 
-  #with<T>(use: (ruleset: Ruleset) => T): T {
+  #with<T>(use: (ruleset: RulesetHandle) => T): T {
     const { context, notFound } = this.options
-    if (!context) return Ruleset.use(this.ns, use)
+    if (!context) return RulesetHandle.use(this.ns, use)
     const result = context.namespaces.with(this.ns, ({ ruleset }) => ({ value: use(ruleset) }))
     if (result === null) throw notFound?.(this.ns) ?? new LinuxError(`open ${this.ns}`, ENOENT)
     return result.value

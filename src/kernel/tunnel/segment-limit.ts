@@ -9,7 +9,7 @@ import { IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../packets/fields.ts"
 import { network, TCP_SYN } from "../firewall/matches.ts"
 import { clampMss, rule } from "../firewall/rule.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
-import type { Ruleset } from "../tables/ruleset.ts"
+import type { RulesetHandle } from "../tables/ruleset-handle.ts"
 import type { Table } from "../tables/table.ts"
 
 /** The chain runs before that of the fast path, which takes frames past the bridge. */
@@ -28,7 +28,7 @@ function tableOf(mtu: number | null): Table {
 export class SegmentLimit {
   readonly #context: TableContext
   /** The index of the device to which each namespace's chain is attached. Some kernels keep a chain whose device is gone. */
-  readonly #attachedTo = new WeakMap<Ruleset, number>()
+  readonly #attachedTo = new WeakMap<RulesetHandle, number>()
 
   constructor(context: TableContext) {
     this.#context = context

@@ -2,7 +2,7 @@
 import type { NamespaceRef } from "../../linux/namespaces.ts"
 import { NetfilterSocket, type NftChange } from "../../netlink/nfnetlink.ts"
 
-export class Ruleset {
+export class RulesetHandle {
   #socket: NetfilterSocket | undefined
   /** The socket that owns the tables which end with this process. */
   #owner: NetfilterSocket | undefined
@@ -12,8 +12,8 @@ export class Ruleset {
   constructor(private readonly namespace: NamespaceRef) {}
 
   /** Runs `use` with a temporary ruleset of the namespace. `""` means this thread's namespace. */
-  static use<T>(namespace: NamespaceRef, use: (ruleset: Ruleset) => T): T {
-    const ruleset = new Ruleset(namespace)
+  static use<T>(namespace: NamespaceRef, use: (ruleset: RulesetHandle) => T): T {
+    const ruleset = new RulesetHandle(namespace)
     try {
       return use(ruleset)
     } finally {

@@ -18,7 +18,7 @@ const END_RETRY_MS = 2_000
 const CGROUP_TRIES_MAX = 100
 const CGROUP_RETRY_MS = 10
 
-export class WorkloadEnds {
+export class WorkloadExits {
   readonly processes: CommandProcesses
   readonly #cancels = new Set<() => void>()
   /** Cancels the pending retry of each workload whose end has failed. */
