@@ -73,7 +73,7 @@ export const SOFTWARE: readonly Software[] = [
     name: "Docker",
     version: "28.5",
     origin: "Debian unstable",
-    runs: ["ci", "rare", "services", "edges", "soak"],
+    runs: ["ci", "rare", "services", "routing", "soak"],
     probe: ".cache/current/usr/sbin/dockerd --version",
   },
   {
@@ -128,21 +128,21 @@ export const SOFTWARE: readonly Software[] = [
     name: "dnsmasq",
     version: "2.90",
     origin: "Debian 12",
-    runs: ["edges"],
+    runs: ["routing"],
     probe: ".cache/dnsmasq/usr/sbin/dnsmasq --version",
   },
   {
     name: "NetworkManager",
     version: "1.42",
     origin: "Debian 12",
-    runs: ["edges"],
+    runs: ["routing"],
     probe: "ls .cache/laptop/usr/lib/*-gnu/NetworkManager",
   },
   {
     name: "systemd-resolved",
     version: "252",
     origin: "Debian 12",
-    runs: ["edges"],
+    runs: ["routing"],
     probe: ".cache/laptop/usr/bin/resolvectl --version",
   },
   {

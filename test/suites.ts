@@ -221,12 +221,12 @@ export const SUITES: readonly Suite[] = [
     files: ["test/long/rules/*"],
   },
   {
-    name: "edges",
+    name: "routing",
     about: "routes and WireGuard clients with containers, guests, reboots and failed nodes",
     level: "long",
     minutes: 9,
     needsRoot: true,
-    files: ["test/long/edges/*"],
+    files: ["test/long/routing/*"],
     prepare: [
       CURRENT_PROGRAMS,
       "sh scripts/unpack-packages.sh .cache/dnsmasq dnsmasq-base",

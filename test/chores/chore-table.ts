@@ -24,7 +24,7 @@ import { NETWORK_CHORES } from "./steps/networks.ts"
 import { PERIMETER_CHORES } from "./steps/perimeter.ts"
 import { RECOVERY_CHORES } from "./steps/recovery.ts"
 import { REGISTRY_CHORES } from "./steps/registry.ts"
-import { EDGE_CHORES } from "./steps/edges.ts"
+import { ROUTE_AND_CLIENT_CHORES } from "./steps/route-and-client.ts"
 import { REVERTED_DISK_CHORES } from "./steps/reverted-disk.ts"
 import { ROUTE_CHORES } from "./steps/routes.ts"
 import { RULE_CHORES } from "./steps/rules.ts"
@@ -55,7 +55,7 @@ export const CHORES: readonly Chore[] = [
   ...UNDO_CHORES,
   ...ROUTE_CHORES,
   ...NAME_CHORES,
-  ...EDGE_CHORES,
+  ...ROUTE_AND_CLIENT_CHORES,
   ...CLIENT_CHORES,
   ...WORKLOAD_CONSUL_CHORES,
   ...AVOIDANCE_CHORES,

@@ -1,4 +1,4 @@
-/** `ovl name` with real daemons. `make test SUITE=edges` has dnsmasq, loops, and every kind of client. */
+/** `ovl name` with real daemons. `make test SUITE=routing` has dnsmasq, loops, and every kind of client. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { addressesIn, ask } from "../support/dns.ts"

@@ -1,4 +1,4 @@
-/** A laptop with Debian's systemd-resolved, NetworkManager and `wg-quick`. The suite `edges` unpacks the first two. */
+/** A laptop with Debian's systemd-resolved, NetworkManager and `wg-quick`. The suite `routing` unpacks the first two. */
 import { join } from "node:path"
 import type { TestCluster } from "./cluster.ts"
 import { ROOT } from "./environment.ts"

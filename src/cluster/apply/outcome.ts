@@ -27,7 +27,7 @@ import type { NetworkRecord } from "../../model/networks/network.ts"
 import { egressTargetOf } from "../../model/rules/egress.ts"
 import { sourcesLiftedByFile } from "../../model/ports/sources.ts"
 import { nameWarnings } from "../../model/dns/view.ts"
-import { edgeWarnings } from "./edge-warnings.ts"
+import { lanAndClientWarnings } from "./lan-and-client-warnings.ts"
 import { sharedPrefixWarnings } from "../../model/networks/consul-access.ts"
 
 /** The limit on warnings about selectors that match no endpoint, in one answer. */
@@ -279,5 +279,5 @@ export async function warningsOf(clusterState: ClusterState, steps: readonly Ste
   }
   await forEachInSlices(steps, visit, 1)
   await forEachInSlices(mayHaveGaps, (network) => general.push(...egressGapWarnings(clusterState, network)), 1)
-  return [...general, ...whileOpen.values(), ...selectors, ...(await edgeWarnings(clusterState, steps))]
+  return [...general, ...whileOpen.values(), ...selectors, ...(await lanAndClientWarnings(clusterState, steps))]
 }

@@ -12,8 +12,8 @@ import type { Site } from "../site.ts"
 import { DEFAULT, tenantOf } from "../tenancy.ts"
 import { withoutNames } from "./clients.ts"
 
-const MEMBER = "edge-member"
-const CLIENT = "edge-client"
+const MEMBER = "routed-member"
+const CLIENT = "visiting-client"
 
 async function use(site: Site, { host, step, operands: [network] }: Situation): Promise<void> {
   const node = site.node(host.name)
@@ -34,8 +34,8 @@ async function use(site: Site, { host, step, operands: [network] }: Situation): 
   node.ovl(`rm --force ${MEMBER}`)
 }
 
-const useEdges: Chore = {
-  command: "use-edges",
+const useRouteAndClient: Chore = {
+  command: "use-route-and-client",
   weight: 1.5,
   draw: (random, model) => [anyName(random, model.networks), `--node=${anyName(random, members(model))}`],
   possible({ model, host, step, operands: [name = ""] }) {
@@ -49,4 +49,4 @@ const useEdges: Chore = {
   perform: use,
 }
 
-export const EDGE_CHORES = [useEdges]
+export const ROUTE_AND_CLIENT_CHORES = [useRouteAndClient]

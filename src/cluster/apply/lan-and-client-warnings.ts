@@ -10,7 +10,7 @@ import { outdatedByRoutes } from "../../model/wireguard/outdated-files.ts"
 import { unboundWarnings } from "../../model/routing/view.ts"
 
 /** Returns the warnings about routes and services. The cluster state must have the result of the steps. */
-export async function edgeWarnings(clusterState: ClusterState, steps: readonly Step[]): Promise<Problem[]> {
+export async function lanAndClientWarnings(clusterState: ClusterState, steps: readonly Step[]): Promise<Problem[]> {
   const changed = steps.filter(isChange)
   const warnings: Problem[] = []
   await forEachInSlices(

@@ -20,7 +20,7 @@ const STEPS = parseSteps(`
   h2: ovl name add blue home.arpa --forward=198.18.9.1
   h2: ovl network connect red w2
   h2: attach-client red
-  h2: use-edges red --node=h1
+  h2: use-route-and-client red --node=h1
   h1: detach-client phone-h2
   h1: apply-export
   h1: ovl backup save
@@ -31,7 +31,7 @@ const STEPS = parseSteps(`
   h1: ovl name add red *.apps.lan --to=198.18.9.1
   h2: start-daemon
   h1: restore-backup
-  h1: use-edges blue --node=h2
+  h1: use-route-and-client blue --node=h2
   h2: use-consul blue
   h2: ovl network disconnect red w2
   h1: ovl network rm blue --force
