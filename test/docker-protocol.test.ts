@@ -274,7 +274,7 @@ describe("the driver", () => {
     const writes = spyOn(kernel, "applyFirewall")
     await agent.endpoints.createPlaced({ program: "docker", network: "red" })
     const repairsAfterCheck = () => {
-      agent.dataplane.checkNamespaces(new Set(), true)
+      agent.dataplane.drift.checkNamespaces(new Set(), true)
       return agent.dataplane.health().repairs
     }
     await create("green")

@@ -12,7 +12,8 @@ import type { Findings } from "../model/services/findings.ts"
 import type { ReplicationStatus } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
 import type { Capturer } from "./capture/capturer.ts"
-import type { DataPlane } from "./dataplane/dataplane.ts"
+import type { LocalNetworks } from "./dataplane/local-networks.ts"
+import type { PublishedPorts } from "./dataplane/published-ports.ts"
 import type { NetworkConnections } from "./workload/network-connections.ts"
 import type { EventBus } from "./events/event-bus.ts"
 import type { Paths } from "./reachability/paths.ts"
@@ -31,10 +32,8 @@ export interface NodeApi {
   connections: Pick<NetworkConnections, "connect" | "disconnect" | "disconnectRemoved">
   workloads: Workloads
   remoteWorkloads: Pick<RemoteWorkloads, "list" | "perform" | "canReach">
-  dataplane: Pick<
-    DataPlane,
-    "localNetwork" | "kernelView" | "requireFreePorts" | "closingPorts" | "servicePortsWritten"
-  >
+  localNetworks: Pick<LocalNetworks, "devicesOf" | "kernelView">
+  publishedPorts: Pick<PublishedPorts, "requireFree" | "closingPorts" | "servicePortsWritten">
   /** The WireGuard tunnel; left out with a fake kernel. */
   tunnel?: Pick<TunnelManager, "view" | "requireWireguard">
   events: Events

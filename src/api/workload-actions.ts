@@ -13,7 +13,7 @@ import { logStream } from "./log-stream.ts"
  * Performs the action. Resolves when a change is done, or for `logs` with the stream of output, which `signal` ends.
  */
 export async function performHere(
-  { workloads, dataplane }: Pick<NodeApi, "workloads" | "dataplane">,
+  { workloads, publishedPorts }: Pick<NodeApi, "workloads" | "publishedPorts">,
   { action, name, tenant }: WorkloadTask,
   signal: AbortSignal,
 ): Promise<TaskResult> {
@@ -24,13 +24,13 @@ export async function performHere(
       return logStream(path, { tail: action.tail, more: () => action.follow && isGrowing(), signal })
     }
     case "stop":
-      return dataplane.closingPorts(() => workloads.stop(workload, graceOf(action)))
+      return publishedPorts.closingPorts(() => workloads.stop(workload, graceOf(action)))
     case "start":
       return workloads.startAgain(workload)
     case "restart":
       return workloads.restart(workload, graceOf(action))
     case "kill":
-      await dataplane.closingPorts(() => workloads.kill(workload, action.signal))
+      await publishedPorts.closingPorts(() => workloads.kill(workload, action.signal))
       return []
     case "pause":
       await workloads.pause(workload)
@@ -39,7 +39,7 @@ export async function performHere(
       await workloads.unpause(workload)
       return []
     case "rm":
-      await dataplane.closingPorts(() => workloads.remove(workload, { force: action.force }))
+      await publishedPorts.closingPorts(() => workloads.remove(workload, { force: action.force }))
       return []
   }
 }
@@ -53,7 +53,7 @@ function graceOf({ graceMs, usesStopTimeout }: { graceMs: number; usesStopTimeou
  * node that the request came through.
  */
 export function serveOtherNodes(
-  nodeApi: Pick<NodeApi, "node" | "workloads" | "dataplane">,
+  nodeApi: Pick<NodeApi, "node" | "workloads" | "publishedPorts">,
   { requests, audit, clock }: { requests: Pick<NodeRequests, "handle">; audit: Audit; clock: Clock },
 ): Component {
   const { clusterState } = nodeApi.node

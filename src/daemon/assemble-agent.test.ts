@@ -122,7 +122,7 @@ describe("starting and removing a workload", () => {
     expect(h1.kernel.performed.map(({ op }) => op)).toEqual(["netns-add"])
     deletion.resolve()
     await Promise.all([removal, run])
-    expect(dataplane.isInSync(replica.clusterState.findEndpoint("w2")!)).toBe(true)
+    expect(dataplane.interfaces.isInSync(replica.clusterState.findEndpoint("w2")!)).toBe(true)
     expect(dataplane.health()).toMatchObject({ inSync: true, repairs: 0 })
   })
 
@@ -134,7 +134,7 @@ describe("starting and removing a workload", () => {
     while (!h1.kernel.performed.some(({ op }) => op === "netns-del")) await new Promise(setImmediate)
     h1.kernel.host.deleteLink("", "dying")
     await run
-    expect(h1.agent.dataplane.isInSync(h1.agent.replica.clusterState.findEndpoint("w1")!)).toBe(true)
+    expect(h1.agent.dataplane.interfaces.isInSync(h1.agent.replica.clusterState.findEndpoint("w1")!)).toBe(true)
   })
 
   test("its interfaces are eth0, eth1, ... in order, the egress last, and only where the network is not internal", async () => {
@@ -202,11 +202,11 @@ describe("a container that starts", () => {
 
   test("finds the rules of its IPv6 egress written, also after a reconcile", async () => {
     const { agent, kernel, endpoint } = await placedEndpoint()
-    agent.dataplane.expectIpv6Egress(true)
-    agent.dataplane.reconcile()
+    agent.dataplane.ipv6Egress.expect(true)
+    agent.dataplane.reconciler.reconcile()
     const { firewall } = kernel.inventory()
-    agent.dataplane.attachIpv6Egress(endpoint, SANDBOX)
-    agent.dataplane.expectIpv6Egress(false)
+    agent.dataplane.ipv6Egress.attach(endpoint, SANDBOX)
+    agent.dataplane.ipv6Egress.expect(false)
     expect(kernel.observeEgress()?.ports).toHaveLength(1)
     expect(kernel.inventory().firewall).toEqual(firewall)
     expect(agent.dataplane.health().repairs).toBe(0)
@@ -215,9 +215,9 @@ describe("a container that starts", () => {
   test("leaves no rule behind if it gets no IPv6 egress", async () => {
     const { agent, kernel } = await placedEndpoint()
     const before = kernel.inventory()
-    agent.dataplane.expectIpv6Egress(true)
+    agent.dataplane.ipv6Egress.expect(true)
     expect(kernel.inventory()).not.toEqual(before)
-    agent.dataplane.expectIpv6Egress(false)
+    agent.dataplane.ipv6Egress.expect(false)
     expect(kernel.inventory()).toEqual(before)
   })
 
@@ -357,7 +357,7 @@ describe("a new daemon with an existing kernel state", () => {
     await h2.agent.workloads.run({ networks: ["red"], name: "w2", detach: true })
     expect(rows(h2).length).toBe(2)
     h1.kernel.apply([{ op: "netns-del", ns: "/run/netns/web" }], "best-effort")
-    h1.agent.dataplane.reconcile()
+    h1.agent.dataplane.reconciler.reconcile()
     await Bun.sleep(20)
     expect([...h1.agent.replica.clusterState.endpoints.values()].map((each) => each.name)).toEqual(["w2"])
     expect(rows(h2)).toEqual([])

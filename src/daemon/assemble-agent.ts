@@ -174,7 +174,7 @@ function addComponents(common: Common, agent: Agent): void {
     loopbackPorts: agent.loopbackPorts,
     dataplane: agent.dataplane,
     watch: repairsAreOff() ? null : agent.watch,
-    trackedConnections: trackedConnections(common, agent.dataplane),
+    trackedConnections: trackedConnections(common, () => agent.dataplane.networks.ids()),
     // The learnt addresses are closed after the flow recorder, whose last reading renews them.
     learntAddresses: agent.learntAddresses,
     flowRecorder: agent.flowRecorder,
@@ -332,7 +332,7 @@ async function awaitPaths({ paths, tunnel }: Agent, networkIds: readonly string[
 
 /** Only the workloads of `ovl run` have a state here. The endpoint of a stopped container has no namespace. */
 function interfaceProblems(dataplane: KernelParts["dataplane"], workloads: Pick<WorkloadManager, "isRunning">) {
-  return dataplane.interfaceProblems(
+  return dataplane.unusable.warnings(
     (endpoint) =>
       kindOf(endpoint) !== "workload" || workloads.isRunning({ name: endpoint.workload, tenant: endpoint.tenant }),
   )

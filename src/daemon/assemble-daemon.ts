@@ -169,7 +169,7 @@ function addComponents(parts: Parts): NodeApi {
 
 function consulGateways({ node, kernel, agent }: Parts, app: Application): ConsulGateways {
   const { id: nodeId, clusterState } = node
-  const localNetworks = () => agent.dataplane.localNetworks()
+  const localNetworks = () => agent.dataplane.networks.ids()
   return new ConsulGateways({ nodeId, clusterState, kernel, clock, app, flows: agent.flowRecorder, localNetworks })
 }
 
@@ -264,7 +264,16 @@ function nodeApiOf(
     random,
   })
   const ofWorkloads = { endpoints, connections, workloads, remoteWorkloads }
-  return { node, ...ofWorkloads, dataplane, tunnel, ...diagnostics, staleBackupNeedsSocket, leave }
+  return {
+    node,
+    ...ofWorkloads,
+    localNetworks: dataplane.networks,
+    publishedPorts: dataplane.publishedPorts,
+    tunnel,
+    ...diagnostics,
+    staleBackupNeedsSocket,
+    leave,
+  }
 }
 
 /** Creates the HTTP application. From this call on, a server answers requests that other nodes forward. */

@@ -61,13 +61,16 @@ export function createDiagnostics(
   handleQueries(requests, {
     ...common,
     dataplane,
+    localNetworks: dataplane.networks,
     tunnel,
     paths,
     bridges,
     problems,
     observations: () => components.observations(),
   })
-  requests.handle("connections", (request) => countConnections({ ...common, dataplane }, request))
+  requests.handle("connections", (request) =>
+    countConnections({ ...common, publishedPorts: dataplane.publishedPorts }, request),
+  )
   const trace: NodeApi["trace"] = async (request, { tenant, share, hidesHosts }) => {
     const tracer = await import("../agent/trace/tracer.ts")
     return tracer.trace({ ...common, ...scopeOf(common, tenant, share), hidesHosts, findings }, request)
@@ -94,7 +97,7 @@ function createFlowParts(common: Common, dataplane: DataPlane, endpointParts: En
     const containers = former.unused(networkId).filter(({ manager }) => manager !== null)
     return [...commands, ...containers].map(({ name }) => name)
   }
-  const isLocal = (id: string) => dataplane.localNetwork(id) !== null
+  const isLocal = (id: string) => dataplane.networks.devicesOf(id) !== null
   const flowRecorder = new FlowRecorder({ ...common, stoppedOn, isLocal, edge: dataplane.edge, learntAddresses })
   egressLookups.onLookup = (workload, name, verdict) => flowRecorder.addLookup(workload, name, verdict)
   common.requests.handle("flows", (request) => flowRecorder.answer(request))

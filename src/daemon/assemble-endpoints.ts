@@ -165,7 +165,7 @@ function createNameParts(common: Common, dataplane: KernelParts["dataplane"], up
   })
   const names = new NameServers({
     ...common,
-    localNetworks: () => dataplane.localNetworks(),
+    localNetworks: () => dataplane.networks.ids(),
     listen: common.listenForNames,
     synced: common.replica.synced,
     upstreams,

@@ -64,14 +64,14 @@ export function createKernelParts(common: Common, { askDaemons, onReconciled, on
   const underlay = new MtuMonitor(common)
   const watch = new DriftWatch({
     ...common,
-    namespaces: () => dataplane.watchedNamespaces(),
+    namespaces: () => dataplane.networks.watchedNamespaces(),
     removals: dataplane.removals,
-    isPaused: () => dataplane.isPaused,
+    isPaused: () => dataplane.drift.isPaused,
     check: (namespaces, rules, egressPorts) => {
       if (rules) tunnel?.hostChanged()
-      return dataplane.checkNamespaces(namespaces, rules, egressPorts)
+      return dataplane.drift.checkNamespaces(namespaces, rules, egressPorts)
     },
-    checkAll: () => dataplane.checkAll(),
+    checkAll: () => dataplane.drift.checkAll(),
   })
   watch.onHostChange(() => underlay.hostChanged())
   watch.onHostChange(() => tunnel?.hostChanged())

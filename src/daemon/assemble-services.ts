@@ -24,7 +24,7 @@ import type { Common } from "./agent-options.ts"
 const MEMBERS_PER_TURN_MAX = 768
 
 interface Parts {
-  dataplane: Pick<DataPlane, "presence" | "transits" | "servicePorts">
+  dataplane: Pick<DataPlane, "presence" | "publishedPorts">
   checker: Checker
   workloads: Pick<WorkloadManager, "isPaused">
   stateFiles: StateFiles
@@ -87,14 +87,14 @@ export function assembleServiceHealth(context: Common, parts: Parts) {
     send,
     canReceive,
     openFile: (content) => stateFiles.open(STATE_FILES.silentHosts, z.array(z.string()), { content }),
-    transits: () => dataplane.transits,
+    transits: () => dataplane.publishedPorts.transits,
     hasServer: () => contact.isClusterStateCurrent,
     // Log nothing here: if a packet socket cannot be opened, the prober has already logged the reason.
     capture: (filter, onPacket) => openProbeSocket(onPacket, { info: () => {} }, filter),
   })
   const transitWatch = new TransitWatch({
     clock,
-    dataplane,
+    publishedPorts: dataplane.publishedPorts,
     prober: context.hostProber,
     causes: context.causes,
     onChange() {

@@ -115,7 +115,7 @@ async function awaitStore({ node, log }: ClusterSyncOptions, closing: AbortSigna
 
 /** The saved workloads are read in a turn of their own, so that names are answered after the first reconcile. */
 async function restoreNamespaces(agent: Agent): Promise<void> {
-  await agent.dataplane.started()
+  await agent.dataplane.reconciler.pendingStart
   await turnForSlice()
   await agent.workloads.lifecycle.restoreNamespaces()
 }
@@ -131,7 +131,7 @@ async function resume(options: ClusterSyncOptions, closing: AbortSignal): Promis
   await withdrawVanished(options)
   await agent.workloads.lifecycle.resume()
   agent.workloads.tenantsChanged()
-  await agent.dataplane.reconcileEnded()
+  await agent.dataplane.reconciler.fullPassEnded()
 }
 
 /**

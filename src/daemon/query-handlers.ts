@@ -2,6 +2,7 @@
 import type { EventView } from "../model/event.ts"
 import type { Problem } from "../model/nodes/node.ts"
 import { type Observation, sortedObservations } from "../model/nodes/observation.ts"
+import type { LocalNetworks } from "../agent/dataplane/local-networks.ts"
 import type { EventBus } from "../agent/events/event-bus.ts"
 import { networkPaths } from "../agent/reachability/path-reports.ts"
 import { readInside } from "../agent/reachability/workload-routes.ts"
@@ -15,12 +16,13 @@ const EVENTS_MAX = 50
 
 export interface QueryHandlerOptions extends TraceHost, Pick<TrafficSources, "bridges"> {
   events: EventBus
+  localNetworks: Pick<LocalNetworks, "kernelView">
   problems: () => Problem[]
   observations: () => Observation[]
 }
 
 export function handleQueries(requests: NodeRequests, options: QueryHandlerOptions): void {
-  const { nodeId, dataplane, clock } = options
+  const { nodeId, localNetworks, clock } = options
   let loaded: Promise<TraceWatches> | undefined
   const watches = () => {
     loaded ??= import("../agent/trace/trace-watches.ts").then((module) => new module.TraceWatches(options))
@@ -42,7 +44,7 @@ export function handleQueries(requests: NodeRequests, options: QueryHandlerOptio
   requests.handle("judgeEgress", async (question) => (await egress()).judgeEgress(options, question))
   requests.handle("finishTrace", async (token) => (await watches()).finish(token))
   requests.handle("time", async () => Math.round(clock.now()))
-  requests.handle("kernel", (networkId) => dataplane.kernelView(networkId))
+  requests.handle("kernel", (networkId) => localNetworks.kernelView(networkId))
   requests.handle("activity", async ({ [nodeId]: wanted }) => {
     const events: EventView[] = []
     const unsubscribe = options.events.subscribe((event) => events.push(event), { since: wanted?.since ?? 0 })

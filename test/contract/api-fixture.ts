@@ -338,10 +338,12 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
         return new Blob(["pcapng"]).stream()
       },
     },
-    dataplane: {
-      localNetwork: (id) => ({ netns: `/run/netns/1-${id.slice(0, 10)}`, bridge: "br0", vxlan: "vxlan1" }),
+    localNetworks: {
+      devicesOf: (id) => ({ netns: `/run/netns/1-${id.slice(0, 10)}`, bridge: "br0", vxlan: "vxlan1" }),
       kernelView: async (id) => (clusterState.findNetwork(id)?.name === "elsewhere" ? null : kernelViewOf(id)),
-      requireFreePorts() {},
+    },
+    publishedPorts: {
+      requireFree() {},
       closingPorts: (remove) => remove(),
       async servicePortsWritten() {},
     },

@@ -217,7 +217,7 @@ describe("without a server", () => {
     expect(c1.rows()).toEqual([])
     expect(c1.kernel.listHiddenNamespaces()).toEqual([])
     expect(c1.known()).toEqual(["db"])
-    c1.agent.dataplane.reconcile()
+    c1.agent.dataplane.reconciler.reconcile()
     expect(c1.kernel.listHiddenNamespaces()).toEqual([])
     await c1.stop()
     c1.start()
@@ -273,7 +273,7 @@ describe("without a server", () => {
       () => "it follows again",
     )
     expect(c1.known()).toEqual([])
-    c1.agent.dataplane.reconcile()
+    c1.agent.dataplane.reconciler.reconcile()
     c1.kernel.apply([{ op: "netns-del", ns: "/run/netns/web" }], "best-effort")
     expect(c1.kernel.inventory()).toEqual(before)
   })

@@ -73,7 +73,7 @@ describe("between two slices of namespaces", () => {
     kernel.identify = (path) => identify(path) && (former.get(path) ?? identify(path))
     const { repairs } = agent.dataplane.health()
     const { restored } = await firstSlice()
-    agent.dataplane.reconcile()
+    agent.dataplane.reconciler.reconcile()
     expect(withInterface()).toEqual([])
     await restored
     await resume()
@@ -170,7 +170,7 @@ test("a restarted client acknowledges no revision before the reconcile that may 
   const held = spyOn(ClusterStateReplica.prototype, "start").mockImplementation(() => {})
   node.start()
   held.mockRestore()
-  await node.agent.dataplane.reconcileEnded()
+  await node.agent.dataplane.reconciler.fullPassEnded()
   await node.agent.dataplane.settled()
   node.agent.replica.start()
   await soon(

@@ -130,13 +130,13 @@ async function runHost({ endpoints, attach, detach, dieAfter }: HostRun): Promis
     left = dieAfter ?? Number.POSITIVE_INFINITY
   }
   if (!attach && !detach) arm()
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   if (attach) {
     const wanted = attach.map((index) => LOCAL[index]!)
     dataplane.presence.beginAttach(wanted)
     arm()
     change(wanted.map((value) => ({ type: "endpoint", id: value.id, value })))
-    await dataplane.attach(wanted)
+    await dataplane.attacher.attach(wanted)
   }
   if (detach) {
     arm()

@@ -26,10 +26,10 @@ test("a port is allowed, beside the others, although another program has just re
 test("a failed removal of anti-spoofing rules is reported and retried, and does not stop the reconcile", () => {
   const value = { ...endpoint(1), egress: { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" } }
   const { kernel, clusterState, dataplane, clock } = new FakeNode(new FakeKernel(), [networkRecord(RED, 256)], [value])
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   const write = spyOn(kernel, "applyAntiSpoof").mockImplementationOnce(refuse)
   clusterState.applyUnversioned([{ type: "endpoint", id: value.id, value: null }])
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   expect(dataplane.health().problems).toMatchObject([{ part: "anti-spoofing rules" }])
   expect(kernel.inventory().firewall).toEqual([])
   clock.advance(1_000)
@@ -43,7 +43,7 @@ test("a failed removal of anti-spoofing rules is reported and retried, and does 
 test("an attach counts a rewritten table as a repair, and fails on any other refusal", async () => {
   const node = new FakeNode(new FakeKernel(), [networkRecord(RED, 256)])
   const repairs = () => node.dataplane.health().repairs
-  node.dataplane.reconcile()
+  node.dataplane.reconciler.reconcile()
   await node.attach(endpoint(1))
   await node.attach(endpoint(2))
   expect(repairs()).toBe(0)
@@ -67,7 +67,7 @@ test("after a reboot without a server, the ports that the cached state creates h
 
 test("after a restart without a server, a cached state that lacks a port leaves its rules", () => {
   const before = new FakeNode(new FakeKernel(), [networkRecord(RED, 256)], [WITH_EGRESS, endpoint(2)])
-  before.dataplane.reconcile()
+  before.dataplane.reconciler.reconcile()
   const write = spyOn(before.kernel, "applyAntiSpoof")
   new FakeNode(before.kernel, [networkRecord(RED, 256)], [WITH_EGRESS]).apply([], "disk")
   expect(write.mock.calls).toEqual([])
@@ -75,7 +75,7 @@ test("after a restart without a server, a cached state that lacks a port leaves 
 
 test("after a restart without a server, an attach adds its port to the table that the former process has left", async () => {
   const before = new FakeNode(new FakeKernel(), [networkRecord(RED, 256)], [endpoint(1)])
-  before.dataplane.reconcile()
+  before.dataplane.reconciler.reconcile()
   const node = new FakeNode(before.kernel, [networkRecord(RED, 256)], [endpoint(1)])
   node.apply([], "disk")
   await node.attach(endpoint(2))

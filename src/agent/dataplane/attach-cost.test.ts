@@ -64,11 +64,11 @@ function attachBeside(local: number, remote: number) {
     onRenamed: () => {},
     onAttached: () => {},
   })
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   clusterState.applyUnversioned([{ type: "endpoint", id: one.id, value: one }])
   fake.performed.length = 0
   calls.length = 0
-  dataplane.attach([one])
+  dataplane.attacher.attach([one])
   const operations = renderPlan(fake.performed)
   dataplane.close()
   return { calls, operations }

@@ -65,15 +65,15 @@ beforeEach(() => {
     kernel,
     clock,
     log: silentLog,
-    namespaces: () => dataplane.watchedNamespaces(),
+    namespaces: () => dataplane.networks.watchedNamespaces(),
     removals: dataplane.removals,
     check: (namespaces, rules, egressPorts) => {
       readCount++
-      dataplane.checkNamespaces(namespaces, rules, egressPorts)
+      dataplane.drift.checkNamespaces(namespaces, rules, egressPorts)
     },
-    checkAll: () => dataplane.checkAll(),
+    checkAll: () => dataplane.drift.checkAll(),
   })
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   watch.start()
   settle()
 })
@@ -284,7 +284,7 @@ test("an upgrade adds the bridge's rows of remote endpoints, which is no repair"
   dataplane.close()
   kernel.host.perform({ op: "fdb-del", ...VXLAN, mac: "02:42:0a:41:0a:03", dst: null })
   dataplane = newDataPlane()
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   expect([world(), events]).toEqual([before, []])
 })
 
@@ -305,7 +305,7 @@ test("without changes the watch wakes only to poll, and a notification wakes it 
 
 describe("the timer", () => {
   const reconcilesOfThreeIntervals = () => {
-    const reconcile = spyOn(dataplane, "reconcile")
+    const reconcile = spyOn(dataplane.reconciler, "reconcile")
     clock.advance(3 * RECONCILE_INTERVAL_MS)
     return reconcile.mock.calls.length
   }
@@ -373,7 +373,7 @@ describe("the timer", () => {
     clusterState.apply(batch)
     dataplane.applyBatch(batch)
     expect(reconcilesOfThreeIntervals()).toBe(count)
-    expect(dataplane.isInSync(value)).toBe(true)
+    expect(dataplane.interfaces.isInSync(value)).toBe(true)
   })
 
   test("reconciles each time without a watch", () => {
@@ -390,7 +390,7 @@ test("a change on the host that concerns no egress port reads the ports of a lar
     kernel.host.addNamespace(value.netns!)
     clusterState.applyUnversioned([{ type: "endpoint", id, value }])
   }
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   settle()
   const before = world()
   const reads = spyOn(kernel, "observeEgress")
@@ -450,7 +450,7 @@ describe("an attach by this node", () => {
   function attach(): void {
     kernel.host.addNamespace(W9)
     clusterState.applyUnversioned([{ type: "endpoint", id: ninth.id, value: ninth }])
-    dataplane.attach([ninth])
+    dataplane.attacher.attach([ninth])
   }
 
   test("is checked a second later, without reading anything else", () => {
@@ -471,10 +471,10 @@ describe("an attach by this node", () => {
     )
     for (const { netns } of endpoints) kernel.host.addNamespace(netns!)
     clusterState.applyUnversioned(endpoints.map((value) => ({ type: "endpoint", id: value.id, value })))
-    dataplane.attach(endpoints)
+    dataplane.attacher.attach(endpoints)
     const visits = kernel.performed.map(({ ns }) => ns).filter((ns, at, all) => ns !== all[at - 1])
     expect(visits).toEqual([NS, HOST_NAMESPACE, "/run/netns/w7", "/run/netns/w8"])
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     expect(events).toEqual([])
   })
 
@@ -483,10 +483,10 @@ describe("an attach by this node", () => {
     kernel.host.addNamespace(W9)
     dataplane.presence.beginAttach([value])
     change(value.id, value)
-    await dataplane.attach([value])
+    await dataplane.attacher.attach([value])
     change(value.id, null)
     await dataplane.settled()
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     expect(events).toEqual([])
   })
 
@@ -550,7 +550,7 @@ test("the watch checks nothing during the pause after a large reconcile, and cat
 
 test("a stopped container is not a fault, whichever end of its interfaces is noticed first", () => {
   kernel.host.deleteNamespace(W1)
-  dataplane.checkNamespaces(new Set([HOST_NAMESPACE]), false)
+  dataplane.drift.checkNamespaces(new Set([HOST_NAMESPACE]), false)
   expect(dataplane.health()).toMatchObject({ inSync: true, problems: [] })
   expect(events.filter((event) => event.includes("found nothing"))).toEqual([])
 })
@@ -581,8 +581,8 @@ test("nothing is repaired before the cluster state is known", () => {
     onAttached: () => {},
   })
   const before = world()
-  unknowing.checkNamespaces(new Set(["", NS, W1]), true)
-  unknowing.checkAll()
+  unknowing.drift.checkNamespaces(new Set(["", NS, W1]), true)
+  unknowing.drift.checkAll()
   expect(world()).toEqual(before)
   expect(kernel.inventory().firewall).not.toEqual([])
 })
@@ -623,14 +623,14 @@ describe("while the links of a removed endpoint are being deleted", () => {
     change(local().id, null)
     dataplane.presence.beginAttach([successor])
     change(successor.id, successor)
-    dataplane.attach([successor])
+    dataplane.attacher.attach([successor])
     const attached = world()
     deletion.resolve()
     await dataplane.settled()
     await kernel.slowDeletion
     clock.advance(2 * RECONCILE_INTERVAL_MS)
     expect([world(), events]).toEqual([attached, []])
-    expect(dataplane.isInSync(successor)).toBe(true)
+    expect(dataplane.interfaces.isInSync(successor)).toBe(true)
   })
 
   test.each([
@@ -667,7 +667,7 @@ describe("while the links of a removed endpoint are being deleted", () => {
   test("a view of the kernel waits for the deletion", async () => {
     const complete = mock()
     dataplane.removals.start([{ op: "link-del", ns: NS, name: "veth77" }], complete)
-    const view = dataplane.kernelView(RED)
+    const view = dataplane.networks.kernelView(RED)
     await new Promise(setImmediate)
     expect(complete).not.toHaveBeenCalled()
     deletion.resolve()

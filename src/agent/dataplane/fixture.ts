@@ -62,7 +62,7 @@ export class FakeNode<K extends KernelInMemory> {
     this.#addNamespace(endpoint)
     const attaching = this.dataplane.presence.beginAttach([endpoint])
     this.apply([{ type: "endpoint", id: endpoint.id, value: endpoint }])
-    await this.dataplane.attach([endpoint]).finally(attaching.settle)
+    await this.dataplane.attacher.attach([endpoint]).finally(attaching.settle)
     await this.dataplane.settled()
   }
 

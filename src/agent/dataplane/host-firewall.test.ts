@@ -56,7 +56,7 @@ describe("while iptables runs in the background", () => {
       log: silentLog,
       ...callbacks,
     })
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     iptables = Promise.withResolvers()
     kernel.iptablesRun = () => iptables.promise
   })
@@ -81,7 +81,7 @@ describe("while iptables runs in the background", () => {
   const attach = (value: EndpointRecord) => {
     const attaching = dataplane.presence.beginAttach([value])
     change({ type: "endpoint", id: value.id, value })
-    return dataplane.attach([value]).finally(() => attaching.settle())
+    return dataplane.attacher.attach([value]).finally(() => attaching.settle())
   }
   const join = () => change({ type: "node", id: NODE_2, value: nodeRecord(NODE_2, "192.168.1.52") })
   const hasNetwork = () => kernel.inventory().namespaces.length > 0
@@ -135,7 +135,7 @@ describe("while iptables runs in the background", () => {
       iptables.resolve()
       kernel.edge.isRefused = true
       await expect(attach(limited())).rejects.toThrow("ovl-edge")
-      dataplane.reconcile()
+      dataplane.reconciler.reconcile()
       await dataplane.settled()
       expect(state()).toEqual({ lists: [], ports: 0 })
       expect(JSON.stringify(dataplane.health().problems)).toContain("ovl-edge")
@@ -145,7 +145,7 @@ describe("while iptables runs in the background", () => {
   test("the answer about a published service waits for the running write", async () => {
     const attached = attach(record(1))
     let isWritten = false
-    const written = dataplane.servicePortsWritten().then(() => {
+    const written = dataplane.publishedPorts.servicePortsWritten().then(() => {
       isWritten = true
     })
     clock.advance(1)
@@ -160,7 +160,7 @@ describe("while iptables runs in the background", () => {
     const endpoints = [record(1, "8080:80"), record(2), record(3, "8081:80"), record(4, "8082:80")]
     for (const each of endpoints) await attach(each)
     const remove = (at: number) =>
-      dataplane.closingPorts(async () => {
+      dataplane.publishedPorts.closingPorts(async () => {
         change({ type: "endpoint", id: endpoints[at]!.id, value: null })
         await dataplane.settled()
       })
@@ -186,7 +186,7 @@ describe("while iptables runs in the background", () => {
     iptables.reject(new Error("no lock"))
     await expect(attach(record(1))).rejects.toThrow("no lock")
     kernel.iptablesRun = null
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     kernel.iptablesRun = () => iptables.promise
     join()
     await dataplane.settled()
@@ -209,12 +209,12 @@ describe("while iptables runs in the background", () => {
       snapshot: false,
       changes: [{ type: "endpoint", id: restored.id, value: restored }],
     })
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     expect(kernel.observeEgress()).toBeNull()
     iptables.resolve()
     await Promise.all([attached, dataplane.settled()])
     expect(kernel.observeEgress()?.ports).toHaveLength(1)
-    expect([dataplane.firewallDifference(), dataplane.health().repairs]).toEqual([[], 0])
+    expect([dataplane.firewall.difference(), dataplane.health().repairs]).toEqual([[], 0])
   })
 
   test("settled waits for each kind of work in turn, and is null without any", async () => {
@@ -246,7 +246,7 @@ describe("while iptables runs in the background", () => {
     await attach(record(1, "80:80"))
     const written = spyOn(kernel, "applyFirewall")
     const repairsAfterCheck = async () => {
-      dataplane.checkNamespaces(new Set(), true)
+      dataplane.drift.checkNamespaces(new Set(), true)
       await new Promise(setImmediate)
       return dataplane.health().repairs
     }

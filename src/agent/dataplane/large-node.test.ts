@@ -32,7 +32,7 @@ function refuse(): never {
 async function start(endpoints: EndpointRecord[], settings: { secure?: boolean } = {}) {
   const node = new FakeNode(new FakeKernel(), [networkRecord(RED, 256, settings)], endpoints)
   const { kernel, dataplane } = node
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   await dataplane.settled()
   const before = dataplane.health().repairs
   return { node, kernel, dataplane, newRepairs: () => dataplane.health().repairs - before }
@@ -47,24 +47,27 @@ describe("a full pass", () => {
   test("repairs a workload with another namespace at once, as routers and guests expect", async () => {
     const { kernel, dataplane } = await start(endpoints)
     damage(kernel)
-    dataplane.reconcileMoved([last], true)
-    expect(dataplane.isInSync(last)).toBe(true)
+    dataplane.reconciler.reconcileMoved([last], true)
+    expect(dataplane.interfaces.isInSync(last)).toBe(true)
   })
 
   test("for a change counts no repair in the slices that an earlier pass has left", async () => {
     const { kernel, dataplane, newRepairs } = await start(endpoints)
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     damage(kernel)
-    dataplane.reconcileMoved([], true)
+    dataplane.reconciler.reconcileMoved([], true)
     await dataplane.settled()
-    expect({ isInSync: dataplane.isInSync(last), repairs: newRepairs() }).toEqual({ isInSync: true, repairs: 0 })
+    expect({ isInSync: dataplane.interfaces.isInSync(last), repairs: newRepairs() }).toEqual({
+      isInSync: true,
+      repairs: 0,
+    })
   })
 
   test("removes the egress interface of a changed endpoint at once", async () => {
     const { node, kernel, dataplane } = await start(endpoints)
     const changed = { ...last, egress: null }
     node.clusterState.applyUnversioned([{ type: "endpoint", id: last.id, value: changed }])
-    dataplane.reconcileMoved([changed], false)
+    dataplane.reconciler.reconcileMoved([changed], false)
     expect(kernel.observeEgress()?.ports).toHaveLength(endpoints.length - 1)
   })
 
@@ -72,9 +75,9 @@ describe("a full pass", () => {
     const { kernel, dataplane } = await start(endpoints)
     spyOn(kernel, "apply").mockImplementationOnce(refuse)
     damage(kernel)
-    dataplane.checkNamespaces(new Set([last.netns!]), false)
+    dataplane.drift.checkNamespaces(new Set([last.netns!]), false)
     expect(dataplane.health().inSync).toBe(false)
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     expect(dataplane.health().inSync).toBe(false)
     await dataplane.settled()
     expect(dataplane.health().inSync).toBe(true)
@@ -96,10 +99,10 @@ describe("a full pass", () => {
     damage(kernel)
     const reads = spyOn(kernel, "observeInterface")
     const { dataplane } = new FakeNode(kernel, [networkRecord(RED, 256)], endpoints)
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     expect(reads).not.toHaveBeenCalled()
-    await dataplane.reconcileEnded()
-    expect(dataplane.isInSync(last)).toBe(true)
+    await dataplane.reconciler.fullPassEnded()
+    expect(dataplane.interfaces.isInSync(last)).toBe(true)
   })
 })
 
@@ -109,7 +112,7 @@ describe("a reconcile over many ports", () => {
   test("postpones the timer's comparison that was due in its turn", async () => {
     const { node, kernel, dataplane } = await start(endpoints)
     node.clock.advance(aligned(node.clock, RECONCILE_INTERVAL_MS) - 1)
-    dataplane.checkNamespaces(new Set([NS]), false)
+    dataplane.drift.checkNamespaces(new Set([NS]), false)
     const reads = spyOn(kernel, "listHiddenNamespaces")
     node.clock.advance(PAUSE_AFTER_LARGE_PASS_MS - 1)
     expect(reads).not.toHaveBeenCalled()
@@ -123,7 +126,7 @@ describe("a reconcile over many ports", () => {
     const order: string[] = []
     const slice = turnForSlice().then(() => order.push("slice"))
     await nextTurn()
-    dataplane.checkNamespaces(new Set([NS]), false)
+    dataplane.drift.checkNamespaces(new Set([NS]), false)
     await nextTurn().then(() => nextTurn())
     order.push("sockets")
     await slice
@@ -145,8 +148,8 @@ describe("a restart from the cluster state on the disk", () => {
     const { dataplane } = node
     node.apply([], "disk")
     if (slices === 1) await turnForSlice()
-    if (slices === 2) await dataplane.started()
-    expect(dataplane.isReconcileDeferred).toBe(slices < 2)
+    if (slices === 2) await dataplane.reconciler.pendingStart
+    expect(dataplane.reconciler.isDeferred).toBe(slices < 2)
     expect(reads.mock.calls.filter(([scope]) => scope !== "without-ports")).toEqual([])
     return { node, kernel, dataplane, firewallWrites }
   }
@@ -225,11 +228,11 @@ describe("the fast path of a closed network with many ports", () => {
   async function repair() {
     const node = new FakeNode(new FakeKernel(), [networkRecord(RED, 256, { closed: true })], workloads(200))
     const { kernel, dataplane } = node
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     await dataplane.settled()
     const writes = spyOn(kernel.fastPath, "create")
     kernel.host.perform({ op: "link-del", ns: NS, name: "vxlan1" })
-    dataplane.checkNamespaces(new Set([NS]), false)
+    dataplane.drift.checkNamespaces(new Set([NS]), false)
     expect(writes).not.toHaveBeenCalled()
     return { node, dataplane, writes }
   }
@@ -258,10 +261,10 @@ describe("the fast path of a closed network with many ports", () => {
 test("a large anti-spoofing table is written at once if it is missing, and otherwise compared in a later turn", async () => {
   const { kernel, dataplane, newRepairs } = await start(workloads(SMALL_TABLE_PORTS_MAX + 1))
   kernel.applyAntiSpoof(NS, null)
-  dataplane.checkNamespaces(new Set([NS]), false)
+  dataplane.drift.checkNamespaces(new Set([NS]), false)
   expect(kernel.hasAntiSpoof(NS)).toBe(true)
   kernel.applyAntiSpoof(NS, { place: "overlay", gateways: [], allowSpoof: true, ports: [] })
-  dataplane.checkNamespaces(new Set([NS]), false)
+  dataplane.drift.checkNamespaces(new Set([NS]), false)
   expect(newRepairs()).toBe(1)
   await dataplane.settled()
   expect(newRepairs()).toBe(2)
@@ -273,7 +276,7 @@ test("a large anti-spoofing table is repaired while the links of its network hav
   spyOn(kernel, "apply").mockImplementation(refuse)
   kernel.applyAntiSpoof(NS, { place: "overlay", gateways: [], allowSpoof: true, ports: [] })
   const writes = spyOn(kernel, "applyAntiSpoof")
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   await dataplane.settled()
   const written = writes.mock.calls.findLast(([netns]) => netns === NS)?.[1]
   expect(written?.ports).toHaveLength(SMALL_TABLE_PORTS_MAX + 1)
@@ -289,8 +292,8 @@ describe("after a reboot without a server", () => {
     for (const { netns } of endpoints) kernel.host.deleteNamespace(netns!)
     node.apply([], "disk")
     for (const { netns } of endpoints) kernel.host.addNamespace(netns!)
-    dataplane.reconcileMoved(endpoints, true)
-    const lacking = () => endpoints.filter((endpoint) => !dataplane.isInSync(endpoint))
+    dataplane.reconciler.reconcileMoved(endpoints, true)
+    const lacking = () => endpoints.filter((endpoint) => !dataplane.interfaces.isInSync(endpoint))
     return { node, kernel, dataplane, lacking }
   }
 

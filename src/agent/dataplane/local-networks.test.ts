@@ -41,7 +41,7 @@ function start(): void {
     onRenamed() {},
     onAttached() {},
   })
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
 }
 
 beforeEach(() => {
@@ -61,7 +61,7 @@ async function localAfter(...changes: Change[]): Promise<string[]> {
   clusterState.apply(batch)
   dataplane.applyBatch(batch)
   await dataplane.settled()
-  return [...dataplane.localNetworks()]
+  return [...dataplane.networks.ids()]
 }
 
 test("a narrowed node without a tunnel keeps its network and its firewall rules, and sends to no other node", async () => {
@@ -102,8 +102,8 @@ test("a network stays while its repair fails, and is listed once after it", asyn
   spyOn(kernel, "observeNetwork").mockImplementationOnce(() => {
     throw new Error("out of memory")
   })
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   expect([dataplane.health().inSync, await localAfter()]).toEqual([false, [RED]])
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   expect([dataplane.health().inSync, await localAfter()]).toEqual([true, [RED]])
 })

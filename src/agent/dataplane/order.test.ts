@@ -51,7 +51,7 @@ function service(settings: Partial<ServiceRecord> = {}): Change {
 /** Starts a node whose kernel has these endpoints and changes, and records the writes from then on. */
 async function start(settings: Partial<NetworkRecord>, endpoints: EndpointRecord[], ...changes: Change[]) {
   node = new FakeNode(newKernel(), [networkRecord(RED, 256, settings)], [DB, ...endpoints])
-  node.dataplane.reconcile()
+  node.dataplane.reconciler.reconcile()
   node.apply(changes)
   await node.dataplane.settled()
   recordWrites()
@@ -61,7 +61,7 @@ async function start(settings: Partial<NetworkRecord>, endpoints: EndpointRecord
 async function boot(settings: Partial<NetworkRecord>, endpoints: EndpointRecord[], ...changes: Change[]) {
   node = new FakeNode(newKernel(), [networkRecord(RED, 256, settings)], [DB, ...endpoints], changes)
   recordWrites()
-  node.dataplane.reconcile()
+  node.dataplane.reconciler.reconcile()
   await node.dataplane.settled()
 }
 
@@ -160,7 +160,7 @@ describe.each([
     })
     if (event === "a reboot") {
       node.apply([added(HOST)])
-      node.dataplane.reconcile()
+      node.dataplane.reconciler.reconcile()
     } else await expect(node.attach(HOST)).rejects.toThrow("refused")
     expect(writes).not.toContain("veth-add")
   })
@@ -229,11 +229,11 @@ describe("a reconcile", () => {
     await start({}, [])
     const iptables = Promise.withResolvers<void>()
     node.kernel.iptablesRun = () => iptables.promise
-    node.dataplane.expectIpv6Egress(true)
+    node.dataplane.ipv6Egress.expect(true)
     node.kernel.host.addNamespace(WEB.netns!)
     node.clusterState.applyUnversioned([added({ ...WEB, egress: EGRESS })])
-    node.dataplane.reconcile()
-    node.dataplane.checkNamespaces(new Set([WEB.netns!, HOST_NAMESPACE]), false)
+    node.dataplane.reconciler.reconcile()
+    node.dataplane.drift.checkNamespaces(new Set([WEB.netns!, HOST_NAMESPACE]), false)
     writes.push("end of iptables")
     iptables.resolve()
     await node.dataplane.settled()
@@ -245,14 +245,14 @@ describe("a reconcile", () => {
     const moved = { ...WEB, networkId: GREEN }
     const green: Change = { type: "network", id: GREEN, value: networkRecord(GREEN, 256, { closed: true }) }
     node.clusterState.applyUnversioned([removed(WEB), green, added(moved)])
-    node.dataplane.reconcile()
+    node.dataplane.reconciler.reconcile()
     expectOrder("netns-del", "netns-add")
   })
 
   test("removes the fast path before it replaces a link, and writes it again afterwards", async () => {
     await start({ closed: true }, [WEB])
     node.kernel.disturb({ op: "link-del", ns: NS, name: "vxlan1" })
-    node.dataplane.checkNamespaces(new Set([NS]), false)
+    node.dataplane.drift.checkNamespaces(new Set([NS]), false)
     expectOrder("no fast path", "vxlan-add", "fast path")
   })
 
@@ -260,14 +260,14 @@ describe("a reconcile", () => {
     await start({ closed: true }, [WEB])
     node.kernel.host.namespaceAt(NS).tables.gate = undefined
     node.kernel.disturb({ op: "link-del", ns: NS, name: "veth2" })
-    node.dataplane.checkNamespaces(new Set([NS]), false)
+    node.dataplane.drift.checkNamespaces(new Set([NS]), false)
     expectOrder("gate", "veth-add")
   })
 
   test("restores the guard of the host without waiting for iptables", async () => {
     await start({}, [HOST])
     node.kernel.flushRules()
-    node.dataplane.checkNamespaces(new Set(), true)
+    node.dataplane.drift.checkNamespaces(new Set(), true)
     expectOrder("guard", "firewall")
   })
 })

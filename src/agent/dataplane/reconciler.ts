@@ -55,9 +55,17 @@ export class Reconciler {
     this.#inspection = scheduler.jobs({ part: "workloads", stage: "passes", work: () => this.#inspectWorkloads() })
   }
 
-  /** True while the last full reconcile waits for its turn or for rules, and has created nothing yet. */
+  /**
+   * True while the last full reconcile waits for its turn or for rules, and has created nothing yet. `onReconciled` is
+   * called when it has ended.
+   */
   get isDeferred(): boolean {
     return this.#blocker !== null || this.#due.firstPass
+  }
+
+  /** True for a moment after a reconcile over many ports. A timer should start no further comparison meanwhile. */
+  get isPaused(): boolean {
+    return this.deps.scheduler.isPaused
   }
 
   /** Resolves when the reconciles that a large node's start has left for later turns have run. It is null if they have. */
@@ -178,8 +186,11 @@ export class Reconciler {
     })
   }
 
-  /** Runs a full reconcile, and never throws. `isUnattended` means that no caller waits for its result. */
-  reconcile(cause: Cause, isUnattended = false): void {
+  /**
+   * Compares everything that ovl has in the kernel, and repairs the differences. It never throws; failures are in
+   * `DataPlane.health`. `isUnattended` means that no caller waits for the result, so unused bridges go in the background.
+   */
+  reconcile(cause: Cause = "drift", isUnattended = false): void {
     const { kernel, scheduler, timer, removals, parts, onReconciled } = this.deps
     removals.finish()
     this.#due.firstPass = false
@@ -194,7 +205,9 @@ export class Reconciler {
   }
 
   /**
-   * Runs a full reconcile for endpoints that have another namespace now. `isNew` means that ovl has just created one.
+   * Runs a full reconcile for endpoints that have another namespace now. `isNew` means that ovl has just created one,
+   * whose missing interfaces do not count as repairs. Many workloads get their interfaces in slices, so await
+   * `DataPlane.settled`.
    */
   reconcileMoved(endpoints: readonly EndpointRecord[], isNew: boolean): void {
     const { scheduler, programmed } = this.deps
@@ -203,8 +216,30 @@ export class Reconciler {
     this.reconcile(isNew ? "change" : "drift")
   }
 
+  /**
+   * Writes the changed records of local endpoints by a reconcile whose differences do not count as repairs. Until `ready`
+   * settles, which must be soon, the changes that the kernel reports are left to that reconcile.
+   */
+  async applyChangedRecords(ready: Promise<unknown>): Promise<void> {
+    const { scheduler, removals } = this.deps
+    scheduler.expectedChanges++
+    try {
+      await ready
+      await removals.idle()
+    } finally {
+      scheduler.expectedChanges--
+      this.reconcile("change")
+      await this.fullPassEnded()
+    }
+  }
+
+  /** Reconciles because any namespace may have changed. It does nothing before the cluster state is known. */
+  checkAll(): void {
+    if (this.deps.timer.last !== null) this.reconcile()
+  }
+
   /** Runs a partial reconcile over namespaces that other programs may have changed, and never throws. */
-  checkNamespaces(namespaces: ReadonlySet<NamespacePath>, withHost: boolean, egressPorts: boolean): void {
+  checkNamespaces(namespaces: ReadonlySet<NamespacePath>, withHost: boolean, egressPorts = true): void {
     const { scheduler, timer, onReconciled } = this.deps
     timer.noteChange()
     // Before the first full reconcile there is no cluster state to compare with.

@@ -38,7 +38,7 @@ beforeEach(() => {
   const nodes = [nodeRecord(NODE_1, "192.168.1.51"), nodeRecord(NODE_2, "192.168.1.52")]
   clusterState = clusterStateOf({ nodes, networks: [networkRecord(RED, 256, { closed: true })], endpoints: [REMOTE] })
   startDaemon()
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   apply({ type: "rule", id: RULE.id, value: RULE })
 })
 afterEach(() => dataplane.close())
@@ -68,7 +68,7 @@ const network = (closed?: true): Change => ({ type: "network", id: RED, value: n
 function attach(endpoint: EndpointRecord): Promise<void> {
   dataplane.presence.beginAttach([endpoint])
   apply({ type: "endpoint", id: endpoint.id, value: endpoint })
-  return dataplane.attach([endpoint])
+  return dataplane.attacher.attach([endpoint])
 }
 
 const hasGate = () => kernel.host.namespaces.get(NS)?.tables.gate !== undefined
@@ -96,7 +96,7 @@ test("the gate and a member's elements exist before its port, also after a reboo
   await attach(SECOND)
   expect(write).not.toHaveBeenCalled()
   kernel.apply([{ op: "netns-del", ns: NS }], "best-effort")
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   const first = ["db 10.65.10.3", "web 10.65.10.2"]
   const both = ["db 10.65.10.3", "web 10.65.10.2", "web 10.65.10.4"]
   expect(seen).toEqual([first, both, both].map((each) => [true, each]))
@@ -122,7 +122,7 @@ test("the repair of many rules writes the gate in the reconcile's turn, and the 
   const before = elements()
   delete tables.gate
   delete tables.rules
-  dataplane.checkNamespaces(new Set([NS]), false)
+  dataplane.drift.checkNamespaces(new Set([NS]), false)
   const { inSync } = dataplane.health()
   expect({ hasGate: hasGate(), elements: elements(), inSync }).toEqual({ hasGate: true, elements: [], inSync: false })
   await dataplane.settled()
@@ -133,7 +133,7 @@ test("a reconcile creates no port without the gate", () => {
   kernel.rules.refused.add("gate")
   const seen = watchPorts()
   apply({ type: "endpoint", id: LOCAL.id, value: LOCAL })
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   expect([seen, dataplane.health().inSync]).toEqual([[], false])
 })
 
@@ -201,7 +201,7 @@ describe("with rules that take several slices", () => {
     await attach(LOCAL)
     expect([seen, dataplane.hasCurrentRules]).toEqual([[[true, []]], false])
     expect(dataplane.health().fastPaths.get(RED)).not.toBeNull()
-    await dataplane.awaitRules([LOCAL])
+    await dataplane.attacher.awaitRules([LOCAL])
     expect([elements(), dataplane.health().fastPaths.get(RED)]).toEqual([ELEMENTS, null])
   })
 
@@ -209,9 +209,9 @@ describe("with rules that take several slices", () => {
     slowDown()
     kernel.rules.refused.add("rules")
     await attach(LOCAL)
-    await expect(dataplane.awaitRules([LOCAL])).rejects.toMatchObject({ code: "rules_refused" })
+    await expect(dataplane.attacher.awaitRules([LOCAL])).rejects.toMatchObject({ code: "rules_refused" })
     kernel.rules.refused.clear()
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     expect(dataplane.health().inSync).toBe(false)
     await dataplane.settled()
     expect([dataplane.health().inSync, elements()]).toEqual([true, ELEMENTS])
@@ -222,8 +222,8 @@ describe("with rules that take several slices", () => {
     await attach(LOCAL)
     slowDown()
     apply(network(true))
-    dataplane.reconcile()
-    expect([hasGate(), [...dataplane.localNetworks()], dataplane.hasCurrentRules]).toEqual([false, [RED], false])
+    dataplane.reconciler.reconcile()
+    expect([hasGate(), [...dataplane.networks.ids()], dataplane.hasCurrentRules]).toEqual([false, [RED], false])
     await dataplane.settled()
     expect([hasGate(), elements()]).toEqual([true, ELEMENTS])
   })
@@ -232,7 +232,7 @@ describe("with rules that take several slices", () => {
     await attach(LOCAL)
     slowDown()
     kernel.host.namespaceAt(NS).tables.gate = undefined
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     expect([hasGate(), dataplane.health().repairs]).toEqual([true, 1])
   })
 
@@ -279,7 +279,7 @@ describe("with rules that take several slices", () => {
     }
     expect(await during(() => apply({ type: "endpoint", id: REMOTE.id, value: null }))).toEqual([true, true])
     kernel.host.namespaceAt(NS).tables.rules!.clear()
-    expect(await during(() => dataplane.reconcile())).toEqual([true, false, true])
+    expect(await during(() => dataplane.reconciler.reconcile())).toEqual([true, false, true])
   })
 
   test("after a reboot without a server the ports follow the rules, with what has changed meanwhile", async () => {
@@ -291,7 +291,7 @@ describe("with rules that take several slices", () => {
     const seen = watchPorts()
     apply(network(true), "disk")
     apply({ type: "endpoint", id: REMOTE.id, value: null }, "here")
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     expect([seen, dataplane.health().inSync]).toEqual([[], false])
     await dataplane.settled()
     expect([seen, dataplane.health().inSync]).toEqual([[[true, ["web 10.65.10.2"]]], true])
@@ -301,9 +301,9 @@ describe("with rules that take several slices", () => {
     slowDown()
     kernel.rules.refused.add("rules")
     apply({ type: "endpoint", id: LOCAL.id, value: LOCAL })
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     await dataplane.settled()
-    expect([[...dataplane.localNetworks()], hasGate(), dataplane.health().inSync]).toEqual([[RED], true, false])
+    expect([[...dataplane.networks.ids()], hasGate(), dataplane.health().inSync]).toEqual([[RED], true, false])
   })
 
   test("an attach is refused while the rules differ from the cluster state on the disk", async () => {
@@ -312,7 +312,7 @@ describe("with rules that take several slices", () => {
     startDaemon()
     slowDown()
     apply({ type: "rule", id: RULE.id, value: null }, "disk")
-    await expect(dataplane.awaitRules([LOCAL])).rejects.toMatchObject({ code: "rules_refused" })
+    await expect(dataplane.attacher.awaitRules([LOCAL])).rejects.toMatchObject({ code: "rules_refused" })
     const seen = watchPorts()
     await expect(attach(SECOND)).rejects.toMatchObject({ code: "rules_refused" })
     expect(seen).toEqual([])

@@ -66,7 +66,7 @@ test("a problem names its part, its network and the reason, and stays the same o
     throw REFUSAL
   })
   const since = new Date(clock.now()).toISOString()
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   clock.advance(5_000)
   expect(dataplane.health().problems).toMatchObject([{ message: "anti-spoofing rules of network red: refused", since }])
 })
@@ -161,7 +161,7 @@ describe("a full pass over many workloads", () => {
 
   async function start() {
     const node = new FakeNode(new FakeKernel(), [networkRecord(RED, 256)], endpoints)
-    node.dataplane.reconcile()
+    node.dataplane.reconciler.reconcile()
     await node.dataplane.settled()
     return { node, kernel: node.kernel, dataplane: node.dataplane, repairs: node.dataplane.health().repairs }
   }
@@ -170,10 +170,10 @@ describe("a full pass over many workloads", () => {
     const { kernel, dataplane, repairs } = await start()
     kernel.host.perform(damage)
     const reads = spyOn(kernel, "observeInterface")
-    dataplane.reconcile()
+    dataplane.reconciler.reconcile()
     expect(reads).not.toHaveBeenCalled()
     await dataplane.settled()
-    expect({ isInSync: dataplane.isInSync(last), repairs: dataplane.health().repairs }).toEqual({
+    expect({ isInSync: dataplane.interfaces.isInSync(last), repairs: dataplane.health().repairs }).toEqual({
       isInSync: true,
       repairs: repairs + 1,
     })
@@ -182,8 +182,8 @@ describe("a full pass over many workloads", () => {
   test("keeps its cause in the later turns", async () => {
     const { kernel, dataplane, repairs } = await start()
     kernel.host.perform(damage)
-    await dataplane.applyChangedRecords(Promise.resolve())
-    expect({ isInSync: dataplane.isInSync(last), repairs: dataplane.health().repairs }).toEqual({
+    await dataplane.reconciler.applyChangedRecords(Promise.resolve())
+    expect({ isInSync: dataplane.interfaces.isInSync(last), repairs: dataplane.health().repairs }).toEqual({
       isInSync: true,
       repairs,
     })
@@ -193,7 +193,7 @@ describe("a full pass over many workloads", () => {
     const { kernel, dataplane } = await start()
     kernel.host.perform({ op: "addr-add", ns: HOST_NAMESPACE, name: EGRESS_BRIDGE_NAME, address: "10.9.9.9/24" })
     const addresses = () => kernel.observeEgress()?.bridge.addresses
-    dataplane.reconcile({ isUnattended: true })
+    dataplane.reconciler.reconcile("drift", true)
     expect(addresses()).toContain("10.9.9.9/24")
     for (let turn = 0; turn < 5; turn++) await turnForSlice()
     expect(addresses()).toEqual(["172.18.0.1/16"])
@@ -203,7 +203,7 @@ describe("a full pass over many workloads", () => {
     const { node, dataplane } = await start()
     const value = { ...last, routes: [{ dst: "10.9.0.0/16", via: "10.65.10.1" }] }
     node.apply([{ type: "endpoint", id: value.id, value }])
-    dataplane.reconcile()
-    expect(dataplane.isInSync(value)).toBe(true)
+    dataplane.reconciler.reconcile()
+    expect(dataplane.interfaces.isInSync(value)).toBe(true)
   })
 })

@@ -26,19 +26,19 @@ async function start(fields: Partial<EndpointRecord> = {}, allowSpoof = false): 
   const kernel = new FakeKernel({ facts: { routes: [{ dst: "default", via: "192.168.1.1", device: "up0" }] } })
   const endpoint = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { ip6: "fd00:65::2/64", egress: EGRESS, ...fields })
   node = new FakeNode(kernel, [networkRecord(RED, 256, { name: "red", subnets: SUBNETS, allowSpoof })], [endpoint])
-  node.dataplane.reconcile()
+  node.dataplane.reconciler.reconcile()
   await node.dataplane.settled()
   return endpoint
 }
 
 function change(...operations: Operation[]): void {
   node.kernel.apply(operations, "all-or-nothing")
-  node.dataplane.checkNamespaces(new Set([NS]), false)
+  node.dataplane.drift.checkNamespaces(new Set([NS]), false)
 }
 
 async function warningsAfter(ms: number, isRunning = true): Promise<string[]> {
   await node.clock.advance(ms)
-  return node.dataplane.interfaceProblems(() => isRunning).map(({ message }) => message)
+  return node.dataplane.unusable.warnings(() => isRunning).map(({ message }) => message)
 }
 
 test.each<[string, Operation[]]>([
@@ -106,7 +106,7 @@ test("a port that has left the egress bridge returns to it", async () => {
   const { id } = await start()
   const port = () => node.kernel.host.link(HOST_NAMESPACE, egressDevice(id))
   port().master = null
-  node.dataplane.checkNamespaces(new Set([HOST_NAMESPACE]), false)
+  node.dataplane.drift.checkNamespaces(new Set([HOST_NAMESPACE]), false)
   expect({ master: port().master, faults: node.dataplane.health().problems }).toEqual({
     master: EGRESS_BRIDGE_NAME,
     faults: [],

@@ -30,7 +30,7 @@ const bridges = () => node.kernel.listHiddenNamespaces().length
 beforeEach(async () => {
   const networks = [networkRecord(RED, 256), networkRecord(GREEN, 257)]
   node = new FakeNode(new FakeKernel(), networks)
-  node.dataplane.reconcile()
+  node.dataplane.reconciler.reconcile()
   for (const n of [1, 2]) await node.attach(endpointOn(n, RED))
   const applied = spyOn(node.kernel, "applyFirewall")
   writes = []
@@ -69,8 +69,8 @@ test("only the first secure network is written at once, for the tunnel's rules",
 
 test.each([
   ["the delayed write", () => node.clock.advance(VNI_WRITE_DELAY_MS)],
-  ["a check", () => node.dataplane.checkNamespaces(new Set(), true)],
-  ["a reconcile", () => node.dataplane.reconcile()],
+  ["a check", () => node.dataplane.drift.checkNamespaces(new Set(), true)],
+  ["a reconcile", () => node.dataplane.reconciler.reconcile()],
 ])("%s removes the VNI, holds up no other change, and is no repair", async (_, start) => {
   node.apply([removed(GREEN)])
   start()
@@ -80,20 +80,20 @@ test.each([
   expect({ attach: Bun.peek.status(attached), vnis: writtenVnis() }).toEqual({ attach: "fulfilled", vnis: [[256]] })
   iptables.resolve()
   await nextTurn()
-  expect(node.dataplane.firewallDifference()).toEqual([])
+  expect(node.dataplane.firewall.difference()).toEqual([])
   expect(node.dataplane.health()).toMatchObject({ inSync: true, repairs: 0 })
 })
 
 test("a removed VNI is no difference for a trace", () => {
   node.apply([removed(GREEN)])
-  expect(node.dataplane.firewallDifference()).toEqual([])
+  expect(node.dataplane.firewall.difference()).toEqual([])
 })
 
 test("rules that another program changes meanwhile are a repair, and an attach waits for it", async () => {
   const { kernel, dataplane } = node
   runBlocking(kernel.applyFirewall({ vxlan: null, egress: null }))
   node.apply([removed(GREEN)])
-  dataplane.checkNamespaces(new Set(), true)
+  dataplane.drift.checkNamespaces(new Set(), true)
   const attached = node.attach(endpointOn(3, RED))
   await nextTurn()
   expect(Bun.peek.status(attached)).toBe("pending")
@@ -157,7 +157,7 @@ test("a daemon that stops completes the write, so that the next one writes nothi
   expect(writtenVnis()).toEqual([[256]])
   const applied = spyOn(node.kernel, "applyFirewall").mockClear()
   node = new FakeNode(node.kernel, [networkRecord(RED, 256)], [endpointOn(1, RED), endpointOn(2, RED)])
-  node.dataplane.reconcile()
+  node.dataplane.reconciler.reconcile()
   await node.dataplane.settled()
   expect(applied).not.toHaveBeenCalled()
 })

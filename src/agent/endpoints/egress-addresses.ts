@@ -18,7 +18,7 @@ import type { UnreportedEndpoints } from "../cluster-state/unreported-endpoints.
 
 export interface EgressAddressesOptions extends Pick<AgentContext, "nodeId" | "cluster" | "kernel" | "log"> {
   replica: ClusterStateReplica
-  dataplane: DataPlane
+  dataplane: Pick<DataPlane, "egress" | "interfaces" | "reconciler" | "settled">
   unreported: Pick<UnreportedEndpoints, "has" | "put">
 }
 
@@ -108,8 +108,8 @@ export class EgressAddresses {
     const { id, name, egress } = carrier
     try {
       if (!this.getsIpv6([further], name)) return
-      await dataplane.applyChangedRecords(this.reassign([{ id, ifname: egress!.ifname, ipv6: true }]))
-      dataplane.addEgressIpv6(id)
+      await dataplane.reconciler.applyChangedRecords(this.reassign([{ id, ifname: egress!.ifname, ipv6: true }]))
+      dataplane.interfaces.addEgressIpv6(id)
     } catch (error) {
       log.warn("no IPv6 egress", { endpoint: name, why: asOvlError(error).message })
     }
@@ -142,9 +142,10 @@ export class EgressAddresses {
     )
     if (moved.length === 0) return
     await this.reassign(moved.map(({ id, egress }) => ({ id, ifname: egress!.ifname, ipv6: wanted.has(id) })))
-    this.#deps.dataplane.reconcile()
+    this.#deps.dataplane.reconciler.reconcile()
     await this.#deps.dataplane.settled()
-    for (const { id, egress } of moved) if (wanted.has(id) && !egress!.ip6) this.#deps.dataplane.addEgressIpv6(id)
+    for (const { id, egress } of moved)
+      if (wanted.has(id) && !egress!.ip6) this.#deps.dataplane.interfaces.addEgressIpv6(id)
   }
 
   /**

@@ -19,7 +19,7 @@ import { requireFeature } from "../../model/versions/features.ts"
 
 export interface EgressMoverOptions extends Pick<AgentContext, "nodeId" | "cluster" | "log"> {
   replica: ClusterStateReplica
-  dataplane: DataPlane
+  dataplane: Pick<DataPlane, "attacher" | "interfaces" | "reconciler" | "settled">
 }
 
 export interface WantedEgress {
@@ -115,7 +115,7 @@ export class EgressMover {
       const carrier = this.#ownOf(workload).find((each) => each.egress)
       if (!carrier) return
       const { revision } = await cluster.updateEndpoints([{ id: carrier.id, egress: null }])
-      await dataplane.applyChangedRecords(replica.waitForRevision(revision))
+      await dataplane.reconciler.applyChangedRecords(replica.waitForRevision(revision))
     })
   }
 
@@ -131,7 +131,7 @@ export class EgressMover {
     if (ifname !== null && first && (!present || publisher || (order && mustYield(present, first)))) {
       if (present) await this.#removeDefaultRoute(present)
       await this.#addDefaultRoute(first, own, ifname)
-      if (publisher) this.#deps.dataplane.reconcile()
+      if (publisher) this.#deps.dataplane.reconciler.reconcile()
     }
     const carrier = this.#ownOf(workload).find((each) => each.egress)
     if (!carrier || ports.length === 0 || own.some((each) => each.ports?.length)) return
@@ -141,7 +141,7 @@ export class EgressMover {
     try {
       const { revision } = await this.#deps.cluster.updateEndpoints([{ id: carrier.id, ports }])
       await this.#deps.replica.waitForRevision(revision)
-      this.#deps.dataplane.reconcile()
+      this.#deps.dataplane.reconciler.reconcile()
       await this.#deps.dataplane.settled()
     } finally {
       reserved.release()
@@ -154,8 +154,8 @@ export class EgressMover {
     const { revision } = await cluster.updateEndpoints([
       { id, egress: null, routes: routes.filter((route) => !isDefaultRoute(route)) },
     ])
-    await dataplane.applyChangedRecords(replica.waitForRevision(revision))
-    dataplane.deleteRoutes(endpoint, routes.filter(isDefaultRoute))
+    await dataplane.reconciler.applyChangedRecords(replica.waitForRevision(revision))
+    dataplane.interfaces.deleteRoutes(endpoint, routes.filter(isDefaultRoute))
   }
 
   async #addDefaultRoute(successor: Connection, own: readonly Connection[], ifname: string): Promise<void> {
@@ -169,10 +169,10 @@ export class EgressMover {
     await this.#deps.dataplane.settled()
     const changed = this.#clusterState.endpoints.get(successor.id)
     try {
-      if (changed) await this.#deps.dataplane.attach([changed])
+      if (changed) await this.#deps.dataplane.attacher.attach([changed])
     } catch (error) {
       this.#deps.log.warn("cannot move egress to another endpoint, will reconcile", { why: asOvlError(error).message })
-      this.#deps.dataplane.reconcile()
+      this.#deps.dataplane.reconciler.reconcile()
     }
   }
 
@@ -183,11 +183,11 @@ export class EgressMover {
     // An interface that is being deleted may still have the default route.
     await dataplane.settled()
     try {
-      dataplane.addRoutes(endpoint, added)
+      dataplane.interfaces.addRoutes(endpoint, added)
     } catch (error) {
       // The workload may have set the interface down, or removed its address.
       log.warn("cannot move the default route to a router, will reconcile", { why: asOvlError(error).message })
-      return dataplane.applyChangedRecords(replica.waitForRevision(revision))
+      return dataplane.reconciler.applyChangedRecords(replica.waitForRevision(revision))
     }
     await replica.waitForRevision(revision)
   }

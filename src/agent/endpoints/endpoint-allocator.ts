@@ -27,7 +27,7 @@ import type { Reservations } from "../reservations/reservations.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 import { BridgeCapacity } from "./bridge-capacity.ts"
 import { EndpointRecords, type EndpointRecordsOptions } from "./endpoint-records.ts"
-import { EgressAddresses } from "./egress-addresses.ts"
+import { EgressAddresses, type EgressAddressesOptions } from "./egress-addresses.ts"
 import { PortReservations } from "./port-reservations.ts"
 import { UnconfirmedAttaches } from "./unconfirmed-attaches.ts"
 
@@ -44,6 +44,7 @@ export interface EndpointOptions
   extends EndpointRecordsOptions,
     Pick<ReclaimOptions, "requests">,
     Pick<AgentContext, "nodeId" | "clusterState" | "kernel" | "random"> {
+  dataplane: EndpointRecordsOptions["dataplane"] & EgressAddressesOptions["dataplane"]
   former: Pick<FormerAddresses, "unused" | "update">
   reservations: Pick<Reservations, "holds">
   /** True if the request comes from a container that has lost this endpoint to a takeover. */

@@ -40,7 +40,7 @@ const NETWORKS_PER_TURN_MAX = 4
 
 export interface EndpointRecordsOptions extends Pick<AgentContext, "cluster" | "events" | "clock" | "log"> {
   replica: ClusterStateReplica
-  dataplane: DataPlane
+  dataplane: Pick<DataPlane, "attacher" | "presence" | "settled">
   pendingRemovals: PendingRemovals
   unreported: Pick<UnreportedEndpoints, "has" | "put" | "forget">
   contact: LeaderContact
@@ -80,7 +80,7 @@ export class EndpointRecords {
     // The endpoints of one commit reach this batcher in the same turn of the event loop, so a microtask gathers them.
     this.#attaches = new CallBatcher({
       defer: (run) => queueMicrotask(run),
-      call: (endpoints) => options.dataplane.attach(endpoints),
+      call: (endpoints) => options.dataplane.attacher.attach(endpoints),
       isIndividual: () => true,
     })
   }
@@ -108,7 +108,7 @@ export class EndpointRecords {
         if (at > 0) await takeTurn()
         await this.#program(endpoints.slice(at, at + NETWORKS_PER_TURN_MAX))
       }
-      await dataplane.awaitRules(endpoints)
+      await dataplane.attacher.awaitRules(endpoints)
       const others = this.awaitOtherNodes(endpoints, revision)
       const [isConfirmed] = await Promise.all([others, alongside(), dataplane.settled()])
       await this.#saveForBoot(endpoints)
@@ -175,8 +175,8 @@ export class EndpointRecords {
     const attaching = dataplane.presence.beginAttach([endpoint])
     try {
       unreported.put(endpoint)
-      await dataplane.attach([endpoint])
-      await dataplane.awaitRules([endpoint])
+      await dataplane.attacher.attach([endpoint])
+      await dataplane.attacher.awaitRules([endpoint])
     } catch (error) {
       unreported.forget([id])
       throw error

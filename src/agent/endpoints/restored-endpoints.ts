@@ -17,7 +17,7 @@ export const RECORDED_AT_ONCE = 32
 
 export interface RestoredEndpointsOptions
   extends Pick<AgentContext, "nodeId" | "clusterState" | "cluster" | "kernel" | "clock" | "log"> {
-  dataplane: DataPlane
+  dataplane: Pick<DataPlane, "attacher" | "presence" | "reconciler" | "settled">
 }
 
 export class RestoredEndpoints {
@@ -44,7 +44,7 @@ export class RestoredEndpoints {
    * before a workload's command starts.
    */
   reattached(): Promise<void> {
-    return this.#deps.dataplane.reattached()
+    return this.#deps.dataplane.attacher.reattached()
   }
 
   /**
@@ -87,7 +87,7 @@ export class RestoredEndpoints {
     }
     // A reconcile without a cluster state would remove everything.
     if (clusterState.revision === 0) return
-    if (hasNewNamespace || moved.length > 0) dataplane.reconcileMoved(moved, hasNewNamespace)
+    if (hasNewNamespace || moved.length > 0) dataplane.reconciler.reconcileMoved(moved, hasNewNamespace)
   }
 
   /**

@@ -35,7 +35,7 @@ const FAMILIES = [4, 6] as const
 
 export interface ForwardingMonitorOptions
   extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel" | "clock" | "log"> {
-  dataplane: Pick<DataPlane, "edge" | "egress" | "servicePorts" | "settled">
+  dataplane: Pick<DataPlane, "edge" | "egress" | "publishedPorts" | "settled">
   requests: Pick<NodeRequests, "call" | "handle">
   causes: CauseSearch
   probeIds: ProbeIds
@@ -68,7 +68,7 @@ export class ForwardingMonitor implements Component {
   /** The positions of the probed endpoint and node among their candidates. */
   readonly #turns = { 4: { source: 0, target: 0 }, 6: { source: 0, target: 0 } }
   /** The inputs from which the paths were last derived. */
-  #followed: { servicePorts: DataPlane["servicePorts"]; ipv6Only: number } | null = null
+  #followed: { servicePorts: DataPlane["publishedPorts"]["servicePorts"]; ipv6Only: number } | null = null
   #isHostChanged = false
   #userRules: Partial<Record<Family, Promise<boolean>>> = {}
 
@@ -202,7 +202,7 @@ export class ForwardingMonitor implements Component {
   /** Creates and ends paths, so that they match the node's endpoints and the published services. */
   #follow(): void {
     const { clusterState, nodeId, dataplane, outsideTargets = [] } = this.deps
-    const inputs = { servicePorts: dataplane.servicePorts, ipv6Only: dataplane.egress.ipv6Only.size }
+    const inputs = { servicePorts: dataplane.publishedPorts.servicePorts, ipv6Only: dataplane.egress.ipv6Only.size }
     if (this.#followed?.ipv6Only === inputs.ipv6Only && this.#followed.servicePorts === inputs.servicePorts) return
     this.#followed = inputs
 

@@ -30,7 +30,7 @@ const KERNEL_HINT = "the host needs /dev/net/tun and the modules sch_ingress, cl
 export interface GuestManagerOptions extends GuestNamesOptions, Pick<AgentContext, "events" | "clock" | "log"> {
   kernel: Pick<Kernel, "guests" | "sockets">
   daemonNamespaces: DaemonNamespaces
-  dataplane: Pick<DataPlane, "settled" | "removals" | "isReconcileDeferred">
+  dataplane: Pick<DataPlane, "settled" | "removals" | "reconciler">
   searchDomains: () => readonly string[]
 }
 
@@ -109,7 +109,7 @@ export class GuestManager {
       const endpoints = endpointsOfKind(candidates, "guest").filter(({ tap }) => !this.#attaching.has(tap))
       this.#deps.daemonNamespaces.restore(endpoints)
       // A deferred reconcile ends with another check, which then sets the guests up.
-      if (this.#deps.dataplane.isReconcileDeferred) return
+      if (this.#deps.dataplane.reconciler.isDeferred) return
       for (const endpoint of endpoints) this.#ensure(endpoint, endpoint.tap)
     } finally {
       this.#isChecking = false

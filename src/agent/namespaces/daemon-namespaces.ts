@@ -47,7 +47,7 @@ export class DaemonNamespaces {
 
   /**
    * Recreates the lost namespaces of these endpoints. That causes a reconcile, which may be deferred
-   * (`DataPlane.isReconcileDeferred`) and ends with `onReconciled`. Never throws.
+   * (`DataPlane.reconciler.isDeferred`) and ends with `onReconciled`. Never throws.
    */
   restore(endpoints: readonly EndpointRecord[]): void {
     const { restoredEndpoints, log } = this.#deps

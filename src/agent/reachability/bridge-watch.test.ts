@@ -54,7 +54,7 @@ function start({
       },
     },
     dataplane: {
-      localNetworks: () => (isStarted ? ids : []),
+      networks: { ids: () => (isStarted ? ids : []) },
       settled: () => (host.isBusy ? Promise.resolve() : null),
       hasCurrentRules: true,
     },

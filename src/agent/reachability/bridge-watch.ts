@@ -10,7 +10,7 @@ import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import { problemOfTenant, tenantOf } from "../../model/tenants/tenant.ts"
 import type { AgentContext } from "../components.ts"
-import type { DataPlane } from "../dataplane/dataplane.ts"
+import type { LocalNetworks } from "../dataplane/local-networks.ts"
 import { hintFor, withCause } from "../observations/cause-search.ts"
 import { Monitor, notObserved } from "../observations/monitor.ts"
 import type { ProbeCounters } from "../traffic/probe-counters.ts"
@@ -27,7 +27,7 @@ const PORTS_READ_PER_LOOK = 128
 const IDLE_PROBE_MS = 3_600_000
 
 export interface BridgeWatchOptions extends BridgeCheckOptions, Pick<AgentContext, "clock"> {
-  dataplane: BridgeCheckOptions["dataplane"] & Pick<DataPlane, "localNetworks">
+  dataplane: BridgeCheckOptions["dataplane"] & { networks: Pick<LocalNetworks, "ids"> }
 }
 
 interface WatchedBridge {
@@ -97,7 +97,7 @@ export class BridgeWatch {
   #networks(): NetworkRecord[] {
     const { clusterState, dataplane } = this.#deps
     const hasTwo = (id: string) => !Iterator.from(clusterState.endpointsOf(id)).drop(1).next().done
-    return [...dataplane.localNetworks()].filter(hasTwo).flatMap((id) => clusterState.networks.get(id) ?? [])
+    return [...dataplane.networks.ids()].filter(hasTwo).flatMap((id) => clusterState.networks.get(id) ?? [])
   }
 
   #turn(): void {

@@ -25,7 +25,7 @@ import type { RouteWatchOptions, WatchSource } from "./route-watch.ts"
 import { RouterHealth } from "./router-health.ts"
 
 export interface RouterNamespaceOptions extends RouterPlacementOptions, Pick<AgentContext, "events"> {
-  dataplane: Pick<DataPlane, "isReconcileDeferred" | "presence" | "applyChangedRecords">
+  dataplane: Pick<DataPlane, "reconciler" | "presence">
   watching: RouteWatchOptions
 }
 
@@ -127,7 +127,7 @@ export class RouterNamespace {
       this.#failure = null
       return
     }
-    if (dataplane.isReconcileDeferred || dataplane.presence.isAttaching(endpoint)) return
+    if (dataplane.reconciler.isDeferred || dataplane.presence.isAttaching(endpoint)) return
     try {
       this.#write(endpoint, compares)
       this.#failure = null
@@ -247,7 +247,7 @@ export class RouterNamespace {
     const { kernel, endpoints, dataplane } = this.#deps
     if (!this.#lacksIpv6() || kernel.ipv6Facts().missing !== null) return
     const { id, egress } = this.endpoint!
-    await dataplane.applyChangedRecords(
+    await dataplane.reconciler.applyChangedRecords(
       endpoints.allocator.egress.reassign([{ id, ifname: egress!.ifname, ipv6: true }]),
     )
   }

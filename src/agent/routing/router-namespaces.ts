@@ -42,7 +42,7 @@ export class RouterNamespaces {
   #mayHaveUnused = true
 
   constructor(options: RouterNamespacesOptions) {
-    const isChanging = () => options.dataplane.isReconcileDeferred
+    const isChanging = () => options.dataplane.reconciler.isDeferred
     this.#deps = { ...options, watching: { ...options, isChanging } }
     this.#host = new RouteObstacles(options)
     this.#placing = new Job(() => this.#place(), { retry: { clock: options.clock, ms: TICK_MS } })

@@ -11,14 +11,14 @@ import { transitPortOf } from "../../model/services/ports.ts"
 import type { CalledPorts } from "../../model/services/tables.ts"
 import { PAIR_RANGES } from "../../model/services/transit.ts"
 import type { AgentContext } from "../components.ts"
-import type { DataPlane } from "../dataplane/dataplane.ts"
+import type { PublishedPorts } from "../dataplane/published-ports.ts"
 
 interface Options extends Pick<AgentContext, "nodeId" | "serviceTracker" | "kernel"> {
-  dataplane: Pick<DataPlane, "publishedAddressesOf">
+  publishedPorts: Pick<PublishedPorts, "addressesOf">
 }
 
 export async function countConnections(
-  { nodeId, serviceTracker, kernel, dataplane }: Options,
+  { nodeId, serviceTracker, kernel, publishedPorts }: Options,
   { networkId, serviceId }: RequestParams<"connections">,
 ): Promise<RequestAnswer<"connections">> {
   const tracked = serviceTracker.services.get(serviceId)
@@ -40,7 +40,7 @@ export async function countConnections(
   if (service.publish.length > 0 && endpoints.some((endpoint) => endpoint.nodeId === nodeId)) {
     const ports = service.publish.map((mapping) => ({ ...mapping, port: transitPortOf(service, mapping) }))
     await add(HOST_NAMESPACE, { subnets: Object.values(PAIR_RANGES), ports }, (endpoint) =>
-      endpoint.nodeId === nodeId ? dataplane.publishedAddressesOf(endpoint) : [],
+      endpoint.nodeId === nodeId ? publishedPorts.addressesOf(endpoint) : [],
     )
   }
   return counts

@@ -27,7 +27,7 @@ test("a host's members are avoided only if its probe has passed before", async (
   let isForwarding = false
   const watch = new TransitWatch({
     clock,
-    dataplane: { transits: [TRANSIT], servicePorts: [PORT] },
+    publishedPorts: { transits: [TRANSIT], servicePorts: [PORT] },
     prober: {
       probe: async (_, targets) => (isForwarding ? targets.map((target) => ({ target, isLocal: false })) : []),
     },

@@ -10,7 +10,7 @@ import type { ServicePortState } from "../../model/services/ports.ts"
 import { GATEWAY_NUMBER, gatewayAddress, pairAddress, transitMac } from "../../model/services/transit.ts"
 import { TRANSIT_PORT_NAME } from "../../overlay/services/transits.ts"
 import type { AgentContext, Component } from "../components.ts"
-import type { DataPlane } from "../dataplane/dataplane.ts"
+import type { PublishedPorts } from "../dataplane/published-ports.ts"
 import type { HostProber } from "../forwarding/host-prober.ts"
 import { type CauseSearch, hintFor, withCause } from "../observations/cause-search.ts"
 import { Monitor, type ProbeResult } from "../observations/monitor.ts"
@@ -20,7 +20,7 @@ export const TRANSIT_PROBE_MS = 10_000
 const PROBES_MAX = 16
 
 export interface TransitWatchOptions extends Pick<AgentContext, "clock"> {
-  dataplane: Pick<DataPlane, "transits" | "servicePorts">
+  publishedPorts: Pick<PublishedPorts, "transits" | "servicePorts">
   prober: Pick<HostProber, "probe">
   causes: CauseSearch
   /** Called when `blockedFamilies` has changed. */
@@ -33,14 +33,14 @@ export class TransitWatch implements Component {
   readonly #monitors = new Map<Family, Monitor>()
   /** The families in which a probe has passed. In the others, a firewall may drop the probe and admit the clients. */
   readonly #passed = new Set<Family>()
-  #ports: DataPlane["servicePorts"]
+  #ports: PublishedPorts["servicePorts"]
 
   constructor(private readonly deps: TransitWatchOptions) {}
 
   applyBatch(): void {
-    const { dataplane, clock } = this.deps
-    if (dataplane.servicePorts === this.#ports) return
-    this.#ports = dataplane.servicePorts
+    const { publishedPorts, clock } = this.deps
+    if (publishedPorts.servicePorts === this.#ports) return
+    this.#ports = publishedPorts.servicePorts
     for (const family of [4, 6] as const) {
       const isNeeded = this.#portsWithMembers(family).length > 0
       if (isNeeded === this.#monitors.has(family)) continue
@@ -90,7 +90,9 @@ export class TransitWatch implements Component {
   }
 
   #portsWithMembers(family: Family): ServicePortState[] {
-    return (this.deps.dataplane.servicePorts ?? []).filter((port) => port.family === family && port.members.length > 0)
+    return (this.deps.publishedPorts.servicePorts ?? []).filter(
+      (port) => port.family === family && port.members.length > 0,
+    )
   }
 
   /** Probes the first port. If it fails, further ports are tried, because a firewall may close single ones. */
@@ -131,7 +133,7 @@ export class TransitWatch implements Component {
 
   /** Describes a connection that has entered at this node and comes back from the transit. */
   #probeOf({ family, device, protocol, transitPort }: ServicePortState) {
-    const transit = this.deps.dataplane.transits.find((each) => each.device === device)
+    const transit = this.deps.publishedPorts.transits.find((each) => each.device === device)
     if (!transit) throw new Error(`the transit ${device} is not set up`)
     const macs = { from: transitMac(transit, GATEWAY_NUMBER), to: transitMac(transit, transit.number) }
     const sender = {

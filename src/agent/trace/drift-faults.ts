@@ -25,7 +25,7 @@ type Effect = Pick<TraceFault, "place" | "stops">
 export function driftFaults(host: TraceHost, end: LocalEnd): TraceFault[] {
   const isOverlay = end.task.way === "overlay"
   const faults = isOverlay ? networkFaults(host, end) : egressFaults(host, end)
-  const [first, ...others] = host.dataplane.firewallDifference()
+  const [first, ...others] = host.dataplane.firewall.difference()
   if (first === undefined) return faults
   const detail = `ovl's iptables rules are not as it made them: ${first}${others.length > 0 ? ", and more" : ""}`
   return [...faults, { place: "firewall", stops: isOverlay ? "none" : "all", code: "trace_row", detail, hint: RESTART }]

@@ -35,7 +35,7 @@ import { namespaceSource } from "../../model/wireguard/client-namespace.ts"
 const GUEST_EXITS_MAX = 64
 
 export interface TraceHost extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel" | "clock"> {
-  dataplane: DataPlane
+  dataplane: Pick<DataPlane, "edge" | "egress" | "firewall" | "presence">
   tunnel: Pick<TunnelManager, "view"> | undefined
   paths: Pick<Paths, "pairs" | "pairsWith">
 }

@@ -27,7 +27,7 @@ const CHECK_INTERVAL_MS = 10_000
 export interface ClientNamespacesOptions
   extends Pick<AgentContext, "nodeId" | "clusterState" | "events" | "clock" | "log"> {
   kernel: Pick<Kernel, "clientNamespaces">
-  dataplane: Pick<DataPlane, "isReconcileDeferred">
+  dataplane: Pick<DataPlane, "reconciler">
   daemonNamespaces: DaemonNamespaces
   configs: ServerConfigs
 }
@@ -219,7 +219,8 @@ export class ClientNamespaces {
   async #program(networkId: string, namespace: ClientNamespace): Promise<void> {
     const { kernel, configs, daemonNamespaces, dataplane, events } = this.#deps
     // The deferred reconcile restores the client namespace and ends with another check, so this sync can stop.
-    if (dataplane.isReconcileDeferred && this.clientsOn(networkId).some((each) => daemonNamespaces.isLost(each))) return
+    if (dataplane.reconciler.isDeferred && this.clientsOn(networkId).some((each) => daemonNamespaces.isLost(each)))
+      return
     const written = await kernel.clientNamespaces.ensureDevice(deviceOf(networkId))
     // An attach that holds the namespace sets the config itself, and then asks for another reconcile.
     const config = this.#held.has(networkId) ? configs.find(networkId) : await configs.recover(networkId)

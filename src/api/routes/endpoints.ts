@@ -93,9 +93,9 @@ export const endpointRoutes: ApiRoute[] = [
     requirement: "write",
     change: "detach",
     async handle(call) {
-      const { node, dataplane, endpoints, params, tenant } = call
+      const { node, publishedPorts, endpoints, params, tenant } = call
       try {
-        await dataplane.closingPorts(() => endpoints.detach(params.ref!, tenant))
+        await publishedPorts.closingPorts(() => endpoints.detach(params.ref!, tenant))
       } catch (error) {
         if (asOvlError(error).code !== "endpoint_elsewhere") throw error
         const known = node.clusterState.findEndpoint(params.ref!)

@@ -34,11 +34,11 @@ export const networkRoutes: ApiRoute[] = [
     ...list,
     summary: "All networks, by name",
     isCostly: true,
-    async handle({ node, dataplane }) {
+    async handle({ node, localNetworks }) {
       const clusterState = await node.completeClusterState(null)
       const networks = await sortInSlices([...clusterState.networks.values()], (a, b) => (a.name < b.name ? -1 : 1))
       const views: NetworkView[] = []
-      await forEachInSlices(networks, (network) => views.push(show(dataplane, clusterState, network)))
+      await forEachInSlices(networks, (network) => views.push(show(localNetworks, clusterState, network)))
       return longJsonResponse(views)
     },
   }),
@@ -46,7 +46,7 @@ export const networkRoutes: ApiRoute[] = [
     ...create,
     summary: "Create a network; omitted fields get defaults",
     object: ({ body }) => body.name,
-    async handle({ node, caller, dataplane, tunnel, body, author, waitFor }) {
+    async handle({ node, caller, localNetworks, tunnel, body, author, waitFor }) {
       admitVni({ node, caller }, body.vni)
       // The leader checks the features too, but an older leader would not name the outdated nodes.
       const settings = networkSettings(body, validateSubnets(body) ?? withDefaultSubnet(body))
@@ -68,7 +68,7 @@ export const networkRoutes: ApiRoute[] = [
         ...sharedPrefixWarnings(node.clusterState.networks, network),
         ...egressGapWarnings(node.clusterState, network),
       ]
-      return withProblems(show(dataplane, node.clusterState, network), problems)
+      return withProblems(show(localNetworks, node.clusterState, network), problems)
     },
   }),
   route({
@@ -76,10 +76,10 @@ export const networkRoutes: ApiRoute[] = [
     summary:
       "Show a network by id, unique id prefix or name; with kernel, also its current state in this node's kernel",
     query: z.strictObject({ kernel: flagSchema }),
-    async handle({ node, dataplane, params, query }) {
+    async handle({ node, localNetworks, params, query }) {
       const network = node.clusterState.get("networks", params.ref!)
-      const view = show(dataplane, await node.completeClusterState([network.id]), network)
-      return query.kernel ? { ...view, kernel: await dataplane.kernelView(network.id) } : view
+      const view = show(localNetworks, await node.completeClusterState([network.id]), network)
+      return query.kernel ? { ...view, kernel: await localNetworks.kernelView(network.id) } : view
     },
   }),
   route({
@@ -94,7 +94,7 @@ export const networkRoutes: ApiRoute[] = [
     change: "network update",
     object: ({ params, body }) => [params.ref, ...accessChanges(body)].join(" "),
     async handle({ body, ...call }) {
-      const { node, dataplane, params } = call
+      const { node, localNetworks, params } = call
       // The leader checks the feature too, but an older leader does not know this call.
       requireFeature(node.clusterState, "rules", "network update")
       const { id, name, labels } = node.clusterState.get("networks", params.ref!)
@@ -110,7 +110,7 @@ export const networkRoutes: ApiRoute[] = [
       if (body.closed === false) problems.push(...openLanWarnings(clusterState, id))
       if (featureOfConsul(body)) problems.push(...sharedPrefixWarnings(clusterState.networks, network))
       if (mayLeaveGaps) problems.push(...egressGapWarnings(clusterState, network))
-      return withProblems(show(dataplane, clusterState, network), problems)
+      return withProblems(show(localNetworks, clusterState, network), problems)
     },
   }),
   ...networkRemovalRoutes,
@@ -141,14 +141,14 @@ export const networkRoutes: ApiRoute[] = [
     answer: { status: 204, mayWarn: "on request" },
     change: "network disconnect",
     object: ({ params, body }) => `${body.workload}.${params.ref}`,
-    async handle({ node, dataplane, connections, tenant, params, body }) {
+    async handle({ node, publishedPorts, connections, tenant, params, body }) {
       const isGone = node.clusterState.findNetwork(params.ref!) === undefined
       if (isGone && (await connections.disconnectRemoved(params.ref!, { name: body.workload, tenant }))) return []
       const network = node.clusterState.get("networks", params.ref!)
       const own = node.clusterState.endpointsOfWorkloadOn(node.id, body.workload, network.tenant)
       const lost = own.filter(({ networkId }) => networkId === network.id)
       const warnings = openedEgressWarning(openedByLoss(node.clusterState, lost))
-      await dataplane.closingPorts(() => connections.disconnect(network, body.workload))
+      await publishedPorts.closingPorts(() => connections.disconnect(network, body.workload))
       return warnings
     },
   }),
@@ -163,8 +163,12 @@ export function admitVni({ node, caller }: Pick<RouteCall<unknown, unknown>, "no
     admit(caller, "full", `VNI ${vni}, which another program uses,`)
 }
 
-function show(dataplane: NodeApi["dataplane"], clusterState: ClusterState, network: NetworkRecord): NetworkView {
-  return networkView(clusterState, network, dataplane.localNetwork(network.id))
+function show(
+  localNetworks: NodeApi["localNetworks"],
+  clusterState: ClusterState,
+  network: NetworkRecord,
+): NetworkView {
+  return networkView(clusterState, network, localNetworks.devicesOf(network.id))
 }
 
 function labelAbsent(network: string, key: string): Problem {

@@ -44,7 +44,7 @@ const change = { method: "POST", requirement: "write", answer: get.answer } as c
 
 type Call = Pick<
   RouteCall<unknown, unknown>,
-  "node" | "caller" | "waitFor" | "dataplane" | "params" | "requests" | "share"
+  "node" | "caller" | "waitFor" | "publishedPorts" | "params" | "requests" | "share"
 >
 
 export const serviceRoutes: ApiRoute[] = [
@@ -99,7 +99,7 @@ export const serviceRoutes: ApiRoute[] = [
       const view = await (call.query.connections ? showCounted(call, service) : show(call, service))
       // A caller that sees a passing member, as `ovl wait` does, may connect to this node's port at once.
       if (service.publish.length > 0 && view.members.some(({ health }) => health === "passing"))
-        await call.dataplane.servicePortsWritten()
+        await call.publishedPorts.servicePortsWritten()
       return { ...view, catalog: listingView(clusterState, service, id) }
     },
   }),
@@ -184,14 +184,14 @@ export const serviceRoutes: ApiRoute[] = [
  * (usage).
  */
 export function checkNewPorts(
-  { caller, dataplane }: Pick<Call, "caller" | "dataplane">,
+  { caller, publishedPorts }: Pick<Call, "caller" | "publishedPorts">,
   publish: readonly string[] = [],
   present: readonly PortMapping[] = [],
 ): void {
   const known = new Set(present.map(hostPortKey))
   const added = publish.map(parsePortMapping).filter((mapping) => !known.has(hostPortKey(mapping)))
   if (added.length > 0) admit(caller, "full", "publishing a port")
-  dataplane.requireFreePorts(added)
+  publishedPorts.requireFree(added)
 }
 
 /** Admitting further clients to the ports of the `present` services needs the same right as publishing. Errors: forbidden. */

@@ -136,7 +136,7 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
  */
 async function limitOrDetach(host: ContainerHost, endpoint: EndpointRecord, bandwidth: Bandwidth): Promise<void> {
   try {
-    host.dataplane.limitBandwidth(endpoint, bandwidth)
+    host.dataplane.interfaces.limitBandwidth(endpoint, bandwidth)
   } catch (error) {
     await detachEndpoint(host, endpoint)
     throw error
@@ -191,7 +191,7 @@ async function check(host: ContainerHost, call: CniCall, config: CniConfig, sign
   const changed = addressesOf(endpoint).find((address) => !before.has(bareIp(address)))
   if (changed !== undefined) throw checkFailed(call, `has the address ${changed}, which is not in prevResult`)
   const end = performance.now() + CHECK_WAIT_MS
-  while (!host.dataplane.isInSync(host.node.clusterState.endpoints.get(endpoint.id) ?? endpoint)) {
+  while (!host.dataplane.interfaces.isInSync(host.node.clusterState.endpoints.get(endpoint.id) ?? endpoint)) {
     if (performance.now() > end || signal.aborted)
       throw checkFailed(call, `interface ${call.ifname} is missing or was changed`)
     await Bun.sleep(CHECK_PAUSE_MS)
@@ -201,7 +201,7 @@ async function check(host: ContainerHost, call: CniCall, config: CniConfig, sign
 
 /** Fails CHECK for changes inside the container that ovl does not repair and that cut the container off its network. */
 async function checkInterface(host: ContainerHost, call: CniCall, endpoint: EndpointRecord, result: CniResult) {
-  const found = host.dataplane.observeInterface(endpoint)
+  const found = host.dataplane.interfaces.observe(endpoint)
   if (!found?.up) throw checkFailed(call, `interface ${call.ifname} is down`)
   const lost = addressesOf(endpoint).find(
     (each) => !found.addresses.includes(each) && (familyOf(each) === 4 || found.ipv6),

@@ -38,7 +38,7 @@ export function watchLaterPlugins(host: ContainerHost, added: EndpointRecord, co
 }
 
 async function followMac(host: ContainerHost, endpoint: EndpointRecord): Promise<boolean> {
-  const mac = host.dataplane.observeInterface(endpoint)?.mac ?? endpoint.mac
+  const mac = host.dataplane.interfaces.observe(endpoint)?.mac ?? endpoint.mac
   if (mac === endpoint.mac) return false
   await adoptMac(host, endpoint, mac)
   return true
@@ -62,7 +62,7 @@ export async function adoptMac(host: ContainerHost, { id, networkId }: EndpointR
   // The other nodes apply the new MAC before this node does. A peer that answered the container earlier would keep the
   // former MAC in its ARP cache.
   const others = node.cluster.awaitProgrammed({ networkIds: [networkId], revision, timeoutMs: OTHER_NODES_WAIT_MS })
-  await dataplane.applyChangedRecords(Promise.all([others, node.waitForRevision(revision)]))
+  await dataplane.reconciler.applyChangedRecords(Promise.all([others, node.waitForRevision(revision)]))
 }
 
 function reportPortmap({ kernel, optionWarnings }: ContainerHost, endpoint: EndpointRecord, configName: string) {

@@ -28,7 +28,7 @@ import { hasGateway } from "../../model/networks/network.ts"
 export interface ContainerHost {
   node: Pick<LocalNode, "id" | "clusterState" | "cluster" | "waitForRevision" | "catchUp">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "disconnect" | "resolveNetworks">
-  dataplane: Pick<DataPlane, "isInSync" | "presence" | "limitBandwidth" | "observeInterface" | "applyChangedRecords">
+  dataplane: Pick<DataPlane, "interfaces" | "presence" | "reconciler">
   kernel: Pick<Kernel, "diagnostics">
   secureContainers: Pick<SecureContainers, "admit">
   optionWarnings: Pick<OptionWarnings, "record" | "replace">
@@ -107,7 +107,7 @@ export async function attachContainer(
   host.secureContainers.admit(network, request.network, request.owner, namesFor(request, host.node.id))
   // A container of the same id may start again before its old namespace was noticed to be gone.
   const former = findAttachment(host, request.owner, network.id)
-  if (former && !host.dataplane.isInSync(former)) await detachEndpoint(host, former)
+  if (former && !host.dataplane.interfaces.isInSync(former)) await detachEndpoint(host, former)
   const others = endpointsOfContainer(host, request.owner)
   const ports = network.internal ? [] : request.ports.filter((port) => !isPublished(port, others))
   if (network.internal && request.ports.length > 0)

@@ -36,7 +36,7 @@ const ASK_PAUSE_MAX_MS = 5_000
 export interface FollowedContainersOptions {
   node: Pick<LocalNode, "id" | "clusterState" | "cluster" | "waitForRevision">
   endpoints: Pick<EndpointManager, "attach" | "detach" | "hasOtherTenant">
-  dataplane: Pick<DataPlane, "presence" | "reconcile" | "settled">
+  dataplane: Pick<DataPlane, "presence" | "reconciler" | "settled">
   kernel: Pick<Kernel, "identify" | "observeWorkload">
   containerLabels: Pick<ContainerLabels, "fit" | "onNewSelector">
   managers: readonly ContainerManager[]
@@ -230,7 +230,7 @@ export class FollowedContainers {
     const { node, dataplane } = this.#deps
     const { revision } = await node.cluster.updateEndpoints([update])
     await node.waitForRevision(revision)
-    if (!this.#closed) dataplane.reconcile()
+    if (!this.#closed) dataplane.reconciler.reconcile()
     await dataplane.settled()
   }
 }

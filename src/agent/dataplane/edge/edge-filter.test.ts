@@ -35,7 +35,7 @@ function create(endpoints: EndpointRecord[], kernel = new FakeKernel({ facts: { 
 }
 
 async function reconcile(): Promise<void> {
-  node.dataplane.reconcile()
+  node.dataplane.reconciler.reconcile()
   await node.dataplane.settled()
 }
 
@@ -94,7 +94,7 @@ describe("a workload's filter", () => {
       seen.push(filtered())
       return write(rules)
     }
-    node.dataplane.expectIpv6Egress(true)
+    node.dataplane.ipv6Egress.expect(true)
     expect(seen).toEqual([["172.18.0.2"]])
   })
 
@@ -226,7 +226,7 @@ describe("workloads with many answers", () => {
   test("send nothing after a flush until they have their addresses again", async () => {
     await startWithAnswers()
     node.kernel.edge.flush()
-    node.dataplane.checkNamespaces(new Set([""]), false)
+    node.dataplane.drift.checkNamespaces(new Set([""]), false)
     expect(modes()[2]).toBe("drop")
     await node.dataplane.settled()
     expect<unknown>({ modes: modes(), learnt: node.kernel.edge.learnt.size }).toEqual({ modes: CLOSED, learnt: 3 })
@@ -283,7 +283,7 @@ test("`inspect --kernel` shows a missing table for the networks that use it", as
   await start(APP, FREE)
   node.kernel.edge.flush()
   const statesOf = async (id: string) =>
-    (await node.dataplane.kernelView(id))?.rows.flatMap(({ expected, state }) =>
+    (await node.dataplane.networks.kernelView(id))?.rows.flatMap(({ expected, state }) =>
       expected?.includes("ovl-edge") ? state : [],
     )
   expect({ red: await statesOf(RED), green: await statesOf(GREEN) }).toEqual({ red: ["missing"], green: [] })

@@ -42,7 +42,7 @@ beforeEach(() => {
   clusterState = clusterStateOf({ nodes, networks: [networkRecord(RED, 256)], endpoints: [LOCAL, REMOTE] })
   serviceTracker = new ServiceTracker(clusterState)
   startDaemon()
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   repairs = 0
 })
 afterEach(() => dataplane.close())
@@ -86,8 +86,8 @@ test("a network without services is never asked about them", async () => {
     spyOn(kernel.services, name),
   )
   apply({ type: "endpoint", id: REMOTE.id, value: null })
-  dataplane.reconcile()
-  await dataplane.kernelView(RED)
+  dataplane.reconciler.reconcile()
+  await dataplane.networks.kernelView(RED)
   for (const call of calls) expect(call).not.toHaveBeenCalled()
 })
 
@@ -102,7 +102,7 @@ test("a change writes only its own rows, and a member's row stays while any serv
   expect(kernel.services.swept).toEqual([NS])
   expect(table()).toEqual(["self 10.65.10.2", "tcp 10.65.10.101:80 -> 10.65.10.2,10.65.10.3:80"])
   expect(write).not.toHaveBeenCalled()
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   expect([dataplane.health().inSync, repairs]).toEqual([true, 0])
 })
 
@@ -130,9 +130,9 @@ test("a change that meets a damaged table repairs it", () => {
 test("the scrub finds a row of the bridge that went unreported, which inspect shows", async () => {
   apply(service(100, "w2"))
   kernel.watch()
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   kernel.host.link(NS, "br0").neighbours.clear()
-  const wrong = async () => (await dataplane.kernelView(RED))!.rows.filter(({ state }) => state !== "ok")
+  const wrong = async () => (await dataplane.networks.kernelView(RED))!.rows.filter(({ state }) => state !== "ok")
   expect(await wrong()).toMatchObject([{ state: "missing", object: "neigh", device: "br0" }])
   clock.advance(RECONCILE_INTERVAL_MS + 100)
   expect(await wrong()).toEqual([])
@@ -146,9 +146,9 @@ test("without br_netfilter the node is not in sync and refuses an attach, until 
     inSync: false,
     problems: [{ message: expect.stringContaining("br_netfilter") }],
   })
-  await expect(dataplane.attach([LOCAL])).rejects.toMatchObject({ code: "bridge_filter_missing" })
+  await expect(dataplane.attacher.attach([LOCAL])).rejects.toMatchObject({ code: "bridge_filter_missing" })
   apply(service(101, "w2"))
-  expect([...dataplane.localNetworks()]).toEqual([RED])
+  expect([...dataplane.networks.ids()]).toEqual([RED])
   kernel.services.hasBridgeFilter = true
   clock.advance(1_000)
   expect(dataplane.health().inSync).toBe(true)
@@ -196,16 +196,16 @@ test("a large change is written in slices, with what follows meanwhile, and then
   apply(manyServices("w2", 1))
   apply(removal(198))
   expect([change.mock.calls.length, kernel.services.swept]).toEqual([0, []])
-  expect((await dataplane.kernelView(RED))!.inSync).toBe(false)
+  expect((await dataplane.networks.kernelView(RED))!.inSync).toBe(false)
   await dataplane.settled()
   const sizes = change.mock.calls.map(([, , after]) => after.addresses.length)
   expect([Math.max(...sizes) < 20, sizes.reduce((sum, size) => sum + size)]).toEqual([true, 99])
-  expect([table().length, kernel.services.swept[0], (await dataplane.kernelView(RED))!.inSync, repairs]).toEqual([
-    99 * 64,
-    NS,
-    true,
-    0,
-  ])
+  expect([
+    table().length,
+    kernel.services.swept[0],
+    (await dataplane.networks.kernelView(RED))!.inSync,
+    repairs,
+  ]).toEqual([99 * 64, NS, true, 0])
 })
 
 test("the fast path keeps the former targets until a large change is written", async () => {
@@ -252,7 +252,7 @@ test("the repair of a large table is not in sync until it has ended, unlike a ch
   expect(dataplane.health().inSync).toBe(true)
   await dataplane.settled()
   kernel.host.namespaceAt(NS).tables.services = undefined
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   expect(dataplane.health().inSync).toBe(false)
   await dataplane.settled()
   expect(dataplane.health().inSync).toBe(true)
@@ -267,9 +267,9 @@ test("a large change that a failed reconcile of its network has ended is complet
   spyOn(kernel, "observeNetwork").mockImplementationOnce(() => {
     throw new Error("interrupted")
   })
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   await dataplane.settled()
-  dataplane.reconcile()
+  dataplane.reconciler.reconcile()
   await dataplane.settled()
   expect([dataplane.health().inSync, table().filter((line) => line.includes("10.65.10.3")).length]).toEqual([
     true,

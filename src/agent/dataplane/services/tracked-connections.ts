@@ -13,10 +13,10 @@ const COUNT_KEY = "net.netfilter.nf_conntrack_count"
 
 export function trackedConnections(
   { kernel, clusterState }: Pick<AgentContext, "kernel" | "clusterState">,
-  dataplane: { localNetworks(): Iterable<string> },
+  localNetworks: () => Iterable<string>,
 ): Component {
   const usage = () =>
-    [...dataplane.localNetworks()]
+    [...localNetworks()]
       .filter((id) => needsBridgeFilter(clusterState, id))
       .map((networkId) => {
         const netns = hiddenNamespace(networkId)

@@ -104,7 +104,7 @@ export class ContainerEgress {
     if (this.#joining.size > 0) this.#timer = setTimeout(() => this.#poll(), JOINING_POLL_MS)
     else if (this.#isPrepared) {
       this.#isPrepared = false
-      this.#c.dataplane.expectIpv6Egress(false)
+      this.#c.dataplane.ipv6Egress.expect(false)
     }
   }
 
@@ -115,7 +115,7 @@ export class ContainerEgress {
   #prepare(endpoint: EndpointRecord, sandbox: string): void {
     if (this.#isPrepared || this.#mayCreateGwbridge(endpoint, sandbox)) return
     this.#isPrepared = true
-    if (this.#c.kernel.ipv6Facts().missing === null) this.#c.dataplane.expectIpv6Egress(true)
+    if (this.#c.kernel.ipv6Facts().missing === null) this.#c.dataplane.ipv6Egress.expect(true)
   }
 
   /** Attaches or detaches a container's IPv6 egress, which belongs to one of its endpoints. Never throws. */
@@ -127,7 +127,7 @@ export class ContainerEgress {
       const [carrier] = dataplane.egress.ipv6Only.entries().find(([, netns]) => netns === sandbox) ?? []
       this.#failures.delete(sandbox)
       if (usable.some(({ id }) => id === carrier)) return
-      if (carrier !== undefined) dataplane.detachIpv6Egress(carrier)
+      if (carrier !== undefined) dataplane.ipv6Egress.detach(carrier)
       if (!usable[0] || this.#mayCreateGwbridge(usable[0], sandbox)) return
       const { missing } = kernel.ipv6Facts()
       if (missing === null) void this.#attach(usable[0], sandbox)
@@ -139,7 +139,7 @@ export class ContainerEgress {
 
   async #attach(endpoint: EndpointRecord, sandbox: string): Promise<void> {
     const { dataplane, endpoints, log } = this.#c
-    const attached = dataplane.attachIpv6Egress(endpoint, sandbox)
+    const attached = dataplane.ipv6Egress.attach(endpoint, sandbox)
     const isWaiting = !dataplane.egress.ipv6Only.has(endpoint.id)
     if (isWaiting) this.#attaching.set(sandbox, attached)
     try {
