@@ -117,8 +117,8 @@ export const SUITES: readonly Suite[] = [
       "test/sim/reverted-disks",
       ...named(
         "test/compat",
-        `closed-networks containers data data-format earlier-tenant-data edge-data egress firewall join-only mixed-cluster
-        option-forms publish-from segments workload-consul`,
+        `closed-networks containers data data-format earlier-tenant-data edge-data firewall mixed-cluster
+        mixed-names names-data option-forms segments`,
       ),
       ...named(
         "test/netns",
@@ -167,7 +167,11 @@ export const SUITES: readonly Suite[] = [
     minutes: 4,
     prepare: [CURRENT_PROGRAMS],
     needsRoot: true,
-    files: named("test/compat", "earlier-mixed-cluster history mixed-edges mixed-tenants routing-rules secure"),
+    files: named(
+      "test/compat",
+      `earlier-mixed-cluster egress history join-only mixed-edges mixed-tenants publish-from routing-rules
+      secure workload-consul`,
+    ),
   },
   {
     name: "samples",

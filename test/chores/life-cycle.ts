@@ -157,7 +157,7 @@ export function noteLostNetworks(model: Model, closed: readonly string[]): void 
     }
 }
 
-/** Call at an upgrade. A network that a running command has lost before may have been closed: docs/operate/upgrade.md. */
+/** Call at an upgrade. A network that a running command has lost before may have been closed: docs/reference/older-versions.md. */
 export function assumeLostNetworksClosed(model: Model, host: Host): void {
   const running = workloadsOn(model, host).filter(({ state }) => state === "running")
   for (const link of running.flatMap(({ links }) => links)) {

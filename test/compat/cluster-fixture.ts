@@ -77,10 +77,18 @@ function backupIn(folder: string): { file: string; key: string } {
   return { file: join(folder, "backup.age"), key: join(folder, "backup.key") }
 }
 
-/** Starts a new machine as the first server, from the backup in the folder. Call when the servers have stopped. */
-export async function restoreBackup(cluster: TestCluster, folder: string): Promise<TestNode> {
+/**
+ * Starts a new machine as the first server, from the backup in the folder. Call when the servers have stopped.
+ * `prepare` sets the machine up before its daemon starts.
+ */
+export async function restoreBackup(
+  cluster: TestCluster,
+  folder: string,
+  prepare?: (node: TestNode) => void,
+): Promise<TestNode> {
   const { file, key } = backupIn(folder)
   const fresh = await cluster.addNode(`fresh-${cluster.nodes.length}`)
+  prepare?.(fresh)
   const restore = ["serve", "--restore", file, "--passphrase-file", key, "--name", SERVERS[0]!]
   await fresh.launch([...restore, "--advertise", fresh.address])
   return fresh

@@ -79,6 +79,12 @@ attach | --network green --wireguard phone
 node drain | n1
 tenant rm | acme --dry-run
 authority rotate | --dry-run
+name add | blue nas.lan --to 192.0.2.20
+name add | blue corp --forward 192.0.2.53
+name ls
+history
+network rm | green --dry-run --force
+token generate
 `
 
 /** The same of a lab, on a machine without a daemon. */

@@ -1,14 +1,14 @@
-/** The last release knows no join-only tokens, and must not take one for a token of the API. */
+/** Version 0.4.0 knows no join-only tokens, and must not take one for a token of the API. */
 import { expect } from "bun:test"
 import { withCluster } from "../support/cluster.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
-import { LAST_RELEASE, releasedProgram } from "./released.ts"
+import { releasedProgram } from "./released.ts"
 
-const released = isRoot ? releasedProgram(LAST_RELEASE) : { missing: NOT_ROOT }
+const released = isRoot ? releasedProgram("0.4.0") : { missing: NOT_ROOT }
 const before = "path" in released ? [released.path] : []
 
 testUnless("missing" in released ? released.missing : null)(
-  `a server that is taken back to ${LAST_RELEASE} refuses a join-only token at its API`,
+  "a server that is taken back to 0.4.0 refuses a join-only token at its API",
   () =>
     withCluster({ nodes: ["server"] }, async (cluster) => {
       const server = cluster.node("server")

@@ -186,7 +186,10 @@ function mixedCluster(release: Release, before: readonly string[]): void {
       expect(agent("services")).toBe("{}")
     }
     const named = node.try("name add shared nas.lan --to 192.0.2.1")
-    expect(named).toMatchObject({ status: 4, stderr: expect.stringContaining("old-1") })
+    if (knowsFeature(release, "network_names")) {
+      expect(named.status, named.stderr).toBe(0)
+      expect(clients[0].exec("a", "getent hosts nas.lan")).toStartWith("192.0.2.1")
+    } else expect(named).toMatchObject({ status: 4, stderr: expect.stringContaining("old-1") })
     const aliased = node.try("run -d --network shared --name other --alias further --json")
     if (release === "0.1.0") {
       expect(problem?.message).toMatch(/until old-1, old-3, old-4 are upgraded, not in use: .*workload aliases/)

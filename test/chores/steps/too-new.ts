@@ -1,4 +1,4 @@
-/** Asks for a feature that a member's release lacks: "While versions differ" in docs/operate/upgrade.md. */
+/** Asks for a feature that a member's release lacks: "Limits" in docs/reference/older-versions.md. */
 import { anyName, type Chore, EXIT } from "../chore.ts"
 import { hasOldMember, isReady, members, named, OLD_RELEASE, type Service } from "../model.ts"
 import { SOURCES } from "../perimeter.ts"

@@ -106,7 +106,7 @@ describeAsRoot(`a cluster of ${LAST_RELEASE}`, () => {
       expect(resultsOf(add("host-3 host-2 host-1"))).toEqual(["upgraded", "upgraded", "upgraded"])
     }))
 
-  test("takes a new host of this version, but not one of its own", () =>
+  test("takes a new host of this version, but not one of 0.4.0", () =>
     withHosts(2, async (hosts) => {
       await installRelease(hosts, [])
       expect(hosts.add(`host-2 --binary ${shared(hosts.cluster, requireRelease("0.4.0"))}`).stderr).toContain(
