@@ -2,12 +2,12 @@
  * Writes `test/compat/testdata/VERSION`: what a release offers, and the data of clusters that it made. Needed once for
  * a release, after its commit has been put into `test/compat/released.ts`; needs root.
  *
- *   bun scripts/released-fixtures.ts VERSION [surface|data|tenant|edges|rotations|names]
+ *   bun scripts/released-fixtures.ts VERSION [surface|data|tenant|routing|rotations|names]
  */
 import { mkdirSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { writeFixture } from "../test/compat/cluster-fixture.ts"
-import { RELEASES_WITH_EDGES, writeEdgeFixture, writeRotationFixture } from "../test/compat/edge-fixture.ts"
+import { RELEASES_WITH_ROUTING, writeRoutingFixture, writeRotationFixture } from "../test/compat/routing-fixture.ts"
 import { ROTATION_STEPS } from "../test/compat/interrupted-rotation.ts"
 import { fixturesOf } from "../test/compat/fixtures.ts"
 import { RELEASES_WITH_NAMES, writeNameFixture } from "../test/compat/names-fixture.ts"
@@ -18,7 +18,7 @@ import { RELEASES_WITH_TENANTS, writeTenantFixture } from "../test/compat/tenant
 const [version, part] = process.argv.slice(2)
 const release = RELEASES.find((each) => each === version)
 if (!release)
-  throw new Error(`usage: released-fixtures.ts ${RELEASES.join("|")} [surface|data|tenant|edges|rotations|names]`)
+  throw new Error(`usage: released-fixtures.ts ${RELEASES.join("|")} [surface|data|tenant|routing|rotations|names]`)
 const released = releasedProgram(release)
 if ("missing" in released) throw new Error(released.missing)
 const folder = fixturesOf(release)
@@ -31,8 +31,8 @@ if (isWanted("surface")) {
 }
 if (isWanted("data")) await writeFixture(release, released.path)
 if (isWanted("tenant") && RELEASES_WITH_TENANTS.includes(release)) await writeTenantFixture(release, released.path)
-if (isWanted("edges") && RELEASES_WITH_EDGES.includes(release)) await writeEdgeFixture(release, released.path)
-if (isWanted("rotations") && RELEASES_WITH_EDGES.includes(release))
+if (isWanted("routing") && RELEASES_WITH_ROUTING.includes(release)) await writeRoutingFixture(release, released.path)
+if (isWanted("rotations") && RELEASES_WITH_ROUTING.includes(release))
   for (const step of ROTATION_STEPS) await writeRotationFixture(release, released.path, step)
 if (isWanted("names") && RELEASES_WITH_NAMES.includes(release)) await writeNameFixture(release, released.path)
 process.exit()

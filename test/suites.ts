@@ -117,7 +117,7 @@ export const SUITES: readonly Suite[] = [
       "test/sim/reverted-disks",
       ...named(
         "test/compat",
-        `closed-networks containers data data-format earlier-tenant-data edge-data firewall mixed-cluster
+        `closed-networks containers data data-format earlier-tenant-data routing-data firewall mixed-cluster
         mixed-names names-data option-forms segments`,
       ),
       ...named(
@@ -169,7 +169,7 @@ export const SUITES: readonly Suite[] = [
     needsRoot: true,
     files: named(
       "test/compat",
-      `earlier-mixed-cluster egress history join-only mixed-edges mixed-tenants publish-from routing-rules
+      `earlier-mixed-cluster egress history join-only mixed-routing mixed-tenants publish-from routing-rules
       secure workload-consul`,
     ),
   },

@@ -11,7 +11,7 @@ import type { WireguardDevice } from "../support/wireguard-device.ts"
 import { readStored } from "./cluster-data.ts"
 import type { Release } from "./released.ts"
 
-export interface EdgeSite {
+export interface RoutingSite {
   /** Also the name of the phone's tunnel. */
   tenant: string
   /** The third byte of its addresses, so that one phone and one host can be members of several sites. */
@@ -23,7 +23,7 @@ export interface EdgeSite {
   phone: WireguardDevice
 }
 
-export function addressesOf({ number }: EdgeSite) {
+export function addressesOf({ number }: RoutingSite) {
   const [network, beyond] = [`10.73.${number}`, `10.74.${number}`]
   return {
     subnet: `${network}.0/24`,
@@ -44,11 +44,11 @@ export async function serveOutside(cluster: TestCluster, gateways: readonly Test
 }
 
 /** Returns the phone's file. */
-export function writeEdges(site: EdgeSite): string {
+export function writeRouting(site: RoutingSite): string {
   const { tenant, gateway, inner } = site
   const { subnet, web, phone, host, service, farSubnet, far } = addressesOf(site)
   const inTenant = `--tenant ${tenant}`
-  const file = `name: edges
+  const file = `name: routing
 networks:
   ${tenant}:
     subnet: ${subnet}
@@ -81,7 +81,7 @@ networks:
 const LIVE = ["endpoints", "members", "mtu", "node", "reason", "unverified"]
 
 /** The records of the site as this node reports them, by route. `release` is that of `readStored`. */
-export async function readEdges(node: TestNode, tenant: string, release?: Release): Promise<Record<string, unknown>> {
+export async function readRouting(node: TestNode, tenant: string, release?: Release): Promise<Record<string, unknown>> {
   const targets = [
     `/api/v1/tenants/${tenant}`,
     ...["networks", "services", "rules", "routes"].map((plural) => `/api/v1/${plural}?tenant=${tenant}`),
@@ -90,7 +90,7 @@ export async function readEdges(node: TestNode, tenant: string, release?: Releas
   return Object.fromEntries(await Promise.all(targets.map(read)))
 }
 
-export function webOf({ tenant, inner }: EdgeSite): Client {
+export function webOf({ tenant, inner }: RoutingSite): Client {
   return { machine: inner.machine, netns: `/run/netns/ovl-web@${tenant}` }
 }
 
@@ -104,7 +104,7 @@ export function answerOf({ machine, netns }: Client, address: string): string {
 }
 
 /** Call with the phone's tunnel up. Each answer has the name of its sender, and the source address that arrived there. */
-export async function expectEdgesWork(site: EdgeSite): Promise<void> {
+export async function expectRoutingWorks(site: RoutingSite): Promise<void> {
   const { tenant, gateway, inner } = site
   const { web, phone, host, service, far } = addressesOf(site)
   const paths: [from: Client, to: string, answer: string][] = [

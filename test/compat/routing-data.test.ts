@@ -6,48 +6,48 @@ import { healthy, refusal } from "../support/etcd-servers.ts"
 import { describeAsRoot, describeUnless, NOT_ROOT } from "../support/needs.ts"
 import { NO_WG_QUICK } from "../support/wireguard-device.ts"
 import { openFixture, restoreBackup } from "./cluster-fixture.ts"
-import { type EdgeSite, expectEdgesWork } from "./edge-data.ts"
+import { type RoutingSite, expectRoutingWorks } from "./routing-data.ts"
 import {
-  type EdgeFixture,
-  edgeFixtureOf,
+  type RoutingFixture,
+  routingFixtureOf,
   NODES,
-  RELEASES_WITH_EDGES,
+  RELEASES_WITH_ROUTING,
   type RotationFixture,
-  readEdgeCluster,
+  readRoutingCluster,
   rotationFixtureOf,
-  startEdgeSite,
-} from "./edge-fixture.ts"
+  startRoutingSite,
+} from "./routing-fixture.ts"
 import { expectRotated, ROTATION_STEPS, stepOf } from "./interrupted-rotation.ts"
 import { lostFrom } from "./json-fields.ts"
 import type { Release } from "./released.ts"
 
-for (const release of RELEASES_WITH_EDGES) {
-  describeUnless(NOT_ROOT, NO_WG_QUICK)(`routes, a client and a new authority of ${release}`, () => edgesOf(release))
+for (const release of RELEASES_WITH_ROUTING) {
+  describeUnless(NOT_ROOT, NO_WG_QUICK)(`routes, a client and a new authority of ${release}`, () => routingOf(release))
   describeAsRoot(`a rotation of ${release}`, () => rotationsOf(release))
 }
 
-function edgesOf(release: Release): void {
-  const folder = edgeFixtureOf(release)
+function routingOf(release: Release): void {
+  const folder = routingFixtureOf(release)
   let cluster: TestCluster
-  let fixture: EdgeFixture
+  let fixture: RoutingFixture
   let nodes: TestNode[]
-  let site: EdgeSite
+  let site: RoutingSite
   beforeAll(async () => {
     cluster = await TestCluster.start({ nodes: NODES, start: false })
     nodes = [...cluster.nodes]
-    fixture = openFixture<EdgeFixture>(folder, cluster)
-    site = await startEdgeSite(cluster)
+    fixture = openFixture<RoutingFixture>(folder, cluster)
+    site = await startRoutingSite(cluster)
     for (const node of nodes) await node.resume()
     await healthy(...nodes)
     site.phone.up(fixture.phoneFile, site.tenant)
   }, 180_000)
   afterAll(() => cluster.close())
 
-  test("both routes, the host's range and the client's old file carry packets", () => expectEdgesWork(site))
+  test("both routes, the host's range and the client's old file carry packets", () => expectRoutingWorks(site))
 
   test("server and client have every record, and the authority", async () => {
     for (const node of nodes) {
-      expect(lostFrom(fixture.records, await readEdgeCluster(node, site)), node.name).toEqual([])
+      expect(lostFrom(fixture.records, await readRoutingCluster(node, site)), node.name).toEqual([])
       expect(authorityOf(node), node.name).toBe(fixture.authority)
     }
   })
@@ -55,13 +55,13 @@ function edgesOf(release: Release): void {
   test("this build replaces the authority again", async () => {
     site.gateway.ovl("authority rotate")
     await expectRotated(nodes, fixture.authority)
-    await expectEdgesWork(site)
+    await expectRoutingWorks(site)
   })
 
   test("the release's backup is restored whole, and admits a node only with a token of the new authority", async () => {
     for (const node of nodes) await node.stop("SIGKILL")
     const fresh = await restoreBackup(cluster, folder)
-    expect(lostFrom(fixture.records, await readEdgeCluster(fresh, site))).toEqual([])
+    expect(lostFrom(fixture.records, await readRoutingCluster(fresh, site))).toEqual([])
     const late = await cluster.addNode("late")
     expect(refusal(late.try([...rejoinWords(late, fresh, fixture.tokens.ended), "--json"]))).toStartWith("5 ")
     await late.launch(rejoinWords(late, fresh, fixture.tokens.valid))

@@ -14,14 +14,14 @@ import { NO_WG_QUICK, WireguardDevice } from "../support/wireguard-device.ts"
 import {
   addressesOf,
   answerOf,
-  type EdgeSite,
-  expectEdgesWork,
+  type RoutingSite,
+  expectRoutingWorks,
   NO_ANSWER,
-  readEdges,
+  readRouting,
   serveOutside,
-  writeEdges,
-} from "./edge-data.ts"
-import { RELEASES_WITH_EDGES } from "./edge-fixture.ts"
+  writeRouting,
+} from "./routing-data.ts"
+import { RELEASES_WITH_ROUTING } from "./routing-fixture.ts"
 import { expectRotated, killInStepTrust } from "./interrupted-rotation.ts"
 import { lostFrom } from "./json-fields.ts"
 import { type Release, releasedProgram } from "./released.ts"
@@ -30,15 +30,15 @@ setDefaultTimeout(180_000)
 
 const ROUTE_TABLE = "table 4790"
 
-for (const release of RELEASES_WITH_EDGES) {
+for (const release of RELEASES_WITH_ROUTING) {
   const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
   describeUnless("missing" in released ? released.missing : null, NO_WG_QUICK)(
     `routes, clients and rotations on ${release} and this build`,
-    () => mixedEdges(release, "path" in released ? [released.path] : []),
+    () => mixedRouting(release, "path" in released ? [released.path] : []),
   )
 }
 
-function mixedEdges(release: Release, before: readonly string[]): void {
+function mixedRouting(release: Release, before: readonly string[]): void {
   const now = ovlCommand()
   let cluster: TestCluster
   let nodes: TestNode[]
@@ -47,7 +47,7 @@ function mixedEdges(release: Release, before: readonly string[]): void {
   let current: TestNode
   /** A client node, which only takes part in the rotations. */
   let client: TestNode
-  let sites: EdgeSite[]
+  let sites: RoutingSite[]
   /** The records of each site, by tenant, as its gateway reported them first. */
   const records = new Map<string, unknown>()
 
@@ -69,8 +69,8 @@ function mixedEdges(release: Release, before: readonly string[]): void {
     // Each build decides what the other one writes.
     for (const site of sites) {
       await lead(site.inner)
-      phone.up(writeEdges(site), site.tenant)
-      records.set(site.tenant, await readEdges(site.gateway, site.tenant, release))
+      phone.up(writeRouting(site), site.tenant)
+      records.set(site.tenant, await readRouting(site.gateway, site.tenant, release))
     }
   })
   afterAll(() => cluster.close())
@@ -82,9 +82,9 @@ function mixedEdges(release: Release, before: readonly string[]): void {
 
   const expectSitesWork = async () => {
     for (const site of sites) {
-      await expectEdgesWork(site)
+      await expectRoutingWorks(site)
       for (const node of nodes) {
-        const lost = async () => lostFrom(records.get(site.tenant), await readEdges(node, site.tenant, release))
+        const lost = async () => lostFrom(records.get(site.tenant), await readRouting(node, site.tenant, release))
         // Changes made on one node reach the others a moment later.
         await becomesTrue(async () => (await lost()).length === 0, WAIT_TIMEOUT_MS)
         expect(await lost(), node.name).toEqual([])

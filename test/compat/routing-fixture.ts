@@ -8,16 +8,16 @@ import { WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { WireguardDevice } from "../support/wireguard-device.ts"
 import { readStored } from "./cluster-data.ts"
 import { archiveCluster, saveBackup } from "./cluster-fixture.ts"
-import { type EdgeSite, expectEdgesWork, readEdges, serveOutside, writeEdges } from "./edge-data.ts"
+import { type RoutingSite, expectRoutingWorks, readRouting, serveOutside, writeRouting } from "./routing-data.ts"
 import { expectRotated, type RotationStep, stepOf } from "./interrupted-rotation.ts"
 import { fixturesOf } from "./fixtures.ts"
 import { type Release, releasesWith } from "./released.ts"
 
-export const RELEASES_WITH_EDGES = releasesWith("wireguard_clients")
+export const RELEASES_WITH_ROUTING = releasesWith("wireguard_clients")
 
 export const NODES = ["s1", "c1"]
 
-export interface EdgeFixture {
+export interface RoutingFixture {
   records: Record<string, unknown>
   phoneFile: string
   /** The fingerprint of the authority, which has replaced the cluster's first one. */
@@ -31,8 +31,8 @@ export interface RotationFixture {
   authority: string
 }
 
-export function edgeFixtureOf(release: Release): string {
-  return join(fixturesOf(release), "edges")
+export function routingFixtureOf(release: Release): string {
+  return join(fixturesOf(release), "routing")
 }
 
 export function rotationFixtureOf(release: Release, step: RotationStep): string {
@@ -40,16 +40,16 @@ export function rotationFixtureOf(release: Release, step: RotationStep): string 
 }
 
 /** Adds the phone to a cluster of `NODES`, and starts what answers outside. */
-export async function startEdgeSite(cluster: TestCluster): Promise<EdgeSite> {
+export async function startRoutingSite(cluster: TestCluster): Promise<RoutingSite> {
   const [inner, gateway] = cluster.nodes as [TestNode, TestNode]
   await serveOutside(cluster, [gateway])
   return { tenant: "home", number: 1, gateway, inner, phone: await WireguardDevice.start(cluster, "phone") }
 }
 
 /** The records of the site, and those of the cluster that have fields of 0.4.0. */
-export async function readEdgeCluster(node: TestNode, { tenant }: EdgeSite): Promise<Record<string, unknown>> {
+export async function readRoutingCluster(node: TestNode, { tenant }: RoutingSite): Promise<Record<string, unknown>> {
   return {
-    ...(await readEdges(node, tenant)),
+    ...(await readRouting(node, tenant)),
     phone: await readStored(node, `/api/v1/endpoints/phone?tenant=${tenant}`, { ignored: ["netns", "lastHandshake"] }),
     host: await readStored(node, `/api/v1/endpoints/host?tenant=${tenant}`, { ignored: ["netns"] }),
     gateway: await readStored(node, "/api/v1/nodes/c1", {}),
@@ -65,14 +65,14 @@ async function startNodes(cluster: TestCluster, program: string): Promise<[serve
   return [server, client]
 }
 
-export function writeEdgeFixture(release: Release, program: string): Promise<void> {
-  const folder = edgeFixtureOf(release)
+export function writeRoutingFixture(release: Release, program: string): Promise<void> {
+  const folder = routingFixtureOf(release)
   mkdirSync(folder, { recursive: true })
   return withCluster({ nodes: NODES, start: false }, async (cluster) => {
     const nodes = await startNodes(cluster, program)
     const [server, client] = nodes
-    const site = await startEdgeSite(cluster)
-    const phoneFile = writeEdges(site)
+    const site = await startRoutingSite(cluster)
+    const phoneFile = writeRouting(site)
     const createToken = () => server.ovl(["token", "create", "--ttl", "87600h", "--name", "Café hosts"])
     const [first, ended] = [authorityOf(server), createToken()]
     server.ovl("authority rotate")
@@ -80,10 +80,10 @@ export function writeEdgeFixture(release: Release, program: string): Promise<voi
     const tokens = { ended, valid: createToken() }
     server.ovl(`node drain ${client.name}`)
     site.phone.up(phoneFile, site.tenant)
-    await expectEdgesWork(site)
+    await expectRoutingWorks(site)
     await saveBackup(server, folder)
-    const records = await readEdgeCluster(server, site)
-    const fixture: EdgeFixture = { records, phoneFile, authority: authorityOf(server), tokens }
+    const records = await readRoutingCluster(server, site)
+    const fixture: RoutingFixture = { records, phoneFile, authority: authorityOf(server), tokens }
     for (const node of nodes) await node.stop("SIGKILL")
     archiveCluster(cluster, fixture, folder)
   })
