@@ -15,6 +15,7 @@ import { type LocalCluster, openCluster } from "../src/cluster/local-cluster.ts"
 import { networkNameTaken } from "../src/cluster/networks/errors.ts"
 import { FakeReplication } from "../src/cluster/servers/replication-fake.ts"
 import { type Agent, assembleAgent } from "../src/daemon/assemble-agent.ts"
+import { ON_FAKE_KERNEL } from "../src/daemon/fixture.ts"
 import { FakeKernel } from "../src/kernel/fake/fake-kernel.ts"
 import { systemClock, systemRandom } from "../src/linux/system-clock.ts"
 import { runBlocking } from "../src/base/steps.ts"
@@ -57,9 +58,9 @@ beforeEach(async () => {
       routes: [{ dst: "default", via: "192.168.1.1", device: "e0" }],
     },
   })
-  agent = assembleAgent({ identity, runDir: dir, dataDir: dir, kernel, cluster, listenForNames: null, log: silentLog })
+  agent = assembleAgent({ ...ON_FAKE_KERNEL, identity, runDir: dir, dataDir: dir, kernel, cluster, log: silentLog })
   await agent.components.start()
-  agent.replica.start()
+  agent.state.replica.start()
   await agent.synced
   await cluster.heartbeat({ nodeId: SELF })
   red = (await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })).network
@@ -76,7 +77,7 @@ afterEach(() => {
 
 /** The driver as a started daemon has it: with the ids of its file. */
 function openDriver(): PluginCalls {
-  const { replica } = agent
+  const { replica, contact } = agent.state
   const node: PluginHost["node"] = {
     id: SELF,
     name: "h1",
@@ -89,8 +90,15 @@ function openDriver(): PluginCalls {
   state = new SavedState(agent.stateFiles)
   // No engine listens here: names come later.
   context = {
-    ...agent,
-    memberWithdrawals: agent.serviceHealth.memberWithdrawals,
+    ...agent.containers,
+    endpoints: agent.endpoints.manager,
+    former: agent.endpoints.former,
+    secureContainers: agent.endpoints.secureContainers,
+    dataplane: agent.kernel.dataplane,
+    names: agent.dns.servers,
+    contact,
+    synced: agent.synced,
+    memberWithdrawals: agent.services.memberWithdrawals,
     usable: replica.usable,
     kernel,
     node,
@@ -108,7 +116,7 @@ function closeDriver(): void {
   state.close()
 }
 
-const addressesInUse = () => [...agent.replica.clusterState.endpoints.values()].map(({ ip }) => ip).sort()
+const addressesInUse = () => [...agent.state.replica.clusterState.endpoints.values()].map(({ ip }) => ip).sort()
 
 describe.each([...ENGINES])("Docker %s", (version) => {
   test("creates a network, starts two containers and stops them", async () => {
@@ -122,7 +130,7 @@ describe.each([...ENGINES])("Docker %s", (version) => {
     expect(one).toMatchObject({ address: "10.65.10.2/24", mac: "02:42:0a:41:0a:02" })
     expect(one.source).toMatch(/^ovlc[0-9a-f]{11}$/)
     expect(two.address).toBe("10.65.10.77/24")
-    const records = [...agent.replica.clusterState.endpoints.values()]
+    const records = [...agent.state.replica.clusterState.endpoints.values()]
     expect(records.map(({ mac }) => mac).sort()).toEqual(["02:42:0a:41:0a:02", "02:42:11:22:33:44"])
     await engine.stop(DOCKER_NETWORK, one)
     await engine.stop(DOCKER_NETWORK, two)
@@ -149,14 +157,14 @@ describe.each([...ENGINES])("Docker %s", (version) => {
   test("at a boot, containers get the addresses of those that ran last, their own where the engine names them", async () => {
     const entry = { networkId: red.id, manager: "docker", fixed: false, restarts: true } as const
     for (const [name, ip] of Object.entries({ web: 50, db: 60, stopped: 70, fixed: 80 }))
-      agent.former.remember({
+      agent.endpoints.former.remember({
         ...entry,
         containerId: name,
         name,
         addresses: [`10.65.10.${ip}`],
         fixed: name === "fixed",
       })
-    agent.former.stopped({ networkId: red.id, addresses: ["10.65.10.70"] })
+    agent.endpoints.former.stopped({ networkId: red.id, addresses: ["10.65.10.70"] })
     const engine = new DockerEngine(version, calls)
     const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
     const web = await engine.start(DOCKER_NETWORK, pool, "web")
@@ -200,7 +208,7 @@ describe("the driver", () => {
     const engine = new DockerEngine("28", calls)
     const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
     const refusal = new OvlError("no_leader", "no leader")
-    spyOn(agent.endpoints, "createPlaced").mockImplementationOnce(() => Promise.reject(refusal))
+    spyOn(agent.endpoints.manager, "createPlaced").mockImplementationOnce(() => Promise.reject(refusal))
     expect((await engine.start(DOCKER_NETWORK, pool, "one")).address).toBe("10.65.10.2/24")
   })
 
@@ -223,7 +231,11 @@ describe("the driver", () => {
   test("refuses containers on a forgotten network with a plain namesake while the marks of secure ones are damaged", async () => {
     closeDriver()
     await Bun.write(join(dir, "secure-containers.json"), "")
-    agent.secureContainers = new SecureContainers({ ...agent, nodeId: SELF, clusterState: agent.replica.clusterState })
+    agent.endpoints.secureContainers = new SecureContainers({
+      ...agent.context,
+      stateFiles: agent.stateFiles,
+      former: agent.endpoints.former,
+    })
     calls = openDriver()
     const shown = { Id: "e".repeat(64), Name: "red", Driver: "ovl", IPAM: {} }
     const inspect = spyOn(DockerApi.prototype, "network").mockResolvedValue(shown)
@@ -236,9 +248,9 @@ describe("the driver", () => {
   })
 
   test("writes the rule for a new VNI after the network's creation has returned, or before the network's first endpoint", async () => {
-    const attach = (network: string) => agent.endpoints.createPlaced({ program: "docker", network })
+    const attach = (network: string) => agent.endpoints.manager.createPlaced({ program: "docker", network })
     const create = async (name: string) =>
-      agent.replica.waitForRevision((await cluster.createNetwork({ name })).revision)
+      agent.state.replica.waitForRevision((await cluster.createNetwork({ name })).revision)
     const writes = spyOn(kernel, "applyFirewall")
     const vnis = () => writes.mock.lastCall?.[0].vxlan?.vnis
     await attach("red")
@@ -270,12 +282,12 @@ describe("the driver", () => {
 
   test("while the write of a new VNI is pending, removed rules count as a repair, and a stop writes it", async () => {
     const create = async (name: string) =>
-      agent.replica.waitForRevision((await cluster.createNetwork({ name })).revision)
+      agent.state.replica.waitForRevision((await cluster.createNetwork({ name })).revision)
     const writes = spyOn(kernel, "applyFirewall")
-    await agent.endpoints.createPlaced({ program: "docker", network: "red" })
+    await agent.endpoints.manager.createPlaced({ program: "docker", network: "red" })
     const repairsAfterCheck = () => {
-      agent.dataplane.drift.checkNamespaces(new Set(), true)
-      return agent.dataplane.health().repairs
+      agent.kernel.dataplane.drift.checkNamespaces(new Set(), true)
+      return agent.kernel.dataplane.health().repairs
     }
     await create("green")
     expect(repairsAfterCheck()).toBe(0)
@@ -283,7 +295,7 @@ describe("the driver", () => {
     runBlocking(kernel.applyFirewall({ ...writes.mock.lastCall![0], vxlan: null }))
     expect(repairsAfterCheck()).toBe(1)
     await create("grey")
-    agent.dataplane.close()
+    agent.kernel.dataplane.close()
     expect(writes.mock.lastCall![0].vxlan?.vnis).toEqual([256, 257, 258, 259])
   })
 
@@ -326,9 +338,9 @@ describe("the driver", () => {
     const one = await engine.start(DOCKER_NETWORK, pool, "one")
     const { id } = state.bindings.get(one.id)!
     const { revision } = await cluster.updateEndpoints([{ id, netns: "/run/docker/netns/one", ifname: "eth0" }])
-    await agent.replica.waitForRevision(revision)
+    await agent.state.replica.waitForRevision(revision)
     await engine.call("NetworkDriver.Leave", { NetworkID: DOCKER_NETWORK, EndpointID: one.id })
-    expect(agent.replica.clusterState.endpoints.get(id)).toMatchObject({ netns: "", ifname: one.source })
+    expect(agent.state.replica.clusterState.endpoints.get(id)).toMatchObject({ netns: "", ifname: one.source })
   })
 
   test("reports a call that it does not know, a broken body and an unknown network", async () => {

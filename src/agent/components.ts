@@ -59,6 +59,34 @@ export interface Component {
   close?(): void | Promise<void>
 }
 
+/**
+ * The components that `ovl status` and `/metrics` look up or order by their names, grouped by the call of `add` that
+ * must have them. A renamed component therefore does not compile.
+ */
+export interface NamedComponents {
+  agent:
+    | "tunnel"
+    | "names"
+    | "guests"
+    | "clientNamespaces"
+    | "workloads"
+    | "secureContainers"
+    | "underlay"
+    | "paths"
+    | "traffic"
+    | "host"
+    | "lossReporter"
+  daemon: "storeWrites" | "directories" | "docker" | "vtep"
+  host: "auditFile"
+  access: "recoveries"
+  server: "server"
+}
+
+export type ComponentName = NamedComponents[keyof NamedComponents]
+
+/** The value is null or undefined for a component that this node does not have. */
+type Entry = Component | null | undefined
+
 export class Components {
   readonly #list: { name: string; component: Component; isStarted: boolean }[] = []
   /** The `applyBatch` methods of the components, cached because every attach waits for them. */
@@ -70,7 +98,7 @@ export class Components {
   }
 
   /** Appends components under their names, in the order given. Skips those that this node does not have. */
-  add(components: Record<string, Component | null | undefined>): void {
+  add<Name extends ComponentName = never>(components: Record<NoInfer<Name>, Entry> & Record<string, Entry>): void {
     for (const [name, component] of Object.entries(components)) {
       assert(!this.#list.some((each) => each.name === name), "duplicate component", name)
       if (component) this.#list.push({ name, component, isStarted: false })

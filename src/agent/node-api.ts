@@ -51,7 +51,7 @@ export interface NodeApi {
     suggest(query: SuggestionQuery, tenant: string, share: string): Promise<Suggestion>
   }
   /** Whether a backup without a leader can be saved only through the Unix socket (`--stale-backup socket`). */
-  staleBackupNeedsSocket?: boolean
+  staleBackupNeedsSocket: boolean
   /** Removes this node from the cluster and its state from the kernel, then ends the daemon. Resolves with warnings. */
   leave(): Promise<Problem[]>
 }

@@ -18,6 +18,7 @@ import { openMemoryStore } from "../store/open-memory.ts"
 import { createKeyAndRequest } from "../transport/tls/certificates.ts"
 import { workloadStatus } from "../model/workloads/workload-status.ts"
 import { type Agent, assembleAgent } from "./assemble-agent.ts"
+import { ON_FAKE_KERNEL } from "./fixture.ts"
 
 const UNDERLAY = {
   links: [{ name: "e0", mtu: 1500, up: true }],
@@ -41,18 +42,10 @@ async function start(id: string, name: string, kernel: FakeKernel): Promise<Test
   const runDir = join(dir, name)
   mkdirSync(join(runDir, "workloads"), { recursive: true })
   const identity = { nodeId: id, name, role: "server", clusterId: "c", servers: ["192.168.1.51:8300"] } as Identity
-  const agent = assembleAgent({
-    identity,
-    runDir,
-    dataDir: runDir,
-    kernel,
-    cluster,
-    listenForNames: null,
-    log: silentLog,
-  })
+  const agent = assembleAgent({ ...ON_FAKE_KERNEL, identity, runDir, dataDir: runDir, kernel, cluster, log: silentLog })
   agents.push(agent)
   await agent.components.start()
-  agent.replica.start()
+  agent.state.replica.start()
   await agent.synced
   await cluster.heartbeat({ nodeId: id })
   return { id, kernel, agent, runDir }
@@ -96,18 +89,20 @@ describe("starting and removing a workload", () => {
   test("when run returns, every node of the network has its rows; after its removal, none has", async () => {
     const [h1, h2] = await twoNodes()
     await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
-    await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
-    await h2.agent.workloads.run({ networks: ["red"], name: "w2", detach: true })
+    await h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
+    await h2.agent.workloads.manager.run({ networks: ["red"], name: "w2", detach: true })
     expect(rows(h1)).toEqual(["fdb 02:42:0a:41:0a:03 dst 192.168.1.52", "neigh 10.65.10.3 02:42:0a:41:0a:03"])
     expect(rows(h2)).toEqual(["fdb 02:42:0a:41:0a:02 dst 192.168.1.51", "neigh 10.65.10.2 02:42:0a:41:0a:02"])
-    await h2.agent.workloads.remove({ name: "w2" }, { force: true })
+    await h2.agent.workloads.manager.remove({ name: "w2" }, { force: true })
     expect(rows(h1)).toEqual([])
     expect(h2.kernel.inventory()).toEqual(new FakeKernel({ facts: UNDERLAY }).inventory())
   })
 
   test("a removal and the next attach wait for the deletion of the links, and other calls do not", async () => {
     const [h1] = await twoNodes()
-    const { workloads, dataplane, replica } = h1.agent
+    const workloads = h1.agent.workloads.manager
+    const { dataplane } = h1.agent.kernel
+    const { replica } = h1.agent.state
     await cluster.createNetwork({ name: "red" })
     await workloads.run({ networks: ["red"], name: "w1", detach: true })
     const deletion = Promise.withResolvers<void>()
@@ -130,19 +125,21 @@ describe("starting and removing a workload", () => {
     const [h1] = await twoNodes()
     await cluster.createNetwork({ name: "red", vni: 300 })
     h1.kernel.host.addLink("", { name: "dying", vxlan: { vni: 300, local: "192.168.1.51", port: 4789, proxy: false } })
-    const run = h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
+    const run = h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
     while (!h1.kernel.performed.some(({ op }) => op === "netns-del")) await new Promise(setImmediate)
     h1.kernel.host.deleteLink("", "dying")
     await run
-    expect(h1.agent.dataplane.interfaces.isInSync(h1.agent.replica.clusterState.findEndpoint("w1")!)).toBe(true)
+    expect(h1.agent.kernel.dataplane.interfaces.isInSync(h1.agent.state.replica.clusterState.findEndpoint("w1")!)).toBe(
+      true,
+    )
   })
 
   test("its interfaces are eth0, eth1, ... in order, the egress last, and only where the network is not internal", async () => {
     const [h1] = await twoNodes()
     await cluster.createNetwork({ name: "red", internal: true })
     await cluster.createNetwork({ name: "green" })
-    await h1.agent.workloads.run({ networks: ["red", "green"], name: "w1", detach: true })
-    const own = [...h1.agent.replica.clusterState.endpoints.values()].map((each) => [
+    await h1.agent.workloads.manager.run({ networks: ["red", "green"], name: "w1", detach: true })
+    const own = [...h1.agent.state.replica.clusterState.endpoints.values()].map((each) => [
       each.name,
       each.ifname,
       each.egress?.ifname,
@@ -157,32 +154,32 @@ describe("starting and removing a workload", () => {
     const [h1] = await twoNodes()
     const { network } = await cluster.createNetwork({ name: "red" })
     await cluster.createNetwork({ name: "green" })
-    await h1.agent.workloads.run({ networks: ["red", "green"], name: "w1", detach: true })
+    await h1.agent.workloads.manager.run({ networks: ["red", "green"], name: "w1", detach: true })
     await cluster.removeNetwork({ id: network.id, force: true })
     await Bun.sleep(20)
-    expect(h1.agent.workloads.list().map(({ networks }) => networks)).toEqual([["green"]])
+    expect(h1.agent.workloads.manager.list().map(({ networks }) => networks)).toEqual([["green"]])
   })
 
   test("its egress stays closed from the removal of its closed network until a disconnect", async () => {
     const [{ agent }] = await twoNodes()
     const { network } = await cluster.createNetwork({ name: "red", closedEgress: true })
     await cluster.createNetwork({ name: "green" })
-    await agent.workloads.run({ networks: ["green", "red"], name: "w1", detach: true })
+    await agent.workloads.manager.run({ networks: ["green", "red"], name: "w1", detach: true })
     const states = new Set<string>()
-    agent.dataplane.edge.onChange((_, after) => states.add(after?.policy.isClosed ? "closed" : "open"))
+    agent.kernel.dataplane.edge.onChange((_, after) => states.add(after?.policy.isClosed ? "closed" : "open"))
     await cluster.removeNetwork({ id: network.id, force: true })
-    while (!agent.workloads.problems().some(({ code }) => code === "workload_incomplete")) await Bun.sleep(5)
+    while (!agent.workloads.manager.problems().some(({ code }) => code === "workload_incomplete")) await Bun.sleep(5)
     expect([...states]).toEqual(["closed"])
-    await agent.connections.disconnectRemoved("red", { name: "w1" })
-    expect([...agent.dataplane.edge.workloads()]).toEqual([])
+    await agent.workloads.connections.disconnectRemoved("red", { name: "w1" })
+    expect([...agent.kernel.dataplane.edge.workloads()]).toEqual([])
   })
 
   test("its files: own names, and the gateway as resolver", async () => {
     const [h1, h2] = await twoNodes()
     await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
-    await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
-    await h2.agent.workloads.run({ networks: ["red"], name: "w2", detach: true })
-    await h1.agent.workloads.enter({ name: "w1" })
+    await h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
+    await h2.agent.workloads.manager.run({ networks: ["red"], name: "w2", detach: true })
+    await h1.agent.workloads.manager.enter({ name: "w1" })
     const read = (name: string) => readFileSync(join(h1.runDir, "workloads/w1", name), "utf8").split("\n")
     expect(read("hosts").slice(2)).toEqual(["10.65.10.2\tw1 w1.red", ""])
     expect(read("resolv.conf")).toContain("nameserver 10.65.10.1")
@@ -194,30 +191,30 @@ describe("a container that starts", () => {
     const [h1] = await twoNodes()
     const subnets = [{ subnet: "10.65.10.0/24" }, { subnet: "fd00:65:10::/64" }]
     const { revision } = await cluster.createNetwork({ name: "red", subnets })
-    await h1.agent.replica.waitForRevision(revision)
-    const endpoint = await h1.agent.endpoints.createPlaced({ network: "red", program: "docker" })
+    await h1.agent.state.replica.waitForRevision(revision)
+    const endpoint = await h1.agent.endpoints.manager.createPlaced({ network: "red", program: "docker" })
     h1.kernel.host.addNamespace(SANDBOX)
     return { ...h1, endpoint }
   }
 
   test("finds the rules of its IPv6 egress written, also after a reconcile", async () => {
     const { agent, kernel, endpoint } = await placedEndpoint()
-    agent.dataplane.ipv6Egress.expect(true)
-    agent.dataplane.reconciler.reconcile()
+    agent.kernel.dataplane.ipv6Egress.expect(true)
+    agent.kernel.dataplane.reconciler.reconcile()
     const { firewall } = kernel.inventory()
-    agent.dataplane.ipv6Egress.attach(endpoint, SANDBOX)
-    agent.dataplane.ipv6Egress.expect(false)
+    agent.kernel.dataplane.ipv6Egress.attach(endpoint, SANDBOX)
+    agent.kernel.dataplane.ipv6Egress.expect(false)
     expect(kernel.observeEgress()?.ports).toHaveLength(1)
     expect(kernel.inventory().firewall).toEqual(firewall)
-    expect(agent.dataplane.health().repairs).toBe(0)
+    expect(agent.kernel.dataplane.health().repairs).toBe(0)
   })
 
   test("leaves no rule behind if it gets no IPv6 egress", async () => {
     const { agent, kernel } = await placedEndpoint()
     const before = kernel.inventory()
-    agent.dataplane.ipv6Egress.expect(true)
+    agent.kernel.dataplane.ipv6Egress.expect(true)
     expect(kernel.inventory()).not.toEqual(before)
-    agent.dataplane.ipv6Egress.expect(false)
+    agent.kernel.dataplane.ipv6Egress.expect(false)
     expect(kernel.inventory()).toEqual(before)
   })
 
@@ -225,8 +222,11 @@ describe("a container that starts", () => {
     const { agent, kernel, endpoint } = await placedEndpoint()
     const { id, netns, ifname } = endpoint
     spyOn(kernel, "observeMarked").mockReturnValueOnce({ ...kernel.observeInterface(netns!, ifname)!, name: "eth0" })
-    await Promise.all([agent.endpoints.recordPlacement(id, SANDBOX), agent.endpoints.recordReturn(id, ifname)])
-    expect(agent.replica.clusterState.endpoints.get(id)).toMatchObject({ netns, ifname })
+    await Promise.all([
+      agent.endpoints.manager.recordPlacement(id, SANDBOX),
+      agent.endpoints.manager.recordReturn(id, ifname),
+    ])
+    expect(agent.state.replica.clusterState.endpoints.get(id)).toMatchObject({ netns, ifname })
   })
 })
 
@@ -237,14 +237,14 @@ describe("failed operations are undone", () => {
       await cluster.createNetwork({ name: "red" })
       const before = h1.kernel.inventory()
       h1.kernel.refuse = (operation) => operation.op === op
-      expect(h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })).rejects.toThrow()
+      expect(h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })).rejects.toThrow()
       await Bun.sleep(20)
       h1.kernel.refuse = () => false
       expect(h1.kernel.inventory()).toEqual(before)
       expect([...h1.kernel.host.namespaces.keys()]).toEqual([""])
-      expect(h1.agent.workloads.list()).toEqual([])
-      expect(h2.agent.replica.clusterState.endpoints.size).toBe(0)
-      await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
+      expect(h1.agent.workloads.manager.list()).toEqual([])
+      expect(h2.agent.state.replica.clusterState.endpoints.size).toBe(0)
+      await h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
     })
 })
 
@@ -252,14 +252,14 @@ describe("a new daemon with an existing kernel state", () => {
   test("changes nothing", async () => {
     const [h1] = await twoNodes()
     await cluster.createNetwork({ name: "red" })
-    await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
+    await h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
     h1.agent.components.close()
     h1.kernel.performed.length = 0
     const again = await start(h1.id, "h1", h1.kernel)
-    await again.agent.endpoints.withdrawVanished(true)
-    await again.agent.workloads.lifecycle.resume()
+    await again.agent.endpoints.manager.withdrawVanished(true)
+    await again.agent.workloads.manager.lifecycle.resume()
     expect(renderPlan(h1.kernel.performed)).toBe("")
-    expect(again.agent.workloads.list().map((each) => [each.name, each.status])).toEqual([["w1", "running"]])
+    expect(again.agent.workloads.manager.list().map((each) => [each.name, each.status])).toEqual([["w1", "running"]])
   })
 
   test("connects a restored workload whose new namespace has the identity of its old one", async () => {
@@ -269,23 +269,23 @@ describe("a new daemon with an existing kernel state", () => {
     const ns = "/run/netns/ovl-w1"
     kernel.identify = (path) => (path === ns && identify(path) !== null ? "4:4026532000" : identify(path))
     await cluster.createNetwork({ name: "red" })
-    await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
+    await h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
     h1.agent.components.close()
     kernel.apply([{ op: "netns-del", ns }], "all-or-nothing")
     const again = await start(h1.id, "h1", kernel)
-    await again.agent.workloads.lifecycle.restoreNamespaces()
-    await again.agent.workloads.lifecycle.resume()
+    await again.agent.workloads.manager.lifecycle.restoreNamespaces()
+    await again.agent.workloads.manager.lifecycle.resume()
     expect(kernel.observeInterface(ns, "eth0")).not.toBeNull()
   })
 
   test("keeps a saved workload from a run of its name that comes before it is restored", async () => {
     const [h1] = await twoNodes()
     await cluster.createNetwork({ name: "red" })
-    await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
+    await h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
     h1.agent.components.close()
     h1.kernel.apply([{ op: "netns-del", ns: "/run/netns/ovl-w1" }], "all-or-nothing")
     rmSync(join(h1.runDir, "workloads/w1"), { recursive: true })
-    const { workloads } = (await start(h1.id, "h1", h1.kernel)).agent
+    const workloads = (await start(h1.id, "h1", h1.kernel)).agent.workloads.manager
     const run = workloads.run({ networks: ["red"], name: "w1", detach: true })
     const code = await run.catch((error: OvlError) => error.code)
     await workloads.lifecycle.restoreNamespaces()
@@ -295,10 +295,10 @@ describe("a new daemon with an existing kernel state", () => {
   test("does not resume a workload that was run before the first cluster state arrived", async () => {
     const [{ agent }] = await twoNodes()
     await cluster.createNetwork({ name: "red" })
-    const joins = spyOn(agent.workloads.lifecycle.networks, "join")
-    const running = agent.workloads.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
+    const joins = spyOn(agent.workloads.manager.lifecycle.networks, "join")
+    const running = agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
     while (joins.mock.calls.length === 0) await Bun.sleep(0)
-    await Promise.all([agent.workloads.lifecycle.resume(), running])
+    await Promise.all([agent.workloads.manager.lifecycle.resume(), running])
     expect(joins.mock.calls.map(([, { restored }]) => restored)).toEqual([false])
   })
 
@@ -306,24 +306,26 @@ describe("a new daemon with an existing kernel state", () => {
     const [{ agent }] = await twoNodes()
     await cluster.createNetwork({ name: "red" })
     const attach = Promise.withResolvers<void>()
-    const joins = spyOn(agent.workloads.lifecycle.networks, "join").mockReturnValueOnce(attach.promise)
-    const running = agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
+    const joins = spyOn(agent.workloads.manager.lifecycle.networks, "join").mockReturnValueOnce(attach.promise)
+    const running = agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
     while (joins.mock.calls.length === 0) await Bun.sleep(0)
-    const shown = () => agent.workloads.list().map((view) => ({ status: view.status, table: workloadStatus(view) }))
+    const shown = () =>
+      agent.workloads.manager.list().map((view) => ({ status: view.status, table: workloadStatus(view) }))
     expect(shown()).toEqual([{ status: "running", table: "starting" }])
     attach.resolve()
     await running
     expect(shown()).toEqual([{ status: "running", table: "running" }])
-    await agent.workloads.remove({ name: "w1" }, { force: true })
+    await agent.workloads.manager.remove({ name: "w1" }, { force: true })
   })
 
   test("ends a workload whose stop has failed before it was resumed", async () => {
     const [h1] = await twoNodes()
     await cluster.createNetwork({ name: "red" })
-    await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
+    await h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
     h1.agent.components.close()
-    const { workloads, endpoints } = (await start(h1.id, "h1", h1.kernel)).agent
-    spyOn(endpoints, "withdrawWorkload").mockRejectedValueOnce(new Error("no server"))
+    const { agent } = await start(h1.id, "h1", h1.kernel)
+    const workloads = agent.workloads.manager
+    spyOn(agent.endpoints.manager, "withdrawWorkload").mockRejectedValueOnce(new Error("no server"))
     await expect(workloads.stop({ name: "w1" }, { graceMs: 0 })).rejects.toThrow("no server")
     await workloads.lifecycle.restoreNamespaces()
     await workloads.lifecycle.resume()
@@ -334,8 +336,8 @@ describe("a new daemon with an existing kernel state", () => {
   test("repairs only what was removed", async () => {
     const [h1, h2] = await twoNodes()
     const { network } = await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })
-    await h1.agent.workloads.run({ networks: ["red"], name: "w1", detach: true })
-    await h2.agent.workloads.run({ networks: ["red"], name: "w2", detach: true })
+    await h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
+    await h2.agent.workloads.manager.run({ networks: ["red"], name: "w2", detach: true })
     h1.agent.components.close()
     const ns = `/run/netns/1-${network.id.slice(0, 10)}`
     h1.kernel.apply(
@@ -353,13 +355,13 @@ describe("a new daemon with an existing kernel state", () => {
     const [h1, h2] = await twoNodes()
     await cluster.createNetwork({ name: "red" })
     h1.kernel.apply([{ op: "netns-add", ns: "/run/netns/web" }], "best-effort")
-    await h1.agent.endpoints.attach({ network: "red", netns: "web", name: "web" })
-    await h2.agent.workloads.run({ networks: ["red"], name: "w2", detach: true })
+    await h1.agent.endpoints.manager.attach({ network: "red", netns: "web", name: "web" })
+    await h2.agent.workloads.manager.run({ networks: ["red"], name: "w2", detach: true })
     expect(rows(h2).length).toBe(2)
     h1.kernel.apply([{ op: "netns-del", ns: "/run/netns/web" }], "best-effort")
-    h1.agent.dataplane.reconciler.reconcile()
+    h1.agent.kernel.dataplane.reconciler.reconcile()
     await Bun.sleep(20)
-    expect([...h1.agent.replica.clusterState.endpoints.values()].map((each) => each.name)).toEqual(["w2"])
+    expect([...h1.agent.state.replica.clusterState.endpoints.values()].map((each) => each.name)).toEqual(["w2"])
     expect(rows(h2)).toEqual([])
   })
 
@@ -381,8 +383,8 @@ describe("a new daemon with an existing kernel state", () => {
         egress: null,
       },
     ])
-    await h1.agent.endpoints.withdrawVanished(true)
-    expect(h1.agent.replica.clusterState.endpoints.size).toBe(0)
+    await h1.agent.endpoints.manager.withdrawVanished(true)
+    expect(h1.agent.state.replica.clusterState.endpoints.size).toBe(0)
     expect(h1.kernel.listHiddenNamespaces()).toEqual([])
   })
 })

@@ -1,5 +1,6 @@
 /** Creates the node's copy of the cluster state and the parts that keep it on disk. */
 import { ClusterStateCache } from "../agent/cluster-state/cache.ts"
+import { catchUp } from "../agent/cluster-state/catch-up.ts"
 import {
   ClusterStateReplica,
   type ClusterStateReplicaOptions,
@@ -11,9 +12,9 @@ import { LostRecords, type LostRecordsOptions } from "../agent/cluster-state/los
 import { PendingRemovals } from "../agent/cluster-state/pending-removals.ts"
 import { RefusedEndpoints } from "../agent/cluster-state/refused-endpoints.ts"
 import { UnreportedEndpoints } from "../agent/cluster-state/unreported-endpoints.ts"
+import type { AgentContext } from "../agent/components.ts"
 import type { StateFiles } from "../agent/host/state-file.ts"
 import { LeaderContact } from "../agent/servers/leader-contact.ts"
-import { systemClock } from "../linux/system-clock.ts"
 import type { ClusterState, Change } from "../model/cluster-state.ts"
 import { nodesWithout, serversKnow } from "../model/versions/features.ts"
 import type { AgentOptions } from "./agent-options.ts"
@@ -21,69 +22,71 @@ import type { AgentOptions } from "./agent-options.ts"
 /** A value that matches no cluster's recovery epoch. */
 const NO_EPOCH = -1
 
-export type ClusterStateParts = ReturnType<typeof openClusterState>
+interface Dependencies
+  extends Pick<ClusterStateReplicaOptions, "onBatch" | "pendingWork" | "alsoNeeded">,
+    Pick<LostRecordsOptions, "isCreating"> {
+  options: Pick<AgentOptions, "identity" | "history">
+  stateFiles: StateFiles
+}
+
+export type StateParts = ReturnType<typeof assembleClusterState>
 
 /**
  * Creates the node's copy of the cluster state, its cache on disk, and the parts that track changes made without a
  * server.
  */
-export function openClusterState(
-  { identity, cluster, history, log }: AgentOptions,
-  stateFiles: StateFiles,
-  {
-    isCreating,
-    ...callbacks
-  }: Pick<ClusterStateReplicaOptions, "onBatch" | "pendingWork" | "alsoNeeded"> &
-    Pick<LostRecordsOptions, "isCreating">,
+export function assembleClusterState(
+  context: Omit<AgentContext, "clusterState" | "serviceTracker">,
+  { options, stateFiles, onBatch, pendingWork, alsoNeeded, isCreating }: Dependencies,
 ) {
-  const { nodeId, clusterId } = identity
+  const { nodeId, cluster, clock } = context
+  const { identity, history } = options
   const isClient = identity.role === "client"
-  const common = { clusterId, stateFiles, cluster, clock: systemClock, log }
   // Only a client, or a server on etcd, can have a cluster state that is ahead of the store. On other servers the
   // cluster state goes back together with the embedded store.
-  const mayBeAhead = isClient || history !== undefined
+  const mayBeAhead = isClient || history !== null
   const stateToSave = () => {
-    withdrawals.requireSaved()
+    pendingRemovals.requireSaved()
     return replica.snapshot()
   }
-  const cache = mayBeAhead ? new ClusterStateCache({ ...common, nodeId }, stateToSave) : null
-  const withdrawals: PendingRemovals = new PendingRemovals({ ...common, cache })
-  const contact = new LeaderContact(systemClock, (): boolean => replica.following)
-  const local = {
-    nodeId,
-    withdraw: (ids: string[]) => withdrawals.add(ids),
-    amend: (changes: Change[]) => replica.amend(changes),
-  }
-  const kept = new KeptRecords(local)
+  const cache = mayBeAhead ? new ClusterStateCache({ ...context, stateFiles }, stateToSave) : null
+  const pendingRemovals: PendingRemovals = new PendingRemovals({ ...context, stateFiles, cache })
+  const contact = new LeaderContact(clock, (): boolean => replica.following)
+  const withdraw = (ids: string[]) => pendingRemovals.add(ids)
+  const amend = (changes: Change[]) => replica.amend(changes)
+  const kept = new KeptRecords({ nodeId, withdraw, amend })
   const unreported = new UnreportedEndpoints({
-    ...common,
-    ...local,
+    ...context,
+    stateFiles,
     kept,
     contact,
-    pendingRemovals: withdrawals,
-    refusals: new RefusedEndpoints((): ClusterState => replica.clusterState, systemClock),
+    pendingRemovals,
+    amend,
+    refusals: new RefusedEndpoints((): ClusterState => replica.clusterState, clock),
     waitForRevision: (revision): Promise<void> => replica.waitForRevision(revision),
     knowsTakeovers: (): boolean => nodesWithout(replica.clusterState.nodes.values(), "takeovers").length === 0,
     serversKnow: (feature): boolean => serversKnow(replica.clusterState.nodes.values(), feature),
   })
-  const lostRecords = mayBeAhead ? new LostRecords({ ...common, ...local, kept, unreported, isCreating }) : undefined
+  const lostRecords = mayBeAhead ? new LostRecords({ ...context, kept, unreported, isCreating, withdraw }) : undefined
   const lossReporter = new LossReporter({
-    ...common,
-    nodeId,
+    ...context,
+    stateFiles,
     nodeName: identity.name,
     isRestoring: (networkId) => kept.networks.has(networkId),
     reload: () => replica.reload(),
   })
   const replica: ClusterStateReplica = new ClusterStateReplica({
-    ...common,
-    ...callbacks,
+    ...context,
+    // Only a client limits its cluster state to the networks of its own endpoints.
+    nodeId: isClient ? nodeId : undefined,
+    onBatch,
+    pendingWork,
+    alsoNeeded,
     lostRecords,
     lossReporter,
     kept,
-    isWithdrawn: (id) => withdrawals.has(id),
+    isWithdrawn: (id) => pendingRemovals.has(id),
     epoch: () => identity.recoveryEpoch,
-    // Only a client limits its cluster state to the networks of its own endpoints.
-    ...(isClient ? { nodeId } : {}),
   })
   // A server needs the cache only if the cache has changes that the server's store lacks.
   const isNeeded = ({ epoch, position }: ClusterStateSnapshot) =>
@@ -96,9 +99,20 @@ export function openClusterState(
     const cached = cache?.load(isNeeded) ?? null
     // If a file of pending changes is damaged, the cache may have changes that no server will ever learn. An impossible
     // epoch then forces the server to send the whole cluster state.
-    const mayDiffer = withdrawals.isDamaged || unreported.isDamaged
+    const mayDiffer = pendingRemovals.isDamaged || unreported.isDamaged
     if (cached) replica.restore(mayDiffer ? { ...cached, epoch: NO_EPOCH } : cached)
     return cached !== null
   }
-  return { replica, cache, withdrawals, unreported, contact, lostRecords, lossReporter, restore }
+  return {
+    replica,
+    cache,
+    pendingRemovals,
+    unreported,
+    contact,
+    lostRecords,
+    lossReporter,
+    restore,
+    save: async () => cache?.flush(),
+    catchUp: () => catchUp({ cluster, replica, contact, clock }),
+  }
 }

@@ -1,7 +1,6 @@
 /** Connects the agent to the API, the plugins and the cluster. A new component gets its line in `addComponents`. */
 import { existsSync, rmSync } from "node:fs"
-import { catchUp } from "../agent/cluster-state/catch-up.ts"
-import type { Component } from "../agent/components.ts"
+import type { Component, NamedComponents } from "../agent/components.ts"
 import { type DnsListener, openDnsListener } from "../agent/dns/dns-listener.ts"
 import { RotationFollower } from "../agent/servers/rotation-follower.ts"
 import { followClusterState } from "../agent/servers/server-directory.ts"
@@ -31,7 +30,7 @@ import type * as OwnLab from "../lab/faults/own-lab.ts"
 import { withFaultsOfPings } from "./lab-pinger.ts"
 import { withFaults } from "../lab/faults/trace-faults.ts"
 import { OWN_NETWORK } from "../linux/namespaces.ts"
-import { systemClock as clock, systemRandom as random } from "../linux/system-clock.ts"
+import { systemClock as clock } from "../linux/system-clock.ts"
 import { canonicalIp } from "../model/addresses/ip.ts"
 import { downgradeBlockers } from "../model/versions/downgrade.ts"
 import { servesFamily } from "../model/nodes/node-addresses.ts"
@@ -40,6 +39,7 @@ import { compiledProgram } from "../linux/self-command.ts"
 import { pluginLinks } from "../plugins/containers/plugin-links.ts"
 import { CniStatus } from "../plugins/cni/cni-status.ts"
 import { CNI_FILES, INTEGRATIONS, PODMAN_FILES } from "../plugins/containers/integrations.ts"
+import type { ContainerHost } from "../plugins/containers/container-attachments.ts"
 import { isInstalled, startNetworkFilesSync } from "../plugins/containers/network-files.ts"
 import { OptionWarnings } from "../plugins/containers/options/option-warnings.ts"
 import { storedSubnets } from "../plugins/containers/stored-subnets.ts"
@@ -77,113 +77,178 @@ interface Opened extends Startup, Host, ClusterAccess {
   /** The code for a lab's faults, which only a lab host loads; null on other hosts. */
   ownLab: typeof OwnLab | null
 }
-/** Everything that the daemon's components are created from. */
-type Parts = Opened & { agent: Agent; node: LocalNode }
 
 /**
  * Creates the agent and the daemon's other remaining components, and adds them to `opened.components`. The plugins and
  * the peer listener begin to serve at once.
  */
 export function assembleDaemon(opened: Opened): NodeApi {
-  const { options, components, identity, kernel, cluster, connectServer, intactRecords } = opened
-  const { runDir, dataDir, egressSubnet, outsideTargets, routeProbes, isService, fallback, log } = options
-  const onHost = {
-    storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)),
-    listenForNames: gatewayListener(log),
-    intactRecords,
-  }
+  const { options, components, identity, kernel, cluster, connectServer, intactRecords, server } = opened
+  const {
+    runDir,
+    dataDir,
+    egressSubnet,
+    outsideTargets = [],
+    routeProbes = [],
+    isService = false,
+    fallback = true,
+    log,
+  } = options
   const labFaults = opened.ownLab?.faultKeeper(clock, log) ?? null
-  const agentOptions = { identity, runDir, dataDir, kernel, cluster, connectServer, egressSubnet, fallback, log }
-  const afterAttach = () => labFaults?.repair()
-  const hasInjectedFaults = () => labFaults?.hasWorkloadFaults() ?? false
-  const ofServer = { store: opened.server?.store, history: opened.server?.history }
   const agent = assembleAgent(
-    { ...agentOptions, ...onHost, ...ofServer, outsideTargets, routeProbes, isService, afterAttach, hasInjectedFaults },
+    {
+      identity,
+      runDir,
+      dataDir,
+      kernel,
+      cluster,
+      connectServer,
+      intactRecords,
+      egressSubnet,
+      outsideTargets,
+      routeProbes,
+      isService,
+      fallback,
+      log,
+      store: server?.store ?? null,
+      history: server?.history ?? null,
+      storedSubnets: () => storedSubnets(lastDockerRoot(dataDir)),
+      listenForNames: gatewayListener(log),
+      afterAttach: () => labFaults?.repair(),
+      hasInjectedFaults: () => labFaults?.hasWorkloadFaults() ?? false,
+    },
     components,
   )
   components.add({ labFaults })
-  opened.server?.serveLinks(agent.links)
-  return addComponents({ ...opened, agent, node: localNode(opened, agent) })
+  server?.serveLinks(agent.tunnel.links ?? undefined)
+  return addComponents(opened, agent, localNode(opened, agent))
 }
 
-function addComponents(parts: Parts): NodeApi {
-  const { options, components, agent, node, kernel, server, isLabHost } = parts
+function addComponents(opened: Opened, agent: Agent, node: LocalNode): NodeApi {
+  const { options, components, identity, kernel, server, announcement, stop, isLabHost } = opened
   const { log, docker = null, secureByDefault } = options
+  const { context, requests, synced } = agent
+  const { clusterState } = node
+  const { manager: endpoints, former } = agent.endpoints
+  const { containerLabels, containerAliases, dnsRedirects } = agent.containers
+  const { dataplane } = agent.kernel
   const socket = socketPath(options.runDir)
-  const plugins = { ...agent, node, kernel, log, usable: agent.replica.usable }
-  const followed = new FollowedContainers({ ...plugins, managers: containerManagers(docker, plugins.containerLabels) })
-  const podman = { ...plugins, nodeId: node.id, clusterState: node.clusterState, clock, storage: new PodmanStorage() }
-  const backups = backupScheduler(parts)
+  const managers = containerManagers(docker, containerLabels)
+  const followed = new FollowedContainers({ ...context, node, endpoints, dataplane, containerLabels, managers, synced })
+  const storage = new PodmanStorage()
+  const backups = backupScheduler(opened)
   // A lab host does not check the CNI files, because it shares them with the real machine.
-  const cni = isLabHost ? null : new CniStatus(node.clusterState, () => isInstalled(CNI_FILES))
-  const nodeApi = nodeApiOf(parts, followed, backups, cni)
-  const { app, audit, labPage, optionWarnings, writes } = createApi(parts, nodeApi)
-  const observed = server?.observed ?? null
-  const facts = new NodeFactsReporter({ ...options, ...parts, peerPort: parts.bind.port, observed, clock })
-  const httpListener = parts.http && apiListener(parts, app, parts.http, "--http")
-  const httpsListener = parts.https && apiListener(parts, app, parts.https, "--https")
+  const cni = isLabHost ? null : new CniStatus(clusterState, () => isInstalled(CNI_FILES))
+  const nodeApi = nodeApiOf(opened, agent, { node, followed, backups, cni })
+  const { app, audit, labPage, optionWarnings, storeWrites, directories } = createApi(opened, agent, nodeApi)
+  const facts = new NodeFactsReporter({
+    ...context,
+    node,
+    identity,
+    announcement,
+    address: opened.address,
+    peerPort: opened.bind.port,
+    nat: options.nat,
+    publicAddress: options.publicAddress,
+    publicPort: options.publicPort,
+    observed: server?.observed ?? null,
+  })
+  const httpListener = opened.http && apiListener(opened, app, opened.http, "--http")
+  const httpsListener = opened.https && apiListener(opened, app, opened.https, "--https")
   const socketListener = new ApiSocket(app, socket)
-  components.add({
+  const movedNotifier = serverMovedNotifier(opened, agent)
+  components.add<NamedComponents["daemon"]>({
     audit,
     auditedTakeovers: auditTakeovers(audit, node),
-    workloadTasks: serveOtherNodes(nodeApi, { requests: agent.requests, audit, clock }),
+    workloadTasks: serveOtherNodes(nodeApi, { requests, audit, clock }),
     labPage,
-    ...writes,
-    restoreWarnings: server && restoreWarnings(server.store, node.clusterState, clock),
-    removedNodes: server && disconnectRemovedNodes(node.clusterState, server.disconnect),
+    storeWrites,
+    directories,
+    restoreWarnings: server && restoreWarnings(server.store, clusterState, clock),
+    removedNodes: server && disconnectRemovedNodes(clusterState, server.disconnect),
     // A lab host does not touch the container runtimes' files, because it shares them with the real machine.
     pluginLinks: isLabHost ? null : pluginLinks(INTEGRATIONS, compiledProgram(), log),
-    networkFiles: isLabHost ? null : startNetworkFilesSync({ ...plugins, integrations: INTEGRATIONS, socket }),
+    networkFiles: isLabHost
+      ? null
+      : startNetworkFilesSync({ ...context, node, synced, integrations: INTEGRATIONS, socket }),
     cni,
-    docker: startDockerPlugin({ ...plugins, memberWithdrawals: agent.serviceHealth.memberWithdrawals, socket: docker }),
-    podman: new MixedNetworks(podman),
-    renamedContainers: isLabHost ? null : new RenamedContainers(podman),
+    docker: dockerPlugin(agent, node, docker),
+    podman: new MixedNetworks({ ...context, dataplane, names: agent.dns.servers, dnsRedirects, storage }),
+    renamedContainers: isLabHost
+      ? null
+      : new RenamedContainers({ ...context, endpoints, containerAliases, former, storage }),
     followed,
     optionWarnings,
-    removedContainers: removedPodmanContainers({ ...plugins, clock }),
-    ...addressMonitors(parts, facts),
-    clusterSync: clusterSync({ ...parts, facts, log }),
+    removedContainers: removedPodmanContainers({ ...context, node, former }),
+    movedNotifier,
+    vtep: vtepMonitor(opened, agent, facts, movedNotifier),
+    directory: followClusterState(opened.directory, clusterState, identity),
+    clusterSync: clusterSync({ agent, node, facts, announcement, stop, log }),
     facts,
     secureDefault: secureByDefault === undefined ? null : secureDefault(secureByDefault, node, clock, log),
-    egressSubnet: { start: () => warnAboutEgressSubnet(options, parts) },
-    consulGateways: consulGateways(parts, app),
-    registryDns: parts.dns && listening(() => listenForRegistryNames(app, node.name, parts.dns!)),
+    egressSubnet: { start: () => warnAboutEgressSubnet(options, kernel) },
+    consulGateways: new ConsulGateways({
+      ...context,
+      app,
+      flows: agent.flows.recorder,
+      localNetworks: () => dataplane.networks.ids(),
+    }),
+    registryDns: opened.dns && listening(() => listenForRegistryNames(app, node.name, opened.dns!)),
     // The TCP listeners start before the Unix socket, because the daemon counts as ready once that accepts requests.
     httpListener,
     httpsListener,
-    rotation: rotationFollower(parts, [httpListener, httpsListener]),
+    rotation: rotationFollower(opened, agent, [httpListener, httpsListener]),
     socketListener,
-    runDirKeeper: runDirKeeper(parts, socketListener),
+    runDirKeeper: runDirKeeper(opened, agent, socketListener),
     backups,
-    backupAge: server && backupAge({ store: server.store, clusterState: node.clusterState, clock, isLabHost }),
+    backupAge: server && backupAge({ store: server.store, clusterState, clock, isLabHost }),
     // This component is last, so it is closed first, while all the components that it needs still run.
     goingDown: {
       // Remove a marker file that a killed command has left behind.
       start: () => rmSync(goingDownFile(options.runDir), { force: true }),
       close: () =>
-        existsSync(goingDownFile(options.runDir)) ? agent.serviceHealth.memberWithdrawals.withdrawNode() : undefined,
+        existsSync(goingDownFile(options.runDir)) ? agent.services.memberWithdrawals.withdrawNode() : undefined,
     },
   })
   return nodeApi
 }
 
-function consulGateways({ node, kernel, agent }: Parts, app: Application): ConsulGateways {
-  const { id: nodeId, clusterState } = node
-  const localNetworks = () => agent.dataplane.networks.ids()
-  return new ConsulGateways({ nodeId, clusterState, kernel, clock, app, flows: agent.flowRecorder, localNetworks })
+function dockerPlugin(agent: Agent, node: LocalNode, socket: string | null) {
+  const { context, stateFiles, synced, state } = agent
+  const { manager: endpoints, former, secureContainers } = agent.endpoints
+  const { containerLabels, containerAliases, dnsRedirects } = agent.containers
+  return startDockerPlugin({
+    ...context,
+    socket,
+    node,
+    stateFiles,
+    synced,
+    usable: state.replica.usable,
+    contact: state.contact,
+    dataplane: agent.kernel.dataplane,
+    tunnel: agent.tunnel.manager,
+    names: agent.dns.servers,
+    memberWithdrawals: agent.services.memberWithdrawals,
+    endpoints,
+    former,
+    secureContainers,
+    containerLabels,
+    containerAliases,
+    dnsRedirects,
+  })
 }
 
-function runDirKeeper({ options, lock, kernel, agent }: Parts, socket: ApiSocket): RunDirKeeper {
+function runDirKeeper({ lock, kernel }: Opened, { context, workloads }: Agent, socket: ApiSocket): RunDirKeeper {
   const state = [
     () => kernel.saved.restore(),
-    () => agent.workloads.restoreRecords(),
-    () => agent.workloads.lifecycle.restoreEtcFiles(),
+    () => workloads.manager.restoreRecords(),
+    () => workloads.manager.lifecycle.restoreEtcFiles(),
   ]
-  return new RunDirKeeper({ ...options, clock, lock, state, socket: () => socket.restore() })
+  return new RunDirKeeper({ ...context, lock, state, socket: () => socket.restore() })
 }
 
-function localNode({ identity, cluster, server, link }: Opened, agent: Agent): LocalNode {
-  const { replica, contact, registry } = agent
+function localNode({ identity, cluster, server, link }: Opened, { state, registry, services }: Agent): LocalNode {
+  const { replica, catchUp } = state
   return {
     id: identity.nodeId,
     name: identity.name,
@@ -194,115 +259,139 @@ function localNode({ identity, cluster, server, link }: Opened, agent: Agent): L
     clusterState: replica.clusterState,
     completeClusterState: (networkIds) => replica.completeClusterState(networkIds),
     waitForRevision: (revision) => replica.waitForRevision(revision),
-    catchUp: () => catchUp({ cluster, replica, contact, clock }),
+    catchUp,
     store: server?.store ?? null,
     server: server?.localServer ?? null,
     forwardRequest: requestForwarder(link, clock),
-    registry,
-    findings: agent.serviceHealth.findings,
+    registry: registry.local,
+    findings: services.findings,
   }
 }
 
-function nodeApiOf(
-  parts: Parts,
+/** Passes each request about an endpoint to the feature that manages its kind. */
+function endpointsOfAllKinds(
+  { context, endpoints, wireguard, guests, workloads }: Agent,
   followed: FollowedContainers,
-  backups: BackupScheduler | null,
-  cni: CniStatus | null,
-): NodeApi {
-  const { agent, node, afterLeaving } = parts
-  const { connections, workloads, dataplane, tunnel, paths, events, probes, capturer, flows } = agent
-  const endpoints: Endpoints = {
+): Endpoints {
+  const { manager, hostAttachments } = endpoints
+  return {
     attach: (spec) => {
-      if (spec.wireguard) return agent.wireguardClients.attach(spec.wireguard, spec)
-      if (spec.host || spec.expose?.length) return agent.hostAttachments.attach(spec)
-      if (spec.tap !== undefined) return agent.guests.attach(spec.tap, spec)
-      return spec.container === undefined ? agent.endpoints.attach(spec) : followed.attach(spec.container, spec)
+      if (spec.wireguard) return wireguard.clients.attach(spec.wireguard, spec)
+      if (spec.host || spec.expose?.length) return hostAttachments.attach(spec)
+      if (spec.tap !== undefined) return guests.attach(spec.tap, spec)
+      return spec.container === undefined ? manager.attach(spec) : followed.attach(spec.container, spec)
     },
     detach: (reference, tenant) =>
-      agent.clientNamespaces.removing(reference, () => agent.endpoints.detach(reference, tenant)),
-    awaitOtherNodes: (changed, revision) => agent.endpoints.allocator.records.awaitOtherNodes(changed, revision),
+      wireguard.clientNamespaces.removing(reference, () => manager.detach(reference, tenant)),
+    awaitOtherNodes: (changed, revision) => manager.allocator.records.awaitOtherNodes(changed, revision),
     attachProblems: async (endpoint) => [
-      ...(await agent.endpoints.allocator.unconfirmed.takeProblems([endpoint])),
-      ...agent.hostAttachments.attachProblems(endpoint),
-      ...(await agent.labelRules.attachProblems(
-        node.clusterState.endpointsOfWorkloadOn(node.id, endpoint.workload, endpoint.tenant),
+      ...(await manager.allocator.unconfirmed.takeProblems([endpoint])),
+      ...hostAttachments.attachProblems(endpoint),
+      ...(await workloads.labelRules.attachProblems(
+        context.clusterState.endpointsOfWorkloadOn(context.nodeId, endpoint.workload, endpoint.tenant),
       )),
-      ...agent.wireguardClients.attachProblems(endpoint),
+      ...wireguard.clients.attachProblems(endpoint),
     ],
   }
+}
+
+/** The parts of the daemon that the node's API offers beside those of the agent. */
+interface DaemonParts {
+  node: LocalNode
+  followed: FollowedContainers
+  backups: BackupScheduler | null
+  cni: CniStatus | null
+}
+
+function nodeApiOf(opened: Opened, agent: Agent, { node, followed, backups, cni }: DaemonParts): NodeApi {
+  const { options, components, identity, ownLab, afterLeaving } = opened
+  const { context, requests, diagnostics } = agent
+  const { paths, probes, capturer, peerCauses } = diagnostics
+  const { manager: workloads, connections } = agent.workloads
+  const { dataplane } = agent.kernel
+  const tunnel = agent.tunnel.manager
   const sections = () => ({
     kernel: dataplane.health(),
     tunnel: tunnel?.view(),
     paths: paths.views(),
-    dns: parts.options.dns,
+    dns: options.dns,
     cni: cni?.view(),
-    ...(backups && { backup: { newest: backups.newest() } }),
+    backup: backups ? { newest: backups.newest() } : undefined,
     lastBackup: node.store ? lastBackup(node.store)?.time : undefined,
     downgradeBlockers: downgradeBlockers([
-      ...agent.downgradeGuard.newerUses(),
-      ...(parts.https ? [{ needs: "0.5.0", what: "the option --https of this node" }] : []),
+      ...agent.registry.downgradeGuard.newerUses(),
+      ...(opened.https ? [{ needs: "0.5.0", what: "the option --https of this node" }] : []),
     ]),
   })
-  const health = nodeHealth({ ...parts, sections, requests: agent.requests, peerCauses: agent.peerCauses })
-  const leave = async () => {
-    const warnings = await leaveCluster(node, agent)
-    afterLeaving()
-    return warnings
-  }
-  const faultsOfOwnLab = parts.ownLab?.faultsOfOwnLab ?? (() => [])
-  const sites = () => parts.ownLab?.sitesOfOwnLab()
-  const trace: NodeApi["trace"] = async (request, scope) =>
-    withFaults(await agent.trace(request, scope), faultsOfOwnLab(), node.clusterState.of(scope.tenant), sites())
-  const pinger = withFaultsOfPings(agent.pinger, faultsOfOwnLab, () => node.clusterState, sites)
-  const diagnostics = { health, events, paths, probes, pinger, capturer, trace, flows, requests: agent.requests }
-  const { staleBackupNeedsSocket } = parts.options
-  const remoteWorkloads = new RemoteWorkloads({
-    ...diagnostics,
-    nodeId: node.id,
-    clusterState: node.clusterState,
-    clock,
-    random,
-  })
-  const ofWorkloads = { endpoints, connections, workloads, remoteWorkloads }
+  const faultsOfOwnLab = ownLab?.faultsOfOwnLab ?? (() => [])
+  const sites = () => ownLab?.sitesOfOwnLab()
   return {
     node,
-    ...ofWorkloads,
+    endpoints: endpointsOfAllKinds(agent, followed),
+    connections,
+    workloads,
+    remoteWorkloads: new RemoteWorkloads({ ...context, requests }),
     localNetworks: dataplane.networks,
     publishedPorts: dataplane.publishedPorts,
     tunnel,
-    ...diagnostics,
-    staleBackupNeedsSocket,
-    leave,
+    events: context.events,
+    health: nodeHealth({ node, identity, components, sections, requests, peerCauses }),
+    paths,
+    probes,
+    pinger: withFaultsOfPings(diagnostics.pinger, faultsOfOwnLab, () => node.clusterState, sites),
+    capturer,
+    requests,
+    trace: async (request, scope) =>
+      withFaults(
+        await diagnostics.trace(request, scope),
+        faultsOfOwnLab(),
+        node.clusterState.of(scope.tenant),
+        sites(),
+      ),
+    flows: agent.flows.reports,
+    staleBackupNeedsSocket: options.staleBackupNeedsSocket ?? false,
+    async leave() {
+      const { memberWithdrawals } = agent.services
+      const warnings = await leaveCluster(node, { workloads, endpoints: agent.endpoints.manager, memberWithdrawals })
+      afterLeaving()
+      return warnings
+    },
   }
 }
 
 /** Creates the HTTP application. From this call on, a server answers requests that other nodes forward. */
-function createApi({ options, agent, kernel, node, server, http, https, auditOutputs }: Parts, nodeApi: NodeApi) {
-  const { log, consul, docker } = options
-  const audit = new Audit({ ...auditOutputs, node: node.name })
+function createApi({ options, server, http, https, auditOutputs }: Opened, agent: Agent, nodeApi: NodeApi) {
+  const { log, docker } = options
+  const { context, stateFiles, requests } = agent
+  const { node } = nodeApi
+  const audit = new Audit({ scope: auditOutputs.scope, sinks: auditOutputs.sinks, node: node.name, clock })
   const labPage: LabListener = new LabListener({ fetch: (request, bindings) => app.fetch(request, bindings) })
-  const page = pageRoutes({ http, https, lab: labPage, requests: agent.requests, now: () => clock.now() })
+  const page = pageRoutes({ http, https, lab: labPage, requests, now: () => clock.now() })
   const hasRuntime = (name: string) => (name === "podman" ? isInstalled(PODMAN_FILES) : existsSync(docker ?? ""))
-  const optionWarnings = new OptionWarnings({
-    nodeId: node.id,
-    clusterState: node.clusterState,
-    stateFiles: agent.stateFiles,
-    hasRuntime,
-  })
-  const containers = { ...agent, kernel, node, optionWarnings, log }
-  const pluginRoutes = [cniRoute(containers), podmanRoute(containers), ociRoute(containers), ...page]
-  const hasStopped = () => Boolean(node.server?.status().failure)
-  const writes = {
-    storeWrites: new StoreWrites({ ...node, clock, hasStopped }),
-    directories: new DirectoryWrites({ ...options, clock }),
+  const optionWarnings = new OptionWarnings({ ...context, stateFiles, hasRuntime })
+  const { manager: endpoints, former, secureContainers } = agent.endpoints
+  const { containerAliases, dnsRedirects } = agent.containers
+  const containers: ContainerHost = {
+    ...context,
+    node,
+    dataplane: agent.kernel.dataplane,
+    endpoints,
+    former,
+    secureContainers,
+    containerAliases,
+    dnsRedirects,
+    optionWarnings,
   }
-  const routes = createApp(nodeApi, { log, consul: { ...consul, dns: options.dns }, audit, pluginRoutes })
+  const pluginRoutes = [cniRoute(containers), podmanRoute(containers), ociRoute(containers), ...page]
+  const storeWrites = new StoreWrites({ ...context, hasStopped: () => Boolean(node.server?.status().failure) })
+  const directories = new DirectoryWrites(context)
+  const routes = createApp(nodeApi, { log, consul: options.consul, audit, pluginRoutes })
   const app = watchingChanges(routes, () => {
-    writes.storeWrites.suspect()
-    writes.directories.suspect()
+    storeWrites.suspect()
+    directories.suspect()
   })
   server?.serve(answerForwarded.bind(null, app), audit)
-  return { app, audit, labPage, optionWarnings, writes }
+  return { app, audit, labPage, optionWarnings, storeWrites, directories }
 }
 
 async function listenForRegistryNames(app: Application, nodeName: string, { hostname, port }: HttpAddress) {
@@ -328,7 +417,7 @@ function listening(listen: () => Listener | Promise<Listener>): Component {
  * certificate has changed, because Bun cannot replace the certificate of an open listener.
  */
 function apiListener(
-  { identity, options }: Parts,
+  { identity, options }: Opened,
   app: Application,
   address: HttpAddress,
   option: "--http" | "--https",
@@ -347,16 +436,17 @@ function apiListener(
     await listener.close?.()
     await listener.start?.()
   }
-  return { ...listener, useCertificate }
+  return { start: listener.start, close: listener.close, useCertificate }
 }
 
-function rotationFollower(parts: Parts, apis: ({ useCertificate(): Promise<void> } | null)[]): RotationFollower {
-  const { options, identity, node, server, dialled } = parts
+function rotationFollower(
+  { identity, server, dialled }: Opened,
+  { context }: Agent,
+  apis: ({ useCertificate(): Promise<void> } | null)[],
+): RotationFollower {
   return new RotationFollower({
+    ...context,
     identity,
-    dataDir: options.dataDir,
-    clusterState: node.clusterState,
-    cluster: node.cluster,
     useCredentials: async () => {
       server?.useCredentials()
       for (const api of apis) await api?.useCertificate()
@@ -365,16 +455,18 @@ function rotationFollower(parts: Parts, apis: ({ useCertificate(): Promise<void>
       dialled.recheck()
       server?.sockets.recheck()
     },
-    clock,
-    log: options.log,
   })
 }
 
 /** Returns the scheduler of backups, or null if none are configured. Only servers save scheduled backups. */
-function backupScheduler({ options: { backups, runDir, log }, identity, server }: Parts): BackupScheduler | null {
+function backupScheduler({ options: { backups, runDir, log }, identity, server }: Opened): BackupScheduler | null {
   if (!backups || !server) return null
+  const { everyMs, dir, keep, seal } = backups
   return new BackupScheduler({
-    ...backups,
+    everyMs,
+    dir,
+    keep,
+    seal,
     clusterId: identity.clusterId,
     isLeader: () => server.localServer.status().role === "leader",
     save: (path, seal) => saveInChild(path, seal, socketPath(runDir)),
@@ -383,25 +475,36 @@ function backupScheduler({ options: { backups, runDir, log }, identity, server }
   })
 }
 
+/** Returns the component with which a server tells its clients a new address, or null on a client. */
+function serverMovedNotifier(
+  { options, server, bind }: Opened,
+  { context, synced }: Agent,
+): ServerMovedNotifier | null {
+  if (!server) return null
+  const isLeader = () => server.localServer.status().role === "leader"
+  const notifier = new ServerMovedNotifier({ ...context, isLeader, port: bind.port })
+  // After a restore, announce this server's address: the clients may know only the address of the lost server.
+  if (options.restore) void synced.then(() => notifier.moved())
+  return notifier
+}
+
 /**
  * Reports a changed VTEP address to the cluster. Connections from the old address are dead: a client reconnects at
  * once, and a server notifies its clients, which would notice only after a timeout.
  */
-function addressMonitors(parts: Parts, facts: NodeFactsReporter): Record<string, Component | null> {
-  const { options, kernel, agent, node, link, announcement, address, bind } = parts
-  const { server, clusterState } = node
-  const isLeader = () => server?.status().role === "leader"
-  const movedNotifier = server && new ServerMovedNotifier({ clusterState, isLeader, port: bind.port, clock })
-  // After a restore, announce this server's address: the clients may know only the address of the lost server.
-  if (movedNotifier && options.restore) void agent.synced.then(() => movedNotifier.moved())
+function vtepMonitor(
+  { options, link, announcement, address }: Opened,
+  { context, kernel }: Agent,
+  facts: NodeFactsReporter,
+  movedNotifier: ServerMovedNotifier | null,
+): VtepMonitor {
+  const { nodeId, clusterState } = context
   const vtep = new VtepMonitor({
-    kernel,
+    ...context,
     advertise: options.advertise && (canonicalIp(options.advertise) ?? options.advertise),
     address,
-    clock,
-    log: options.log,
     canUseFamily: (family) =>
-      options.fallback !== false && servesFamily([...clusterState.nodes.values()], node.id, family),
+      options.fallback !== false && servesFamily([...clusterState.nodes.values()], nodeId, family),
     onRenumbered: () => {
       link?.reconnect()
       movedNotifier?.moved()
@@ -411,7 +514,7 @@ function addressMonitors(parts: Parts, facts: NodeFactsReporter): Record<string,
       return facts.changeAddress(now)
     },
   })
-  agent.watch.onHostChange(() => vtep.check())
-  agent.watch.onHostChange(() => facts.addressesMayHaveChanged())
-  return { movedNotifier, vtep, directory: followClusterState(parts.directory, clusterState, parts.identity) }
+  kernel.watch.onHostChange(() => vtep.check())
+  kernel.watch.onHostChange(() => facts.addressesMayHaveChanged())
+  return vtep
 }

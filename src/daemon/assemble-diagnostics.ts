@@ -1,10 +1,11 @@
 /** Creates the parts of the agent that observe paths and traffic. */
 import { startCaptureProcess } from "../agent/capture/capture-process.ts"
 import { Capturer } from "../agent/capture/capturer.ts"
-import type { Components } from "../agent/components.ts"
-import type { DataPlane } from "../agent/dataplane/dataplane.ts"
-import { FlowRecorder } from "../agent/flows/flow-recorder.ts"
+import type { ClusterStateReplica } from "../agent/cluster-state/replica.ts"
+import type { AgentContext, Components } from "../agent/components.ts"
+import type { NameServers } from "../agent/dns/name-servers.ts"
 import type { NodeApi } from "../agent/node-api.ts"
+import type { CauseSearch } from "../agent/observations/cause-search.ts"
 import { AddressConflict } from "../agent/reachability/address-conflict.ts"
 import { BridgeWatch } from "../agent/reachability/bridge-watch.ts"
 import { sendEchoRequests } from "../agent/reachability/icmp-echo.ts"
@@ -14,41 +15,52 @@ import { Pinger } from "../agent/reachability/pinger.ts"
 import { ProbeCalls } from "../agent/reachability/probe-calls.ts"
 import { openProbeSocket } from "../agent/reachability/probe-socket.ts"
 import { Prober } from "../agent/reachability/prober.ts"
+import type { NodeRequests } from "../agent/requests/node-requests.ts"
 import { kernelProblems } from "../agent/status/status.ts"
-import { countConnections } from "../agent/services/connection-counts.ts"
-import type { Common } from "./agent-options.ts"
-import type { EndpointParts } from "./assemble-endpoints.ts"
+import type { AgentOptions } from "./agent-options.ts"
 import type { KernelParts } from "./assemble-kernel.ts"
-import type { assembleServiceHealth } from "./assemble-services.ts"
+import type { ServiceParts } from "./assemble-services.ts"
+import type { TunnelParts } from "./assemble-tunnel.ts"
 import { handleQueries } from "./query-handlers.ts"
+import { tenantContext } from "./tenant-context.ts"
 
-export type DiagnosticParts = ReturnType<typeof createDiagnostics>
+interface Dependencies {
+  options: Pick<AgentOptions, "fallback" | "hasInjectedFaults">
+  requests: NodeRequests
+  causes: CauseSearch
+  replica: ClusterStateReplica
+  kernel: KernelParts
+  tunnel: TunnelParts["manager"]
+  names: NameServers
+  services: Pick<ServiceParts, "onHealth" | "findings">
+  components: Pick<Components, "observers" | "observations">
+}
+
+export type DiagnosticParts = ReturnType<typeof assembleDiagnostics>
 
 /** Creates the parts for probes, pings, captures and traces, and registers the answers to other nodes' requests. */
-export function createDiagnostics(
-  common: Common,
-  { dataplane, tunnel, underlay }: KernelParts,
-  endpointParts: EndpointParts,
-  { onHealth, findings }: ReturnType<typeof assembleServiceHealth>,
-  components: Pick<Components, "observers" | "observations">,
+export function assembleDiagnostics(
+  context: AgentContext,
+  { options, requests, causes, replica, kernel, tunnel, names, services, components }: Dependencies,
 ) {
-  const { requests, log } = common
+  const { fallback, hasInjectedFaults } = options
+  const { dataplane, underlay } = kernel
   const prober = new Prober({
-    ...common,
+    ...context,
     requests,
-    onHealth,
+    onHealth: services.onHealth,
     onTunnelled: (nodeId, bytes) => tunnel?.countOwnPacket(nodeId, bytes),
-    openSocket: (onPacket) => openProbeSocket(onPacket, log),
+    openSocket: (onPacket) => openProbeSocket(onPacket, context.log),
   })
-  const paths = new Paths({ ...common, prober, tunnel })
-  const peerCauses = new PeerCauses({ ...common, paths, prober, conflict: new AddressConflict(common) })
-  const probes = new ProbeCalls({ ...common, prober, paths })
-  const pinger = new Pinger({ ...common, requests, echo: sendEchoRequests })
-  const capturer = new Capturer({ ...common, requests, tunnel, start: startCaptureProcess })
-  const bridges = new BridgeWatch({ ...common, dataplane })
+  const paths = new Paths({ ...context, prober, tunnel, fallback })
+  const peerCauses = new PeerCauses({ ...context, causes, paths, prober, conflict: new AddressConflict(context) })
+  const probes = new ProbeCalls({ ...context, prober, paths, fallback })
+  const pinger = new Pinger({ ...context, replica, requests, echo: sendEchoRequests })
+  const capturer = new Capturer({ ...context, replica, requests, tunnel, start: startCaptureProcess })
+  const bridges = new BridgeWatch({ ...context, causes, dataplane, hasInjectedFaults })
   const symptoms = () => [
     ...kernelProblems({ kernel: dataplane.health() }),
-    ...[...new Set([underlay, paths, endpointParts.names, tunnel, ...components.observers()])].flatMap(
+    ...[...new Set([underlay, paths, names, tunnel, ...components.observers()])].flatMap(
       (part) => part?.problems?.() ?? [],
     ),
   ]
@@ -59,7 +71,7 @@ export function createDiagnostics(
     return found.map((problem) => peerCauses.explained(problem))
   }
   handleQueries(requests, {
-    ...common,
+    ...context,
     dataplane,
     localNetworks: dataplane.networks,
     tunnel,
@@ -68,44 +80,10 @@ export function createDiagnostics(
     problems,
     observations: () => components.observations(),
   })
-  requests.handle("connections", (request) =>
-    countConnections({ ...common, publishedPorts: dataplane.publishedPorts }, request),
-  )
   const trace: NodeApi["trace"] = async (request, { tenant, share, hidesHosts }) => {
     const tracer = await import("../agent/trace/tracer.ts")
-    return tracer.trace({ ...common, ...scopeOf(common, tenant, share), hidesHosts, findings }, request)
+    const scoped = tenantContext({ ...context, replica, requests }, tenant, share)
+    return tracer.trace({ ...scoped, hidesHosts, findings: services.findings }, request)
   }
-  const flowParts = createFlowParts(common, dataplane, endpointParts)
-  return { prober, probes, paths, bridges, peerCauses, pinger, capturer, requests, trace, ...flowParts }
-}
-
-/** Returns the cluster state and the node requests, restricted to what a request about one tenant may use. */
-function scopeOf({ clusterState, replica, requests }: Common, tenant: string, share: string) {
-  const completeClusterState = async (ids: readonly string[] | null = null) =>
-    (await replica.completeClusterState(ids)).of(tenant)
-  return { clusterState: clusterState.of(tenant), completeClusterState, requests: requests.of(share) }
-}
-
-function createFlowParts(common: Common, dataplane: DataPlane, endpointParts: EndpointParts) {
-  const { workloads, former, learntAddresses, egressLookups } = endpointParts
-  const stoppedOn = (networkId: string) => {
-    const network = common.clusterState.networks.get(networkId)
-    if (!network) return []
-    const commands = workloads
-      .list(network.tenant)
-      .filter(({ status, networks }) => status === "exited" && networks.includes(network.name))
-    const containers = former.unused(networkId).filter(({ manager }) => manager !== null)
-    return [...commands, ...containers].map(({ name }) => name)
-  }
-  const isLocal = (id: string) => dataplane.networks.devicesOf(id) !== null
-  const flowRecorder = new FlowRecorder({ ...common, stoppedOn, isLocal, edge: dataplane.edge, learntAddresses })
-  egressLookups.onLookup = (workload, name, verdict) => flowRecorder.addLookup(workload, name, verdict)
-  common.requests.handle("flows", (request) => flowRecorder.answer(request))
-  const options = (tenant: string, share: string) => ({ ...common, ...scopeOf(common, tenant, share) })
-  const reports = () => import("../agent/flows/reports.ts")
-  const flows: NodeApi["flows"] = {
-    report: async (query, tenant, share) => (await reports()).flowReport(options(tenant, share), query),
-    suggest: async (query, tenant, share) => (await reports()).suggestRules(options(tenant, share), query),
-  }
-  return { flowRecorder, flows }
+  return { prober, probes, paths, bridges, peerCauses, pinger, capturer, trace }
 }

@@ -1,24 +1,23 @@
 /** Creates the parts of the agent that program the kernel and watch it. */
-import { DataPlane } from "../agent/dataplane/dataplane.ts"
+import type { AgentContext } from "../agent/components.ts"
+import { DataPlane, type DataPlaneOptions } from "../agent/dataplane/dataplane.ts"
 import { DriftWatch } from "../agent/dataplane/drift-watch.ts"
 import { LoopbackPortProxy } from "../agent/endpoints/loopback-port-proxy.ts"
 import { emitRepairEvents } from "../agent/events/event-bus.ts"
+import type { StateFiles } from "../agent/host/state-file.ts"
 import { OwnRoutes } from "../agent/routing/own-routes.ts"
-import { TlsLinkManager } from "../agent/tunnel/tls-link-manager.ts"
-import { TunnelManager } from "../agent/tunnel/tunnel-manager.ts"
 import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
 import { clusterUsesTunnel } from "../model/tunnel/paths.ts"
-import type { Common } from "./agent-options.ts"
+import type { AgentOptions } from "./agent-options.ts"
 
-/** The callbacks by which the agent's parts that program the kernel reach parts that are created after them. */
-interface Callbacks {
-  onReconciled(): void
-  onRenamed(id: string, before: string, after: string): void
-  onAttached(): void | Promise<void>
-  askDaemons(nodeIds: readonly string[]): Promise<string[]>
+interface Dependencies extends Pick<DataPlaneOptions, "onReconciled" | "onRenamed" | "onAttached"> {
+  options: Pick<AgentOptions, "listenForNames" | "egressSubnet" | "storedSubnets">
+  stateFiles: StateFiles
+  /** Called before the host's firewall is compared, because another program may have changed it. */
+  onRulesChanged(): void
 }
 
-export type KernelParts = ReturnType<typeof createKernelParts>
+export type KernelParts = ReturnType<typeof assembleKernel>
 
 /** Whether `OVL_REPAIRS=off` is set. Kernel changes by other programs then stay, so that they can be studied. */
 export function repairsAreOff(): boolean {
@@ -34,22 +33,17 @@ function fastPathOffBecause(): string | undefined {
   return process.env.OVL_SHORTCUT === "off" ? "OVL_SHORTCUT is off" : undefined
 }
 
-/** Creates the parts that program the kernel and watch it. Without `listenForNames` no tunnel is created. */
-export function createKernelParts(common: Common, { askDaemons, onReconciled, onRenamed, onAttached }: Callbacks) {
-  const { listenForNames, connectServer, clusterState, events } = common
-  const loopbackPorts = listenForNames && new LoopbackPortProxy(common)
-  const { nodeId, serviceTracker, cluster, kernel, clock, log, egressSubnet, storedSubnets } = common
-  const ownRoutes = new OwnRoutes(common.stateFiles)
+export function assembleKernel(
+  context: AgentContext,
+  { options, stateFiles, onReconciled, onRenamed, onAttached, onRulesChanged }: Dependencies,
+) {
+  const { clusterState, events } = context
+  const loopbackPorts = options.listenForNames && new LoopbackPortProxy(context)
+  const ownRoutes = new OwnRoutes(stateFiles)
   const dataplane = new DataPlane({
-    nodeId,
-    clusterState,
-    serviceTracker,
-    cluster,
-    kernel,
-    clock,
-    log,
-    egressSubnet,
-    storedSubnets,
+    ...context,
+    egressSubnet: options.egressSubnet,
+    storedSubnets: options.storedSubnets,
     ownRoutes: ownRoutes.ids,
     onReconciled,
     onRenamed,
@@ -59,21 +53,19 @@ export function createKernelParts(common: Common, { askDaemons, onReconciled, on
     onRepair: (repair) => emitRepairEvents(repair, events),
     onPublished: (ports) => loopbackPorts?.update(ports, ports.length > 0 && clusterUsesTunnel(clusterState)),
   })
-  const links = connectServer && new TlsLinkManager({ ...common, connectServer })
-  const tunnel = listenForNames && links ? new TunnelManager({ ...common, askDaemons, links, dataplane }) : undefined
-  const underlay = new MtuMonitor(common)
+  const { networks, drift, removals } = dataplane
+  const underlay = new MtuMonitor(context)
   const watch = new DriftWatch({
-    ...common,
-    namespaces: () => dataplane.networks.watchedNamespaces(),
-    removals: dataplane.removals,
-    isPaused: () => dataplane.drift.isPaused,
+    ...context,
+    namespaces: () => networks.watchedNamespaces(),
+    removals,
+    isPaused: () => drift.isPaused,
     check: (namespaces, rules, egressPorts) => {
-      if (rules) tunnel?.hostChanged()
-      return dataplane.drift.checkNamespaces(namespaces, rules, egressPorts)
+      if (rules) onRulesChanged()
+      return drift.checkNamespaces(namespaces, rules, egressPorts)
     },
-    checkAll: () => dataplane.drift.checkAll(),
+    checkAll: () => drift.checkAll(),
   })
   watch.onHostChange(() => underlay.hostChanged())
-  watch.onHostChange(() => tunnel?.hostChanged())
-  return { dataplane, links, tunnel, loopbackPorts, underlay, watch, ownRoutes }
+  return { dataplane, loopbackPorts, underlay, watch, ownRoutes }
 }

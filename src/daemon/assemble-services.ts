@@ -1,42 +1,67 @@
-/** Connects the parts that track the health of service members, and applies their findings to the kernel. */
+/** Creates the parts that define services by labels and track their members' health, and applies their findings. */
 import * as z from "zod"
 import type { Checker } from "../agent/checks/checker.ts"
 import { probe } from "../agent/checks/probes.ts"
-import type { Component, Components } from "../agent/components.ts"
+import type { AgentContext, Component, Components } from "../agent/components.ts"
 import type { DataPlane } from "../agent/dataplane/dataplane.ts"
+import type { HostProber } from "../agent/forwarding/host-prober.ts"
 import { STATE_FILES } from "../agent/host/data-files.ts"
 import type { StateFiles } from "../agent/host/state-file.ts"
+import type { CauseSearch } from "../agent/observations/cause-search.ts"
 import { openProbeSocket, sendProbe } from "../agent/reachability/probe-socket.ts"
 import { probeSource, type ProberOptions } from "../agent/reachability/prober.ts"
-import type { LeaderContact } from "../agent/servers/leader-contact.ts"
+import type { NodeRequests } from "../agent/requests/node-requests.ts"
+import { countConnections } from "../agent/services/connection-counts.ts"
 import { HealthAnswers } from "../agent/services/health-answers.ts"
+import { LabelServices } from "../agent/services/label-services.ts"
 import { MemberChecks } from "../agent/services/member-checks.ts"
 import { PeerWatch } from "../agent/services/peer-watch.ts"
+import { ServiceReporter } from "../agent/services/service-reporter.ts"
 import { TransitWatch } from "../agent/services/transit-watch.ts"
 import { MemberWithdrawals } from "../agent/services/withdrawal.ts"
 import type { WorkloadManager } from "../agent/workload/workload-manager.ts"
 import { Timer } from "../base/clock.ts"
 import type { ChangeBatch } from "../model/cluster-state.ts"
 import type { Findings } from "../model/services/findings.ts"
-import type { Common } from "./agent-options.ts"
+import type { StateParts } from "./assemble-cluster-state.ts"
 
 /** The health of at most this many service members is computed and applied before other work gets a turn. */
 const MEMBERS_PER_TURN_MAX = 768
 
-interface Parts {
-  dataplane: Pick<DataPlane, "presence" | "publishedPorts">
-  checker: Checker
-  workloads: Pick<WorkloadManager, "isPaused">
+interface Dependencies {
   stateFiles: StateFiles
-  contact: Pick<LeaderContact, "isClusterStateCurrent">
+  requests: NodeRequests
+  causes: CauseSearch
+  hostProber: HostProber
+  checker: Checker
+  state: StateParts
+  dataplane: Pick<DataPlane, "presence" | "publishedPorts">
+  workloads: Pick<WorkloadManager, "isPaused">
   components: Pick<Components, "applyBatch">
   /** Whether this node can receive probe packets from the address. */
   canReceive: (address: string) => boolean
 }
 
-export function assembleServiceHealth(context: Common, parts: Parts) {
-  const { dataplane, checker, stateFiles, contact, components, canReceive } = parts
-  const { nodeId, clusterState, serviceTracker, cluster, clock, random, log } = context
+export type ServiceParts = ReturnType<typeof assembleServices>
+
+export function assembleServices(
+  context: AgentContext,
+  {
+    stateFiles,
+    requests,
+    causes,
+    hostProber,
+    checker,
+    state,
+    dataplane,
+    workloads,
+    components,
+    canReceive,
+  }: Dependencies,
+) {
+  const { nodeId, clusterState, serviceTracker, kernel, clock } = context
+  const { replica, contact } = state
+  const { presence, publishedPorts } = dataplane
   const concerned = new Set<string>()
   // Any number of service members is computed in one turn of the event loop until the cluster state is current. At that
   // moment the kernel is compared with the computed members, and an incomplete list could be behind the kernel.
@@ -66,37 +91,32 @@ export function assembleServiceHealth(context: Common, parts: Parts) {
     const self = clusterState.nodes.get(nodeId)
     if (self) sendProbe(probeSource(self, to), to, payload, port)
   }
-  const common = { nodeId, clusterState, serviceTracker, clock, onFinding }
-  const isAttaching: DataPlane["presence"]["isAttaching"] = (endpoint) => dataplane.presence.isAttaching(endpoint)
-  const hasNamespace: DataPlane["presence"]["hasNamespace"] = (endpoint) => dataplane.presence.hasNamespace(endpoint)
-  const { diagnostics } = context.kernel
   const memberChecks = new MemberChecks({
-    ...common,
-    cluster,
-    log,
+    ...context,
+    onFinding,
     checker,
     probe,
-    diagnostics,
-    isAttaching,
-    hasNamespace,
+    diagnostics: kernel.diagnostics,
+    isAttaching: (endpoint) => presence.isAttaching(endpoint),
+    hasNamespace: (endpoint) => presence.hasNamespace(endpoint),
     whyPaused: (endpoint): string | null => memberWithdrawals.whyPaused(endpoint),
   })
   const peerWatch = new PeerWatch({
-    ...common,
-    random,
+    ...context,
+    onFinding,
     send,
     canReceive,
     openFile: (content) => stateFiles.open(STATE_FILES.silentHosts, z.array(z.string()), { content }),
-    transits: () => dataplane.publishedPorts.transits,
+    transits: () => publishedPorts.transits,
     hasServer: () => contact.isClusterStateCurrent,
     // Log nothing here: if a packet socket cannot be opened, the prober has already logged the reason.
     capture: (filter, onPacket) => openProbeSocket(onPacket, { info: () => {} }, filter),
   })
   const transitWatch = new TransitWatch({
     clock,
-    publishedPorts: dataplane.publishedPorts,
-    prober: context.hostProber,
-    causes: context.causes,
+    publishedPorts,
+    prober: hostProber,
+    causes,
     onChange() {
       for (const id of clusterState.publishedServices.keys()) onFinding(id)
     },
@@ -104,14 +124,10 @@ export function assembleServiceHealth(context: Common, parts: Parts) {
   const blockedFamilies = () => transitWatch.blockedFamilies
   const answers = new HealthAnswers({ nodeId, clusterState, memberChecks, blockedFamilies, send })
   const memberWithdrawals = new MemberWithdrawals({
-    nodeId,
-    clusterState,
-    cluster,
-    clock,
-    log,
+    ...context,
     memberChecks,
     answers,
-    isWorkloadPaused: ({ workload, tenant }) => parts.workloads.isPaused({ name: workload, tenant }),
+    isWorkloadPaused: ({ workload, tenant }) => workloads.isPaused({ name: workload, tenant }),
   })
   const onHealth: ProberOptions["onHealth"] = (packet, sender, source) =>
     packet.kind === "healthAsk" ? answers.answer(packet, sender, source) : peerWatch.receive(packet, source)
@@ -122,12 +138,18 @@ export function assembleServiceHealth(context: Common, parts: Parts) {
       endpoint.nodeId === nodeId ? blockedFamilies() : peerWatch.blockedFamiliesOf(endpoint),
     mayBeOutdated: (place) => place.nodeId !== nodeId && !contact.isClusterStateCurrent,
   }
+  requests.handle("connections", (request) => countConnections({ ...context, publishedPorts }, request))
   return {
-    components: { memberChecks, memberWithdrawals, peerWatch, transitWatch, findings: tracking },
+    memberChecks,
+    memberWithdrawals,
+    peerWatch,
+    transitWatch,
+    tracking,
+    fromLabels: new LabelServices({ ...context, replica }),
+    reporter: new ServiceReporter({ ...context, replica }),
     /** Updates the tracked services. Call it with each batch of changes, before the components receive the batch. */
     track,
     findings,
     onHealth,
-    memberWithdrawals,
   }
 }

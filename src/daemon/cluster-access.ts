@@ -1,5 +1,5 @@
 /** A node's access to the cluster: a server uses its own copy of the store, a client a connection to a server. */
-import type { Components } from "../agent/components.ts"
+import type { Components, NamedComponents } from "../agent/components.ts"
 import { bootstrap } from "../agent/host/bootstrap.ts"
 import { defaultNodeName } from "../agent/host/host-facts.ts"
 import { type Identity, loadIdentity, saveIdentity } from "../agent/host/identity.ts"
@@ -67,7 +67,7 @@ export async function openClusterAccess(startup: Startup, host: Host): Promise<C
   // Connect to etcd only after `requireOnlyInstance`: a copied machine would revoke the original's lease.
   const opened = embedded ?? (await followEtcd(startup, identity))
   const recoveries = embedded ? watchRecoveries({ ...options, identity, embedded, clock }) : undefined
-  components.add({ recoveries })
+  components.add<NamedComponents["access"]>({ recoveries })
   const dialer = openDialer({ ...options, identity }, recoveries)
   const { publicAddress, publicPort = bind.port } = options
   const ownAddresses = () => [

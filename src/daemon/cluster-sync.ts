@@ -67,11 +67,11 @@ export function clusterSync(options: ClusterSyncOptions): Component {
 async function firstSync(options: ClusterSyncOptions, closing: AbortSignal): Promise<void> {
   const { agent, node, facts, announcement, log } = options
   await turnForSlice()
-  const hasCache = agent.restore()
+  const hasCache = agent.state.restore()
   // Ended workloads and vanished namespaces are handled even if no server can be reached.
   if (hasCache) await restoreNamespaces(agent)
   const resumed = hasCache ? resume(options, closing) : null
-  agent.replica.start()
+  agent.state.replica.start()
   const sync = agent.synced.then(async () => {
     // A server that starts before the others has no leader yet. Heartbeats and reports are repeated; its workloads are
     // restored anyway.
@@ -83,14 +83,14 @@ async function firstSync(options: ClusterSyncOptions, closing: AbortSignal): Pro
     if (resumed) await resumed.then(() => afterSync(options))
     else if (isCurrent) await restoreNamespaces(agent).then(() => resume(options, closing))
     else {
-      const release = agent.workloads.lifecycle.holdRestores("the server's store is catching up")
+      const release = agent.workloads.manager.lifecycle.holdRestores("the server's store is catching up")
       const waited = awaitStore(options, closing).finally(() => {
         // A daemon that stops while its store is behind must not start the workloads on its way out.
         if (!closing.aborted) release()
       })
       await Promise.all([waited, restoreNamespaces(agent).then(() => resume(options, closing))])
     }
-    if (!closing.aborted) await agent.endpoints.renumberEgress()
+    if (!closing.aborted) await agent.endpoints.manager.renumberEgress()
   })
   const logged = sync.catch((error) =>
     log.error("first synchronisation with the cluster failed", { why: messageOf(error) }),
@@ -115,9 +115,9 @@ async function awaitStore({ node, log }: ClusterSyncOptions, closing: AbortSigna
 
 /** The saved workloads are read in a turn of their own, so that names are answered after the first reconcile. */
 async function restoreNamespaces(agent: Agent): Promise<void> {
-  await agent.dataplane.reconciler.pendingStart
+  await agent.kernel.dataplane.reconciler.pendingStart
   await turnForSlice()
-  await agent.workloads.lifecycle.restoreNamespaces()
+  await agent.workloads.manager.lifecycle.restoreNamespaces()
 }
 
 /**
@@ -129,9 +129,9 @@ async function resume(options: ClusterSyncOptions, closing: AbortSignal): Promis
   // A daemon that stops may have left namespaces uncreated, whose endpoints must stay for the next daemon.
   if (closing.aborted) return
   await withdrawVanished(options)
-  await agent.workloads.lifecycle.resume()
-  agent.workloads.tenantsChanged()
-  await agent.dataplane.reconciler.fullPassEnded()
+  await agent.workloads.manager.lifecycle.resume()
+  agent.workloads.manager.tenantsChanged()
+  await agent.kernel.dataplane.reconciler.fullPassEnded()
 }
 
 /**
@@ -139,13 +139,13 @@ async function resume(options: ClusterSyncOptions, closing: AbortSignal): Promis
  * the cached cluster state did not have.
  */
 function afterSync(options: ClusterSyncOptions): Promise<void> {
-  options.agent.workloads.lifecycle.restoreEndpoints()
+  options.agent.workloads.manager.lifecycle.restoreEndpoints()
   return withdrawVanished(options)
 }
 
 /** Never rejects, because the workloads must be restored even if an endpoint of an ended one stays. */
 function withdrawVanished({ agent, log }: ClusterSyncOptions): Promise<void> {
-  return agent.endpoints
+  return agent.endpoints.manager
     .withdrawVanished(true)
     .catch((error) => log.warn("cannot withdraw endpoints whose namespace is gone", { why: messageOf(error) }))
 }
@@ -160,14 +160,14 @@ function startHeartbeats({ node, agent, announcement, log }: ClusterSyncOptions)
     if (timer.isClosed) return
     try {
       const pending = await announcement.heartbeat(node.cluster)
-      agent.contact.hasHeartbeat = true
-      agent.clientNamespaces.setRemoved(false)
+      agent.state.contact.hasHeartbeat = true
+      agent.wireguard.clientNamespaces.setRemoved(false)
       agent.requests.receive(pending)
       agent.requests.poll()
     } catch (error) {
-      agent.contact.hasHeartbeat = false
+      agent.state.contact.hasHeartbeat = false
       const refusal = node.server?.refusal() ?? asOvlError(error)
-      if (refusal.code === "not_member") agent.clientNamespaces.setRemoved(true)
+      if (refusal.code === "not_member") agent.wireguard.clientNamespaces.setRemoved(true)
       log.debug("heartbeat failed", { why: messageOf(error) })
       throw error
     }

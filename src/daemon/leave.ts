@@ -10,7 +10,7 @@ import type { WorkloadManager } from "../agent/workload/workload-manager.ts"
 interface Parts {
   workloads: Pick<WorkloadManager, "removeAll">
   endpoints: Pick<EndpointManager, "withdrawAll">
-  serviceHealth: { memberWithdrawals: Pick<MemberWithdrawals, "withdrawNode"> }
+  memberWithdrawals: Pick<MemberWithdrawals, "withdrawNode">
 }
 
 /**
@@ -20,11 +20,11 @@ interface Parts {
  */
 export async function leaveCluster(
   node: LocalNode,
-  { workloads, endpoints, serviceHealth }: Parts,
+  { workloads, endpoints, memberWithdrawals }: Parts,
 ): Promise<Problem[]> {
   if (node.role === "server") await checkServerMayLeave(node)
   else await node.cluster.info()
-  await serviceHealth.memberWithdrawals.withdrawNode()
+  await memberWithdrawals.withdrawNode()
   const warnings = await workloads.removeAll()
   await endpoints.withdrawAll()
   await node.cluster.removeNode({ id: node.id, leave: true }).catch(async (thrown) => {

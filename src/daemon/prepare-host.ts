@@ -1,4 +1,5 @@
 /** The first step of the start, which needs no cluster: the run directory, signals, ports and the kernel. */
+import type { NamedComponents } from "../agent/components.ts"
 import { existsSync, fstatSync } from "node:fs"
 import { createServer } from "node:net"
 import { ensurePrivateDir, loadIdentity } from "../agent/host/identity.ts"
@@ -38,7 +39,7 @@ export async function prepareHost({ options, components, stop }: Startup) {
     uncaughtErrors: { close: handleUncaughtErrors(log, stop) },
   })
   const auditOutputs = openAuditOutputs(options.audit, systemClock, log)
-  components.add({ auditFile: auditOutputs.file })
+  components.add<NamedComponents["host"]>({ auditFile: auditOutputs.file })
   ensurePrivateDir(dataDir)
   if (options.restore) (await import("./restore/restore-backup.ts")).requireEmptyDataDir(dataDir)
   const known = loadIdentity(dataDir)
@@ -64,7 +65,7 @@ export function warnAboutHost({ dataDir, log }: DaemonOptions, { openFiles }: Ho
 }
 
 /** Warns if `--egress-subnet` has no effect: an egress bridge keeps its subnet for as long as the bridge exists. */
-export function warnAboutEgressSubnet({ egressSubnet, log }: DaemonOptions, { kernel }: Host): void {
+export function warnAboutEgressSubnet({ egressSubnet, log }: DaemonOptions, kernel: Host["kernel"]): void {
   if (egressSubnet === null) return
   const current = kernel.observeEgress()?.bridge.addresses.find((each) => !each.includes(":"))
   if (current === undefined || hasSubnet(current, egressSubnet)) return

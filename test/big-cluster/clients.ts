@@ -11,6 +11,7 @@ import { NodeAnnouncement } from "../../src/agent/servers/node-announcement.ts"
 import { silentLog as log } from "../../src/base/log.ts"
 import type { Cluster } from "../../src/cluster/cluster.ts"
 import { type Agent, assembleAgent } from "../../src/daemon/assemble-agent.ts"
+import { ON_FAKE_KERNEL } from "../../src/daemon/fixture.ts"
 import { openClientAccess } from "../../src/daemon/cluster-access.ts"
 import type { Clock } from "../../src/base/clock.ts"
 import { NODE_HEARTBEAT_MS, withRetriesUntilExpiry } from "../../src/daemon/cluster-sync.ts"
@@ -89,16 +90,16 @@ export class AgentClient extends Client {
   #agent: Agent | null = null
 
   get revision(): number {
-    return this.#agent?.replica.clusterState.revision ?? 0
+    return this.#agent?.state.replica.clusterState.revision ?? 0
   }
 
   get isFollowing(): boolean {
-    return this.#agent?.replica.following ?? false
+    return this.#agent?.state.replica.following ?? false
   }
 
   /** The nodes that are alive in its cluster state. */
   get alive(): ReadonlySet<string> {
-    return this.#agent!.replica.clusterState.alive
+    return this.#agent!.state.replica.clusterState.alive
   }
 
   /** Resolves when it has fetched the cluster state and programmed its kernel. */
@@ -114,16 +115,16 @@ export class AgentClient extends Client {
     return this.host.run(() => {
       const cluster = this.connect(layout.record.bootId)
       const directories = { runDir: directory, dataDir: directory }
-      this.#agent = assembleAgent({ identity, ...directories, kernel, cluster, listenForNames: null, log })
+      this.#agent = assembleAgent({ ...ON_FAKE_KERNEL, identity, ...directories, kernel, cluster, log })
       void this.#agent.components.start()
-      this.#agent.replica.start()
+      this.#agent.state.replica.start()
       return this.#agent.synced
     })
   }
 
   /** Starts a workload like `ovl run`. */
   async attach(networkId: string, name: string): Promise<void> {
-    await this.host.run(() => this.#agent!.workloads.run({ networks: [networkId], name, detach: true }))
+    await this.host.run(() => this.#agent!.workloads.manager.run({ networks: [networkId], name, detach: true }))
   }
 
   /** The MACs of other nodes' endpoints in its kernel. */

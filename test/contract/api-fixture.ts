@@ -294,6 +294,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
   }
   const nodeApi: NodeApi = {
     node,
+    staleBackupNeedsSocket: false,
     remoteWorkloads: new RemoteWorkloads({
       nodeId: SELF,
       clusterState,

@@ -13,6 +13,7 @@ import type { ConnectOptions } from "../../src/transport/peer.ts"
 import type { Log } from "../../src/base/log.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { type Agent, assembleAgent } from "../../src/daemon/assemble-agent.ts"
+import { ON_FAKE_KERNEL } from "../../src/daemon/fixture.ts"
 import { FakeKernel } from "../../src/kernel/fake/fake-kernel.ts"
 import { systemClock, systemRandom } from "../../src/linux/system-clock.ts"
 import { createClusterIfNew } from "../../src/cluster/bootstrap.ts"
@@ -78,11 +79,13 @@ export class TestClient {
       switchServer: (connection) => link.switchServer(connection),
       clock: systemClock,
     })
-    this.agent = assembleAgent({ identity, runDir, dataDir, kernel, cluster, listenForNames: null, log })
-    this.agent.components.add({ directory: followClusterState(directory, this.agent.replica.clusterState, identity) })
+    this.agent = assembleAgent({ ...ON_FAKE_KERNEL, identity, runDir, dataDir, kernel, cluster, log })
+    this.agent.components.add({
+      directory: followClusterState(directory, this.agent.state.replica.clusterState, identity),
+    })
     void this.agent.components.start()
-    const restored = this.agent.restore()
-    this.agent.replica.start()
+    const restored = this.agent.state.restore()
+    this.agent.state.replica.start()
     return restored
   }
 
@@ -99,7 +102,7 @@ export class TestClient {
   }
 
   attach(network: string, name: string) {
-    return this.agent.endpoints.attach({ network, netns: name, name })
+    return this.agent.endpoints.manager.attach({ network, netns: name, name })
   }
 
   /** The kernel entries of all networks, in the syntax of `ip` and `bridge`. */
@@ -112,7 +115,7 @@ export class TestClient {
 
   /** Names of the endpoints in this client's cluster state. */
   known(): string[] {
-    return [...this.agent.replica.clusterState.endpoints.values()].map((each) => each.name).sort()
+    return [...this.agent.state.replica.clusterState.endpoints.values()].map((each) => each.name).sort()
   }
 }
 

@@ -15,7 +15,7 @@ beforeEach(async () => {
 afterEach(() => f.close())
 
 async function endpointOfServer(network: string, name: string) {
-  const id = f.clients[0]!.agent.replica.clusterState.findNetwork(network)!.id
+  const id = f.clients[0]!.agent.state.replica.clusterState.findNetwork(network)!.id
   const { endpoints } = await f.cluster.createEndpoints([endpointSpec(id, "a".repeat(64), name)])
   return endpoints[0]!
 }
@@ -24,7 +24,7 @@ async function makeNetworks(client: TestClient, ...names: string[]) {
   let revision = 0
   for (const [index, name] of names.entries())
     revision = (await f.cluster.createNetwork(networkSpec(name, `10.65.${index}.0/24`))).revision
-  await client.agent.replica.waitForRevision(revision)
+  await client.agent.state.replica.waitForRevision(revision)
 }
 
 describe("what a client node receives", () => {
@@ -44,7 +44,7 @@ describe("what a client node receives", () => {
       () => c1.known().join(),
     )
     expect(c1.known()).toEqual(["r1", "r2", "web"])
-    expect([...c1.agent.replica.clusterState.networks.values()].map((each) => each.name).sort()).toEqual([
+    expect([...c1.agent.state.replica.clusterState.networks.values()].map((each) => each.name).sort()).toEqual([
       "green",
       "red",
     ])
@@ -67,12 +67,12 @@ describe("what a client node receives", () => {
     const c1 = await f.client("c1", "192.168.1.52")
     await makeNetworks(c1, "red", "green")
     await endpointOfServer("red", "r1")
-    const all = await c1.agent.replica.completeClusterState(null)
+    const all = await c1.agent.state.replica.completeClusterState(null)
     expect([...all.endpoints.values()].map((each) => each.name)).toEqual(["r1"])
-    const green = await c1.agent.replica.completeClusterState([all.findNetwork("green")!.id])
+    const green = await c1.agent.state.replica.completeClusterState([all.findNetwork("green")!.id])
     expect(green.endpoints.size).toBe(0)
-    expect(await outcome(c1.agent.endpoints.detach("r1"))).toMatch(/^conflict endpoint_elsewhere/)
-    expect(await outcome(c1.agent.endpoints.detach("r9"))).toMatch(/^not_found endpoint_not_found/)
+    expect(await outcome(c1.agent.endpoints.manager.detach("r1"))).toMatch(/^conflict endpoint_elsewhere/)
+    expect(await outcome(c1.agent.endpoints.manager.detach("r9"))).toMatch(/^not_found endpoint_not_found/)
   })
 
   test("it continues at another server without changing the kernel", async () => {
@@ -97,11 +97,11 @@ describe("what a client node receives", () => {
     await f.shut(FIRST)
     await f.open(FIRST, 3)
     await soon(
-      () => c1.agent.replica.snapshot()?.epoch === 3,
+      () => c1.agent.state.replica.snapshot()?.epoch === 3,
       () => "it follows the later life",
     )
     expect(c1.identity.recoveryEpoch).toBe(3)
-    expect([...c1.agent.replica.clusterState.networks.values()].map((each) => each.name)).toEqual(["red"])
+    expect([...c1.agent.state.replica.clusterState.networks.values()].map((each) => each.name)).toEqual(["red"])
   })
 })
 
@@ -113,10 +113,10 @@ describe("without a server", () => {
     await f.shut(FIRST)
     c1.guest("web")
     expect(await outcome(c1.attach("red", "web"))).toMatch(/^unavailable /)
-    expect(await outcome(c1.agent.workloads.run({ networks: ["red"], name: "w", detach: true }))).toMatch(
+    expect(await outcome(c1.agent.workloads.manager.run({ networks: ["red"], name: "w", detach: true }))).toMatch(
       /^unavailable /,
     )
-    expect(c1.agent.workloads.list()).toEqual([])
+    expect(c1.agent.workloads.manager.list()).toEqual([])
     c1.kernel.apply([{ op: "netns-del", ns: "/run/netns/web" }], "best-effort")
     expect(c1.kernel.inventory()).toEqual(before)
   })
@@ -207,17 +207,17 @@ describe("without a server", () => {
     ] as const) {
       client.guest(name)
       await soon(
-        () => client.agent.replica.clusterState.findNetwork("red") !== undefined,
+        () => client.agent.state.replica.clusterState.findNetwork("red") !== undefined,
         () => "red is known",
       )
       await client.attach("red", name)
     }
     await f.shut(FIRST)
-    await c1.agent.endpoints.detach("web")
+    await c1.agent.endpoints.manager.detach("web")
     expect(c1.rows()).toEqual([])
     expect(c1.kernel.listHiddenNamespaces()).toEqual([])
     expect(c1.known()).toEqual(["db"])
-    c1.agent.dataplane.reconciler.reconcile()
+    c1.agent.kernel.dataplane.reconciler.reconcile()
     expect(c1.kernel.listHiddenNamespaces()).toEqual([])
     await c1.stop()
     c1.start()
@@ -243,10 +243,10 @@ describe("without a server", () => {
   test("a workload can be stopped and removed", async () => {
     const c1 = await f.client("c1", "192.168.1.52")
     await makeNetworks(c1, "red")
-    await c1.agent.workloads.run({ networks: ["red"], name: "w", detach: true })
+    await c1.agent.workloads.manager.run({ networks: ["red"], name: "w", detach: true })
     await f.shut(FIRST)
-    await c1.agent.workloads.remove({ name: "w" }, { force: true })
-    expect(c1.agent.workloads.list()).toEqual([])
+    await c1.agent.workloads.manager.remove({ name: "w" }, { force: true })
+    expect(c1.agent.workloads.manager.list()).toEqual([])
     expect(c1.kernel.listHiddenNamespaces()).toEqual([])
     await f.open(FIRST)
     await soon(
@@ -269,11 +269,11 @@ describe("without a server", () => {
     expect(await outcome(c1.attach("red", "web"))).toMatch(/^unavailable peer_closed/)
     expect(f.store.range("ovl/endpoints/").entries.length).toBe(1)
     await soon(
-      () => c1.agent.replica.following,
+      () => c1.agent.state.replica.following,
       () => "it follows again",
     )
     expect(c1.known()).toEqual([])
-    c1.agent.dataplane.reconciler.reconcile()
+    c1.agent.kernel.dataplane.reconciler.reconcile()
     c1.kernel.apply([{ op: "netns-del", ns: "/run/netns/web" }], "best-effort")
     expect(c1.kernel.inventory()).toEqual(before)
   })

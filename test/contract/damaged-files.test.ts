@@ -47,7 +47,7 @@ async function restartWith(file: string, damage: (path: string) => void): Promis
 
 async function reconnect(): Promise<void> {
   await fixture.open(SERVER)
-  node.agent.replica.reconnect()
+  node.agent.state.replica.reconnect()
   await node.agent.synced
 }
 
@@ -58,7 +58,7 @@ function attach(name: string): Promise<EndpointRecord> {
 
 /** A stopped container for which the node holds the address. */
 async function reserve(address: string, name = "db"): Promise<void> {
-  const { former, reservations } = node.agent
+  const { former, reservations } = node.agent.endpoints
   const container = { containerId: `id-${name}`, name, manager: "podman" as const, fixed: false, restarts: false }
   former.remember({ ...container, networkId: red.id, addresses: [address] })
   await eventually(() => former.all.every((each) => reservations.holds(each)))
@@ -77,8 +77,8 @@ test.each(Object.entries(DAMAGES))("catalog.json, %s: the kernel stays as it is"
 test("withdrawn.json: the node learns of the endpoint that the cluster still has", async () => {
   const { id } = await attach("web")
   await fixture.shut(SERVER)
-  node.agent.withdrawals.add([id])
-  node.agent.replica.removeEndpoints([id])
+  node.agent.state.pendingRemovals.add([id])
+  node.agent.state.replica.removeEndpoints([id])
   await restartWith("withdrawn.json", DAMAGES.zeroed!)
   await reconnect()
   await eventually(() => node.known().includes("web"))
@@ -93,12 +93,12 @@ test("unreported.json: an endpoint that the cluster lacks leaves the kernel befo
   const place = { netns, netnsId: node.kernel.identify(netns), egress: null }
   const addresses = { ip: "10.65.10.9/24", mac: "02:42:0a:41:0a:09" }
   const names = { id: "d".repeat(64), name: "db", workload: "db", owner: OWNER }
-  await node.agent.endpoints.allocator.records.createHere({ ...web, ...place, ...addresses, ...names })
+  await node.agent.endpoints.manager.allocator.records.createHere({ ...web, ...place, ...addresses, ...names })
   await restartWith("unreported.json", DAMAGES.empty!)
   expect(node.known()).toEqual(["db", "web"])
   await reconnect()
   node.guest("next")
-  await node.agent.endpoints.attach({ network: "red", netns: "next", name: "next", ip: "10.65.10.9" })
+  await node.agent.endpoints.manager.attach({ network: "red", netns: "next", name: "next", ip: "10.65.10.9" })
   expect([node.known(), node.kernel.observeInterface(netns, "eth0")]).toEqual([["next", "web"], null])
   expect(reports()).toHaveLength(1)
 })
@@ -106,7 +106,7 @@ test("unreported.json: an endpoint that the cluster lacks leaves the kernel befo
 test("secure-containers.json: a container joins no plain network until the operator agrees", async () => {
   await reserve("10.65.10.7", "plain")
   const admit = (network: NetworkRecord, id: string, name: string) => () =>
-    node.agent.secureContainers.admit(network, "red", { ...OWNER, id }, [name])
+    node.agent.endpoints.secureContainers.admit(network, "red", { ...OWNER, id }, [name])
   const secure = { ...red, id: "former", secure: true }
   admit(secure, "1", "vault")()
   await restartWith("secure-containers.json", DAMAGES.directory!)
@@ -123,7 +123,7 @@ test("secure-containers.json: a container joins no plain network until the opera
 test("addresses.json: the cluster keeps the reservations until the operator agrees", async () => {
   await reserve("10.65.10.7")
   await restartWith("addresses.json", DAMAGES.truncated!)
-  expect(node.agent.former.all).toEqual([])
+  expect(node.agent.endpoints.former.all).toEqual([])
   await reconnect()
   // The first one follows the comparison with the store, and the second one every removal after that.
   await reserve("10.65.10.8", "one")
@@ -138,7 +138,7 @@ test("addresses.json: one bad entry leaves the others held", async () => {
   await reserve("10.65.10.7", "good")
   await reserve("10.65.10.8", "bad")
   await restartWith("addresses.json", (path) => writeFileSync(path, readFileSync(path, "utf8").replace('"bad"', "7")))
-  const { former, reservations } = node.agent
+  const { former, reservations } = node.agent.endpoints
   expect(former.all.map((each) => [each.name, reservations.holds(each)])).toEqual([["good", true]])
   expect(reports()).toHaveLength(1)
 })
@@ -146,16 +146,17 @@ test("addresses.json: one bad entry leaves the others held", async () => {
 test("taken-over.json: no container takes an endpoint over until the operator agrees", async () => {
   const request = { takeOver: "db", networkId: red.id, owner: OWNER } as EndpointSpec
   await restartWith("taken-over.json", (path) => writeFileSync(path, "{"))
-  expect(node.agent.taken.isOfFormerOwner(request)).toBe(true)
+  expect(node.agent.endpoints.taken.isOfFormerOwner(request)).toBe(true)
   followHints()
-  expect(node.agent.taken.isOfFormerOwner(request)).toBe(false)
+  expect(node.agent.endpoints.taken.isOfFormerOwner(request)).toBe(false)
 })
 
 test("docker.json and ignored-options.json: reported, and Docker may have networks", async () => {
   for (const { path } of [STATE_FILES.docker, STATE_FILES.ignoredOptions]) writeFileSync(join(node.dataDir, path), "")
   for (let starts = 0; starts < 2; starts++) {
     await restartWith("", () => {})
-    const { stateFiles, replica } = node.agent
+    const { stateFiles } = node.agent
+    const { replica } = node.agent.state
     new OptionWarnings({ stateFiles, nodeId: "n", clusterState: replica.clusterState, hasRuntime: () => false })
     expect([new SavedState(stateFiles).mayHaveNetworks, reports().length]).toEqual([true, 2])
   }
@@ -173,15 +174,16 @@ test("containers/: the empty files of a power cut are reported only for a contai
 })
 
 describe("a workload", () => {
-  const run = (restart?: string) => node.agent.workloads.run({ networks: ["red"], name: "web", detach: true, restart })
+  const run = (restart?: string) =>
+    node.agent.workloads.manager.run({ networks: ["red"], name: "web", detach: true, restart })
 
   test("that runs is saved again, and its removal erases the damaged copy", async () => {
     await run("always")
     await restartWith("workloads/web.json", DAMAGES.zeroed!)
-    await node.agent.workloads.lifecycle.restoreNamespaces()
+    await node.agent.workloads.manager.lifecycle.restoreNamespaces()
     expect([existsSync(join(node.dataDir, "workloads/web.json")), reports().length]).toEqual([true, 1])
     await reconnect()
-    await node.agent.workloads.remove({ name: "web" }, { force: true })
+    await node.agent.workloads.manager.remove({ name: "web" }, { force: true })
     expect([existsSync(join(node.dataDir, "workloads/web.json.damaged")), reports()]).toEqual([false, []])
   })
 

@@ -13,9 +13,9 @@ afterEach(() => fixture.close())
 async function warningsOfRun(labelRules: boolean): Promise<string[]> {
   const { agent } = await fixture.client("c1", "192.168.1.52")
   const { revision } = await fixture.cluster.createNetwork({ name: "red", closed: true, labelRules })
-  await agent.replica.waitForRevision(revision)
+  await agent.state.replica.waitForRevision(revision)
   const labels = { "ovl.rule.out.to": "db" }
-  const { problems = [] } = await agent.workloads.run({ networks: ["red"], name: "web", detach: true, labels })
+  const { problems = [] } = await agent.workloads.manager.run({ networks: ["red"], name: "web", detach: true, labels })
   return problems.filter(({ code }) => code === "rule_labels_ignored").map(({ message }) => message)
 }
 

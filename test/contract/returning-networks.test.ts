@@ -23,22 +23,22 @@ beforeEach(async () => {
 afterEach(() => fixture.close())
 
 const ids = new Map<string, string>()
-const clusterState = () => node.agent.replica.clusterState
+const clusterState = () => node.agent.state.replica.clusterState
 const networkNamed = (name: string) => clusterState().get("networks", name)
 const endpoints = (name = "db", tenant?: string) => [...clusterState().endpointsOfWorkload(name, tenant)]
 const joined = () => endpoints().map(({ networkId }) => clusterState().nameOf("networks", networkId))
-const problems = () => [...node.agent.workloads.problems(), ...node.agent.lostAttachments.problems()]
+const problems = () => [...node.agent.workloads.manager.problems(), ...node.agent.endpoints.lostAttachments.problems()]
 const codes = () => problems().map(({ code }) => code)
 const connect = (network: string, options: Partial<ConnectSpec> = {}) =>
-  node.agent.connections.connect(networkNamed(network), { workload: "db", ...options }, () => {})
+  node.agent.workloads.connections.connect(networkNamed(network), { workload: "db", ...options }, () => {})
 const run = (spec: Partial<RunSpec> = {}, tenant?: string) =>
-  node.agent.workloads.run({ networks: ["red"], name: "db", detach: true, ...spec }, tenant)
+  node.agent.workloads.manager.run({ networks: ["red"], name: "db", detach: true, ...spec }, tenant)
 
 /** Waits until the node has the revision, and has done what follows from it for the workload `db`. */
 async function settled(revision: number, tenant?: string): Promise<void> {
   if (isDown) return
-  await node.agent.replica.waitForRevision(revision)
-  await node.agent.workloads.changeNetworks({ ...DB, tenant }, async () => {})
+  await node.agent.state.replica.waitForRevision(revision)
+  await node.agent.workloads.manager.changeNetworks({ ...DB, tenant }, async () => {})
 }
 
 async function create(name: string, spec: Partial<NetworkSpec> = {}): Promise<void> {
@@ -67,9 +67,9 @@ async function restart(meanwhile: () => unknown = () => {}): Promise<void> {
   node.start()
   const { workloads, endpoints, synced } = node.agent
   await synced
-  await workloads.lifecycle.restoreNamespaces()
-  await endpoints.withdrawVanished(true)
-  await workloads.lifecycle.resume()
+  await workloads.manager.lifecycle.restoreNamespaces()
+  await endpoints.manager.withdrawVanished(true)
+  await workloads.manager.lifecycle.resume()
   await settled(clusterState().revision)
 }
 
@@ -85,7 +85,7 @@ describe("a workload", () => {
     await create("red")
     await run({ name: "first" })
     await run({ aliases: ["sql"], publish: ["8080:80"] })
-    await node.agent.workloads.remove({ name: "first" }, { force: true })
+    await node.agent.workloads.manager.remove({ name: "first" }, { force: true })
     const { ip, ifname, aliases, ports, egress } = endpoints()[0]!
     await remove("red")
     expect(problems()[0]).toMatchObject({
@@ -104,7 +104,7 @@ describe("a workload", () => {
     await create("red")
     await run({ name: "first" })
     await run({ restart: "always" })
-    await node.agent.workloads.remove({ name: "first" }, { force: true })
+    await node.agent.workloads.manager.remove({ name: "first" }, { force: true })
     await restart(() => remove("red").then(event))
     expect(codes()).toEqual(["workload_incomplete"])
     await restart(() => create("red").then(event))
@@ -126,8 +126,8 @@ describe("a workload", () => {
       const other = await fixture.client("c2", "192.168.1.53")
       await restart(async () => {
         await create("red", { vni })
-        await other.agent.replica.waitForRevision(fixture.store.revision)
-        await other.agent.workloads.run({ networks: ["red"], name: "early", detach: true })
+        await other.agent.state.replica.waitForRevision(fixture.store.revision)
+        await other.agent.workloads.manager.run({ networks: ["red"], name: "early", detach: true })
       })
       await eventually(() => endpoints().length === 1)
       expect({ db: endpoints()[0]!.ip, early: endpoints("early")[0]!.ip }).toEqual({
@@ -156,8 +156,8 @@ describe("a workload", () => {
     await run()
     await remove("red")
     await connect("green")
-    await node.agent.workloads.stop(DB, { graceMs: 0 })
-    expect(await node.agent.workloads.startAgain(DB)).toMatchObject([{ code: "workload_incomplete" }])
+    await node.agent.workloads.manager.stop(DB, { graceMs: 0 })
+    expect(await node.agent.workloads.manager.startAgain(DB)).toMatchObject([{ code: "workload_incomplete" }])
     expect(joined()).toEqual(["green"])
   })
 
@@ -182,8 +182,8 @@ describe("a workload", () => {
       { message: "workload db has 10.65.9.2 on red: 10.65.1.77 is not available any more" },
     ])
     await connect("red")
-    await node.agent.workloads.stop(DB, { graceMs: 0 })
-    expect(await node.agent.workloads.startAgain(DB)).toEqual([])
+    await node.agent.workloads.manager.stop(DB, { graceMs: 0 })
+    expect(await node.agent.workloads.manager.startAgain(DB)).toEqual([])
   })
 
   test("comes back without an address and a port that were taken meanwhile, and says so", async () => {
@@ -205,11 +205,11 @@ describe("a workload", () => {
   ])("that is stopped, with the restart policy %s, starts on the network that returns", async (restart, messages) => {
     await create("red")
     await run({ restart })
-    await node.agent.workloads.stop(DB, { graceMs: 0 })
+    await node.agent.workloads.manager.stop(DB, { graceMs: 0 })
     await remove("red")
     expect(problems().map(({ message }) => message)).toEqual(messages)
     await create("red")
-    expect({ warnings: await node.agent.workloads.startAgain(DB), joined: joined() }).toEqual({
+    expect({ warnings: await node.agent.workloads.manager.startAgain(DB), joined: joined() }).toEqual({
       warnings: [],
       joined: ["red"],
     })
@@ -292,11 +292,11 @@ describe("a network that was closed and returns open", () => {
   })
 
   test("is not joined by a start, and the hint for a stopped workload accepts it", async () => {
-    await node.agent.workloads.stop(DB, { graceMs: 0 })
-    await expect(node.agent.workloads.startAgain(DB)).rejects.toMatchObject({ code: "network_not_closed" })
+    await node.agent.workloads.manager.stop(DB, { graceMs: 0 })
+    await expect(node.agent.workloads.manager.startAgain(DB)).rejects.toMatchObject({ code: "network_not_closed" })
     expect(problems()[0]?.hint).toContain("ovl network disconnect red db && ovl start db && ovl network connect red db")
-    await node.agent.connections.disconnect(networkNamed("red"), "db")
-    await node.agent.workloads.startAgain(DB)
+    await node.agent.workloads.connections.disconnect(networkNamed("red"), "db")
+    await node.agent.workloads.manager.startAgain(DB)
     await connect("red")
     expect({ joined: joined(), problems: problems() }).toEqual({ joined: ["red"], problems: [] })
   })
@@ -318,10 +318,10 @@ test("a network that was internal and returns with egress is joined only by a co
     expect({ joined: joined(), codes: codes() }).toEqual({ joined: [], codes: ["network_not_internal"] })
     await restart(event)
   }
-  await node.agent.workloads.stop(DB, { graceMs: 0 })
-  await expect(node.agent.workloads.startAgain(DB)).rejects.toMatchObject({ code: "network_not_internal" })
-  await node.agent.connections.disconnect(networkNamed("red"), "db")
-  await node.agent.workloads.startAgain(DB)
+  await node.agent.workloads.manager.stop(DB, { graceMs: 0 })
+  await expect(node.agent.workloads.manager.startAgain(DB)).rejects.toMatchObject({ code: "network_not_internal" })
+  await node.agent.workloads.connections.disconnect(networkNamed("red"), "db")
+  await node.agent.workloads.manager.startAgain(DB)
   await connect("red")
   expect({ joined: joined(), problems: problems() }).toEqual({ joined: ["red"], problems: [] })
 })
@@ -355,7 +355,7 @@ describe.each(["red blue", "blue red"])("a workload on %s, whose egress only red
   })
 
   test("gets open egress when it stops waiting for red", async () => {
-    await node.agent.connections.disconnectRemoved("red", DB)
+    await node.agent.workloads.connections.disconnectRemoved("red", DB)
     await eventually(hasEgressAndPort)
   })
 
@@ -377,8 +377,8 @@ describe.each(["red blue", "blue red"])("a workload on %s, whose egress only red
 
   test("does not start on blue alone if red returns open", async () => {
     await create("red")
-    await node.agent.workloads.stop(DB, { graceMs: 0 })
-    await expect(node.agent.workloads.startAgain(DB)).rejects.toMatchObject({ code: "network_not_closed" })
+    await node.agent.workloads.manager.stop(DB, { graceMs: 0 })
+    await expect(node.agent.workloads.manager.startAgain(DB)).rejects.toMatchObject({ code: "network_not_closed" })
   })
 })
 
@@ -413,7 +413,7 @@ describe("a disconnect is not undone", () => {
   })
 
   test("that comes before the removal", async () => {
-    await node.agent.connections.disconnect(networkNamed("blue"), "db")
+    await node.agent.workloads.connections.disconnect(networkNamed("blue"), "db")
     await remove("blue")
     await create("blue")
     expect({ joined: joined(), problems: problems() }).toEqual({ joined: ["red"], problems: [] })
@@ -421,7 +421,7 @@ describe("a disconnect is not undone", () => {
 
   test("that comes while the network is gone", async () => {
     await remove("blue")
-    expect(await node.agent.connections.disconnectRemoved("blue", DB)).toBe(true)
+    expect(await node.agent.workloads.connections.disconnectRemoved("blue", DB)).toBe(true)
     await restart(() => create("blue"))
     expect({ joined: joined(), problems: problems() }).toEqual({ joined: ["red"], problems: [] })
   })
@@ -462,7 +462,7 @@ describe("an attached namespace", () => {
 
   test.each([
     ["the namespace has ended", () => node.kernel.apply([{ op: "netns-del", ns: "/run/netns/own" }], "best-effort")],
-    ["a disconnect", () => node.agent.connections.disconnectRemoved("red", { name: "own" })],
+    ["a disconnect", () => node.agent.workloads.connections.disconnectRemoved("red", { name: "own" })],
   ])("is not named after %s", async (_, end) => {
     await remove("red")
     expect(codes()).toEqual(["endpoint_network_removed"])
@@ -480,7 +480,7 @@ describe("an attached namespace", () => {
   })
 
   test("is not named if it was detached first", async () => {
-    await node.agent.endpoints.detach("own")
+    await node.agent.endpoints.manager.detach("own")
     await remove("red")
     expect(problems()).toEqual([])
   })

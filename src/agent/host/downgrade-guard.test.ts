@@ -26,7 +26,7 @@ test.each([
 ])("version 0.3 is kept off the data directory while there is %s", (_what, type, known, newer) => {
   const clusterState = new ClusterState()
   const identity = { format: 1 } as Identity
-  const options = { dataDir, identity, clusterState, clock: new ManualClock(), log: silentLog }
+  const options = { dataDir, identity, clusterState, store: null, clock: new ManualClock(), log: silentLog }
   const guard = downgradeGuard({ ...options, hasRegistrations: () => false })
   const marked = [known, newer, known, newer, null].map((value, at) => {
     const batch = { revision: at + 1, snapshot: at === 0, changes: [{ type, id: newer.id, value } as Change] }

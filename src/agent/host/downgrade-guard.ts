@@ -24,7 +24,7 @@ const WATCHED_KINDS = new Set(["network", "node", ...NEWER_RESOURCES.map((plural
 type Options = Pick<AgentContext, "dataDir" | "clusterState" | "clock" | "log"> & {
   identity: Identity
   /** The store, which only a server has. */
-  store?: Store
+  store: Store | null
   /** Whether something is registered on this node; undefined until that is known. */
   hasRegistrations(): boolean | undefined
 }

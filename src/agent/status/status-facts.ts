@@ -1,4 +1,5 @@
 /** Input of `statusView`. */
+import type { ComponentName } from "../components.ts"
 import type { OvlError } from "../../base/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { DowngradeBlocker } from "../../model/versions/downgrade.ts"
@@ -30,8 +31,8 @@ export interface StatusFacts {
   hasRotated?: boolean
   clocks?: ClockReading | undefined
   kernel: KernelHealth
-  /** The problems of the node's components, by name. */
-  components: Record<string, Problem[]>
+  /** The problems of the node's components, by name. `leaderClock` has those of the comparison of clocks. */
+  components: Partial<Record<ComponentName | "leaderClock", Problem[]>>
   /** Returns what the search for a cause has found out about a node that does not respond. */
   lostNode?: (nodeId: string) => LostNode | undefined
   observations?: Observation[]

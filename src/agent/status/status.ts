@@ -14,40 +14,39 @@ import type { PeerCauses } from "../reachability/peer-causes.ts"
 import type { StatusFacts } from "./status-facts.ts"
 import { isReportedAsServer, serverProblems } from "./server-problems.ts"
 import { mergeStoreFindings } from "./store-writes.ts"
-import type { Components } from "../components.ts"
+import type { ComponentName, Components } from "../components.ts"
 import type { Identity } from "../host/identity.ts"
 import type { Health, LocalNode } from "../node-api.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 
+/** The sources of problems that `statusView` derives from the facts, beside the components. */
+type DerivedSource = "quorum" | "clocks" | "kernel" | "networkMtus" | "clusterState"
+
 /** Users see problems and metrics in the order of these sources. Problems and metrics of other components follow. */
-const PROBLEM_ORDER = [
-  ...[
-    "recoveries",
-    "quorum",
-    "storeWrites",
-    "lossReporter",
-    "kernel",
-    "underlay",
-    "paths",
-    "vtep",
-    "networkMtus",
-    "tunnel",
-    "names",
-  ],
-  ...[
-    "docker",
-    "guests",
-    "clientNamespaces",
-    "workloads",
-    "secureContainers",
-    "directories",
-    "host",
-    "auditFile",
-    "server",
-  ],
+const PROBLEM_ORDER: (ComponentName | DerivedSource)[] = [
+  "recoveries",
+  "quorum",
+  "storeWrites",
+  "lossReporter",
+  "kernel",
+  "underlay",
+  "paths",
+  "vtep",
+  "networkMtus",
+  "tunnel",
+  "names",
+  "docker",
+  "guests",
+  "clientNamespaces",
+  "workloads",
+  "secureContainers",
+  "directories",
+  "host",
+  "auditFile",
+  "server",
   "clusterState",
 ]
-const MEASURE_ORDER = ["names", "tunnel", "traffic"]
+const MEASURE_ORDER: ComponentName[] = ["names", "tunnel", "traffic"]
 
 export interface HealthOptions {
   node: LocalNode
@@ -124,7 +123,7 @@ async function readClocks(cluster: LocalNode["cluster"]): Promise<ClockReading |
   return answer && { leader: answer.now, sent, received: Date.now() }
 }
 
-function inOrder<T>(first: readonly string[], bySource: Record<string, T[]>): T[] {
+function inOrder<T>(first: readonly string[], bySource: Partial<Record<string, T[]>>): T[] {
   return [...new Set([...first, ...Object.keys(bySource)])].flatMap((name) => bySource[name] ?? [])
 }
 
@@ -154,7 +153,7 @@ export function statusView(facts: StatusFacts): StatusView {
       ...versionProblems(clusterState),
       ...encryptionProblems(clusterState),
     ],
-  })
+  } satisfies Record<DerivedSource, Problem[]> & StatusFacts["components"])
   problems.sort((a, b) => Number(a.level === "warning") - Number(b.level === "warning"))
   const leader = info?.leader ? (clusterState.nodes.get(info.leader)?.name ?? null) : null
   const self = clusterState.nodes.get(facts.nodeId)

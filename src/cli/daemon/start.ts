@@ -62,6 +62,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   if (preshared && request.token?.isText && context.origins.token === "line")
     log.warn("--token shows the token in the process list", { hint: "use --token-file" })
   const isService = await isInstalledService(options["data-dir"])
+  const dns = options.dns === "off" ? undefined : options.dns
   const daemon = await startDaemon({
     mode,
     isService,
@@ -76,7 +77,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     http: options.http === "off" ? null : options.http,
     https: options.https === "off" ? undefined : options.https,
     httpRequiresToken: options["http-auth"] === "required",
-    dns: options.dns === "off" ? undefined : options.dns,
+    dns,
     bind: options.bind,
     kvPrefix: request.kvPrefix,
     servers: request.servers,
@@ -92,7 +93,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     token,
     unattended: preshared && { token: preshared, founder: request.founder ?? null, prepareServer },
     docker: options.docker === "off" ? null : options.docker,
-    consul: { valueMaxBytes: options["kv-max-value"], sessionTtlMinMs: options["session-ttl-min"] },
+    consul: { valueMaxBytes: options["kv-max-value"], sessionTtlMinMs: options["session-ttl-min"], dns },
     audit: { scope: options.audit === "all" ? "all" : "changes", file: auditLog === "off" ? null : auditLog },
     onLeft: () =>
       disableService(context).catch((error) => log.warn("cannot disable the service", { why: messageOf(error) })),

@@ -26,7 +26,6 @@ export interface AuditSettings {
 export interface AuditOutputs {
   scope: AuditScope
   sinks: readonly AuditSink[]
-  clock: Clock
   /** The open audit file, if one is configured. The caller must close it. */
   file: AuditFile | null
 }
@@ -34,7 +33,7 @@ export interface AuditOutputs {
 /** Opens the audit's outputs: the log, and the audit file if one is set. Errors: audit_log_unwritable (usage). */
 export function openAuditOutputs({ scope, file: path }: AuditSettings, clock: Clock, log: Log): AuditOutputs {
   const file = path === null ? null : new AuditFile({ path, now: () => clock.now(), log })
-  return { scope, sinks: file ? [logSink(log), file] : [logSink(log)], clock, file }
+  return { scope, sinks: file ? [logSink(log), file] : [logSink(log)], file }
 }
 
 function logSink(log: Log): AuditSink {

@@ -8,7 +8,7 @@ import type { AttachedStore } from "../../agent/host/etcd-store.ts"
 import { credentialsOf, type Identity } from "../../agent/host/identity.ts"
 import { pinnedKeys } from "../../agent/servers/key-pins.ts"
 import type { LocalServer } from "../../agent/node-api.ts"
-import type { Components } from "../../agent/components.ts"
+import type { Components, NamedComponents } from "../../agent/components.ts"
 import type { Audit } from "../../api/audit.ts"
 import { waitAtMost } from "../../base/clock.ts"
 import { messageOf, type OvlError } from "../../base/errors.ts"
@@ -124,7 +124,7 @@ export async function openServer(options: ServerOptions, components: Components)
     onEpoch: () => cutOffOthers(listener, store, identity.nodeId),
     log,
   })
-  components.add({
+  components.add<NamedComponents["server"]>({
     server: { problems: localServer.problems, close: localServer.close },
     leadership: { close: () => handOver(replication, log) },
   })
