@@ -96,6 +96,7 @@ function openDriver(): PluginCalls {
     secureContainers: agent.endpoints.secureContainers,
     dataplane: agent.kernel.dataplane,
     names: agent.dns.servers,
+    tunnel: null,
     contact,
     synced: agent.synced,
     memberWithdrawals: agent.services.memberWithdrawals,

@@ -34,8 +34,8 @@ export interface NodeApi {
   remoteWorkloads: Pick<RemoteWorkloads, "list" | "perform" | "canReach">
   localNetworks: Pick<LocalNetworks, "devicesOf" | "kernelView">
   publishedPorts: Pick<PublishedPorts, "requireFree" | "closingPorts" | "servicePortsWritten">
-  /** The WireGuard tunnel; left out with a fake kernel. */
-  tunnel?: Pick<TunnelManager, "view" | "requireWireguard">
+  /** The WireGuard tunnel; null with a fake kernel. */
+  tunnel: Pick<TunnelManager, "view" | "requireWireguard"> | null
   events: Events
   health: Health
   paths: Pick<Paths, "views">

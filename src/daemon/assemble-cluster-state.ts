@@ -67,7 +67,7 @@ export function assembleClusterState(
     knowsTakeovers: (): boolean => nodesWithout(replica.clusterState.nodes.values(), "takeovers").length === 0,
     serversKnow: (feature): boolean => serversKnow(replica.clusterState.nodes.values(), feature),
   })
-  const lostRecords = mayBeAhead ? new LostRecords({ ...context, kept, unreported, isCreating, withdraw }) : undefined
+  const lostRecords = mayBeAhead ? new LostRecords({ ...context, kept, unreported, isCreating, withdraw }) : null
   const lossReporter = new LossReporter({
     ...context,
     stateFiles,
@@ -78,7 +78,7 @@ export function assembleClusterState(
   const replica: ClusterStateReplica = new ClusterStateReplica({
     ...context,
     // Only a client limits its cluster state to the networks of its own endpoints.
-    nodeId: isClient ? nodeId : undefined,
+    clientId: isClient ? nodeId : null,
     onBatch,
     pendingWork,
     alsoNeeded,

@@ -120,7 +120,7 @@ export function assembleDaemon(opened: Opened): NodeApi {
     components,
   )
   components.add({ labFaults })
-  server?.serveLinks(agent.tunnel.links ?? undefined)
+  server?.serveLinks(agent.tunnel.links)
   return addComponents(opened, agent, localNode(opened, agent))
 }
 

@@ -25,12 +25,12 @@ export function repairsAreOff(): boolean {
 }
 
 /**
- * Returns why the fast path is off, or undefined. Without repairs, the fast path would hide faults in the bridge, and
+ * Returns why the fast path is off, or null. Without repairs, the fast path would hide faults in the bridge, and
  * would not notice the tables of other programs.
  */
-function fastPathOffBecause(): string | undefined {
+function fastPathOffBecause(): string | null {
   if (repairsAreOff()) return "OVL_REPAIRS is off"
-  return process.env.OVL_SHORTCUT === "off" ? "OVL_SHORTCUT is off" : undefined
+  return process.env.OVL_SHORTCUT === "off" ? "OVL_SHORTCUT is off" : null
 }
 
 export function assembleKernel(

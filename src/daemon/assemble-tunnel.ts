@@ -20,7 +20,7 @@ export type TunnelParts = ReturnType<typeof assembleTunnel>
 export function assembleTunnel(context: AgentContext, { options, stateFiles, requests, kernel }: Dependencies) {
   const { identity, connectServer, listenForNames, fallback } = options
   const links = connectServer && new TlsLinkManager({ ...context, connectServer })
-  if (!links || !listenForNames) return { links, manager: undefined }
+  if (!links || !listenForNames) return { links, manager: null }
   const manager = new TunnelManager({
     ...context,
     stateFiles,

@@ -48,10 +48,10 @@ export interface NodeFactsReporterOptions {
   peerPort: number
   /** This node's current address. */
   address: string
-  /** Whether this node is behind NAT, as the user gave it. If left out, NAT is detected when the address changes. */
-  nat?: boolean
-  publicAddress?: string
-  publicPort?: number
+  /** Whether this node is behind NAT, as the user gave it. If undefined, NAT is detected when the address changes. */
+  nat: boolean | undefined
+  publicAddress: string | undefined
+  publicPort: number | undefined
   kernel: Pick<Kernel, "foreignVnis" | "hostFacts">
   /**
    * This node's announcement to the leader. Until the leader has accepted it, this machine may be a copy of the node.

@@ -268,6 +268,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     catchUp: async () => true,
     forwardRequest: () => Promise.reject(new Error("a server forwards nothing")),
     registry: new LocalRegistry({
+      onStored() {},
       nodeId: SELF,
       cluster,
       clusterState,
@@ -294,6 +295,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
   }
   const nodeApi: NodeApi = {
     node,
+    tunnel: null,
     staleBackupNeedsSocket: false,
     remoteWorkloads: new RemoteWorkloads({
       nodeId: SELF,

@@ -25,6 +25,7 @@ import type { PeerConnection } from "../../src/transport/peer.ts"
 import { eventually, newCluster, turn } from "./cluster-harness.ts"
 import { SERVER_IDS } from "./scripted-servers.ts"
 import { settled } from "./store-fixture.ts"
+import { REPLICA_ALONE } from "../../src/agent/cluster-state/fixture.ts"
 
 export const BIG_ABOVE = 3
 export const [FIRST, SECOND] = SERVER_IDS as [string, string]
@@ -90,7 +91,14 @@ export class BigSite {
     const messages: string[] = []
     const connection = recording(await this.#connect(1, id, "client"), messages)
     const cluster = remoteCluster({ connection: () => connection, clock: systemClock })
-    const replica = new ClusterStateReplica({ cluster, clock: this.clock, log, nodeId: id, onBatch: () => {} })
+    const replica = new ClusterStateReplica({
+      ...REPLICA_ALONE,
+      cluster,
+      clock: this.clock,
+      log,
+      clientId: id,
+      onBatch: () => {},
+    })
     this.#closers.push(() => replica.close())
     replica.start()
     await replica.synced

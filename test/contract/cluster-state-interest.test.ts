@@ -25,6 +25,7 @@ import {
   turn,
 } from "./cluster-harness.ts"
 import { seededRandom } from "../support/seed.ts"
+import { REPLICA_ALONE } from "../../src/agent/cluster-state/fixture.ts"
 
 const ADDRESS = "192.168.1.51:8300"
 
@@ -70,11 +71,12 @@ beforeEach(async () => {
     return current
   }
   replica = new ClusterStateReplica({
+    ...REPLICA_ALONE,
     cluster: remoteCluster({ connection, clock }),
     clock,
     log: silentLog,
     onBatch: (batch) => batches.push(batch),
-    nodeId: server.otherNode,
+    clientId: server.otherNode,
     epoch: () => epoch,
   })
   replica.start()
@@ -189,7 +191,14 @@ describe("a client's interest", () => {
     }
     const onBatch = (batch: ChangeBatch) => void seen.push(batch)
     const nodeId = server.otherNode
-    replica = new ClusterStateReplica({ cluster: cluster as Cluster, clock, log: silentLog, onBatch, nodeId })
+    replica = new ClusterStateReplica({
+      ...REPLICA_ALONE,
+      cluster: cluster as Cluster,
+      clock,
+      log: silentLog,
+      onBatch,
+      clientId: nodeId,
+    })
     replica.start()
     expect(known()).toEqual([`2: ${[own.name, other.name].sort().join(" ")}`])
     expect(seen[0]?.opening?.networks).toEqual([networks[2]!])

@@ -40,6 +40,7 @@ function start(mayHaveEntries = true): void {
   }
   const context = { nodeId: SELF, clusterState: f.node.clusterState, clock, random: systemRandom, log: silentLog }
   registry = new LocalRegistry({
+    onStored() {},
     ...context,
     cluster,
     mayHaveEntries,

@@ -24,6 +24,7 @@ import {
   nodeRecord,
   RED,
 } from "../../src/overlay/fixture.ts"
+import { WITHOUT_DAEMON } from "../../src/agent/dataplane/fixture.ts"
 
 export interface HostRun {
   /** Endpoints from `LOCAL` in the cluster state at the start. */
@@ -118,6 +119,7 @@ async function runHost({ endpoints, attach, detach, dieAfter }: HostRun): Promis
   const options = { kernel, clusterState, nodeId: NODE_1, clock: systemClock, log: silentLog }
   const nothing = () => {}
   const dataplane = new DataPlane({
+    ...WITHOUT_DAEMON,
     ...options,
     serviceTracker: new ServiceTracker(options.clusterState),
     onRepair: nothing,

@@ -15,6 +15,7 @@ import { networkRecord } from "../../src/overlay/fixture.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
 import type { Store, Transaction } from "../../src/store/store.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
+import { REPLICA_ALONE } from "../../src/agent/cluster-state/fixture.ts"
 
 const EVENTS = 60
 const CLIENTS = 3
@@ -145,6 +146,7 @@ class RevertSimulation {
     const follow: Cluster["follow"] = (from, onBatch, onEnd, _, position) =>
       stream.subscribe(from, onBatch, onEnd, null, position)
     const replica = new ClusterStateReplica({
+      ...REPLICA_ALONE,
       cluster: { follow },
       clock: this.#clock,
       log: silentLog,

@@ -23,7 +23,7 @@ const ENCRYPTED =
   "wireguard@NODE has all encrypted packets of that node, unfiltered, and tls@NODE those of the TLS links that it has now; without --outer the frames are readable"
 
 export interface CapturerOptions extends Pick<AgentContext, "nodeId" | "runDir" | "log" | "kernel"> {
-  tunnel: Pick<TunnelManager, "view"> | undefined
+  tunnel: Pick<TunnelManager, "view"> | null
   replica: {
     readonly clusterState: ClusterState
     completeClusterState(networkIds: readonly string[] | null): Promise<ClusterState>

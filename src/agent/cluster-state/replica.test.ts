@@ -6,6 +6,7 @@ import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { endpointRecord, NODE_1, networkRecord } from "../../overlay/fixture.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import { retryDelayMs, ClusterStateReplica } from "./replica.ts"
+import { REPLICA_ALONE } from "./fixture.ts"
 
 /** Returns a fake cluster that has only the method `follow`, and the list of the change streams opened with it. */
 function stream() {
@@ -27,6 +28,7 @@ function start() {
   const { cluster, follows } = stream()
   const seen: number[] = []
   const replica = new ClusterStateReplica({
+    ...REPLICA_ALONE,
     cluster,
     clock,
     log: silentLog,
@@ -112,7 +114,14 @@ test("closing ends the waits and the stream", async () => {
 test("a cached cluster state without the network of an own endpoint counts as synced only once that network is followed", async () => {
   const clock = new ManualClock()
   const { cluster, follows } = stream()
-  const replica = new ClusterStateReplica({ cluster, clock, log: silentLog, onBatch: () => {}, nodeId: NODE_1 })
+  const replica = new ClusterStateReplica({
+    ...REPLICA_ALONE,
+    cluster,
+    clock,
+    log: silentLog,
+    onBatch: () => {},
+    clientId: NODE_1,
+  })
   let caughtUp = false
   void replica.synced.then(() => {
     caughtUp = true

@@ -47,19 +47,19 @@ export interface ClusterStateReplicaOptions extends Pick<AgentContext, "clock" |
   /** Called synchronously after each batch was applied and before any waiter is resolved. */
   onBatch: (batch: ChangeBatch, source: BatchSource) => void
   /** Returns a promise for the work that `onBatch` has left running in the background; null if none is left. */
-  pendingWork?: () => Promise<unknown> | null
-  /** A client's own id. Undefined on a server, which follows everything. */
-  nodeId?: string
+  pendingWork: () => Promise<unknown> | null
+  /** A client's own id. It is null on a server, which follows everything. */
+  clientId: string | null
   /** True for endpoints that this node has withdrawn and the cluster has not removed yet. */
-  isWithdrawn?: (id: string) => boolean
+  isWithdrawn: (id: string) => boolean
   /** The cluster's recovery epoch, as last received. */
-  epoch?: () => number
+  epoch: () => number
   /** Keeps the records that the cluster has lost in a recovery or restore. */
-  lostRecords?: Pick<LostRecords, "begin">
-  lossReporter?: Pick<LossReporter, "begin" | "forget" | "warnOfOpened">
-  kept?: Pick<KeptRecords, "complete" | "endpoints">
+  lostRecords: Pick<LostRecords, "begin"> | null
+  lossReporter: Pick<LossReporter, "begin" | "forget" | "warnOfOpened"> | null
+  kept: Pick<KeptRecords, "complete" | "endpoints"> | null
   /** Further networks that a client follows. */
-  alsoNeeded?: () => readonly string[]
+  alsoNeeded: () => readonly string[]
 }
 
 /** Where a change stream starts: after the known `revision` if possible, or always with a `snapshot`. */
@@ -105,7 +105,7 @@ export class ClusterStateReplica {
     this.#retryTimer = new Timer(options.clock, () => this.#restartStream())
     this.#narrowing = new Timer(options.clock, () => this.#narrow())
     this.#waiters = new ClusterStateWaiters(options.clock)
-    this.#covered = options.nodeId === undefined ? null : new Set()
+    this.#covered = options.clientId === null ? null : new Set()
     this.synced = this.#synced.promise
     this.usable = Promise.race([this.synced, this.#givenUp.promise])
   }
@@ -138,7 +138,7 @@ export class ClusterStateReplica {
     const { revision, networks, epoch } = known
     const batch = this.#withLocalChanges({ revision, snapshot: true, changes: known.changes })
     this.clusterState.apply(batch)
-    this.#covered = this.#options.nodeId === undefined || networks === null ? null : new Set(networks)
+    this.#covered = this.#options.clientId === null || networks === null ? null : new Set(networks)
     this.#epoch = epoch
     this.#position = known.position
     this.#seenAtMs = known.seenAtMs
@@ -169,7 +169,7 @@ export class ClusterStateReplica {
     await this.#waiters.wait({ isDone, failuresAllowed: Number.POSITIVE_INFINITY }, REPLICA_WAIT_MS, () =>
       replicaBehind(revision, this.clusterState.revision),
     )
-    await this.#options.pendingWork?.()
+    await this.#options.pendingWork()
   }
 
   /**
@@ -178,7 +178,7 @@ export class ClusterStateReplica {
    * (unavailable).
    */
   async holdNetworks(networkIds: readonly string[]): Promise<() => void> {
-    if (this.#options.nodeId === undefined) return () => {}
+    if (this.#options.clientId === null) return () => {}
     for (const id of networkIds) this.#holds.set(id, (this.#holds.get(id) ?? 0) + 1)
     const isCovered = () => networkIds.every((id) => this.covers(id))
     try {
@@ -224,7 +224,7 @@ export class ClusterStateReplica {
   #follow(from: Start = "revision"): void {
     const interest = this.#interest()
     this.#requested = interest ? new Set(interest.networks) : null
-    this.#requestedEpoch = this.#options.epoch?.() ?? 0
+    this.#requestedEpoch = this.#options.epoch()
     const sameEpoch = this.#epoch === null || this.#epoch === this.#requestedEpoch
     const complete = interest !== undefined || this.#covered === null
     this.#follower = this.#options.cluster.follow(
@@ -244,7 +244,7 @@ export class ClusterStateReplica {
 
   /** Returns the networks to request from the change stream; undefined requests all networks. */
   #interest(): Interest | undefined {
-    if (this.#options.nodeId === undefined) return undefined
+    if (this.#options.clientId === null) return undefined
     const needed = new Set([...(this.#covered ?? []), ...this.#neededNetworks()])
     if (needed.size > INTEREST_MAX_NETWORKS) return undefined
     return { networks: [...needed], fresh: [...needed].filter((id) => !this.covers(id)) }
@@ -252,7 +252,7 @@ export class ClusterStateReplica {
 
   /** Networks that this node has endpoints or reservations on, or is attaching to. */
   #neededNetworks(): Set<string> {
-    return new Set([...this.#ownNetworks(), ...this.#holds.keys(), ...(this.#options.alsoNeeded?.() ?? [])])
+    return new Set([...this.#ownNetworks(), ...this.#holds.keys(), ...this.#options.alsoNeeded()])
   }
 
   /**
@@ -260,7 +260,7 @@ export class ClusterStateReplica {
    */
   #ownNetworks(): string[] {
     return [
-      ...this.clusterState.indexOfNode(this.#options.nodeId ?? "").byNetwork.keys(),
+      ...this.clusterState.indexOfNode(this.#options.clientId ?? "").byNetwork.keys(),
       ...this.clusterState.publishedNetworks(),
     ]
   }
@@ -355,7 +355,7 @@ export class ClusterStateReplica {
    * stream was opened, which makes the known revision invalid.
    */
   #isSameEpoch(opening: ChangeBatch): boolean {
-    const epoch = this.#options.epoch?.() ?? 0
+    const epoch = this.#options.epoch()
     if (epoch !== this.#requestedEpoch && !opening.snapshot) return false
     this.#epoch = epoch
     return true
@@ -367,7 +367,7 @@ export class ClusterStateReplica {
     this.following = false
     this.#lastError = error
     this.#follower = null
-    this.#retryTimer.set(retryDelayMs(this.#failures++, this.clusterState.nodes.size, this.#options.nodeId))
+    this.#retryTimer.set(retryDelayMs(this.#failures++, this.clusterState.nodes.size, this.#options.clientId ?? ""))
     this.#waiters.streamFailed(error)
     if (this.clusterState.revision > 0) this.#givenUp.resolve()
   }
@@ -378,7 +378,7 @@ export class ClusterStateReplica {
   }
 
   #withoutWithdrawn(batch: ChangeBatch): ChangeBatch {
-    const isWithdrawn = this.#options.isWithdrawn ?? (() => false)
+    const { isWithdrawn } = this.#options
     const unwanted = (change: Change) => change.type === "endpoint" && change.value !== null && isWithdrawn(change.id)
     if (!batch.changes.some(unwanted)) return batch
     return { ...batch, changes: batch.changes.filter((change) => !unwanted(change)) }
@@ -398,7 +398,7 @@ export class ClusterStateReplica {
   }
 
   #unneededNetworks(): string[] {
-    if (this.#options.nodeId === undefined) return []
+    if (this.#options.clientId === null) return []
     const needed = this.#neededNetworks()
     if (this.#covered === null && needed.size > INTEREST_MAX_NETWORKS) return []
     return [...(this.#covered ?? this.clusterState.networks.keys())].filter((id) => !needed.has(id))

@@ -17,6 +17,7 @@ import {
 } from "../../overlay/fixture.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 import { DataPlane } from "./dataplane.ts"
+import { WITHOUT_DAEMON } from "./fixture.ts"
 
 /** Records every kernel call as a line in `calls`. */
 function counted(kernel: Kernel, calls: string[]): Kernel {
@@ -53,16 +54,13 @@ function attachBeside(local: number, remote: number) {
   fake.host.addNamespace("/run/netns/w1")
   const clusterState = clusterStateOf({ ...parts, endpoints: [...here, ...remoteEndpoints] })
   const dataplane = new DataPlane({
+    ...WITHOUT_DAEMON,
     serviceTracker: new ServiceTracker(clusterState),
     kernel: counted(fake, calls),
     clusterState,
     nodeId: NODE_1,
     clock: new ManualClock(),
     log: silentLog,
-    onRepair: () => {},
-    onReconciled: () => {},
-    onRenamed: () => {},
-    onAttached: () => {},
   })
   dataplane.reconciler.reconcile()
   clusterState.applyUnversioned([{ type: "endpoint", id: one.id, value: one }])

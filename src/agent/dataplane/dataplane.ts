@@ -29,7 +29,7 @@ export interface DataPlaneOptions
     Pick<AttacherOptions, "onAttached">,
     PartsOptions {
   /** If true, the timer starts no reconcile, so that differences stay until something else finds them. */
-  repairsOff?: boolean
+  repairsOff: boolean
   /** Called with each repaired difference. */
   onRepair: (repair: Repair) => void
   /** Called after each full reconcile, and after a partial check that has repaired something. */

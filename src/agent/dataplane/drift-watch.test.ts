@@ -26,6 +26,7 @@ import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { emitRepairEvents, EventBus } from "../events/event-bus.ts"
 import { ALWAYS_READ_PORTS_MAX } from "./link-repair.ts"
 import { DriftWatch, type DriftWatchOptions } from "./drift-watch.ts"
+import { WITHOUT_DAEMON } from "./fixture.ts"
 
 /** A repair has to follow the damage within this time. */
 const REPAIRED_WITHIN_MS = 2_000
@@ -36,6 +37,8 @@ const ROUTES = [
   { dst: "default", via: "192.168.1.1", device: "up0" },
   { dst: "192.168.1.0/24", via: null, device: "up0" },
 ]
+
+const NO_REMOVALS = { isBusy: false, isLarge: false }
 
 let clock: ManualClock
 let kernel: FakeKernel
@@ -67,6 +70,7 @@ beforeEach(() => {
     log: silentLog,
     namespaces: () => dataplane.networks.watchedNamespaces(),
     removals: dataplane.removals,
+    isPaused: () => false,
     check: (namespaces, rules, egressPorts) => {
       readCount++
       dataplane.drift.checkNamespaces(namespaces, rules, egressPorts)
@@ -87,6 +91,7 @@ function newDataPlane(): DataPlane {
   bus.subscribe(({ type, message }) => events.push(`${type}: ${message.replaceAll(/1-[0-9a-f]{10}/g, "RED")}`))
   serviceTracker = new ServiceTracker(clusterState)
   return new DataPlane({
+    ...WITHOUT_DAEMON,
     serviceTracker,
     kernel,
     clusterState,
@@ -94,9 +99,6 @@ function newDataPlane(): DataPlane {
     clock,
     log: silentLog,
     onRepair: (repair) => emitRepairEvents(repair, bus),
-    onReconciled: () => {},
-    onRenamed: () => {},
-    onAttached: () => {},
   })
 }
 
@@ -514,6 +516,8 @@ test("a check of many workloads lets other work run after every few of them", ()
     clock,
     log: silentLog,
     namespaces: () => new Set([...all, NS]),
+    removals: NO_REMOVALS,
+    isPaused: () => false,
     check: (namespaces) => {
       slices.push(namespaces.size)
       clock.after(0, () => slices.push(0))
@@ -536,6 +540,7 @@ test("the watch checks nothing during the pause after a large reconcile, and cat
     log: silentLog,
     checkAll() {},
     namespaces: () => new Set([NS]),
+    removals: NO_REMOVALS,
     isPaused: () => isPaused,
     check: (namespaces) => checked.push(...namespaces),
   })
@@ -569,16 +574,13 @@ test("nothing is repaired before the cluster state is known", () => {
   watch.close()
   dataplane.close()
   const unknowing = new DataPlane({
+    ...WITHOUT_DAEMON,
     serviceTracker: new ServiceTracker(clusterState),
     kernel,
     clusterState: clusterStateOf({ nodes: [], networks: [], endpoints: [] }),
     nodeId: NODE_1,
     clock,
     log: silentLog,
-    onRepair: () => {},
-    onReconciled: () => {},
-    onRenamed: () => {},
-    onAttached: () => {},
   })
   const before = world()
   unknowing.drift.checkNamespaces(new Set(["", NS, W1]), true)
@@ -706,7 +708,7 @@ test("polls stay in step with the other timers when time passes between two read
     }
     const kernel = { watch: () => ({ follow() {}, whenChanged() {}, read, poll }) }
     const options = { clock: { monotonic, after }, kernel, namespaces: () => new Set() }
-    new DriftWatch(options as unknown as DriftWatchOptions).start()
+    new DriftWatch({ ...options, removals: NO_REMOVALS, isPaused: () => false } as unknown as DriftWatchOptions).start()
     while (now < 5_000) {
       now = Math.max(now, next.at)
       next.run()

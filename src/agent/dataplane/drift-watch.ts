@@ -34,9 +34,9 @@ export interface DriftWatchOptions extends Pick<AgentContext, "clock" | "log"> {
   /** Returns the namespaces to watch, besides the host's own. */
   namespaces: () => ReadonlySet<NamespacePath>
   /** The watch waits for running removals, because a check would block until it has completed them. */
-  removals?: Pick<Removals, "isBusy" | "isLarge">
+  removals: Pick<Removals, "isBusy" | "isLarge">
   /** Returns true while the watch has to let other work run, because a large reconcile has just ended. */
-  isPaused?: () => boolean
+  isPaused: () => boolean
   /**
    * Checks and repairs these namespaces and, with `rules`, the host's firewall. `egressPorts` is true if a change on the
    * host may concern ports of the egress bridge.
@@ -107,7 +107,7 @@ export class DriftWatch {
 
   #turn(): void {
     this.#nextTurn = Number.POSITIVE_INFINITY
-    if (this.deps.isPaused?.() || this.#waitsForRemovals()) return this.#turnWithin(BUSY_RETRY_MS)
+    if (this.deps.isPaused() || this.#waitsForRemovals()) return this.#turnWithin(BUSY_RETRY_MS)
     this.#waitingSince = Number.POSITIVE_INFINITY
     try {
       const followed = this.#followed.size
@@ -132,7 +132,7 @@ export class DriftWatch {
    */
   #waitsForRemovals(): boolean {
     const { removals } = this.deps
-    if (!removals?.isBusy) return false
+    if (!removals.isBusy) return false
     if (removals.isLarge) return true
     const now = this.deps.clock.monotonic()
     this.#waitingSince = Math.min(this.#waitingSince, now)

@@ -27,9 +27,9 @@ import type { PartContext } from "./part.ts"
 
 export interface EgressBridgeOptions extends PartContext {
   /** The egress subnet that the user has asked for. Without one, the bridge takes the first free subnet. */
-  egressSubnet?: string | null
+  egressSubnet: string | null
   /** Returns the subnets that other programs have stored and will route later, which the bridge has to avoid. */
-  storedSubnets?: () => string[]
+  storedSubnets: () => string[]
   /** Returns true while a service has a published port in IPv6. */
   forwardsIpv6?: () => boolean
 }
@@ -81,7 +81,7 @@ export class EgressBridge {
     const current = kernel.observeEgress("without-ports")?.bridge.addresses.find((each) => !isIpv6Text(each)) ?? null
     if (current !== null) return current
     const former = clusterState.nodes.get(this.deps.nodeId)?.egressSubnet
-    const others = { stored: this.deps.storedSubnets?.(), former }
+    const others = { stored: this.deps.storedSubnets(), former }
     const facts = kernel.hostFacts()
     return this.#choose(4, [facts.routes, facts.addresses, facts.policyDestinations, others], () =>
       chooseEgressAddress(facts, clusterState, null, this.deps.egressSubnet, others),
@@ -94,7 +94,7 @@ export class EgressBridge {
     if (programmed.egressIpv6 !== null) return programmed.egressIpv6
     const current = currentEgressIpv6(kernel.observeEgress("without-ports")?.bridge.addresses ?? [])
     if (current !== null) return current
-    const stored = (this.deps.storedSubnets?.() ?? []).map((dst) => ({ dst, via: null, device: null }))
+    const stored = this.deps.storedSubnets().map((dst) => ({ dst, via: null, device: null }))
     const { addresses } = kernel.hostFacts()
     const routes = [...kernel.ipv6Facts().routes, ...stored]
     return this.#choose(6, [addresses, routes], () => chooseEgressIpv6(addresses, routes, clusterState, null))

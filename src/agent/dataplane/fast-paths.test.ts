@@ -21,6 +21,7 @@ import {
 import { DataPlane } from "./dataplane.ts"
 import { turnForSlice } from "./jobs.ts"
 import { SWEEP_DELAY_MS } from "./fast-paths.ts"
+import { WITHOUT_DAEMON } from "./fixture.ts"
 
 const NS = hiddenNamespace(RED)
 const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
@@ -48,6 +49,7 @@ afterEach(() => dataplane.close())
 function startDaemon(): void {
   const callbacks = { onRepair() {}, onReconciled() {}, onRenamed() {}, onAttached() {} }
   dataplane = new DataPlane({
+    ...WITHOUT_DAEMON,
     kernel,
     clusterState,
     serviceTracker,

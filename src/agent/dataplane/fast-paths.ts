@@ -38,7 +38,7 @@ type RuleGroups = RulesState["groups"]
 
 export interface FastPathsOptions extends PartContext {
   /** If this is set, no network gets a fast path, and this text is reported as the reason. */
-  fastPathOffBecause?: string | undefined
+  fastPathOffBecause: string | null
   /** Returns the service addresses that the kernel has for a network, or null while they are unknown. */
   servicesOf: (networkId: string) => ReadonlyMap<string, VirtualAddress> | null
   /** Returns the rules that the kernel has for a network, or null if it is open or its rules are unknown. */

@@ -32,7 +32,7 @@ export interface FirewallInputsOptions extends Pick<AgentContext, "nodeId" | "cl
   egress: EgressBridge
   ports: Pick<ServicePorts, "state" | "version" | "transitIds">
   /** The ids of the routes for whose destination the host has had a route of its own. */
-  ownRoutes?: ReadonlySet<string>
+  ownRoutes: ReadonlySet<string>
 }
 
 /** The inputs from which the firewall rules are computed, as they were at one moment. */

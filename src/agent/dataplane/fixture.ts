@@ -8,10 +8,25 @@ import type { NetworkRecord } from "../../model/networks/network.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 import { clusterStateOf, NODE_1, nodeRecord, tunnelClusterState, NODE_2 } from "../../overlay/fixture.ts"
 import type { BatchSource } from "../components.ts"
-import { DataPlane } from "./dataplane.ts"
+import { DataPlane, type DataPlaneOptions } from "./dataplane.ts"
 
 /** A kernel in memory, in which a test can create the namespaces of workloads. */
 type KernelInMemory = Kernel & { host: { addNamespace(path: string): unknown } }
+
+/** The options of a data plane that has no daemon around it. A test overrides those that it watches. */
+export const WITHOUT_DAEMON = {
+  cluster: { reportChecks: async () => ({ revision: 0 }) },
+  egressSubnet: null,
+  storedSubnets: () => [],
+  ownRoutes: new Set<string>(),
+  repairsOff: false,
+  fastPathOffBecause: null,
+  onPublished() {},
+  onRepair() {},
+  onReconciled() {},
+  onRenamed() {},
+  onAttached() {},
+} satisfies Partial<DataPlaneOptions>
 
 /** The first of two nodes. Its data plane has not compared the kernel yet. */
 export class FakeNode<K extends KernelInMemory> {
@@ -36,15 +51,13 @@ export class FakeNode<K extends KernelInMemory> {
     this.#serviceTracker.applyBatch({ revision: this.clusterState.revision, snapshot: true, changes: otherRecords })
     for (const endpoint of endpoints) this.#addNamespace(endpoint)
     this.dataplane = new DataPlane({
+      ...WITHOUT_DAEMON,
       nodeId: NODE_1,
       kernel: this.kernel,
       clusterState: this.clusterState,
       serviceTracker: this.#serviceTracker,
       clock: this.clock,
       log: silentLog,
-      onRepair() {},
-      onReconciled() {},
-      onRenamed() {},
       onAttached: () => this.onAttached(),
     })
   }

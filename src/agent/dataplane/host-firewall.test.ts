@@ -20,6 +20,7 @@ import { ServiceTracker } from "../../model/services/tracker.ts"
 import { DataPlane } from "./dataplane.ts"
 import { firewallRepair, REPORTED_RULES_MAX } from "./host-firewall.ts"
 import { NEW_TCP_PORTS_DELAY_MS } from "./stale-connections.ts"
+import { WITHOUT_DAEMON } from "./fixture.ts"
 
 test("lists the first few of many missing rules, and the number of the others", () => {
   const lines = Array.from({ length: REPORTED_RULES_MAX + 2 }, (_, n) => `-A r${n}`)
@@ -48,6 +49,7 @@ describe("while iptables runs in the background", () => {
     })
     const callbacks = { onRepair() {}, onReconciled() {}, onRenamed() {}, onAttached() {} }
     dataplane = new DataPlane({
+      ...WITHOUT_DAEMON,
       serviceTracker: new ServiceTracker(clusterState),
       kernel,
       clusterState,

@@ -37,7 +37,7 @@ export interface HostFirewallOptions extends PartContext, FirewallInputsOptions 
   /** Returns which links are in the kernel, or are about to be created by a full reconcile. */
   needs: () => FirewallNeeds
   /** Called with all published ports each time the rules have been written. */
-  onPublished?: (ports: readonly PublishedPort[]) => void
+  onPublished: (ports: readonly PublishedPort[]) => void
 }
 
 export class HostFirewall implements Part {
@@ -336,7 +336,7 @@ export class HostFirewall implements Part {
     this.#published = ports
     kernel.untrackVxlan(ownVxlan(rules, clusterState.nodes.get(nodeId)?.address))
     this.#keepThroughFlush({ areRulesWritten: true })
-    onPublished?.(servicePorts ? [...ports, ...loopbackPorts(servicePorts)] : ports)
+    onPublished(servicePorts ? [...ports, ...loopbackPorts(servicePorts)] : ports)
     this.#stale.servicePortsChanged(servicePorts, wasRepaired)
     if (before === null) return
     const { gone, added } = portChanges(before, ports)

@@ -19,6 +19,7 @@ import {
   tunnelClusterState,
 } from "../../overlay/fixture.ts"
 import { DataPlane } from "./dataplane.ts"
+import { WITHOUT_DAEMON } from "./fixture.ts"
 
 const node = nodeRecord(NODE_1, "192.168.1.51")
 const other = nodeRecord(NODE_2, "192.168.1.52", { tunnel: tunnelClusterState().nodes.get(HOME)!.tunnel })
@@ -30,16 +31,13 @@ let dataplane: DataPlane
 
 function start(): void {
   dataplane = new DataPlane({
+    ...WITHOUT_DAEMON,
     serviceTracker: new ServiceTracker(clusterState),
     kernel,
     clusterState,
     nodeId: NODE_1,
     clock: new ManualClock(),
     log: silentLog,
-    onRepair() {},
-    onReconciled() {},
-    onRenamed() {},
-    onAttached() {},
   })
   dataplane.reconciler.reconcile()
 }

@@ -19,6 +19,7 @@ import {
 import type { BatchSource } from "../components.ts"
 import { DataPlane } from "./dataplane.ts"
 import { SMALL_NETWORK_RECORDS_MAX } from "./rule-tables.ts"
+import { WITHOUT_DAEMON } from "./fixture.ts"
 
 const NS = hiddenNamespace(RED)
 const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { workload: "web" })
@@ -47,6 +48,7 @@ function startDaemon(): void {
   const callbacks = { onRepair() {}, onReconciled() {}, onRenamed() {}, onAttached() {} }
   const serviceTracker = new ServiceTracker(clusterState)
   dataplane = new DataPlane({
+    ...WITHOUT_DAEMON,
     kernel,
     clusterState,
     serviceTracker,

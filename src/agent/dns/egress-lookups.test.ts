@@ -38,6 +38,10 @@ beforeEach(() => {
   edge.change({ type: "network", id: GREEN, value: green }, { type: "endpoint", id: second.id, value: second })
   names = new NameServers({
     ...edge.context,
+    serviceTracker: null,
+    outsideNames: null,
+    probeTools: null,
+    synced: null,
     zones: NO_ZONES,
     egressLookups,
     kernel: { identify: () => "1:1" },

@@ -54,7 +54,7 @@ const NETWORKS_PROBED_PER_SECOND = 2
 export interface NameServersOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "clock" | "random" | "log"> {
   kernel: Pick<Kernel, "identify">
   /** Supplies the health of service members. Without it, their health is taken from the cluster state. */
-  serviceTracker?: AgentContext["serviceTracker"]
+  serviceTracker: AgentContext["serviceTracker"] | null
   /** Ids of the networks that are in this node's kernel. */
   localNetworks: () => Iterable<string>
   /** Opens a DNS listener. It is null if DNS is disabled. */
@@ -63,11 +63,11 @@ export interface NameServersOptions extends Pick<AgentContext, "nodeId" | "clust
   egressLookups: Pick<EgressLookups, "isClosed" | "judge" | "admit">
   zones: Pick<ForwardedZones, "forward">
   /** Receives the outcomes of forwarded queries. */
-  outsideNames?: Pick<OutsideNames, "add">
+  outsideNames: Pick<OutsideNames, "add"> | null
   /** Without these tools the listeners are not probed. */
-  probeTools?: NameProbeTools
+  probeTools: NameProbeTools | null
   /** Resolves when the cluster state has caught up with the cluster. If it is left out, the state counts as current. */
-  synced?: Promise<void>
+  synced: Promise<void> | null
 }
 
 /** A container's query that may leave the host. `query` is null if ovl cannot parse `message`. */
@@ -115,7 +115,12 @@ export class NameServers {
     this.#deps = options
     this.#retry = new Timer(options.clock, () => this.#listenAgain())
     this.#firstProbes = new Timer(options.clock, () => this.#startProbes())
-    this.#names = new WorkloadNames(options.clusterState, options.nodeId, options.clock, options.serviceTracker)
+    this.#names = new WorkloadNames(
+      options.clusterState,
+      options.nodeId,
+      options.clock,
+      options.serviceTracker ?? undefined,
+    )
     const search = new SearchListQueries(options.clock, () => options.upstreams.searchDomains())
     this.#context = { names: this.#names, ownNames: new OwnNames(options.clusterState), search }
     this.#forwarder = new Forwarder(options)

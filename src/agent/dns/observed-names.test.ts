@@ -60,7 +60,13 @@ beforeEach(async () => {
       return host.cause
     },
   }
-  outside = new OutsideNames({ clock, upstreams, causes, sourceFor: () => "192.168.1.51" })
+  outside = new OutsideNames({
+    nodeAddress: () => undefined,
+    clock,
+    upstreams,
+    causes,
+    sourceFor: () => "192.168.1.51",
+  })
   names = new NameServers({
     clusterState: clusterStateOf({
       nodes: [nodeRecord(NODE_1, "192.168.1.51")],
@@ -68,6 +74,8 @@ beforeEach(async () => {
       endpoints: [endpointRecord(1, RED, NODE_1, `${WEB}/24`, { workload: "web", netns: "/run/netns/web" })],
     }),
     nodeId: NODE_1,
+    serviceTracker: null,
+    synced: null,
     zones: NO_ZONES,
     egressLookups: OPEN_EGRESS,
     kernel: { identify: () => "1:1" },

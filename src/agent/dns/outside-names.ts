@@ -31,7 +31,7 @@ export interface OutsideNamesOptions extends Pick<AgentContext, "clock"> {
   /** Returns the address from which this host sends to a resolver, or null if it has no route. */
   sourceFor: (address: string) => string | null
   /** Returns this node's address. A route by the device that has it is not suspected. */
-  nodeAddress?: () => string | undefined
+  nodeAddress: () => string | undefined
 }
 
 interface Resolver {
@@ -148,7 +148,7 @@ export class OutsideNames {
     const { upstreams, causes, sourceFor, nodeAddress } = this.#options
     if (upstreams.isConfigured?.() === false) return NONE_CONFIGURED
     const [address = server] = server.split("%")
-    const query = { protocol: "udp", from: null, nodeAddress: nodeAddress?.(), to: address, port: DNS_PORT } as const
+    const query = { protocol: "udp", from: null, nodeAddress: nodeAddress(), to: address, port: DNS_PORT } as const
     const to = sourceFor(address)
     if (to === null) return causes.find([query])
     const answer = { protocol: "udp", from: address, to, sourcePort: DNS_PORT, arrivesAt: true, isReply: true } as const

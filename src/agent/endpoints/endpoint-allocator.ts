@@ -50,12 +50,12 @@ export interface EndpointOptions
   /** True if the request comes from a container that has lost this endpoint to a takeover. */
   wasTaken: (spec: EndpointSpec) => boolean
   /**
-   * The tunnel is prepared before endpoints are created, and its handshakes are awaited afterwards. It is left out with
+   * The tunnel is prepared before endpoints are created, and its handshakes are awaited afterwards. It is null with
    * a fake kernel.
    */
-  tunnel?: Pick<TunnelManager, "prepare" | "awaitHandshakes" | "awaitUnconfirmed">
+  tunnel: Pick<TunnelManager, "prepare" | "awaitHandshakes" | "awaitUnconfirmed"> | null
   /** Waits until the paths to the networks' nodes are chosen. */
-  settlePaths?: (networkIds: readonly string[]) => Promise<void>
+  settlePaths: (networkIds: readonly string[]) => Promise<void>
 }
 
 export class EndpointAllocator {
@@ -198,7 +198,7 @@ export class EndpointAllocator {
       const created = await this.#withResources(this.#withKnownFields(specs), egress, (wanted, reserved) =>
         this.records.create(wanted, () => this.egress.reportSubnet(reserved)),
       )
-      await this.#deps.settlePaths?.(networkIds)
+      await this.#deps.settlePaths(networkIds)
       const { endpoints, revision, isConfirmed } = created
       const withoutTunnel = (await tunnel?.awaitHandshakes(networkIds)) ?? []
       this.records.reportLagging(endpoints[0]!, withoutTunnel, "has no tunnel yet to")

@@ -14,7 +14,7 @@ const SECOND_WAIT_MS = 3_000
 
 export interface UnconfirmedAttachesOptions extends Pick<AgentContext, "nodeId" | "clusterState"> {
   cluster: Pick<AgentContext["cluster"], "awaitProgrammed">
-  tunnel?: Pick<TunnelManager, "awaitHandshakes" | "awaitUnconfirmed">
+  tunnel: Pick<TunnelManager, "awaitHandshakes" | "awaitUnconfirmed"> | null
 }
 
 export interface Lag {

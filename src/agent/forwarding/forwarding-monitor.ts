@@ -40,7 +40,7 @@ export interface ForwardingMonitorOptions
   causes: CauseSearch
   probeIds: ProbeIds
   /** The targets of `--egress-probe`. */
-  outsideTargets?: readonly ProbeTarget[]
+  outsideTargets: readonly ProbeTarget[]
 }
 
 interface EgressPath {
@@ -201,7 +201,7 @@ export class ForwardingMonitor implements Component {
 
   /** Creates and ends paths, so that they match the node's endpoints and the published services. */
   #follow(): void {
-    const { clusterState, nodeId, dataplane, outsideTargets = [] } = this.deps
+    const { clusterState, nodeId, dataplane, outsideTargets } = this.deps
     const inputs = { servicePorts: dataplane.publishedPorts.servicePorts, ipv6Only: dataplane.egress.ipv6Only.size }
     if (this.#followed?.ipv6Only === inputs.ipv6Only && this.#followed.servicePorts === inputs.servicePorts) return
     this.#followed = inputs

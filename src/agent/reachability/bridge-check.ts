@@ -26,7 +26,7 @@ export interface BridgeCheckOptions extends Pick<AgentContext, "nodeId" | "clust
   dataplane: Pick<DataPlane, "settled" | "hasCurrentRules">
   causes: CauseSearch
   /** Returns whether a user has cut or impaired links between workloads on purpose, as in a lab. */
-  hasInjectedFaults?: () => boolean
+  hasInjectedFaults: () => boolean
 }
 
 interface End extends BridgeEnd {
@@ -59,7 +59,7 @@ export class BridgeCheck {
     const network = clusterState.networks.get(this.#networkId)
     if (!network || hasNoSubnet(network))
       return notObserved("workloads of a network without a subnet would get the probes")
-    if (hasInjectedFaults?.()) return notObserved("the lab has faults between workloads")
+    if (hasInjectedFaults()) return notObserved("the lab has faults between workloads")
     const netns = hiddenNamespace(network.id)
     const isConnected = (end: End) => kernel.bridgeProber.isConnected(netns, end)
     let crossings = crossingsOf(network, this.#ends().filter(isConnected))

@@ -28,7 +28,7 @@ export interface PathListOptions extends Pick<AgentContext, "nodeId" | "clusterS
   cluster: Pick<Cluster, "updateNode">
   monitor: Pick<PathMonitor, "finding" | "shared">
   prober: Pick<Prober, "largestInTunnel">
-  tunnel: Pick<TunnelManager, "hasWireguard" | "fullSize"> | undefined
+  tunnel: Pick<TunnelManager, "hasWireguard" | "fullSize"> | null
   /** If false, no peer is ever listed as needing the tunnel. */
   fallback: boolean
 }

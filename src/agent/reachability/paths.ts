@@ -26,7 +26,7 @@ export interface PathsOptions
   extends Omit<PathMonitorOptions, "onTurn" | "prober">,
     Omit<PathListOptions, "monitor" | "prober" | "tunnel"> {
   prober: Pick<Prober, "probe" | "largestInTunnel" | "passesInTunnel" | "takeGaps" | "measureLoss">
-  tunnel: Pick<TunnelManager, "hasWireguard" | "fullSize" | "pairs" | "problems"> | undefined
+  tunnel: Pick<TunnelManager, "hasWireguard" | "fullSize" | "pairs" | "problems"> | null
 }
 
 export class Paths {

@@ -73,6 +73,8 @@ function start(nodeId: string, clusterState: ClusterState): Prober {
   })
   targets.set(nodeId, requests)
   return new Prober({
+    onHealth() {},
+    onTunnelled() {},
     ...common,
     requests,
     clusterId: CLUSTER,

@@ -48,12 +48,12 @@ export interface ProberOptions
   /**
    * Called with each packet about the health of service members, which shares the socket. `sender` is a cluster node.
    */
-  onHealth?: (packet: HealthPacket, sender: NodeRecord, source: string) => void
+  onHealth: (packet: HealthPacket, sender: NodeRecord, source: string) => void
   /**
    * Called with the size of each probe that passes the tunnel to or from a node. An answer to this node is announced with
    * its request, because the tunnel's device may count it before the daemon has read it.
    */
-  onTunnelled?: (nodeId: string, bytes: number) => void
+  onTunnelled: (nodeId: string, bytes: number) => void
 }
 
 export interface ProbeOptions {
@@ -333,7 +333,7 @@ export class Prober {
     if (!node || node.id === nodeId) return
     if (source !== node.tunnel?.address && (source !== node.address || node.tenants)) return
     if ("entries" in probe) {
-      if (probe.kind === "healthAnswer" || this.#healthRate.take()) onHealth?.(probe, node, source)
+      if (probe.kind === "healthAnswer" || this.#healthRate.take()) onHealth(probe, node, source)
       return
     }
     if (probe.cluster !== probeClusterTag(clusterId)) return
@@ -341,7 +341,7 @@ export class Prober {
       this.#attempts.get(attemptKey(probe.round, probe.from))?.take(probe, clock.monotonic(), clock.now())
       return
     }
-    if (source === node.tunnel?.address) this.#deps.onTunnelled?.(node.id, payload.length)
+    if (source === node.tunnel?.address) this.#deps.onTunnelled(node.id, payload.length)
     const isFull = probe.size > PROBE_SMALL_BYTES
     this.#received.record(probe.round, probe.from, isFull ? { full: true } : { small: true })
     const { round, size, other } = probe
@@ -371,8 +371,8 @@ export class Prober {
     const payload = encodeProbe(probe)
     const refusal = this.#socket.send(probeSource(self, node.address), node.address, payload, port)
     if (refusal !== null || node.address !== node.tunnel?.address) return refusal
-    onTunnelled?.(node.id, payload.length)
-    if (what.kind === "ask") onTunnelled?.(node.id, payload.length - what.size + what.other)
+    onTunnelled(node.id, payload.length)
+    if (what.kind === "ask") onTunnelled(node.id, payload.length - what.size + what.other)
     return null
   }
 

@@ -35,7 +35,7 @@ export interface LocalRegistryOptions
   /** False if the node is known to have had no registrations when its daemon stopped. Reads then need no server. */
   mayHaveEntries: boolean
   /** Called when `hasEntries` may have changed. */
-  onStored?(): void
+  onStored(): void
 }
 
 /** The node's entries, with the latest status and output of each check. */
@@ -228,6 +228,6 @@ export class LocalRegistry implements Component {
       this.#pending.delete(id)
       if (spec && !this.#isStored(id)) this.#checkOptions.onChange(id)
     }
-    this.#deps.onStored?.()
+    this.#deps.onStored()
   }
 }

@@ -53,7 +53,7 @@ export interface HealthOptions {
   identity: Identity
   components: Pick<Components, "problems" | "observations" | "measures">
   requests: Pick<NodeRequests, "call">
-  peerCauses?: Pick<PeerCauses, "searchPaths" | "searchLost" | "explained" | "lostNode">
+  peerCauses: Pick<PeerCauses, "searchPaths" | "searchLost" | "explained" | "lostNode"> | null
   /** Returns the parts of the status document that components fill in. */
   sections(): Pick<
     StatusFacts,

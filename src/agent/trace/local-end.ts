@@ -36,7 +36,7 @@ const GUEST_EXITS_MAX = 64
 
 export interface TraceHost extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel" | "clock"> {
   dataplane: Pick<DataPlane, "edge" | "egress" | "firewall" | "presence">
-  tunnel: Pick<TunnelManager, "view"> | undefined
+  tunnel: Pick<TunnelManager, "view"> | null
   paths: Pick<Paths, "pairs" | "pairsWith">
 }
 

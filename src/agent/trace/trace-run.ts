@@ -23,13 +23,13 @@ const SIZE_STEP_BYTES = 10
 const SIZE_SEARCH_FROM_BYTES = 1_450
 
 export interface RunContext extends RouteContext, Pick<TraceTask, "isUnrecorded"> {
-  /** This node's own findings about the health of service members. Without them, the cluster state decides. */
-  findings?: Findings
+  /** This node's own findings about the health of service members. */
+  findings: Findings
   random: Random
   /** The first half of each run's token. It sets the packets' ports, so routers treat all runs as one flow. */
   flow: string
   /** Whether to leave out faults in the parts of a host that all tenants share. */
-  hidesHosts?: boolean
+  hidesHosts: boolean
   /** The domain name that was looked up for the destination. */
   name?: string
 }

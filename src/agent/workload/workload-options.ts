@@ -13,7 +13,7 @@ export interface WorkloadOptions extends Omit<AgentContext, "clusterId" | "dataD
   nodeName: string
   stateFiles: StateFiles
   /** The records of the run directory that have been read already. */
-  intactRecords?: IntactRecords
+  intactRecords: IntactRecords
   edge: LostClosures
   endpoints: EndpointManager
   restoredEndpoints: RestoredEndpoints

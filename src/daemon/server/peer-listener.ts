@@ -38,7 +38,7 @@ export interface PeerHandlers {
   answer: AnswerForwardedRequest | null
   /** The audit, which records the changes that other nodes request. */
   audit: Audit | null
-  links?: Pick<TlsLinkManager, "accept" | "posted">
+  links?: Pick<TlsLinkManager, "accept" | "posted"> | null
 }
 
 export interface PeerListenerOptions {

@@ -30,7 +30,7 @@ export interface PluginHost {
   former: FormerAddresses
   contact: Pick<LeaderContact, "isUp" | "isOutage">
   events: Events
-  tunnel?: NodeApi["tunnel"]
+  tunnel: NodeApi["tunnel"]
   dataplane: Pick<DataPlane, "containerPorts" | "edge" | "presence" | "egress" | "routing" | "ipv6Egress" | "settled">
   secureContainers: Pick<SecureContainers, "of" | "forget" | "isDamaged">
   kernel: Pick<

@@ -22,6 +22,7 @@ import type { BatchSource } from "../../components.ts"
 import { DataPlane } from "../dataplane.ts"
 import { RECONCILE_INTERVAL_MS } from "../reconcile-timer.ts"
 import { SWEEP_DELAY_MS } from "../fast-paths.ts"
+import { WITHOUT_DAEMON } from "../fixture.ts"
 
 const NS = hiddenNamespace(RED)
 const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
@@ -50,6 +51,7 @@ afterEach(() => dataplane.close())
 function startDaemon(): void {
   const callbacks = { onRepair: () => repairs++, onReconciled() {}, onRenamed() {}, onAttached() {} }
   dataplane = new DataPlane({
+    ...WITHOUT_DAEMON,
     kernel,
     clusterState,
     serviceTracker,

@@ -18,8 +18,7 @@ interface Finding {
 }
 
 export interface UnreachableMembersOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "log"> {
-  /** The cluster that gets the reports. Without it, nothing is reported. */
-  cluster?: Pick<AgentContext["cluster"], "reportChecks">
+  cluster: Pick<AgentContext["cluster"], "reportChecks">
   routeOf: MemberRoutes["of"]
 }
 
@@ -63,7 +62,7 @@ export class UnreachableMembers {
       const stored = clusterState.records("members").get(memberId(serviceId, endpointId))?.unreachable ?? []
       return stored.join() !== unreachable.join()
     })
-    if (news.length === 0 || !cluster) return
+    if (news.length === 0) return
     this.#isReporting = true
     await cluster
       .reportChecks(news.slice(0, ENDPOINTS_PER_CALL_MAX))
