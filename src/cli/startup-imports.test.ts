@@ -89,19 +89,27 @@ test("a command loads no other one and no package but cac, also after an option,
     ...["rm -f web", "exec web true", "logs web", "status", "kv get a", "network ls", "node list"],
   ]
   const nodeCommands = ["node/add", "node/resource", "node/rotate-key", "node/update"]
-  const files = ["attach", "exec", "kv/get", "logs", "network/resource", ...nodeCommands, "ps", "rm", "run", "status"]
+  const workloadCommands = ["attach", "exec", "logs", "ps", "rm", "run"].map((name) => `workload/${name}`)
+  const files = ["diagnostics/status", "kv/get", "network/resource", ...nodeCommands, ...workloadCommands]
   expect(loadedBy(lines)).toEqual([...files, "cac"].sort())
 })
 
 test("a command without options and arguments loads no package", () => {
-  expect(loadedBy(["ps", "network ls"])).toEqual(["network/resource", "ps"])
+  expect(loadedBy(["ps", "network ls"])).toEqual(["network/resource", "workload/ps"])
 })
 
 test("a configuration file loads its parser, the node's options and the commands that it names", () => {
   const directory = mkdtempSync(join(tmpdir(), "ovl-config-"))
   try {
     writeFileSync(join(directory, "c.yaml"), "# A lab\nname: a\nstop:\n  grace: 1s\n")
-    expect(loadedBy([`ps --config ${directory}/c.yaml`])).toEqual(["cac", "join", "ps", "serve", "stop", "yaml"])
+    expect(loadedBy([`ps --config ${directory}/c.yaml`])).toEqual([
+      "cac",
+      "host/join",
+      "host/serve",
+      "workload/ps",
+      "workload/stop",
+      "yaml",
+    ])
   } finally {
     rmSync(directory, { recursive: true })
   }

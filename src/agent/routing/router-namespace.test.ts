@@ -12,7 +12,7 @@ import { RouterNamespace, type RouterNamespaceOptions } from "./router-namespace
 
 const ROUTE = { id: "1".repeat(64), networkId: RED, to: "192.168.7.0/24", nodeIds: [NODE_1], relay: "router" }
 
-test.each(["isAttaching", "isReconcileDeferred"] as const)(
+test.each(["isAttaching", "isDeferred"] as const)(
   "a router whose interfaces are still to come (%s) has no obstacle, and is set up afterwards",
   (reason) => {
     const group = routeGroups([ROUTE as RouteRecord])[0]!
@@ -22,10 +22,10 @@ test.each(["isAttaching", "isReconcileDeferred"] as const)(
       networks: [networkRecord(RED, 256)],
       endpoints: [endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { workload: group.relay, owner })],
     })
-    const dataplane = { isAttaching: false, isReconcileDeferred: false, [reason]: true }
+    const pending = { isAttaching: false, isDeferred: false, [reason]: true }
     const kernel = new FakeKernel()
     const ensure = spyOn(kernel.routerNamespaces, "ensure").mockImplementation(() => {
-      if (dataplane[reason]) throw new Error("no such device")
+      if (pending[reason]) throw new Error("no such device")
       return []
     })
     const options = {
@@ -35,12 +35,12 @@ test.each(["isAttaching", "isReconcileDeferred"] as const)(
       clock: new ManualClock(),
       log: silentLog,
       watching: { clock: new ManualClock(), routeProbes: [] },
-      dataplane: Object.assign(dataplane, { presence: { isAttaching: () => dataplane.isAttaching } }),
+      dataplane: { reconciler: pending, presence: { isAttaching: () => pending.isAttaching } },
     }
     const router = new RouterNamespace(options as unknown as RouterNamespaceOptions, {} as RouteObstacles, group)
     router.program()
     expect(router.obstacles()).toEqual([])
-    dataplane[reason] = false
+    pending[reason] = false
     router.program()
     expect(ensure).toHaveBeenCalledTimes(1)
   },
