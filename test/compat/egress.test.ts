@@ -18,7 +18,8 @@ test(
   "beside a node of 0.4.0, each setting for egress is refused with that node's name",
   () =>
     withCluster({ nodes: ["old", "new"], start: false }, async (cluster) => {
-      const [server, client] = [cluster.node("old"), cluster.node("new")]
+      const server = cluster.node("old")
+      const client = cluster.node("new")
       server.program = before
       await server.serve()
       await client.join(server)
@@ -42,7 +43,8 @@ test(
   "0.4.0 neither joins nor starts on a node until egress is open again",
   () =>
     withCluster({ nodes: ["server", "old"], start: false }, async (cluster) => {
-      const [server, old] = [cluster.node("server"), cluster.node("old")]
+      const server = cluster.node("server")
+      const old = cluster.node("old")
       await server.serve()
       server.ovl("network create red --closed-egress")
       old.program = before

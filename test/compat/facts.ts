@@ -8,7 +8,8 @@ export const REQUIRED = " (required)"
 
 /** What a caller of the `released` build would miss in the `current` one, a line each. */
 export function brokenPromises(released: readonly string[], current: readonly string[]): string[] {
-  const [before, now] = [new Set(released), new Set(current)]
+  const before = new Set(released)
+  const now = new Set(current)
   const missing = released.filter((fact) => !fact.endsWith(REQUIRED) && !now.has(fact))
   const demanded = current.filter((fact) => fact.endsWith(REQUIRED) && !before.has(fact) && before.has(subjectOf(fact)))
   return [...missing.map((fact) => `missing: ${fact}`), ...demanded.map((fact) => `new demand: ${fact}`)]

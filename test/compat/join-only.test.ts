@@ -12,7 +12,8 @@ testUnless("missing" in released ? released.missing : null)(
   () =>
     withCluster({ nodes: ["server"] }, async (cluster) => {
       const server = cluster.node("server")
-      const [ordinary, joinOnly] = [server.ovl("token create"), server.ovl("token create --join-only")]
+      const ordinary = server.ovl("token create")
+      const joinOnly = server.ovl("token create --join-only")
       await server.stop()
       server.program = before
       await server.resume()

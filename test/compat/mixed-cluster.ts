@@ -113,7 +113,8 @@ function mixedCluster(release: Release, before: readonly string[]): void {
     const rule = `INPUT -s ${requester.address} -p udp --dport 4789 -j DROP`
     target.machine.run(`iptables -I ${rule}`)
     const unix = requester.machine.file("/run/ovl/ovl.sock")
-    const [headers, body] = [{ "Content-Type": "application/json" }, JSON.stringify({ node: target.name })]
+    const headers = { "Content-Type": "application/json" }
+    const body = JSON.stringify({ node: target.name })
     const response = await fetch("http://localhost/api/v1/probe", { method: "POST", unix, headers, body })
     target.machine.run(`iptables -D ${rule}`)
     return ((await response.json()) as ProbeView[]).map(({ there, back }) => [there.small, back.small])

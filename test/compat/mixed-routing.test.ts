@@ -105,7 +105,8 @@ function mixedRouting(release: Release, before: readonly string[]): void {
   /** The command is given on the server that does not lead. */
   const rotateUnder = async (leader: TestNode) => {
     await lead(leader)
-    const [authority, follower] = [authorityOf(leader), leader === old ? current : old]
+    const authority = authorityOf(leader)
+    const follower = leader === old ? current : old
     expect(follower.json<RotationView>("authority rotate").nodes).toEqual(["client", "new", "old"])
     await expectRotated(nodes, authority)
   }

@@ -91,7 +91,8 @@ function mixedTenants(release: Release, before: readonly string[]): void {
       await lead(leader)
       newer.ovl("tenant create brief --max-networks 1")
       for (const node of cluster.nodes) expect(node.try("tenant ls").status, node.name).toBe(0)
-      const [limit, removeByForce] = ["tenant update brief --max-kv-bytes 1m", "tenant rm brief --force"]
+      const limit = "tenant update brief --max-kv-bytes 1m"
+      const removeByForce = "tenant rm brief --force"
       if (knowsFeature(release, "tenant_limits")) {
         newer.ovl(limit)
         const quota = () => older.get<TenantView>("tenants/brief").maxKvBytes

@@ -13,7 +13,8 @@ test(
   "under a leader of 0.4.0, each use of the option is refused with that node's name",
   () =>
     withCluster({ nodes: ["old", "new"], start: false }, async (cluster) => {
-      const [server, client] = [cluster.node("old"), cluster.node("new")]
+      const server = cluster.node("old")
+      const client = cluster.node("new")
       server.program = before
       await server.serve()
       await client.join(server)
@@ -40,7 +41,8 @@ test(
   "0.4.0 neither joins beside a limited service, nor starts on a node with a stopped limited workload",
   () =>
     withCluster({ nodes: ["server"] }, async (cluster) => {
-      const [server, old] = [cluster.node("server"), await cluster.addNode("old")]
+      const server = cluster.node("server")
+      const old = await cluster.addNode("old")
       const restartAs = async (program: readonly string[]) => {
         await server.stop()
         server.program = program

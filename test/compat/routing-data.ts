@@ -24,7 +24,8 @@ export interface RoutingSite {
 }
 
 export function addressesOf({ number }: RoutingSite) {
-  const [network, beyond] = [`10.73.${number}`, `10.74.${number}`]
+  const network = `10.73.${number}`
+  const beyond = `10.74.${number}`
   return {
     subnet: `${network}.0/24`,
     web: `${network}.10`,

@@ -74,7 +74,8 @@ export function writeRoutingFixture(release: Release, program: string): Promise<
     const site = await startRoutingSite(cluster)
     const phoneFile = writeRouting(site)
     const createToken = () => server.ovl(["token", "create", "--ttl", "87600h", "--name", "Café hosts"])
-    const [first, ended] = [authorityOf(server), createToken()]
+    const first = authorityOf(server)
+    const ended = createToken()
     server.ovl("authority rotate")
     await expectRotated(nodes, first)
     const tokens = { ended, valid: createToken() }

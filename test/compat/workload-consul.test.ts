@@ -12,7 +12,8 @@ test(
   "under a leader of 0.4.0, each use of the feature is refused with that node's name",
   () =>
     withCluster({ nodes: ["old", "new"], start: false }, async (cluster) => {
-      const [server, client] = [cluster.node("old"), cluster.node("new")]
+      const server = cluster.node("old")
+      const client = cluster.node("new")
       server.program = before
       await server.serve()
       await client.join(server)
