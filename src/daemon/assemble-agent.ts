@@ -71,7 +71,7 @@ export interface Agent {
  */
 export function assembleAgent(options: AgentOptions, components = new Components(options.log)): Agent {
   const { identity, runDir, dataDir, cluster, log } = options
-  const base = {
+  const baseContext = {
     nodeId: identity.nodeId,
     clusterId: identity.clusterId,
     runDir,
@@ -85,7 +85,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
   }
   const stateFiles = new StateFiles(dataDir, systemClock, log)
   stateFiles.start()
-  const state = assembleClusterState(base, {
+  const state = assembleClusterState(baseContext, {
     options,
     stateFiles,
     onBatch: (batch, source) => {
@@ -107,7 +107,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     blockedFamiliesOf: (endpoint) => agent.services.findings.blockedFamiliesOf(endpoint),
     mayBeOutdated: (endpoint) => agent.services.findings.mayBeOutdated(endpoint),
   })
-  const context: AgentContext = { ...base, clusterState, serviceTracker }
+  const context: AgentContext = { ...baseContext, clusterState, serviceTracker }
   const restrictions = new Restrictions(context)
   const probeIds = new ProbeIds(systemRandom)
   const causes = new QueuedCauseSearch(context)

@@ -5,6 +5,7 @@ import {
   ClusterStateReplica,
   type ClusterStateReplicaOptions,
   type ClusterStateSnapshot,
+  withImpossibleEpoch,
 } from "../agent/cluster-state/replica.ts"
 import { KeptRecords } from "../agent/cluster-state/kept-records.ts"
 import { LossReporter } from "../agent/cluster-state/loss-reporter.ts"
@@ -18,9 +19,6 @@ import { LeaderContact } from "../agent/servers/leader-contact.ts"
 import type { ClusterState, Change } from "../model/cluster-state.ts"
 import { nodesWithout, serversKnow } from "../model/versions/features.ts"
 import type { AgentOptions } from "./agent-options.ts"
-
-/** A value that matches no cluster's recovery epoch. */
-const NO_EPOCH = -1
 
 interface Dependencies
   extends Pick<ClusterStateReplicaOptions, "onBatch" | "pendingWork" | "alsoNeeded">,
@@ -100,7 +98,7 @@ export function assembleClusterState(
     // If a file of pending changes is damaged, the cache may have changes that no server will ever learn. An impossible
     // epoch then forces the server to send the whole cluster state.
     const mayDiffer = pendingRemovals.isDamaged || unreported.isDamaged
-    if (cached) replica.restore(mayDiffer ? { ...cached, epoch: NO_EPOCH } : cached)
+    if (cached) replica.restore(mayDiffer ? withImpossibleEpoch(cached) : cached)
     return cached !== null
   }
   return {

@@ -82,8 +82,8 @@ export function assembleDiagnostics(
   })
   const trace: NodeApi["trace"] = async (request, { tenant, share, hidesHosts }) => {
     const tracer = await import("../agent/trace/tracer.ts")
-    const scoped = tenantContext({ ...context, replica, requests }, tenant, share)
-    return tracer.trace({ ...scoped, hidesHosts, findings: services.findings }, request)
+    const scopedContext = tenantContext({ ...context, replica, requests }, tenant, share)
+    return tracer.trace({ ...scopedContext, hidesHosts, findings: services.findings }, request)
   }
   return { prober, probes, paths, bridges, peerCauses, pinger, capturer, trace }
 }

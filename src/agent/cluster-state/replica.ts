@@ -42,6 +42,11 @@ export interface ClusterStateSnapshot {
   changes: Change[]
 }
 
+/** Returns the snapshot with a recovery epoch that no cluster has. */
+export function withImpossibleEpoch(snapshot: ClusterStateSnapshot): ClusterStateSnapshot {
+  return { ...snapshot, epoch: -1 }
+}
+
 export interface ClusterStateReplicaOptions extends Pick<AgentContext, "clock" | "log"> {
   cluster: Pick<AgentContext["cluster"], "follow">
   /** Called synchronously after each batch was applied and before any waiter is resolved. */

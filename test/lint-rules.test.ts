@@ -1,0 +1,50 @@
+/** The project's own rules of the linter, in `scripts/lint`, refuse what they name and nothing else. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { ROOT } from "../scripts/compile.ts"
+
+const DECLARATION = "Declare each variable in a statement of its own."
+const LITERAL = "List these members without the spread, so that the compiler checks their names."
+const UNNAMED = "Name each dependency. Only the agent's context may be spread here."
+
+let root = ""
+
+beforeAll(() => {
+  root = mkdtempSync(join(tmpdir(), "lint-"))
+  for (const path of ["biome.json", "scripts/lint"]) cpSync(join(ROOT, path), join(root, path), { recursive: true })
+  mkdirSync(join(root, "src/daemon"), { recursive: true })
+})
+
+afterAll(() => rmSync(root, { recursive: true, force: true }))
+
+/** Returns the messages of the project's own rules about a file with this code. */
+function messagesFor(path: string, code: string): string[] {
+  writeFileSync(join(root, path), code)
+  const biome = [process.execPath, join(ROOT, "node_modules/@biomejs/biome/bin/biome")]
+  const { stdout } = Bun.spawnSync([...biome, "lint", "--reporter=github", path], { cwd: root })
+  return [...stdout.toString().matchAll(/^::error title=plugin,.*?::(.*)$/gm)].map((match) => match[1]!)
+}
+
+test.each([
+  ["src/a.ts", "const [a, b] = [x, y]", DECLARATION],
+  ["src/a.ts", "let [a, b]: [A, B] = [x, y]", DECLARATION],
+  ["src/a.ts", "const [a, b] = [x, y] as const", DECLARATION],
+  ["src/a.ts", "for (let [a, b] = [0, 1]; ; ) f(a, b)", DECLARATION],
+  ["src/a.ts", "f({ ...{ a, b }, c })", LITERAL],
+  ["src/a.ts", "f({ ...({ a, b }), c })", LITERAL],
+  ["src/a.tsx", "f(<Row {...{ a, b }} />)", LITERAL],
+  ["src/daemon/assemble-a.ts", "f({ ...context, ...options, a })", UNNAMED],
+])("%s may not have `%s`", (path, code, message) => {
+  expect(messagesFor(path, code)).toEqual([message])
+})
+
+test.each([
+  ["src/a.ts", "const [a, b] = await Promise.all([x, y])"],
+  ["src/a.ts", "const [first, ...others] = [...x, y]"],
+  ["src/a.ts", "f({ ...options, ...(a && { a }) })"],
+  ["src/daemon/assemble-a.ts", "f({ ...context, a }, [...b])"],
+])("%s may have `%s`", (path, code) => {
+  expect(messagesFor(path, code)).toEqual([])
+})
