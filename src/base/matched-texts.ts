@@ -20,6 +20,16 @@ export function isExhausted(network: string, message: string): boolean {
   return message.includes(exhaustedText(network, []))
 }
 
+/** The reason in a `mac_invalid` message for a MAC that is derived from another address than the endpoint's. */
+export function macOfOtherText(address: string): string {
+  return `belongs to the address ${address}`
+}
+
+/** Returns the MAC that a message refuses for the reason of `macOfOtherText`. */
+export function refusedMacOf(message: string): string | undefined {
+  return /MAC (\S+): belongs to the address/.exec(message)?.[1]
+}
+
 const NARROW_REMEDY = "ovl sends at most"
 
 /**

@@ -21,10 +21,14 @@ const entrySchema = z.object({
   networkId: z.string(),
   containerId: z.string(),
   name: z.string(),
+  /** The name that a Docker container had before a rename. It is dropped at the container's next start. */
+  formerName: z.string().optional(),
   /** The program that can be asked whether the container exists. Null if there is none, or the container was removed. */
   manager: z.enum(["docker", "podman"]).nullable(),
   /** The container's addresses in canonical notation, IPv4 first. Empty for a container that has never run. */
   addresses: z.array(z.string()),
+  /** The MAC that Docker shows for the container, if ovl has derived it from an address. */
+  mac: z.string().optional(),
   /** Whether the user chose the address. */
   fixed: z.boolean(),
   /** Whether the container has a restart policy, so that Docker may start it at boot. */
@@ -102,7 +106,7 @@ export class FormerAddresses {
    * that had them gets this container's former addresses instead, if there are any, because an engine that does not
    * name its containers may swap their addresses.
    */
-  remember(given: ContainerAddress): void {
+  remember(given: ContainerAddress): FormerAddress {
     const onNetwork = this.#entries.filter(({ networkId }) => networkId === given.networkId)
     const own = onNetwork.find(({ containerId }) => containerId === given.containerId)
     const displaced = onNetwork.filter(
@@ -114,9 +118,12 @@ export class FormerAddresses {
       const isSwap = own && other === same && other.manager !== null && !other.fixed && !own.fixed
       Object.assign(other, { addresses: isSwap ? own.addresses : [], reservation: isSwap ? own.reservation : null })
     }
-    const isKept = (each: FormerAddress) => each !== own && (each.manager !== null || each.addresses.length > 0)
-    this.#entries = [...this.#entries.filter(isKept), { ...given, reservation }]
+    const isOfUse = ({ manager, addresses, mac }: FormerAddress) =>
+      manager !== null || addresses.length > 0 || (mac !== undefined && mac !== given.mac)
+    const entry = { ...given, reservation }
+    this.#entries = [...this.#entries.filter((each) => each !== own && isOfUse(each)), entry]
     this.#changed()
+    return entry
   }
 
   /** Records when a container stopped. Call when the endpoint with these addresses is removed. */

@@ -77,6 +77,14 @@ export const DOCKER_CODES = {
     causes: "The subnet is in Docker's default pools, from which each host takes the one for docker_gwbridge.",
     remedy: "Create the network again with a subnet outside these pools, such as one of 10.0.0.0/8.",
   },
+  container_not_started: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "A Docker container with a restart policy is stopped, because its last start has failed on a network of ovl.",
+    causes: "Its address or MAC is in use, its network was removed, or no server answers.",
+    remedy: "Remove the cause that the message names, then run `docker start`. Docker does not try again by itself.",
+  },
   container_not_found: {
     kinds: ["not_found"],
     means: "No container manager of this host has the container of `attach --container`.",

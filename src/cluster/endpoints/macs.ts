@@ -1,7 +1,6 @@
 /** Checks for a MAC that is not derived from its endpoint's address. */
-import { parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
-import { formatIpv4 } from "../../model/addresses/ipv4.ts"
-import { ipv4OfMac, macInvalid, macOfAddress } from "../../model/addresses/mac.ts"
+import { macOfOtherText } from "../../base/matched-texts.ts"
+import { addressOfMac, macInvalid, macOfAddress } from "../../model/addresses/mac.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import * as keys from "../../model/store/keys.ts"
 import { gatewaysOf, type NetworkRecord } from "../../model/networks/network.ts"
@@ -12,11 +11,9 @@ import { endpointRecord } from "./removal.ts"
 
 /** A MAC of the form 02:42:<IPv4 address> is reserved for the endpoint with that address. Errors: mac_invalid. */
 export function checkMacNotReserved(mac: string, { subnets }: NetworkRecord): void {
-  const address = ipv4OfMac(mac)
+  const address = addressOfMac(mac, subnets)
   if (address === null) return
-  if (!subnets.some(({ subnet }) => subnetContains(parseSubnet(subnet), { family: 4, value: BigInt(address) }))) return
-  const hint = `request the address ${formatIpv4(address)} too, or leave the MAC out`
-  throw macInvalid(mac, `belongs to the address ${formatIpv4(address)}`, hint)
+  throw macInvalid(mac, macOfOtherText(address), `request the address ${address} too, or leave the MAC out`)
 }
 
 /**

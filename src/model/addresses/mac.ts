@@ -6,8 +6,8 @@
  */
 import { fnv1a } from "../../base/hash.ts"
 import { type Hint, OvlError } from "../../base/errors.ts"
-import { formatIpv6Groups } from "./ip.ts"
-import { parseIpv4 } from "./ipv4.ts"
+import { formatIpv6Groups, parseSubnet, subnetContains } from "./ip.ts"
+import { formatIpv4, parseIpv4 } from "./ipv4.ts"
 
 /**
  * Matches the accepted forms of a MAC: `02:42:0a:41:0a:02`, `02-42-...` as in Windows, `0242.0a41.0a02` as in Cisco's
@@ -55,6 +55,14 @@ export function ipv4OfMac(mac: string): number | null {
     .slice(2)
     .map((byte) => Number.parseInt(byte, 16))
   return parseIpv4(octets.join("."))
+}
+
+/** Returns the address of these subnets from which the MAC is derived, or null. */
+export function addressOfMac(mac: string, subnets: readonly { subnet: string }[]): string | null {
+  const address = ipv4OfMac(mac)
+  if (address === null) return null
+  const ip = { family: 4, value: BigInt(address) } as const
+  return subnets.some(({ subnet }) => subnetContains(parseSubnet(subnet), ip)) ? formatIpv4(address) : null
 }
 
 /**

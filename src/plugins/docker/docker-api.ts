@@ -9,6 +9,7 @@ import { ActivatedSocket } from "../../linux/activated-socket.ts"
 import type { Labels } from "../../model/labels.ts"
 
 export const DRIVER = "ovl"
+export const STOPPED_STATES: readonly string[] = ["created", "exited"]
 const CALL_TIMEOUT_MS = 10_000
 /** The longest line of Docker's event stream that is kept. Relevant events have a few hundred bytes. */
 const EVENT_MAX_CHARS = 1_048_576
@@ -58,6 +59,8 @@ export type DockerNetwork = z.infer<typeof dockerNetworkSchema>
 const attachmentSchema = z.looseObject({
   NetworkID: z.string(),
   EndpointID: z.string(),
+  /** Before the container's first start on the network, this is the requested MAC. It is empty after a stop. */
+  MacAddress: z.string().nullish(),
   Aliases: z.array(z.string()).nullish(),
   /** The container's name, aliases, short id and host name. Docker has this field since version 25. */
   DNSNames: z.array(z.string()).nullish(),
@@ -202,9 +205,15 @@ export class DockerApi {
   /**
    * Lists the containers, including stopped containers. It does not wait for containers that are starting or stopping.
    */
-  async containers(status?: "created"): Promise<ListedContainer[]> {
-    const filters = status ? `&filters=${encodeURIComponent(JSON.stringify({ status: [status] }))}` : ""
-    return z.array(listedContainerSchema).parse(await this.#call("GET", `/containers/json?all=1${filters}`))
+  async containers(): Promise<ListedContainer[]> {
+    return z.array(listedContainerSchema).parse(await this.#call("GET", "/containers/json?all=1"))
+  }
+
+  /** Lists the newest containers that do not run, newest first. A container that is starting is still among them. */
+  async stoppedContainers(limit: number): Promise<ListedContainer[]> {
+    const filters = encodeURIComponent(JSON.stringify({ status: STOPPED_STATES }))
+    const path = `/containers/json?all=1&limit=${limit}&filters=${filters}`
+    return z.array(listedContainerSchema).parse(await this.#call("GET", path))
   }
 
   async start(container: string): Promise<void> {

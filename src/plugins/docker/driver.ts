@@ -20,8 +20,8 @@ import {
   isStopSignal,
   type ListedContainer,
 } from "./docker-api.ts"
-import { TEMPORARY_NAME } from "./endpoints/address-leases.ts"
 import { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
+import { TEMPORARY_NAME } from "./endpoints/predecessors.ts"
 import { restoredGateways } from "./endpoints/restored-gateways.ts"
 import { GWBRIDGE, type PluginContext, PROGRAM } from "./host.ts"
 import { ipamCalls } from "./ipam-driver.ts"
@@ -77,7 +77,7 @@ export class DockerDriver {
     this.#c = context
     this.#mirror = new NetworkMirror(context)
     this.#endpoints = new ContainerEndpoints(context)
-    this.#stopped = new StoppedContainers(context)
+    this.#stopped = new StoppedContainers(context, this.#endpoints.macs)
     this.#egress = new ContainerEgress(context)
     this.#routes = new ContainerRoutes(context)
     this.#options = new ContainerOptions(context)
@@ -119,6 +119,7 @@ export class DockerDriver {
       ...restoredGateways(this.#c, this.#engine, this.#endpoints.resolvers.containers),
       ...this.#overlaps,
       ...disconnected,
+      ...this.#stopped.problems(),
       ...this.#endpoints.resolvers.problems(),
       ...this.#egress.problems(),
       ...this.#options.problems(),
@@ -173,6 +174,7 @@ export class DockerDriver {
     if (Type === "container") this.#paused.handle(Action, Actor.ID)
     if (Action === "connect" || Action === "disconnect") return this.#reconnected(Actor.Attributes?.container ?? "")
     if (Action === "kill") return this.#signalled(Actor.ID, Number(Actor.Attributes?.signal))
+    if (Action === "start" || Action === "destroy") this.#stopped.forgetFailure(Actor.ID)
     if (Action === "start") return this.#c.memberWithdrawals.containerStarted(Actor.ID)
     // Inspect a new container now, to compare its labels with its image's. The image may be gone when it starts.
     if (Type === "container" && Action === "create") void containers.refresh(Actor.ID)
@@ -180,6 +182,7 @@ export class DockerDriver {
     if (Action.startsWith("health_status")) void containers.refresh(Actor.ID).then(() => records.catchUp())
     if (Type === "container" && Action === "destroy") {
       this.#endpoints.leases.removed(Actor.ID)
+      this.#endpoints.macs.removed(Actor.ID)
       this.#c.containerLabels.origins.forget(Actor.ID)
       if (this.#c.secureContainers.forget(({ id }) => id === Actor.ID)) void this.#compare()
     }
@@ -221,7 +224,7 @@ export class DockerDriver {
 
   #created(id: string, name: string): void {
     const { leases } = this.#endpoints
-    leases.created(id, name)
+    leases.created(id)
     this.#withdrawPredecessor(name)
     // Force a comparison with Docker's state if the new container is not started: it causes no driver call, but its
     // networks must be kept from removal.

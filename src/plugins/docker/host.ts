@@ -35,7 +35,14 @@ export interface PluginHost {
   secureContainers: Pick<SecureContainers, "of" | "forget" | "isDamaged">
   kernel: Pick<
     Kernel,
-    "diagnostics" | "hostFacts" | "ipv6Facts" | "observeInterface" | "observeMarked" | "observeWorkload" | "tunnel"
+    | "apply"
+    | "diagnostics"
+    | "hostFacts"
+    | "ipv6Facts"
+    | "observeInterface"
+    | "observeMarked"
+    | "observeWorkload"
+    | "tunnel"
   >
   names: Pick<NameServers, "answerIfKnown" | "answerOwnName" | "catchingUp" | "relay">
   containerAliases: Pick<ContainerAliases, "fit" | "isSupported">

@@ -20,6 +20,8 @@ const bindingSchema = z.object({
    * restored.
    */
   ifname: z.string().optional(),
+  /** The MAC that Docker gives the interface, if the endpoint has another one: see `CopiedMacs`. */
+  copiedMac: z.string().optional(),
   /** Whether Docker has restarted since Join. */
   isOfEarlierEngine: z.boolean().optional(),
 })

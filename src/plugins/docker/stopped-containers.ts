@@ -1,22 +1,40 @@
-/** Repairs stopped containers that Docker would not start again by itself. */
-import { asOvlError, messageOf } from "../../base/errors.ts"
-import { type DockerNetwork, hasRestartPolicy, type ListedContainer } from "./docker-api.ts"
+/** Repairs stopped containers that Docker would not start again by itself, and reports those that stay stopped. */
+import { asOvlError, messageOf, nullIfNotFound } from "../../base/errors.ts"
+import type { Problem } from "../../model/nodes/node.ts"
+import {
+  type DockerContainer,
+  type DockerNetwork,
+  hasRestartPolicy,
+  type ListedContainer,
+  STOPPED_STATES,
+} from "./docker-api.ts"
+import type { CopiedMacs } from "./endpoints/copied-macs.ts"
+import { failedStartProblem, wasDriverDown } from "./failed-starts.ts"
 import type { PluginContext } from "./host.ts"
-import { TEMPORARY_REFUSAL } from "./plugin-socket.ts"
-
-/** Matches Docker's errors for a missing or unresponsive driver, and ovl's for an unavailable cluster. */
-const DRIVER_WAS_DOWN = new RegExp(`plugin "ovl" not found|ovl\\.sock|ovl: .*${TEMPORARY_REFUSAL}`)
 
 export class StoppedContainers {
   readonly #c: PluginContext
+  readonly #macs: CopiedMacs
   /** True if a start may have failed since the containers were last inspected. */
   mayHaveFailed = true
   #isStarting = false
   /** The last failure that was logged for each stopped container. */
   readonly #warned = new Map<string, string>()
+  /** The warnings about containers that ovl keeps from starting, by container id. */
+  readonly #failures = new Map<string, Problem>()
 
-  constructor(context: PluginContext) {
+  constructor(context: PluginContext, macs: CopiedMacs) {
     this.#c = context
+    this.#macs = macs
+  }
+
+  problems(): Problem[] {
+    return [...this.#failures.values()]
+  }
+
+  /** Ends the warning about a container. Call when it has started or was removed. */
+  forgetFailure(id: string): void {
+    this.#failures.delete(id)
   }
 
   /**
@@ -27,16 +45,22 @@ export class StoppedContainers {
     const { state } = this.#c
     const ids = new Map(networks.map(({ Name, Id }) => [Name, Id]))
     const isOurs = ({ NetworkSettings }: ListedContainer) =>
-      Object.keys(NetworkSettings.Networks).some((name) => ids.has(name))
-    const stopped = containers.filter((each) => each.State === "exited" && isOurs(each))
-    for (const id of this.#warned.keys()) if (!stopped.some(({ Id }) => Id === id)) this.#warned.delete(id)
+      Object.entries(NetworkSettings.Networks).some(
+        ([name, { NetworkID }]) => ids.has(name) || state.removed.has(NetworkID),
+      )
+    const stopped = containers.filter((each) => STOPPED_STATES.includes(each.State) && isOurs(each))
+    const stoppedIds = new Set(stopped.map(({ Id }) => Id))
+    for (const byId of [this.#warned, this.#failures])
+      for (const id of byId.keys()) if (!stoppedIds.has(id)) byId.delete(id)
     await this.#finishReconnection()
-    for (const { Id, NetworkSettings } of stopped)
+    for (const { Id, NetworkSettings } of stopped.filter(({ State }) => State === "exited"))
       for (const [name, { NetworkID }] of Object.entries(NetworkSettings.Networks)) {
         const former = state.removed.get(NetworkID)
         if (former && former === state.networks.get(ids.get(name) ?? "")) await this.#reconnect(Id, name, former)
       }
-    if (this.mayHaveFailed && !this.#isStarting) void this.#startFailed(stopped)
+    // A reported container is inspected again, because its name or its restart policy may have changed.
+    const suspects = stopped.filter(({ Id }) => this.mayHaveFailed || this.#failures.has(Id))
+    if (!this.#isStarting) void this.#startFailed(suspects)
   }
 
   /**
@@ -82,16 +106,28 @@ export class StoppedContainers {
   async #startFailed(stopped: readonly ListedContainer[]): Promise<void> {
     this.mayHaveFailed = false
     this.#isStarting = true
-    for (const { Id } of stopped) await this.#startIfFailed(Id).catch(this.#warn(Id))
+    for (const each of stopped) await this.#startIfFailed(each).catch(this.#warn(each.Id))
     this.#isStarting = false
   }
 
-  async #startIfFailed(id: string): Promise<void> {
+  async #startIfFailed({ Id: id, State }: ListedContainer): Promise<void> {
     const { api, log } = this.#c
-    const container = await api.container(id)
-    if (container.State.Running || !hasRestartPolicy(container) || !DRIVER_WAS_DOWN.test(container.State.Error)) return
-    await api.start(id)
+    const container = await api.container(id).catch(nullIfNotFound)
+    if (!container || container.State.Running) return this.forgetFailure(id)
+    const maySucceed = this.#macs.learnFromError(container) || wasDriverDown(container)
+    // Docker does not apply the restart policy of a container that has never run.
+    if (!maySucceed || State === "created" || !hasRestartPolicy(container)) return this.#report(container)
+    await api.start(id).catch(async (error) => {
+      this.#report(await api.container(id))
+      throw error
+    })
     log.info("started a container that Docker could not start without ovl", { container: container.Name })
+  }
+
+  #report(container: DockerContainer): void {
+    const problem = failedStartProblem(this.#c, container)
+    if (problem) this.#failures.set(container.Id, problem)
+    else this.forgetFailure(container.Id)
   }
 
   #warn(container: string): (error: unknown) => void {

@@ -9,9 +9,18 @@ import type { PlacedEndpoint } from "../../../agent/endpoints/endpoint-creator.t
 import type { FormerAddress } from "../../../agent/reservations/former-addresses.ts"
 import { nullIfNotFound } from "../../../base/errors.ts"
 import { bareIp, canonicalIp } from "../../../model/addresses/ip.ts"
+import { macOfAddress } from "../../../model/addresses/mac.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoints/endpoint.ts"
-import { type DockerContainer, type DockerNetwork, hasRestartPolicy, type ListedContainer } from "../docker-api.ts"
+import {
+  type DockerContainer,
+  type DockerNetwork,
+  hasRestartPolicy,
+  type ListedContainer,
+  STOPPED_STATES,
+} from "../docker-api.ts"
 import { type PluginContext, PROGRAM } from "../host.ts"
+import type { CopiedMacs } from "./copied-macs.ts"
+import { type Inheritance, inheritanceOf, TEMPORARY_NAME } from "./predecessors.ts"
 
 /**
  * The most stopped containers that are inspected to find the one that requests an address, the most recently run first.
@@ -29,23 +38,25 @@ const ROUNDS_FOR_SEVERAL = 24
 const ROUND_PAUSE_MS = 4
 /** An engine without an open event stream that does not answer in this time is booting. */
 const BOOTING_AFTER_MS = 500
-/** Matches the short id that Compose puts before a container's name while it is replacing a container. */
-export const TEMPORARY_NAME = /^([0-9a-f]{12})_/
+/** The most stopped containers among which the successors of other containers are sought, the newest first. */
+const LISTED_MAX = 128
 
-/** A container that may be starting, with the record of the former addresses that it would get, or with its name. */
-type Candidate<Entry = FormerAddress> = [containerId: string, entry: Entry]
+/** A container that may be starting, with the addresses that it would get, or with its name. */
+type Candidate<Entry = Inheritance> = [containerId: string, entry: Entry]
 
 export class AddressLeases {
   readonly #c: PluginContext
+  readonly #macs: CopiedMacs
   /**
    * The pending test of whether the engine is booting. All requests of a boot share it, so that only the first waits.
    */
   #booting: Promise<boolean> | null = null
-  /** The names of the containers that have never run, by id. */
-  readonly #created = new Map<string, string>()
+  /** The ids of the containers that have never run. */
+  readonly #created = new Set<string>()
 
-  constructor(context: PluginContext) {
+  constructor(context: PluginContext, macs: CopiedMacs) {
     this.#c = context
+    this.#macs = macs
     const leases = context.state.takeLeases()
     const restarting = Map.groupBy(leases, ({ networkId, restarts }) => restarts && networkId)
     for (const { networkId, containerId, containerName: name, restarts, ip, ip6 } of leases) {
@@ -54,18 +65,24 @@ export class AddressLeases {
       const addresses = addressesOf({ ip, ip6 })
       context.former.remember({ networkId, containerId, name, manager: PROGRAM, addresses, fixed, restarts })
     }
+    // Versions before 0.6 have recorded no MAC.
+    for (const entry of this.entries()) if (entry.addresses[0]) entry.mac ??= macOfAddress(entry.addresses[0])
   }
 
-  record(endpoint: EndpointRecord, container: DockerContainer): void {
-    this.#created.delete(container.Id)
+  /** Records the addresses of a running container. `copiedMac` is that of the endpoint's binding. */
+  record(endpoint: EndpointRecord, container: DockerContainer, copiedMac: string | undefined): void {
+    const { Id: containerId, Name: name } = container
+    this.#created.delete(containerId)
     const { networkId } = endpoint
     const addresses = addressesOf(endpoint).map(bareIp)
+    const before = this.#entryOf(containerId, networkId)
     this.#c.former.remember({
       networkId,
-      addresses,
-      containerId: container.Id,
-      name: container.Name,
+      containerId,
+      ...(before && before.stoppedAt === undefined ? namesAfterRename(before, name) : { name }),
       manager: PROGRAM,
+      addresses,
+      mac: endpoint.mac === macOfAddress(addresses[0]!) ? (copiedMac ?? endpoint.mac) : undefined,
       fixed: hasChosen(container, addresses),
       restarts: hasRestartPolicy(container),
     })
@@ -77,8 +94,8 @@ export class AddressLeases {
   }
 
   /** Remembers a container that was created and has not run yet. */
-  created(id: string, name: string): void {
-    this.#created.set(id, name)
+  created(id: string): void {
+    this.#created.add(id)
   }
 
   /** Forgets which containers have not run yet. Call when events may have been missed. */
@@ -118,8 +135,8 @@ export class AddressLeases {
       Object.entries(NetworkSettings.Networks).flatMap(([name, { NetworkID }]) => networkOf(name, NetworkID) ?? [])
     const listed = new Map(containers.map((each) => [each.Id, networksOf(each)]))
     const known = new Set(before)
-    former.orphan((entry) => known.has(entry) && !listed.has(entry.containerId))
-    former.forget((entry) => known.has(entry) && listed.get(entry.containerId)?.includes(entry.networkId) === false)
+    // A disconnected container may get a successor too: Portainer disconnects a container before it creates the next.
+    former.orphan((entry) => known.has(entry) && !listed.get(entry.containerId)?.includes(entry.networkId))
     const entries = Map.groupBy(this.entries(), ({ containerId }) => containerId)
     const mirrored = new Set(networkIds.values())
     for (const container of containers) {
@@ -133,15 +150,22 @@ export class AddressLeases {
   #describe(container: ListedContainer, entries: readonly FormerAddress[], unknown: readonly string[]): void {
     const { former } = this.#c
     const { Id: containerId, Name: name, State } = container
-    if (State === "created") this.#created.set(containerId, name)
+    if (State === "created") this.#created.add(containerId)
     else this.#created.delete(containerId)
     for (const entry of entries)
       former.update(entry, {
         fixed: hasChosen(container, entry.addresses),
-        ...(!TEMPORARY_NAME.test(name) && { name }),
+        ...(!TEMPORARY_NAME.test(name) && namesAfterRename(entry, name)),
       })
-    for (const networkId of ["created", "exited"].includes(State) && !former.isFull ? unknown : [])
-      former.remember({ networkId, containerId, name, manager: PROGRAM, addresses: [], fixed: false, restarts: false })
+    for (const networkId of STOPPED_STATES.includes(State) && !former.isFull ? unknown : []) {
+      const empty = { networkId, containerId, addresses: [], fixed: false, restarts: false }
+      // A container that was disconnected while it was stopped still has an entry.
+      former.remember({ ...empty, ...this.#entryOf(containerId, networkId), name, manager: PROGRAM })
+    }
+  }
+
+  #entryOf(containerId: string, networkId: string): FormerAddress | undefined {
+    return this.#c.former.all.find((each) => each.containerId === containerId && each.networkId === networkId)
   }
 
   /**
@@ -157,11 +181,12 @@ export class AddressLeases {
     if (!container?.State.Running) return
     const attachments = Object.values(container.NetworkSettings.Networks)
     if (attachments.some(({ NetworkID }) => state.networks.get(NetworkID) === networkId)) return
-    former.forget((each) => each.containerId === container.Id && each.networkId === networkId)
+    const entry = this.#entryOf(container.Id, networkId)
+    if (entry) former.update(entry, { manager: null, addresses: [], reservation: null })
   }
 
   /**
-   * Returns the former addresses of the container that requests an address; a new container gets no `former`. If
+   * Returns the former addresses of the container that requests an address, or those that it inherits. If
    * several containers start together and the engine does not name them, the addresses of any one of them are returned.
    * At a boot such a guess needs a server, or other hosts would keep a name on an address that another container has
    * now. If no server answers, `StoppedContainers` later starts the containers one at a time.
@@ -169,18 +194,33 @@ export class AddressLeases {
   async addressesForRequest(
     networkId: string,
     containerName: string | null,
-  ): Promise<Pick<PlacedEndpoint, "former" | "needsServer">> {
-    const unused = this.#c.former.unused(networkId).filter(({ manager }) => manager !== "podman")
-    if (containerName !== null) return { former: unused.findLast(({ name }) => name === containerName) }
+  ): Promise<Pick<PlacedEndpoint, "former" | "needsServer" | "ip">> {
+    const { api, former } = this.#c
+    const unused = former.unused(networkId).filter(({ manager }) => manager !== "podman")
+    if (containerName !== null) {
+      const successors = await this.#successors(networkId, unused)
+      const successor = successors.find(([, { name }]) => name === containerName)
+      return successor ? this.#inherit(successor) : { former: unused.findLast(({ name }) => name === containerName) }
+    }
     // Fixed addresses are left out, because a container with an address that the user chose asks for it explicitly.
     const entries = unused.filter(({ fixed, reservation }) => !fixed && !reservation?.isAddressless)
-    if (entries.length === 0) return {}
+    if (entries.length === 0 && !api.hasEventStream) return {}
     if (await this.#isBooting()) {
       const starting = startingAtBoot(entries)
       return { former: starting.at(-1), needsServer: starting.length > 1 }
     }
-    const candidates = await this.#candidates(entries).catch(() => [])
-    return { former: (await this.#locked(candidates).catch(() => [])).at(-1)?.[1] }
+    const starting = await this.#locked(await this.#candidates(networkId, entries)).catch(() => [])
+    return starting.map((each) => this.#inherit(each)).at(-1) ?? {}
+  }
+
+  /**
+   * Passes a predecessor's addresses to the container that is starting. The container then takes part in a swap like
+   * any other, if several start together.
+   */
+  #inherit([containerId, { name, former, ip }]: Candidate): Pick<PlacedEndpoint, "former" | "ip"> {
+    if (!former || former.containerId === containerId) return { former, ip }
+    const successor = { containerId, name: name.replace(TEMPORARY_NAME, ""), manager: PROGRAM } as const
+    return { former: this.#c.former.remember({ ...former, ...successor, formerName: undefined }) }
   }
 
   /**
@@ -201,22 +241,28 @@ export class AddressLeases {
     return starting.length === 1 ? starting[0]![1] : undefined
   }
 
+  /** Returns the containers that may be starting: stopped containers, and the successors of former containers. */
+  async #candidates(networkId: string, entries: readonly FormerAddress[]): Promise<Candidate[]> {
+    const stopped = entries
+      .filter(({ manager }) => manager !== null)
+      .map((former): Candidate => [former.containerId, { name: former.name, former }])
+    const all = [...stopped, ...(await this.#successors(networkId, entries))]
+    return all.slice(this.#c.contact.isUp ? -INSPECTED_MAX : -INSPECTED_WITHOUT_SERVER_MAX)
+  }
+
   /**
-   * Returns the containers that may be starting: stopped containers, and new containers with a former container's name.
+   * Returns the stopped containers that have no addresses of their own among `entries` and would inherit some, the
+   * newest last. Never rejects.
    */
-  async #candidates(entries: readonly FormerAddress[]): Promise<Candidate[]> {
-    const { api, contact } = this.#c
-    const stopped = entries.filter(({ manager }) => manager !== null).map((each): Candidate => [each.containerId, each])
-    // Listing containers takes several milliseconds, so it is done only if no event has reported a new container.
-    const created =
-      this.#created.size > 0
-        ? [...this.#created]
-        : (await api.containers("created")).map(({ Id, Name }) => [Id, Name] as const)
-    const recreated = created.flatMap(([id, name]): Candidate[] => {
-      const entry = entries.findLast((each) => each.name === name.replace(TEMPORARY_NAME, ""))
-      return entry ? [[id, entry]] : []
+  async #successors(networkId: string, entries: readonly FormerAddress[]): Promise<Candidate[]> {
+    const { api, node } = this.#c
+    const subnets = node.clusterState.networks.get(networkId)?.subnets ?? []
+    const owners = new Set(entries.filter(({ manager }) => manager !== null).map(({ containerId }) => containerId))
+    const stopped = api.hasEventStream ? await api.stoppedContainers(LISTED_MAX).catch(() => []) : []
+    return stopped.toReversed().flatMap((each): Candidate[] => {
+      const inheritance = !owners.has(each.Id) && inheritanceOf(each, this.#macs.requestedBy(each), entries, subnets)
+      return inheritance ? [[each.Id, inheritance]] : []
     })
-    return [...stopped, ...recreated].slice(contact.isUp ? -INSPECTED_MAX : -INSPECTED_WITHOUT_SERVER_MAX)
   }
 
   async #isBooting(): Promise<boolean> {
@@ -258,6 +304,10 @@ export class AddressLeases {
       done.abort()
     }
   }
+}
+
+function namesAfterRename(entry: FormerAddress, name: string): Pick<FormerAddress, "name" | "formerName"> {
+  return { name, formerName: entry.name === name ? entry.formerName : entry.name }
 }
 
 /** True if the user has chosen one of these addresses for the container. */

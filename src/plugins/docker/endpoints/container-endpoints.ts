@@ -16,6 +16,7 @@ import { ContainerResolvers } from "../names/container-resolvers.ts"
 import type { Binding } from "../saved-state.ts"
 import { AddressLeases } from "./address-leases.ts"
 import { ContainerRecords } from "./container-records.ts"
+import { CopiedMacs } from "./copied-macs.ts"
 import { assert } from "../../../base/assert.ts"
 
 /** An endpoint that Docker does not show for this long is freed. Docker shows a new endpoint after CreateEndpoint. */
@@ -42,6 +43,7 @@ export interface EndpointRequest {
 }
 
 export class ContainerEndpoints {
+  readonly macs: CopiedMacs
   readonly leases: AddressLeases
   readonly resolvers: ContainerResolvers
   readonly records: ContainerRecords
@@ -55,9 +57,10 @@ export class ContainerEndpoints {
 
   constructor(context: PluginContext) {
     this.#c = context
-    this.leases = new AddressLeases(context)
+    this.macs = new CopiedMacs(context)
+    this.leases = new AddressLeases(context, this.macs)
     this.resolvers = new ContainerResolvers(context)
-    this.records = new ContainerRecords(context, this.leases, this.resolvers.containers)
+    this.records = new ContainerRecords(context, this.leases, this.macs, this.resolvers.containers)
     this.#announceSandboxes()
     void context.usable.then(() => {
       this.#inherited = new Set(this.#own().map(({ id }) => id))
@@ -75,13 +78,24 @@ export class ContainerEndpoints {
     this.#awaitingIpv6.delete(networkId)
     if (family === 6 && first?.ip6) return address ?? first.ip6
     await this.#freeVanished(networkId)
-    const wanted = address
-      ? { ip: address, takeOver: container ?? (await this.leases.nameOfRequest(address)) }
-      : await this.leases.addressesForRequest(networkId, container)
-    const { id, ip, ip6 } = await this.#create(networkId, wanted)
+    const { id, ip, ip6 } = address
+      ? await this.#create(networkId, {
+          ip: address,
+          takeOver: container ?? (await this.leases.nameOfRequest(address)),
+        })
+      : await this.#createWithAnyAddress(networkId, container)
     assert(ip, "Docker has no mirror of a network without a subnet")
     if (family === 4 && ip6) this.#awaitingIpv6.set(networkId, id)
     return family === 6 ? (ip6 ?? ip) : ip
+  }
+
+  async #createWithAnyAddress(networkId: string, container: string | null): Promise<EndpointRecord> {
+    const wanted = await this.leases.addressesForRequest(networkId, container)
+    return this.#create(networkId, wanted).catch((error) => {
+      // The request may be another container's than the one whose MAC suggested the address. `bind` judges the MAC.
+      if (wanted.ip === undefined || asOvlError(error).kind === "unavailable") throw error
+      return this.#create(networkId, {})
+    })
   }
 
   /** Frees an address that got no endpoint in Docker. An unknown address, such as the gateway's, is no error. */
@@ -91,24 +105,30 @@ export class ContainerEndpoints {
 
   /**
    * Binds Docker's endpoint to the reserved endpoint, which is recreated if it differs (`--mac-address`) or created if
-   * it is missing (Docker's own IPAM). Errors: address_taken, and those of `createPlaced`.
+   * it is missing (Docker's own IPAM). Errors: address_taken, mac_taken, and those of `createPlaced`.
    */
   async bind({ networkId, dockerNetwork, dockerEndpoint, addresses, mac }: EndpointRequest): Promise<EndpointRecord> {
     const { state } = this.#c
     const known = this.#endpointOf(dockerEndpoint)
     if (known) return known
     const reserved = this.#unbound(networkId, addresses).filter(({ netns }) => netns === HOST_NAMESPACE)
+    const requested = mac?.toLowerCase()
+    const chosen = requested && this.macs.isCopy(networkId, requested, reserved) ? undefined : requested
     const fits = (each: EndpointRecord) =>
-      addresses.every((address) => hasAddress(each, address)) && (mac === null || mac.toLowerCase() === each.mac)
+      addresses.every((address) => hasAddress(each, address)) && (chosen === undefined || chosen === each.mac)
     let endpoint = reserved.find(fits)
     if (!endpoint) {
       await this.#detach(reserved)
       const [ip, ip6] = addresses.map(bareIp)
-      endpoint = await this.#create(networkId, { ip, ip6, mac: mac ?? undefined })
+      endpoint = await this.#create(networkId, { ip, ip6, mac: chosen })
     }
     this.#missingSince.delete(endpoint.id)
-    state.bindings.set(dockerEndpoint, { id: endpoint.id, dockerNetwork, sandbox: null, ifname: endpoint.ifname })
+    const { id, ifname } = endpoint
+    const copiedMac = requested === endpoint.mac ? undefined : requested
+    state.bindings.set(dockerEndpoint, { id, dockerNetwork, sandbox: null, ifname, copiedMac })
     state.save()
+    // The next daemon must replace the MAC if this one is killed first, and cannot learn the MAC from Docker's calls.
+    if (copiedMac) state.flush()
     return endpoint
   }
 
@@ -157,8 +177,12 @@ export class ContainerEndpoints {
       throw tenantDiffers("the container", network)
   }
 
-  /** Closes what a container has by now. Since Docker 28 that is all of it, before its command starts. */
+  /**
+   * Replaces copied MACs, and closes what a container has by now. Since Docker 28 that is all of it, before its command
+   * starts.
+   */
   starting(sandbox: string): void {
+    for (const binding of this.#c.state.bindings.values()) if (binding.sandbox === sandbox) this.macs.replace(binding)
     this.#c.dataplane.containerPorts.refresh(sandbox)
     this.resolvers.updateGuards()
   }

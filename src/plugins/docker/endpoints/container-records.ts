@@ -8,6 +8,7 @@ import { type PluginContext, PROGRAM } from "../host.ts"
 import { aliasesOn, type LocalContainers } from "../names/local-containers.ts"
 import type { Binding } from "../saved-state.ts"
 import type { AddressLeases } from "./address-leases.ts"
+import type { CopiedMacs } from "./copied-macs.ts"
 
 const SHORT_ID_CHARS = 12
 
@@ -22,13 +23,15 @@ interface ContainerNames {
 export class ContainerRecords {
   readonly #c: PluginContext
   readonly #leases: AddressLeases
+  readonly #macs: CopiedMacs
   readonly #containers: LocalContainers
   /** Ids of Docker's endpoints that are being recorded. */
   readonly #running = new Set<string>()
 
-  constructor(context: PluginContext, leases: AddressLeases, containers: LocalContainers) {
+  constructor(context: PluginContext, leases: AddressLeases, macs: CopiedMacs, containers: LocalContainers) {
     this.#c = context
     this.#leases = leases
+    this.#macs = macs
     this.#containers = containers
   }
 
@@ -92,9 +95,10 @@ export class ContainerRecords {
     const { api, node, endpoints, containerLabels } = this.#c
     const before = node.clusterState.endpoints.get(binding.id)
     const container = await api.container(name)
-    if (before) this.#leases.record(before, container)
+    if (before) this.#leases.record(before, container, binding.copiedMac)
     const names = namesOf(container, dockerEndpoint)
     if (!names || binding.sandbox === null) return
+    this.#macs.replace(binding)
     await endpoints.recordPlacement(binding.id, binding.sandbox)
     await containerLabels.origins.learn(api, container)
     const endpoint = node.clusterState.endpoints.get(binding.id)

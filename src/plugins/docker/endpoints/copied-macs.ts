@@ -1,0 +1,90 @@
+/**
+ * Handles containers that request a MAC which ovl gave out, because they were created from the output of `inspect`.
+ *
+ * Docker names the MAC only after the address is chosen, and accepts no other MAC from a driver. Such a container
+ * normally has the address from which its MAC is derived. If it has another, as after a swap, its interface gets the
+ * MAC of that address: neighbours have that pair in their caches, and the copied MAC may be another container's by now.
+ */
+import { refusedMacOf } from "../../../base/matched-texts.ts"
+import { macTaken } from "../../../cluster/endpoints/errors.ts"
+import { addressOfMac, linkLocalOf } from "../../../model/addresses/mac.ts"
+import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
+import { mark } from "../../../model/kernel/dataplane.ts"
+import type { Operation } from "../../../model/kernel/operation.ts"
+import type { DockerContainer, ListedContainer } from "../docker-api.ts"
+import { type PluginContext, PROGRAM } from "../host.ts"
+import type { Binding } from "../saved-state.ts"
+
+export class CopiedMacs {
+  readonly #c: Pick<PluginContext, "node" | "former" | "kernel">
+  /** The MACs for which the starts of containers were refused, by container id. */
+  readonly #refused = new Map<string, string>()
+
+  constructor(context: Pick<PluginContext, "node" | "former" | "kernel">) {
+    this.#c = context
+  }
+
+  /** Returns the MACs that a stopped container is known to request at its start. */
+  requestedBy({ Id, State, NetworkSettings }: ListedContainer): string[] {
+    const shown = Object.values(NetworkSettings.Networks)
+      // After a crash, a container may still show the endpoint and the MAC of its last run.
+      .filter(({ EndpointID }) => State === "created" || EndpointID === "")
+      .map(({ MacAddress }) => MacAddress?.toLowerCase())
+    return [...shown, this.#refused.get(Id)].flatMap((mac) => mac || [])
+  }
+
+  /**
+   * Learns a stopped container's MAC from the error of its last start, which is the only place where Docker shows it.
+   * Returns true if the MAC is new, so that another start may succeed.
+   */
+  learnFromError({ Id, State }: DockerContainer): boolean {
+    const { former, node } = this.#c
+    const mac = refusedMacOf(State.Error)
+    if (mac === undefined || this.#refused.get(Id) === mac) return false
+    this.#refused.set(Id, mac)
+    for (const entry of former.all.filter((each) => each.containerId === Id && each.addresses.length > 0))
+      if (addressOfMac(mac, node.clusterState.networks.get(entry.networkId)?.subnets ?? []))
+        former.update(entry, { mac })
+    return true
+  }
+
+  removed(containerId: string): void {
+    this.#refused.delete(containerId)
+  }
+
+  /**
+   * Whether a requested MAC is a copy, which the endpoint need not have. `reserved` are the endpoints that hold the
+   * container's addresses. Errors: mac_taken, unless the MAC's holder has only swapped addresses with the container.
+   */
+  isCopy(networkId: string, mac: string, reserved: readonly EndpointRecord[]): boolean {
+    const { former, node } = this.#c
+    const entries = former.all.filter((each) => each.networkId === networkId && each.mac === mac)
+    const holder = [...node.clusterState.endpointsOf(networkId)].find((each) => each.mac === mac)
+    if (!holder || reserved.some(({ id }) => id === holder.id)) return entries.length > 0
+    const isSwap =
+      holder.nodeId === node.id &&
+      holder.owner?.program === PROGRAM &&
+      entries.some(({ containerId, addresses }) => addresses.length > 0 && containerId !== holder.owner?.id)
+    if (!isSwap) throw macTaken(mac, node.clusterState.get("networks", networkId), holder.name)
+    return true
+  }
+
+  /**
+   * Gives the interface its endpoint's MAC, if Docker has moved it into the container with a copied one. Until then,
+   * anti-spoofing drops its frames. Throws the kernel's errors.
+   */
+  replace({ id, sandbox: ns, copiedMac }: Binding): void {
+    const { kernel, node } = this.#c
+    const mac = node.clusterState.endpoints.get(id)?.mac
+    const found = ns && mac && copiedMac && kernel.observeMarked(ns, mark(id), copiedMac)
+    if (!found) return
+    const { name } = found
+    const operations: Operation[] = [{ op: "link-set", ns, name, mac }]
+    if (found.addresses.includes(linkLocalOf(copiedMac)))
+      operations.push(
+        { op: "addr-add", ns, name, address: linkLocalOf(mac) },
+        { op: "addr-del", ns, name, address: linkLocalOf(copiedMac) },
+      )
+    kernel.apply(operations, "all-or-nothing")
+  }
+}
