@@ -154,7 +154,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/e2e",
         `backup-records bad-start cni-chains cni-default cni-runtimes docker-engines docker-images docker-names docker-networks
-        disk-reserve docker-options failing-programs guest-appliances hints jumbo-frames link-faults missing-disk neighbours odd-hosts reservations
+        disk-reserve docker-options docker-recreate failing-programs guest-appliances hints jumbo-frames link-faults missing-disk neighbours odd-hosts reservations
         secure-replaced servers-apart servers-move servers-replace servers-restart servers-return slow-disk spare-supervisor
         trace-routers unattended-faults untracked vxlan-taken wrong-clocks`,
       ),
@@ -169,7 +169,7 @@ export const SUITES: readonly Suite[] = [
     needsRoot: true,
     files: named(
       "test/compat",
-      `earlier-mixed-cluster egress history join-only mixed-routing mixed-tenants publish-from routing-rules
+      `docker-recreate earlier-mixed-cluster egress history join-only mixed-routing mixed-tenants publish-from routing-rules
       secure workload-consul`,
     ),
   },

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
+import { recreate } from "../support/docker-recreate.ts"
 import { until } from "../support/wait.ts"
 import { describeUnless } from "../support/needs.ts"
 
@@ -61,6 +62,12 @@ describeUnless(whyNoDocker())("the life of containers", () => {
     two.run("db", "--network red")
     expect([await ipOf("other"), await ipOf("db")]).toEqual(["10.65.10.6", "10.65.10.4"])
     two.docker("rm -f other")
+  })
+
+  test("a container that Portainer creates again, with a copy of its MAC, gets its address", async () => {
+    recreate(two, "web", "portainer")
+    expect(await ipOf("web")).toBe("10.65.10.3")
+    expect(one.pings("peer", "web")).toBe(true)
   })
 
   test("a prune leaves the networks of another host's stopped container, and of one that has never run", async () => {

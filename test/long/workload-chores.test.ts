@@ -128,6 +128,8 @@ testWithDocker(
         h1: ovl network create green --subnet=10.65.4.0/24
         h1: ovl name add green home.arpa --forward=198.18.9.1
         h2: docker run -d --name=c3 --network=green
+        h2: docker-recreate c1 --as=portainer
+        h2: docker-recreate c3 --as=watchtower
         h2: docker-label-rule
         h2: damage-file docker.json --how=truncated
         h1: ovl network create blue --subnet=10.65.2.0/24

@@ -31,9 +31,9 @@ export function failedStartProblem(
   const refusal = REFUSAL.exec(State.Error)?.[0] ?? (wasDriverDown(container) ? State.Error : null)
   const why = isRemoved ? `its network ${removed} was removed` : refusal
   if (why === null) return null
-  const remedy = isRemoved
-    ? `run \`docker network disconnect -f ${removed} ${Name}\` and connect it to another network`
-    : "remove the cause"
+  // A container refers to its network by id, so it must be connected to the new network of that name.
+  const reconnect = `\`docker network disconnect -f ${removed} ${Name}\` and \`docker network connect ${removed} ${Name}\``
+  const remedy = isRemoved ? `create the network again and run ${reconnect}` : "remove the cause"
   const problem: Problem = {
     code: "container_not_started",
     message: `container ${Name} has a restart policy, but could not start: ${why}`,

@@ -1,4 +1,5 @@
 /** Docker and its containers: docs/reference/docker.md and docs/reference/containers.md. */
+import { type Recreator, recreate } from "../../support/docker-recreate.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
 import {
   canRestartDockerd,
@@ -12,6 +13,7 @@ import {
 import { addWorkload, forget, newLink } from "../life-cycle.ts"
 import {
   containersOn,
+  endpointsOf,
   hasQuorum,
   isContainer,
   isReady,
@@ -173,6 +175,27 @@ const restart: Chore = {
   },
 }
 
+const RECREATORS: Recreator[] = ["portainer", "watchtower"]
+
+/** The successor has the settings that `inspect` has shown, and so asks for its predecessor's MACs. */
+const recreateFromInspect: Chore = {
+  command: "docker-recreate",
+  weight: 4,
+  follows: ["docker run -d"],
+  draw: (random, model, host) => [anyName(random, containersOn(model, host)), `--as=${random.pick(RECREATORS)}`],
+  // The older release refuses the copied MAC.
+  possible: (situation) => !situation.host.isOld && hasReadyDocker(situation) && canStart(situation, "running"),
+  apply(situation) {
+    const container = containerOf(situation)!
+    for (const link of endpointsOf(container)) link.ifname = null
+    stopContainer(situation.model, container)
+    startContainer(situation.model, container)
+  },
+  isAsynchronous: true,
+  perform: async (site, { host, operands, step }) =>
+    recreate(site.docker(host.name)!, operands[0]!, step.value("as") as Recreator),
+}
+
 const remove: Chore = {
   ...onContainer,
   command: "docker rm -f",
@@ -187,4 +210,4 @@ const remove: Chore = {
   },
 }
 
-export const CONTAINER_CHORES = [install, restartEngine, run, stop, start, restart, remove]
+export const CONTAINER_CHORES = [install, restartEngine, run, stop, start, restart, recreateFromInspect, remove]

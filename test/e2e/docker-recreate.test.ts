@@ -1,0 +1,255 @@
+/** Containers that are created again from `inspect`, and the warning about those that cannot start. */
+import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { bareIp } from "../../src/model/addresses/ip.ts"
+import { macOfAddress } from "../../src/model/addresses/mac.ts"
+import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
+import type { StatusView } from "../../src/model/nodes/node.ts"
+import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
+import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
+import { connectWith, createFrom, inspect, recreate, setAside } from "../support/docker-recreate.ts"
+import { describeUnless } from "../support/needs.ts"
+import { reboot } from "../support/reboot.ts"
+import { until } from "../support/wait.ts"
+
+setDefaultTimeout(DOCKER_TEST_MS)
+const NAMES = ["web", "db", "cache", "queue"]
+
+describeUnless(whyNoDocker())("containers that are created again", () => {
+  let lab: DockerLab
+  let one: DockerHost
+  let two: DockerHost
+
+  beforeAll(async () => {
+    lab = await startDockerLab()
+    ;({ one, two } = lab)
+    one.node.ovl("network create red --subnet 10.65.10.0/24 --subnet fd00:65::/64")
+    one.node.ovl("network create blue --subnet 10.65.11.0/24")
+    one.node.ovl("run -d --network red --name peer --ip 10.65.10.200 --ip6 fd00:65::200")
+    for (const host of [one, two]) for (const network of ["red", "blue"]) await host.hasNetwork(network)
+  })
+  afterEach(() => {
+    for (const host of [one, two]) host.removeContainers()
+  })
+  afterAll(() => lab?.close())
+
+  const addressesOf = (name: string, host = two) =>
+    Object.entries(inspect(host, name).NetworkSettings.Networks)
+      .map(([network, each]) => [network, each.IPAddress, each.GlobalIPv6Address, each.MacAddress].join(" "))
+      .sort()
+  const onRed = (name: string) => inspect(two, name).NetworkSettings.Networks.red!
+  const warnings = () => two.node.status().problems.filter(({ code }) => code === "container_not_started")
+  const allRun = () =>
+    until(
+      () => NAMES.every((name) => two.pidOf(name) > 0),
+      () => `all run: ${two.docker("ps -a")} ${JSON.stringify(warnings())}`,
+      DOCKER_TEST_MS / 2,
+    )
+
+  async function run(name: string, options = "--network red"): Promise<void> {
+    two.run(name, options)
+    await two.endpoint(name)
+  }
+
+  async function runRecreated(): Promise<void> {
+    for (const name of NAMES) {
+      await run(name, "--network red --restart always")
+      // One container keeps asking for no MAC, and so can be given the address of another's MAC.
+      if (name !== "db") recreate(two, name, "watchtower")
+      await two.endpoint(name)
+    }
+  }
+
+  /** Checks that each interface has the MAC of its address, and that both families reach the other host. */
+  async function expectConnected(): Promise<void> {
+    for (const name of NAMES) {
+      const { ip, mac } = await two.endpoint(name)
+      expect({
+        name,
+        ip: bareIp(ip!),
+        mac,
+        inside: /ether (\S+)/.exec(two.inside(name, "ip link show eth0").stdout)?.[1],
+        reaches: two.pings(name, "10.65.10.200") && two.pings(name, "fd00:65::200"),
+      }).toEqual({ name, ip: onRed(name).IPAddress, mac: macOfAddress(bareIp(ip!)), inside: mac, reaches: true })
+    }
+  }
+
+  test.each(["portainer", "watchtower"] as const)("by %s have their addresses on all networks", async (program) => {
+    await run("app")
+    two.docker("network connect blue app")
+    await two.endpoint("app.blue")
+    const before = addressesOf("app")
+    for (const _ of ["first", "second"]) {
+      recreate(two, "app", program)
+      expect(addressesOf("app")).toEqual(before)
+    }
+    await until(() => one.node.try("exec peer ping -c1 -W1 app").status === 0, "the other host reaches it by name")
+  })
+
+  test("keep the address and the MAC that the user has chosen", async () => {
+    await run("app", "--network red --ip 10.65.10.90 --mac-address 02:11:22:33:44:55")
+    const before = addressesOf("app")
+    recreate(two, "app", "portainer")
+    expect(addressesOf("app")).toEqual(before)
+    expect(await two.endpoint("app")).toMatchObject({ ip: "10.65.10.90/24", mac: "02:11:22:33:44:55" })
+  })
+
+  test("with the former name of a stopped container get its address", async () => {
+    await run("app")
+    const before = addressesOf("app")
+    two.docker("stop app")
+    two.docker("rename app renamed")
+    await until(() => two.node.ovl("reservation ls -q") === "renamed", "ovl has the new name")
+    await run("app")
+    expect(addressesOf("app")).toEqual(before)
+  })
+
+  test("under another name, or on another host, get the address of their MAC", async () => {
+    await run("app", "--network blue")
+    const former = inspect(two, "app")
+    const before = addressesOf("app")
+    two.docker("rm -f app")
+    createFrom(two, "other", former)
+    two.docker("start other")
+    expect(addressesOf("other")).toEqual(before)
+    two.docker("rm -f other")
+    Object.assign(former.NetworkSettings.Networks.blue!, { NetworkID: "" })
+    createFrom(one, "moved", former)
+    one.docker("start moved")
+    expect(addressesOf("moved", one)).toEqual(before)
+  })
+
+  test("leave the address to their predecessor when Portainer takes the step back", async () => {
+    await run("app")
+    const before = addressesOf("app")
+    const former = setAside(two, "app")
+    createFrom(two, "app", { ...former, Config: { ...former.Config, Cmd: ["missing"] } })
+    expect(two.refusal("start app")).toContain("missing")
+    two.docker("rm app")
+    two.docker("rename app-old app")
+    connectWith(two, "app", "red", former.NetworkSettings.Networks.red!)
+    two.docker("start app")
+    expect(addressesOf("app")).toEqual(before)
+  })
+
+  test("a running container is connected again with its former settings", async () => {
+    await run("app", "--network blue")
+    two.docker("network connect red app")
+    await two.endpoint("app.red")
+    const settings = onRed("app")
+    two.docker("network disconnect red app")
+    connectWith(two, "app", "red", settings)
+    expect(two.pings("app", "10.65.10.200")).toBe(true)
+  })
+
+  test("the MAC of a running container, and that of another address than the chosen one, are refused", async () => {
+    await run("app")
+    const refusal = (options: string) => two.refusal(`run --rm --network red ${options} busybox true`)
+    expect(refusal(`--mac-address ${onRed("app").MacAddress}`)).toContain("in use by app on network red")
+    expect(refusal("--mac-address 02:42:0a:41:0a:c8")).toContain("in use by peer on network red")
+    expect(refusal("--mac-address 02:42:0a:41:0a:63 --ip 10.65.10.98")).toContain("belongs to the address 10.65.10.99")
+    const names = () => one.node.get<EndpointView[]>("endpoints").map(({ name }) => name)
+    expect(names().sort()).toEqual(["app", "peer"])
+  })
+
+  test("start at the same moment, for the first time and again", async () => {
+    await runRecreated()
+    const startTogether = () => two.node.machine.sh(`echo ${NAMES.join(" ")} | xargs -n1 -P0 docker start`)
+    const formers = NAMES.map((name) => inspect(two, name))
+    two.removeContainers()
+    for (const [at, name] of NAMES.entries()) createFrom(two, name, formers[at]!)
+    startTogether()
+    await expectConnected()
+    two.docker(`stop ${NAMES.join(" ")}`)
+    startTogether()
+    await expectConnected()
+  })
+
+  test("run after a restart of Docker, another update, and a reboot", async () => {
+    await runRecreated()
+    await two.stop()
+    await two.start()
+    await allRun()
+    await expectConnected()
+    for (const name of NAMES) recreate(two, name, "portainer")
+    await expectConnected()
+    await two.stop()
+    await reboot(two.node)
+    await two.node.resume()
+    await two.start()
+    await allRun()
+    await expectConnected()
+  })
+
+  test("run on their own addresses after a restart of Docker without a server", async () => {
+    await runRecreated()
+    const before = NAMES.map((name) => addressesOf(name))
+    await until(() => two.node.ovl("metrics").split("\n").includes("ovl_reservations 4"), "all are reserved")
+    await one.node.stop("SIGKILL")
+    try {
+      await two.stop()
+      await two.start()
+      await allRun()
+      expect(NAMES.map((name) => addressesOf(name))).toEqual(before)
+    } finally {
+      await one.node.resume()
+    }
+    await until(() => two.node.status().health === "ok", "the server is back")
+  })
+
+  test("status names a container whose address another host has taken, until the hint is followed", async () => {
+    await run("app", "--network red --restart always --ip 10.65.10.91")
+    await run("once", "--network red --ip 10.65.10.92")
+    two.docker("stop app once")
+    for (const last of [91, 92]) one.node.ovl(`run -d --network red --name at${last} --ip 10.65.10.${last}`)
+    expect(two.succeeds("start once")).toBe(false)
+    await two.stop()
+    await two.start()
+    await until(() => warnings().length > 0, "status warns")
+    expect(warnings()).toMatchObject([
+      {
+        message: expect.stringMatching(/^container app .*10\.65\.10\.91: in use by at91/),
+        hint: "remove the cause, then run `docker start app`",
+      },
+    ])
+    one.node.ovl("rm -f at91 at92")
+    two.docker("start app")
+    await until(() => warnings().length === 0, "the warning ends")
+  })
+
+  test("status names a container whose network was removed, and its hint starts it", async () => {
+    one.node.ovl("network create gone")
+    await two.hasNetwork("gone")
+    await run("app", "--network gone --restart always")
+    two.docker("stop app")
+    one.node.ovl("network rm gone")
+    await until(() => !two.networks().includes("gone"), "the network is gone")
+    await two.stop()
+    await two.start()
+    await until(() => warnings().length > 0, "status warns")
+    const { message, hint } = warnings()[0]!
+    expect(message).toContain("its network gone was removed")
+    one.node.ovl("network create gone")
+    await two.hasNetwork("gone")
+    for (const [, line] of hint!.matchAll(/`docker ([^`]+)`/g)) two.docker(line!)
+    expect((await two.endpoint("app")).network).toBe("gone")
+  })
+
+  test("status shows a refused container to its own tenant alone, until the container is removed", async () => {
+    for (const tenant of ["acme", "other"]) one.node.ovl(`tenant create ${tenant}`)
+    one.node.ovl("--tenant acme network create shop --subnet 10.65.12.0/24")
+    one.node.ovl("--tenant acme run -d --network shop --name holder --ip 10.65.12.9")
+    await two.hasNetwork("shop.acme")
+    const options = "--name app --restart always --network shop.acme --ip 10.65.12.9"
+    expect(two.refusal(`run -d ${options} busybox true`)).toContain("in use by holder")
+    await until(() => two.node.try("status").stdout.includes("tenant acme: container app"), "status warns")
+    const codesFor = (tenant: string) => {
+      const token = one.node.ovl(`token create --access read --tenant ${tenant}`)
+      const { stdout } = two.node.machine.try([...two.node.program, "status", "--json"], { env: { OVL_TOKEN: token } })
+      return (JSON.parse(stdout) as StatusView).problems.map(({ code }) => code)
+    }
+    expect(codesFor("acme")).toContain("container_not_started")
+    expect(codesFor("other")).not.toContain("container_not_started")
+    two.docker("rm app")
+    await until(() => !codesFor("acme").includes("container_not_started"), "the warning ends")
+  })
+})
