@@ -1,12 +1,12 @@
 /** Containers that are created again from `inspect`, and the warning about those that cannot start. */
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { bareIp } from "../../src/model/addresses/ip.ts"
-import { macOfAddress } from "../../src/model/addresses/mac.ts"
+import { linkLocalOf, macOfAddress } from "../../src/model/addresses/mac.ts"
 import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
 import type { StatusView } from "../../src/model/nodes/node.ts"
 import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
-import { connectWith, createFrom, inspect, recreate, setAside } from "../support/docker-recreate.ts"
+import { connectWith, createFrom, inspect, post, recreate, setAside } from "../support/docker-recreate.ts"
 import { describeUnless } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 import { until } from "../support/wait.ts"
@@ -50,6 +50,13 @@ describeUnless(whyNoDocker())("containers that are created again", () => {
     await two.endpoint(name)
   }
 
+  /** Creates a container on `red` by the API, because newer clients refuse `--mac-address` with an older engine. */
+  function createWithMac(name: string, MacAddress: string, IPv4Address?: string): void {
+    const NetworkingConfig = { EndpointsConfig: { red: { MacAddress, IPAMConfig: { IPv4Address } } } }
+    const config = { Image: "busybox", Cmd: ["sleep", "3600"], StopSignal: "KILL", MacAddress }
+    post(two, `/containers/create?name=${name}`, { ...config, HostConfig: { NetworkMode: "red" }, NetworkingConfig })
+  }
+
   async function runRecreated(): Promise<void> {
     for (const name of NAMES) {
       await run(name, "--network red --restart always")
@@ -86,7 +93,9 @@ describeUnless(whyNoDocker())("containers that are created again", () => {
   })
 
   test("keep the address and the MAC that the user has chosen", async () => {
-    await run("app", "--network red --ip 10.65.10.90 --mac-address 02:11:22:33:44:55")
+    createWithMac("app", "02:11:22:33:44:55", "10.65.10.90")
+    two.docker("start app")
+    await two.endpoint("app")
     const before = addressesOf("app")
     recreate(two, "app", "portainer")
     expect(addressesOf("app")).toEqual(before)
@@ -141,12 +150,57 @@ describeUnless(whyNoDocker())("containers that are created again", () => {
     expect(two.pings("app", "10.65.10.200")).toBe(true)
   })
 
+  test("with a copied MAC and a new --ip get the MAC and the link-local address of that address", async () => {
+    await run("app")
+    const { MacAddress } = onRed("app")
+    two.docker("rm -f app")
+    createWithMac("app", MacAddress, "10.65.10.93")
+    two.docker("start app")
+    await two.endpoint("app")
+    const mac = macOfAddress("10.65.10.93")
+    const { stdout } = two.inside("app", "ip addr show eth0")
+    expect(stdout.match(/(?<=ether )\S+|fe80:\S+/g)).toEqual([mac, linkLocalOf(mac)])
+    expect(two.pings("app", "10.65.10.200")).toBe(true)
+    expect(two.pings("app", "fd00:65::200")).toBe(true)
+  })
+
+  test("that have moved to another address start although another host has got the address of their MAC", async () => {
+    await run("app")
+    const { MacAddress, IPAddress } = onRed("app")
+    two.docker("rm -f app")
+    createWithMac("app", MacAddress, "10.65.10.94")
+    two.docker("start app")
+    await two.endpoint("app")
+    one.run("later", `--network red --ip ${IPAddress}`)
+    two.docker("restart app")
+    await two.endpoint("app")
+    expect(two.pings("app", IPAddress)).toBe(true)
+  })
+
+  test("are refused if another host has got their address and MAC, and start when these are free", async () => {
+    await run("app", "--network red --restart always")
+    const former = inspect(two, "app")
+    two.docker("rm -f app")
+    one.run("later", `--network red --ip ${former.NetworkSettings.Networks.red!.IPAddress}`)
+    await one.endpoint("later")
+    createFrom(two, "app", former)
+    // Docker 20.10 ignores the MAC in a network's settings.
+    expect(two.succeeds("start app")).toBe(two.version() < 25)
+    if (two.version() >= 25)
+      await until(() => /MAC \S+ in use by later/.test(warnings()[0]?.message ?? ""), "status names the holder")
+    one.docker("rm -f later")
+    two.docker("start app")
+    expect(two.pings("app", "10.65.10.200")).toBe(true)
+  })
+
   test("the MAC of a running container, and that of another address than the chosen one, are refused", async () => {
     await run("app")
-    const refusal = (options: string) => two.refusal(`run --rm --network red ${options} busybox true`)
-    expect(refusal(`--mac-address ${onRed("app").MacAddress}`)).toContain("in use by app on network red")
-    expect(refusal("--mac-address 02:42:0a:41:0a:c8")).toContain("in use by peer on network red")
-    expect(refusal("--mac-address 02:42:0a:41:0a:63 --ip 10.65.10.98")).toContain("belongs to the address 10.65.10.99")
+    createWithMac("local", onRed("app").MacAddress)
+    createWithMac("remote", macOfAddress("10.65.10.200"))
+    createWithMac("other", macOfAddress("10.65.10.99"), "10.65.10.98")
+    expect(two.refusal("start local")).toContain("in use by app on network red")
+    expect(two.refusal("start remote")).toContain("in use by peer on network red")
+    expect(two.refusal("start other")).toContain("belongs to the address 10.65.10.99")
     const names = () => one.node.get<EndpointView[]>("endpoints").map(({ name }) => name)
     expect(names().sort()).toEqual(["app", "peer"])
   })
@@ -244,7 +298,8 @@ describeUnless(whyNoDocker())("containers that are created again", () => {
     await until(() => two.node.try("status").stdout.includes("tenant acme: container app"), "status warns")
     const codesFor = (tenant: string) => {
       const token = one.node.ovl(`token create --access read --tenant ${tenant}`)
-      const { stdout } = two.node.machine.try([...two.node.program, "status", "--json"], { env: { OVL_TOKEN: token } })
+      const env = { OVL_API_URL: "http://127.0.0.1:8500", OVL_API_TOKEN: token }
+      const { stdout } = two.node.try("status --json", { env })
       return (JSON.parse(stdout) as StatusView).problems.map(({ code }) => code)
     }
     expect(codesFor("acme")).toContain("container_not_started")

@@ -23,7 +23,7 @@ export function inspect(host: DockerHost, name: string): Inspected {
   return container
 }
 
-function post(host: DockerHost, path: string, body: object): void {
+export function post(host: DockerHost, path: string, body: object): void {
   const options = ["-sS", "--fail-with-body", "--unix-socket", "/run/docker.sock", "--json", JSON.stringify(body)]
   host.node.machine.run(["curl", ...options, `http://docker${path}`])
 }

@@ -182,7 +182,6 @@ export class DockerDriver {
     if (Action.startsWith("health_status")) void containers.refresh(Actor.ID).then(() => records.catchUp())
     if (Type === "container" && Action === "destroy") {
       this.#endpoints.leases.removed(Actor.ID)
-      this.#endpoints.macs.removed(Actor.ID)
       this.#c.containerLabels.origins.forget(Actor.ID)
       if (this.#c.secureContainers.forget(({ id }) => id === Actor.ID)) void this.#compare()
     }

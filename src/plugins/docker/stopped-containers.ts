@@ -52,6 +52,7 @@ export class StoppedContainers {
     const stoppedIds = new Set(stopped.map(({ Id }) => Id))
     for (const byId of [this.#warned, this.#failures])
       for (const id of byId.keys()) if (!stoppedIds.has(id)) byId.delete(id)
+    this.#macs.keepRefusals(stoppedIds)
     await this.#finishReconnection()
     for (const { Id, NetworkSettings } of stopped.filter(({ State }) => State === "exited"))
       for (const [name, { NetworkID }] of Object.entries(NetworkSettings.Networks)) {

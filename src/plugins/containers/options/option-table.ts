@@ -152,7 +152,11 @@ const DOCKER_NETWORK = [
 
 const DOCKER_CONTAINER = [
   honoured(["--ip", "--ip6"], "refused if the address is in use", { compose: "ipv4_address, ipv6_address" }),
-  honoured("--mac-address", "refused if the address is in use", { compose: "mac_address" }),
+  honoured(
+    "--mac-address",
+    "refused if the address is in use; [one that ovl gave out](containers.md#containers-that-are-created-again) follows the IP address",
+    { compose: "mac_address" },
+  ),
   honoured(["--network-alias", "--alias"], "resolves on every host", { compose: "aliases" }),
   honoured("--link", "for containers of any host"),
   honoured("--link-local-ip", "other endpoints of the network reach it, from shortly after the container's start", {

@@ -5,14 +5,16 @@
  * normally has the address from which its MAC is derived. If it has another, as after a swap, its interface gets the
  * MAC of that address: neighbours have that pair in their caches, and the copied MAC may be another container's by now.
  */
+import type { FormerAddress } from "../../../agent/reservations/former-addresses.ts"
 import { refusedMacOf } from "../../../base/matched-texts.ts"
 import { macTaken } from "../../../cluster/endpoints/errors.ts"
-import { addressOfMac, linkLocalOf } from "../../../model/addresses/mac.ts"
+import { addressOfMac, linkLocalOf, macOfAddress } from "../../../model/addresses/mac.ts"
 import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
+import { isOfDockerDriver } from "../../../model/endpoints/endpoint-kind.ts"
 import { mark } from "../../../model/kernel/dataplane.ts"
 import type { Operation } from "../../../model/kernel/operation.ts"
 import type { DockerContainer, ListedContainer } from "../docker-api.ts"
-import { type PluginContext, PROGRAM } from "../host.ts"
+import type { PluginContext } from "../host.ts"
 import type { Binding } from "../saved-state.ts"
 
 export class CopiedMacs {
@@ -48,24 +50,27 @@ export class CopiedMacs {
     return true
   }
 
-  removed(containerId: string): void {
-    this.#refused.delete(containerId)
+  /** Forgets the refused MACs of all containers but these. */
+  keepRefusals(containerIds: ReadonlySet<string>): void {
+    for (const id of this.#refused.keys()) if (!containerIds.has(id)) this.#refused.delete(id)
   }
 
   /**
    * Whether a requested MAC is a copy, which the endpoint need not have. `reserved` are the endpoints that hold the
-   * container's addresses. Errors: mac_taken, unless the MAC's holder has only swapped addresses with the container.
+   * container's addresses. Errors: mac_taken, unless a stopped container has lost the MAC by a swap, now or earlier.
    */
   isCopy(networkId: string, mac: string, reserved: readonly EndpointRecord[]): boolean {
     const { former, node } = this.#c
     const entries = former.all.filter((each) => each.networkId === networkId && each.mac === mac)
-    const holder = [...node.clusterState.endpointsOf(networkId)].find((each) => each.mac === mac)
+    const endpoints = [...node.clusterState.endpointsOf(networkId)]
+    const holder = endpoints.find((each) => each.mac === mac)
     if (!holder || reserved.some(({ id }) => id === holder.id)) return entries.length > 0
-    const isSwap =
-      holder.nodeId === node.id &&
-      holder.owner?.program === PROGRAM &&
-      entries.some(({ containerId, addresses }) => addresses.length > 0 && containerId !== holder.owner?.id)
-    if (!isSwap) throw macTaken(mac, node.clusterState.get("networks", networkId), holder.name)
+    const isNeighbour = holder.nodeId === node.id && isOfDockerDriver(holder)
+    const hasSwapped = ({ containerId, addresses: [address] }: FormerAddress) =>
+      address !== undefined &&
+      (isNeighbour || macOfAddress(address) !== mac) &&
+      !endpoints.some(({ owner }) => owner?.id === containerId)
+    if (!entries.some(hasSwapped)) throw macTaken(mac, node.clusterState.get("networks", networkId), holder.name)
     return true
   }
 

@@ -32,8 +32,7 @@ export function inheritanceOf(
   const finalName = name.replace(TEMPORARY_NAME, "")
   const closest = (among: readonly FormerAddress[]) =>
     among.find((each) => each.containerId === Id) ??
-    among.findLast((each) => each.name === finalName) ??
-    among.findLast((each) => each.formerName === finalName)
+    among.findLast((each) => each.name === finalName || each.formerName === finalName)
   const withMac = entries.filter(({ mac }) => mac !== undefined && macs.includes(mac))
   if (withMac.length > 0) return { name, former: closest(withMac) ?? withMac.at(-1) }
   const [ip] = macs.flatMap((mac) => addressOfMac(mac, subnets) ?? [])
