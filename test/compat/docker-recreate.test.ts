@@ -1,4 +1,4 @@
-/** Containers with a copied MAC, which 0.4.0 has refused, after the upgrade of their node. The server is not upgraded. */
+/** Containers with a copied MAC, which 0.5.0 has refused, after the upgrade of their node. The server is not upgraded. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { ovlCommand, TestCluster } from "../support/cluster.ts"
 import { DockerHost, whyNoDocker } from "../support/docker-host.ts"
@@ -10,10 +10,10 @@ import { releasedProgram } from "./released.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 const NO_DOCKER = whyNoDocker()
-const released = NO_DOCKER === null ? releasedProgram("0.4.0") : { missing: NO_DOCKER }
+const released = NO_DOCKER === null ? releasedProgram("0.5.0") : { missing: NO_DOCKER }
 const NAMES = ["web", "db", "cache", "queue"]
 
-describeUnless("missing" in released ? released.missing : null)("containers with a copied MAC and 0.4.0", () => {
+describeUnless("missing" in released ? released.missing : null)("containers with a copied MAC and 0.5.0", () => {
   let cluster: TestCluster
   let host: DockerHost
   beforeAll(async () => {
@@ -51,8 +51,8 @@ describeUnless("missing" in released ? released.missing : null)("containers with
     }
     // Portainer connects the predecessor again with its MAC when the successor was refused.
     const former = setAside(host, "web")
-    await until(() => host.node.ovl("reservation ls -q") === "", "the release has forgotten the address")
     host.docker("rename web-old web")
+    await until(() => host.node.ovl("reservation ls -q") === "", "the release has forgotten the address")
     const settings = former.NetworkSettings.Networks.red!
     connectWith(host, "web", "red", settings)
     expect(host.refusal("start web")).toContain("belongs to the address")

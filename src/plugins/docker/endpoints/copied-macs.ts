@@ -8,6 +8,7 @@
 import type { FormerAddress } from "../../../agent/reservations/former-addresses.ts"
 import { refusedMacOf } from "../../../base/matched-texts.ts"
 import { macTaken } from "../../../cluster/endpoints/errors.ts"
+import { bareIp } from "../../../model/addresses/ip.ts"
 import { addressOfMac, linkLocalOf, macOfAddress } from "../../../model/addresses/mac.ts"
 import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import { isOfDockerDriver } from "../../../model/endpoints/endpoint-kind.ts"
@@ -70,7 +71,11 @@ export class CopiedMacs {
       address !== undefined &&
       (isNeighbour || macOfAddress(address) !== mac) &&
       !endpoints.some(({ owner }) => owner?.id === containerId)
-    if (!entries.some(hasSwapped)) throw macTaken(mac, node.clusterState.get("networks", networkId), holder.name)
+    // The entry of a removed container counts only for a successor that has its address.
+    const mayBeRequester = ({ manager, addresses }: FormerAddress) =>
+      manager !== null || reserved.some((each) => bareIp(each.ip!) === addresses[0])
+    if (!entries.filter(mayBeRequester).some(hasSwapped))
+      throw macTaken(mac, node.clusterState.get("networks", networkId), holder.name)
     return true
   }
 
