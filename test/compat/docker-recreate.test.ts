@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { ovlCommand, TestCluster } from "../support/cluster.ts"
 import { DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../support/docker-lab.ts"
-import { connectWith, inspect, recreate, setAside } from "../support/docker-recreate.ts"
+import { createFrom, inspect, recreate, setAside } from "../support/docker-recreate.ts"
 import { describeUnless } from "../support/needs.ts"
 import { until } from "../support/wait.ts"
 import { releasedProgram } from "./released.ts"
@@ -42,26 +42,29 @@ describeUnless("missing" in released ? released.missing : null)("containers with
     expect(NAMES.filter((name) => !host.pings(name, "10.65.10.2"))).toEqual([])
   }
 
-  test("start by themselves after the upgrade, and after the next restart of Docker", async () => {
+  test("start after the upgrade, and after the next restart of Docker", async () => {
     for (const name of NAMES) {
       host.run(name, "--network red --restart always")
       await host.endpoint(name)
       recreate(host, name, "watchtower")
       await host.endpoint(name)
     }
-    // Portainer connects the predecessor again with its MAC when the successor was refused.
     const former = setAside(host, "web")
-    host.docker("rename web-old web")
+    // A rename makes the daemon compare its records with Docker's containers.
+    host.docker("rename web-old aside")
     await until(() => host.node.ovl("reservation ls -q") === "", "the release has forgotten the address")
-    const settings = former.NetworkSettings.Networks.red!
-    connectWith(host, "web", "red", settings)
+    createFrom(host, "web", former)
     expect(host.refusal("start web")).toContain("belongs to the address")
     await host.stop()
     await host.start()
     host.node.program = ovlCommand()
     await host.node.resume()
+    await until(() => host.node.try("status").stdout.includes("docker start web"), "status names the new container")
+    host.docker("start web")
     await expectAllConnected()
-    expect(inspect(host, "web").NetworkSettings.Networks.red!.IPAddress).toBe(settings.IPAddress)
+    expect(inspect(host, "web").NetworkSettings.Networks.red!.IPAddress).toBe(
+      former.NetworkSettings.Networks.red!.IPAddress,
+    )
     await host.stop()
     await host.start()
     await expectAllConnected()
