@@ -36,6 +36,7 @@ import { localName } from "../model/workloads/workload-name.ts"
 import { removeDnsRedirects } from "../plugins/containers/names/dns-redirects.ts"
 import { removeDockerNetworks } from "../plugins/docker/networks/network-removal.ts"
 import { openedEgressWarnings } from "../plugins/docker/closed-containers.ts"
+import { removePortTranslations } from "../plugins/docker/options/docker-ports.ts"
 
 /**
  * Time for the daemon to exit after SIGTERM, which includes withdrawing its service members, and again after SIGKILL.
@@ -72,6 +73,7 @@ export async function cleanUpHost(options: CleanUpOptions): Promise<void> {
   const killed = await Promise.all(loadRecords(runDir, stateFiles).map((record) => processes.stop(record)))
   for (const { message } of killed.flat()) options.warn(message)
   for (const message of await openedEgressWarnings(stateFiles)) options.warn(message)
+  removePortTranslations(stateFiles)
   const warning = (options.all || options.uninstalls) && (await removeDockerNetworks(stateFiles, "repeat this command"))
   if (warning) options.warn(warning)
   const kernel = new LinuxKernel({ stateFile: kernelStateFile(runDir) })
@@ -100,6 +102,7 @@ export async function cleanUpAfterLeave(
   const stateFiles = StateFiles.readOnly(dataDir)
   try {
     for (const message of await openedEgressWarnings(stateFiles)) options.warn(message)
+    removePortTranslations(stateFiles)
     const warning = await removeDockerNetworks(
       stateFiles,
       "run `ovl down --all`, which ends any workloads and deletes the data that is left",

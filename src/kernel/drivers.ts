@@ -19,6 +19,7 @@ import type { TunnelSenders } from "../model/tunnel/senders.ts"
 import type { DeviceChange, LinkSettings, MergerLimits, ObservedDevice } from "../model/tunnel/wireguard.ts"
 import type { ClientDevice, ClientNamespaceState } from "../model/wireguard/client-namespace.ts"
 import type { ContainerPortsState, ForeignInterface, GatewayBridge } from "../model/kernel/container-ports.ts"
+import type { PortTranslation, SegmentLimit } from "../model/kernel/gateway-bridge.ts"
 
 export interface WireguardDevice {
   readonly name: string
@@ -359,4 +360,11 @@ export interface ContainerPortsDriver {
   installed(): ContainerPortsState | null
   /** Corrects that table, or with null removes it. Returns false if it was as wanted. Errors: guard_refused. */
   ensure(state: ContainerPortsState | null): boolean
+}
+
+/** Each function corrects a table `inet ovl-gwbridge`, or with null removes it, and returns false if it was as wanted. */
+export interface GatewayBridgeDriver {
+  limitSegments: (limit: SegmentLimit | null) => boolean
+  /** Does nothing if the namespace does not exist. */
+  translatePorts: (netns: NamespacePath, translation: PortTranslation | null) => boolean
 }

@@ -35,6 +35,7 @@ import type {
   DaemonNamespaceDriver,
   ClientNamespaceDriver,
   RouterNamespaceDriver,
+  GatewayBridgeDriver,
   GuestDriver,
   RouteDriver,
   ServicesDriver,
@@ -116,6 +117,7 @@ export interface Kernel {
   readonly daemonNamespaces: DaemonNamespaceDriver
   readonly routerNamespaces: RouterNamespaceDriver
   readonly containerPorts: ContainerPortsDriver
+  readonly gatewayBridge: GatewayBridgeDriver
   readonly guests: GuestDriver
   readonly clientNamespaces: ClientNamespaceDriver
   readonly routes: RouteDriver

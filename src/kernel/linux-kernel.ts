@@ -71,6 +71,7 @@ import {
   removeAntiSpoofTable,
   writeAntiSpoofTable,
 } from "./anti-spoof/table.ts"
+import { linuxGatewayBridge } from "./gateway-bridge/linux-gateway-bridge.ts"
 import { linuxContainerPorts } from "./container-ports/linux-container-ports.ts"
 import { servicePortsRefusal } from "./services/ports/probe.ts"
 import { ensureTransit } from "./services/ports/transit.ts"
@@ -156,6 +157,7 @@ export class LinuxKernel implements Kernel {
     remove: removeGuests,
   }
   readonly containerPorts: Kernel["containerPorts"]
+  readonly gatewayBridge: Kernel["gatewayBridge"]
   readonly services: ServicesDriver
   readonly rules: RulesDriver
   readonly fastPath: LinuxFastPath
@@ -203,6 +205,7 @@ export class LinuxKernel implements Kernel {
     this.services = linuxServices(this.tables)
     this.rules = linuxRules(this.tables)
     this.containerPorts = linuxContainerPorts(this.tables)
+    this.gatewayBridge = linuxGatewayBridge(this.tables)
     this.fastPath = new LinuxFastPath(this.tables, (ns) => this.flows.beforeRemoval?.(ns, "fastPath"))
     this.flows = linuxFlows(this.tables, this.fastPath)
     this.edge = new LinuxEdge(this.tables, () => this.flows.beforeRemoval?.(HOST_NAMESPACE, "namespace"))

@@ -18,6 +18,7 @@ import { removeAntiSpoofTable } from "./anti-spoof/table.ts"
 import { deleteMarkedLinks } from "./apply/delete-links.ts"
 import { removeEdgeTable } from "./edge/linux-edge.ts"
 import { removeContainerPorts } from "./container-ports/linux-container-ports.ts"
+import { removeSegmentLimit } from "./gateway-bridge/linux-gateway-bridge.ts"
 import { removeGuests } from "./guests/guest-devices.ts"
 import type { NamespaceSockets } from "./namespace-sockets.ts"
 import type { HiddenNamespace, Inventory } from "./kernel.ts"
@@ -70,7 +71,7 @@ export class OwnedObjects {
     const removed = [...removeGuests(() => true), ...linuxDaemonNamespaces.remove(() => true)]
     for (const name of clientDevices) removeSocket(name)
     if (removeAntiSpoofTable(HOST_NAMESPACE)) removed.push("nf_tables bridge ovl")
-    removed.push(...removeContainerPorts(), ...this.firewall.removeTable())
+    removed.push(...removeContainerPorts(), ...removeSegmentLimit(), ...this.firewall.removeTable())
     for (const { netns } of this.listHiddenNamespaces()) {
       this.removeHidden(netns)
       removed.push(`namespace ${netns}`)

@@ -68,6 +68,8 @@ const NFT_NAT_DNAT = 1
 const NF_NAT_RANGE_PROTO_RANDOM_FULLY = 0x10
 const NFT_EXTHDR_OP_TCPOPT = 1
 const TCPOPT_MSS = 2
+const NFT_RT_TCPMSS = 3
+const NFT_SOCKET_TRANSPARENT = 0
 const NFT_TABLE_F_OWNER = 2
 const NFT_DYNSET_OP_UPDATE = 1
 const NFT_FIB_RESULT_ADDRTYPE = 3
@@ -427,9 +429,25 @@ export function setTrace(): Attribute[] {
   return [immediate(REGISTER_0, [1]), expression("meta", [number(2, META_NFTRACE), number(3, REGISTER_0)])]
 }
 
-export function setMss(mss: number): Attribute[] {
+/** Lowers TCP's MSS option to a number, or to what the routes to both ends of the connection carry. */
+export function setMss(mss: number | "route"): Attribute[] {
+  const ofRoute = [expression("rt", [number(1, REGISTER_0), number(2, NFT_RT_TCPMSS)]), toNetworkOrder(2)]
+  const value = mss === "route" ? ofRoute : [immediate(REGISTER_0, [mss >> 8, mss & 0xff])]
   const option = [bytes(2, Uint8Array.of(TCPOPT_MSS)), number(3, 2), number(4, 2), number(6, NFT_EXTHDR_OP_TCPOPT)]
-  return [immediate(REGISTER_0, [mss >> 8, mss & 0xff]), expression("exthdr", [...option, number(7, REGISTER_0)])]
+  return [...value, expression("exthdr", [...option, number(7, REGISTER_0)])]
+}
+
+/** Puts the number of this many bytes in the first register into network order. */
+export function toNetworkOrder(length: number): Attribute {
+  const registers = [number(1, REGISTER_0), number(2, REGISTER_0)]
+  return expression("byteorder", [...registers, number(3, 1), number(4, length), number(5, length)])
+}
+
+/** Matches a packet that a local socket would take. The expression ends the rule if it finds no socket. */
+export function hasSocket(): Attribute[] {
+  const isTransparent = expression("socket", [number(1, NFT_SOCKET_TRANSPARENT), number(2, REGISTER_0)])
+  // nft(8) can print the expression only with a comparison, so the rule has one that always holds.
+  return [isTransparent, compare(COMPARE.atMost, [1])]
 }
 
 export function dnat(address: Uint8Array | Field, port?: number): Attribute[] {

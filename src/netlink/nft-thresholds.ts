@@ -1,6 +1,6 @@
 /** Expressions of nf_tables that compare a number in host order with a lower bound. */
-import { type Attribute, number } from "./nfnetlink.ts"
-import { COMPARE, compare, expression, type Field, hostOrder, load, REGISTER_0 } from "./nft-rules.ts"
+import type { Attribute } from "./nfnetlink.ts"
+import { COMPARE, compare, type Field, hostOrder, load, REGISTER_0, toNetworkOrder } from "./nft-rules.ts"
 
 const NS_PER_MS = 1_000_000n
 /** The kernel's clock counts nanoseconds in 63 bits, and so ends in the year 2262. */
@@ -20,7 +20,5 @@ export function hasReachedTime(ms: number): Attribute[] {
 
 /** The kernel compares bytes, so the field is put into network order, which `bound` has already. */
 function atLeast(field: Field, bound: Uint8Array): Attribute[] {
-  const sizes = [number(4, bound.length), number(5, bound.length)]
-  const toNetworkOrder = [number(1, REGISTER_0), number(2, REGISTER_0), number(3, 1), ...sizes]
-  return [load(field, REGISTER_0), expression("byteorder", toNetworkOrder), compare(COMPARE.atLeast, bound)]
+  return [load(field, REGISTER_0), toNetworkOrder(bound.length), compare(COMPARE.atLeast, bound)]
 }

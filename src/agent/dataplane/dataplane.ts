@@ -55,6 +55,7 @@ export class DataPlane {
   readonly edge: Edge & LostClosures
   readonly firewall: Pick<Parts["firewall"], "difference">
   readonly containerPorts: Pick<Parts["containerPorts"], "setSandboxes" | "refresh" | "requireClosed" | "release">
+  readonly gatewayBridge: Pick<Parts["gatewayBridge"], "setContainers" | "refresh" | "families">
   readonly routing: Pick<Parts["routing"], "setStarting">
   readonly segments: Pick<Parts["segments"], "follow" | "failure">
   readonly unusable: Pick<Parts["unusable"], "warnings">
@@ -117,6 +118,7 @@ export class DataPlane {
     this.edge = parts.edge
     this.firewall = parts.firewall
     this.containerPorts = parts.containerPorts
+    this.gatewayBridge = parts.gatewayBridge
     this.routing = parts.routing
     this.segments = parts.segments
     this.unusable = parts.unusable

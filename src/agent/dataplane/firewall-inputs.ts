@@ -15,6 +15,7 @@ import { wireguardPorts } from "../../overlay/desired-wireguard.ts"
 import { egressSources, forwardingDevices } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Rules } from "../../overlay/egress-ipv6.ts"
 import type { AgentContext } from "../components.ts"
+import type { GatewayBridge } from "./containers/gateway-bridge.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import type { ServicePorts } from "./services/service-ports.ts"
 
@@ -30,6 +31,7 @@ export interface FirewallNeeds {
 
 export interface FirewallInputsOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel"> {
   egress: EgressBridge
+  gatewayBridge: Pick<GatewayBridge, "families">
   ports: Pick<ServicePorts, "state" | "version" | "transitIds">
   /** The ids of the routes for whose destination the host has had a route of its own. */
   ownRoutes: ReadonlySet<string>
@@ -154,9 +156,9 @@ export class FirewallInputs {
     })
   }
 
-  /** Returns the rules that follow from the cluster state alone. A feature that is not in use has no field. */
+  /** Returns the rules that need no reading of the host. A feature that is not in use has no field. */
   #featureRules(): Partial<FirewallState> {
-    const { clusterState, nodeId, ownRoutes } = this.deps
+    const { clusterState, nodeId, ownRoutes, gatewayBridge } = this.deps
     const dropped = formerOwners(clusterState, nodeId)
     const own = hostMembers(clusterState, nodeId)
     const routers = routerInputs(clusterState, nodeId, ownRoutes)
@@ -166,6 +168,7 @@ export class FirewallInputs {
       ...(routers.length > 0 && { routerInputs: routers }),
       ...(dropped.length > 0 && { formerOwners: dropped }),
       ...(own.length > 0 && { hostMembers: own }),
+      ...(gatewayBridge.families.length > 0 && { hairpin: gatewayBridge.families }),
     }
   }
 

@@ -1,6 +1,7 @@
 /** Creates the parts of the data plane, and lists them in the order in which their hooks are called. */
 import { AntiSpoofing } from "./anti-spoof.ts"
 import { ContainerPorts } from "./containers/container-ports.ts"
+import { GatewayBridge } from "./containers/gateway-bridge.ts"
 import { UnfilteredInterfaces } from "./containers/unfiltered-interfaces.ts"
 import { EdgeFilter } from "./edge/edge-filter.ts"
 import { EgressBridge, type EgressBridgeOptions } from "./egress-bridge.ts"
@@ -51,7 +52,15 @@ export function createParts(context: PartContext & PartsOptions) {
   const links = new LinkRepair({ ...context, egress, edge, ports, rules, services, fastPaths, unusable })
   const secure = new SecureSubnets(context)
   const routing = new WorkloadRouting({ ...context, antiSpoofing })
-  const firewall = new HostFirewall({ ...context, egress, edge, ports, needs: () => links.firewallNeeds })
+  const gatewayBridge = new GatewayBridge(context)
+  const firewall = new HostFirewall({
+    ...context,
+    egress,
+    edge,
+    ports,
+    gatewayBridge,
+    needs: () => links.firewallNeeds,
+  })
   const transits = new Transits({ ...context, ports, firewall })
   const segments = new SegmentLimits({ ...context, ports })
 
@@ -79,12 +88,14 @@ export function createParts(context: PartContext & PartsOptions) {
     transits,
     // This table is attached to the VXLAN devices of networks and transits.
     segments,
+    gatewayBridge,
     // The firewall follows what the others have changed. What it needs before new links, it writes in `prepare`.
     firewall,
   ]
   return {
     inOrder,
     containerPorts,
+    gatewayBridge,
     ports,
     egress,
     edge,

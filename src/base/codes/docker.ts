@@ -70,6 +70,24 @@ export const DOCKER_CODES = {
     causes: "Docker 29 has restarted with live-restore, and the container is on a network with --router.",
     remedy: "Restart the container, or connect it with `--gw-priority=-1`, which leaves the default route alone.",
   },
+  docker_gwbridge_failed: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "Downloads of containers may hang on a narrow uplink, or a published port misses a server on a network's address.",
+    causes:
+      "The kernel refuses the table inet ovl-gwbridge: it lacks nft_socket or nft_nat, or another program owns the table.",
+    remedy: "Run `modprobe -a nft_socket nft_nat`, or let the server listen on 0.0.0.0. ovl tries again by itself.",
+  },
+  docker_ipv6_proxied: {
+    kinds: [],
+    problem: "warning",
+    means:
+      "A container on a network with IPv6 sees all IPv6 clients of its published ports as the address of docker_gwbridge.",
+    causes: "Docker creates docker_gwbridge without IPv6, and passes such clients through its proxy.",
+    remedy:
+      "Stop the containers, and run `docker network rm docker_gwbridge` and `docker network create --ipv6 --subnet fd00:d0c::/64 -o com.docker.network.bridge.name=docker_gwbridge -o com.docker.network.bridge.enable_icc=false docker_gwbridge`. Servers must then listen on IPv6, and Docker before 27 needs ip6tables.",
+  },
   docker_gwbridge_overlap: {
     kinds: [],
     problem: "warning",

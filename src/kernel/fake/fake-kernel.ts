@@ -65,6 +65,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   readonly clientNamespaces = fakeClientNamespaces(this.host)
   readonly routerNamespaces = fakeRouterNamespaces()
   readonly containerPorts = new FakeContainerPorts()
+  readonly gatewayBridge: Kernel["gatewayBridge"] = { limitSegments: () => false, translatePorts: () => false }
   readonly guests = fakeGuests(this.host)
   readonly services = new FakeServices(this.host)
   readonly edge = new FakeEdge()

@@ -12,6 +12,7 @@ import {
 import type { Problem } from "../../model/nodes/node.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
 import { BackendChoice, legacyPlace, ownTables, PLACES, sharedTables } from "./backends.ts"
+import { DOCKER_CHAIN, withHairpin } from "./hairpin.ts"
 import {
   chainText,
   compareTable,
@@ -176,11 +177,12 @@ export class HostRules {
 
   /**
    * Returns the families to compare. IPv6 is included only if a VTEP, the egress bridge or an endpoint of the host has
-   * an IPv6 address, if WireGuard clients use IPv6, or if ovl has written IPv6 rules before.
+   * an IPv6 address, if WireGuard clients or `docker_gwbridge` use IPv6, or if ovl has written IPv6 rules before.
    */
   private familiesOf(state: FirewallState): Family[] {
     const addresses = [...(state.vxlan?.members ?? []), ...(state.hostMembers ?? []).flatMap((each) => each.addresses)]
-    const wantsIpv6 = state.wireguard?.ipv6 || addresses.some((address) => address.includes(":"))
+    const wantsIpv6 =
+      state.wireguard?.ipv6 || state.hairpin?.includes(6) || addresses.some((address) => address.includes(":"))
     return wantsIpv6 || state.egress?.ipv6 || this.saved.read().ipv6Rules ? [4, 6] : [4]
   }
 
@@ -210,6 +212,8 @@ export class HostRules {
     const written = this.saved.read().rules
     const usable = this.matchesVnis || backend.isNative ? state : withoutVnis(state)
     const wanted = wantedTables(usable, family, hasDockerUser, hasPortMap)
+    if (state.hairpin?.includes(family) && installed.get("filter")?.otherChains.has(DOCKER_CHAIN))
+      wanted.filter = withHairpin(wanted.filter, family)
     const changes = new Map(
       TABLES.map((table) => {
         const isAsWritten = (ruleKey: string, text: string, fingerprints: readonly string[]) =>
@@ -393,8 +397,8 @@ export class HostRules {
   }
 }
 
-function wantsNoRules({ vxlan, egress, tunnel, hostMembers, wireguard }: FirewallState): boolean {
-  return vxlan === null && egress === null && !tunnel && !hostMembers?.length && !wireguard
+function wantsNoRules({ vxlan, egress, tunnel, hostMembers, wireguard, hairpin }: FirewallState): boolean {
+  return vxlan === null && egress === null && !tunnel && !hostMembers?.length && !wireguard && !hairpin
 }
 
 function withoutVnis(state: FirewallState): FirewallState {

@@ -10,7 +10,6 @@ import type { ServicePortState, ServicePortsState } from "../../model/services/p
 import { PAIR_RANGES } from "../../model/services/transit.ts"
 import { addr, link, type NetlinkSocket } from "../../netlink/index.ts"
 import { endConnections } from "../services/end-connections.ts"
-import { applyDockerException, DOCKER_EXCEPTION, dockerExceptionMatches } from "../services/ports/docker-exception.ts"
 import { staleServicePortConnections } from "../services/ports/stale-connections.ts"
 import { ServicePortsTable } from "../services/ports/table.ts"
 import { addMissingRules, applyRuleChanges, deleteSurplusRules, hasRuleChanges } from "../routing/host-routing-rules.ts"
@@ -22,6 +21,7 @@ import {
   staleConnections,
   untranslatedConnections,
 } from "./conntrack.ts"
+import { applyDockerExceptions, DOCKER_EXCEPTION, dockerExceptionsMatch } from "./docker-exceptions.ts"
 import { HostRules } from "./host-rules.ts"
 import { HostTable } from "./host-table.ts"
 import type { InstalledJump } from "./installed-rules.ts"
@@ -68,7 +68,7 @@ export class LinuxFirewall {
         difference.push("nf_tables: the table inet ovl is missing or has other rules")
       if (!this.servicePorts.matches(state.servicePorts))
         difference.push("nf_tables: the table inet ovl-ingress differs")
-      if (!dockerExceptionMatches(state.servicePorts !== undefined)) difference.push(`${DOCKER_EXCEPTION} differs`)
+      if (!dockerExceptionsMatch(state)) difference.push(`${DOCKER_EXCEPTION} differs`)
       if (difference.length === 0) remember()
     }
     if (hasRuleChanges(compareReplyRoutes(this.host, state)))
@@ -96,7 +96,7 @@ export class LinuxFirewall {
     const changedServicePorts = yield* this.applyServicePorts(state.servicePorts)
     // A routing rule must stay as long as the table sets its mark.
     deleteSurplusRules(this.host, routingRules)
-    const changedDocker = applyDockerException(state.servicePorts !== undefined)
+    const changedDocker = applyDockerExceptions(state)
     if (!wrote && !changedTable && !fellBack && !changedServicePorts && !changedDocker)
       return hasRuleChanges(routingRules)
     this.onWritten()
@@ -151,14 +151,14 @@ export class LinuxFirewall {
   }
 
   /**
-   * Removes the tables `inet ovl` and `inet ovl-ingress`, ovl's rule in Docker's table, and the routing rules for
+   * Removes the tables `inet ovl` and `inet ovl-ingress`, ovl's rules in Docker's table, and the routing rules for
    * replies. Returns a line for each object.
    */
   removeTable(): string[] {
     return [
       ...(this.table.apply({ egress: null }) ? ["nf_tables inet ovl"] : []),
       ...(runBlocking(this.applyServicePorts(undefined)) ? ["nf_tables inet ovl-ingress"] : []),
-      ...(applyDockerException(false) ? [DOCKER_EXCEPTION] : []),
+      ...(applyDockerExceptions({}) ? [DOCKER_EXCEPTION] : []),
       ...(applyRuleChanges(this.host, compareReplyRoutes(this.host, { egress: null })) ? ["ip rules"] : []),
     ]
   }

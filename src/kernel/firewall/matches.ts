@@ -19,6 +19,7 @@ import {
   type Field,
   hasAddressType,
   hasBits,
+  hasSocket,
   hostOrder,
   inRange,
   inSet,
@@ -82,7 +83,8 @@ export const daddr = (addresses: string) => address("daddr", "-d", addresses)
 /** Matches the destination of the connection's first packet, before NAT. */
 export function originalDaddr(addresses: string): Match {
   const { text, netlink, network } = address("daddr", "", addresses, { ct: `daddr${familyOf(addresses)}` })
-  return { text: [`ct original ${text[0]}`, addresses], netlink, network }
+  const iptables: Match["iptables"] = ["-m conntrack", `--ctorigdst ${addresses}`]
+  return { text: [`ct original ${text[0]}`, addresses], iptables, netlink, network }
 }
 
 /** Matches the source of the connection's first packet before NAT, or the source of its replies. */
@@ -357,6 +359,9 @@ export const FROM_THIS_HOST: Match = {
   text: ["fib saddr type", "local"],
   netlink: (not) => hasAddressType("saddr", "local", not),
 }
+
+/** Matches a packet that a local socket would take. It cannot be negated. */
+export const HAS_SOCKET: Match = { text: ["socket", "exists"], netlink: hasSocket }
 
 export const BRIDGES_SET = "OVL-BRIDGES"
 const BRIDGES_TIMEOUT_MS = 600_000

@@ -173,6 +173,11 @@ export function clampMss(bytes: number): Action {
   return { text: `tcp option maxseg size set ${bytes}`, netlink: () => nft.setMss(bytes) }
 }
 
+export const CLAMP_MSS_TO_ROUTE: Action = {
+  text: "tcp option maxseg size set rt mtu",
+  netlink: () => nft.setMss("route"),
+}
+
 export function setMark(mark: number): Action {
   return { text: `meta mark set ${mark}`, netlink: () => nft.setMark(mark) }
 }

@@ -371,6 +371,6 @@ function forwardRules({ subnet, vxlanPort, published, hasTransit }: EgressRules)
   ]
 }
 
-function hook(chain: string, target: string, at: Hook["at"], matches: readonly Match[] = []): Hook {
+export function hook(chain: string, target: string, at: Hook["at"], matches: readonly Match[] = []): Hook {
   return { chain, target, rule: rule(matches, jump(target), "overlay networks"), at }
 }

@@ -1,4 +1,5 @@
 /** The desired state of the host's firewall and of the anti-spoofing rules. `kernel/` turns it into rules. */
+import type { Family } from "../addresses/ip.ts"
 import type { ExposedPort } from "../endpoints/host-device.ts"
 import { ANY_IPV6, IPV6_LOOPBACK, isIpv6Only, type PortMapping } from "../ports/port-mapping.ts"
 import type { ServicePortsState } from "../services/ports.ts"
@@ -188,6 +189,8 @@ export interface FirewallState {
   routerInputs?: readonly RouterInput[]
   /** The published ports of services. They need `vxlan` and `egress`. Default: none. */
   servicePorts?: ServicePortsState
+  /** The families in which containers on `docker_gwbridge` may use each other's published ports. Default: none. */
+  hairpin?: readonly Family[]
   egress: {
     /** The subnet of the egress bridge, such as `172.18.0.0/16`. */
     subnet: string

@@ -90,7 +90,12 @@ const containerSchema = z.object({
   }),
   Config: configSchema,
   HostConfig: z.object({ RestartPolicy: z.object({ Name: z.string() }), Dns: z.array(z.string()).nullish() }),
-  NetworkSettings: z.object({ SandboxKey: z.string(), Networks: attachmentsSchema }),
+  NetworkSettings: z.object({
+    SandboxKey: z.string(),
+    Networks: attachmentsSchema,
+    /** The host's addresses for each exposed port, such as `80/tcp`. An unpublished port has none. */
+    Ports: z.record(z.string(), z.array(z.object({ HostIp: z.string() })).nullable()).nullish(),
+  }),
 })
 export type DockerContainer = z.infer<typeof containerSchema>
 

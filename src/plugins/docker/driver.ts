@@ -30,6 +30,7 @@ import { NetworkMirror } from "./networks/network-mirror.ts"
 import { ContainerRoutes } from "./options/container-routes.ts"
 import { ContainerEgress } from "./options/container-egress.ts"
 import { ContainerOptions } from "./options/container-options.ts"
+import { DockerPorts } from "./options/docker-ports.ts"
 import { PausedContainers } from "./paused-containers.ts"
 import { CONSTANT_CALLS, type PluginCalls } from "./plugin-socket.ts"
 import { StoppedContainers } from "./stopped-containers.ts"
@@ -55,6 +56,7 @@ export class DockerDriver {
   readonly #egress: ContainerEgress
   readonly #routes: ContainerRoutes
   readonly #options: ContainerOptions
+  readonly #ports: DockerPorts
   readonly #refusal: ApiRefusal
   readonly #timer = new Timer(systemClock, () => this.#tick())
   readonly #unsubscribe: () => void
@@ -81,6 +83,7 @@ export class DockerDriver {
     this.#egress = new ContainerEgress(context)
     this.#routes = new ContainerRoutes(context)
     this.#options = new ContainerOptions(context)
+    this.#ports = new DockerPorts(context, this.#endpoints.resolvers.containers)
     this.#refusal = new ApiRefusal(context.log)
     this.calls = {
       ...CONSTANT_CALLS,
@@ -90,6 +93,7 @@ export class DockerDriver {
         egress: this.#egress,
         routes: this.#routes,
         options: this.#options,
+        ports: this.#ports,
       }),
     }
     this.#timer.repeat(UNSETTLED_INTERVAL_MS)
@@ -123,6 +127,7 @@ export class DockerDriver {
       ...this.#endpoints.resolvers.problems(),
       ...this.#egress.problems(),
       ...this.#options.problems(),
+      ...this.#ports.problems(),
     ]
   }
 
@@ -145,7 +150,7 @@ export class DockerDriver {
     this.#mirror.refused.dockerChanged()
     this.#endpoints.leases.forgetCreated()
     void this.#compare()
-    void this.#endpoints.resolvers.containers.load()
+    void Promise.all([this.#endpoints.resolvers.containers.load(), this.#c.usable]).then(() => this.#ports.update())
     this.#paused
       .load(() => this.#c.api.containers())
       .catch((error) => this.#c.log.warn("cannot list Docker's paused containers", { why: messageOf(error) }))
@@ -204,7 +209,9 @@ export class DockerDriver {
   /** A network of another driver gives a container a new way out, without a call of this driver. */
   #reconnected(id: string): void {
     const { containers } = this.#endpoints.resolvers
-    this.#c.dataplane.containerPorts.refresh(containers.find(id)?.NetworkSettings.SandboxKey)
+    const sandbox = containers.find(id)?.NetworkSettings.SandboxKey
+    this.#c.dataplane.containerPorts.refresh(sandbox)
+    if (sandbox) this.#c.dataplane.gatewayBridge.refresh(sandbox)
     void containers.refresh(id)
   }
 
@@ -278,6 +285,7 @@ export class DockerDriver {
     this.#endpoints.leases.compare(networks, containers, entries)
     await this.#endpoints.compare(networks, listedAt)
     this.#egress.compare()
+    this.#ports.update()
     await this.#options.compare()
     this.#overlaps = gwbridgeOverlaps(node.clusterState.networks.values(), kernel.hostFacts())
     this.#containers = containers

@@ -31,7 +31,10 @@ export interface PluginHost {
   contact: Pick<LeaderContact, "isUp" | "isOutage">
   events: Events
   tunnel: NodeApi["tunnel"]
-  dataplane: Pick<DataPlane, "containerPorts" | "edge" | "presence" | "egress" | "routing" | "ipv6Egress" | "settled">
+  dataplane: Pick<
+    DataPlane,
+    "containerPorts" | "gatewayBridge" | "edge" | "presence" | "egress" | "routing" | "ipv6Egress" | "settled"
+  >
   secureContainers: Pick<SecureContainers, "of" | "forget" | "isDamaged">
   kernel: Pick<
     Kernel,

@@ -19,6 +19,7 @@ import type { NetworkMirror } from "./networks/network-mirror.ts"
 import type { ContainerEgress } from "./options/container-egress.ts"
 import type { ContainerRoutes } from "./options/container-routes.ts"
 import type { ContainerOptions } from "./options/container-options.ts"
+import { type DockerPorts, portMapSchema } from "./options/docker-ports.ts"
 
 /** Route type of libnetwork: the destination is on the link. */
 const CONNECTED_ROUTE = 1
@@ -51,10 +52,9 @@ const endpointCreationSchema = endpointSchema.extend({
     .nullish(),
 })
 const PORTS_OPTION = "com.docker.network.portmap"
-const connectivitySchema = networkSchema.extend({
-  Options: z.object({ [PORTS_OPTION]: z.array(z.unknown()).nullish() }).nullish(),
-})
-const joinSchema = endpointSchema.extend({ SandboxKey: z.string() })
+const portOptionsSchema = z.object({ [PORTS_OPTION]: portMapSchema }).nullish()
+const connectivitySchema = networkSchema.extend({ Options: portOptionsSchema })
+const joinSchema = endpointSchema.extend({ SandboxKey: z.string(), Options: portOptionsSchema })
 
 export function networkCalls(mirror: NetworkMirror): PluginCalls {
   return {
@@ -88,11 +88,18 @@ function newNetwork({ NetworkID, Options, IPv4Data, IPv6Data }: z.infer<typeof c
   }
 }
 
+interface ContainerFeatures {
+  egress: ContainerEgress
+  routes: ContainerRoutes
+  options: ContainerOptions
+  ports: DockerPorts
+}
+
 export function endpointCalls(
   { node, state, usable, kernel }: PluginContext,
   mirror: NetworkMirror,
   endpoints: ContainerEndpoints,
-  { egress, routes, options }: { egress: ContainerEgress; routes: ContainerRoutes; options: ContainerOptions },
+  { egress, routes, options, ports }: ContainerFeatures,
 ): PluginCalls {
   return {
     "NetworkDriver.GetCapabilities": () => {
@@ -117,9 +124,10 @@ export function endpointCalls(
       return {}
     },
     "NetworkDriver.Join": async (params) => {
-      const { EndpointID, SandboxKey } = joinSchema.parse(params)
+      const { EndpointID, SandboxKey, Options } = joinSchema.parse(params)
       const endpoint = endpoints.join(EndpointID, SandboxKey)
       routes.joined(endpoint.id, SandboxKey)
+      ports.joined(SandboxKey, Options?.[PORTS_OPTION])
       await egress.joined(SandboxKey)
       void options.joined(EndpointID)
       const network = node.clusterState.get("networks", endpoint.networkId)
@@ -150,6 +158,7 @@ export function endpointCalls(
       const { EndpointID } = endpointSchema.parse(params)
       const sandbox = state.bindings.get(EndpointID)?.sandbox
       await endpoints.leave(EndpointID).finally(() => sandbox && egress.left(sandbox))
+      ports.update()
       return {}
     },
   }

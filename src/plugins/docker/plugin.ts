@@ -14,6 +14,7 @@ import { DockerApi, isPodmanError } from "./docker-api.ts"
 import { DockerDriver } from "./driver.ts"
 import type { PluginContext, PluginHost } from "./host.ts"
 import { removeDockerNetworks } from "./networks/network-removal.ts"
+import { removePortTranslations } from "./options/docker-ports.ts"
 import { PLUGIN_SOCKET, servePlugin } from "./plugin-socket.ts"
 import { SavedState } from "./saved-state.ts"
 
@@ -40,6 +41,7 @@ export interface DockerPlugin {
 export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
   const { socket, stateFiles, log } = options
   if (socket === null) {
+    removePortTranslations(stateFiles)
     const removed = removeDockerNetworks(stateFiles, "restart ovl").then(
       (warning) => (warning === null ? undefined : log.warn(warning)),
       (error) => log.warn("cannot remove the networks from Docker", { why: messageOf(error) }),

@@ -184,6 +184,7 @@ export class ContainerEndpoints {
   starting(sandbox: string): void {
     for (const binding of this.#c.state.bindings.values()) if (binding.sandbox === sandbox) this.macs.replace(binding)
     this.#c.dataplane.containerPorts.refresh(sandbox)
+    this.#c.dataplane.gatewayBridge.refresh(sandbox)
     this.resolvers.updateGuards()
   }
 
