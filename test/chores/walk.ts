@@ -4,6 +4,7 @@ import { type Check, differences, type Problem } from "./checks/check.ts"
 import { docker } from "./checks/docker.ts"
 import { egressNames } from "./checks/egress-names.ts"
 import { endedAccess } from "./checks/ended-access.ts"
+import { gatewayBridge } from "./checks/gateway-bridge.ts"
 import { health, leader, lostNetworks, warnings } from "./checks/health.ts"
 import { clients } from "./checks/clients.ts"
 import { hostMembers } from "./checks/host-members.ts"
@@ -49,6 +50,7 @@ const CHECKS: Check[] = [
   routes,
   fastPaths,
   packets,
+  gatewayBridge,
   services,
   hostMembers,
   clients,

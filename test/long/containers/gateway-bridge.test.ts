@@ -56,7 +56,7 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("the interface on 
 
   test("running containers are mended by an upgrade", async () => {
     await startShop(NO_PROXY, (node) => {
-      node.program = [requireRelease("0.4.0")]
+      node.program = [requireRelease("0.5.0")]
     })
     await lab.docker.endpoint("web")
     expect(mended()).toEqual({ ownName: false, neighbour: false, segments: false })
@@ -225,6 +225,8 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("the interface on 
     await startShop()
     await lab.createNetwork("tiny", "--mtu 576")
     lab.docker.run("tiny", "--network tiny")
+    // A swarm's tasks write to /var/lib/docker, whatever the data directory is.
+    lab.node.machine.run("mount -t tmpfs lib /var/lib")
     lab.docker.docker(
       `swarm init --advertise-addr ${lab.node.address} --data-path-port 4790 --default-addr-pool 10.200.0.0/16`,
     )

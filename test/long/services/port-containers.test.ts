@@ -52,6 +52,7 @@ describeUnless(whyNoDocker(), notInstalled("python3"))("Docker", () => {
           machine.run("nft -f -", { input: ["ip", "ip6"].map((each) => `${dockerTable(each)}\n`).join("") })
         const rules = () => machine.run("nft --stateless list table ip docker-bridges")
         startDocker()
+        await until(() => rules().includes("port of a neighbour"), "ovl has added its rule for containers")
         const before = rules()
         busy.ovl(CREATE)
         expect(ask(outside, busy.address, 8080)).toBe(`web ${OUTSIDE} 1`)
