@@ -62,7 +62,7 @@ export const NOT_RUN: Excused[] = [
 ]
 
 /** Codes whose remedy names a removal, while no hint in the source does. */
-export const ONLY_EXPLAINED = ["store_replaced"]
+export const ONLY_EXPLAINED = ["docker_ipv6_proxied", "store_replaced"]
 
 /** Texts that name a removal, and do not advise it for a problem. */
 export const NO_ADVICE: Excused[] = [
