@@ -146,6 +146,23 @@ describeUnless(whyNoDocker())("Docker's options", () => {
     host.docker("rm -f one")
   })
 
+  test("a neighbour learns at once that an address has got a MAC of its own, and that it has lost it", async () => {
+    const address = "10.65.30.77"
+    const cached = () => /lladdr (\S+)/.exec(host.inside("watcher", `ip neigh show ${address}`).stdout)?.[1]
+    host.run("watcher", "--network inner")
+    host.run("changing", `--network inner --ip ${address}`)
+    expect(host.pings("watcher", address)).toBe(true)
+    for (const [option, mac] of [
+      ["--mac-address 02:77:00:00:00:01", "02:77:00:00:00:01"],
+      ["", "02:42:0a:41:1e:4d"],
+    ]) {
+      host.docker("rm -f changing")
+      host.run("changing", `--network inner --ip ${address} ${option}`)
+      await until(() => cached() === mac, `the neighbour has the MAC ${mac}`)
+    }
+    host.docker("rm -f watcher changing")
+  })
+
   test("ignored options are reported over a restart, and end with their container or network", async () => {
     const options = "-o com.docker.network.bridge.name=br7 -o com.docker.network.container_iface_prefix=net"
     host.docker(`network create --config-only --subnet 10.65.40.0/24 ${options} template`)

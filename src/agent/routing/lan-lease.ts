@@ -5,17 +5,15 @@
  */
 import type { Clock } from "../../base/clock.ts"
 import type { FrameListener, PacketSockets } from "../../kernel/kernel.ts"
-import { bareIp, familyOf, ipBytes } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { LAN_LEASE_MS } from "../../model/routing/router-namespace.ts"
+import { BROADCAST, gratuitousArp } from "../../packets/arp.ts"
 import { concat, ETHERTYPE, macBytes, sameBytes, uint16 } from "../../packets/fields.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
 import { all, hasMac, match, not, OUTGOING } from "../../packets/filter/condition.ts"
 
-const BROADCAST = macBytes("ff:ff:ff:ff:ff:ff")
-/** The start of an ARP request: Ethernet, IPv4, their address lengths, and the opcode "request" (RFC 826). */
-const ARP_REQUEST = [0, 1, 8, 0, 6, 4, 0, 1]
 const ETHERTYPE_AT = 12
 const ARP_FRAME_BYTES = 42
 const TRAILER_MARK = Buffer.from("ovl:")
@@ -104,9 +102,8 @@ export class LanLease {
  * too.
  */
 function announcementOf({ mac, ip, created }: EndpointRecord): Uint8Array {
-  const address = ipBytes(familyOf(ip!) === 4 ? bareIp(ip!) : "0.0.0.0")
+  const address = familyOf(ip!) === 4 ? bareIp(ip!) : "0.0.0.0"
   const time = Buffer.alloc(TIME_BYTES)
   time.writeUIntBE(Date.parse(created), 0, TIME_BYTES)
-  const arp = concat(ARP_REQUEST, macBytes(mac), address, macBytes("00:00:00:00:00:00"), address)
-  return concat(BROADCAST, macBytes(mac), uint16(ETHERTYPE.arp), arp, TRAILER_MARK, time)
+  return concat(gratuitousArp(mac, address), TRAILER_MARK, time)
 }

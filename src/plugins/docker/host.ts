@@ -45,6 +45,7 @@ export interface PluginHost {
     | "observeInterface"
     | "observeMarked"
     | "observeWorkload"
+    | "sockets"
     | "tunnel"
   >
   names: Pick<NameServers, "answerIfKnown" | "answerOwnName" | "catchingUp" | "relay">

@@ -17,6 +17,7 @@ import type { Binding } from "../saved-state.ts"
 import { AddressLeases } from "./address-leases.ts"
 import { ContainerRecords } from "./container-records.ts"
 import { CopiedMacs } from "./copied-macs.ts"
+import { MacAnnouncements } from "./mac-announcements.ts"
 import { assert } from "../../../base/assert.ts"
 
 /** An endpoint that Docker does not show for this long is freed. Docker shows a new endpoint after CreateEndpoint. */
@@ -48,6 +49,7 @@ export class ContainerEndpoints {
   readonly resolvers: ContainerResolvers
   readonly records: ContainerRecords
   readonly #c: PluginContext
+  readonly #announcements: MacAnnouncements
   /** Ids of dual-stack endpoints whose IPv6 address Docker requests next, by network. */
   readonly #awaitingIpv6 = new Map<string, string>()
   /** Since when Docker has not shown an endpoint, by id, on the monotonic clock. */
@@ -61,6 +63,7 @@ export class ContainerEndpoints {
     this.leases = new AddressLeases(context, this.macs)
     this.resolvers = new ContainerResolvers(context)
     this.records = new ContainerRecords(context, this.leases, this.macs, this.resolvers.containers)
+    this.#announcements = new MacAnnouncements(context.kernel)
     this.#announceSandboxes()
     void context.usable.then(() => {
       this.#inherited = new Set(this.#own().map(({ id }) => id))
@@ -149,6 +152,7 @@ export class ContainerEndpoints {
     // The next daemon must find a closed container, even if this one is killed before the record has its namespace.
     if (network?.closedEgress) this.#c.state.flush()
     if (network?.closed || network?.closedEgress) this.resolvers.joinedClosedNetwork(sandbox, endpoint.id)
+    this.#announcements.joined(endpoint)
     void this.records.record(dockerEndpoint, null)
     return endpoint
   }
@@ -207,6 +211,7 @@ export class ContainerEndpoints {
     const endpoint = this.#endpointOf(dockerEndpoint)
     this.#unbind(dockerEndpoint)
     if (!endpoint) return
+    this.#announcements.removed(endpoint)
     await this.#detach([endpoint])
     void this.leases.ended(endpoint)
   }

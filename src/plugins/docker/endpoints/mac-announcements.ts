@@ -1,0 +1,51 @@
+/**
+ * Announces an address whose MAC may have changed, so that the containers of this host correct their ARP caches. Docker
+ * 28 does that on a bridge network. For the address of an IPAM plugin, its announcement names 0.0.0.0.
+ *
+ * The default MAC follows from the address, so only `--mac-address` changes a pair.
+ */
+import { tryOr } from "../../../base/errors.ts"
+import { bareIp, familyOf } from "../../../model/addresses/ip.ts"
+import { macOfAddress } from "../../../model/addresses/mac.ts"
+import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
+import { BRIDGE_NAME, hiddenNamespace } from "../../../model/kernel/dataplane.ts"
+import { gratuitousArp } from "../../../packets/arp.ts"
+import { compileFilter } from "../../../packets/filter/compile.ts"
+import type { PluginContext } from "../host.ts"
+
+const REMEMBERED_ADDRESSES_MAX = 1_024
+const BUFFER_BYTES = 4_096
+
+export class MacAnnouncements {
+  /** The addresses whose last endpoint had a MAC of its own, as `<network id>/<address>`, the oldest first. */
+  readonly #changed = new Set<string>()
+
+  constructor(private readonly kernel: Pick<PluginContext["kernel"], "sockets">) {}
+
+  /** A failure is ignored, because the caches also expire. */
+  joined(endpoint: EndpointRecord): void {
+    const { networkId, ip, mac } = endpoint
+    if (!this.#changed.delete(`${networkId}/${ip}`) && !hasOwnMac(endpoint)) return
+    tryOr(null, () => {
+      const socket = this.kernel.sockets.listenFrames({
+        ns: hiddenNamespace(networkId),
+        device: BRIDGE_NAME,
+        filter: compileFilter(null, 0),
+        bufferBytes: BUFFER_BYTES,
+        onFrame() {},
+        onFailed() {},
+      })
+      socket.send(gratuitousArp(mac, bareIp(ip!)))
+      socket.close()
+    })
+  }
+
+  removed(endpoint: EndpointRecord): void {
+    if (hasOwnMac(endpoint)) this.#changed.add(`${endpoint.networkId}/${endpoint.ip}`)
+    if (this.#changed.size > REMEMBERED_ADDRESSES_MAX) this.#changed.delete(this.#changed.values().next().value!)
+  }
+}
+
+function hasOwnMac({ ip, mac }: EndpointRecord): boolean {
+  return ip !== null && familyOf(ip) === 4 && mac !== macOfAddress(bareIp(ip))
+}
