@@ -128,6 +128,11 @@ describe("replicas", () => {
     expect(numbers(world.ask("10.65.10.2", "web"))).toBe("53")
   })
 
+  test("a container whose alias differs from its name only in case is answered once", () => {
+    const world = worldOf(replica(3, { workload: "Web", owner: { program: "docker" } }))
+    expect(numbers(world.ask("10.65.10.2", "web"))).toBe("3")
+  })
+
   test("only Podman's containers resolve names below dns.podman", () => {
     const world = worldOf(replica(3))
     expect(numbers(world.ask("10.65.10.9", "web.dns.podman"))).toBe("3")

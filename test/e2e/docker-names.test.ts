@@ -136,6 +136,43 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
     await becomes("first", [FIRST])
   })
 
+  test("an address of another host has one name, as from Docker's own resolver", async () => {
+    const reverse = `${FIRST.split(".").reverse().join(".")}.in-addr.arpa`
+    const answer = await ask(two.node.machine.file(netns), RESOLVER, reverse, "PTR")
+    expect(answer.match(/(?<= PTR )[^;]+/g)).toEqual(["first.shared"])
+  })
+
+  test("a container's first command finds its plain address in /etc/hosts, where a disconnect leaves none", async () => {
+    const ownLines = (text: string) => text.match(/^\S+(?=\s+box$)/gm)
+    const first = two.docker("run --rm --network shared --ip 10.65.10.40 --hostname box busybox busybox cat /etc/hosts")
+    two.run("box", "--network shared --ip 10.65.10.41 --hostname box")
+    two.docker("network connect --ip 10.66.3.41 own box")
+    const connected = two.inside("box", "cat /etc/hosts").stdout
+    await two.endpoint("box.own")
+    two.docker("network disconnect own box")
+    const disconnected = two.inside("box", "cat /etc/hosts").stdout
+    two.docker("rm -f box")
+    expect({ first: ownLines(first), connected: ownLines(connected) }).toEqual({
+      first: ["10.65.10.40"],
+      connected: ["10.65.10.41", "10.66.3.41"],
+    })
+    // Older engines leave the line on a bridge network too.
+    if (two.version() >= 28) expect(ownLines(disconnected)).toEqual(["10.65.10.41"])
+  })
+
+  test("a kept socket gets answers after its container has left its last ovl network", async () => {
+    two.run("mover", "--network own")
+    two.docker("network connect a-bridge mover")
+    const own = two.node.machine.file(`/proc/${two.pidOf("mover")}/ns/net`)
+    const lookUp = async () =>
+      addressesIn(await ask(own, RESOLVER, "local.a-bridge", "A", { ...KEPT_SOCKET, timeoutMs: 1_000 }))
+    await eventually("the name resolves", async () => (await lookUp()).length > 0, WAIT_TIMEOUT_MS)
+    two.docker("network disconnect own mover")
+    await eventually("the name resolves again", async () => (await lookUp()).length > 0, WAIT_TIMEOUT_MS)
+    expect(await lookUp()).toEqual([LOCAL["a-bridge"]])
+    two.docker("rm -f mover")
+  })
+
   test("nothing stays in a container after its last ovl network, or after ovl down", async () => {
     const local = `nsenter -t ${two.pidOf("local")} -n nft list tables`
     expect(two.node.machine.run(local)).toContain("ovl_dns")

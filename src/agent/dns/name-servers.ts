@@ -8,6 +8,7 @@ import { gauge, type Measure } from "../../base/measures.ts"
 import {
   type AnswerContext,
   answerIfKnown,
+  type KnownNameOptions,
   answerMessage,
   answerOwnName,
   type DnsTransport,
@@ -183,18 +184,15 @@ export class NameServers {
     ]
   }
 
-  /**
-   * Returns the answer if the query is for a workload on one of these networks, else null. If `exactName` is given, it
-   * is looked up instead of the query's name.
-   */
+  /** Returns the answer if the query is for a workload on one of these networks, else null. */
   answerIfKnown(
     networkIds: readonly string[],
     query: Query,
     transport: DnsTransport,
-    exactName?: string,
+    options?: KnownNameOptions,
   ): Uint8Array | null {
     const networks = networkIds.flatMap((id) => this.#deps.clusterState.networks.get(id) ?? [])
-    const reply = answerIfKnown(this.#names, networks, query, transport, exactName)
+    const reply = answerIfKnown(this.#names, networks, query, transport, options)
     if (reply) this.#counts.countAnswer(transport, reply, false)
     return reply
   }

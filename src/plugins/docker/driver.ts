@@ -25,6 +25,7 @@ import { TEMPORARY_NAME } from "./endpoints/predecessors.ts"
 import { restoredGateways } from "./endpoints/restored-gateways.ts"
 import { GWBRIDGE, type PluginContext, PROGRAM } from "./host.ts"
 import { ipamCalls } from "./ipam-driver.ts"
+import { HostsFiles } from "./names/hosts-files.ts"
 import { endpointCalls, networkCalls } from "./network-driver.ts"
 import { NetworkMirror } from "./networks/network-mirror.ts"
 import { ContainerRoutes } from "./options/container-routes.ts"
@@ -94,6 +95,7 @@ export class DockerDriver {
         routes: this.#routes,
         options: this.#options,
         ports: this.#ports,
+        hostsFiles: new HostsFiles(context, () => this.#engine),
       }),
     }
     this.#timer.repeat(UNSETTLED_INTERVAL_MS)

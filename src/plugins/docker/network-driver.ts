@@ -14,6 +14,7 @@ import { INTERFACE_PREFIX_OPTION } from "../containers/options/option-table.ts"
 import { ADDRESS_SPACE, CAPABILITIES, type PluginCalls } from "./plugin-socket.ts"
 import type { ContainerEndpoints } from "./endpoints/container-endpoints.ts"
 import type { PluginContext } from "./host.ts"
+import type { HostsFiles } from "./names/hosts-files.ts"
 import type { NewNetwork } from "./networks/network-adoption.ts"
 import type { NetworkMirror } from "./networks/network-mirror.ts"
 import type { ContainerEgress } from "./options/container-egress.ts"
@@ -93,13 +94,14 @@ interface ContainerFeatures {
   routes: ContainerRoutes
   options: ContainerOptions
   ports: DockerPorts
+  hostsFiles: HostsFiles
 }
 
 export function endpointCalls(
   { node, state, usable, kernel }: PluginContext,
   mirror: NetworkMirror,
   endpoints: ContainerEndpoints,
-  { egress, routes, options, ports }: ContainerFeatures,
+  { egress, routes, options, ports, hostsFiles }: ContainerFeatures,
 ): PluginCalls {
   return {
     "NetworkDriver.GetCapabilities": () => {
@@ -141,9 +143,11 @@ export function endpointCalls(
     },
     // This is Docker's last call before a container's command starts (getPortMapInfo in connectToNetwork).
     "NetworkDriver.EndpointOperInfo": async (params) => {
-      const sandbox = state.bindings.get(endpointSchema.parse(params).EndpointID)?.sandbox
+      const { EndpointID } = endpointSchema.parse(params)
+      const sandbox = state.bindings.get(EndpointID)?.sandbox
       if (sandbox) endpoints.starting(sandbox)
       if (sandbox) await egress.starting(sandbox)
+      await hostsFiles.correct(EndpointID)
       routes.update()
       return { Value: {} }
     },
@@ -157,6 +161,7 @@ export function endpointCalls(
     "NetworkDriver.Leave": async (params) => {
       const { EndpointID } = endpointSchema.parse(params)
       const sandbox = state.bindings.get(EndpointID)?.sandbox
+      hostsFiles.restore(EndpointID)
       await endpoints.leave(EndpointID).finally(() => sandbox && egress.left(sandbox))
       ports.update()
       return {}

@@ -8,7 +8,7 @@ import { STATE_FILES } from "../../../agent/host/data-files.ts"
 import type { StateFiles } from "../../../agent/host/state-file.ts"
 import { aligned, Timer } from "../../../base/clock.ts"
 import { messageOf, tryOr } from "../../../base/errors.ts"
-import { runBlocking } from "../../../base/steps.ts"
+import { runInBackground, runBlocking } from "../../../base/steps.ts"
 import { deleteConnections } from "../../../kernel/firewall/conntrack.ts"
 import type { Table } from "../../../kernel/tables/table.ts"
 import type { Kernel } from "../../../kernel/kernel.ts"
@@ -143,7 +143,10 @@ export class DnsRedirects {
     this.#listeners.set(id, listener)
     this.#remember(id, { netns, to: "listener" })
     return () => {
-      if (this.#listeners.get(id) === listener) this.#remove(id)
+      if (this.#listeners.get(id) !== listener) return
+      this.#remove(id)
+      // The deletion fails only if the container has ended.
+      runInBackground(forgetRedirectedQueries(netns)).catch(() => {})
     }
   }
 
@@ -262,7 +265,7 @@ export function removeDnsRedirects(stateFiles: StateFiles, kernel: Options["kern
   for (const [id, redirect] of savedRedirects(stateFiles).all) {
     removeTables(kernel, id, redirect)
     if (redirect.to === "listener" && tryOr(null, () => kernel.identify(redirect.netns)) === id)
-      tryOr(undefined, () => forgetRedirectedQueries(redirect.netns))
+      tryOr(null, () => runBlocking(forgetRedirectedQueries(redirect.netns)))
   }
 }
 
@@ -283,9 +286,9 @@ function hasTables(netns: string, tables: readonly Table[]): boolean {
  * Deletes the conntrack entries of redirected queries, or a client that keeps its socket would go on sending to the
  * closed listener.
  */
-function forgetRedirectedQueries(netns: string): void {
+function forgetRedirectedQueries(netns: string) {
   const filters = ([4, 6] as const).map((family) => ({ family, only: { protocol: "udp", port: DNS_PORT } as const }))
-  runBlocking(deleteConnections(filters, ({ replyPort }) => replyPort === LISTENER_PORT, netns))
+  return deleteConnections(filters, ({ replyPort }) => replyPort === LISTENER_PORT, netns)
 }
 
 function savedRedirects(stateFiles: StateFiles): ContainerFiles<Redirect> {
