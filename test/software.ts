@@ -66,14 +66,14 @@ export const SOFTWARE: readonly Software[] = [
     name: "Docker",
     version: "20.10",
     origin: "Debian 12",
-    runs: ["quick", "ci", "containers", "old-docker", "chores", "chores-etcd"],
+    runs: ["quick", "ci", "containers", "old-docker", "chores", "chores-etcd", "parity-old"],
     probe: "dockerd --version",
   },
   {
     name: "Docker",
     version: "28.5",
     origin: "Debian unstable",
-    runs: ["ci", "rare", "services", "routing", "soak"],
+    runs: ["ci", "rare", "services", "routing", "soak", "parity"],
     probe: ".cache/current/usr/sbin/dockerd --version",
   },
   {

@@ -109,7 +109,7 @@ export const SUITES: readonly Suite[] = [
     needsRoot: false,
     files: [
       ...EXPENSIVE,
-      "test/{chaos,chores,powercut}/*",
+      "test/{chaos,chores,parity,powercut}/*",
       "test/chores/watch/*",
       "test/sim/sim",
       "test/sim/undo",
@@ -484,6 +484,8 @@ export const PROOFS: readonly Proof[] = [
   { name: "powercut", minutes: 11, make: ["powercut", "ARGS=--images 1000"] },
   { name: "chores", minutes: 15, make: ["chores", "ARGS=--seeds 3"] },
   { name: "chores-etcd", minutes: 5, make: ["chores", "ARGS=--etcd"] },
+  { name: "parity", minutes: 8, make: ["parity", "ARGS=--seeds 20"] },
+  { name: "parity-old", minutes: 4, make: ["parity", "ARGS=--seeds 10", "OVL_TEST_DOCKER=installed"] },
   { name: "sim-mutants", minutes: 5, make: ["sim-mutants"] },
   { name: "sim", minutes: 7, make: ["sim"] },
   { name: "big-cluster", minutes: 5, make: ["big-cluster"] },

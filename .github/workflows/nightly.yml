@@ -46,4 +46,5 @@ jobs:
           path: |
             dist/chaos
             dist/chores
+            dist/parity
           if-no-files-found: ignore

@@ -124,6 +124,7 @@ describeUnless(whyNoDocker())("engines of Docker", () => {
     host.run("routed", "--network lan")
     host.run("plain", "--network denied")
     await host.endpoint("plain")
+    setProxy({ version: "28" })
     await host.stop()
     await host.start("--live-restore")
     host.run("later", "--network lan")

@@ -4,7 +4,7 @@ import { basename, isAbsolute, join } from "node:path"
 import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
 import type { TestNode } from "./cluster.ts"
 import { ROOT } from "./environment.ts"
-import { type Background, type CommandResult, scratchDirectory, words } from "./host.ts"
+import { type Background, type CommandResult, run, scratchDirectory, words } from "./host.ts"
 import { requestSync } from "./socket-request.ts"
 import { until } from "./wait.ts"
 import { NOT_ROOT, notInstalled } from "./needs.ts"
@@ -51,6 +51,16 @@ export function releaseOfSuite(): DockerRelease {
   throw new Error(`OVL_TEST_DOCKER is ${release}: use installed, current or the absolute path of a dockerd`)
 }
 
+function currentEngine(): string {
+  return namedEngine() ?? join(CURRENT, "sbin/dockerd")
+}
+
+/** The version of the suite's engine, such as `28.5.2`. */
+export function engineVersion(): string {
+  const engine = releaseOfSuite() === "current" ? currentEngine() : "dockerd"
+  return /\d+\.\d+\.\d+/.exec(run([engine, "--version"]))![0]
+}
+
 /** Why there is no Docker for a test here, or null. */
 export function whyNoDocker(): string | null {
   const hasControllers = /:devices:|^0::/m.test(readFileSync("/proc/self/cgroup", "utf8"))
@@ -85,7 +95,7 @@ export class DockerHost {
       if (!existsSync(path)) throw new Error(`${path} is missing: the suite must prepare CURRENT_PROGRAMS`)
       symlinkSync(path, join(directory, basename(part)))
     }
-    symlinkSync(namedEngine() ?? join(CURRENT, "sbin/dockerd"), join(directory, "dockerd"))
+    symlinkSync(currentEngine(), join(directory, "dockerd"))
     Object.assign(env, { PATH: `${directory}:${env.PATH}`, DOCKER_CONFIG: directory })
   }
 
@@ -103,7 +113,7 @@ export class DockerHost {
     machine.sh(MOUNT_CONTROLLERS)
     // With its nftables back end, dockerd leaves forwarding to the administrator and does not start without it.
     if (/--firewall-backend[= ]nftables/.test(`${this.#flags} ${extra}`))
-      machine.run("sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1")
+      machine.run("sysctl -qw net.ipv4.ip_forward=1")
     const own = `--exec-root /run/docker --pidfile /run/docker.pid ${this.#flags}`
     const options = `--cgroup-parent /${this.#group} --storage-driver vfs -H unix:///run/docker.sock`
     // Not a pipe: nobody reads it during synchronous commands, and the engine stops when it is full.

@@ -4,7 +4,11 @@ import { resolve } from "node:path"
 export const ROOT = resolve(import.meta.dir, "../..")
 
 /** Where failed runs save their steps and logs. Tests can write there, and nowhere else in the project. */
-export const SAVED_RUNS = { chaos: resolve(ROOT, "dist/chaos"), chores: resolve(ROOT, "dist/chores") }
+export const SAVED_RUNS = {
+  chaos: resolve(ROOT, "dist/chaos"),
+  chores: resolve(ROOT, "dist/chores"),
+  parity: resolve(ROOT, "dist/parity"),
+}
 
 /**
  * Unmounts what the new mount namespace has inherited below /run. Such mounts disappear when the real machine removes them,

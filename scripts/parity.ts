@@ -1,0 +1,2 @@
+/** `make parity`. */
+import "../test/parity/main.ts"
