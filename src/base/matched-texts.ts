@@ -25,9 +25,14 @@ export function macOfOtherText(address: string): string {
   return `belongs to the address ${address}`
 }
 
-/** Returns the MAC that a message refuses for the reason of `macOfOtherText`. */
+/** The reason in a `mac_taken` message. */
+export function macInUseText(owner: string): string {
+  return `in use by ${owner}`
+}
+
+/** Returns the MAC that a message refuses for one of these two reasons. */
 export function refusedMacOf(message: string): string | undefined {
-  return /MAC (\S+): belongs to the address/.exec(message)?.[1]
+  return /MAC (\S+): (?:belongs to the address|in use by)/.exec(message)?.[1]
 }
 
 const NARROW_REMEDY = "ovl sends at most"

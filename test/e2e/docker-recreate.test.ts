@@ -1,13 +1,14 @@
 /** Containers that are created again from `inspect`, and the warning about those that cannot start. */
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { join } from "node:path"
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import { linkLocalOf, macOfAddress } from "../../src/model/addresses/mac.ts"
 import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
 import type { StatusView } from "../../src/model/nodes/node.ts"
-import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
+import { type DockerHost, releaseOfSuite, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { connectWith, createFrom, inspect, post, recreate, setAside } from "../support/docker-recreate.ts"
-import { describeUnless } from "../support/needs.ts"
+import { describeUnless, testUnless } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 import { until } from "../support/wait.ts"
 
@@ -91,6 +92,25 @@ describeUnless(whyNoDocker())("containers that are created again", () => {
     }
     await until(() => one.node.try("exec peer ping -c1 -W1 app").status === 0, "the other host reaches it by name")
   })
+
+  testUnless(releaseOfSuite() === "current" ? null : "the engine has no Compose plugin")(
+    "by Compose keep their address, also after an update by Watchtower",
+    async () => {
+      const file = join(lab.cluster.scratch, "compose.json")
+      const app = { image: "busybox", command: "sleep 3600", stop_signal: "KILL", container_name: "app" }
+      const networks = { default: { external: true, name: "red" } }
+      await Bun.write(file, JSON.stringify({ name: "shop", services: { app }, networks }))
+      two.docker(`compose -f ${file} up -d`)
+      await two.endpoint("app")
+      const before = addressesOf("app")
+      recreate(two, "app", "watchtower")
+      for (const line of ["restart", "up -d --force-recreate"]) {
+        await two.endpoint("app")
+        two.docker(`compose -f ${file} ${line}`)
+        expect({ line, addresses: addressesOf("app") }).toEqual({ line, addresses: before })
+      }
+    },
+  )
 
   test("keep the address and the MAC that the user has chosen", async () => {
     createWithMac("app", "02:11:22:33:44:55", "10.65.10.90")
@@ -191,6 +211,19 @@ describeUnless(whyNoDocker())("containers that are created again", () => {
     one.docker("rm -f later")
     two.docker("start app")
     expect(two.pings("app", "10.65.10.200")).toBe(true)
+  })
+
+  test("with the MAC of another host's container start by the hint of status when that one is removed", async () => {
+    one.run("app", "--network blue --restart always")
+    await one.endpoint("app")
+    const former = inspect(one, "app")
+    const { MacAddress } = Object.assign(former.NetworkSettings.Networks.blue!, { NetworkID: "" })
+    createFrom(two, "copy", { ...former, Config: { ...former.Config, MacAddress } })
+    expect(two.refusal("start copy")).toContain("in use by app on network blue")
+    await until(() => warnings().length > 0, "status warns")
+    one.docker("rm -f app")
+    two.docker("start copy")
+    expect((await two.endpoint("copy")).mac).toBe(MacAddress)
   })
 
   test("the MAC of a running container, and that of another address than the chosen one, are refused", async () => {

@@ -1,6 +1,7 @@
 /** Errors that refuse the creation of an endpoint, mostly for a conflict with what the cluster already holds. */
 import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
+import { macInUseText } from "../../base/matched-texts.ts"
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { hasNoSubnet, type NetworkRecord } from "../../model/networks/network.ts"
@@ -63,7 +64,7 @@ export function stoppedContainer(store: Records, { container, nodeId }: Reservat
 }
 
 export function macTaken(mac: string, network: NetworkRecord, owner: string): OvlError {
-  return new OvlError("mac_taken", `MAC ${mac}: in use by ${owner} on network ${network.name}`, {
+  return new OvlError("mac_taken", `MAC ${mac}: ${macInUseText(owner)} on network ${network.name}`, {
     hint: "leave the MAC out to get a free one",
   })
 }

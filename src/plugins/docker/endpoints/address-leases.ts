@@ -220,7 +220,9 @@ export class AddressLeases {
   #inherit([containerId, { name, former, ip }]: Candidate): Pick<PlacedEndpoint, "former" | "ip"> {
     if (!former || former.containerId === containerId) return { former, ip }
     const successor = { containerId, name: name.replace(TEMPORARY_NAME, ""), manager: PROGRAM } as const
-    return { former: this.#c.former.remember({ ...former, ...successor, formerName: undefined }) }
+    // A container that has lost its addresses still requests its own MAC.
+    const mac = this.#entryOf(containerId, former.networkId)?.mac ?? former.mac
+    return { former: this.#c.former.remember({ ...former, ...successor, mac, formerName: undefined }) }
   }
 
   /**

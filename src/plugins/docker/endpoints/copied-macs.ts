@@ -33,7 +33,10 @@ export class CopiedMacs {
       // After a crash, a container may still show the endpoint and the MAC of its last run.
       .filter(({ EndpointID }) => State === "created" || EndpointID === "")
       .map(({ MacAddress }) => MacAddress?.toLowerCase())
-    return [...shown, this.#refused.get(Id)].flatMap((mac) => mac || [])
+    const refused = this.#refused.get(Id)
+    // A container that has lost the address of its MAC gets another one, and does not claim the former back.
+    const hasLost = refused && this.#c.former.all.some(({ containerId, mac }) => containerId === Id && mac === refused)
+    return [...shown, !hasLost && refused].flatMap((mac) => mac || [])
   }
 
   /**
