@@ -3,13 +3,15 @@ import { afterEach, beforeEach, describe, expect, spyOn, test } from "bun:test"
 import { createApp } from "../../src/api/app.ts"
 import { catalogLookup } from "../../src/api/consul/catalog/lookup.ts"
 import { answerForwarded } from "../../src/api/forward.ts"
-import { silentLog } from "../../src/base/log.ts"
 import { kvKey } from "../../src/model/store/keys.ts"
 import { waitingFor } from "./api-kv.ts"
 import { type Owner, World } from "./api-tenants-world.ts"
+import { PLAIN_APP } from "./app-options.ts"
 
 let world: World
-let [ofDefault, acme, beta] = [] as unknown as [Owner, Owner, Owner]
+let ofDefault: Owner
+let acme: Owner
+let beta: Owner
 let token: string
 beforeEach(async () => {
   world = await World.open({ audit: "all" })
@@ -216,7 +218,7 @@ test("a restore gives no key to another owner", async () => {
 })
 
 test("a node that names no tenants, and DNS, get those of default", async () => {
-  const app = createApp(world.fixture.nodeApi, { log: silentLog })
+  const app = createApp(world.fixture.nodeApi, PLAIN_APP)
   const status = async (path: string) => {
     const question = { method: "GET", target: `/v1/${path}`, headers: [], body: new Uint8Array() }
     return (await answerForwarded(app, question, { client: "old", signal: new AbortController().signal })).status

@@ -14,7 +14,9 @@ const released = isRoot ? releasedProgram("0.3.0") : { missing: NOT_ROOT }
 
 describeAsRoot("workloads on other nodes", () => {
   let cluster: TestCluster
-  let [server, client, laptop] = [] as unknown as [TestNode, TestNode, TestNode]
+  let server: TestNode
+  let client: TestNode
+  let laptop: TestNode
   let token: { id: string; token: string }
 
   const remote = (line: string) => [

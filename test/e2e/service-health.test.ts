@@ -15,7 +15,9 @@ const PUBLISHED = 8000
 describeAsRoot("the health of members", () => {
   let cluster: TestCluster
   /** `far` has the members that fail. `near` has the client and the other members, and `server` no endpoint. */
-  let [server, near, far] = [] as unknown as [TestNode, TestNode, TestNode]
+  let server: TestNode
+  let near: TestNode
+  let far: TestNode
   let client: ServicePeer
   let remote: ServicePeer
 
