@@ -10,7 +10,8 @@ const BACKLOG_MAX_CONNECTIONS = 128
 const CONTROL_BYTES = 20
 /** The descriptor's index among the control message's 32-bit words. */
 const DESCRIPTOR_WORD = 4
-/** Offsets in a message, on a 64-bit machine: `struct msghdr`, `struct iovec`, one data byte, the control message. */
+
+// On a 64-bit machine, a message has `struct msghdr`, `struct iovec`, one data byte and the control message at these offsets.
 const IOVEC_AT = 56
 const DATA_AT = 72
 const CONTROL_AT = 80

@@ -128,7 +128,7 @@ export interface NewMacvlan extends NewLink {
   parent: number
 }
 
-/** The macvlan mode attribute and its value for bridge mode (include/uapi/linux/if_link.h). */
+// The macvlan mode attribute and its value for bridge mode are from include/uapi/linux/if_link.h.
 const IFLA_MACVLAN_MODE = 1
 const MACVLAN_MODE_BRIDGE = 4
 

@@ -35,7 +35,7 @@ export interface NamespaceDump {
   routes: KernelRoute[]
 }
 
-/** Lengths of `struct ifinfomsg`, `ifaddrmsg` and `rtmsg` in words. */
+// These are the lengths of `struct ifinfomsg`, `ifaddrmsg` and `rtmsg` in words.
 const IFINFOMSG_WORDS = 4
 const IFADDRMSG_WORDS = 2
 const RTMSG_WORDS = 3

@@ -14,7 +14,7 @@ export const API = "203.0.113.80"
 export const API6 = "2001:db8:2::80"
 export const OTHER = "203.0.113.81"
 export const OTHER6 = "2001:db8:2::81"
-/** `Outside.arrivals` counts the packets to these two addresses. */
+// `Outside.arrivals` counts the packets to these two addresses.
 export const WATCHED = "203.0.113.82"
 export const WATCHED6 = "2001:db8:2::82"
 /** The addresses of `n0.eu.files.test` to `n3.eu.files.test`. */

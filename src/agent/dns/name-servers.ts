@@ -67,7 +67,7 @@ export interface NameServersOptions extends Pick<AgentContext, "nodeId" | "clust
   outsideNames: Pick<OutsideNames, "add"> | null
   /** Without these tools the listeners are not probed. */
   probeTools: NameProbeTools | null
-  /** Resolves when the cluster state has caught up with the cluster. If it is left out, the state counts as current. */
+  /** Resolves when the cluster state has caught up with the cluster. If it is null, the state counts as current. */
   synced: Promise<void> | null
 }
 

@@ -15,7 +15,7 @@ setDefaultTimeout(800_000)
 const PATIENCE_MS = 300_000
 const RULES_PER_FILE = 1_000
 const NETWORKS = Array.from({ length: RULES_MAX / NETWORK_RULES_MAX }, (_, at) => `net${at}`)
-/** In the last range of the first rule, and in the gap before it. */
+// In the last range of the first rule, and in the gap before it.
 const ALLOWED = 1_632
 const REFUSED = 1_625
 

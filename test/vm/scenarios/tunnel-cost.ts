@@ -10,7 +10,7 @@ import { API, IN_MEDIA } from "./steps.ts"
 
 const ROUNDS = 3
 const STREAM_BYTES = 8_000_000
-/** The nodes by number. `LEFT` and `RIGHT` exchange no UDP, so the server relays between them. */
+// The nodes by number. `LEFT` and `RIGHT` exchange no UDP, so the server relays between them.
 const SERVER = 1
 const LEFT = 2
 const RIGHT = 3
