@@ -89,7 +89,7 @@ export interface LocalNode {
   /** What is registered on this node through Consul's agent API. */
   readonly registry: LocalRegistry
   /** What this node has found out about service members in addition to the cluster state, if anything. */
-  readonly findings?: Findings
+  readonly findings: Findings | undefined
 }
 
 /** A server's own view of replication, which is available without a leader too. */

@@ -27,13 +27,13 @@ type OnToken = AccessRequest["onToken"]
 
 export interface AppOptions {
   log: Log
-  consul?: Partial<ConsulSettings>
+  consul: Partial<ConsulSettings>
   /** The registry of blocking queries. Tests pass their own to inspect the waiting requests. */
   blocking?: BlockingQueries
   /** The audit that records every change, or null for no audit. */
-  audit?: Audit | null
+  audit: Audit | null
   /** Routes for container runtimes and the web page; not part of the documented API. */
-  pluginRoutes?: readonly ApiRoute[]
+  pluginRoutes: readonly ApiRoute[]
 }
 
 /**
@@ -42,7 +42,7 @@ export interface AppOptions {
  */
 export function createApp(
   nodeApi: NodeApi,
-  { log, consul = {}, blocking = new BlockingQueries(), audit = null, pluginRoutes = [] }: AppOptions,
+  { log, consul, blocking = new BlockingQueries(), audit, pluginRoutes }: AppOptions,
 ): Application {
   const { node } = nodeApi
   const tokenWatch = new TokenWatch(node.cluster, systemClock)

@@ -39,7 +39,7 @@ export interface TlsIdentity {
 export interface TcpOptions {
   tls?: TlsIdentity
   /** Whether a token is required even on a loopback address, as it is on any other address. */
-  requiresToken?: boolean
+  requiresToken: boolean
   /** Whether a reverse proxy may reach the listener under any host name. Defaults to `requiresToken`. */
   mayBeProxied?: boolean
   /** The option that has set the address, for hints. Default: `--http`. */
@@ -90,7 +90,7 @@ export async function listenUnix(app: Application, path: string): Promise<ApiLis
 export function listenTcp(
   app: Application,
   address: HttpAddress,
-  { tls, requiresToken, mayBeProxied = requiresToken, option = "--http" }: TcpOptions = {},
+  { tls, requiresToken, mayBeProxied = requiresToken, option = "--http" }: TcpOptions,
 ): ApiListener {
   const { hostname, port, loopback } = address
   if (!loopback && !tls) {

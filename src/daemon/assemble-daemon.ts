@@ -10,7 +10,7 @@ import { RunDirKeeper } from "../agent/host/run-dir-keeper.ts"
 import { requestForwarder } from "../agent/servers/monotonic-reads.ts"
 import type { Endpoints, LocalNode, NodeApi } from "../agent/node-api.ts"
 import { DirectoryWrites } from "../agent/status/directory-writes.ts"
-import { nodeHealth } from "../agent/status/status.ts"
+import { type HealthOptions, nodeHealth } from "../agent/status/status.ts"
 import { StoreWrites } from "../agent/status/store-writes.ts"
 import { VtepMonitor } from "../agent/underlay/vtep-monitor.ts"
 import type { IntactRecords } from "../agent/workload/load-records.ts"
@@ -310,7 +310,7 @@ function nodeApiOf(opened: Opened, agent: Agent, { node, followed, backups, cni 
   const { manager: workloads, connections } = agent.workloads
   const { dataplane } = agent.kernel
   const tunnel = agent.tunnel.manager
-  const sections = () => ({
+  const sections = (): ReturnType<HealthOptions["sections"]> => ({
     kernel: dataplane.health(),
     tunnel: tunnel?.view(),
     paths: paths.views(),

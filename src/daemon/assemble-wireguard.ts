@@ -30,7 +30,12 @@ export function assembleWireguard(
     stateFiles,
     keyOfDevice: (networkId) => keyOfDevice(context.kernel, networkId),
   })
-  const clientNamespaces = new ClientNamespaces({ ...context, dataplane, daemonNamespaces, configs })
+  const clientNamespaces = new ClientNamespaces({
+    ...context,
+    reconciler: dataplane.reconciler,
+    daemonNamespaces,
+    configs,
+  })
   requests.handle("handshakes", (endpointIds) => clientNamespaces.handshakes(endpointIds))
   const clients = new ClientAttach({
     ...context,

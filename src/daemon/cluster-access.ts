@@ -66,17 +66,17 @@ export async function openClusterAccess(startup: Startup, host: Host): Promise<C
   await requireOnlyInstance({ ...ownNode, kernel: host.kernel, clock })
   // Connect to etcd only after `requireOnlyInstance`: a copied machine would revoke the original's lease.
   const opened = embedded ?? (await followEtcd(startup, identity))
-  const recoveries = embedded ? watchRecoveries({ ...options, identity, embedded, clock }) : undefined
+  const recoveries = embedded ? watchRecoveries({ ...options, identity, embedded, clock }) : null
   components.add<NamedComponents["access"]>({ recoveries })
-  const dialer = openDialer({ ...options, identity }, recoveries)
-  const { publicAddress, publicPort = bind.port } = options
+  const dialer = openDialer({ ...options, identity }, recoveries ?? undefined)
+  const { dataDir, log, fallback = true, publicAddress, publicPort = bind.port } = options
   const ownAddresses = () => [
     ...withPort(publicAddress ? [publicAddress] : [], publicPort),
     ...withPort([announcement.address, ...furtherAddresses(host.kernel.hostFacts(), announcement.address)], bind.port),
   ]
   const onFailure = () => startup.stop(STORE_FAILED_STATUS)
   const server = await openServer(
-    { ...options, identity, opened, bind, dialer, recoveries, ownAddresses, onFailure, stopped },
+    { dataDir, log, fallback, identity, opened, bind, dialer, recoveries, ownAddresses, onFailure, stopped },
     components,
   )
   await Promise.race([server.checkNotExcluded(), stopped])

@@ -14,7 +14,7 @@ import type { NodeRequests } from "../agent/requests/node-requests.ts"
 /** One answer has at most this many events of each tenant, the newest. */
 const EVENTS_MAX = 50
 
-export interface QueryHandlerOptions extends TraceHost, Pick<TrafficSources, "bridges"> {
+export interface QueryHandlerOptions extends TraceHost, Required<Pick<TrafficSources, "bridges">> {
   events: EventBus
   localNetworks: Pick<LocalNetworks, "kernelView">
   problems: () => Problem[]

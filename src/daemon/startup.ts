@@ -40,7 +40,7 @@ export interface DaemonOptions {
   /** `ADDR:PORT` of the name server for `consul.`. */
   dns?: string
   /** Whether the `http` listener requires a token even on a loopback address. */
-  httpRequiresToken?: boolean
+  httpRequiresToken: boolean
   bind: string
   kvPrefix: string
   servers: string[]
@@ -73,7 +73,7 @@ export interface DaemonOptions {
   /** Docker's API socket, which need not exist. If null or left out, ovl offers no networks to Docker. */
   docker?: string | null
   /** Settings of the Consul-compatible API. */
-  consul?: Partial<ConsulSettings>
+  consul: Partial<ConsulSettings>
   audit: AuditSettings
   /** Called after `ovl leave`, before the host is cleaned up. Must not reject. */
   onLeft: () => Promise<void>

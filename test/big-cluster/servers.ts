@@ -89,7 +89,19 @@ async function startServer(
   }
   const server = await host.run(() =>
     openServer(
-      { identity, opened: embedded, bind, dataDir: dir, ...addresses, log, onFailure, stopped, bigAboveClients },
+      {
+        identity,
+        opened: embedded,
+        bind,
+        dataDir: dir,
+        ...addresses,
+        log,
+        onFailure,
+        stopped,
+        bigAboveClients,
+        recoveries: null,
+        fallback: true,
+      },
       new Components(log),
     ),
   )

@@ -4,13 +4,13 @@ import { parseHttpAddress } from "../../src/api/http-address.ts"
 import { createApp } from "../../src/api/app.ts"
 import { answerForwarded } from "../../src/api/forward.ts"
 import { listenTcp } from "../../src/api/http-listeners.ts"
-import { silentLog } from "../../src/base/log.ts"
 import { createClient } from "../../src/client/client.ts"
 import { ROUTES } from "../../src/api/routes/table.ts"
 import { LabListener } from "../../src/ui/lab-listener.ts"
 import { pageRoutes } from "../../src/ui/routes.ts"
 import { selfSigned } from "./api-certificate.ts"
 import { type Fixture, openFixture, rawRequest } from "./api-fixture.ts"
+import { PLAIN_APP } from "./app-options.ts"
 
 let fixture: Fixture
 beforeAll(async () => {
@@ -112,7 +112,7 @@ test("no writing route is open, and no route under /api is open at all", () => {
 })
 
 test("another node may forward Consul's paths, and none of the routes that act on this host", async () => {
-  const app = createApp(fixture.nodeApi, { log: silentLog })
+  const app = createApp(fixture.nodeApi, PLAIN_APP)
   const forwarded = async (method: string, target: string) => {
     const caller = { client: "swarm-02", signal: new AbortController().signal }
     return (await answerForwarded(app, { method, target, headers: [], body: new Uint8Array() }, caller)).status
@@ -123,12 +123,13 @@ test("another node may forward Consul's paths, and none of the routes that act o
 })
 
 test("a login code of the page, which yields a server's token, is not given out over TCP", async () => {
-  const lab = new LabListener(createApp(fixture.nodeApi, { log: silentLog }))
+  const lab = new LabListener(createApp(fixture.nodeApi, PLAIN_APP))
   const requests = { call: () => Promise.reject(new Error("no node is asked")) }
   const pluginRoutes = pageRoutes({ http: null, lab, requests, now: Date.now })
   const listener = listenTcp(
-    createApp(fixture.nodeApi, { log: silentLog, pluginRoutes }),
+    createApp(fixture.nodeApi, { ...PLAIN_APP, pluginRoutes }),
     parseHttpAddress("127.0.0.1:0")!,
+    { requiresToken: false },
   )
   const { client, server } = fixture.tokens
   const got = await Promise.all(
@@ -247,7 +248,7 @@ describe("Host and Origin", () => {
     [["Host: 127.0.0.1:8500", "Origin: https://other.example", "X-Forwarded-Host: ovl.example"], 403],
     [["Host: ovl.example", "Origin: null"], 403],
   ])("%j is %d where a token is required, and refused elsewhere", async (headers, status) => {
-    const app = createApp(fixture.nodeApi, { log: silentLog })
+    const app = createApp(fixture.nodeApi, PLAIN_APP)
     const listener = listenTcp(app, parseHttpAddress("127.0.0.1:0")!, { requiresToken: true })
     const lines = ["GET /v1/kv/none HTTP/1.1", ...headers, `X-Consul-Token: ${fixture.tokens.server}`]
     const statusOf = async (url: string, sent: string[]) => (await rawRequest(url, sent)).status
@@ -269,11 +270,13 @@ describe("Host and Origin", () => {
 })
 
 test("a listener that is not loopback requires TLS, and a token for everything", async () => {
-  const app = createApp(fixture.nodeApi, { log: silentLog })
+  const app = createApp(fixture.nodeApi, PLAIN_APP)
   const everywhere = parseHttpAddress("0.0.0.0:0")!
-  expect(() => listenTcp(app, everywhere)).toThrow("only loopback addresses can be used without TLS")
+  expect(() => listenTcp(app, everywhere, { requiresToken: false })).toThrow(
+    "only loopback addresses can be used without TLS",
+  )
   const tls = await selfSigned()
-  const listener = listenTcp(app, everywhere, { tls })
+  const listener = listenTcp(app, everywhere, { tls, requiresToken: false })
   const url = listener.address.replace("0.0.0.0", "https://127.0.0.1")
   const { client, server } = fixture.tokens
   for (const [method, path, none, asClient, asServer] of [

@@ -4,7 +4,6 @@ import { createApp } from "../../src/api/app.ts"
 import { checkFields, type HealthJson, serviceJson } from "../../src/api/consul/catalog/formats.ts"
 import { catalogLookup } from "../../src/api/consul/catalog/lookup.ts"
 import type { Application } from "../../src/api/request-context.ts"
-import { silentLog } from "../../src/base/log.ts"
 import type { EndpointSpec } from "../../src/cluster/cluster.ts"
 import { deleteRecord, put, readRecord, remove, writeRecord } from "../../src/cluster/records.ts"
 import type { Params } from "../../src/cluster/rpc/methods.ts"
@@ -18,6 +17,7 @@ import type { Operation } from "../../src/store/store.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
 import { untilNoWaiters, waitingFor } from "./api-kv.ts"
 import { endpointSpec, networkSpec } from "./cluster-harness.ts"
+import { PLAIN_APP } from "./app-options.ts"
 
 const CLIENT = "c".repeat(64)
 const EXTERNAL = externalId("Db")
@@ -28,7 +28,7 @@ let app: Application
 
 beforeEach(async () => {
   fixture = await openFixture()
-  app = createApp(fixture.nodeApi, { log: silentLog })
+  app = createApp(fixture.nodeApi, PLAIN_APP)
   const self = { ...readRecord(fixture.store, "nodes", SELF)!, version: "0.3.0" }
   await write(
     ...writeRecord("nodes", self),
@@ -95,7 +95,7 @@ function restarted(): Application {
   const get = (_: object, name: keyof typeof store) =>
     typeof store[name] === "function" ? store[name].bind(store) : store[name]
   const member = Object.assign(Object.create(node), { store: new Proxy({}, { get }) })
-  return createApp({ ...nodeApi, node: member }, { log: silentLog })
+  return createApp({ ...nodeApi, node: member }, PLAIN_APP)
 }
 
 /** Expects a waiting query to sleep through `others` and to wake by `change`. Returns the index after each. */

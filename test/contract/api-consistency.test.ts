@@ -11,6 +11,7 @@ import { systemClock } from "../../src/linux/system-clock.ts"
 import { type Fixture, openFixture, rawRequest } from "./api-fixture.ts"
 import { type ScriptedServer, ScriptedServers } from "./scripted-servers.ts"
 import { until } from "../support/wait.ts"
+import { PLAIN_APP } from "./app-options.ts"
 
 let all: ScriptedServers
 let follower: ScriptedServer
@@ -159,10 +160,7 @@ describe("through a client node", () => {
   })
 
   function senderTo({ store }: ScriptedServer): ServerSender {
-    const app = createApp(
-      { ...api.nodeApi, node: Object.assign(Object.create(api.node), { store }) },
-      { log: silentLog },
-    )
+    const app = createApp({ ...api.nodeApi, node: Object.assign(Object.create(api.node), { store }) }, PLAIN_APP)
     return { connection: {}, send: (question, signal) => answerForwarded(app, question, { client: "c", signal }) }
   }
 

@@ -43,6 +43,7 @@ import { openMemoryStore } from "../../src/store/open-memory.ts"
 import type { Store, Wait } from "../../src/store/store.ts"
 import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
 import type { PeerConnection } from "../../src/transport/peer.ts"
+import { PLAIN_APP } from "./app-options.ts"
 
 export const SELF = "a".repeat(64)
 const OTHER = "b".repeat(64)
@@ -93,7 +94,7 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
     error: (_message: string, fields: LogFields = {}) => void internalErrors.push(fields),
   }
   const blocking = new BlockingQueries()
-  const { consul } = options
+  const { consul = {} } = options
   const audit = { lines: [] as AuditLine[], atServer: [] as AuditLine[] }
   const auditTo = (lines: AuditLine[]) => {
     const sink = { write: (line: AuditLine) => void lines.push(line), omitted() {} }
@@ -101,6 +102,7 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
   }
   const isClient = options.role === "client"
   const server = createApp(nodeApi, {
+    ...PLAIN_APP,
     log,
     consul,
     blocking,
@@ -108,9 +110,14 @@ export async function openFixture(options: FixtureOptions = {}): Promise<Fixture
   })
   const peers = isClient ? await connectPeers(node, server) : null
   const client = peers && asClient(node, peers.connection)
-  const app = client ? createApp({ ...nodeApi, node: client }, { log, consul, audit: auditTo(audit.lines) }) : server
+  const app = client
+    ? createApp({ ...nodeApi, node: client }, { ...PLAIN_APP, log, consul, audit: auditTo(audit.lines) })
+    : server
   const socket = join(dir, "ovl.sock")
-  const listeners: ApiListener[] = [await listenUnix(app, socket), listenTcp(app, parseHttpAddress("127.0.0.1:0")!)]
+  const listeners: ApiListener[] = [
+    await listenUnix(app, socket),
+    listenTcp(app, parseHttpAddress("127.0.0.1:0")!, { requiresToken: false }),
+  ]
   const created = await Promise.all((["server", "client"] as const).map((role) => node.cluster.createToken({ role })))
   return {
     node,
@@ -243,6 +250,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     name: self.name,
     role: "server",
     kvPrefix: "swarm",
+    findings: undefined,
     version: facts.version,
     cluster,
     clusterState,

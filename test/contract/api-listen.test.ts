@@ -6,9 +6,9 @@ import { join } from "node:path"
 import { parseHttpAddress } from "../../src/api/http-address.ts"
 import { createApp } from "../../src/api/app.ts"
 import { type ApiListener, listenTcp, listenUnix } from "../../src/api/http-listeners.ts"
-import { silentLog } from "../../src/base/log.ts"
 import { createClient } from "../../src/client/client.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
+import { PLAIN_APP } from "./app-options.ts"
 
 let fixture: Fixture
 let dir: string
@@ -21,7 +21,7 @@ afterEach(async () => {
   rmSync(dir, { recursive: true })
 })
 
-const listen = (path: string): Promise<ApiListener> => listenUnix(createApp(fixture.nodeApi, { log: silentLog }), path)
+const listen = (path: string): Promise<ApiListener> => listenUnix(createApp(fixture.nodeApi, PLAIN_APP), path)
 
 describe("the Unix socket", () => {
   test("is accessible to its owner and group, and removed on close", async () => {
@@ -71,7 +71,8 @@ describe("the Unix socket", () => {
 })
 
 describe("TCP", () => {
-  const listenAt = (text: string) => listenTcp(createApp(fixture.nodeApi, { log: silentLog }), parseHttpAddress(text)!)
+  const listenAt = (text: string) =>
+    listenTcp(createApp(fixture.nodeApi, PLAIN_APP), parseHttpAddress(text)!, { requiresToken: false })
 
   test("names the used port or the missing address", async () => {
     expect(() => listenAt(fixture.url.slice("http://".length))).toThrow(
@@ -79,8 +80,10 @@ describe("TCP", () => {
     )
     expect(() => listenAt("127.255.255.254:0").close()).not.toThrow()
     const foreign = parseHttpAddress("203.0.113.77:0")!
-    const app = createApp(fixture.nodeApi, { log: silentLog })
-    expect(() => listenTcp(app, { ...foreign, loopback: true })).toThrow("this host has no such address")
+    const app = createApp(fixture.nodeApi, PLAIN_APP)
+    expect(() => listenTcp(app, { ...foreign, loopback: true }, { requiresToken: false })).toThrow(
+      "this host has no such address",
+    )
   })
 
   test("over IPv6", async () => {

@@ -4,9 +4,9 @@ import { TokenWatch } from "../../src/api/token-watch.ts"
 import { OvlError } from "../../src/base/errors.ts"
 import { ManualClock } from "../../src/base/manual-clock.ts"
 import { createApp } from "../../src/api/app.ts"
-import { silentLog } from "../../src/base/log.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 import { until } from "../support/wait.ts"
+import { PLAIN_APP } from "./app-options.ts"
 
 const ending = (response: Response) =>
   response.bytes().then(
@@ -73,7 +73,7 @@ test("a blocking query does not return what was written after the removal", asyn
   const f = await openFixture()
   const { id, token } = await f.node.cluster.createToken({})
   const target = `/v1/kv/a?index=${f.store.revision}&token=${token}`
-  const answer = createApp(f.nodeApi, { log: silentLog }).fetch(
+  const answer = createApp(f.nodeApi, PLAIN_APP).fetch(
     new Request(`https://192.168.1.51${target}`, { headers: { Host: "192.168.1.51" } }),
     {
       listener: { kind: "tcp", loopback: false, scheme: "https" },

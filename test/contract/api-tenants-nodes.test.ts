@@ -3,10 +3,10 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { createApp } from "../../src/api/app.ts"
 import { listenTcp } from "../../src/api/http-listeners.ts"
 import { parseHttpAddress } from "../../src/api/http-address.ts"
-import { silentLog } from "../../src/base/log.ts"
 import { pageRoutes } from "../../src/ui/routes.ts"
 import { SELF } from "./api-fixture.ts"
 import { World } from "./api-tenants-world.ts"
+import { PLAIN_APP } from "./app-options.ts"
 
 let world: World
 let token: string
@@ -34,8 +34,8 @@ test("the page has a node's problems of the own tenant, and none that a limited 
   })
   const requests = { call: async () => new Map([[SELF, { answer: { traffic: [], events: [], problems } }]]) }
   const pluginRoutes = pageRoutes({ requests, now: Date.now } as never)
-  const app = createApp(world.fixture.nodeApi, { log: silentLog, pluginRoutes })
-  const listener = listenTcp(app, parseHttpAddress("127.0.0.1:0")!)
+  const app = createApp(world.fixture.nodeApi, { ...PLAIN_APP, pluginRoutes })
+  const listener = listenTcp(app, parseHttpAddress("127.0.0.1:0")!, { requiresToken: false })
   const shownOn = async (tenants: string[]) => {
     await limit(tenants)
     const body = JSON.stringify({ [SELF]: { since: 0, traffic: false } })

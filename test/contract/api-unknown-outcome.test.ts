@@ -5,11 +5,11 @@ import { createApp } from "../../src/api/app.ts"
 import { listenUnix } from "../../src/api/http-listeners.ts"
 import type { ErrorCode } from "../../src/base/codes/codes.ts"
 import { OvlError } from "../../src/base/errors.ts"
-import { silentLog } from "../../src/base/log.ts"
 import { createClient } from "../../src/client/client.ts"
 import { consulError } from "../../src/client/consul-error.ts"
 import { send } from "../../src/client/http.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
+import { PLAIN_APP } from "./app-options.ts"
 
 let f: Fixture
 beforeAll(async () => {
@@ -30,7 +30,7 @@ test.each(["peer_timeout", "peer_closed"] as const)("%s between a client node an
   const cluster = { ...f.node.cluster, createToken: lose, listTokens: lose }
   const node = Object.assign(Object.create(f.node), { store: null, forwardRequest: lose, cluster })
   const socket = join(f.dir, "client.sock")
-  const listener = await listenUnix(createApp({ ...f.nodeApi, node }, { log: silentLog }), socket)
+  const listener = await listenUnix(createApp({ ...f.nodeApi, node }, PLAIN_APP), socket)
   const client = createClient({ socket })
   const { kv } = client
   const writes = [kv.put(WRITE), kv.putAll([WRITE]), kv.delete("a"), kv.restoreSnapshot(new Blob(["x"]))]
@@ -46,7 +46,7 @@ test("the code of an error on Consul's paths does not depend on its text", async
   let error: OvlError
   const node = Object.assign(Object.create(f.node), { store: null, forwardRequest: () => Promise.reject(error) })
   const socket = join(f.dir, "codes.sock")
-  const listener = await listenUnix(createApp({ ...f.nodeApi, node }, { log: silentLog }), socket)
+  const listener = await listenUnix(createApp({ ...f.nodeApi, node }, PLAIN_APP), socket)
   const reported = (code: ErrorCode, message: string) => {
     error = new OvlError(code, message, { kind: "unavailable" })
     return failure(createClient({ socket }).kv.put(WRITE))

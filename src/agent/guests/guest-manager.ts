@@ -15,6 +15,7 @@ import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { desiredGuest } from "../../overlay/desired-guest.ts"
 import type { AgentContext } from "../components.ts"
+import type { Reconciler } from "../dataplane/reconciler.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { ContainerAttach } from "../endpoints/endpoint-creator.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
@@ -30,7 +31,7 @@ const KERNEL_HINT = "the host needs /dev/net/tun and the modules sch_ingress, cl
 export interface GuestManagerOptions extends GuestNamesOptions, Pick<AgentContext, "events" | "clock" | "log"> {
   kernel: Pick<Kernel, "guests" | "sockets">
   daemonNamespaces: DaemonNamespaces
-  dataplane: Pick<DataPlane, "settled" | "removals" | "reconciler">
+  dataplane: Pick<DataPlane, "settled" | "removals"> & { reconciler: Pick<Reconciler, "isDeferred"> }
   searchDomains: () => readonly string[]
 }
 

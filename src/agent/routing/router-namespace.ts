@@ -16,6 +16,7 @@ import { routerOn } from "../../model/routing/routers.ts"
 import { DEFAULT_DESTINATION } from "../../model/routing/settings.ts"
 import { desiredRouterNamespace } from "../../overlay/desired-router-namespace.ts"
 import type { AgentContext } from "../components.ts"
+import type { Reconciler } from "../dataplane/reconciler.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
 import { LanLease } from "./lan-lease.ts"
@@ -25,7 +26,7 @@ import type { RouteWatchOptions, WatchSource } from "./route-watch.ts"
 import { RouterHealth } from "./router-health.ts"
 
 export interface RouterNamespaceOptions extends RouterPlacementOptions, Pick<AgentContext, "events"> {
-  dataplane: Pick<DataPlane, "reconciler" | "presence">
+  dataplane: Pick<DataPlane, "presence"> & { reconciler: Pick<Reconciler, "isDeferred" | "applyChangedRecords"> }
   watching: RouteWatchOptions
 }
 

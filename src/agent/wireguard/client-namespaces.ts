@@ -14,7 +14,7 @@ import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { clientDeviceName, type ClientNamespaceState } from "../../model/wireguard/client-namespace.ts"
 import { desiredClientNamespace } from "../../overlay/desired-wireguard.ts"
 import type { AgentContext } from "../components.ts"
-import type { DataPlane } from "../dataplane/dataplane.ts"
+import type { Reconciler } from "../dataplane/reconciler.ts"
 import { emitRepairEvents } from "../events/event-bus.ts"
 import type { DaemonNamespaces } from "../namespaces/daemon-namespaces.ts"
 import { outdatedServers } from "./outdated-servers.ts"
@@ -27,7 +27,7 @@ const CHECK_INTERVAL_MS = 10_000
 export interface ClientNamespacesOptions
   extends Pick<AgentContext, "nodeId" | "clusterState" | "events" | "clock" | "log"> {
   kernel: Pick<Kernel, "clientNamespaces">
-  dataplane: Pick<DataPlane, "reconciler">
+  reconciler: Pick<Reconciler, "isDeferred">
   daemonNamespaces: DaemonNamespaces
   configs: ServerConfigs
 }
@@ -217,10 +217,9 @@ export class ClientNamespaces {
   }
 
   async #program(networkId: string, namespace: ClientNamespace): Promise<void> {
-    const { kernel, configs, daemonNamespaces, dataplane, events } = this.#deps
+    const { kernel, configs, daemonNamespaces, reconciler, events } = this.#deps
     // The deferred reconcile restores the client namespace and ends with another check, so this sync can stop.
-    if (dataplane.reconciler.isDeferred && this.clientsOn(networkId).some((each) => daemonNamespaces.isLost(each)))
-      return
+    if (reconciler.isDeferred && this.clientsOn(networkId).some((each) => daemonNamespaces.isLost(each))) return
     const written = await kernel.clientNamespaces.ensureDevice(deviceOf(networkId))
     // An attach that holds the namespace sets the config itself, and then asks for another reconcile.
     const config = this.#held.has(networkId) ? configs.find(networkId) : await configs.recover(networkId)

@@ -56,12 +56,12 @@ export interface ServerOptions {
   bind: { host: string; port: number }
   dataDir: string
   dialer: ServerDialer
-  /** The watch for disaster recoveries; left out if the store is in etcd, which has no recoveries. */
-  recoveries?: RecoveryWatch | undefined
+  /** The watch for disaster recoveries; null if the store is in etcd, which has no recoveries. */
+  recoveries: RecoveryWatch | null
   /** Returns each `HOST:PORT` at which other servers may reach this server now. */
   ownAddresses: () => string[]
   /** If false, connections to other servers are never relayed. */
-  fallback?: boolean
+  fallback: boolean
   /** The number of clients above which the cluster counts as big; set by tests. Default: BIG_CLUSTER_ABOVE_CLIENTS. */
   bigAboveClients?: number | undefined
   log: Log
@@ -184,7 +184,7 @@ async function connectServers(options: ServerOptions, components: Components) {
     observed,
     adopt: (wire, peer) => void listening.then((each) => each.adopt(wire, peer)),
     hasLeader: () => opened.replication.status().leader !== null,
-    fallback: options.fallback ?? true,
+    fallback: options.fallback,
     clock,
   })
   components.add({ mesh })
