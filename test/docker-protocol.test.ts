@@ -86,6 +86,7 @@ function openDriver(): PluginCalls {
     completeClusterState: async () => replica.clusterState,
     waitForRevision: (revision) => replica.waitForRevision(revision),
     catchUp: async () => true,
+    hostRanges: { refresh: async () => {}, read: async () => [], mayHaveChanged: () => {} },
   }
   state = new SavedState(agent.stateFiles)
   // No engine listens here: names come later.
@@ -103,7 +104,7 @@ function openDriver(): PluginCalls {
     usable: replica.usable,
     kernel,
     node,
-    events: { subscribe: () => () => {} },
+    events: { subscribe: () => () => {}, emit: () => {} },
     state,
     api: new DockerApi(join(dir, "none.sock")),
     log: silentLog,

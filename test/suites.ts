@@ -134,7 +134,7 @@ export const SUITES: readonly Suite[] = [
         listeners membership merger nat node-add node-routes other-routing outside-rules overlay page paths ping podman probe
         release remote-workloads restart reverted-server routers routes run-directory secure segments servers servers-recover servers-snapshot service
         egress-lost-network egress-trace service-changes service-connections service-health
-        fast-path idle-tunnel stale subnets takeover tenant-removal trace unattended underlay vtep6 own-names wireguard wireguard-access workload-consul
+        fast-path idle-tunnel stale subnet-choice subnets takeover tenant-removal trace unattended underlay vtep6 own-names wireguard wireguard-access workload-consul
         publish-from user-labs user-rules without-iptables workload-files workload-life workload-limits workload-restarts server-programs stopping-members`,
       ),
     ],
@@ -156,7 +156,7 @@ export const SUITES: readonly Suite[] = [
         `backup-records bad-start cni-chains cni-default cni-runtimes docker-engines docker-images docker-names docker-networks
         disk-reserve docker-options docker-recreate failing-programs guest-appliances hints jumbo-frames link-faults missing-disk neighbours odd-hosts reservations
         secure-replaced servers-apart servers-move servers-replace servers-restart servers-return slow-disk spare-supervisor
-        trace-routers unattended-faults untracked vxlan-taken wrong-clocks`,
+        subnet-pools trace-routers unattended-faults untracked vxlan-taken wrong-clocks`,
       ),
     ],
   },
@@ -170,7 +170,7 @@ export const SUITES: readonly Suite[] = [
     files: named(
       "test/compat",
       `docker-recreate earlier-mixed-cluster egress history join-only mixed-routing mixed-tenants publish-from routing-rules
-      secure workload-consul`,
+      secure subnet-choice workload-consul`,
     ),
   },
   {

@@ -15,6 +15,7 @@ import type { Capturer } from "./capture/capturer.ts"
 import type { LocalNetworks } from "./dataplane/local-networks.ts"
 import type { PublishedPorts } from "./dataplane/published-ports.ts"
 import type { NetworkConnections } from "./workload/network-connections.ts"
+import type { HostRanges } from "./underlay/host-ranges.ts"
 import type { EventBus } from "./events/event-bus.ts"
 import type { Paths } from "./reachability/paths.ts"
 import type { Pinger } from "./reachability/pinger.ts"
@@ -86,6 +87,7 @@ export interface LocalNode {
    */
   catchUp(): Promise<boolean>
   forwardRequest: ForwardRequest
+  readonly hostRanges: Pick<HostRanges, "refresh" | "read" | "mayHaveChanged">
   /** What is registered on this node through Consul's agent API. */
   readonly registry: LocalRegistry
   /** What this node has found out about service members in addition to the cluster state, if anything. */
@@ -143,7 +145,7 @@ export type Workloads = Pick<
   | "log"
 >
 
-export type Events = Pick<EventBus, "subscribe">
+export type Events = Pick<EventBus, "subscribe" | "emit">
 
 export interface Health {
   /** `withCauses` also searches why paths fail and nodes are lost, and waits a limited time for the results. */

@@ -7,6 +7,7 @@ export const EVENT_MEANINGS = {
   network_created: "A network was created",
   network_updated: "A network was closed or opened, or its other settings were changed",
   network_removed: "A network was removed",
+  subnet_in_use: "A network of Docker or Podman got a subnet that a host uses, because none was free",
   tenant_changed: "A tenant was created, or its quotas were changed",
   tenant_removed: "A tenant was removed",
   node_changed: "A node joined, or its address or role changed",

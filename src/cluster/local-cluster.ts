@@ -26,6 +26,10 @@ import { HistoryRecorder } from "./history/recorder.ts"
 import { awaitChange } from "./nodes/await-change.ts"
 import { ConvergenceTracker } from "./nodes/convergence.ts"
 import { RequestBroker } from "./requests/adapter.ts"
+import { chooseSubnet } from "../model/addresses/subnet-choice.ts"
+import { DEFAULT_TENANT } from "../model/name-rule.ts"
+import { usedRanges } from "./networks/default-subnets.ts"
+import { reportRanges } from "./nodes/host-ranges.ts"
 import { LeaseGrace } from "./nodes/lease-grace.ts"
 import { type LivenessCalls, livenessCalls } from "./nodes/liveness-calls.ts"
 import { featureUnknownTo, join, serverAddresses } from "./nodes/join.ts"
@@ -287,6 +291,9 @@ function storedCalls(context: ClusterContext) {
     drainMember: (params) => drainMember(context, params),
     drainNode: (params) => drainNode(context, params),
     updateNode: (params) => updateNode(context, params),
+    reportRanges: (params) => reportRanges(context, params),
+    chooseSubnet: async (query) =>
+      chooseSubnet(query, usedRanges(context.store, context.clusterState(), DEFAULT_TENANT)),
     setNodeAccess: (params) => setNodeAccess(context, params),
     updateTunnel: (params) => updateTunnel(context, params),
     requestKeyRotation: (params) => requestKeyRotation(context, params),

@@ -42,8 +42,10 @@ import { CNI_FILES, INTEGRATIONS, PODMAN_FILES } from "../plugins/containers/int
 import type { ContainerHost } from "../plugins/containers/container-attachments.ts"
 import { isInstalled, startNetworkFilesSync } from "../plugins/containers/network-files.ts"
 import { OptionWarnings } from "../plugins/containers/options/option-warnings.ts"
-import { storedSubnets } from "../plugins/containers/stored-subnets.ts"
-import { lastDockerRoot, startDockerPlugin } from "../plugins/docker/plugin.ts"
+import { HostRanges } from "../agent/underlay/host-ranges.ts"
+import { hasPodman } from "../plugins/podman/podman-command.ts"
+import { dockerPools, podmanPools, storedSubnets } from "../plugins/containers/stored-subnets.ts"
+import { type DockerPlugin, lastDockerRoot, startDockerPlugin } from "../plugins/docker/plugin.ts"
 import { containerManagers } from "../plugins/followed/container-managers.ts"
 import { FollowedContainers } from "../plugins/followed/followed-containers.ts"
 import { ociRoute } from "../plugins/oci/route.ts"
@@ -121,13 +123,21 @@ export function assembleDaemon(opened: Opened): NodeApi {
   )
   components.add({ labFaults })
   server?.serveLinks(agent.tunnel.links)
-  return addComponents(opened, agent, localNode(opened, agent))
+  return addComponents(opened, agent)
 }
 
-function addComponents(opened: Opened, agent: Agent, node: LocalNode): NodeApi {
+function addComponents(opened: Opened, agent: Agent): NodeApi {
   const { options, components, identity, kernel, server, announcement, stop, isLabHost } = opened
   const { log, docker = null, secureByDefault } = options
   const { context, requests, synced } = agent
+  const hostRanges = new HostRanges({
+    ...context,
+    cluster: opened.cluster,
+    requests,
+    reservedSubnets: () => reservedSubnets(opened, dockerEngine),
+  })
+  agent.kernel.watch.onHostChange(() => hostRanges.mayHaveChanged())
+  const node = localNode(opened, agent, hostRanges)
   const { clusterState } = node
   const { manager: endpoints, former } = agent.endpoints
   const { containerLabels, containerAliases, dnsRedirects } = agent.containers
@@ -157,6 +167,7 @@ function addComponents(opened: Opened, agent: Agent, node: LocalNode): NodeApi {
   const httpsListener = opened.https && apiListener(opened, app, opened.https, "--https")
   const socketListener = new ApiSocket(app, socket)
   const movedNotifier = serverMovedNotifier(opened, agent)
+  const dockerEngine: DockerPlugin = dockerPlugin(agent, node, docker)
   components.add<NamedComponents["daemon"]>({
     audit,
     auditedTakeovers: auditTakeovers(audit, node),
@@ -172,7 +183,7 @@ function addComponents(opened: Opened, agent: Agent, node: LocalNode): NodeApi {
       ? null
       : startNetworkFilesSync({ ...context, node, synced, integrations: INTEGRATIONS, socket }),
     cni,
-    docker: dockerPlugin(agent, node, docker),
+    docker: dockerEngine,
     podman: new MixedNetworks({ ...context, dataplane, names: agent.dns.servers, dnsRedirects, storage }),
     renamedContainers: isLabHost
       ? null
@@ -185,6 +196,7 @@ function addComponents(opened: Opened, agent: Agent, node: LocalNode): NodeApi {
     directory: followClusterState(opened.directory, clusterState, identity),
     clusterSync: clusterSync({ agent, node, facts, announcement, stop, log }),
     facts,
+    hostRanges,
     secureDefault: secureByDefault === undefined ? null : secureDefault(secureByDefault, node, clock, log),
     egressSubnet: { start: () => warnAboutEgressSubnet(options, kernel) },
     consulGateways: new ConsulGateways({
@@ -211,6 +223,15 @@ function addComponents(opened: Opened, agent: Agent, node: LocalNode): NodeApi {
     },
   })
   return nodeApi
+}
+
+/** Returns the subnets of `--egress-subnet` and of the installed runtimes, whose files a lab host does not own. */
+async function reservedSubnets({ options, isLabHost }: Opened, docker: DockerPlugin): Promise<string[]> {
+  const subnets = options.egressSubnet ? [options.egressSubnet] : []
+  const reported = (await docker.addressPools?.()) ?? null
+  if (reported || (!isLabHost && Bun.which("dockerd"))) subnets.push(...dockerPools(reported))
+  if (!isLabHost && hasPodman()) subnets.push(...podmanPools())
+  return subnets
 }
 
 function dockerPlugin(agent: Agent, node: LocalNode, socket: string | null) {
@@ -247,7 +268,11 @@ function runDirKeeper({ lock, kernel }: Opened, { context, workloads }: Agent, s
   return new RunDirKeeper({ ...context, lock, state, socket: () => socket.restore() })
 }
 
-function localNode({ identity, cluster, server, link }: Opened, { state, registry, services }: Agent): LocalNode {
+function localNode(
+  { identity, cluster, server, link }: Opened,
+  { state, registry, services }: Agent,
+  hostRanges: HostRanges,
+): LocalNode {
   const { replica, catchUp } = state
   return {
     id: identity.nodeId,
@@ -260,6 +285,7 @@ function localNode({ identity, cluster, server, link }: Opened, { state, registr
     completeClusterState: (networkIds) => replica.completeClusterState(networkIds),
     waitForRevision: (revision) => replica.waitForRevision(revision),
     catchUp,
+    hostRanges,
     store: server?.store ?? null,
     server: server?.localServer ?? null,
     forwardRequest: requestForwarder(link, clock),

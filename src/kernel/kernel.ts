@@ -166,6 +166,8 @@ export interface Kernel {
   /** Lists all namespaces of networks' bridges that carry ovl's mark, with or without endpoints. */
   listHiddenNamespaces(): HiddenNamespace[]
   hostFacts(): HostFacts
+  /** Returns the destinations of the routes in all tables, without default routes and ovl's routes to its networks. */
+  routedPrefixes(): string[]
   /** True if ovl has changed this sysctl of the host and not restored it yet. Reads no kernel state. */
   hasChangedSysctl(key: string): boolean
   /** Returns the sorted names of other programs' devices that rely on the IPv6 forwarding that ovl has switched on. */

@@ -81,7 +81,7 @@ import { LinuxFastPath } from "./fast-path/linux-fast-path.ts"
 import { LinuxRoutes } from "./routing/linux-routes.ts"
 import { LinuxEdge } from "./edge/linux-edge.ts"
 import { linuxFlows } from "./flows/linux-flows.ts"
-import { readHostFacts, readIpv6Facts, readPathMtu } from "./observe/host-facts.ts"
+import { readHostFacts, readIpv6Facts, readPathMtu, readRoutedPrefixes } from "./observe/host-facts.ts"
 import type {
   ApplyMode,
   ServicesDriver,
@@ -280,6 +280,10 @@ export class LinuxKernel implements Kernel {
     const facts = this.facts ?? readHostFacts(this.namespaces.host, Object.keys(this.saved.read().sysctls))
     if (this.workloads.isCaching) this.facts = facts
     return facts
+  }
+
+  routedPrefixes(): string[] {
+    return readRoutedPrefixes(this.namespaces.host)
   }
 
   ipv6Facts(): Ipv6Facts {

@@ -255,6 +255,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     cluster,
     clusterState,
     completeClusterState: async () => clusterState,
+    hostRanges: { refresh: async () => {}, read: async () => [], mayHaveChanged: () => {} },
     store,
     server: {
       status: () => replication.status(),
@@ -491,6 +492,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       return []
     },
     events: {
+      emit: () => {},
       subscribe(onEvent, { since = Infinity } = {}) {
         for (const event of history) if (Date.parse(event.time) >= since) onEvent(event)
         listeners.add(onEvent)

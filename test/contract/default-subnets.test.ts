@@ -1,7 +1,10 @@
 /** Networks without a subnet of their own, beside many others. */
-import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
+import { afterEach, beforeEach, expect, mock, spyOn, test } from "bun:test"
 import { allRecords } from "../../src/cluster/records.ts"
+import { rangeOf } from "../../src/model/addresses/address-ranges.ts"
 import { recordsPrefix } from "../../src/model/resources.ts"
+import { HOST_RANGES_PREFIX } from "../../src/model/store/keys.ts"
+import { createNetwork as createPodmanNetwork } from "../../src/plugins/podman/network-creation.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
 import { type Harness, localHarness } from "./cluster-harness.ts"
 
@@ -27,4 +30,62 @@ test("a subnet that a file gives up is free for its other networks", async () =>
   await expect(h.local.createNetwork({ name: "early" })).rejects.toMatchObject({ code: "subnets_exhausted" })
   await h.local.applyFile({ name: "file", prune: true, networks: { next: {} } })
   expect([...subnets()]).toEqual([["next", expect.stringMatching(/^10\..*\/24$/)]])
+})
+
+const report = (id: string, ...used: string[]) => h.local.reportRanges({ id, ranges: used.map(rangeOf) })
+
+test("a creation, a file and Docker's question avoid the latest reports of all nodes", async () => {
+  await report(h.node, "10.0.0.0/16")
+  await h.local.createNetwork({ name: "one" })
+  await h.local.reportRanges({ id: h.otherNode, ranges: [rangeOf("10.1.0.0/16")] })
+  await h.local.applyFile({ networks: { two: {} } })
+  const { subnet: three } = await h.local.chooseSubnet({ family: 4, prefix: 20, from: 0 })
+  expect({ one: subnets().get("one"), two: subnets().get("two"), three }).toEqual({
+    one: "10.1.0.0/24",
+    two: "10.2.0.0/24",
+    three: "10.2.16.0/20",
+  })
+})
+
+test("the next subnet outside 10.0.0.0/8 follows the last one, also after its removal", async () => {
+  await report(h.node, "10.0.0.0/8")
+  const { network } = await h.local.createNetwork({ name: "one" })
+  await h.local.removeNetwork({ id: network.id, force: false })
+  await h.local.createNetwork({ name: "two" })
+  expect(subnets().get("two")).toBe("172.16.1.0/24")
+})
+
+test("beside a node without a report, Docker's built-in pools are not free, and each creation warns", async () => {
+  await report(h.node, "10.0.0.0/8", "172.16.0.0/16")
+  const created = await h.local.createNetwork({ name: "one" })
+  const applied = await h.local.applyFile({ networks: { two: {}, typed: { subnet: "10.9.0.0/24" } } })
+  expect([...created.problems!, ...applied.problems!].map(({ message }) => message)).toEqual([
+    expect.stringMatching(/^network one: .* 10\.0\.1\.0\/24 /),
+    expect.stringMatching(/^network two: .* 10\.0\.2\.0\/24 /),
+  ])
+})
+
+test("the report of a node ends with its membership", async () => {
+  await h.local.reportRanges({ id: h.otherNode, ranges: [rangeOf("10.0.0.0/8")] })
+  await h.local.removeNode({ id: h.otherNode, leave: true })
+  await h.local.createNetwork({ name: "one" })
+  const reports = h.store.range(HOST_RANGES_PREFIX, { limit: 1 }).entries
+  expect({ subnet: subnets().get("one"), reports }).toEqual({ subnet: "10.0.1.0/24", reports: [] })
+})
+
+test("Podman's network is chosen after the nodes have reported, and its warning becomes an event", async () => {
+  const refresh = async () => void (await report(h.node, "10.0.0.0/8", "172.16.0.0/16"))
+  const node = {
+    id: h.node,
+    cluster: h.local,
+    clusterState: h.local.storedClusterState(),
+    waitForRevision: async () => {},
+    catchUp: async () => true,
+    hostRanges: { refresh, read: async () => [], mayHaveChanged: () => {} },
+  }
+  const emit = mock()
+  await createPodmanNetwork({ node, events: { emit, subscribe: mock() } }, { name: "pods", id: "1", driver: "ovl" })
+  expect(emit.mock.calls).toEqual([
+    ["subnet_in_use", expect.stringContaining("10.0.1.0/24"), { network: "pods" }, "default"],
+  ])
 })

@@ -297,6 +297,7 @@ describe("requests between nodes", () => {
     routeRelays: [(networkId) => ({ networkIds: [networkId], revision: 1, places: false })],
     activity: [() => ({})],
     time: [() => null],
+    reportRanges: [() => null],
     erase: [() => null],
     endTenant: [() => ({ revision: 1 })],
     workloads: [(networkId) => ({ tenant: tenantOf(networkId) })],
@@ -322,7 +323,15 @@ describe("requests between nodes", () => {
   test.each(rows)("%s from and to a limited node is only about its tenants", async (name, paramsOf) => {
     const [own, foreign] = [base.own, base.foreign].map((each) => paramsOf(each.network.id, each.endpoints.other))
     const asked = { code: "ok", wasAsked: true }
-    const isForAdministrators = ["erase", "endTenant", "probePorts", "time", "workloads", "workloadTask"].includes(name)
+    const isForAdministrators = [
+      "erase",
+      "endTenant",
+      "probePorts",
+      "reportRanges",
+      "time",
+      "workloads",
+      "workloadTask",
+    ].includes(name)
     const refused = { code: "node_limited", wasAsked: false }
     const ofLimited = isForAdministrators ? refused : asked
     expect(await ask("limited", "other", name, own)).toMatchObject(ofLimited)

@@ -1,6 +1,7 @@
 /** What a limited node reports or occupies restricts its own tenant, acme, and no other. */
 import { beforeAll, expect, test } from "bun:test"
 import type { NodeFacts } from "../../src/cluster/cluster.ts"
+import { rangeOf } from "../../src/model/addresses/address-ranges.ts"
 import type { NetworkSpec } from "../../src/model/networks/network.ts"
 import { parsePortMapping } from "../../src/model/ports/port-mapping.ts"
 import { endpointSpec, outcome, turn } from "./cluster-harness.ts"
@@ -26,6 +27,14 @@ test("only its tenant avoids its VNIs", async () => {
   await world.local.updateNode({ id: base.ids.limited, facts: { usedVnis: [258, 259] } })
   const vniOf = async (tenant: string) => (await world.local.createNetwork({ name: "new", tenant })).network.vni
   expect([await vniOf("zebra"), await vniOf("acme")]).toEqual([258, 260])
+})
+
+test("only its tenant avoids the addresses of its host", async () => {
+  await using world = await openWorld(base)
+  await world.local.reportRanges({ id: base.ids.limited, ranges: [rangeOf("10.0.0.0/8")] })
+  const subnetOf = async (tenant: string) =>
+    (await world.local.createNetwork({ name: "new", tenant })).network.subnets[0]!.subnet
+  expect([await subnetOf("zebra"), await subnetOf("acme")]).toEqual(["10.0.1.0/24", "172.16.0.0/24"])
 })
 
 test("its workloads' ports and another tenant's services do not exclude each other", async () => {

@@ -132,14 +132,15 @@ describeUnless(whyNoDocker())("the networks of Docker", () => {
   })
 
   test("without a subnet, a creation avoids the host's routes or names --subnet", async () => {
-    node.machine.run("ip route add 10.0.0.0/9 dev lo")
+    node.machine.run("ip route add 10.0.0.0/8 dev lo")
     host.docker("network create -d ovl --ipam-driver ovl beside")
-    node.machine.run("ip route add 10.128.0.0/9 dev lo")
-    const refusal = host.refusal("network create -d ovl --ipam-driver ovl covered")
-    node.machine.run("ip route flush root 10.0.0.0/8")
-    expect(refusal).toContain("--subnet")
     await inCluster("beside")
-    expect(subnetsOf("beside")).toEqual(["10.128.0.0/24"])
+    node.machine.run("ip route add 172.16.0.0/16 dev lo")
+    const refusal = host.refusal("network create -d ovl --ipam-driver ovl covered")
+    node.machine.run("ip route del 10.0.0.0/8")
+    node.machine.run("ip route del 172.16.0.0/16")
+    expect(refusal).toContain("--subnet")
+    expect(subnetsOf("beside")).toEqual(["172.16.0.0/24"])
   })
 
   testUnless(notInstalled("podman"))("Podman on the socket gets no networks, and Docker does after it", async () => {

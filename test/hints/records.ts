@@ -139,7 +139,8 @@ const RUNTIME_ROWS: Row<Records>[] = [
     text: "choose another name, or first remove it",
     async situation(world) {
       const wanted = { name: "red", id: "1", driver: "ovl", subnets: [{ subnet: "10.9.0.0/24" }] }
-      const create = () => createPodmanNetwork(world.api, wanted)
+      const create = () =>
+        createPodmanNetwork({ node: world.api.node, events: { subscribe: () => () => {}, emit: () => {} } }, wanted)
       const printed = await refusalOf(create())
       return { printed, follow: (command) => world.run(command("ovl network rm")), isCured: () => succeeds(create()) }
     },

@@ -56,13 +56,15 @@ export const networkRoutes: ApiRoute[] = [
         requireFeature(node.clusterState, "tunnel", "--secure")
         tunnel?.requireWireguard("--secure")
       }
-      const { network, revision } = await node.cluster.createNetwork({
+      if (!body.subnets?.length) await node.hostRanges.refresh()
+      const { network, revision, ...created } = await node.cluster.createNetwork({
         ...body,
         tenant: node.clusterState.tenant,
         author: author(),
       })
       await waitFor(revision)
       const problems = [
+        ...(created.problems ?? []),
         ...networkProblems(node.clusterState, network),
         ...spoofWithoutMulticast(network),
         ...sharedPrefixWarnings(node.clusterState.networks, network),

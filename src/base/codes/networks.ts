@@ -84,8 +84,15 @@ export const NETWORK_CODES = {
   subnets_exhausted: {
     kinds: ["conflict"],
     means: "No free subnet was found for the network.",
-    causes: "Without --subnet, subnets are chosen from 10.0.0.0/8.",
+    causes: "Other networks fill 10.0.0.0/8, or Docker refuses each subnet for a route of its host.",
     remedy: "Choose one with --subnet; separate networks may have the same subnet.",
+  },
+  subnet_in_use: {
+    kinds: [],
+    problem: "warning",
+    means: "The subnet that ovl chose is in use on a host. Workloads cannot reach those addresses, or do not start.",
+    causes: "Routes of the hosts and pools of Docker or Podman cover all private ranges.",
+    remedy: "Create the network again with --subnet, or narrow the pools.",
   },
   subnet_overlap: {
     kinds: ["conflict"],

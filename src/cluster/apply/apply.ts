@@ -4,6 +4,7 @@ import { sortedBy } from "../../base/sort.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { checkNamed, checkSize, requireFeatures, type Unlisted } from "../../model/file/apply.ts"
+import type { Problem } from "../../model/nodes/node.ts"
 import { PART_PLURALS } from "../../model/resources.ts"
 import { FilePlan, type Step } from "../../model/file/plan.ts"
 import * as keys from "../../model/store/keys.ts"
@@ -70,6 +71,7 @@ export async function applyFile(
   const sorted = sortedBy(unlisted, ({ network, kind, name }) => `${network} ${kind} ${name}`)
   const undo = request.prune ? undoOf() : undefined
   const problems = [
+    ...result.problems,
     ...openedWarnings(request, steps),
     ...droppedWarnings(request, steps, undo),
     ...unlistedWarning(request, steps, sorted),
@@ -87,7 +89,7 @@ async function decide(
   context: ClusterContext,
   clusterState: ClusterState,
   request: Params<"applyFile">,
-): Promise<Decision<{ steps: Step[]; operations: Operation[] }>> {
+): Promise<Decision<{ steps: Step[]; operations: Operation[]; problems: Problem[] }>> {
   const { store } = context
   requireFeatures(clusterState, request)
   const draft = new Draft(store)
@@ -99,18 +101,19 @@ async function decide(
   draft.add({ compare: [cursor, ...counts], operations: [] })
   const steps: Step[] = []
   const operations: Operation[] = []
+  const problems: Problem[] = []
   await forEachInSlices(new FilePlan(clusterState, request).steps(), (step) => steps.push(step))
   // The time slice may end after each function that adds some of the file's changes to the transaction, because one
   // such function may build an index or read all networks.
   await forEachInSlices(
-    stagesOf(context, draft, steps, { tenant: clusterState.tenant, origin: request.name }),
+    stagesOf(context, draft, steps, { tenant: clusterState.tenant, origin: request.name }, problems),
     (stage) => stage(),
     1,
   )
   await forEachInSlices(draft.operations(), (operation) => operations.push(operation))
   const transaction = { compare: draft.compare, operations }
   checkFits(transaction)
-  return { ...transaction, ...(request.dryRun && { operations: [] }), result: { steps, operations } }
+  return { ...transaction, ...(request.dryRun && { operations: [] }), result: { steps, operations, problems } }
 }
 
 /**

@@ -12,6 +12,7 @@ import * as keys from "../../model/store/keys.ts"
 import { parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { recordKey } from "../../model/resources.ts"
 import { hostPortKey } from "../../model/services/ports.ts"
+import type { Problem } from "../../model/nodes/node.ts"
 import type { Transaction } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Draft } from "../draft.ts"
@@ -34,13 +35,15 @@ type StepOf<Kind extends Step["kind"]> = Extract<Step, { kind: Kind }>
 /**
  * Yields functions that each add some of an `ovl apply` file's changes to the uncommitted transaction `draft`. Call
  * each function before taking the next. Removals come first, and objects with fixed addresses precede objects with
- * allocated addresses, so that the order of the file's entries cannot cause a conflict.
+ * allocated addresses, so that the order of the file's entries cannot cause a conflict. The functions add their
+ * warnings to `problems`.
  */
 export function* stagesOf(
   context: ClusterContext,
   draft: Draft,
   steps: Step[],
   { tenant, origin }: { tenant: string; origin: string | undefined },
+  problems: Problem[],
 ): Generator<() => void> {
   const now = timestamp(context.clock)
   const fields = () => ({ id: randomHex(context.random, 64), created: now, origin })
@@ -76,7 +79,9 @@ export function* stagesOf(
     // If the file's entry omits `secure`, the plan shows no change of that setting. A network that is replaced must
     // therefore keep its value, and not get the cluster's default.
     const secure = wanted!.secure ?? found?.secure
-    return decideNetwork(draft, context.clusterState(), { ...wanted!, secure, tenant }, fields(), vnis)
+    const decision = decideNetwork(draft, context.clusterState(), { ...wanted!, secure, tenant }, fields(), vnis)
+    problems.push(...(decision.result.problems ?? []))
+    return decision
   })
   yield* each("service", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
     if (action === "update") return decideServiceUpdate(draft, { ...withDefaults(wanted!, found!), id: found!.id }, now)

@@ -2,14 +2,9 @@
 import { NETWORKS_MAX } from "../limits.ts"
 import { randomHex } from "../../base/random.ts"
 import { NEW_CURSOR, skipAhead } from "../../model/addresses/ipam.ts"
-import { parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
-import {
-  nextDefaultSubnet,
-  NONE,
-  type SubnetSettings,
-  validateSubnets,
-  withDefaultSubnet,
-} from "../../model/addresses/network-subnets.ts"
+import { rangeOf, rangeSize } from "../../model/addresses/address-ranges.ts"
+import { chooseSubnet, DEFAULT_PREFIX, subnetInUse } from "../../model/addresses/subnet-choice.ts"
+import { NONE, type SubnetSettings, validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
 import { transitVni } from "../services/published-ports.ts"
 import { checkEgressClash, checkMtuFits } from "../../model/networks/network-fit.ts"
 import { checkNetworkSpec, nextVni } from "./validate.ts"
@@ -19,19 +14,19 @@ import { tenantOf } from "../../model/tenants/tenant.ts"
 import { admitRecord, hasRoom } from "../tenants/quotas.ts"
 import { restoreTenant, storedTenants } from "../tenants/tenants.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/networks/network.ts"
-import type { NodeRecord } from "../../model/nodes/node.ts"
+import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
 import type { Operation } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import * as keys from "../../model/store/keys.ts"
 import { type Decision, NETWORKS_LOCK, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
 import { absent, type NewFields, put, readRecord, readVersioned, recordByIndex, writeRecord } from "../records.ts"
-import { overlapsOfNetworks } from "./default-subnets.ts"
+import { usedRanges } from "./default-subnets.ts"
 import { startCursor } from "./former-cursors.ts"
 import { networkNameTaken, networksExhausted, qualifiedNameTaken, vnisExhausted, vniTaken } from "./errors.ts"
 import { requireTunnelFeature } from "../nodes/tunnels.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
-import type { Params } from "../rpc/methods.ts"
+import type { Answer, Params } from "../rpc/methods.ts"
 import { networkSettings } from "../../model/networks/network-settings.ts"
 import { featureOfRecord } from "../../model/resources.ts"
 import { requireFeature } from "../../model/versions/features.ts"
@@ -49,20 +44,21 @@ export interface NetworksCursor {
 
 export const NEW_NETWORKS_CURSOR: NetworksCursor = { vni: null, subnet: null, count: 0 }
 
+/** The cursor counts /24 subnets from 10.0.0.0, also beyond 10.0.0.0/8. */
+const [CURSOR_ORIGIN] = rangeOf("10.0.0.0")
+const CURSOR_STEP = rangeSize(4, DEFAULT_PREFIX[4])
+
 /**
  * Creates a network. Errors: network_name_taken, vni_taken, vnis_exhausted, subnet_overlap, mtu_too_large,
  * nodes_too_old, and the errors of checkNetworkSpec.
  */
-export async function createNetwork(
-  context: ClusterContext,
-  spec: NetworkSpec,
-): Promise<{ network: NetworkRecord; revision: number }> {
+export async function createNetwork(context: ClusterContext, spec: NetworkSpec): Promise<Answer<"createNetwork">> {
   checkNetworkSpec(spec)
   const fields = { id: randomHex(context.random, 64), created: timestamp(context.clock) }
   const decided = await context.transactions.run([NETWORKS_LOCK, NODES_LOCK], () =>
     decideNetwork(context.store, context.clusterState(), spec, fields),
   )
-  return { network: decided.result, revision: decided.revision }
+  return { ...decided.result, revision: decided.revision }
 }
 
 /**
@@ -75,7 +71,7 @@ export function decideNetwork(
   spec: NetworkSpec,
   { id, ...fields }: NewFields,
   reservedVnis: ReadonlySet<number> = new Set(),
-): Decision<NetworkRecord> {
+): Decision<{ network: NetworkRecord; problems?: Problem[] }> {
   const { kvPrefix, secureByDefault = false } = clusterRecord(store)
   const secure = spec.secure ?? secureByDefault
   if (secure) requireTunnelFeature(store, "--secure")
@@ -89,7 +85,7 @@ export function decideNetwork(
   if (!hasRoom({ store, clusterState, tenant }, "networks", NETWORKS_MAX)) throw networksExhausted()
   const nodes = [...nodeRecords(store).values()].filter((node) => mayServe(node, tenant))
   checkMtuFits(spec.mtu, nodes, secure)
-  const { addresses, number } = chooseSubnets(store, clusterState, spec, cursor, nodes)
+  const { addresses, number, ...warnings } = chooseSubnets(store, clusterState, spec, cursor)
   const settings = networkSettings(spec, addresses)
   checkEgressClash(settings, addresses.subnets, nodes)
   const { vni, last } = chooseVni(store, spec, cursor, nodes, reservedVnis)
@@ -111,7 +107,7 @@ export function decideNetwork(
       ...startCursor(store, network),
       put(keys.NETWORKS_CURSOR_KEY, { vni: last, subnet: number, count: cursor.count + 1 }),
     ],
-    result: network,
+    result: { network, ...warnings },
   }
 }
 
@@ -145,25 +141,23 @@ function checkNameFree(store: Records, network: Pick<NetworkRecord, "name" | "te
   }
 }
 
-/**
- * Returns the requested subnets, or else the next subnet of the default pool that overlaps no network, VTEP or egress
- * bridge. If other tenants use the rest of the pool, the subnet may overlap their networks. That is safe, because no
- * workload is on networks of two tenants.
- */
+/** Returns the requested subnets, or else a default subnet, and the cursor's next `subnet`. */
 function chooseSubnets(
   store: Records,
   clusterState: ClusterState,
   spec: NetworkSpec,
   cursor: NetworksCursor,
-  nodes: NodeRecord[],
-): { addresses: SubnetSettings; number: number | null } {
+): { addresses: SubnetSettings; number: number | null; problems?: Problem[] } {
   const requested = validateSubnets(spec)
   if (requested) return { addresses: requested, number: cursor.subnet }
-  const { own, foreign } = overlapsOfNetworks(store, clusterState, tenantOf(spec))
-  const bridges = nodes.flatMap(({ egressSubnet }) => (egressSubnet ? parseCidr(egressSubnet) : []))
-  const underlay = nodes.map((node) => parseIpv4(node.address)).filter((address) => address !== null)
-  const { subnet, number } = nextDefaultSubnet(cursor.subnet, bridges, underlay, { taken: own, avoided: foreign })
-  return { addresses: withDefaultSubnet(spec, subnet), number }
+  const from = CURSOR_ORIGIN + ((cursor.subnet ?? 0) + 1) * CURSOR_STEP
+  const used = usedRanges(store, clusterState, tenantOf(spec))
+  const { subnet, isInUse } = chooseSubnet({ family: 4, prefix: DEFAULT_PREFIX[4], from }, used)
+  return {
+    addresses: withDefaultSubnet(spec, subnet),
+    number: (rangeOf(subnet)[0] - CURSOR_ORIGIN) / CURSOR_STEP,
+    ...(isInUse && { problems: [subnetInUse(spec.name, subnet)] }),
+  }
 }
 
 /**

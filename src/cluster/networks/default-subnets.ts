@@ -1,54 +1,42 @@
 /**
- * Finds the subnets of the default pool that networks use. It reads the cluster state in memory, because decoding all
- * stored records would take seconds.
+ * Collects the addresses that a default subnet must avoid. Networks come from the cluster state in memory, because
+ * decoding all stored records would take seconds.
  */
-import type { Cidr } from "../../model/addresses/ipv4.ts"
-import { defaultSubnetsOverlapping, collectIpv4Subnets } from "../../model/addresses/network-subnets.ts"
+import type { AddressRange } from "../../model/addresses/address-ranges.ts"
+import { rangesOfNetworks, rangesOfNodes, type UsedRanges } from "../../model/addresses/subnet-choice.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { idOf } from "../../model/store/keys.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { recordsPrefix } from "../../model/resources.ts"
+import { mayServe } from "../../model/tenants/tenant.ts"
 import { Draft, type Records } from "../draft.ts"
+import { reportedRanges } from "../nodes/host-ranges.ts"
+import { nodeRecords } from "../nodes/node-records.ts"
 import { decode } from "../records.ts"
 
-/**
- * The default subnets that one tenant's networks overlap, and those that other tenants' networks overlap, each in the
- * form that `defaultSubnetsOverlapping` returns.
- */
-interface Overlaps {
-  own: Uint8Array
-  foreign: Uint8Array
-}
-
 const PREFIX = recordsPrefix("networks")
-/**
- * Caches which default subnets the stored networks overlap, without networks that are not committed yet. All networks
- * of one `ovl apply` reuse the result.
- */
-const latest = new WeakMap<ClusterState, { key: string; overlaps: Overlaps }>()
+/** Caches the ranges of the committed networks. All networks of one `ovl apply` reuse the result. */
+const latest = new WeakMap<ClusterState, { key: string; own: AddressRange[]; foreign: AddressRange[] }>()
 
 /**
- * Returns the default subnets that are in use, also by networks that the current transaction has not committed yet.
- * `clusterState` must hold all committed records, and only those.
+ * Returns the addresses that are in use for a new network of the tenant, also by networks that the current transaction
+ * has not committed yet. `clusterState` must hold all committed records, and only those.
  */
-export function overlapsOfNetworks(store: Records, clusterState: ClusterState, tenant: string): Overlaps {
+export function usedRanges(store: Records, clusterState: ClusterState, tenant: string): UsedRanges {
   const staged = store instanceof Draft ? store.stagedBelow(PREFIX) : []
   const replaced = new Set(staged.map(([key]) => idOf(key, PREFIX)).filter((id) => clusterState.networks.has(id)))
   const key = `${clusterState.networksVersion} ${tenant} ${[...replaced]}`
   if (latest.get(clusterState)?.key !== key) {
     const kept = clusterState.networks.values().filter(({ id }) => !replaced.has(id))
-    latest.set(clusterState, { key, overlaps: overlapsOf(kept, tenant) })
+    latest.set(clusterState, { key, ...rangesOfNetworks(kept, tenant) })
   }
-  const added = staged.flatMap(([, entry]) => (entry ? decode<NetworkRecord>(entry) : []))
-  return overlapsOf(added, tenant, latest.get(clusterState)!.overlaps)
-}
-
-function overlapsOf(networks: Iterable<NetworkRecord>, tenant: string, besides?: Overlaps): Overlaps {
-  const own: Cidr[] = []
-  const foreign: Cidr[] = []
-  for (const network of networks) collectIpv4Subnets(network, network.tenant === tenant ? own : foreign)
+  const committed = latest.get(clusterState)!
+  const records = staged.flatMap(([, entry]) => (entry ? decode<NetworkRecord>(entry) : []))
+  const added = rangesOfNetworks(records, tenant)
+  const nodes = [...nodeRecords(store).values()].filter((node) => mayServe(node, tenant))
   return {
-    own: defaultSubnetsOverlapping(own, besides?.own),
-    foreign: defaultSubnetsOverlapping(foreign, besides?.foreign),
+    taken: [committed.own, added.own, rangesOfNodes(nodes)],
+    foreign: [committed.foreign, added.foreign],
+    hosts: reportedRanges(store, nodes),
   }
 }

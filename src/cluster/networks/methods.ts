@@ -1,6 +1,7 @@
 /** The calls that create, change and remove networks: rows of `METHODS`. */
 import * as z from "zod"
 import { networkRecordSchema, networkUpdateSchema } from "../../model/networks/network.ts"
+import { problemSchema } from "../../model/nodes/node.ts"
 import { tenantRecordSchema } from "../../model/tenants/tenant.ts"
 import {
   authorField,
@@ -21,8 +22,19 @@ export const NETWORK_METHODS = {
   createNetwork: method({
     requires: "admin",
     params: networkRequestSchema.extend(authorField),
-    answer: z.object({ network: networkRecordSchema, revision }),
+    answer: z.object({ network: networkRecordSchema, revision, problems: z.array(problemSchema).optional() }),
     decidedBy: "leader",
+  }),
+  /**
+   * Chooses a subnet for the tenant `default`, and reserves nothing. Needs the feature `host_ranges` on the servers.
+   * Errors: subnets_exhausted.
+   */
+  chooseSubnet: method({
+    requires: "admin",
+    params: z.strictObject({ family: z.literal([4, 6]), prefix: z.int().min(0).max(128), from: z.int() }),
+    answer: z.object({ subnet: z.string(), isInUse: z.boolean() }),
+    decidedBy: "leader",
+    repeatable: true,
   }),
   /**
    * Adds a network again, with its id, after the cluster has lost it in a recovery or restore. Idempotent. Servers of

@@ -1,6 +1,7 @@
 /** The calls that admit, change and remove nodes: rows of `METHODS`. */
 import * as z from "zod"
 import { MEMBER_CHANGE_WAIT_MS } from "../limits.ts"
+import { HOST_RANGES_PER_FAMILY_MAX } from "../../model/addresses/subnet-choice.ts"
 import { NODE_TENANTS_MAX } from "../../model/nodes/node.ts"
 import { tunnelFactsSchema } from "../../model/tunnel/schemas.ts"
 import {
@@ -23,6 +24,15 @@ export const NODE_METHODS = {
   updateNode: method({
     requires: "tenant",
     params: z.strictObject({ id, facts: nodeFactsSchema }),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+    nodes: (params) => [params.id],
+  }),
+  /** Stores the addresses that the node's host uses. Needs the feature `host_ranges` on the servers. */
+  reportRanges: method({
+    requires: "node",
+    params: z.strictObject({ id, ranges: z.array(z.tuple([z.int(), z.int()])).max(2 * HOST_RANGES_PER_FAMILY_MAX) }),
     answer: revisionAnswer,
     decidedBy: "leader",
     repeatable: true,

@@ -59,7 +59,7 @@ function decideLeaving(store: Store, id: string): Decision<NodeRecord> {
     compare: [{ key: recordKey("nodes", id), modRevision }],
     operations: [
       ...writeRecord("nodes", left, node),
-      ...[keys.aliveKey(id), keys.nodeAccessKey(id), keys.nodeKeyKey(id)].map(remove),
+      ...[keys.aliveKey(id), keys.nodeAccessKey(id), keys.nodeKeyKey(id), keys.hostRangesKey(id)].map(remove),
     ],
     result: node,
   }

@@ -130,6 +130,10 @@ export class FakeKernel extends FakeObserver implements Kernel {
     }
   }
 
+  routedPrefixes(): string[] {
+    return this.hostFacts().routes.flatMap(({ dst }) => (dst === "default" ? [] : dst))
+  }
+
   ipv6Facts(): Ipv6Facts {
     const { sysctls } = this.host.namespaceAt(HOST_NAMESPACE)
     return {

@@ -23,6 +23,7 @@ import { readSysctl } from "../sysctl.ts"
 import { addressText, namesOf } from "./links.ts"
 import {
   isInTunnelRange,
+  LAST_METRIC,
   MERGE_DEVICE,
   SPLIT_DEVICE,
   STANDBY_DEVICE,
@@ -87,6 +88,17 @@ function readUnderlay(socket: NetlinkSocket) {
     addresses: addresses.filter(isUnderlay),
     unicast: unicast.filter(isUnderlay),
   }
+}
+
+/** Implements `Kernel.routedPrefixes`. A `throw` route only passes the lookup on to the next table. */
+export function readRoutedPrefixes(socket: NetlinkSocket): string[] {
+  const routes = route
+    .list(socket, { table: "all" })
+    .filter(({ dst, type, metric }) => dst !== "default" && type !== "throw" && metric !== LAST_METRIC)
+    // Every workload's port has link-local and multicast routes, and reading all those links would be slow.
+    .filter(({ dst }) => !dst.startsWith("fe80:") && !dst.startsWith("ff00:"))
+  const nameOf = namesOf(linksByIndex(socket, new Set(routes.flatMap(({ index }) => index ?? []))))
+  return routes.filter(({ index }) => !isOverlayDevice(nameOf(index) ?? "")).map(({ dst }) => dst)
 }
 
 /**

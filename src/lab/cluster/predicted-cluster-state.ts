@@ -3,7 +3,6 @@ import { VNI_FIRST } from "../../base/limits.ts"
 import { type Family, familyOf, subnetContains, parseIp, parseSubnet, bareIp } from "../../model/addresses/ip.ts"
 import { ClusterState, type Change, changeOf } from "../../model/cluster-state.ts"
 import type { Plural, RecordOf } from "../../model/resources.ts"
-import { parseCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { addressPools, allocate, type NetworkCursor, NEW_CURSOR } from "../../model/addresses/ipam.ts"
 import { macOfAddress, macOfName } from "../../model/addresses/mac.ts"
@@ -11,7 +10,9 @@ import { DEFAULT_TENANT } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { parseWorkloadPorts } from "../../model/ports/sources.ts"
-import { nextDefaultSubnet, validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
+import { mergeRanges, rangeOf } from "../../model/addresses/address-ranges.ts"
+import { chooseSubnet, DEFAULT_PREFIX } from "../../model/addresses/subnet-choice.ts"
+import { validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
 import { nextEgressAddress } from "../../overlay/egress-ipv4.ts"
 import { isDefaultRoute, isWayOut, parseRoute, routerRoutes, routesOn } from "../../model/routing/router-routes.ts"
 import { assignAddresses } from "./addresses.ts"
@@ -74,16 +75,16 @@ export function nodeRecord(topology: Pick<Topology, "name">, { name, address, ro
 function networkRecords(topology: Topology): NetworkRecord[] {
   const vnis = new Set(topology.networks.map((spec) => spec.vni))
   const requested = topology.networks.flatMap((spec) => validateSubnets(spec)?.subnets ?? [])
-  const used = requested.filter(({ subnet }) => !subnet.includes(":")).map(({ subnet }) => parseCidr(subnet))
-  const underlay = topology.hosts.map(({ address }) => parseIpv4(bareIp(address))!)
+  const taken = [mergeRanges(requested.map(({ subnet }) => rangeOf(subnet)))]
+  const hosts = mergeRanges(topology.hosts.map(({ address }) => rangeOf(address)))
   let vni = VNI_FIRST
-  let last: number | null = null
+  let from = 0
   return topology.networks.map((spec): NetworkRecord => {
     while (vnis.has(vni)) vni++
     let chosen = validateSubnets(spec)
     if (chosen === null) {
-      const { subnet, number } = nextDefaultSubnet(last, used, underlay)
-      last = number
+      const { subnet } = chooseSubnet({ family: 4, prefix: DEFAULT_PREFIX[4], from }, { taken, foreign: [], hosts })
+      from = rangeOf(subnet)[1] + 1
       chosen = withDefaultSubnet(spec, subnet)
     }
     return {

@@ -1,14 +1,11 @@
 import { expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
 import { parseSubnet } from "./ip.ts"
-import { formatCidr, parseCidr, parseIpv4 } from "./ipv4.ts"
 import {
   validateSubnets,
   checkIpRange,
   checkSubnet,
   chooseGateway,
-  defaultSubnetsOverlapping,
-  nextDefaultSubnet,
   assignGateways,
   subnetRequest,
   withDefaultSubnet,
@@ -146,39 +143,11 @@ test("a gateway belongs to the subnet that contains it, or to the only one of it
   )
 })
 
-test("the default subnet is the next free one of 10.0.0.0/8", () => {
-  const next = (last: number | null, used: string[], underlay: string[] = []) => {
-    const chosen = nextDefaultSubnet(
-      last,
-      used.map((text) => parseCidr(text)),
-      underlay.map((text) => parseIpv4(text)!),
-    )
-    return formatCidr(chosen.subnet)
-  }
-  expect(next(null, [])).toBe("10.0.1.0/24")
-  expect(next(1, ["10.0.1.0/24"])).toBe("10.0.2.0/24")
-  expect(next(null, ["10.0.1.0/24", "10.0.2.128/25", "10.0.3.0/30", "192.168.0.0/16"])).toBe("10.0.4.0/24")
-  expect(next(null, ["10.0.0.0/16"], ["10.1.0.7"])).toBe("10.1.1.0/24")
-  expect(next(65_535, [])).toBe("10.0.1.0/24")
-  expect(() => next(null, ["10.0.0.0/8"])).toThrow("no free subnet")
-  expect(() => next(null, ["8.0.0.0/5"])).toThrow("no free subnet")
-})
-
-test("the default subnet overlaps an avoided one only if no other is left", () => {
-  const next = (avoided: string) =>
-    formatCidr(
-      nextDefaultSubnet(null, [parseCidr("10.0.1.0/24")], [], {
-        avoided: defaultSubnetsOverlapping([parseCidr(avoided)]),
-      }).subnet,
-    )
-  expect([next("10.0.0.0/9"), next("10.0.0.0/8")]).toEqual(["10.128.0.0/24", "10.0.2.0/24"])
-})
-
 test("a network has a gateway in all subnets or in none", () => {
   const of = (subnets: string[], gateways: string[] = [], ipRange?: string) =>
     outcome(() => {
       const request = { ...subnetRequest(subnets, gateways), ipRange }
-      const found = validateSubnets(request) ?? withDefaultSubnet(request, parseCidr("10.0.1.0/24"))
+      const found = validateSubnets(request) ?? withDefaultSubnet(request, "10.0.1.0/24")
       return found.subnets.map((each) => `${each.subnet} by ${each.gateway}`).join(", ")
     })
   expect([

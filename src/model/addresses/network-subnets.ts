@@ -1,4 +1,4 @@
-/** Validates the requested subnets, gateways and address range of a network, and chooses a default subnet. */
+/** Validates the requested subnets, gateways and address range of a network. */
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { SUBNETS_PER_NETWORK_MAX } from "../../base/limits.ts"
 import {
@@ -19,43 +19,12 @@ import {
   subnetsOverlap,
   whyNotAssignable,
 } from "./ip.ts"
-import { type Cidr, cidrSize, formatCidr, overlaps, parseCidr, parseIpv4 } from "./ipv4.ts"
-import { addressPools, nextFit, poolCapacity } from "./ipam.ts"
+import { type Cidr, parseIpv4 } from "./ipv4.ts"
+import { addressPools, poolCapacity } from "./ipam.ts"
 import type { NetworkRecord, NetworkSpec } from "../networks/network.ts"
 
 /** The word that users write in place of a subnet or a gateway to have none. */
 export const NONE = "none"
-
-/** Default subnets: /24 of 10.0.0.0/8 as in Docker, starting at 10.0.1.0/24. */
-const DEFAULT_POOL = parseCidr("10.0.0.0/8")
-const DEFAULT_PREFIX = 24
-const DEFAULT_FIRST = 1
-const DEFAULT_SIZE = cidrSize({ address: 0, prefix: DEFAULT_PREFIX })
-const DEFAULT_COUNT = cidrSize(DEFAULT_POOL) / DEFAULT_SIZE
-
-/**
- * Returns the next default subnet after number `last` (null: from the start) that overlaps none of `used` and contains
- * none of the `underlay` addresses. `marks` are results of `defaultSubnetsOverlapping`: a subnet marked `taken` is
- * never chosen, and one marked `avoided` only if no other is left. Errors: `subnets_exhausted` (conflict).
- */
-export function nextDefaultSubnet(
-  last: number | null,
-  used: Cidr[],
-  underlay: number[],
-  marks: { taken?: Uint8Array; avoided?: Uint8Array } = {},
-): { subnet: Cidr; number: number } {
-  const interval = { first: DEFAULT_FIRST, last: DEFAULT_COUNT - 1 }
-  const taken = defaultSubnetsOverlapping(
-    [...used, ...underlay.map((address) => ({ address, prefix: 32 }))],
-    marks.taken,
-  )
-  const number =
-    nextFit(interval, last, (n) => taken[n] === 1 || marks.avoided?.[n] === 1) ??
-    nextFit(interval, last, (n) => taken[n] === 1)
-  if (number !== null)
-    return { subnet: { address: DEFAULT_POOL.address + number * DEFAULT_SIZE, prefix: DEFAULT_PREFIX }, number }
-  throw new OvlError("subnets_exhausted", "no free subnet: 10.0.0.0/8 is used up", { hint: "choose one with --subnet" })
-}
 
 /** Appends the network's IPv4 subnets to `list`. It allocates little, because callers run it for all networks. */
 export function collectIpv4Subnets({ subnets }: { subnets: readonly { subnet: string }[] }, list: Cidr[]): void {
@@ -64,16 +33,6 @@ export function collectIpv4Subnets({ subnets }: { subnets: readonly { subnet: st
     const address = parseIpv4(subnet.slice(0, slash))
     if (address !== null) list.push({ address, prefix: Number(subnet.slice(slash + 1)) })
   }
-}
-
-/** Returns a byte for each default subnet, by number: 1 if it overlaps one of `subnets` or is marked in `besides`. */
-export function defaultSubnetsOverlapping(subnets: readonly Cidr[], besides?: Uint8Array): Uint8Array {
-  const marks = besides?.slice() ?? new Uint8Array(DEFAULT_COUNT)
-  for (const subnet of subnets.filter((each) => overlaps(each, DEFAULT_POOL))) {
-    const start = (subnet.address - DEFAULT_POOL.address) / DEFAULT_SIZE
-    marks.fill(1, Math.max(0, Math.floor(start)), Math.ceil(start + cidrSize(subnet) / DEFAULT_SIZE))
-  }
-  return marks
 }
 
 /**
@@ -144,8 +103,8 @@ export function checkIpRange(subnets: NetworkRecord["subnets"], requested: strin
 type SubnetRequest = Pick<NetworkSpec, "subnets" | "noGateway" | "ipRange" | "routers">
 
 /** Returns the subnet settings of a request that names no subnet. `subnet` is the default subnet chosen for it. */
-export function withDefaultSubnet({ noGateway }: SubnetRequest, subnet: Cidr = DEFAULT_POOL): SubnetSettings {
-  return validateSubnets({ subnets: [{ subnet: formatCidr(subnet) }], noGateway })!
+export function withDefaultSubnet({ noGateway }: SubnetRequest, subnet = "10.0.0.0/8"): SubnetSettings {
+  return validateSubnets({ subnets: [{ subnet }], noGateway })!
 }
 
 /**

@@ -327,6 +327,15 @@ export const REQUESTS = {
     answer: z.int().min(0).max(TIME_MAX_MS),
     about: noRecord,
   }),
+  /** The node reports the addresses that its host uses to the leader, and then answers. */
+  reportRanges: request({
+    requires: "admin",
+    since: "host_ranges",
+    atOnceMax: 32,
+    params: z.null(),
+    answer: z.null(),
+    about: noRecord,
+  }),
   /** A node limited to tenants erases its data of other tenants. `failure` says why something is left. */
   erase: request({
     requires: "admin",

@@ -145,6 +145,8 @@ export const NODE_ACCESS_PREFIX = "ovl/node-access/"
 export const nodeAccessKey = (nodeId: string): string => `${NODE_ACCESS_PREFIX}${nodeId}`
 /** The key that holds the hash of a node's public key, and the node's progress in a rotation of the authority. */
 export const nodeKeyKey = (nodeId: string): string => `ovl/node-keys/${nodeId}`
+export const HOST_RANGES_PREFIX = "ovl/host-ranges/"
+export const hostRangesKey = (nodeId: string): string => HOST_RANGES_PREFIX + nodeId
 export const aliveKey = (nodeId: string): string => `${ALIVE_PREFIX}${nodeId}`
 
 const NODE_LEASE_PREFIX = "ovl-node-"

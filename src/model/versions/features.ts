@@ -139,6 +139,8 @@ export const FEATURES = {
   awaited_nodes: "0.5.0",
   /** The kernel answers the probe that a node limited to tenants sends over the network for published service ports. */
   limited_probes: "0.4.0",
+  /** Nodes report the addresses that their hosts use. The servers need the feature; older clients report nothing. */
+  host_ranges: "0.6.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -7,7 +7,7 @@ import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
 import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
 import type { FormerAddress, FormerAddresses } from "../../agent/reservations/former-addresses.ts"
-import type { LocalNode } from "../../agent/node-api.ts"
+import type { Events, LocalNode } from "../../agent/node-api.ts"
 import { asOvlError, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
@@ -26,7 +26,8 @@ import { hasGateway } from "../../model/networks/network.ts"
 
 /** The parts of the node that runtime calls depend on. */
 export interface ContainerHost {
-  node: Pick<LocalNode, "id" | "clusterState" | "cluster" | "waitForRevision" | "catchUp">
+  node: Pick<LocalNode, "id" | "clusterState" | "cluster" | "waitForRevision" | "catchUp" | "hostRanges">
+  events: Events
   endpoints: Pick<EndpointManager, "attach" | "detach" | "disconnect" | "resolveNetworks">
   dataplane: Pick<DataPlane, "interfaces" | "presence" | "reconciler">
   kernel: Pick<Kernel, "diagnostics">

@@ -1,11 +1,12 @@
 /**
- * Finds the subnets of the networks that Docker and Podman have stored. These subnets have no route until Docker
- * starts, which is after ovl, or until Podman starts a container. So the files are read, and neither program is asked.
+ * Finds the subnets and pools that Docker and Podman have stored. These subnets have no route until Docker starts,
+ * which is after ovl, or until Podman starts a container. So the files are read, and neither program is asked.
  */
 import { readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
 import { ADDRESS_BITS, formatSubnet, parseIp } from "../../model/addresses/ip.ts"
+import { DOCKER_POOLS } from "../../model/addresses/subnet-choice.ts"
 
 const DOCKER_ROOTS = ["/var/lib/docker", "/var/snap/docker/common/var-lib-docker"]
 /** Files, and directories of files, that may name another data directory for Docker. */
@@ -22,11 +23,25 @@ const DOCKER_ROOT_SETTING = /(?:--|")(?:data-root|graph)["\s:=]+(\/[^"'\s]+)/g
 const DOCKER_STORE = "network/files/local-kv.db"
 
 const PODMAN_DIRECTORIES = ["/etc/containers/networks", "/etc/cni/net.d"]
-const PODMAN_SETTINGS = ["/etc/containers/containers.conf", "/etc/containers/containers.conf.d"]
+/** A later file overrides an earlier one (containers.conf(5)). */
+const PODMAN_SETTINGS = [
+  "/usr/share/containers/containers.conf",
+  "/etc/containers/containers.conf",
+  "/etc/containers/containers.conf.d",
+]
+/** Only newer versions of Podman read these files as root, so their pools count besides the others. */
+const PODMAN_ROOT_SETTINGS = ["/root/.config/containers/containers.conf", "/root/.config/containers/containers.conf.d"]
+/** The defaults of `default_subnet` and `default_subnet_pools`. */
+const PODMAN_SUBNET = ["10.88.0.0/16"]
+const PODMAN_POOLS = ["10.89.0.0/16", "10.90.0.0/15", "10.92.0.0/14", "10.96.0.0/11", "10.128.0.0/9"]
 const PODMAN_DIRECTORY_SETTING = /^\s*network_config_dir\s*=\s*["'](\/[^"']+)/gm
 
 /** Matches a subnet in the stored JSON. `Pool` occurs in JSON inside JSON strings, where quotes are escaped. */
 const SUBNET = /"(?:AddressIPv[46]|Pool|bip|subnet)\\*"\s*:\s*\\*"([\da-f.:]+)\\*\/(\d+)/gi
+/** Matches a pool in JSON, in TOML and in a flag of dockerd. */
+const POOL = /\bbase["'\s:=]+([\da-f.:]+)\/(\d+)/gi
+const BRIDGE_SUBNET = /\b(?:bip|default_subnet)["'\s:=]+([\da-f.:]+)\/(\d+)/gi
+const OWN_NETWORK = /"(?:driver|type)"\s*:\s*"ovl"/
 const REQUESTED_SUBNET = /"PreferredPool\\":\\"([\da-f.:]+)\/(\d+)/gi
 
 /**
@@ -34,17 +49,38 @@ const REQUESTED_SUBNET = /"PreferredPool\\":\\"([\da-f.:]+)\/(\d+)/gi
  * that Docker last reported. Only tests pass `root`.
  */
 export function storedSubnets(dockerRoot: string | null, root = "/"): string[] {
-  const find = (pattern: RegExp, paths: readonly string[]) =>
-    paths.flatMap((path) => textsAt(join(root, path))).flatMap((text) => [...text.matchAll(pattern)])
-  const named = (pattern: RegExp, paths: readonly string[]) => find(pattern, paths).map(([, path]) => path!)
-  const dockerRoots = [dockerRoot ?? [], DOCKER_ROOTS, named(DOCKER_ROOT_SETTING, DOCKER_SETTINGS)].flat()
-  const paths = new Set([
-    ...dockerRoots.map((each) => join(each, DOCKER_STORE)),
-    ...DOCKER_SETTINGS,
-    ...PODMAN_DIRECTORIES,
-    ...named(PODMAN_DIRECTORY_SETTING, PODMAN_SETTINGS),
-  ])
-  return [...new Set(find(SUBNET, [...paths]).flatMap(([, address, prefix]) => subnetOf(address!, Number(prefix))))]
+  const dockerRoots = [
+    dockerRoot ?? [],
+    DOCKER_ROOTS,
+    pathsIn(DOCKER_ROOT_SETTING, textsAt(root, DOCKER_SETTINGS)),
+  ].flat()
+  const paths = new Set([...dockerRoots.map((each) => join(each, DOCKER_STORE)), ...DOCKER_SETTINGS])
+  return [...new Set(subnetsIn(SUBNET, [...textsAt(root, [...paths]), ...podmanNetworks(root)]))]
+}
+
+/**
+ * Returns the subnets from which Docker creates its bridges. `reported` has the pools that the engine last reported, or
+ * is null. The files count too, because the engine may be down, and reads them at its next start.
+ */
+export function dockerPools(reported: readonly string[] | null, root = "/"): string[] {
+  const settings = settingsAt(root, DOCKER_SETTINGS)
+  const configured = subnetsIn(POOL, settings)
+  const hasDefaults = (reported ?? configured).length === 0
+  return [...(hasDefaults ? DOCKER_POOLS : (reported ?? [])), ...configured, ...subnetsIn(BRIDGE_SUBNET, settings)]
+}
+
+/** Returns Podman's pools, its default subnet, and the subnets of its networks that are not ovl's. */
+export function podmanPools(root = "/"): string[] {
+  const settings = settingsAt(root, PODMAN_SETTINGS)
+  const last = (pattern: RegExp) =>
+    settings.map((text) => subnetsIn(pattern, [text])).findLast(({ length }) => length > 0)
+  const networks = podmanNetworks(root).filter((text) => !OWN_NETWORK.test(text))
+  const pools = [...(last(POOL) ?? PODMAN_POOLS), ...subnetsIn(POOL, settingsAt(root, PODMAN_ROOT_SETTINGS))]
+  return [...pools, ...(last(BRIDGE_SUBNET) ?? PODMAN_SUBNET), ...subnetsIn(SUBNET, networks)]
+}
+
+function podmanNetworks(root: string): string[] {
+  return textsAt(root, [...PODMAN_DIRECTORIES, ...pathsIn(PODMAN_DIRECTORY_SETTING, settingsAt(root, PODMAN_SETTINGS))])
 }
 
 /**
@@ -54,8 +90,17 @@ export function storedSubnets(dockerRoot: string | null, root = "/"): string[] {
  */
 export function requestedSubnets(dockerRoot: string, networkId: string): string[] {
   const record = new RegExp(`"id":"${RegExp.escape(networkId)}",[^\\0]*?"labels":`)
-  const fields = record.exec(textsAt(join(dockerRoot, DOCKER_STORE)).join())?.[0] ?? ""
-  return [...fields.matchAll(REQUESTED_SUBNET)].flatMap(([, address, prefix]) => subnetOf(address!, Number(prefix)))
+  const fields = record.exec(textsAt(dockerRoot, [DOCKER_STORE]).join())?.[0] ?? ""
+  return subnetsIn(REQUESTED_SUBNET, [fields])
+}
+
+function subnetsIn(pattern: RegExp, texts: readonly string[]): string[] {
+  const matches = texts.flatMap((text) => [...text.matchAll(pattern)])
+  return matches.flatMap(([, address, prefix]) => subnetOf(address!, Number(prefix)))
+}
+
+function pathsIn(pattern: RegExp, texts: readonly string[]): string[] {
+  return texts.flatMap((text) => [...text.matchAll(pattern)].map(([, path]) => path!))
 }
 
 /** Returns the subnet that contains the address, or an empty list if the address or the prefix length is invalid. */
@@ -66,8 +111,15 @@ function subnetOf(address: string, prefix: number): string[] {
   return [formatSubnet({ family: ip.family, address: (ip.value >> hostBits) << hostBits, prefix })]
 }
 
-/** Returns the text of a file, or the texts of the files in a directory. */
-function textsAt(path: string): string[] {
-  const inside = tryOr([], () => readdirSync(path).map((name) => join(path, name)))
-  return [path, ...inside].flatMap((file) => tryOr([], () => [readFileSync(file, "utf8")]))
+/** Returns the texts of configuration files without comments. Of a directory, only the `.conf` files count. */
+function settingsAt(root: string, paths: readonly string[]): string[] {
+  return textsAt(root, paths, ".conf").map((text) => text.replace(/#.*/g, ""))
+}
+
+/** Returns the text of each file, and for a directory the texts of its files with the suffix, by name. */
+function textsAt(root: string, paths: readonly string[], suffix = ""): string[] {
+  return paths.flatMap((path) => {
+    const names = tryOr([""], () => readdirSync(join(root, path)).filter((name) => name.endsWith(suffix)))
+    return names.sort().flatMap((name) => tryOr([], () => [readFileSync(join(root, path, name), "utf8")]))
+  })
 }

@@ -132,6 +132,8 @@ const infoSchema = z.object({
   DockerRootDir: z.string(),
   ServerVersion: z.string(),
   LiveRestoreEnabled: z.boolean().nullish(),
+  /** The pools of flags and daemon.json. The built-in pools are not listed (fillDefaultAddressPools in daemon/info.go). */
+  DefaultAddressPools: z.array(z.object({ Base: z.string() })).nullish(),
 })
 export type EngineInfo = z.infer<typeof infoSchema>
 

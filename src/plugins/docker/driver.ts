@@ -49,6 +49,8 @@ const COMPARED_EVENTS: readonly string[] = ["network_created", "network_removed"
 
 export class DockerDriver {
   readonly calls: PluginCalls
+  /** Resolves when the running request for Docker's settings has ended. */
+  engineRead = Promise.resolve()
   readonly #c: PluginContext
   readonly #mirror: NetworkMirror
   readonly #endpoints: ContainerEndpoints
@@ -156,15 +158,19 @@ export class DockerDriver {
     this.#paused
       .load(() => this.#c.api.containers())
       .catch((error) => this.#c.log.warn("cannot list Docker's paused containers", { why: messageOf(error) }))
-    this.#readEngine().catch((error) => this.#c.log.warn("cannot read Docker's settings", { why: messageOf(error) }))
+    this.engineRead = this.#readEngine().catch((error) =>
+      this.#c.log.warn("cannot read Docker's settings", { why: messageOf(error) }),
+    )
   }
 
   async #readEngine(): Promise<void> {
-    const { api, state } = this.#c
+    const { api, node, state } = this.#c
     this.#engine = await api.info()
     // Save Docker's data directory, from which its subnets are read at the next boot.
     state.dataRoot = this.#engine.DockerRootDir
+    state.addressPools = this.#engine.DefaultAddressPools?.map(({ Base }) => Base) ?? []
     state.save()
+    node.hostRanges.mayHaveChanged()
   }
 
   /** Schedules a search for containers that failed to start. Call when ovl has refused a call from Docker. */

@@ -20,7 +20,7 @@ import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 export interface PluginHost {
   node: Pick<
     LocalNode,
-    "id" | "name" | "clusterState" | "completeClusterState" | "cluster" | "waitForRevision" | "catchUp"
+    "id" | "name" | "clusterState" | "completeClusterState" | "cluster" | "waitForRevision" | "catchUp" | "hostRanges"
   >
   endpoints: Pick<
     EndpointManager,

@@ -1,5 +1,5 @@
 /** Starts Docker's driver where a Docker socket is found, also when Docker comes later, and follows the engine. */
-import { statSync } from "node:fs"
+import { existsSync, statSync } from "node:fs"
 import type { Component } from "../../agent/components.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { aligned, waitAtMost } from "../../base/clock.ts"
@@ -34,6 +34,8 @@ export interface DockerPluginOptions extends PluginHost {
 export interface DockerPlugin {
   applyBatch?: Component["applyBatch"]
   observations?: Component["observations"]
+  /** Returns the pools that the engine last reported; null if it never did, or if its data directory is gone. */
+  addressPools?: () => Promise<string[] | null>
   problems: () => Problem[]
   close: () => void | Promise<void>
 }
@@ -79,6 +81,12 @@ class EngineConnection implements DockerPlugin {
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     if (snapshot || changes.some(({ type }) => type === "network")) this.#driver?.networksChanged()
     if (snapshot) this.#driver?.clusterStateReplaced()
+  }
+
+  async addressPools(): Promise<string[] | null> {
+    const { api, state } = this.#c
+    await this.#driver?.engineRead
+    return api.hasEventStream || existsSync(state.dataRoot ?? "") ? state.addressPools : null
   }
 
   observations(): Observation[] {

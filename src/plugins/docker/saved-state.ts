@@ -57,6 +57,7 @@ export type ChosenSubnet = z.infer<typeof chosenSubnetSchema>
 const fileSchema = z.object({
   socket: z.string().nullable(),
   dataRoot: z.string().nullish(),
+  addressPools: z.array(z.string()).nullish(),
   networks: z.record(z.string(), z.string()),
   removed: z.record(z.string(), z.string()),
   reconnection: reconnectionSchema.nullable(),
@@ -72,6 +73,8 @@ export class SavedState {
   socket: string | null
   /** The engine's data directory. */
   dataRoot: string | null
+  /** The engine's configured address pools; null if it has never answered. */
+  addressPools: string[] | null
   /** The id of ovl's network for each Docker network id. */
   readonly networks: Map<string, string>
   /**
@@ -94,6 +97,7 @@ export class SavedState {
     const data = this.#file.load()
     this.socket = data?.socket ?? null
     this.dataRoot = data?.dataRoot ?? null
+    this.addressPools = data?.addressPools ?? null
     this.networks = new Map(Object.entries(data?.networks ?? {}))
     this.removed = new Map(Object.entries(data?.removed ?? {}))
     this.reconnection = data?.reconnection ?? null
@@ -161,6 +165,7 @@ export class SavedState {
     return {
       socket: this.socket,
       dataRoot: this.dataRoot,
+      addressPools: this.addressPools,
       networks: Object.fromEntries(this.networks),
       removed: Object.fromEntries(this.removed),
       reconnection: this.reconnection,

@@ -28,6 +28,7 @@ import {
   optionsInLabels,
 } from "../containers/options/option-checks.ts"
 import { splitNetworkName } from "../containers/runtime-names.ts"
+import { emitSubnetWarnings } from "../containers/subnet-warnings.ts"
 import { routeSchema, routeText, type StaticRoute } from "./routes.ts"
 
 const textsSchema = z.record(z.string(), z.string()).nullish()
@@ -61,7 +62,10 @@ type PodmanNetwork = z.infer<typeof networkSchema>
  * Creates the cluster's network for Podman, or reuses an existing network whose settings fit. Throws the errors of a
  * network's creation.
  */
-export async function createNetwork({ node }: Pick<ContainerHost, "node">, wanted: PodmanNetwork): Promise<object> {
+export async function createNetwork(
+  { node, events }: Pick<ContainerHost, "node" | "events">,
+  wanted: PodmanNetwork,
+): Promise<object> {
   const spec = specOf(wanted)
   if (!node.clusterState.findNetwork(wanted.name)) await node.catchUp()
   let network = node.clusterState.findNetwork(wanted.name)
@@ -71,6 +75,7 @@ export async function createNetwork({ node }: Pick<ContainerHost, "node">, wante
     checkFits(spec, network)
   } else {
     const author = { node: node.clusterState.nameOf("nodes", node.id), program: "podman" }
+    if (!spec.subnets) await node.hostRanges.refresh()
     const created = await node.cluster.createNetwork({
       ...spec,
       ...splitNetworkName(node.clusterState, spec.name),
@@ -78,6 +83,7 @@ export async function createNetwork({ node }: Pick<ContainerHost, "node">, wante
     })
     await node.waitForRevision(created.revision)
     network = created.network
+    emitSubnetWarnings(events, network, created.problems)
   }
   // The answer keeps the request's id, because Podman accepts neither another id nor another name or driver.
   return { ...wanted, ...podmanNetwork(network), id: wanted.id, options: wanted.options ?? {} }

@@ -4,6 +4,7 @@ import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.
 import { newLink, noteChange, noteLostNetworks, startWaiting } from "../life-cycle.ts"
 import {
   endpointsOf,
+  hasOldMember,
   hasOpenEgress,
   hasQuorum,
   type Host,
@@ -14,6 +15,7 @@ import {
   isRunning,
   linkTo,
   liveWorkloads,
+  members,
   type Model,
   type Network,
   named,
@@ -316,4 +318,30 @@ const disconnect: Chore = {
   },
 }
 
-export const NETWORK_CHORES = [create, remove, connect, disconnect]
+/** Gives a node a route over the cluster's next default subnet, which a network without `--subnet` must then avoid. */
+const avoidSubnet: Chore = {
+  command: "avoid-subnet",
+  weight: 1,
+  draw: (random, model) => [anyName(random, members(model))],
+  possible({ model, host, operands: [name] }) {
+    const nodes = [host, named(members(model), name)]
+    const isCalm = model.fault === null && members(model).every(isRunning) && !hasOldMember(model)
+    return isCalm && isReady(model, host) && nodes.every((each) => each?.tenants === null)
+  },
+  async perform(site, { host, operands: [other] }) {
+    const node = site.node(host.name)
+    const chooseRange = () => {
+      node.ovl("network create chosen")
+      const [first, second] = node.network("chosen").subnets[0]!.subnet.split(".")
+      node.ovl("network rm chosen")
+      return `${first}.${second}.0.0/16`
+    }
+    const routed = chooseRange()
+    site.node(other!).machine.run(`ip route add ${routed} dev lo table 52`)
+    const chosen = chooseRange()
+    site.node(other!).machine.run(`ip route del ${routed} dev lo table 52`)
+    if (chosen === routed) throw new Error(`the network got a subnet of ${routed}, which ${other} routes`)
+  },
+}
+
+export const NETWORK_CHORES = [create, avoidSubnet, remove, connect, disconnect]

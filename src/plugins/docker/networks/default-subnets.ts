@@ -12,10 +12,10 @@ import {
   subnetSize,
   subnetsOverlap,
 } from "../../../model/addresses/ip.ts"
+import { DEFAULT_PREFIX } from "../../../model/addresses/subnet-choice.ts"
 import type { NetworkCreation } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
 import type { ChosenSubnet } from "../saved-state.ts"
-import { DEFAULT_PREFIX } from "./free-subnets.ts"
 
 /**
  * The driver option that marks a probe for Docker's next default subnet. Its value is the id of the network in

@@ -1,11 +1,16 @@
 import { expect, test } from "bun:test"
 import { FakeKernel } from "../../../kernel/fake/fake-kernel.ts"
+import { rangeOf } from "../../../model/addresses/address-ranges.ts"
+import { rangesOfHost } from "../../../model/addresses/subnet-choice.ts"
 import type { NetworkRecord } from "../../../model/networks/network.ts"
 import { DockerApi } from "../docker-api.ts"
 import type { PluginHost } from "../host.ts"
 import { FreeSubnets } from "./free-subnets.ts"
 
 const red = { name: "red", subnets: [{ subnet: "10.0.1.0/24", gateway: "10.0.1.1" }] } as NetworkRecord
+
+/** Beside this server, the node chooses by itself. */
+const OLD_SERVER = { address: "10.0.2.7", role: "server", state: "member", version: "0.5.0" }
 
 /** Fakes a cluster with the network `red` and a node at 10.0.2.7. `lines` are host routes: `DST [via GATEWAY]`. */
 function onHost(...lines: string[]): FreeSubnets {
@@ -15,10 +20,12 @@ function onHost(...lines: string[]): FreeSubnets {
 function withNetworks(records: NetworkRecord[], lines: string[] = []): FreeSubnets {
   const routes = lines.map((line) => line.split(" via ")).map(([dst, via]) => ({ dst: dst!, via: via ?? null }))
   const kernel = new FakeKernel({ facts: { routes: routes.map((route) => ({ ...route, device: "e0" })) } })
-  const clusterState = { networks: new Map(records.entries()), nodes: new Map([["n", { address: "10.0.2.7" }]]) }
+  const clusterState = { networks: new Map(records.entries()), nodes: new Map([["n", OLD_SERVER]]) }
   const api = new DockerApi("")
   api.version = async () => ({ Version: "29.0.0", ApiVersion: "1.52" })
-  return new FreeSubnets({ kernel, api, node: { clusterState } as unknown as PluginHost["node"] })
+  const routed = kernel.routedPrefixes().filter((dst) => !dst.endsWith("/1"))
+  const hostRanges = { refresh: async () => {}, read: async () => rangesOfHost(routed.map(rangeOf)) }
+  return new FreeSubnets({ kernel, api, node: { clusterState, hostRanges } as unknown as PluginHost["node"] })
 }
 
 function offer(subnets: FreeSubnets, pool = "", likely: NetworkRecord[] = []): Promise<string> {
@@ -29,6 +36,8 @@ test.each([
   ["", ["default via 192.168.1.1"], "10.0.3.0/24"],
   ["", ["10.0.0.0/9", "10.128.0.0/16 via 192.168.1.1", "10.129.0.9"], "10.129.1.0/24"],
   ["", ["0.0.0.0/1 via 192.168.1.1", "10.0.3.0/24"], "10.0.4.0/24"],
+  ["", ["10.0.0.0/8"], "172.16.0.0/24"],
+  ["", ["10.0.0.0/8 via 192.168.1.1", "10.0.0.0/9", "172.16.0.0/12", "192.168.0.0/16"], "10.128.0.0/24"],
   ["0.0.0.0/26", [], "10.0.2.64/26"],
   ["0.0.0.0/20", [], "10.0.16.0/20"],
   ["10.0.1.0/24", ["10.0.0.0/8"], "10.0.1.0/24"],
@@ -55,7 +64,8 @@ test("IPv6 subnets are unique local ones, and differ between hosts", async () =>
 
 test("without a free subnet, the hint names --subnet", async () => {
   const refusal = { code: "subnets_exhausted", hint: expect.stringContaining("--subnet") }
-  await expect(offer(onHost("10.0.0.0/8"))).rejects.toMatchObject(refusal)
+  const all = { ...red, subnets: [{ subnet: "10.0.0.0/8", gateway: null }] }
+  await expect(offer(withNetworks([all]))).rejects.toMatchObject(refusal)
   await expect(offer(onHost(), "0.0.0.0/7")).rejects.toMatchObject(refusal)
 })
 
@@ -71,4 +81,9 @@ test("the subnet of a network that was just removed here is offered once, and co
   expect([await offer(subnets, "", [red]), await offer(subnets, "", [red])]).toEqual(["10.0.1.0/24", "10.0.3.0/24"])
   await offer(subnets, "10.0.3.0/24")
   expect(subnets.take(["10.0.1.0/24", "10.0.3.0/24"])).toEqual([{ subnet: "10.0.1.0/24", prefix: 24 }])
+})
+
+test("concurrent requests get different subnets", async () => {
+  const subnets = onHost()
+  expect(await Promise.all([subnets.choose(4, 24), subnets.choose(4, 24)])).toEqual(["10.0.3.0/24", "10.0.4.0/24"])
 })

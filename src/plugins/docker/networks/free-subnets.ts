@@ -1,30 +1,28 @@
-/** Chooses subnets for networks that are created through Docker without one. */
+/** Gets subnets from the cluster for networks that are created through Docker without one. */
 import { OvlError } from "../../../base/errors.ts"
+import { KeyedQueue } from "../../../base/keyed-queue.ts"
 import { randomHex } from "../../../base/random.ts"
 import { systemRandom } from "../../../linux/system-clock.ts"
+import { findOverlap, mergeRanges, rangeOf } from "../../../model/addresses/address-ranges.ts"
+import { type Family, familyOf, parseSubnet } from "../../../model/addresses/ip.ts"
 import {
-  ADDRESS_BITS,
-  type Family,
-  familyOf,
-  formatSubnet,
-  lastAddress,
-  parseSubnet,
-  type Subnet,
-  subnetSize,
-  subnetsOverlap,
-} from "../../../model/addresses/ip.ts"
-import { DEFAULT_TENANT, tenantOf } from "../../../model/name-rule.ts"
+  chooseSubnet,
+  DEFAULT_POOL,
+  DEFAULT_PREFIX,
+  firstFree,
+  rangesOfNetworks,
+  rangesOfNodes,
+  type SubnetQuery,
+  subnetsExhausted,
+} from "../../../model/addresses/subnet-choice.ts"
+import { DEFAULT_TENANT } from "../../../model/name-rule.ts"
+import { mayServe } from "../../../model/tenants/tenant.ts"
+import { serversKnow } from "../../../model/versions/features.ts"
 import type { NetworkRecord } from "../../../model/networks/network.ts"
 import type { PluginContext } from "../host.ts"
 import type { ChosenSubnet } from "../saved-state.ts"
 import { isUnspecified } from "./network-spec.ts"
 
-export const DEFAULT_PREFIX: Record<Family, number> = { 4: 24, 6: 64 }
-/** The pool of IPv4 subnets, which is the same as for `ovl network create`. */
-const IPV4_POOL = parseSubnet("10.0.0.0/8")
-const IPV4_FIRST = parseSubnet("10.0.1.0/24").address
-/** Unique local addresses, whose further bits are random (RFC 4193). */
-const IPV6_POOL = parseSubnet("fd00::/8")
 /**
  * This many subnet requests without a creation count as an endless loop. Docker asks again and again while the answer
  * overlaps a route or a name server of the host (RequestPool in moby's libnetwork/ipams/remote).
@@ -54,7 +52,10 @@ export class FreeSubnets {
    * Where the search for a free IPv4 subnet continues. It advances with each choice, because the cluster state shows a
    * new network only later.
    */
-  #nextIpv4 = IPV4_FIRST
+  #nextIpv4 = 0
+  readonly #turns = new KeyedQueue()
+  /** The latest subnets that were chosen although a host uses them. */
+  #inUse: string[] = []
 
   constructor(context: Pick<PluginContext, "node" | "kernel" | "api">) {
     this.#c = context
@@ -71,13 +72,14 @@ export class FreeSubnets {
     }
     if (++this.#offersInRow > OFFERS_MAX) {
       this.#offersInRow = 0
-      throw exhausted("Docker refuses each one for a route of this host")
+      throw subnetsExhausted("Docker refuses each one for a route of this host")
     }
     if (network) return subnetOf(network, family)
     if (family === 6 && pool === "") await this.#requireIpv6Choice()
     const prefix = pool === "" ? DEFAULT_PREFIX[family] : parseSubnet(pool).prefix
     const fits = (each: string) => familyOf(each) === family && each.endsWith(`/${prefix}`) && !this.#offered.has(each)
-    const subnet = likely.flatMap(subnetsOf).find(fits) ?? this.choose(family, prefix)
+    if (this.#offersInRow === 1) await this.#c.node.hostRanges.refresh()
+    const subnet = likely.flatMap(subnetsOf).find(fits) ?? (await this.choose(family, prefix))
     if (this.#offered.size >= OFFERS_MAX) this.#offered.delete(this.#offered.values().next().value!)
     this.#offered.add(subnet)
     return subnet
@@ -94,32 +96,45 @@ export class FreeSubnets {
 
   /** False if a network or a node of the cluster has addresses in the subnet. */
   isFree(subnet: string): boolean {
-    const parsed = parseSubnet(subnet)
-    return !this.#usedInCluster().some((each) => subnetsOverlap(each, parsed))
+    const { taken, foreign } = this.#usedInCluster()
+    return ![...taken, ...foreign].some((merged) => findOverlap(merged, rangeOf(subnet)))
+  }
+
+  /** Whether `choose` has lately returned the subnet although a host uses it. */
+  isInUse(subnet: string): boolean {
+    return this.#inUse.includes(subnet)
+  }
+
+  /** Returns the cluster's choice of a subnet. Errors: subnets_exhausted, and those of a call to the leader. */
+  choose(family: Family, prefix: number): Promise<string> {
+    const { cluster, clusterState, hostRanges } = this.#c.node
+    return this.#turns.run(`${family}`, async () => {
+      const from = family === 4 ? this.#nextIpv4 : Number.parseInt(`fd${randomHex(systemRandom, 10)}`, 16)
+      const query = { family, prefix, from }
+      const choice = serversKnow(clusterState.nodes.values(), "host_ranges")
+        ? await cluster.chooseSubnet(query)
+        : chooseSubnet(query, { ...this.#usedInCluster(), hosts: await hostRanges.read() })
+      const subnet = (choice.isInUse && this.#besideRoutes(query)) || choice.subnet
+      if (choice.isInUse) this.#inUse = [subnet, ...this.#inUse].slice(0, OFFERS_MAX)
+      if (family === 4) this.#nextIpv4 = rangeOf(subnet)[1] + 1
+      return subnet
+    })
   }
 
   /**
-   * Returns a subnet that is free in the cluster, and outside this host's routes if possible. If tenants' networks
-   * cover the rest of the pool, it avoids only the networks of the tenant `default`. Errors: subnets_exhausted.
+   * Returns a subnet outside this host's main routing table, since Docker refuses others. The second try ignores routes
+   * through a gateway, whose overlap current engines accept.
    */
-  choose(family: Family, prefix: number): string {
-    const pool = family === 4 ? IPV4_POOL : IPV6_POOL
-    if (prefix < pool.prefix) throw exhausted(`/${prefix} is larger than ${formatSubnet(pool)}`)
-    if (family === 6) return formatSubnet(randomIpv6(prefix))
+  #besideRoutes(query: SubnetQuery): string | null {
+    const { taken, foreign } = this.#usedInCluster()
     const routes = this.#c.kernel.hostFacts().routes.filter(({ dst }) => dst !== "default")
-    // The second try ignores routes through a gateway, which may cover the whole pool, as a VPN's does. Current engines
-    // accept that overlap.
-    const routedSubnets = [routes, routes.filter(({ via }) => via === null)].map((some) =>
-      some.map(({ dst }) => parseSubnetOrAddress(dst)),
-    )
-    const clusterSubnets = [this.#usedInCluster(), this.#usedInCluster(DEFAULT_TENANT)]
-    for (const taken of clusterSubnets.flatMap((used) => routedSubnets.map((avoided) => [...used, ...avoided]))) {
-      const found = firstFree(this.#nextIpv4, prefix, taken) ?? firstFree(IPV4_FIRST, prefix, taken)
-      if (!found) continue
-      this.#nextIpv4 = lastAddress(found) + 1n
-      return formatSubnet(found)
-    }
-    throw exhausted(`networks and this host's routes cover ${formatSubnet(pool)}`)
+    const beside = (some: typeof routes) =>
+      firstFree(
+        query,
+        [DEFAULT_POOL[query.family]],
+        [...taken, ...foreign, mergeRanges(some.map(({ dst }) => rangeOf(dst)))],
+      )
+    return beside(routes) ?? beside(routes.filter(({ via }) => via === null))
   }
 
   async #requireIpv6Choice(): Promise<void> {
@@ -130,16 +145,11 @@ export class FreeSubnets {
       })
   }
 
-  /**
-   * Returns the subnets and addresses of the cluster's networks and nodes. If `tenant` is given, the networks of other
-   * tenants are left out.
-   */
-  #usedInCluster(tenant?: string): Subnet[] {
+  #usedInCluster() {
     const { networks, nodes } = this.#c.node.clusterState
-    const counted = [...networks.values()].filter((network) => tenant === undefined || tenantOf(network) === tenant)
-    const unlimited = [...nodes.values()].filter(({ tenants }) => !tenants)
-    const nodeAddresses = unlimited.flatMap(({ address, egressSubnet }) => [address, egressSubnet || []].flat())
-    return [...counted.flatMap(subnetsOf), ...nodeAddresses].map(parseSubnetOrAddress)
+    const { own, foreign } = rangesOfNetworks(networks.values(), DEFAULT_TENANT)
+    const serving = [...nodes.values()].filter((node) => mayServe(node, DEFAULT_TENANT))
+    return { taken: [own, rangesOfNodes(serving)], foreign: [foreign] }
   }
 }
 
@@ -153,34 +163,4 @@ function subnetOf(network: NetworkRecord, family: Family): string {
   throw new OvlError("subnet_invalid", `network ${network.name}: has no IPv${family} subnet`, {
     hint: family === 6 ? "leave out --ipv6 or enable_ipv6" : "networks with IPv6 only need Docker 28",
   })
-}
-
-function parseSubnetOrAddress(text: string): Subnet {
-  return parseSubnet(text.includes("/") ? text : `${text}/${ADDRESS_BITS[familyOf(text)]}`)
-}
-
-function firstFree(from: bigint, prefix: number, taken: readonly Subnet[]): Subnet | null {
-  const size = subnetSize({ ...IPV4_POOL, prefix })
-  const startingAt = (address: bigint): Subnet => ({
-    family: 4,
-    prefix,
-    address: ((address + size - 1n) / size) * size,
-  })
-  let subnet = startingAt(from)
-  while (lastAddress(subnet) <= lastAddress(IPV4_POOL)) {
-    const clash = taken.find((each) => subnetsOverlap(each, subnet))
-    if (!clash) return subnet
-    subnet = startingAt(lastAddress(clash) + 1n)
-  }
-  return null
-}
-
-function randomIpv6(prefix: number): Subnet {
-  const size = subnetSize({ ...IPV6_POOL, prefix })
-  const offset = BigInt(`0x${randomHex(systemRandom, ADDRESS_BITS[6] / 4)}`) % subnetSize(IPV6_POOL)
-  return { family: 6, prefix, address: IPV6_POOL.address + (offset / size) * size }
-}
-
-function exhausted(why: string): OvlError {
-  return new OvlError("subnets_exhausted", `no free subnet: ${why}`, { hint: "choose one with --subnet" })
 }

@@ -10,16 +10,18 @@ import { networkNameTaken } from "../../../cluster/networks/errors.ts"
 import { checkEgressClash, checkMtuFits } from "../../../model/networks/network-fit.ts"
 import { checkNetworkSpec } from "../../../cluster/networks/validate.ts"
 import { bareIp, familyOf, parseSubnet } from "../../../model/addresses/ip.ts"
+import { DEFAULT_PREFIX, subnetInUse } from "../../../model/addresses/subnet-choice.ts"
 import { foldName } from "../../../model/names.ts"
 import type { NetworkRecord, NetworkSpec } from "../../../model/networks/network.ts"
 import { checkClosed, checkEncryption, specOfOptions } from "../../containers/network-options.ts"
+import { emitSubnetWarnings } from "../../containers/subnet-warnings.ts"
 import { checkOptions } from "../../containers/options/option-checks.ts"
 import { requestedSubnets } from "../../containers/stored-subnets.ts"
 import { DRIVER, type DockerNetwork } from "../docker-api.ts"
 import { GWBRIDGE, type PluginContext, PROGRAM } from "../host.ts"
 import type { ChosenSubnet } from "../saved-state.ts"
 import { DefaultSubnets } from "./default-subnets.ts"
-import { DEFAULT_PREFIX, FreeSubnets } from "./free-subnets.ts"
+import { FreeSubnets } from "./free-subnets.ts"
 import { checkSameSettings } from "./network-differences.ts"
 import { NETWORK_OPTION, requireGateway, specOf } from "./network-spec.ts"
 import { notFound } from "../../../model/lookup.ts"
@@ -80,6 +82,7 @@ export class NetworkAdoption {
     const chosen = pools[0]?.isOfDocker ? await this.defaultSubnets.inquire(dockerId, unclear, clashes) : offered
     const typed = subnets.filter(({ subnet }) => !chosen.some((each) => each.subnet === subnet))
     checkEgressClash(spec, typed, node.clusterState.nodes.values())
+    if (chosen.length > offered.length) await node.hostRanges.refresh()
     if (chosen.length > 0) state.chosen.set(dockerId, chosen)
     state.save()
     // Write the file now: Docker keeps the network from here on, and cannot tell a restarted daemon who chose its
@@ -179,13 +182,16 @@ export class NetworkAdoption {
     const chosen = this.chosenFor(network.Id)
     try {
       const spec = {
-        ...this.#specOf(network),
+        ...(await this.#specOf(network)),
         ...splitNetworkName(node.clusterState, name),
         ...(wasSecure && { secure: true }),
       }
       const created = await node.cluster.createNetwork({ ...spec, author: { node: node.name, program: "docker" } })
       await node.waitForRevision(created.revision)
       this.#logReplacedSubnets(created.network, chosen)
+      const inUse = created.network.subnets.filter(({ subnet }) => this.freeSubnets.isInUse(subnet))
+      const problems = created.problems ?? inUse.map(({ subnet }) => subnetInUse(spec.name, subnet))
+      emitSubnetWarnings(this.#c.events, created.network, problems)
       return created.network
     } catch (error) {
       if (asOvlError(error).code !== "network_name_taken") throw error
@@ -217,7 +223,7 @@ export class NetworkAdoption {
   /**
    * Returns the network's spec, with the subnets that the user did not type replaced by subnets free in the cluster.
    */
-  #specOf(network: DockerNetwork): NetworkSpec {
+  async #specOf(network: DockerNetwork): Promise<NetworkSpec> {
     const spec = specOf(network, this.chosenFor(network.Id))
     const typed = spec.subnets ?? []
     const chosen = this.#c.state.chosen.get(network.Id) ?? []
@@ -227,9 +233,11 @@ export class NetworkAdoption {
       !isKept(subnet) && familyOf(subnet) === 4 && prefix === DEFAULT_PREFIX[4]
     // Prefer to let the cluster choose, which is atomic. It does so only for a network without any subnet.
     if (typed.length === 0 && open.length === 1 && open.every(isDefault)) return spec
-    const free = open.map(({ subnet, prefix }) => ({
-      subnet: isKept(subnet) ? subnet : this.freeSubnets.choose(familyOf(subnet), prefix),
-    }))
+    const free = await Promise.all(
+      open.map(async ({ subnet, prefix }) => ({
+        subnet: isKept(subnet) ? subnet : await this.freeSubnets.choose(familyOf(subnet), prefix),
+      })),
+    )
     return { ...spec, subnets: [...typed, ...free] }
   }
 }

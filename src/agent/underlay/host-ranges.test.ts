@@ -1,0 +1,70 @@
+import { expect, mock, test } from "bun:test"
+import { silentLog } from "../../base/log.ts"
+import { ManualClock } from "../../base/manual-clock.ts"
+import { rangeOf } from "../../model/addresses/address-ranges.ts"
+import type { ChangeBatch, ClusterState } from "../../model/cluster-state.ts"
+import { HostRanges } from "./host-ranges.ts"
+
+/** Starts the reporter of a server in a cluster of `size` nodes, on a host with the route 10.1.0.0/16. */
+async function started({ version = "0.6.0", size = 1 } = {}) {
+  const clock = new ManualClock()
+  const routes = ["10.1.0.0/16", "0.0.0.0/1", "fd00::/8"]
+  const server = { role: "server", state: "member", version }
+  const nodes = new Map(Array.from({ length: size }, (_, n) => [`n${n}`, server]))
+  const reportRanges = mock(async (_: { ranges: unknown }) => ({ revision: 1 }))
+  const call = mock(async (_: readonly string[]) => new Map())
+  const reporter = new HostRanges({
+    nodeId: "n0",
+    clusterState: { nodes } as unknown as ClusterState,
+    clock,
+    log: silentLog,
+    cluster: { reportRanges },
+    kernel: { routedPrefixes: () => routes },
+    requests: { call, handle: () => {} },
+    reservedSubnets: async () => [],
+  })
+  reporter.start()
+  await clock.pass(5_000)
+  const reports = () => reportRanges.mock.calls.map(([{ ranges }]) => ranges)
+  return { reporter, clock, routes, server, reportRanges, reports, call }
+}
+
+const FIRST = [rangeOf("10.1.0.0/16")]
+
+test("a node reports at its start and after a change, and never the same twice", async () => {
+  const { reporter, clock, routes, reports } = await started()
+  routes.push("fd7a:115c:a1e0::/48")
+  reporter.mayHaveChanged()
+  await clock.pass(5_000)
+  const soon = reports()
+  await clock.pass(180_000)
+  expect(soon).toEqual([FIRST, [...FIRST, rangeOf("fd7a:115c:a1e0::/48")]])
+  expect(reports()).toEqual(soon)
+})
+
+test("a report is repeated after a snapshot, and until it has succeeded", async () => {
+  const { reporter, clock, reportRanges, reports } = await started()
+  reportRanges.mockRejectedValueOnce(new Error("no leader"))
+  reporter.applyBatch({ snapshot: true, changes: [] } as unknown as ChangeBatch)
+  await clock.pass(5_000)
+  await clock.pass(60_000)
+  expect(reports()).toEqual([FIRST, FIRST, FIRST])
+})
+
+test("a node reports only once the servers are upgraded", async () => {
+  const { reporter, clock, server, reports } = await started({ version: "0.5.0" })
+  const before = reports()
+  server.version = "0.6.0"
+  reporter.applyBatch({ changes: [{ type: "node" }] } as unknown as ChangeBatch)
+  await clock.pass(5_000)
+  expect({ before, after: reports() }).toEqual({ before: [], after: [FIRST] })
+})
+
+test.each([
+  [32, 32],
+  [1_000, 1],
+])("in a cluster of %d nodes, a creation asks %d", async (size, asked) => {
+  const { reporter, call } = await started({ size })
+  await reporter.refresh()
+  expect(call.mock.calls[0]![0]).toHaveLength(asked)
+})
