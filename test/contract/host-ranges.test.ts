@@ -1,13 +1,14 @@
+/** When a node reports the addresses that its host uses. */
 import { expect, mock, test } from "bun:test"
-import { silentLog } from "../../base/log.ts"
-import { ManualClock } from "../../base/manual-clock.ts"
-import { rangeOf } from "../../model/addresses/address-ranges.ts"
-import type { ChangeBatch, ClusterState } from "../../model/cluster-state.ts"
-import { HostRanges } from "./host-ranges.ts"
+import { silentLog } from "../../src/base/log.ts"
+import { rangeOf } from "../../src/model/addresses/address-ranges.ts"
+import type { ChangeBatch, ClusterState } from "../../src/model/cluster-state.ts"
+import { HostRanges } from "../../src/agent/underlay/host-ranges.ts"
+import { PassingClock } from "./cluster-harness.ts"
 
 /** Starts the reporter of a server in a cluster of `size` nodes, on a host with the route 10.1.0.0/16. */
 async function started({ version = "0.6.0", size = 1 } = {}) {
-  const clock = new ManualClock()
+  const clock = new PassingClock()
   const routes = ["10.1.0.0/16", "0.0.0.0/1", "fd00::/8"]
   const server = { role: "server", state: "member", version }
   const nodes = new Map(Array.from({ length: size }, (_, n) => [`n${n}`, server]))
