@@ -1,12 +1,23 @@
 /** Finds the first broken step of a trace and its cause. Pure. */
 import { VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../../base/limits.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
-import { portText, type TraceFault, type TraceProtocol } from "../../model/diagnostics/trace.ts"
+import { MISSING_DOCKER_NAT } from "../../model/diagnostics/drop-causes.ts"
+import { portText, type TraceFault, type TracePlace, type TraceProtocol } from "../../model/diagnostics/trace.ts"
 import { isBehindNamespace, nounBehindNamespace } from "../../model/endpoints/endpoint-kind.ts"
+import { isPrivateAddress } from "../../model/nodes/node-addresses.ts"
 import { isTunnelDevice, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { PASSTHROUGH_PORTS } from "../../model/tunnel/passthrough.ts"
 import { commandInWorkload } from "../reachability/hint-commands.ts"
-import { addressesIn, type Loss, lossOf, type Side, type Step, type TraceFacts } from "./steps.ts"
+import {
+  addressesIn,
+  isExitUnknown,
+  type Loss,
+  lossOf,
+  type Side,
+  type Step,
+  type TraceFacts,
+  usesRuntimeBridge,
+} from "./steps.ts"
 import { ownerOf, type TracePlan } from "./trace-plan.ts"
 
 export interface Cause extends Pick<TraceFault, "code" | "detail" | "hint"> {
@@ -42,7 +53,13 @@ export function findCause(facts: TraceFacts, steps: readonly Step[]): Cause | nu
   const mayBeOthers = isReset || facts.target !== null
   const small = (mayBeOthers ? lossOf(there, 0) : null) ?? lossOf(steps, 0)
   const refusal = small && (plan.path === "egress" ? withoutEgressRule : withoutRule)(facts, steps, small)
-  if (small) return refusal ?? faultAround(steps, small, false) ?? withIcmpError(lostAt(facts, steps, small), facts)
+  if (small)
+    return (
+      refusal ??
+      faultAround(steps, small, false) ??
+      withoutNat(facts, steps) ??
+      withIcmpError(lostAt(facts, steps, small), facts)
+    )
   if (isReset) return refused(facts, there)
   const large = lossOf(steps, plan.sizes.at(-1)!)
   // A router that reports a smaller MTU is not a fault: the workload adapts its packets.
@@ -125,15 +142,28 @@ function withoutRule({ verdict }: TraceFacts, steps: readonly Step[], { last, ne
 }
 
 /** Returns rule_missing if no rule allows the packet, and it has left its workload but not passed its host. */
-function withoutEgressRule({ plan, source, verdict }: TraceFacts, steps: readonly Step[], loss: Loss): Cause | null {
+function withoutEgressRule(facts: TraceFacts, steps: readonly Step[], loss: Loss): Cause | null {
+  const { source, verdict } = facts
   const seen = steps[loss.last]
   if (!verdict?.hint || seen?.side !== source || seen.isBack || seen.place === "underlay") return null
   const cause = { code: "rule_missing", detail: verdict.detail, hint: verdict.hint }
-  // A trace has no steps on the bridges of a container runtime.
-  if (plan.source.egress === null)
-    return { ...cause, step: loss.last + 1, beyond: { node: source.node, at: "firewall" } }
+  if (isExitUnknown(facts)) return { ...cause, step: loss.last + 1, beyond: { node: source.node, at: "firewall" } }
   const step = steps.findIndex(({ place }, at) => place === "firewall" && loss.last < at && at < loss.next)
   return step < 0 ? null : { ...cause, step }
+}
+
+/** Returns the missing source NAT if a container's packet has left the host with its private address, and got no answer. */
+function withoutNat(facts: TraceFacts, steps: readonly Step[]): Cause | null {
+  const { source } = facts
+  const isOutbound = (step: Step) => step.side === source && !step.isBack
+  const sourceAt = (at: TracePlace) =>
+    addressesIn(steps.find((step) => isOutbound(step) && step.place === at)?.sighting)?.split(" ")[0]
+  const leftAs = sourceAt("underlay")
+  if (!usesRuntimeBridge(facts) || !leftAs || leftAs !== sourceAt("interface") || !isPrivateAddress(leftAs)) return null
+  if (source.sightings.some(({ inbound }) => inbound)) return null
+  const step = steps.findIndex(({ place }) => place === "firewall")
+  const detail = `the packet leaves ${source.node} with the source ${leftAs}, and no answer comes: ${MISSING_DOCKER_NAT.text}`
+  return { step, code: "path_blocked", detail, hint: MISSING_DOCKER_NAT.hint }
 }
 
 /** Uses the first fault as the cause. The hint also repairs the other wrong kernel entries of the same step. */

@@ -4,7 +4,7 @@ import { NO_ANTI_SPOOFING } from "../../base/matched-texts.ts"
 import { hasNoSubnet } from "../../model/networks/network.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { type Cause, findCause } from "./causes.ts"
-import { addressesIn, type Step, stepsOf, type TraceFacts } from "./steps.ts"
+import { addressesIn, isExitUnknown, type Step, stepsOf, type TraceFacts, usesRuntimeBridge } from "./steps.ts"
 
 export interface Diagnosis extends Pick<TraceView, "hops" | "warnings"> {
   open: Cause["open"]
@@ -78,6 +78,7 @@ const ON_LEG: Sentences = {
 }
 
 const WITH_SPOOFING = "The veth pair ends at a port of the bridge, which admits any source address, as a router needs."
+const OF_RUNTIME = "The veth pair ends at a port of the container runtime's own bridge."
 const WITHOUT_SUBNET = "The FDB row names the host that has this MAC address. A frame without a row goes to all hosts."
 
 const IN_TUNNEL: Sentences["underlay"] = [
@@ -115,9 +116,10 @@ export function hopsOf(facts: TraceFacts): TraceHop[] {
   const sentences = facts.plan.path === "egress" ? ON_EGRESS : facts.plan.leg ? ON_LEG : ON_OVERLAY
   const steps = stepsOf(facts)
   const hops = steps.map((_, index) => hopAt(steps, index, sentences))
-  for (const [index, { place, inbound }] of steps.entries()) {
+  for (const [index, { side, place, inbound }] of steps.entries()) {
     const hop = hops[index]!
     if (place === "port" && hop.detail === NO_ANTI_SPOOFING) hop.why = WITH_SPOOFING
+    if (place === "port" && !inbound && side === facts.source && usesRuntimeBridge(facts)) hop.why = OF_RUNTIME
     if (place === "vxlan" && !inbound && hasNoSubnet(facts.plan.network)) hop.why = WITHOUT_SUBNET
   }
   const { path, ports, target } = facts.plan
@@ -159,7 +161,8 @@ function hopAt(steps: readonly Step[], index: number, sentences: Sentences): Tra
   }
 }
 
-function warningsOf({ plan, source, target, silent, verdict }: TraceFacts, cause: Cause | null): TraceView["warnings"] {
+function warningsOf(facts: TraceFacts, cause: Cause | null): TraceView["warnings"] {
+  const { plan, source, target, silent, verdict } = facts
   const told = new Set(cause?.faults?.map(({ detail }) => detail))
   const warnings: TraceView["warnings"] = []
   for (const { node, faults } of target ? [source, target] : [source])
@@ -167,8 +170,8 @@ function warningsOf({ plan, source, target, silent, verdict }: TraceFacts, cause
       if (!told.has(detail)) warnings.push({ node, code, detail, hint })
       told.add(detail)
     }
-  // The bridge of a container runtime is before the filter, and is watched like the underlay.
-  const sender = plan.source.egress ? source : null
+  // A bridge that the source's node does not know is before the filter, and is watched like the underlay.
+  const sender = isExitUnknown(facts) ? null : source
   const [witness, behindFilter] = plan.path === "egress" ? [sender, "underlay"] : [target, "port"]
   if (
     verdict?.rule === null &&

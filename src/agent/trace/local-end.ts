@@ -11,6 +11,7 @@ import {
   type NamespacePath,
   VXLAN_NAME,
 } from "../../model/kernel/dataplane.ts"
+import type { ForeignInterface } from "../../model/kernel/container-ports.ts"
 import type { TraceEnd, TraceTask } from "../../model/diagnostics/trace.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isGuest, managedNamespace } from "../../model/endpoints/endpoint-kind.ts"
@@ -55,6 +56,8 @@ export interface LocalEnd {
   /** The endpoints by which the workload can pass a packet on. */
   exits: EndpointRecord[]
   bridge: { netns: NamespacePath; name: string; port: string }
+  /** The interface by which a container leaves through its runtime's bridge and the host; null for any other way. */
+  runtimeInterface: ForeignInterface | null
   /** The state of the network's namespace, read before the first packet is sent. */
   observed: ObservedNetwork | null
   vxlanPort: number
@@ -104,6 +107,15 @@ function localEnd(host: TraceHost, task: TraceTask, role: LocalEnd["role"]): Loc
   const flooded = peer && hasNoSubnet(network) ? peerOf(clusterState, nodeId, peer)?.vtep : undefined
   const row = observed?.fdb.find(({ mac, dst }) => (flooded ? dst === flooded : mac === peer?.mac))
   const nextHost = isOverlay ? (row?.dst ?? null) : peerIp
+  const route = netns === null ? null : findRoute(kernel, netns, peerIp, namespaceSource(endpoint, peerIp))
+  const hostRoute =
+    nextHost === null ? null : findRoute(kernel, HOST_NAMESPACE, nextHost, observed?.vxlan?.local ?? null)
+  const mayUseRuntime =
+    netns !== null && !isOverlay && !task.leg && endpoint.egress === null && hostRoute?.device !== "lo"
+  const interfaces = mayUseRuntime ? kernel.containerPorts.interfacesOf(netns) : []
+  const runtimeInterface =
+    interfaces.find(({ name, port }) => name === route?.device && port && port.bridge !== hostRoute?.device) ?? null
+  const exit = runtimeInterface?.port ?? { bridge: EGRESS_BRIDGE_NAME, device: egressDevice(endpoint.id) }
   return {
     task,
     role,
@@ -122,18 +134,19 @@ function localEnd(host: TraceHost, task: TraceTask, role: LocalEnd["role"]): Loc
             ...clusterState.of(network.tenant).endpointsOfNode(nodeId).filter(isGuest).slice(0, GUEST_EXITS_MAX),
           ]
         : clusterState.endpointsOfWorkloadOn(nodeId, endpoint.workload, network.tenant),
-    ifname: isOverlay ? endpoint.ifname : (endpoint.egress?.ifname ?? endpoint.ifname),
+    ifname: isOverlay ? endpoint.ifname : (runtimeInterface?.name ?? endpoint.egress?.ifname ?? endpoint.ifname),
+    runtimeInterface,
     bridge: isOverlay
       ? { netns: hidden, name: BRIDGE_NAME, port: portName(endpoint, subnets).device }
-      : { netns: HOST_NAMESPACE, name: EGRESS_BRIDGE_NAME, port: egressDevice(endpoint.id) },
+      : { netns: HOST_NAMESPACE, name: exit.bridge, port: exit.device },
     vxlanPort: vxlanPortOf(network),
     tunnelPath:
       nextHost !== null && isInTunnelRange(nextHost)
         ? pathText(tunnel?.view()?.peers.find(({ address }) => address === nextHost) ?? { path: "down" })
         : null,
     pair: peer && peer.nodeId !== nodeId ? nodePair(host, peer.nodeId, network) : null,
-    route: netns === null ? null : findRoute(kernel, netns, peerIp, namespaceSource(endpoint, peerIp)),
-    hostRoute: nextHost === null ? null : findRoute(kernel, HOST_NAMESPACE, nextHost, observed?.vxlan?.local ?? null),
+    route,
+    hostRoute,
   }
 }
 
@@ -175,11 +188,11 @@ export function admitsAnySource({ task, network, endpoint }: LocalEnd): boolean 
 type Places = TraceEnd["places"]
 
 export function placeDetails(end: LocalEnd): Places {
-  const { task, endpoint, network, ifname, bridge, route, hostRoute, observed } = end
+  const { task, endpoint, network, ifname, bridge, route, hostRoute, observed, runtimeInterface } = end
   const isOverlay = task.way === "overlay"
-  const own = addressesOf((!isOverlay && endpoint.egress) || endpoint)
-    .map(bareIp)
-    .join(", ")
+  const addresses = runtimeInterface?.addresses ?? addressesOf((!isOverlay && endpoint.egress) || endpoint).map(bareIp)
+  const own = addresses.join(", ")
+  const admitted = admitsAnySource(end) ? NO_ANTI_SPOOFING : `anti-spoofing admits ${own}`
   // `aside` is set if the packet uses `lo`, or an egress interface that ovl does not manage, such as Docker's.
   const aside = !task.leg && (route?.device === "lo" || (!isOverlay && endpoint.egress === null)) ? route : null
   const nextHop = task.leg && isOverlay && end.role === "target" ? task.to : null
@@ -195,7 +208,7 @@ export function placeDetails(end: LocalEnd): Places {
     },
     port: {
       at: bridge.port,
-      outbound: admitsAnySource(end) ? NO_ANTI_SPOOFING : `anti-spoofing admits ${own}`,
+      outbound: runtimeInterface ? `port of ${bridge.name}` : admitted,
       inbound: `pair with ${ifname} of ${endpoint.workload}`,
     },
     bridge: {

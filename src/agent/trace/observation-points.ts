@@ -1,12 +1,6 @@
 /** Reads the frames of a trace where they pass this node: one packet socket for each namespace on the path. */
 import type { CapturedFrame, FrameCapture, PacketSockets } from "../../kernel/kernel.ts"
-import {
-  EGRESS_BRIDGE_NAME,
-  HOST_NAMESPACE,
-  isHiddenPath,
-  type NamespacePath,
-  VXLAN_NAME,
-} from "../../model/kernel/dataplane.ts"
+import { HOST_NAMESPACE, isHiddenPath, type NamespacePath, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import type { TraceEnd, TracePacket, TracePlace, TraceSighting, TraceTask } from "../../model/diagnostics/trace.ts"
 import { decodeFrame, decodeHeaders, decodeVxlan } from "../../packets/decode.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
@@ -125,7 +119,7 @@ function placeOf({ netns: own, bridge, task }: LocalEnd, netns: NamespacePath, d
   if (netns !== bridge.netns) return null
   if (device === bridge.port) return "port"
   if (task.way === "overlay") return device === VXLAN_NAME ? "vxlan" : null
-  const isEgress = device === EGRESS_BRIDGE_NAME || /^ovl[0-9a-f]{12}$/.test(device)
+  const isEgress = device === bridge.name || /^ovl[0-9a-f]{12}$/.test(device)
   return isEgress || device === "lo" ? null : "underlay"
 }
 

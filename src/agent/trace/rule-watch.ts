@@ -1,11 +1,11 @@
 /** Finds the rule of nf_tables, or of iptables-nft, that drops or diverts the packets of a trace. */
 import { shellWord } from "../../base/shell-word.ts"
-import { ruleDropText, ruleName } from "../../model/diagnostics/drop-causes.ts"
+import { RESTART_DOCKER, ruleDropText, ruleName } from "../../model/diagnostics/drop-causes.ts"
 import type { Diagnostics, RuleTrace, RuleVerdict, TransportMark } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { portText, type TraceFault } from "../../model/diagnostics/trace.ts"
-import { acceptCommand } from "../../model/diagnostics/rule-hints.ts"
+import { acceptCommand, isIptablesChain } from "../../model/diagnostics/rule-hints.ts"
 import { type NamedPacket, packetText } from "../../model/diagnostics/sought-packet.ts"
 import { CHAIN_PREFIX, PASSTHROUGH_TABLE } from "../../model/kernel/firewall.ts"
 import { UNLISTED_CHAIN } from "../../model/kernel/port-sources.ts"
@@ -16,7 +16,7 @@ import { PASSTHROUGH_PORTS } from "../../model/tunnel/passthrough.ts"
 import { DATAGRAM_TOKEN_AT, datagramPortOf, readPayloadMark } from "../../packets/trace-mark.ts"
 import { commandIn } from "../../model/kernel/namespace-command.ts"
 import type { LocalEnd } from "./local-end.ts"
-import { EDGE_TABLE } from "../../model/kernel/edge.ts"
+import { DOCKER_GATEWAY_BRIDGE, EDGE_TABLE } from "../../model/kernel/edge.ts"
 
 /** The offset of the inner transport header behind the UDP, VXLAN, Ethernet and IP headers, by inner address family. */
 const INNER_TRANSPORT_AT = { 4: 50, 6: 70 } as const
@@ -121,20 +121,23 @@ function dropFault(
   netns: NamespacePath,
   verdict: RuleVerdict,
   packet: Packet,
-  { task, endpoint }: LocalEnd,
+  { task, endpoint, bridge }: LocalEnd,
 ): TraceFault {
   const { port } = packet
   const isHost = netns === HOST_NAMESPACE
   if (isHost && verdict.chain === UNLISTED_CHAIN)
     return { place: "firewall", stops: "all", ...unlistedClient(packet.from) }
   const workload = task.leg && !isHost ? endpoint.workload : null
+  const lacksDockerRules =
+    isHost && bridge.name === DOCKER_GATEWAY_BRIDGE && verdict.handle === null && isIptablesChain(verdict)
+  const accept = lacksDockerRules ? RESTART_DOCKER : commandIn(netns, acceptCommand(verdict, packet))
   return {
     place: !isHost ? "interface" : TUNNEL_PORTS.includes(port ?? "") ? "underlay" : "firewall",
     stops: "all",
     code: isHost ? "path_blocked" : task.leg?.packet.isForwarded ? "trace_dropped" : "trace_no_answer",
     detail: ruleDropText(workload, verdict, packetText(packet)),
     // The daemon would remove a rule that is inserted into its own table.
-    hint: verdict.table === EDGE_TABLE ? "ovl status" : commandIn(netns, acceptCommand(verdict, packet)),
+    hint: verdict.table === EDGE_TABLE ? "ovl status" : accept,
   }
 }
 

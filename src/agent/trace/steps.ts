@@ -1,5 +1,6 @@
 /** Lists the places that a packet and its answer pass, in order, with what was seen at each. The functions are pure. */
 import { TRACE_PLACES, type TraceEnd, type TracePlace, type TraceSighting } from "../../model/diagnostics/trace.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { Verdict } from "../../model/rules/verdict.ts"
 import { isWayBack, type TracePlan } from "./trace-plan.ts"
 
@@ -29,14 +30,22 @@ export interface Step {
   sighting: TraceSighting | undefined
 }
 
+/** Whether the source leaves by a bridge of its container runtime, such as `docker_gwbridge`. */
+export function usesRuntimeBridge({ plan, source }: TraceFacts): boolean {
+  return plan.path === "egress" && source.places.bridge.at !== EGRESS_BRIDGE_NAME
+}
+
+/** Whether the source has no egress of ovl, and its node has not followed the packet beyond the interface. */
+export function isExitUnknown(facts: TraceFacts): boolean {
+  return facts.plan.path === "egress" && facts.plan.source.egress === null && !usesRuntimeBridge(facts)
+}
+
 export function stepsOf(facts: TraceFacts): Step[] {
   const { plan, source, target } = facts
   const places = placesOf(facts)
   const half = (side: Side | null, inbound: boolean, isBack: boolean): Step[] => {
     if (side === null) return []
-    // Egress that ovl does not manage is not traced.
-    if (side === source && plan.path === "egress" && plan.source.egress === null)
-      return [stepAt(side, "interface", inbound, isBack)]
+    if (side === source && isExitUnknown(facts)) return [stepAt(side, "interface", inbound, isBack)]
     // Two workloads on one node share the outermost place, so it is listed only once.
     const own = !inbound && places.length > 1 && source.node === target?.node ? places.slice(0, -1) : places
     return (inbound ? own.toReversed() : own).map((place) => stepAt(side, place, inbound, isBack))
