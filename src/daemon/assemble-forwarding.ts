@@ -1,11 +1,14 @@
 /** Creates the parts of the agent that observe this host's forwarding, and keep the operator's own rules for it. */
 import type { AgentContext } from "../agent/components.ts"
+import { DockerFilters } from "../agent/forwarding/docker-filters.ts"
 import { ForwardingMonitor } from "../agent/forwarding/forwarding-monitor.ts"
+import type { ObservedPort } from "../agent/forwarding/observed-ports.ts"
 import type { ProbeIds } from "../agent/forwarding/probe-tools.ts"
 import { UserRules } from "../agent/forwarding/user-rules.ts"
 import type { StateFiles } from "../agent/host/state-file.ts"
 import type { CauseSearch } from "../agent/observations/cause-search.ts"
 import type { NodeRequests } from "../agent/requests/node-requests.ts"
+import type { Family } from "../model/addresses/ip.ts"
 import type { AgentOptions } from "./agent-options.ts"
 import type { KernelParts } from "./assemble-kernel.ts"
 
@@ -26,9 +29,22 @@ export function assembleForwarding(
 ) {
   const { dataplane, watch } = kernel
   const { outsideTargets } = options
-  const monitor = new ForwardingMonitor({ ...context, requests, causes, probeIds, dataplane, outsideTargets })
+  const dockerFilters = new DockerFilters((): ObservedPort[] => monitor.publishedPorts())
+  const hasDockerFilters = (family: Family) => dockerFilters.has(family)
+  const monitor = new ForwardingMonitor({
+    ...context,
+    requests,
+    causes,
+    probeIds,
+    dataplane,
+    outsideTargets,
+    hasDockerFilters,
+  })
   watch.onForeignChange(() => monitor.hostChanged())
   const userRules = new UserRules(stateFiles)
-  context.kernel.watchUserRules((reading) => userRules.follow(reading))
-  return { monitor, userRules }
+  context.kernel.watchUserRules((reading) => {
+    userRules.follow(reading)
+    dockerFilters.follow(reading)
+  })
+  return { monitor, userRules, dockerFilters }
 }

@@ -3,7 +3,7 @@ import { runInBackground } from "../base/steps.ts"
 import { nullOnErrno } from "../linux/errno.ts"
 import { PacketSocket } from "../linux/packet-socket.ts"
 import { familyOf, ipText } from "../model/addresses/ip.ts"
-import { FORWARDING_RECORD_MS } from "../model/diagnostics/forwarding.ts"
+import { egressSet, FORWARDING_RECORD_MS } from "../model/diagnostics/forwarding.ts"
 import { HOST_NAMESPACE } from "../model/kernel/dataplane.ts"
 import { link, NetlinkSocket, neigh } from "../netlink/index.ts"
 import { FAMILY_INET, FAMILY_IPV6, NetfilterSocket } from "../netlink/nfnetlink.ts"
@@ -15,13 +15,19 @@ import { userChains } from "./firewall/user-chains.ts"
 import type { ForwardingObserver } from "./kernel.ts"
 import { hasChain } from "./tables/table.ts"
 
-function elementsOf(set: string) {
+/** Returns null if the set does not exist. */
+function dumpSet(set: string) {
   const dump = (socket: NetfilterSocket) => dumpElements(socket, FAMILY_INET, HOST_TABLE, set)
-  return timedElements(nullOnErrno(["ENOENT"], () => NetfilterSocket.useIfSupported(HOST_NAMESPACE, dump)) ?? [])
+  return nullOnErrno(["ENOENT"], () => NetfilterSocket.useIfSupported(HOST_NAMESPACE, dump))
+}
+
+function elementsOf(set: string) {
+  return timedElements(dumpSet(set) ?? [])
 }
 
 export const linuxForwarding: ForwardingObserver = {
-  isRecording() {
+  isRecording(bridge) {
+    if (bridge && dumpSet(egressSet(bridge, "opened")) === null) return false
     const read = (socket: NetfilterSocket) => hasChain(socket, { family: "inet", name: HOST_TABLE }, LAST_CHAIN)
     return nullOnErrno(["ENOENT"], () => NetfilterSocket.useIfSupported(HOST_NAMESPACE, read)) ?? false
   },

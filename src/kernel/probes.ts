@@ -3,7 +3,7 @@ import type { DeliveryWatch, PacketPattern, UdpCaptureOptions } from "../linux/i
 import type { ListeningPort, ListeningProcess } from "../linux/listening-sockets.ts"
 import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
 import type { FoundCause, SoughtPacket } from "../model/diagnostics/sought-packet.ts"
-import type { ForwardingRecord, ForwardingSet, ProbeSet } from "../model/diagnostics/forwarding.ts"
+import type { ExitBridge, ForwardingRecord, ForwardingSet, ProbeSet } from "../model/diagnostics/forwarding.ts"
 import type { NamespacePath } from "../model/kernel/dataplane.ts"
 import type { ObservedRoute } from "../model/kernel/observed.ts"
 import type { NftTrace } from "../netlink/nft-trace.ts"
@@ -71,8 +71,8 @@ export interface Diagnostics {
 
 /** Reads what the host's kernel has recorded about forwarded packets, and sends probes of egress. */
 export interface ForwardingObserver {
-  /** Returns true if the rules that record packets and stop probes are installed. */
-  isRecording(): boolean
+  /** Returns true if the rules that record packets and stop probes are installed, also those for `bridge`. */
+  isRecording(bridge?: ExitBridge): boolean
   /** Returns the records of a set. The list is empty if the set does not exist. */
   records(set: ForwardingSet): ForwardingRecord[]
   /** Returns the keys of a set of probes, or none if the set does not exist. */

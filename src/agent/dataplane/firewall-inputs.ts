@@ -168,7 +168,7 @@ export class FirewallInputs {
       ...(routers.length > 0 && { routerInputs: routers }),
       ...(dropped.length > 0 && { formerOwners: dropped }),
       ...(own.length > 0 && { hostMembers: own }),
-      ...(gatewayBridge.families.length > 0 && { hairpin: gatewayBridge.families }),
+      ...(gatewayBridge.families.length > 0 && { gatewayBridge: gatewayBridge.families }),
     }
   }
 

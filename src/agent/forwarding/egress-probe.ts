@@ -4,21 +4,30 @@
  */
 import { type Clock, sleep } from "../../base/clock.ts"
 import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
-import { answerKey, OUTSIDE_ADDRESSES } from "../../model/diagnostics/forwarding.ts"
+import { answerKey, type ExitBridge, OUTSIDE_ADDRESSES } from "../../model/diagnostics/forwarding.ts"
 import type { SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
-import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
+import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { PROTOCOL, sameBytes } from "../../packets/fields.ts"
 import { PROBE_MARKS, type ProbeId, probeFrame, probeSegment } from "../../packets/forwarding-probe.ts"
 import { notObserved, inconclusive } from "../observations/monitor.ts"
 import type { ProbeTarget } from "./probe-peers.ts"
-import { Evidence, failing, type ProbeIds, type ProbeKernel, type Verdict, working } from "./probe-tools.ts"
+import {
+  Evidence,
+  failing,
+  NOT_RECORDING,
+  type ProbeIds,
+  type ProbeKernel,
+  type Verdict,
+  working,
+} from "./probe-tools.ts"
 
 export const OUTSIDE_PORT = 443
 /** The waits after each sending of a probe. A probe is sent again until its outcome is certain. */
 const WAITS_MS = [10, 90, 300, 600]
 
-/** A workload's interface on the egress bridge. */
+/** A workload's interface on the egress bridge, or a container's on Docker's. */
 export interface EgressInterface {
+  bridge: ExitBridge
   netns: NamespacePath
   ifname: string
   mac: string
@@ -99,7 +108,7 @@ export class EgressProbe {
   #route(to: string, source?: EgressInterface) {
     const { diagnostics } = this.deps.kernel
     return source
-      ? diagnostics.route(HOST_NAMESPACE, to, source.address, EGRESS_BRIDGE_NAME)
+      ? diagnostics.route(HOST_NAMESPACE, to, source.address, source.bridge)
       : diagnostics.route(HOST_NAMESPACE, to, null)
   }
 
@@ -111,12 +120,10 @@ export class EgressProbe {
     this.noteRoute()
     const outside = { address: OUTSIDE_ADDRESSES[this.family], port: OUTSIDE_PORT }
     const back = this.#route(source.address)?.device
-    if (back !== EGRESS_BRIDGE_NAME) {
+    if (back !== source.bridge) {
       const detail = `answers to ${source.address} ${back ? `are routed to ${back}` : "have no route"}`
       // The search follows a packet of the host, which no forward rule drops because of the wrong device.
-      return failing("link", detail, [
-        { protocol: "tcp", from: null, to: source.address, leavesBy: EGRESS_BRIDGE_NAME },
-      ])
+      return failing("link", detail, [{ protocol: "tcp", from: null, to: source.address, leavesBy: source.bridge }])
     }
     if (!this.#hadRoute || this.#route(outside.address, source)) return null
     return failing("link", "this host does not route packets of workloads to the outside", [requestTo(source, outside)])
@@ -127,9 +134,7 @@ export class EgressProbe {
     const outside = { address: OUTSIDE_ADDRESSES[this.family], port: OUTSIDE_PORT }
     if (doubt !== null) return inconclusive(doubt)
     if (!bridgeTransmits)
-      return failing("link", `${EGRESS_BRIDGE_NAME} sends nothing to workloads`, [
-        answerTo(source, outside, source.address),
-      ])
+      return failing("link", `${source.bridge} sends nothing to workloads`, [answerTo(source, outside, source.address)])
     if (!outsidePassed && !targetPassed)
       return failing("host", "this host does not forward packets of workloads", [
         requestTo(source, this.#hadRoute || !target ? outside : target),
@@ -170,10 +175,10 @@ export class EgressProbe {
     using evidence = new Evidence(this.deps, ids.target)
     let outcome = readOutcome(kernel, evidence, sent)
     // A probe to the outside would leave the host if the rule that stops it were missing.
-    if (!kernel.forwarding.isRecording()) return outcome
+    if (!kernel.forwarding.isRecording(source.bridge)) return { ...outcome, doubt: NOT_RECORDING }
     for (const [round, waitMs] of WAITS_MS.entries()) {
       kernel.forwarding.sendFrames(source.netns, source.ifname, frames.fromWorkload)
-      kernel.forwarding.sendFrames(HOST_NAMESPACE, EGRESS_BRIDGE_NAME, [frames.fromBridge])
+      kernel.forwarding.sendFrames(HOST_NAMESPACE, source.bridge, [frames.fromBridge])
       // The host's own probe is left out in the last round, so that its answer cannot be the only one in time.
       const needsControl = round > 0 && round < WAITS_MS.length - 1 && !outcome.hostAnswered
       if (target && needsControl) this.#sendFromHost(target, ids.host, outcome.leftAs)
@@ -259,14 +264,17 @@ function readOutcome({ forwarding }: ProbeKernel, evidence: Evidence, { ids, tar
 
 type Destination = Pick<ProbeTarget, "address" | "port">
 
-export function requestTo({ address: from }: EgressInterface, { address: to, port }: Destination): SoughtPacket {
-  return { protocol: "tcp", from, to, port, arrivesAt: EGRESS_BRIDGE_NAME, standsFor: "egress" }
+export function requestTo(
+  { address: from, bridge }: EgressInterface,
+  { address: to, port }: Destination,
+): SoughtPacket {
+  return { protocol: "tcp", from, to, port, arrivesAt: bridge, standsFor: bridge }
 }
 
 /** Describes the answer to a workload, which arrives with the destination `to`. */
 function answerTo(source: EgressInterface, { address: from, port }: Destination, to: string): SoughtPacket {
-  const way = { arrivesAt: true, translated: { to: source.address }, leavesBy: EGRESS_BRIDGE_NAME } as const
-  return { protocol: "tcp", from, to, sourcePort: port, isReply: true, standsFor: "egress", ...way }
+  const way = { arrivesAt: true, translated: { to: source.address }, leavesBy: source.bridge } as const
+  return { protocol: "tcp", from, to, sourcePort: port, isReply: true, standsFor: source.bridge, ...way }
 }
 
 function roundTrip(source: EgressInterface, target: Destination, leftAs: string | undefined): SoughtPacket[] {

@@ -7,7 +7,7 @@ import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import type { CauseSearch } from "../observations/cause-search.ts"
 import { type Failure, Monitor, type MonitorOptions, notObserved } from "../observations/monitor.ts"
-import { type Verdict, working } from "./probe-tools.ts"
+import { type FailingVerdict, type Verdict, working } from "./probe-tools.ts"
 
 /** The time between two probes of a path that no traffic uses. */
 export const IDLE_PROBE_MS = 60_000
@@ -27,7 +27,7 @@ export interface ForwardedPathOptions {
   causes: CauseSearch
   subject: MonitorOptions["subject"]
   probe(): Promise<Verdict>
-  /** Returns true if the administrator has rules in OVL-USER, which may be meant to drop the probe. */
+  /** Returns true if the administrator has rules in OVL-USER or DOCKER-USER, which may be meant to drop the probe. */
   hasUserRules(): Promise<boolean>
   /** Returns true if the host's table of tracked connections is full, which anybody's traffic can cause. */
   isTableFull(): boolean
@@ -42,7 +42,7 @@ export class ForwardedPath {
   readonly #monitor: Monitor
   /** Holds back the probe that users' connections cause, until the pause after the last suspicion has ended. */
   readonly #pause: Timer
-  #lastFailed: Extract<Verdict, { state: "failing" }> | null = null
+  #lastFailed: FailingVerdict | null = null
   /** The time at which the present series of failed probes began, on the monotonic clock. */
   #failingSince = Number.POSITIVE_INFINITY
   #answeredAt = Number.NEGATIVE_INFINITY
@@ -177,7 +177,8 @@ export class ForwardedPath {
   async #findCause(): Promise<FoundCause | null> {
     const { causes, probe, hasUserRules } = this.deps
     const packets = this.#lastFailed?.packets ?? []
-    if (packets.length === 0) return null
+    if (this.#lastFailed?.cause) this.#hasUserRules = false
+    if (packets.length === 0) return this.#lastFailed?.cause ?? null
     this.#hasUserRules = await hasUserRules()
     return causes.find(packets, probe)
   }

@@ -1,6 +1,5 @@
 /** Describes failures of egress and published ports as problems of the node's status. */
 import { listOf } from "../../base/name-list.ts"
-import type { Family } from "../../model/addresses/ip.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { hintFor, withCause } from "../observations/cause-search.ts"
@@ -21,11 +20,12 @@ const PORT_CODES = {
 
 const HOST_HINT = "run `ovl doctor` on this node, and see `nft list ruleset`, `ip rule` and `tc qdisc`"
 
-export function egressProblem(family: Family, { kind, symptom, cause }: PathFailure): Problem {
+/** `name` names the way out, such as `IPv4 egress`. */
+export function egressProblem(name: string, { kind, symptom, cause }: PathFailure): Problem {
   const hint = kind === "beyond" ? "check this host's uplink and gateway: `ip route`, `ip neighbour`" : HOST_HINT
   return {
     ...EGRESS_CODES[kind],
-    message: withCause(`IPv${family} egress: ${symptom}`, cause),
+    message: withCause(`${name}: ${symptom}`, cause),
     hint: hintFor(cause, hint),
   }
 }

@@ -4,7 +4,7 @@ import type { Random } from "../../base/random.ts"
 import type { FrameCapture, Kernel } from "../../kernel/kernel.ts"
 import { ipText } from "../../model/addresses/ip.ts"
 import { FORWARDING_RECORD_MS } from "../../model/diagnostics/forwarding.ts"
-import type { SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
+import type { FoundCause, SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { readUint16, readUint32 } from "../../packets/fields.ts"
 import { compileFilter } from "../../packets/filter/compile.ts"
@@ -42,11 +42,15 @@ export type Verdict =
       place: FailurePlace
       /** The packets that the search for the cause follows. */
       packets: SoughtPacket[]
+      /** The cause, if the probe itself has shown it. */
+      cause?: FoundCause
     }
+
+export type FailingVerdict = Extract<Verdict, { state: "failing" }>
 
 export const working = (detail: string): Verdict => ({ state: "working", detail })
 
-export function failing(place: FailurePlace, detail: string, packets: SoughtPacket[] = []): Verdict {
+export function failing(place: FailurePlace, detail: string, packets: SoughtPacket[] = []): FailingVerdict {
   return { state: "failing", detail, place, packets }
 }
 

@@ -9,7 +9,13 @@ import { ProbeIds } from "./probe-tools.ts"
 import { OUTAGE_KEPT_MS, UplinkWatch } from "./uplink-watch.ts"
 
 const MACS = { mac: "02:00:00:00:00:02", bridgeMac: "02:00:00:00:00:01" }
-const SOURCE = { netns: HOST_NAMESPACE, ifname: "eth1", address: "172.18.0.2", ...MACS }
+const SOURCE = {
+  bridge: "ovl_gwbridge" as const,
+  netns: HOST_NAMESPACE,
+  ifname: "eth1",
+  address: "172.18.0.2",
+  ...MACS,
+}
 
 interface Host {
   device: string

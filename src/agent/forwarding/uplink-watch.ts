@@ -6,8 +6,10 @@ import type { Clock } from "../../base/clock.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { listOf } from "../../base/name-list.ts"
 import { bareIp, type Family } from "../../model/addresses/ip.ts"
+import { MISSING_DOCKER_NAT } from "../../model/diagnostics/drop-causes.ts"
 import { OUTSIDE_ADDRESSES } from "../../model/diagnostics/forwarding.ts"
-import { HOST_NAMESPACE, EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
+import { isPrivateAddress } from "../../model/nodes/node-addresses.ts"
 import { PROBE_MARKS, probeFrame } from "../../packets/forwarding-probe.ts"
 import { type EgressInterface, egressAddress, OUTSIDE_PORT, requestTo } from "./egress-probe.ts"
 import { LASTING_LOSS_MS } from "./forwarded-path.ts"
@@ -58,6 +60,8 @@ export class UplinkWatch {
   #answering = new Set<string>()
   /** The live nodes that have been silent since the last answered round trip, and the time of the first silence. */
   #silence: { nodeIds: Set<string>; since: number } | null = null
+  /** True once source NAT has translated a probe of `missingNat`. */
+  #hadNat = false
 
   constructor(
     private readonly deps: UplinkWatchOptions,
@@ -92,6 +96,18 @@ export class UplinkWatch {
     return this.#lostAddress(exit, roundTrip) ?? this.#changedExit(source, exit) ?? this.#silentNodes(source, roundTrip)
   }
 
+  /**
+   * Returns a failure if a container's packets leave the host with their own source. The network beyond may route that
+   * address on purpose, so the failure is certain only if there was NAT before, or if connections get no answer.
+   */
+  missingNat(source: EgressInterface): Verdict | null {
+    const leftAs = this.#probeExit(source)?.leftAs
+    if (leftAs && leftAs !== source.address) this.#hadNat = true
+    if (leftAs !== source.address || !(this.#hadNat || isPrivateAddress(leftAs))) return null
+    const place = this.#hadNat || this.#hasOutage() ? "answer" : "filter"
+    return { ...failing(place, `packets leave this host with the source ${leftAs}`), cause: MISSING_DOCKER_NAT }
+  }
+
   #hasOutage(): boolean {
     if (this.#loss === null) return false
     const { since, at } = this.#loss
@@ -111,12 +127,12 @@ export class UplinkWatch {
   }
 
   /** Sends a probe to the outside that the host drops after source NAT. Returns null if it has shown nothing. */
-  #probeExit({ netns, ifname, mac, bridgeMac, address: from }: EgressInterface): Exit | null {
+  #probeExit({ netns, ifname, mac, bridge, bridgeMac, address: from }: EgressInterface): Exit | null {
     const { forwarding, diagnostics } = this.deps.kernel
     const to = OUTSIDE_ADDRESSES[this.family]
-    const route = diagnostics.route(HOST_NAMESPACE, to, from, EGRESS_BRIDGE_NAME)
+    const route = diagnostics.route(HOST_NAMESPACE, to, from, bridge)
     // The probe would leave the host if the rule that stops it were missing.
-    if (!route || !forwarding.isRecording()) return null
+    if (!route || !forwarding.isRecording(bridge)) return null
     const id = this.deps.probeIds.series()()
     const probe = { mark: PROBE_MARKS.inHost, from, to, port: OUTSIDE_PORT, ...id }
     // The kernel forwards a frame from a veth device during the call that sends it.

@@ -121,12 +121,20 @@ export const HEALTH_CODES = {
     remedy:
       "Add them again, or use `--publish-from`. To accept the present rules, delete the file that the hint names.",
   },
+  docker_user_bypassed: {
+    kinds: [],
+    problem: "warning",
+    means: "Rules of yours in `DOCKER-USER` may drop clients, but the ports that ovl publishes do not pass them.",
+    causes: "fail2ban, CrowdSec or ufw-docker beside a published port of a service or of `ovl run`.",
+    remedy: "Add the same drops, and jumps to the same chains, to `OVL-USER`.",
+  },
   egress_failing: {
     kinds: [],
     problem: "error",
     means:
-      "Workloads of this node cannot reach the outside, because this host does not route, forward or translate their packets.",
-    causes: "Another program's firewall, NAT, route or routing rule, or a lost default route.",
+      "Workloads or Docker's containers of this node cannot reach the outside, because this host does not route, forward or translate their packets.",
+    causes:
+      "Another program's firewall, NAT, route or routing rule, a lost default route, or a flush of Docker's rules.",
     remedy: "Follow the hint. The message names the cause if ovl has found it.",
   },
   outside_unreachable: {

@@ -11,6 +11,7 @@ import { PEER_PORT } from "../../base/limits.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import { bareIp, type Family, familyOf } from "../../model/addresses/ip.ts"
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import { USER_CHAIN } from "../../model/kernel/firewall.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import type { NodeView } from "../../model/nodes/node.ts"
@@ -55,7 +56,17 @@ function sourcesOf({ kernel }: DoctorContext, endpoint: EndpointView, family: Fa
   const bridgeMac = kernel.observeEgress("without-ports")?.bridge.mac
   if (!observed?.up || !bridgeMac) return []
   const { ifname } = egress
-  return [{ name: localName(endpoint), netns, ifname, mac: observed.mac, address: bareIp(address), bridgeMac }]
+  return [
+    {
+      name: localName(endpoint),
+      netns,
+      ifname,
+      mac: observed.mac,
+      address: bareIp(address),
+      bridge: EGRESS_BRIDGE_NAME,
+      bridgeMac,
+    },
+  ]
 }
 
 /** Returns the probe's target: a live node that is not behind NAT, else the default gateway. Exported for tests. */

@@ -271,9 +271,9 @@ function isCertainAndForeign({ isCertain, chain }: ChangingRule): boolean {
 
 /** Names a rule and its chain. `program` is the program that has listed the rule. */
 function listedRule({ chain, handle }: Dropper, program: string): { name: string; where: ChainName } {
-  const where = { ...chain, chain: chain.name, isLegacy: program.endsWith("-legacy") }
+  const where = { ...chain, chain: chain.name, handle, isLegacy: program.endsWith("-legacy") }
   const ofIptables = `${handle === null ? "the policy" : `rule ${handle}`} of chain ${chain.name} in table ${chain.table}`
-  return { name: program === "nft" ? ruleName({ ...where, handle }) : `${ofIptables} of ${program}`, where }
+  return { name: program === "nft" ? ruleName(where) : `${ofIptables} of ${program}`, where }
 }
 
 /** Describes the rule that stops a packet. `program` is the program that has listed the rule. */

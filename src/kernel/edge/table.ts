@@ -7,7 +7,13 @@
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { OUTSIDE_ADDRESSES } from "../../model/diagnostics/forwarding.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
-import { EDGE_TABLE, type EdgeHost, EGRESS_FLOWS_MAX, LEARNT_LIFETIME_MS } from "../../model/kernel/edge.ts"
+import {
+  DOCKER_GATEWAY_BRIDGE,
+  EDGE_TABLE,
+  type EdgeHost,
+  EGRESS_FLOWS_MAX,
+  LEARNT_LIFETIME_MS,
+} from "../../model/kernel/edge.ts"
 import { NOT_PUBLIC } from "../../model/nodes/node-addresses.ts"
 import { type Field, IP_PRIORITY, tagField } from "../../netlink/nft-rules.ts"
 import type { ExpiringSet } from "../../netlink/nft-sets.ts"
@@ -169,6 +175,13 @@ function entryRules(): FirewallRule[] {
   ]
 }
 
+/** The probes that pass closed egress. Only the probe that goes through source NAT shows that Docker's is gone. */
+const PASSING_PROBES = [
+  { bridge: EGRESS_BRIDGE_NAME, mark: PROBE_MARKS.stopped },
+  { bridge: DOCKER_GATEWAY_BRIDGE, mark: PROBE_MARKS.stopped },
+  { bridge: DOCKER_GATEWAY_BRIDGE, mark: PROBE_MARKS.inHost },
+]
+
 /** Builds the rules for a workload's packets. The last one drops untracked packets, and those of a source without a policy. */
 function requestRules(): FirewallRule[] {
   const { neighbourSolicit, neighbourAdvert, listenerReport } = ICMP[6]
@@ -177,9 +190,9 @@ function requestRules(): FirewallRule[] {
     ...[neighbourSolicit, neighbourAdvert, listenerReport].map((type) =>
       rule([icmpType(6, type), not(TO_OTHER_HOST)], ACCEPT),
     ),
-    // A workload gains nothing by imitating this probe: the table `inet ovl` drops it, and no host has its destination.
-    ...FAMILIES.map((family) =>
-      rule([daddr(OUTSIDE_ADDRESSES[family]), iif(EGRESS_BRIDGE_NAME), ...isProbe("tcp", PROBE_MARKS.stopped)], ACCEPT),
+    // A workload gains nothing by imitating these probes: the table `inet ovl` drops them, and no host has their destination.
+    ...PASSING_PROBES.flatMap(({ bridge, mark }) =>
+      FAMILIES.map((family) => rule([daddr(OUTSIDE_ADDRESSES[family]), iif(bridge), ...isProbe("tcp", mark)], ACCEPT)),
     ),
     ...FAMILIES.map((family) => rule([], bySource(family))),
     rule([], DROP),

@@ -5,7 +5,13 @@
 import { tryOr } from "../../base/errors.ts"
 import { atOnce, type Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { CHAIN_PREFIX, NATIVE_TABLE_PREFIX, TABLES, USER_CHAIN } from "../../model/kernel/firewall.ts"
+import {
+  ADMINISTRATORS_CHAINS,
+  CHAIN_PREFIX,
+  NATIVE_TABLE_PREFIX,
+  TABLES,
+  USER_CHAIN,
+} from "../../model/kernel/firewall.ts"
 import {
   emptyTable,
   type FamilyChange,
@@ -164,7 +170,13 @@ export function tablesOf(saveText: string): InstalledTables {
     if (table === undefined) continue
     const found = emptyTable()
     tables.set(name, found)
+    const filterOf = (rule: string) => {
+      const target = targetOf(rule)
+      if (["DROP", "REJECT"].includes(target)) return rule
+      return table.chains.has(target) && !target.startsWith(CHAIN_PREFIX) ? target : []
+    }
     for (const [chain, rules] of table.chains) {
+      if (ADMINISTRATORS_CHAINS.includes(chain)) found.filters.set(chain, rules.flatMap(filterOf))
       if (chain.startsWith(CHAIN_PREFIX)) {
         found.chains.set(chain, rules)
         continue

@@ -36,7 +36,7 @@ const PLACE = [text(RULE.table, TABLE), text(RULE.chain, CHAIN)]
 const OF_SERVICES = rule([FROM_TRANSIT, ctState("DNAT")], ACCEPT, "port of a service")
 const FAMILIES = [4, 6] as const
 
-type Needs = Pick<FirewallState, "servicePorts" | "hairpin">
+type Needs = Pick<FirewallState, "servicePorts" | "gatewayBridge">
 
 export const DOCKER_EXCEPTION = `nf_tables: ovl's rule in the table ${TABLE}`
 
@@ -59,14 +59,17 @@ export function applyDockerExceptions(needs: Needs): boolean {
   return applied?.includes(true) ?? false
 }
 
-function changesOf(socket: NetfilterSocket, family: Family, { servicePorts, hairpin }: Needs): NftChange[] {
+function changesOf(socket: NetfilterSocket, family: Family, { servicePorts, gatewayBridge }: Needs): NftChange[] {
   const installed = socket
     .dump(GET_RULE, PLACE, nfFamilyOf(family))
     .map(attributesOf)
     // The rules are filtered again, because older kernels list the whole family.
     .filter((each) => readString(each.get(RULE.table)) === TABLE && readString(each.get(RULE.chain)) === CHAIN)
   if (installed.length === 0) return []
-  const wanted = [...(servicePorts ? [OF_SERVICES] : []), ...(hairpin?.includes(family) ? hairpinRules(family) : [])]
+  const wanted = [
+    ...(servicePorts ? [OF_SERVICES] : []),
+    ...(gatewayBridge?.includes(family) ? hairpinRules(family) : []),
+  ]
   const missing = new Map(wanted.map((each) => [COMMENT_PREFIX + each.comment, each]))
   const changes: NftChange[] = []
   for (const each of installed) {

@@ -4,7 +4,7 @@ import { PROBE_MARKS } from "../../packets/forwarding-probe.ts"
 import { forwardingChains } from "./forwarding-records.ts"
 import { toText } from "./rule.ts"
 
-const CHAINS = forwardingChains({ subnet: "172.18.0.0/16", guarded: [], vxlanPort: 4789, published: [] })
+const CHAINS = forwardingChains({ egress: { subnet: "172.18.0.0/16", guarded: [], vxlanPort: 4789, published: [] } })
 
 const rulesOf = (chain: string, text = "") =>
   CHAINS.flatMap(({ name, rules }) => (name === chain ? rules.map(toText) : [])).filter((rule) => rule.includes(text))

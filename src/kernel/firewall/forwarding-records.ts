@@ -5,13 +5,18 @@
  * the last chain replaces that of the source filter. This file does no I/O.
  */
 import {
+  EGRESS_STAGES,
+  type EgressStage,
+  egressSet,
+  type ExitBridge,
   FORWARDING_RECORD_MS,
-  FORWARDING_SETS,
   type ForwardingSet,
+  HOST_SETS,
   PROBE_SETS,
   type ProbeSet,
 } from "../../model/diagnostics/forwarding.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
+import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
 import type { Field } from "../../netlink/nft-rules.ts"
 import type { ExpiringSet } from "../../netlink/nft-sets.ts"
@@ -41,7 +46,7 @@ import {
 import { ACCEPT, type Action, DROP, type FirewallRule, type Match, REJECT_TCP, rule, sequence, update } from "./rule.ts"
 import { sourceFilterChain } from "./source-filter.ts"
 
-type Egress = NonNullable<FirewallState["egress"]>
+type RecordedState = Pick<FirewallState, "egress" | "gatewayBridge">
 type Protocol = (typeof PROTOCOLS)[number]
 
 /** The lowest priority of a chain of the type `nat`. The kernel skips such chains after one has translated the packet. */
@@ -80,7 +85,12 @@ export const PORT_PROBES: readonly Match[][] = [
   [IS_REPLY, not(IS_ASSURED), FROM_TRANSIT, ...isAnswerTo(PROBE_MARKS.stopped)],
 ]
 
-export function forwardingSets(): Record<string, ExpiringSet> {
+/** The rules for ovl's own bridge are always there, and those for Docker's only while containers of ovl use it. */
+function bridgesOf({ gatewayBridge }: RecordedState): ExitBridge[] {
+  return gatewayBridge ? [EGRESS_BRIDGE_NAME, DOCKER_GATEWAY_BRIDGE] : [EGRESS_BRIDGE_NAME]
+}
+
+export function forwardingSets(state: RecordedState): Record<string, ExpiringSet> {
   const expiry = { timeoutMs: FORWARDING_RECORD_MS, gcIntervalMs: GC_INTERVAL_MS }
   const setOf = (name: ForwardingSet): ExpiringSet =>
     name.startsWith("ports")
@@ -88,8 +98,9 @@ export function forwardingSets(): Record<string, ExpiringSet> {
       : { ...expiry, key: ["nf_proto", "inet_proto"] }
   // The type `ipv4_addr` has 32 bits in network byte order, so nft(8) loads a saved rule set with the same keys.
   const ofProbes: ExpiringSet = { ...expiry, key: ["ipv4_addr"], size: PROBES_RECORDED_MAX }
+  const ofEgress = bridgesOf(state).flatMap((bridge) => EGRESS_STAGES.map((stage) => egressSet(bridge, stage)))
   return Object.fromEntries([
-    ...FORWARDING_SETS.map((name) => [name, setOf(name)]),
+    ...[...ofEgress, ...HOST_SETS].map((name) => [name, setOf(name)]),
     ...PROBE_SETS.map((name) => [name, ofProbes]),
     [SOURCE_SETS[4], { ...ofProbes, key: ["inet_service", "ipv4_addr"] }],
     [SOURCE_SETS[6], { ...ofProbes, key: ["inet_service", "ipv6_addr"] }],
@@ -100,13 +111,14 @@ export function forwardingSets(): Record<string, ExpiringSet> {
  * Returns the chains, which include the rules of the source filter. They are the same with and without services, so
  * that publishing one does not replace the table.
  */
-export function forwardingChains(egress: Egress): Chain[] {
-  const passed = [rule([IS_ASSURED], ACCEPT), ...probeRules(), ...egressRules(), ...answerRules()]
+export function forwardingChains(state: RecordedState): Chain[] {
+  const bridges = bridgesOf(state)
+  const passed = [rule([IS_ASSURED], ACCEPT), ...probeRules(bridges), ...egressRules(bridges), ...answerRules(bridges)]
   return [
-    { name: "opened", type: "nat", hook: "prerouting", priority: FIRST_NAT_PRIORITY, rules: openedRules() },
-    { name: "delivered", type: "nat", hook: "input", priority: FIRST_NAT_PRIORITY, rules: deliveredRules() },
+    { name: "opened", type: "nat", hook: "prerouting", priority: FIRST_NAT_PRIORITY, rules: openedRules(bridges) },
+    { name: "delivered", type: "nat", hook: "input", priority: FIRST_NAT_PRIORITY, rules: deliveredRules(bridges) },
     { name: PASSED_CHAIN, hook: "forward", priority: LAST_PRIORITY, rules: passed },
-    { name: LAST_CHAIN, hook: "postrouting", priority: LAST_PRIORITY, rules: leavingRules(egress) },
+    { name: LAST_CHAIN, hook: "postrouting", priority: LAST_PRIORITY, rules: leavingRules(state.egress) },
   ]
 }
 
@@ -136,7 +148,7 @@ function isAnswerTo(mark: number): Match[] {
 }
 
 /** Builds the rules that record users' new connections, before destination NAT and before any filter has dropped them. */
-function openedRules(): FirewallRule[] {
+function openedRules(bridges: readonly ExitBridge[]): FirewallRule[] {
   return [
     rule([FROM_TRANSIT], ACCEPT),
     rule(isProbe("tcp", PROBE_MARKS.roundTrip), ACCEPT),
@@ -144,15 +156,17 @@ function openedRules(): FirewallRule[] {
       rule(isProbe(protocol, PROBE_MARKS.stopped), ACCEPT),
       rule(isProbe(protocol, PROBE_MARKS.inHost), ACCEPT),
       rule([l4proto(protocol), not(FROM_BRIDGE), TO_THIS_HOST], record("ports-opened", DESTINATION_PORT)),
-      rule([l4proto(protocol), FROM_BRIDGE, TO_OTHER_HOST], record("egress-opened")),
+      ...bridges.map((bridge) =>
+        rule([l4proto(protocol), iif(bridge), TO_OTHER_HOST], record(egressSet(bridge, "opened"))),
+      ),
     ]),
   ]
 }
 
 /** Builds the rules that stop a probe which the host has redirected to one of its programs, such as a proxy. */
-function deliveredRules(): FirewallRule[] {
+function deliveredRules(bridges: readonly ExitBridge[]): FirewallRule[] {
   return PROTOCOLS.flatMap((protocol) =>
-    [FROM_BRIDGE, FROM_TRANSIT].flatMap((from) =>
+    [...bridges.map((bridge) => iif(bridge)), FROM_TRANSIT].flatMap((from) =>
       recordProbe([from, ...isProbe(protocol, PROBE_MARKS.inHost)], "probes-local", nonceOf(protocol), DROP),
     ),
   )
@@ -162,17 +176,19 @@ function deliveredRules(): FirewallRule[] {
  * Builds the rules that record and stop probes. Those of published ports go on to the last chain. A TCP probe of a
  * service's port continues to the node of a member, which answers it with a reset in the member's place.
  */
-function probeRules(): FirewallRule[] {
+function probeRules(bridges: readonly ExitBridge[]): FirewallRule[] {
   const passed = (protocol: Protocol, mark: number, way: Match, verdict: Action) =>
     recordProbe([...isProbe(protocol, mark), way], "probes-passed", nonceOf(protocol), verdict)
   const answered = (mark: number, ...way: Match[]) =>
     recordProbe([...isAnswerTo(mark), ...way], "probes-answered", BOTH_PORTS, DROP)
   const { roundTrip, stopped } = PROBE_MARKS
   return [
-    ...passed("tcp", roundTrip, FROM_BRIDGE, ACCEPT),
-    // An answer that a workload sends to itself through a published port has not come from another host.
-    ...answered(roundTrip, TO_BRIDGE, not(IS_TRANSLATED)),
-    ...passed("tcp", stopped, FROM_BRIDGE, DROP),
+    ...bridges.flatMap((bridge) => [
+      ...passed("tcp", roundTrip, iif(bridge), ACCEPT),
+      // An answer that a workload sends to itself through a published port has not come from another host.
+      ...answered(roundTrip, oif(bridge), not(IS_TRANSLATED)),
+      ...passed("tcp", stopped, iif(bridge), DROP),
+    ]),
     ...PROTOCOLS.map((protocol) => rule([...isProbe(protocol, stopped), TO_TRANSIT], ACCEPT)),
     rule([...isProbe("tcp", stopped), FROM_TRANSIT], REJECT_TCP),
     ...answered(stopped, FROM_TRANSIT),
@@ -184,28 +200,33 @@ function probeRules(): FirewallRule[] {
 }
 
 /** Builds the rules that record workloads' new connections which the host's firewall has let through. */
-function egressRules(): FirewallRule[] {
-  const leaves = [IS_NEW, FROM_BRIDGE, not(TO_BRIDGE), not(TO_TRANSIT)]
+function egressRules(bridges: readonly ExitBridge[]): FirewallRule[] {
+  const recorded = (protocol: Protocol, stage: EgressStage) =>
+    bridges.map((bridge) =>
+      rule(
+        [l4proto(protocol), IS_NEW, iif(bridge), not(oif(bridge)), not(TO_TRANSIT)],
+        record(egressSet(bridge, stage)),
+      ),
+    )
   return [
     ...PROTOCOLS.flatMap((protocol) => [
       rule(isProbe(protocol, PROBE_MARKS.inHost), ACCEPT),
-      rule([l4proto(protocol), ...leaves], record("egress-passed")),
+      ...recorded(protocol, "passed"),
     ]),
     ...PRIVATE_RANGES.map((range) => rule([IS_NEW, daddr(range)], ACCEPT)),
     // UDP is left out, because many of its senders expect no answer.
-    rule([l4proto("tcp"), ...leaves], record("egress-passed-public")),
+    ...recorded("tcp", "passed-public"),
   ]
 }
 
-function leavingRules(egress: Egress): FirewallRule[] {
+function leavingRules(egress: FirewallState["egress"]): FirewallRule[] {
   const passed = (protocol: Protocol, mark: number, way: Match[], verdict: Action) => {
     const probe = [l4proto(protocol), PROBE_SHAPES[protocol], hasMark(protocol, mark), ...way]
     return recordProbe(probe, "probes-passed", nonceOf(protocol), verdict)
   }
   return [
     // Untracked VXLAN packets and established connections leave the chain at its first rule.
-    rule([not(IS_NEW), not(saddr(egress.subnet))], ACCEPT),
-    ...sourceFilterChain(egress).rules,
+    ...(egress ? [rule([not(IS_NEW), not(saddr(egress.subnet))], ACCEPT), ...sourceFilterChain(egress).rules] : []),
     rule([not(IS_NEW)], ACCEPT),
     ...([4, 6] as const).map((family) =>
       rule(
@@ -222,11 +243,15 @@ function leavingRules(egress: Egress): FirewallRule[] {
 }
 
 /** Builds the rules that record the answers to users' connections. An ICMP error is no answer. */
-function answerRules(): FirewallRule[] {
+function answerRules(bridges: readonly ExitBridge[]): FirewallRule[] {
   const fromTargets = [FROM_BRIDGE, FROM_TRANSIT]
   const toClient = [IS_TRANSLATED, not(TO_BRIDGE), not(TO_TRANSIT)]
-  const toWorkload = (set: ForwardingSet) =>
-    PROTOCOLS.map((protocol) => rule([l4proto(protocol), TO_BRIDGE, not(IS_TRANSLATED)], record(set)))
+  const toWorkload = (stage: EgressStage) =>
+    bridges.flatMap((bridge) =>
+      PROTOCOLS.map((protocol) =>
+        rule([l4proto(protocol), oif(bridge), not(IS_TRANSLATED)], record(egressSet(bridge, stage))),
+      ),
+    )
   return [
     rule([not(IS_REPLY)], ACCEPT),
     ...PROTOCOLS.flatMap((protocol) =>
@@ -234,9 +259,9 @@ function answerRules(): FirewallRule[] {
         rule([l4proto(protocol), from, ...toClient], record("ports-answered", { ct: "dport" })),
       ),
     ),
-    rule([FROM_BRIDGE], ACCEPT),
-    ...toWorkload("egress-answered-any"),
+    ...bridges.map((bridge) => rule([iif(bridge)], ACCEPT)),
+    ...toWorkload("answered-any"),
     ...PRIVATE_RANGES.map((range) => rule([saddr(range)], ACCEPT)),
-    ...toWorkload("egress-answered"),
+    ...toWorkload("answered"),
   ]
 }

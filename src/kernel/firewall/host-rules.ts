@@ -3,6 +3,7 @@ import { OvlError } from "../../base/errors.ts"
 import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import {
+  DOCKER_USER_CHAIN,
   CHAIN_PREFIX,
   type FirewallState,
   NATIVE_TABLE_PREFIX,
@@ -33,7 +34,7 @@ import { deleteUnusedChain, deleteUnusedTable } from "./nft-backend.ts"
 import { PORTS_CHAIN } from "./port-chains.ts"
 import { portFamilies } from "./port-map.ts"
 import { toIptables } from "./rule.ts"
-import { DOCKER_USER_CHAIN, SOURCE_NAT_CHAIN, type WantedTable, wantedTables } from "./rules.ts"
+import { SOURCE_NAT_CHAIN, type WantedTable, wantedTables } from "./rules.ts"
 import { heldBack, heldInFormer, leftBehind, type UserRulesReader } from "./user-chains.ts"
 
 const FAMILIES: readonly Family[] = [4, 6]
@@ -182,7 +183,7 @@ export class HostRules {
   private familiesOf(state: FirewallState): Family[] {
     const addresses = [...(state.vxlan?.members ?? []), ...(state.hostMembers ?? []).flatMap((each) => each.addresses)]
     const wantsIpv6 =
-      state.wireguard?.ipv6 || state.hairpin?.includes(6) || addresses.some((address) => address.includes(":"))
+      state.wireguard?.ipv6 || state.gatewayBridge?.includes(6) || addresses.some((address) => address.includes(":"))
     return wantsIpv6 || state.egress?.ipv6 || this.saved.read().ipv6Rules ? [4, 6] : [4]
   }
 
@@ -212,7 +213,7 @@ export class HostRules {
     const written = this.saved.read().rules
     const usable = this.matchesVnis || backend.isNative ? state : withoutVnis(state)
     const wanted = wantedTables(usable, family, hasDockerUser, hasPortMap)
-    if (state.hairpin?.includes(family) && installed.get("filter")?.otherChains.has(DOCKER_CHAIN))
+    if (state.gatewayBridge?.includes(family) && installed.get("filter")?.otherChains.has(DOCKER_CHAIN))
       wanted.filter = withHairpin(wanted.filter, family)
     const changes = new Map(
       TABLES.map((table) => {
@@ -397,8 +398,8 @@ export class HostRules {
   }
 }
 
-function wantsNoRules({ vxlan, egress, tunnel, hostMembers, wireguard, hairpin }: FirewallState): boolean {
-  return vxlan === null && egress === null && !tunnel && !hostMembers?.length && !wireguard && !hairpin
+function wantsNoRules({ vxlan, egress, tunnel, hostMembers, wireguard, gatewayBridge }: FirewallState): boolean {
+  return vxlan === null && egress === null && !tunnel && !hostMembers?.length && !wireguard && !gatewayBridge
 }
 
 function withoutVnis(state: FirewallState): FirewallState {

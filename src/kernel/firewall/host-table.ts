@@ -19,19 +19,24 @@ import { type Contents, NO_CONTENTS } from "../tables/contents.ts"
 
 export const HOST_TABLE = "ovl"
 
-type TableState = Pick<FirewallState, "egress" | "formerOwners" | "tunnel">
+type TableState = Pick<FirewallState, "egress" | "gatewayBridge" | "formerOwners" | "tunnel">
 
 export function hostTable(state: TableState, hasPortMap: boolean, mayRecord = true): Table {
   const { egress } = state
   const families = hasPortMap ? portFamilies(state) : []
-  const ofEgress = egress && (mayRecord ? forwardingChains(egress) : [sourceFilterChain(egress)])
+  const isRecording = mayRecord && hasWayOut(state)
+  const ofEgress = isRecording ? forwardingChains(state) : egress && [sourceFilterChain(egress)]
   const chains = [
     ...(ofEgress ?? []),
     ...takeoverChains(state.formerOwners),
     ...portMapChains(families, state.tunnel === true),
   ]
-  const expiringSets = egress && mayRecord ? forwardingSets() : {}
+  const expiringSets = isRecording ? forwardingSets(state) : {}
   return { family: "inet", name: HOST_TABLE, chains, maps: portMaps(families), expiringSets }
+}
+
+function hasWayOut({ egress, gatewayBridge }: TableState): boolean {
+  return egress !== null || gatewayBridge !== undefined
 }
 
 export class HostTable {
@@ -59,7 +64,7 @@ export class HostTable {
     try {
       return this.table(state).ensure(this.contents(state))
     } catch (error) {
-      if (this.mayRecord && state.egress !== null && isErrno(error, "ENOENT", ...UNSUPPORTED)) {
+      if (this.mayRecord && hasWayOut(state) && isErrno(error, "ENOENT", ...UNSUPPORTED)) {
         this.mayRecord = false
         return this.apply(state)
       }

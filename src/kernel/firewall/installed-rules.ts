@@ -151,6 +151,11 @@ export interface InstalledTable {
   /** The names of the table's chains that are not ovl's. */
   otherChains: Set<string>
   /**
+   * The administrator's rules that may drop a packet, in DOCKER-USER and in OVL-USER. A jump stands here as its target
+   * chain, and any other rule as its fingerprint.
+   */
+  filters: Map<string, string[]>
+  /**
    * Set if the table has rules that are not ovl's, including those in OVL-USER, or a policy that drops. Only the
    * nf_tables back end sets it.
    */
@@ -188,5 +193,5 @@ export interface RulesPlace {
 }
 
 export function emptyTable(): InstalledTable {
-  return { chains: new Map(), jumps: [], otherChains: new Set() }
+  return { chains: new Map(), jumps: [], otherChains: new Set(), filters: new Map() }
 }

@@ -6,7 +6,7 @@ import { OvlError } from "../../base/errors.ts"
 import { atOnce } from "../../base/steps.ts"
 import { LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { CHAIN_PREFIX, TABLES, USER_CHAIN } from "../../model/kernel/firewall.ts"
+import { ADMINISTRATORS_CHAINS, CHAIN_PREFIX, TABLES, USER_CHAIN } from "../../model/kernel/firewall.ts"
 import {
   attributeList,
   attributesOf,
@@ -25,7 +25,7 @@ import {
   text,
   readString,
 } from "../../netlink/nfnetlink.ts"
-import { NF_ACCEPT } from "../../netlink/nft-rules.ts"
+import { NF_ACCEPT, NF_DROP } from "../../netlink/nft-rules.ts"
 import { changeOfChain, changeOfSet } from "../tables/contents.ts"
 import {
   emptyTable,
@@ -48,12 +48,15 @@ export const CHAIN = { table: 1, name: 3, hook: 4, policy: 5 } as const
 export const RULE = { table: 1, chain: 2, handle: 3, expressions: 4, comment: 7 } as const
 export const EXPRESSION = { name: 1, data: 2 } as const
 /**
- * The nested attributes of an `immediate` expression: its data, the verdict in the data, and the verdict's target
- * chain.
+ * The nested attributes of an `immediate` expression: its data, the verdict in the data, and the verdict's code and
+ * target chain.
  */
 const IMMEDIATE_DATA = 2
 const DATA_VERDICT = 2
+const VERDICT_CODE = 1
 const VERDICT_CHAIN = 2
+/** NFTA_TARGET_NAME (include/uapi/linux/netfilter/nf_tables_compat.h). */
+const TARGET_NAME = 1
 
 /**
  * Returns access to the tables named `prefix` plus an iptables table name. Tables with a non-empty prefix are ovl's
@@ -195,6 +198,7 @@ function dropsByPolicy(chain: Map<number, Buffer>): boolean {
 function readRules(rules: readonly Map<number, Buffer>[], found: InstalledTable): void {
   for (const [chain, members] of Map.groupBy(rules, (rule) => readString(rule.get(RULE.chain)))) {
     const own = found.chains.get(chain)
+    if (ADMINISTRATORS_CHAINS.includes(chain)) found.filters.set(chain, members.flatMap(filterOf))
     for (const [at, rule] of members.entries()) {
       const jumps = own ? [] : jumpOf(rule, { chain, isFirst: at === 0, isLast: at === members.length - 1 })
       own?.push(fingerprint(rule, expressionsOf(rule)))
@@ -202,6 +206,21 @@ function readRules(rules: readonly Map<number, Buffer>[], found: InstalledTable)
       if (own ? chain === USER_CHAIN : jumps.length === 0) found.hasOthers = true
     }
   }
+}
+
+/** Returns the rule's entry in `InstalledTable.filters`, or none if the rule drops nothing. */
+function filterOf(rule: Map<number, Buffer>): string | [] {
+  const expressions = expressionsOf(rule)
+  const target = expressions.map(targetOf).find(Boolean)
+  if (target) return target.startsWith(CHAIN_PREFIX) ? [] : target
+  return expressions.some(drops) ? fingerprint(rule, expressions) : []
+}
+
+/** iptables-nft writes REJECT as an expression `target`, which names the extension. */
+function drops(expression: Expression): boolean {
+  const name = readString(expression.get(EXPRESSION.name))
+  if (name === "target") return readString(attributesOf(expression.get(EXPRESSION.data)!).get(TARGET_NAME)) === "REJECT"
+  return name === "reject" || verdictOf(expression).get(VERDICT_CODE)?.readInt32BE(0) === NF_DROP
 }
 
 export type Expression = Map<number, Buffer>

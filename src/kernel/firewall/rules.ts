@@ -5,6 +5,7 @@
 import { type Family, familyOf, hostPrefix } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import {
+  DOCKER_USER_CHAIN,
   type EgressSource,
   type FirewallState,
   type HostMember,
@@ -53,11 +54,6 @@ import { memberChains, vniMatches } from "./vxlan-filter.ts"
 export const SOURCE_NAT_CHAIN = "OVL-POSTROUTING"
 export const GUARD_CHAIN = "OVL-GUARD"
 const ROUTES_CHAIN = "OVL-ROUTES"
-/**
- * Docker's chain for the rules of other programs. Docker's own rules, which drop packets of other bridges, come later.
- */
-export const DOCKER_USER_CHAIN = "DOCKER-USER"
-
 /** A jump to a chain of ovl from another one. */
 export interface Hook {
   chain: string

@@ -1,7 +1,12 @@
 /** Finds the administrator's chain OVL-USER, which stays behind when ovl's rules move to another back end's tables. */
 import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { NATIVE_TABLE_PREFIX, USER_CHAIN, type UserRulesReading } from "../../model/kernel/firewall.ts"
+import {
+  DOCKER_USER_CHAIN,
+  NATIVE_TABLE_PREFIX,
+  USER_CHAIN,
+  type UserRulesReading,
+} from "../../model/kernel/firewall.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { ownTables, PLACES, sharedTables } from "./backends.ts"
 import type { InstalledTable, RulesPlace } from "./installed-rules.ts"
@@ -59,7 +64,7 @@ function deletionCommand(family: Family, place: RulesPlace, filter: InstalledTab
   return filter.chains.size > 0 ? `nft delete chain ${table} ${FORMER_USER_CHAIN}` : `nft delete table ${table}`
 }
 
-/** Reports the rules in OVL-USER, and tells an edit of that chain from a reload of the whole table. */
+/** Reports the rules in OVL-USER and DOCKER-USER, and tells an edit of OVL-USER from a reload of the whole table. */
 export class UserRulesReader {
   listener: (reading: UserRulesReading) => void = () => {}
   /** The handles of the table and of ovl's jump in INPUT. A flush removes the jump, and a restore changes the handles. */
@@ -71,7 +76,10 @@ export class UserRulesReader {
     // iptables-legacy has no handles, and replaces the whole table for an edit as for a restore (IPT_SO_SET_REPLACE).
     const wasReloaded = !isMoving && (filter?.handle === undefined || handles !== this.#handles.get(family))
     this.#handles.set(family, handles)
-    this.listener({ family, fingerprints: filter?.chains.get(USER_CHAIN) ?? [], wasReloaded })
+    const ofDocker = new Set(filter?.filters.get(DOCKER_USER_CHAIN))
+    const onlyThere = ofDocker.difference(new Set(filter?.filters.get(USER_CHAIN))).size
+    const dockerFilters = { all: ofDocker.size, onlyThere }
+    this.listener({ family, fingerprints: filter?.chains.get(USER_CHAIN) ?? [], wasReloaded, dockerFilters })
   }
 }
 

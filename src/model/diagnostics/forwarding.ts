@@ -2,24 +2,28 @@
 import * as z from "zod"
 import { PORT_MAX } from "../../base/limits.ts"
 import type { Family } from "../addresses/ip.ts"
+import { EGRESS_BRIDGE_NAME } from "../kernel/dataplane.ts"
+import { DOCKER_GATEWAY_BRIDGE } from "../kernel/edge.ts"
+
+/** The bridges by which workloads and Docker's containers leave the host, each with the prefix of its sets. */
+const SET_PREFIXES = { [EGRESS_BRIDGE_NAME]: "egress", [DOCKER_GATEWAY_BRIDGE]: "gwbridge" } as const
+export type ExitBridge = keyof typeof SET_PREFIXES
 
 /**
- * The sets in which the kernel records users' connections. `opened` stands for the first packet of a connection, `passed`
- * for the same packet after the host's firewall, and `answered` for its first answer. `egress-answered` has only the
- * answers from public addresses, and `egress-passed-public` only the TCP connections to them. `probes-overflow` has a
- * record while a set of probes is full.
+ * The stages at which the kernel records users' connections to the outside. `opened` stands for the first packet of a
+ * connection, `passed` for the same packet after the host's firewall, and `answered-any` for its first answer.
+ * `answered` has only the answers from public addresses, and `passed-public` only the TCP connections to them.
  */
-export const FORWARDING_SETS = [
-  "egress-opened",
-  "egress-passed",
-  "egress-passed-public",
-  "egress-answered",
-  "egress-answered-any",
-  "ports-opened",
-  "ports-answered",
-  "probes-overflow",
-] as const
-export type ForwardingSet = (typeof FORWARDING_SETS)[number]
+export const EGRESS_STAGES = ["opened", "passed", "passed-public", "answered", "answered-any"] as const
+export type EgressStage = (typeof EGRESS_STAGES)[number]
+
+export function egressSet(bridge: ExitBridge, stage: EgressStage) {
+  return `${SET_PREFIXES[bridge]}-${stage}` as const
+}
+
+/** These sets record the connections to published ports. `probes-overflow` has a record while a set of probes is full. */
+export const HOST_SETS = ["ports-opened", "ports-answered", "probes-overflow"] as const
+export type ForwardingSet = ReturnType<typeof egressSet> | (typeof HOST_SETS)[number]
 
 /**
  * The sets in which the kernel records probes, with keys of 32 bits. A probe has `passed` when the host's firewall has

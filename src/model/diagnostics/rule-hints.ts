@@ -1,7 +1,6 @@
 /** Builds the commands that let a packet pass the firewall rule that drops or diverts it. */
 import { shellWord } from "../../base/shell-word.ts"
-import { EGRESS_BRIDGE_NAME } from "../kernel/dataplane.ts"
-import { EDGE_TABLE } from "../kernel/edge.ts"
+import { DOCKER_GATEWAY_BRIDGE, EDGE_TABLE } from "../kernel/edge.ts"
 import {
   CHAIN_PREFIX,
   MEMBER_TABLE,
@@ -11,6 +10,7 @@ import {
   TUNNEL_TABLE,
   USER_CHAIN,
 } from "../kernel/firewall.ts"
+import { RESTART_DOCKER } from "./drop-causes.ts"
 import type { NamedPacket, SoughtPacket } from "./sought-packet.ts"
 
 export interface ChainName {
@@ -20,6 +20,8 @@ export interface ChainName {
   chain: string
   /** Set if the table belongs to iptables-legacy. */
   isLegacy?: boolean
+  /** The handle of the rule that drops, or null if the chain's policy does. */
+  handle?: number | bigint | null
 }
 
 /** Whether ovl writes the rules of this chain. */
@@ -56,29 +58,34 @@ export function acceptCommand(where: ChainName, packet: NamedPacket & { isOuter?
   return `${ip}tables${isLegacy ? "-legacy" : ""} ${place} ${matches} -j ACCEPT`
 }
 
-/** The matches of a kind of forwarded traffic in both its directions, for nft and for iptables. */
-const TRAFFIC_MATCHES = {
-  egress: [
-    [`iifname ${EGRESS_BRIDGE_NAME}`, `-i ${EGRESS_BRIDGE_NAME}`],
+type Traffic = NonNullable<SoughtPacket["standsFor"]>
+
+/** Returns the matches of a kind of forwarded traffic in both its directions, for nft and for iptables. */
+function matchesOf(traffic: Traffic): [nft: string, iptables: string][] {
+  if (traffic === "ports") return [["ct status dnat", "-m conntrack --ctstate DNAT"]]
+  return [
+    [`iifname ${traffic}`, `-i ${traffic}`],
     ["ct status snat", "-m conntrack --ctstate SNAT"],
-  ],
-  ports: [["ct status dnat", "-m conntrack --ctstate DNAT"]],
-} as const
+  ]
+}
 
 /**
  * Returns the commands that accept a kind of traffic in the chain that drops it. ovl's own chains and OVL-USER are only
  * listed, because such an accept there would also open the host to its workloads.
  */
-export function acceptTrafficCommands(where: ChainName, traffic: NonNullable<SoughtPacket["standsFor"]>): string {
-  const { family, table, chain, isLegacy } = where
+export function acceptTrafficCommands(where: ChainName, traffic: Traffic): string {
+  const { family, table, chain, isLegacy, handle } = where
   const isOfOvl = chain.startsWith(CHAIN_PREFIX)
-  const matches = TRAFFIC_MATCHES[traffic]
+  const matches = matchesOf(traffic)
   if (!isIptablesChain(where)) {
     const name = `${family} ${shellWord(table)} ${shellWord(chain)}`
     if (isOfOvl) return `nft --handle list chain ${name}`
     return matches.map(([match]) => `nft insert rule ${name} ${match} accept`).join("; ")
   }
   const program = `${family}tables${isLegacy ? "-legacy" : ""}${table === "filter" ? "" : ` -t ${table}`}`
-  if (isOfOvl) return `${program} -S ${shellWord(chain)}`
+  // Docker's own rules let its containers pass the policy. An accept beside them would bypass DOCKER-USER.
+  const isOfDocker = traffic === DOCKER_GATEWAY_BRIDGE && table === "filter"
+  if (isOfDocker && handle === null) return RESTART_DOCKER
+  if (isOfOvl || isOfDocker) return `${program} -S ${shellWord(chain)}`
   return matches.map(([, match]) => `${program} -I ${shellWord(chain)} ${match} -j ACCEPT`).join("; ")
 }

@@ -1,6 +1,7 @@
 /** A packet that does not get through a host, and what the search for the cause finds. */
 import { type Family, familyOf } from "../addresses/ip.ts"
 import type { NamespacePath } from "../kernel/dataplane.ts"
+import type { ExitBridge } from "./forwarding.ts"
 
 export interface SoughtPacket {
   /**
@@ -35,8 +36,11 @@ export interface SoughtPacket {
   nodeAddress?: string
   /** The VNI of a VXLAN packet. Packets with another VNI are not traced. */
   vni?: number
-  /** The traffic that a probe stands for. A hint then admits that traffic, and not only the probe. */
-  standsFor?: "egress" | "ports"
+  /**
+   * The traffic that a probe stands for: that of published ports, or the egress by a bridge. A hint then admits that
+   * traffic, and not only the probe.
+   */
+  standsFor?: "ports" | ExitBridge
 }
 
 /** The table, rule, route or setting that explains a symptom, and the remedy. */

@@ -13,6 +13,9 @@ export const NATIVE_TABLE_PREFIX = "ovl-"
 
 export const CHAIN_PREFIX = "OVL-"
 export const USER_CHAIN = "OVL-USER"
+/** Docker's chain for the rules of other programs. Docker's own rules, which drop packets of other bridges, come later. */
+export const DOCKER_USER_CHAIN = "DOCKER-USER"
+export const ADMINISTRATORS_CHAINS = [USER_CHAIN, DOCKER_USER_CHAIN]
 /** The tunnel's table in nf_tables, of the family `inet`. */
 export const TUNNEL_TABLE = "ovl-wg"
 /** The nf_tables table, of the family `inet`, that restricts what nodes limited to tenants send through the tunnel. */
@@ -166,6 +169,8 @@ export interface UserRulesReading {
   fingerprints: readonly string[]
   /** True for a daemon's first reading, and if ovl's own rules may have been flushed or loaded since the last one. */
   wasReloaded: boolean
+  /** The number of rules in DOCKER-USER that may drop a packet, and of those among them that OVL-USER lacks. */
+  dockerFilters: { all: number; onlyThere: number }
 }
 
 export interface GuardResult {
@@ -189,8 +194,11 @@ export interface FirewallState {
   routerInputs?: readonly RouterInput[]
   /** The published ports of services. They need `vxlan` and `egress`. Default: none. */
   servicePorts?: ServicePortsState
-  /** The families in which containers on `docker_gwbridge` may use each other's published ports. Default: none. */
-  hairpin?: readonly Family[]
+  /**
+   * The families of `docker_gwbridge`, while containers of ovl use it. They may then use each other's published ports,
+   * and their connections are recorded.
+   */
+  gatewayBridge?: readonly Family[]
   egress: {
     /** The subnet of the egress bridge, such as `172.18.0.0/16`. */
     subnet: string
