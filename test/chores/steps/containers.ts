@@ -1,5 +1,6 @@
 /** Docker and its containers: docs/reference/docker.md and docs/reference/containers.md. */
 import { type Recreator, recreate } from "../../support/docker-recreate.ts"
+import { until } from "../../support/wait.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
 import {
   canRestartDockerd,
@@ -24,7 +25,9 @@ import {
   takesContainers,
   type Workload,
 } from "../model.ts"
+import { hasEgress } from "../routing.ts"
 import { SERVICE_PORT } from "../service.ts"
+import { REPORT_WITHIN_MS } from "../watch/truth.ts"
 import { drawAddress, isAddressFree } from "./networks.ts"
 import { ALIASES, HOST_PORTS, requestOf } from "./workloads.ts"
 
@@ -71,6 +74,24 @@ const restartEngine: Chore = {
     const docker = site.docker(host.name)!
     await (step.has("kill") ? docker.kill() : docker.stop())
     await docker.start()
+  },
+}
+
+/** A flush takes Docker's rules too. The node has to say so, and to advise the restart that brings them back. */
+const flushAndRestartEngine: Chore = {
+  ...restartEngine,
+  command: "flush-and-restart-dockerd",
+  weight: 1,
+  draw: () => [],
+  optional: [],
+  async perform(site, situation) {
+    const { model, host } = situation
+    const node = site.node(host.name)
+    const hasWayOut = containersOn(model, host).some((each) => each.state === "running" && hasEgress(each))
+    node.machine.run("nft flush ruleset")
+    const advisesRestart = () => node.status().problems.some(({ hint }) => hint === "systemctl restart docker")
+    if (hasWayOut && !host.isOld) await until(advisesRestart, "status names Docker's missing NAT", REPORT_WITHIN_MS)
+    await restartEngine.perform!(site, situation)
   },
 }
 
@@ -210,4 +231,14 @@ const remove: Chore = {
   },
 }
 
-export const CONTAINER_CHORES = [install, restartEngine, run, stop, start, restart, recreateFromInspect, remove]
+export const CONTAINER_CHORES = [
+  install,
+  restartEngine,
+  flushAndRestartEngine,
+  run,
+  stop,
+  start,
+  restart,
+  recreateFromInspect,
+  remove,
+]

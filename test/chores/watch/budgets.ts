@@ -36,6 +36,8 @@ const ENDS_ALL_WORKLOADS = ["reboot", "boot-without-disk", "power-off", "ovl dow
 const WITHDRAWS_ON_OLD = ["ovl down", "ovl down --all", "ovl leave"]
 const WITHDRAWS = [...WITHDRAWS_ON_OLD, "ovl stop", "ovl rm"]
 const ENDS_DAEMON = ["restart-daemon", "upgrade", "damage-file", "fill-disk", "revert-disk"]
+const FLUSHES = ["nft flush ruleset", "flush-and-restart-dockerd"]
+const DOCKERD_RESTARTS = ["restart-dockerd", "flush-and-restart-dockerd"]
 
 export interface Client {
   /** Null: the outside. */
@@ -79,7 +81,7 @@ export function clientsOf(change: Change): Client[] {
 
 /** Whether the step may break a host's own forwarding or names for a while. */
 export function harmsHost({ step }: Change): boolean {
-  return isHarmfulChange(step) || choreOf(step).command === "nft flush ruleset"
+  return isHarmfulChange(step) || FLUSHES.includes(choreOf(step).command)
 }
 
 /** Narrowing ends a node's plain frames at once, and a cluster without a limited node may have no tunnel yet. */
@@ -103,14 +105,14 @@ const isUsable = (workload: Workload) => !workload.isUnreported && workload.link
 const hasPorts = (workload: Workload) => hasEgress(workload) && hasEgressInterface(workload) && !hasOpenEgress(workload)
 const isCommandOn = ({ step }: Change, host: string, commands: string[]) =>
   step.host === host && commands.includes(choreOf(step).command)
-const firewallBudget = (change: Change) => (choreOf(change.step).command === "nft flush ruleset" ? OUTAGE_MS : 0)
+const firewallBudget = (change: Change) => (FLUSHES.includes(choreOf(change.step).command) ? OUTAGE_MS : 0)
 
 /** Whether the step leaves the workload alone. */
 function lasts(change: Change, workload: Workload): boolean {
   const { after, step } = change
   const twin = twinIn(after, workload)
   const isNamed = step.words.includes(workload.name) && !step.line.includes("service drain")
-  const isOfDockerd = isContainer(workload) && isCommandOn(change, workload.host, ["restart-dockerd"])
+  const isOfDockerd = isContainer(workload) && isCommandOn(change, workload.host, DOCKERD_RESTARTS)
   if (!twin || isNamed || isOfDockerd || isCommandOn(change, workload.host, ENDS_ALL_WORKLOADS)) return false
   return twin.changedAt === workload.changedAt && isUsable(workload) && isUsable(twin)
 }
