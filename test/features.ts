@@ -105,7 +105,7 @@ export const FEATURES: readonly Feature[] = [
     commands: "tenant, node update",
     pages: "tasks/teams",
   }),
-  feature("Docker", "e2e/docker, e2e/docker-life, e2e/docker-egress, e2e/docker-gateway", {
+  feature("Docker", "e2e/docker, e2e/docker-life, e2e/docker-egress, e2e/docker-gateway, e2e/docker-observed", {
     commands: "reservation",
     pages: "integrations/docker, tasks/compose, tasks/kamal, tasks/egress",
   }),

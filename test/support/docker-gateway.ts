@@ -1,4 +1,6 @@
 /** One node with Docker, and TCP connections between its containers, the host and the outside. */
+import type { TraceView } from "../../src/model/diagnostics/trace.ts"
+import type { ObservationView } from "../../src/model/nodes/observation.ts"
 import type { TestNode } from "./cluster.ts"
 import { TestCluster } from "./cluster.ts"
 import { DockerHost } from "./docker-host.ts"
@@ -117,6 +119,21 @@ export class DockerGateway {
     const all = this.node.machine.sh(`${list} 2>/dev/null; iptables-save; ip6tables-save; true`)
     const isOwn = container ? /ovl-gwbridge/ : /ovl-gwbridge|OVL-HAIRPIN|of a neighbour/
     return all.split("\n").filter((line) => isOwn.test(line))
+  }
+
+  /** Restarts the engine, and waits until the container runs again. */
+  async restartDocker(container: string): Promise<void> {
+    await this.docker.stop()
+    await this.docker.start()
+    await until(() => this.docker.succeeds(`exec ${container} busybox true`), `${container} runs`)
+  }
+
+  trace(from: string, to: string): TraceView {
+    return JSON.parse(this.node.try(`trace ${from} ${to} --json`).stdout)
+  }
+
+  egressOfContainers(): ObservationView | undefined {
+    return this.node.status().observations?.find(({ subject }) => subject === "IPv4 of Docker's containers")
   }
 
   problems(code: string): string[] {

@@ -61,6 +61,11 @@ export function engineVersion(): string {
   return /\d+\.\d+\.\d+/.exec(run([engine, "--version"]))![0]
 }
 
+/** The reason to skip a test of Docker's chains in iptables, or null. */
+export function whyNoDockerIptables(): string | null {
+  return /nftables/.test(process.env.OVL_TEST_DOCKER_FLAGS ?? "") ? "Docker uses no iptables" : null
+}
+
 /** Why there is no Docker for a test here, or null. */
 export function whyNoDocker(): string | null {
   const hasControllers = /:devices:|^0::/m.test(readFileSync("/proc/self/cgroup", "utf8"))

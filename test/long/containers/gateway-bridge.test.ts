@@ -2,7 +2,7 @@
 import { afterEach, expect, setDefaultTimeout, test } from "bun:test"
 import { OUTSIDE, ovlCommand, switchPortOf, type TestNode } from "../../support/cluster.ts"
 import { DockerGateway, HOST_IPV6, OUTSIDE_IPV6 } from "../../support/docker-gateway.ts"
-import { whyNoDocker } from "../../support/docker-host.ts"
+import { whyNoDocker, whyNoDockerIptables } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../../support/docker-lab.ts"
 import { removeIptables, useLegacyIptables } from "../../support/firewalls.ts"
 import { requireRelease } from "../../support/harness.ts"
@@ -19,8 +19,8 @@ const CREATE_WITH_IPV6 = `network create --ipv6 --subnet fd00:d0c::/64 -o ${BRID
 /** A command that listens on the address of its host name. */
 const ON_OWN_NAME = "exec httpd -f -h / -p $(busybox hostname -i):80"
 
-const usesNftables = /nftables/.test(process.env.OVL_TEST_DOCKER_FLAGS ?? "")
-const testWithIptables = testUnless(usesNftables ? "Docker uses no iptables" : null)
+const usesNftables = whyNoDockerIptables() !== null
+const testWithIptables = testUnless(whyNoDockerIptables())
 
 /** Keeps a table of this name that no other program can change, until its input ends. */
 const OWN_TABLE = "(echo 'delete table inet ovl-gwbridge; add table inet ovl-gwbridge { flags owner; }'; cat) | nft -i"
