@@ -14,20 +14,21 @@ async function started({ version = "0.6.0", size = 1 } = {}) {
   const nodes = new Map(Array.from({ length: size }, (_, n) => [`n${n}`, server]))
   const reportRanges = mock(async (_: { ranges: unknown }) => ({ revision: 1 }))
   const call = mock(async (_: readonly string[]) => new Map())
+  const routedPrefixes = mock(() => routes)
   const reporter = new HostRanges({
     nodeId: "n0",
     clusterState: { nodes } as unknown as ClusterState,
     clock,
     log: silentLog,
     cluster: { reportRanges },
-    kernel: { routedPrefixes: () => routes },
+    kernel: { routedPrefixes },
     requests: { call, handle: () => {} },
     reservedSubnets: async () => [],
   })
   reporter.start()
   await clock.pass(5_000)
   const reports = () => reportRanges.mock.calls.map(([{ ranges }]) => ranges)
-  return { reporter, clock, routes, server, reportRanges, reports, call }
+  return { reporter, clock, routes, server, reportRanges, reports, call, routedPrefixes }
 }
 
 const FIRST = [rangeOf("10.1.0.0/16")]
@@ -50,6 +51,22 @@ test("a report is repeated after a snapshot, and until it has succeeded", async 
   await clock.pass(5_000)
   await clock.pass(60_000)
   expect(reports()).toEqual([FIRST, FIRST, FIRST])
+})
+
+test("a large routing table is read seldom, and a change of it is reported as soon as it may be read", async () => {
+  const { reporter, clock, reports, routedPrefixes } = await started()
+  const table = Array.from({ length: 30_000 }, (_, n) => `11.${n >> 8}.${n & 255}.0/24`)
+  routedPrefixes.mockImplementation(() => {
+    clock.advance(500)
+    return table
+  })
+  await reporter.read()
+  table.push("10.2.0.0/16")
+  reporter.mayHaveChanged()
+  await clock.pass(10_000)
+  const early = routedPrefixes.mock.calls.length
+  await clock.pass(10_000)
+  expect({ early, last: reports().at(-1) }).toEqual({ early: 2, last: [rangeOf("10.2.0.0/16")] })
 })
 
 test("a node reports only once the servers are upgraded", async () => {

@@ -64,7 +64,9 @@ export class HostRanges {
   }
 
   mayHaveChanged(): void {
-    this.#soon.setUnlessPending(aligned(this.#deps.clock, CHANGE_DELAY_MS))
+    const { clock } = this.#deps
+    const reuseMs = Math.max(0, this.#reusedUntil - clock.monotonic())
+    this.#soon.setUnlessPending(aligned(clock, reuseMs + CHANGE_DELAY_MS))
   }
 
   async read(): Promise<AddressRange[]> {
