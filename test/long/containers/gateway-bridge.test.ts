@@ -197,6 +197,33 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("the interface on 
     await until(() => lab.ownRules().length === 0, "the host has no rule without a container")
   })
 
+  test("a neighbour reaches a published port by UDP", async () => {
+    await startShop()
+    lab.docker.run("echo", "--network shop -p 5300:53/udp")
+    const python = (container: string, code: string) => {
+      const opening = "import socket; s = socket.socket(type=socket.SOCK_DGRAM)"
+      return ["nsenter", "-n", "-t", String(lab.docker.pidOf(container)), "python3", "-uSc", `${opening}; ${code}`]
+    }
+    const server = lab.node.machine.start(python("echo", "s.bind(('', 53)); print('bound'); s.sendto(*s.recvfrom(9))"))
+    await server.waitForOutput("bound")
+    const ask = `s.settimeout(3); s.connect(('${lab.node.address}', 5300)); s.send(b'hello'); print(s.recv(9).decode())`
+    expect(lab.node.machine.run(python("app", ask))).toBe("hello\n")
+  })
+
+  test("`--docker off` leaves no rule in a container, and none on the host once the containers have restarted", async () => {
+    await startShop()
+    await untilMended()
+    await lab.node.stop()
+    await lab.node.resume({ extra: ["--docker", "off"] })
+    await until(() => lab.docker.networks().length === 0, "Docker has no network of ovl")
+    expect(lab.ownRules("web")).toEqual([])
+    lab.docker.docker("restart web app")
+    await until(
+      () => lab.ownRules().length === 0,
+      () => `the host has no rule: ${lab.ownRules()}`,
+    )
+  })
+
   test("a container's saved rules can be loaded again", async () => {
     await startShop()
     await lab.createNetwork("back")
@@ -221,28 +248,31 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("the interface on 
     await untilMended()
   })
 
-  test("a swarm's containers keep their ports, their egress and their isolation, and get no table", async () => {
-    await startShop()
-    await lab.createNetwork("tiny", "--mtu 576")
-    lab.docker.run("tiny", "--network tiny")
-    // A swarm's tasks write to /var/lib/docker, whatever the data directory is.
-    lab.node.machine.run("mount -t tmpfs lib /var/lib")
-    lab.docker.docker(
-      `swarm init --advertise-addr ${lab.node.address} --data-path-port 4790 --default-addr-pool 10.200.0.0/16`,
-    )
-    lab.docker.docker("network create -d overlay --attachable theirs")
-    lab.docker.run("theirs", "--network theirs -p 8087:87")
-    await lab.listen("theirs", "0.0.0.0", 87)
-    await untilMended()
-    const outgoing = lab.exchange("theirs", OUTSIDE, 80, 200_000)
-    expect({
-      published: lab.call(lab.outside, 8087),
-      outgoing: outgoing.result,
-      hasLargeSegments: outgoing.mss! > 1_200,
-      direct: lab.exchange("app", lab.gatewayAddressOf("theirs"), 87).result,
-      tables: lab.ownRules("theirs"),
-    }).toEqual({ published: "answered", outgoing: "answered", hasLargeSegments: true, direct: "dropped", tables: [] })
-  })
+  testWithIptables(
+    "a swarm's containers keep their ports, their egress and their isolation, and get no table",
+    async () => {
+      await startShop()
+      await lab.createNetwork("tiny", "--mtu 576")
+      lab.docker.run("tiny", "--network tiny")
+      // A swarm's tasks write to /var/lib/docker, whatever the data directory is.
+      lab.node.machine.run("mount -t tmpfs lib /var/lib")
+      lab.docker.docker(
+        `swarm init --advertise-addr ${lab.node.address} --data-path-port 4790 --default-addr-pool 10.200.0.0/16`,
+      )
+      lab.docker.docker("network create -d overlay --attachable theirs")
+      lab.docker.run("theirs", "--network theirs -p 8087:87")
+      await lab.listen("theirs", "0.0.0.0", 87)
+      await untilMended()
+      const outgoing = lab.exchange("theirs", OUTSIDE, 80, 200_000)
+      expect({
+        published: lab.call(lab.outside, 8087),
+        outgoing: outgoing.result,
+        hasLargeSegments: outgoing.mss! > 1_200,
+        direct: lab.exchange("app", lab.gatewayAddressOf("theirs"), 87).result,
+        tables: lab.ownRules("theirs"),
+      }).toEqual({ published: "answered", outgoing: "answered", hasLargeSegments: true, direct: "dropped", tables: [] })
+    },
+  )
 
   test("a network's MTU carries transfers of both families over a path that is narrower than the uplink", async () => {
     lab = await DockerGateway.start("")
