@@ -71,6 +71,16 @@ describeUnless(whyNoDocker())("Docker's options", () => {
     expect(cluster.outside.run(`curl -s --max-time 5 http://${node.address}:8080/`)).toBe(PAGE)
   })
 
+  test("a container reaches its host by IPv6, and a workload on the same network does not", async () => {
+    const own = "2001:db8:1::51"
+    node.ovl("run -d --name plain --network both")
+    await until(() => host.pings("web", own), "the container reaches its host")
+    const pings = (address: string) => node.try(`exec plain ping -c1 -W2 ${address}`).status === 0
+    await until(() => pings(FAR), "the workload reaches the outside")
+    expect(pings(own)).toBe(false)
+    node.ovl("rm --force plain")
+  })
+
   test("the way out is there after a restart of the container, and a restart of the daemon leaves it alone", async () => {
     host.docker("restart web")
     await host.endpoint("web")

@@ -99,7 +99,7 @@ export class FirewallInputs {
     const { generation, usesTunnel, vnis } = this.#clusterInputs()
     const bridge = this.bridgeOf(needs)
     const cluster = networks ? [generation, unknownVnis] : usesTunnel
-    const key = JSON.stringify([networks, cluster, bridge, this.#foreignDevices, this.#featureRules(), version])
+    const key = JSON.stringify([networks, cluster, bridge, this.#foreignDevices, this.#featureRules(needs), version])
     const coversNetwork = (id: string) => networks && (vnis.has(id) || (servicePorts !== null && transitIds.has(id)))
     const ports = egress ? this.publishedPorts() : NO_PORTS
     return { needs, coversNetwork, bridge, ports, servicePorts, vnis: networks ? vnis : NO_VNIS, key }
@@ -143,7 +143,7 @@ export class FirewallInputs {
     const base = desiredFirewall(clusterState, needs.networks, bridge, facts, ports, ipv6, familyOf(nodeAddress))
     if (base.vxlan?.vnis && needs.unknownVnis?.length)
       base.vxlan.vnis = [...new Set([...base.vxlan.vnis, ...needs.unknownVnis])].sort((a, b) => a - b)
-    const features = this.#featureRules()
+    const features = this.#featureRules(needs)
     features.routerInputs &&= this.#readRouterInputs()
     return { ...(servicePorts ? withServicePorts(base, servicePorts, facts) : base), ...features }
   }
@@ -157,8 +157,8 @@ export class FirewallInputs {
   }
 
   /** Returns the rules that need no reading of the host. A feature that is not in use has no field. */
-  #featureRules(): Partial<FirewallState> {
-    const { clusterState, nodeId, ownRoutes, gatewayBridge } = this.deps
+  #featureRules({ ipv6Egress }: FirewallNeeds): Partial<FirewallState> {
+    const { clusterState, nodeId, ownRoutes, gatewayBridge, egress } = this.deps
     const dropped = formerOwners(clusterState, nodeId)
     const own = hostMembers(clusterState, nodeId)
     const routers = routerInputs(clusterState, nodeId, ownRoutes)
@@ -169,6 +169,7 @@ export class FirewallInputs {
       ...(dropped.length > 0 && { formerOwners: dropped }),
       ...(own.length > 0 && { hostMembers: own }),
       ...(gatewayBridge.families.length > 0 && { gatewayBridge: gatewayBridge.families }),
+      ...((ipv6Egress || egress.ipv6Only.size > 0) && { hasIpv6OnlyPorts: true }),
     }
   }
 

@@ -2,7 +2,15 @@
  * The host's rules, in the terms of iptables: ovl's chains with their rules, and the jumps to them from other chains.
  * All chains are named OVL-*. OVL-USER belongs to the administrator: it is created and never written to. Pure.
  */
-import { type Family, familyOf, hostPrefix } from "../../model/addresses/ip.ts"
+import {
+  type Family,
+  familyOf,
+  formatSubnet,
+  hostPrefix,
+  parseSubnet,
+  type Subnet,
+  subnetSize,
+} from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import {
   DOCKER_USER_CHAIN,
@@ -125,10 +133,12 @@ interface EgressRules {
   routers: readonly RouterInput[]
   /** True if a service has a published port. */
   hasTransit: boolean
+  /** The addresses of Docker's containers, to which the host is not closed. */
+  containers?: string | undefined
 }
 
 function egressOf(
-  { egress: state, servicePorts, routerInputs = [] }: FirewallState,
+  { egress: state, servicePorts, routerInputs = [], hasIpv6OnlyPorts }: FirewallState,
   family: Family,
 ): EgressRules | null {
   if (state === null) return null
@@ -148,7 +158,25 @@ function egressOf(
   const { subnet, unguarded = [] } = ipv6
   const ofOthers = unguarded.flatMap((device) => [iif(device), oif(device)])
   const exemptions = [...ofOthers.map((match) => rule([match], RETURN, "device of another program")), ...bridged]
-  return { family, subnet, sources: [], guards, exemptions, vxlanPort, published, replies: [], routers, hasTransit }
+  // `egressIpv6OfId` gives out the upper half of the /64.
+  const containers = hasIpv6OnlyPorts && formatSubnet(upperHalf(parseSubnet(subnet)))
+  return {
+    family,
+    subnet,
+    sources: [],
+    guards,
+    exemptions,
+    vxlanPort,
+    published,
+    replies: [],
+    routers,
+    hasTransit,
+    containers,
+  }
+}
+
+function upperHalf(subnet: Subnet): Subnet {
+  return { ...subnet, address: subnet.address + subnetSize(subnet) / 2n, prefix: subnet.prefix + 1 }
 }
 
 export const LOOPBACK_GUARD = rule([daddr("127.0.0.0/8"), not(iif("lo"))], DROP, "127.0.0.1 only from this host")
@@ -333,6 +361,7 @@ function inputRules(vxlan: Vxlan | null, egress: EgressRules | null, family: Fam
     ...egress.routers.map(({ from, to }) =>
       rule([saddr(hostPrefix(from)), daddr(to), FROM_BRIDGE], RETURN, "destination of a route"),
     ),
+    ...(egress.containers ? [rule([saddr(egress.containers), FROM_BRIDGE], RETURN, "containers of Docker")] : []),
     rule([FROM_BRIDGE], DROP, "this host is closed to workloads"),
   ]
 }

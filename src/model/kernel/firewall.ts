@@ -199,6 +199,8 @@ export interface FirewallState {
    * and their connections are recorded.
    */
   gatewayBridge?: readonly Family[]
+  /** Set while Docker's containers have IPv6 egress. They may reach the host, as they do by IPv4 on Docker's bridge. */
+  hasIpv6OnlyPorts?: true
   egress: {
     /** The subnet of the egress bridge, such as `172.18.0.0/16`. */
     subnet: string
