@@ -173,6 +173,24 @@ describeUnless(whyNoDocker())("Docker's options", () => {
     host.docker("rm -f watcher changing")
   })
 
+  test("a container that is connected anew before its start keeps nothing of its former MAC", async () => {
+    host.run("later", "--network inner")
+    await host.endpoint("later")
+    host.docker(
+      "create --name anew --stop-signal KILL --network inner --mac-address 02:77:00:00:00:02 busybox sleep 3600",
+    )
+    // The daemon handles Docker's events in order, so it has seen the creation when it has followed a later rename.
+    host.docker("rename later renamed")
+    await host.endpoint("renamed")
+    host.docker("network disconnect inner anew")
+    host.docker("network connect inner anew")
+    host.docker("start anew")
+    const { Config } = host.get<{ Config: { MacAddress?: string } }>("/containers/anew/json")!
+    host.docker("rm -f anew renamed")
+    // Older engines have the MAC only in this field.
+    expect(Config.MacAddress).toBe(host.version() < 25 ? "02:77:00:00:00:02" : undefined)
+  })
+
   test("ignored options are reported over a restart, and end with their container or network", async () => {
     const options = "-o com.docker.network.bridge.name=br7 -o com.docker.network.container_iface_prefix=net"
     host.docker(`network create --config-only --subnet 10.65.40.0/24 ${options} template`)

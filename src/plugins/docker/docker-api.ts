@@ -212,8 +212,9 @@ export class DockerApi {
   /**
    * Lists the containers, including stopped containers. It does not wait for containers that are starting or stopping.
    */
-  async containers(): Promise<ListedContainer[]> {
-    return z.array(listedContainerSchema).parse(await this.#call("GET", "/containers/json?all=1"))
+  async containers(onlyId?: string): Promise<ListedContainer[]> {
+    const filters = onlyId ? `&filters=${encodeURIComponent(JSON.stringify({ id: [onlyId] }))}` : ""
+    return z.array(listedContainerSchema).parse(await this.#call("GET", `/containers/json?all=1${filters}`))
   }
 
   /** Lists the newest containers that do not run, newest first. A container that is starting is still among them. */

@@ -189,8 +189,6 @@ export class DockerDriver {
     if (Action === "kill") return this.#signalled(Actor.ID, Number(Actor.Attributes?.signal))
     if (Action === "start" || Action === "destroy") this.#stopped.forgetFailure(Actor.ID)
     if (Action === "start") return this.#c.memberWithdrawals.containerStarted(Actor.ID)
-    // Inspect a new container now, to compare its labels with its image's. The image may be gone when it starts.
-    if (Type === "container" && Action === "create") void containers.refresh(Actor.ID)
     if (Action === "rename") void containers.refresh(Actor.ID).then(() => this.#tick())
     if (Action.startsWith("health_status")) void containers.refresh(Actor.ID).then(() => records.catchUp())
     if (Type === "container" && Action === "destroy") {
@@ -240,11 +238,25 @@ export class DockerDriver {
     const { leases } = this.#endpoints
     leases.created(id)
     this.#withdrawPredecessor(name)
+    // The image may be gone when the container starts. The container is listed, because an inspection makes Docker 28
+    // keep its MAC in `Config.MacAddress`: Watchtower then replaces that MAC, and Docker refuses the next successor.
+    // The next comparison with Docker's state makes up for a failure.
+    this.#c.api
+      .containers(id)
+      .then((listed) => this.#learnLabels(listed))
+      .catch(() => {})
     // Force a comparison with Docker's state if the new container is not started: it causes no driver call, but its
     // networks must be kept from removal.
     setTimeout(() => {
       if (leases.isUnstarted(id)) this.#dueAt = 0
     }, STARTED_WITHIN_MS)
+  }
+
+  /** Compares the containers' labels with those of their images. */
+  async #learnLabels(containers: readonly ListedContainer[]): Promise<void> {
+    const { api, containerLabels } = this.#c
+    for (const { Id, ImageID, Labels } of containers)
+      await containerLabels.origins.learn(api, { Id, Image: ImageID, Config: { Labels } })
   }
 
   #tick(): void {
@@ -303,11 +315,10 @@ export class DockerDriver {
 
   /** Updates the records of label origins. `known` holds the container ids recorded before `containers` was listed. */
   async #compareLabelOrigins(containers: readonly ListedContainer[], known: readonly string[]): Promise<void> {
-    const { api, containerLabels } = this.#c
+    const { containerLabels } = this.#c
     const listed = new Set(containers.map(({ Id }) => Id))
     for (const id of known) if (!listed.has(id)) containerLabels.origins.forget(id)
-    for (const { Id, ImageID, Labels } of containers)
-      await containerLabels.origins.learn(api, { Id, Image: ImageID, Config: { Labels } })
+    await this.#learnLabels(containers)
   }
 }
 

@@ -57,7 +57,7 @@ export class LocalContainers {
     })
   }
 
-  /** Inspects one container. Call when it was created, or its networks, name or health have changed. Never rejects. */
+  /** Inspects one container. Call when its networks, name or health have changed. Never rejects. */
   refresh(id: string): Promise<void> {
     return this.#retrying(() => this.#inspect(id))
   }
