@@ -1,5 +1,6 @@
 /** Draws a Compose file. Its ports, subnets and MACs are apart from those of `docker run`. */
 import type { SeededRandom } from "../support/seeded-random.ts"
+import { mayBeInternal } from "./draw-options.ts"
 import { COMPOSE_PORTS, PORTS } from "./probes.ts"
 import { CHOSEN_MAC } from "./roles.ts"
 import { SECOND_RESOLVER } from "./side.ts"
@@ -43,8 +44,8 @@ export function drawComposeFile(context: ComposeContext, external: string | unde
 export function editComposeFile(context: ComposeContext, file: ComposeFile): ComposeFile {
   const edited = structuredClone(file)
   const name = context.random.pick(Object.keys(file.services))
-  if (context.random.happens(0.25)) {
-    const network = edited.networks.default!
+  const network = edited.networks.default!
+  if (mayBeInternal(network.enable_ipv6, context.version) && context.random.happens(0.25)) {
     network.internal = network.internal ? undefined : true
   } else edited.services[name] = drawService(context, file, name)
   return edited
@@ -61,7 +62,7 @@ function drawNetwork({ random, version, isNarrow }: ComposeContext, number: numb
   if (random.happens(0.25)) network.enable_ipv6 = true
   if (network.enable_ipv6 && (version < 27 || random.happens(0.5))) config.push({ subnet: `fd00:71:${number}::/64` })
   if (config.length > 0) network.ipam!.config = config
-  if (random.happens(number === 10 ? 0.1 : 0.5)) network.internal = true
+  if (mayBeInternal(network.enable_ipv6, version) && random.happens(number === 10 ? 0.1 : 0.5)) network.internal = true
   if (isNarrow || random.happens(0.2)) network.driver_opts = { [MTU_OPTION]: String(SMALL_MTU) }
   return network
 }

@@ -35,6 +35,11 @@ class Options {
   }
 }
 
+/** The experimental ip6tables of old engines drop the neighbour discovery of an internal bridge network. */
+export function mayBeInternal(hasIpv6: boolean | undefined, version: number): boolean {
+  return !hasIpv6 || version >= 27
+}
+
 /** `number` is that of the network's subnets. */
 export function networkOptions({ random, version, isNarrow }: DrawContext, number: number): string[] {
   const options = new Options(random)
@@ -42,8 +47,9 @@ export function networkOptions({ random, version, isNarrow }: DrawContext, numbe
     options.maybe(0.2, `--gateway=10.71.${number}.254`)
     options.maybe(0.2, `--ip-range=10.71.${number}.64/27`)
   }
-  if (options.maybe(0.3, "--ipv6")) options.maybe(version < 27 ? 1 : 0.6, `--subnet=fd00:71:${number}::/64`)
-  options.maybe(0.2, "--internal")
+  const hasIpv6 = options.maybe(0.3, "--ipv6")
+  if (hasIpv6) options.maybe(version < 27 ? 1 : 0.6, `--subnet=fd00:71:${number}::/64`)
+  if (mayBeInternal(hasIpv6, version)) options.maybe(0.2, "--internal")
   options.maybe(isNarrow ? 1 : 0.2, `--opt=${MTU_OPTION}=${SMALL_MTU}`)
   options.maybe(0.1, "--opt=com.docker.network.container_iface_prefix=net")
   options.maybe(0.1, "--opt=com.docker.network.bridge.enable_icc=true")

@@ -4,6 +4,7 @@ import { join } from "node:path"
 import { ROOT } from "../support/environment.ts"
 import { EXCEPTIONS, readExceptions, rowFor } from "./exceptions.ts"
 import { type Difference, NO_ANSWER } from "./fact.ts"
+import { Situation } from "./situation.ts"
 
 const PAGE = readFileSync(join(ROOT, "docs/reference/docker.md"), "utf8")
 
@@ -17,7 +18,7 @@ test.each(EXCEPTIONS.map(({ row }) => row))("no walk starts without the row: %s"
 
 test("the row on a local client's address allows another address, but neither silence nor another server", () => {
   const empty = { containers: [], networks: [] }
-  const situation = { bridge: empty, ovl: empty, version: 28, steps: ["start-docker"] }
+  const situation = new Situation({ bridge: empty, ovl: empty }, 28, ["start-docker"])
   const rowOf = (subject: string, ovl: string) => {
     const topic = { kind: "published", subject, target: "web", detail: "8001" } as const
     const difference: Difference = { ...topic, bridge: "web saw app@front", ovl }

@@ -3,20 +3,12 @@ import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { ROOT } from "../support/environment.ts"
 import { ABSENT, type Difference, NO_ANSWER } from "./fact.ts"
-import { type Container, GWBRIDGE, type Inventory, type Network } from "./inventory.ts"
-import { DISABLE_IPV6, LINK_ALIAS } from "./words.ts"
+import { GWBRIDGE } from "./inventory.ts"
+import type { Situation } from "./situation.ts"
+import { LINK_ALIAS } from "./words.ts"
 
 const PAGE = "docs/reference/docker.md"
 const HEADING = "Differences from a bridge network"
-
-export interface Situation {
-  bridge: Inventory
-  ovl: Inventory
-  /** The first number of the engine's version. */
-  version: number
-  /** The steps so far. */
-  steps: readonly string[]
-}
 
 export interface Exception {
   /** The beginning of the row's first cell. */
@@ -24,125 +16,121 @@ export interface Exception {
   excuses(difference: Difference, situation: Situation): boolean
 }
 
-/** True if the two values differ only in that ovl's address is on `network`, where the bridge's is on any other. */
+/** True if the values differ only in that ovl's address is on `network`, where the bridge's is on another. */
 function isOn(network: string, { bridge, ovl }: Difference): boolean {
-  return ovl.endsWith(`@${network}`) && bridge.replace(/@\S+$/, `@${network}`) === ovl
+  return bridge.replace(/@\S+$/, `@${network}`) === ovl
+}
+
+/** As `isOn`, for the interfaces by which a container on ovl reaches the outside. */
+function isOnWayOut(found: Difference): boolean {
+  return isOn(GWBRIDGE, found) || found.bridge.replace(/\S+@\S+$/, "own@egress0") === found.ovl
 }
 
 /** The server's name in an answer. */
-const serverOf = (answer: string) => /^(\S+) saw /.exec(answer)?.[1]
-
-function networkOf({ networks }: Inventory, name: string | undefined): Network | undefined {
-  return networks.find(({ Name }) => Name === name)
+function serverOf(answer: string): string | undefined {
+  return /^(\S+) saw /.exec(answer)?.[1]
 }
 
-const isOfOvl = ({ network }: Difference, { ovl }: Situation) => networkOf(ovl, network)?.Driver === "ovl"
-
-function containerOf({ containers }: Inventory, name: string | undefined): Container | undefined {
-  return containers.find(({ Name }) => Name === name)
+/** Whether a probe has called a published port at an IPv6 address. */
+function isByIpv6({ detail }: Difference): boolean {
+  return detail.includes(" for :: ")
 }
 
-/** Whether the container has an IPv6 address on a network of ovl that is not internal. */
-function hasIpv6OnOvl(name: string | undefined, { ovl }: Situation): boolean {
-  return Object.entries(containerOf(ovl, name)?.NetworkSettings.Networks ?? {}).some(([network, attachment]) => {
-    const { Driver, Internal } = networkOf(ovl, network) ?? {}
-    return attachment.GlobalIPv6Address !== "" && Driver === "ovl" && !Internal
-  })
-}
-
-const withoutIpv6Bindings = (ports: string) =>
-  ports
-    .split(", ")
-    .filter((each) => each.includes("->") && !each.startsWith("::"))
-    .join()
-
-const hasFlag = (flag: string, { steps }: Situation) =>
-  steps.findLast((step) => /^(re)?start-docker/.test(step))!.includes(flag)
-
-/** The items of a list or of a DNS answer, except those that begin with `start`. */
-function without(value: string, start?: string): string {
-  const items = value.replace(/^NOERROR /, "NOERROR, ").split(", ")
-  return items.filter((item) => start === undefined || !item.startsWith(start)).join()
+/** Whether two lists, or two answers of a name server, are equal apart from the items that match. */
+function differOnlyIn(items: RegExp, { bridge, ovl }: Difference): boolean {
+  const rest = (value: string) => value.split(/, |(?<=^NOERROR) /).filter((item) => item !== "" && !items.test(item))
+  return Bun.deepEquals(rest(bridge), rest(ovl))
 }
 
 export const EXCEPTIONS: readonly Exception[] = [
   {
     row: "a rule of the host that allows the network's subnet",
-    excuses: (found) => found.kind === "host" && isOn(GWBRIDGE, found),
+    excuses: (found) => found.kind === "host" && isOnWayOut(found),
   },
   {
     row: "the address of the default route",
-    excuses: (found) =>
-      found.kind === "route" &&
-      (found.detail === "IPv4" ? isOn(GWBRIDGE, found) : found.ovl === "own@egress0" && found.bridge !== NO_ANSWER),
+    excuses: (found) => found.kind === "route" && isOnWayOut(found),
   },
   {
     row: "the address of a client on the same host",
-    excuses: ({ kind, subject, bridge, ovl }) =>
-      kind === "published" &&
-      subject !== "outside" &&
-      serverOf(bridge) === serverOf(ovl) &&
-      ovl.endsWith(`@${GWBRIDGE}`),
-  },
-  {
-    row: "a published port, called by a container of another network",
-    excuses: ({ kind, subject, target, bridge, ovl }, situation) =>
-      kind === "published" &&
-      bridge === NO_ANSWER &&
-      ovl === `${target} saw ${subject}@${GWBRIDGE}` &&
-      hasFlag("--userland-proxy=false", situation),
-  },
-  {
-    row: "a container that has disabled IPv6",
-    excuses: ({ kind, subject, detail, bridge, ovl }, situation) => {
-      const withoutIpv6 = situation.ovl.containers.filter(
-        ({ HostConfig }) => HostConfig.Sysctls?.[DISABLE_IPV6] === "1",
-      )
-      if (kind === "name")
-        return (
-          withoutIpv6.length > 0 && detail.startsWith("AAAA ") && without(ovl, "unused-address") === without(bridge)
-        )
-      const isAffected = situation.version === 28 && withoutIpv6.some(({ Name }) => Name === subject)
-      return isAffected && detail === "/etc/hosts" && without(bridge, `${subject}@`) === without(ovl, `${subject}@`)
+    excuses(found) {
+      const { kind, subject, bridge, ovl } = found
+      const isRelayed = isByIpv6(found) && bridge.includes(" saw gateway@")
+      const isLocal = kind === "published" && (subject !== "outside" || isRelayed)
+      return isLocal && serverOf(bridge) === serverOf(ovl) && ovl.endsWith(`@${GWBRIDGE}`)
     },
   },
   {
-    row: "the alias of a `--link`",
-    excuses: ({ kind, detail, bridge, ovl }, { steps }) =>
-      kind === "name" &&
-      detail.endsWith(` ${LINK_ALIAS}`) &&
-      !bridge.startsWith("NOERROR") &&
-      ovl.startsWith("NOERROR") &&
-      steps.some((step) => /^restart-docker .*--live-restore/.test(step)),
+    row: "a published port, called by a container of another network",
+    excuses: ({ kind, subject, target, bridge, ovl }, { hasProxy }) =>
+      kind === "published" && !hasProxy && bridge === NO_ANSWER && ovl === `${target} saw ${subject}@${GWBRIDGE}`,
   },
   {
     row: "an IPv6 client at a published port",
-    excuses: ({ kind, subject, target, detail, bridge, ovl }, situation) =>
-      (kind === "published" &&
-        detail.includes(" for :: ") &&
-        hasIpv6OnOvl(target, situation) &&
-        (ovl === ABSENT || ovl.endsWith(`saw gateway@${GWBRIDGE}`))) ||
-      (kind === "ports" &&
-        hasIpv6OnOvl(subject, situation) &&
-        !ovl.includes("::") &&
-        withoutIpv6Bindings(bridge) === withoutIpv6Bindings(ovl)),
+    excuses(found, situation) {
+      const { kind, subject, target, ovl } = found
+      // Docker lists a port without any binding by its number alone.
+      if (kind === "ports")
+        return !situation.hasProxy && situation.hasIpv6(subject) && differOnlyIn(/^:: |^\d+\/\w+$/, found)
+      const isAsTheRowSays = situation.hasProxy ? ovl.startsWith(`${target} saw gateway@`) : ovl === ABSENT
+      return kind === "published" && isByIpv6(found) && situation.hasIpv6(target) && isAsTheRowSays
+    },
   },
   {
     row: "a connection from the host to a container's address",
-    excuses: (found, situation) => found.kind === "from host" && found.ovl === NO_ANSWER && isOfOvl(found, situation),
+    excuses: ({ kind, network, ovl }, situation) =>
+      kind === "from host" && ovl === NO_ANSWER && situation.isOfOvl(network),
   },
   {
     row: "a server of the host at the network's gateway",
-    excuses: (found, situation) =>
-      found.kind === "host" && found.detail === "the gateway" && found.ovl === NO_ANSWER && isOfOvl(found, situation),
+    excuses: ({ kind, network, detail, ovl }, situation) =>
+      kind === "host" && detail === "the gateway" && ovl === NO_ANSWER && situation.isOfOvl(network),
+  },
+  {
+    row: "the default route of a container that also has a bridge network",
+    excuses(found, situation) {
+      const { kind, subject, target, bridge, ovl } = found
+      const bridges = [subject, target].flatMap((each) => situation.bridgesBesideOvl(each))
+      if (kind === "route" || kind === "host") return bridges.some(({ Name }) => isOn(Name, found))
+      if (kind !== "published" || bridges.length === 0) return false
+      // Whether client and port are on one network decides on the client's address, and without the proxy on an answer.
+      const isIsolated = !situation.hasProxy && subject !== "outside" && subject !== "host"
+      const isAllowed = (answer: string) => serverOf(answer) === target || (isIsolated && answer === NO_ANSWER)
+      const isLocal = subject !== "outside" || bridge.includes(" saw gateway@")
+      return isLocal && isAllowed(bridge) && isAllowed(ovl)
+    },
+  },
+  {
+    row: "the way out of a container that also has an internal bridge network",
+    excuses({ kind, subject, target, bridge, ovl }, situation) {
+      const isCutOff = (container: string | undefined) => {
+        const bridges = situation.bridgesBesideOvl(container)
+        return situation.version < 26 && bridges.length > 0 && bridges.every(({ Internal }) => Internal)
+      }
+      if (kind === "ports") return isCutOff(subject) && !ovl.includes("->")
+      const hasFailed = [NO_ANSWER, ABSENT, "SERVFAIL"].includes(ovl)
+      const isAnswerOfOutside = kind === "name" && !bridge.includes("@")
+      if (kind === "outside" || isAnswerOfOutside) return hasFailed && isCutOff(subject)
+      return kind === "published" && hasFailed && [subject, target ?? serverOf(bridge)].some(isCutOff)
+    },
+  },
+  {
+    row: "the default route on an internal network",
+    excuses: ({ kind, subject, ovl }, situation) =>
+      situation.version < 26 &&
+      ["route", "host", "published"].includes(kind) &&
+      ovl === NO_ANSWER &&
+      situation.isInternal(subject),
   },
   {
     row: "`Gateway` and `IPv6Gateway`",
-    excuses: (found, situation) =>
-      found.kind === "inspect" &&
-      /^(IPv6)?Gateway$/.test(found.detail) &&
-      found.ovl === "" &&
-      isOfOvl(found, situation),
+    excuses: ({ kind, network, detail, ovl }, situation) =>
+      kind === "inspect" && /^(IPv6)?Gateway$/.test(detail) && ovl === "" && situation.isOfOvl(network),
+  },
+  {
+    row: "the exposed ports of a container that has only internal networks",
+    excuses: ({ kind, subject, bridge, ovl }, situation) =>
+      kind === "ports" && ovl === "" && !bridge.includes("->") && situation.isInternal(subject),
   },
   {
     row: "`docker network ls`",
@@ -158,6 +146,41 @@ export const EXCEPTIONS: readonly Exception[] = [
     excuses: ({ kind, detail, bridge, ovl }) =>
       (kind === "network" && detail === "subnets" && bridge.replace("some /16", "some /24") === ovl) ||
       (kind === "inspect" && detail === "IPPrefixLen" && bridge === "16" && ovl === "24"),
+  },
+  {
+    row: "the gateway of a network with `--ip-range`",
+    excuses: ({ kind, detail, bridge, ovl }) =>
+      kind === "network" &&
+      detail === "subnets" &&
+      bridge.replace(/via ([\d.]+)\.(\d+) (?=\1\.\2\/)/, "via $1.1 ") === ovl,
+  },
+  {
+    row: "a container that has disabled IPv6",
+    excuses(found, { withoutIpv6, version }) {
+      const { kind, subject, detail } = found
+      if (kind === "name")
+        return withoutIpv6.length > 0 && detail.startsWith("AAAA ") && differOnlyIn(/^unused-address$/, found)
+      const isAffected = version === 28 && withoutIpv6.includes(subject)
+      return isAffected && detail === "/etc/hosts" && differOnlyIn(new RegExp(`^${subject}@`), found)
+    },
+  },
+  {
+    row: "the IPv6 address of a name whose first network has none",
+    excuses: ({ kind, detail, bridge, ovl }, { version }) =>
+      version < 28 &&
+      kind === "name" &&
+      detail.startsWith("AAAA ") &&
+      bridge.startsWith("NOERROR ") &&
+      ovl === "NOERROR",
+  },
+  {
+    row: "the alias of a `--link`",
+    excuses: ({ kind, detail, bridge, ovl }, { hasRestoredLive }) =>
+      hasRestoredLive &&
+      kind === "name" &&
+      detail.endsWith(` ${LINK_ALIAS}`) &&
+      !bridge.includes("@") &&
+      ovl.startsWith("NOERROR"),
   },
 ]
 

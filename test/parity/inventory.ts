@@ -30,6 +30,12 @@ export interface Container {
   listedPorts: { IP?: string; PublicPort?: number; PrivatePort: number; Type: string }[]
 }
 
+export interface IpamConfig {
+  Subnet: string
+  Gateway?: string
+  IPRange?: string
+}
+
 export interface Network {
   Id: string
   Name: string
@@ -38,7 +44,7 @@ export interface Network {
   EnableIPv6: boolean
   Labels: Record<string, string> | null
   Options: Record<string, string> | null
-  IPAM: { Config: { Subnet: string; Gateway?: string; IPRange?: string }[] | null }
+  IPAM: { Config: IpamConfig[] | null }
   Containers: Record<string, { Name: string; IPv4Address: string; IPv6Address: string }> | null
 }
 

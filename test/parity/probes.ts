@@ -12,7 +12,7 @@ import {
   userNetworks,
 } from "./inventory.ts"
 import type { Probe, Server } from "./prober.ts"
-import { firstAddress, type Roles } from "./roles.ts"
+import { gatewayOf, type Roles } from "./roles.ts"
 import { portRole, sorted } from "./shown.ts"
 import type { Side } from "./side.ts"
 
@@ -133,13 +133,15 @@ class ProbePlan {
         this.#add(client, { kind: "outside", detail: `${way} ${family}` }, way, address)
     }
     this.#add(client, { kind: "host", detail: "its address" }, "tcp", this.side.node.address)
+    this.#add(client, { kind: "host", detail: "its IPv6 address" }, "tcp", ipv6Of(this.side.node))
     const [named] = this.#inHostsFile(container, "host.docker.internal")
     if (named) this.#add(client, { kind: "host", detail: "host.docker.internal" }, "tcp", named)
-    for (const { Name, IPAM } of userNetworks(this.inventory)) {
+    for (const network of userNetworks(this.inventory)) {
+      const { Name, IPAM } = network
       const address = container.NetworkSettings.Networks[Name]?.IPAddress
       const config = IPAM.Config?.find(({ Subnet }) => Subnet.includes("."))
       if (!address || !config) continue
-      const gateway = config.Gateway ?? firstAddress(config.Subnet)
+      const gateway = gatewayOf(network, config)
       this.#add(client, { kind: "host", network: Name, detail: "the gateway" }, "tcp", gateway)
       this.#add(
         this.#host,

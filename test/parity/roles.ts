@@ -1,6 +1,6 @@
 /** Ids, addresses and MACs differ between two hosts by chance. Their roles, such as `app@front`, must not. */
 import { bareIp, formatIp, parseIp } from "../../src/model/addresses/ip.ts"
-import { hasProcess, type Inventory, readProc } from "./inventory.ts"
+import { hasProcess, type Inventory, type IpamConfig, type Network, readProc } from "./inventory.ts"
 import type { Side } from "./side.ts"
 
 /** The beginning of the MACs that steps ask for. */
@@ -19,8 +19,9 @@ export class Roles {
       this.#roles.set(Id, `id(${Name})`)
       this.#roles.set(Id.slice(0, 12), `short-id(${Name})`)
     }
-    for (const { Name, IPAM, Containers } of networks) {
-      for (const { Subnet, Gateway } of IPAM.Config ?? []) this.#add(Gateway ?? firstAddress(Subnet), `gateway@${Name}`)
+    for (const network of networks) {
+      const { Name, IPAM, Containers } = network
+      for (const config of IPAM.Config ?? []) this.#add(gatewayOf(network, config), `gateway@${Name}`)
       for (const [id, { IPv4Address, IPv6Address }] of Object.entries(Containers ?? {}))
         for (const address of [IPv4Address, IPv6Address]) this.#add(address, `${nameOf.get(id)}@${Name}`)
     }
@@ -47,7 +48,8 @@ function canonical(address: string): string {
   return parsed ? formatIp(parsed) : address
 }
 
-/** Old engines do not show a gateway that they have chosen. */
-export function firstAddress(subnet: string): string {
-  return bareIp(subnet).replace(/(?<=\.)0$|(?<=::)$/, "1")
+/** Old engines do not show a gateway that the address management has chosen. */
+export function gatewayOf({ Driver }: Network, { Subnet, Gateway, IPRange }: IpamConfig): string {
+  if (Gateway) return Gateway
+  return Driver === "bridge" && IPRange ? bareIp(IPRange) : bareIp(Subnet).replace(/(?<=\.)0$|(?<=::)$/, "1")
 }

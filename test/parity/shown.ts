@@ -13,7 +13,7 @@ import {
   readProc,
   userNetworks,
 } from "./inventory.ts"
-import { firstAddress, type Roles } from "./roles.ts"
+import { gatewayOf, type Roles } from "./roles.ts"
 import type { Side } from "./side.ts"
 
 /** The beginnings of the subnets that steps ask for. */
@@ -32,7 +32,8 @@ export function shownFacts(side: Side, inventory: Inventory, roles: Roles): Fact
         facts.push({ kind, subject: container.Name, network, detail, value })
     }
     add("state", { status: container.State.Status })
-    add("ports", portsOf(container))
+    // After the end of a container, `docker ps` may still show the ports of its last run.
+    if (hasProcess(container)) add("ports", portsOf(container))
     add("inspect", { NetworkMode: roles.in(container.HostConfig.NetworkMode) })
     for (const [name, attachment] of Object.entries(container.NetworkSettings.Networks)) {
       const network = inventory.networks.find(({ Name }) => Name === name)
@@ -47,10 +48,10 @@ export function shownFacts(side: Side, inventory: Inventory, roles: Roles): Fact
 }
 
 function networkFacts(network: Network, roles: Roles): Fact[] {
-  const subnets = (network.IPAM.Config ?? []).map(({ Subnet, Gateway, IPRange }) =>
-    CHOSEN_SUBNET.test(Subnet)
-      ? `${Subnet} via ${Gateway ?? firstAddress(Subnet)} ${IPRange ?? ""}`.trim()
-      : `some /${Subnet.split("/")[1]}`,
+  const subnets = (network.IPAM.Config ?? []).map((config) =>
+    CHOSEN_SUBNET.test(config.Subnet)
+      ? `${config.Subnet} via ${gatewayOf(network, config)} ${config.IPRange ?? ""}`.trim()
+      : `some /${config.Subnet.split("/")[1]}`,
   )
   const members = Object.entries(network.Containers ?? {}).map(([id, { Name }]) => roles.in(`${id} as ${Name}`))
   // Compose's hash covers the driver.

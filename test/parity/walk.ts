@@ -10,6 +10,7 @@ import { probedFacts, type Survey } from "./probes.ts"
 import { Roles } from "./roles.ts"
 import { shownFacts } from "./shown.ts"
 import { Side } from "./side.ts"
+import { Situation } from "./situation.ts"
 import { commandOf, perform } from "./steps.ts"
 import { LOOKED_UP } from "./words.ts"
 
@@ -20,6 +21,7 @@ const FIRST_SILENCE_MS = 100
 const SILENCE_MS_MAX = 1_200
 /** These steps change nothing that is compared. */
 const PREPARING = ["narrow-uplink", "write-compose-file"]
+const COMPOSE_DOWN = "docker compose down --remove-orphans"
 
 /** Gives the lines of the next step, or none at the end. The inventory is that of the host with bridge networks. */
 export type StepSource = (inventory: Inventory) => string[]
@@ -88,7 +90,8 @@ class Walker {
     for (let lines = next(this.#last.bridge); lines.length > 0; lines = next(this.#last.bridge))
       for (const step of lines) {
         const started = performance.now()
-        const differences = await this.#take(step)
+        this.steps.push(step)
+        const differences = await this.#perform(step)
         this.options.onStep?.(step, performance.now() - started, differences.map(describeDifference))
         found.push(...differences)
         const hasDiverged = differences.some(({ kind }) => kind === "exit status" || kind === "state")
@@ -101,8 +104,7 @@ class Walker {
     return this.options.patienceMs ?? PATIENCE_MS
   }
 
-  async #take(step: string): Promise<Difference[]> {
-    this.steps.push(step)
+  async #perform(step: string): Promise<Difference[]> {
     const [onBridge, onOvl] = await Promise.all([perform(this.bridge, step), perform(this.ovl, step)])
     if (onBridge.status !== onOvl.status) {
       const describe = ({ status, stderr }: typeof onOvl) =>
@@ -111,6 +113,9 @@ class Walker {
       return [{ ...topic, bridge: describe(onBridge), ovl: describe(onOvl) }]
     }
     this.options.coverage.addStep(step, onBridge.status)
+    // Compose works in parallel and in a random order, so chance decides what a failed command has left.
+    if (onBridge.status !== 0 && step.startsWith("docker compose ") && step !== COMPOSE_DOWN)
+      return this.#perform(COMPOSE_DOWN)
     return PREPARING.includes(commandOf(step)) ? [] : this.#compare(step)
   }
 
@@ -152,7 +157,7 @@ class Walker {
 
   /** Returns the differences that no row of the manual allows, and adds the keys of the others to `settled`. */
   #unexcused(differences: readonly Difference[], settled: Set<string>): Difference[] {
-    const situation = { ...this.#last, version: this.bridge.version, steps: this.steps }
+    const situation = new Situation(this.#last, this.bridge.version, this.steps)
     return differences.filter((difference) => {
       const row = rowFor(difference, situation, this.options.exceptions)
       if (row === null) return true

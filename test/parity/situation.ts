@@ -1,0 +1,67 @@
+/** What the exceptions may ask about the hosts after a step. */
+import type { Inventories } from "./continuity.ts"
+import type { Container, Network } from "./inventory.ts"
+import { DISABLE_IPV6 } from "./words.ts"
+
+/** Its questions are about the host with ovl. */
+export class Situation {
+  constructor(
+    private readonly inventories: Inventories,
+    /** The first number of the engine's version. */
+    readonly version: number,
+    private readonly steps: readonly string[],
+  ) {}
+
+  get hasProxy(): boolean {
+    return !this.steps.findLast((step) => /^(re)?start-docker/.test(step))?.includes("--userland-proxy=false")
+  }
+
+  get hasRestoredLive(): boolean {
+    return this.steps.some((step) => /^restart-docker .*--live-restore/.test(step))
+  }
+
+  /** The names of the containers that have disabled IPv6. */
+  get withoutIpv6(): string[] {
+    const { containers } = this.inventories.ovl
+    return containers.flatMap(({ Name, HostConfig }) => (HostConfig.Sysctls?.[DISABLE_IPV6] === "1" ? Name : []))
+  }
+
+  isOfOvl(network: string | undefined): boolean {
+    return this.#network(network)?.Driver === "ovl"
+  }
+
+  /** Whether the container has IPv6 on a network of ovl that is not internal. */
+  hasIpv6(container: string | undefined): boolean {
+    return this.#outerNetworksOfOvl(container).some(({ EnableIPv6 }) => EnableIPv6)
+  }
+
+  /** Whether all networks of the container are internal, and one of them is ovl's. */
+  isInternal(container: string | undefined): boolean {
+    const networks = this.#networksOf(container)
+    return networks.every(({ Internal }) => Internal) && networks.some(({ Driver }) => Driver === "ovl")
+  }
+
+  /** The container's bridge networks, if it also has a network of ovl that is not internal. */
+  bridgesBesideOvl(container: string | undefined): Network[] {
+    if (this.#outerNetworksOfOvl(container).length === 0) return []
+    return this.#networksOf(container).filter(({ Driver }) => Driver === "bridge")
+  }
+
+  #outerNetworksOfOvl(container: string | undefined): Network[] {
+    return this.#networksOf(container).filter(({ Driver, Internal }) => Driver === "ovl" && !Internal)
+  }
+
+  #networksOf(container: string | undefined): Network[] {
+    return Object.keys(this.#container(container)?.NetworkSettings.Networks ?? {}).flatMap(
+      (name) => this.#network(name) ?? [],
+    )
+  }
+
+  #container(name: string | undefined): Container | undefined {
+    return this.inventories.ovl.containers.find(({ Name }) => Name === name)
+  }
+
+  #network(name: string | undefined): Network | undefined {
+    return this.inventories.ovl.networks.find(({ Name }) => Name === name)
+  }
+}
