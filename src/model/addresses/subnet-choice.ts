@@ -56,12 +56,14 @@ export interface SubnetChoice {
 
 /**
  * Returns the next subnet of the default pool that no network has. If a host uses it, the result is the next one that
- * no host uses, of any private range. Errors: `subnets_exhausted` (conflict) if networks fill the default pool.
+ * no host uses, of any private range. Errors: `subnets_exhausted` (conflict) if networks fill the IPv4 pool.
  */
 export function chooseSubnet(query: SubnetQuery, { taken, foreign, hosts }: UsedRanges): SubnetChoice {
   const search = (pools: AddressRange[], avoided: AddressRange[]) =>
     firstFree(query, pools, [...taken, ...foreign, avoided]) ?? firstFree(query, pools, [...taken, avoided])
   const next = search([DEFAULT_POOL[query.family]], [])
+  // One internal network may have all of fd00::/8. Overlapping it only keeps a workload from joining both networks.
+  if (next === null && query.family === 6 && taken.length > 0) return chooseSubnet(query, { taken: [], foreign, hosts })
   if (next === null) throw subnetsExhausted(`the default pool has no /${query.prefix} left`)
   if (!findOverlap(hosts, rangeOf(next))) return { subnet: next, isInUse: false }
   const free = search([DEFAULT_POOL[query.family], ...SPARE_POOLS[query.family]], hosts)

@@ -87,3 +87,8 @@ test("concurrent requests get different subnets", async () => {
   const subnets = onHost()
   expect(await Promise.all([subnets.choose(4, 24), subnets.choose(4, 24)])).toEqual(["10.0.3.0/24", "10.0.4.0/24"])
 })
+
+test("an internal network with all unique local addresses does not prevent an IPv6 subnet", async () => {
+  const all = { ...red, internal: true, subnets: [{ subnet: "fd00::/8", gateway: null }] }
+  expect(await offer(withNetworks([all]), "::/64")).toMatch(/^fd.*\/64$/)
+})
