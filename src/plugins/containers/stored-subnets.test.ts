@@ -51,6 +51,7 @@ test("reads the networks of Podman, of netavark and of CNI", () => {
 
 test.each([
   ["etc/docker/daemon.json", '{ "default-address-pools": [{ "base": "10.0.0.0/8", "size": 24 }] }'],
+  ["etc/docker/daemon.json", '{"labels":["rack=#4"],"default-address-pools":[{"base":"10.0.0.0/8","size":24}]}'],
   ["etc/default/docker", '#OLD="base=10.9.0.0/16"\nDOCKER_OPTS="--default-address-pool base=10.0.0.0/8,size=24"'],
 ])("the pools in %s count before Docker has answered, and besides its last answer", (path, text) => {
   const root = rootWith({ [path]: text })

@@ -113,7 +113,8 @@ function subnetOf(address: string, prefix: number): string[] {
 
 /** Returns the texts of configuration files without comments. Of a directory, only the `.conf` files count. */
 function settingsAt(root: string, paths: readonly string[]): string[] {
-  return textsAt(root, paths, ".conf").map((text) => text.replace(/#.*/g, ""))
+  const isJson = (text: string) => text.trimStart().startsWith("{")
+  return textsAt(root, paths, ".conf").map((text) => (isJson(text) ? text : text.replace(/#.*/g, "")))
 }
 
 /** Returns the text of each file, and for a directory the texts of its files with the suffix, by name. */
