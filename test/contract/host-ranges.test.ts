@@ -60,13 +60,20 @@ test("a large routing table is read seldom, and a change of it is reported as so
     clock.advance(500)
     return table
   })
-  await reporter.read()
+  reporter.mayHaveChanged()
+  await clock.pass(2_000)
   table.push("10.2.0.0/16")
   reporter.mayHaveChanged()
   await clock.pass(10_000)
   const early = routedPrefixes.mock.calls.length
   await clock.pass(10_000)
   expect({ early, last: reports().at(-1) }).toEqual({ early: 2, last: [rangeOf("10.2.0.0/16")] })
+})
+
+test("the routes of an idle host are read once", async () => {
+  const { clock, routedPrefixes } = await started()
+  await clock.pass(180_000)
+  expect(routedPrefixes).toHaveBeenCalledTimes(1)
 })
 
 test("a node reports only once the servers are upgraded", async () => {

@@ -12,8 +12,9 @@ import { serversKnow } from "../../model/versions/features.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 
-/** The host is read this long after a change, and periodically, because configuration files change without notice. */
+/** The host is read this long after a change. */
 const CHANGE_DELAY_MS = 1_000
+/** Configuration files change without notice, so they are also read at this interval. */
 const INTERVAL_MS = 60_000
 /** More routes, as of a full BGP table, are not read again for REUSE_FACTOR times as long as the reading took. */
 const MANY_ROUTES = 20_000
@@ -37,6 +38,7 @@ export class HostRanges {
   readonly #periodic: Timer
   readonly #soon: Timer
   #routed: AddressRange[] = []
+  #mayRoutesDiffer = true
   #reusedUntil = 0
   #reported: AddressRange[] | null = null
 
@@ -44,7 +46,12 @@ export class HostRanges {
     this.#deps = options
     this.#periodic = new Timer(options.clock, this.#job.run)
     this.#soon = new Timer(options.clock, this.#job.run)
-    options.requests.handle("reportRanges", () => this.#job.run().then(() => null))
+    options.requests.handle("reportRanges", async () => {
+      // The notification of a route that was added a moment ago may not have been read yet.
+      this.#mayRoutesDiffer = true
+      await this.#job.run()
+      return null
+    })
   }
 
   start(): void {
@@ -65,6 +72,7 @@ export class HostRanges {
 
   mayHaveChanged(): void {
     const { clock } = this.#deps
+    this.#mayRoutesDiffer = true
     const reuseMs = Math.max(0, this.#reusedUntil - clock.monotonic())
     this.#soon.setUnlessPending(aligned(clock, reuseMs + CHANGE_DELAY_MS))
   }
@@ -73,10 +81,11 @@ export class HostRanges {
     const { kernel, clock, reservedSubnets } = this.#deps
     const reserved = await reservedSubnets()
     const start = clock.monotonic()
-    if (start >= this.#reusedUntil) {
+    if (this.#mayRoutesDiffer && start >= this.#reusedUntil) {
       const isNarrow = (dst: string) => Number(dst.split("/")[1]) >= ROUTE_PREFIX_MIN[familyOf(dst)]
       const routed = kernel.routedPrefixes()
       this.#routed = rangesOfHost(routed.filter(isNarrow).map(rangeOf))
+      this.#mayRoutesDiffer = false
       if (routed.length > MANY_ROUTES) this.#reusedUntil = start + REUSE_FACTOR * (clock.monotonic() - start)
     }
     return rangesOfHost([...this.#routed, ...reserved.map(rangeOf)])
