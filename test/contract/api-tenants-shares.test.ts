@@ -1,5 +1,5 @@
 /** One tenant uses all that it can get of a daemon's API. Others are still served. */
-import { afterEach, beforeEach, expect, test } from "bun:test"
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
 import { BlockingQueries } from "../../src/api/consul/blocking-queries.ts"
 import { NO_READ_OPTIONS } from "../../src/api/consul/read-options.ts"
 import { ROUTES } from "../../src/api/routes/table.ts"
@@ -208,4 +208,13 @@ test("status and metrics show a tenant only the observations of its own objects"
     'ovl_function_state{function="egress",subject="IPv4",state="failing"} 1',
     'ovl_function_observed_timestamp_seconds{function="egress",subject="IPv4"} 1798761600',
   ])
+})
+
+test.each([
+  ["/api/v1/networks", { name: "new" }],
+  ["/api/v1/apply", { networks: { new: {} } }],
+])("POST %s asks for the hosts' addresses within the tenant's share", async (target, body) => {
+  using refresh = spyOn(world.fixture.node.hostRanges, "refresh")
+  await world.send(acme, { method: "POST", target, body })
+  expect(refresh.mock.calls).toEqual([[{ tenant: "acme", share: "acme" }]])
 })

@@ -10,10 +10,10 @@ import { PassingClock } from "./cluster-harness.ts"
 async function started({ version = "0.6.0", size = 1 } = {}) {
   const clock = new PassingClock()
   const routes = ["10.1.0.0/16", "0.0.0.0/1", "fd00::/8"]
-  const server = { role: "server", state: "member", version }
+  const server = { role: "server", state: "member", version, tenants: null as string[] | null }
   const nodes = new Map(Array.from({ length: size }, (_, n) => [`n${n}`, server]))
   const reportRanges = mock(async (_: { ranges: unknown }) => ({ revision: 1 }))
-  const call = mock(async (_: readonly string[]) => new Map())
+  const call = mock(async (_: readonly string[], ..._rest: unknown[]) => new Map())
   const routedPrefixes = mock(() => routes)
   const reporter = new HostRanges({
     nodeId: "n0",
@@ -28,7 +28,7 @@ async function started({ version = "0.6.0", size = 1 } = {}) {
   reporter.start()
   await clock.pass(5_000)
   const reports = () => reportRanges.mock.calls.map(([{ ranges }]) => ranges)
-  return { reporter, clock, routes, server, reportRanges, reports, call, routedPrefixes }
+  return { reporter, clock, routes, nodes, server, reportRanges, reports, call, routedPrefixes }
 }
 
 const FIRST = [rangeOf("10.1.0.0/16")]
@@ -92,4 +92,11 @@ test.each([
   const { reporter, call } = await started({ size })
   await reporter.refresh()
   expect(call.mock.calls[0]![0]).toHaveLength(asked)
+})
+
+test("a tenant's creation asks only the nodes that may run the tenant, within the tenant's share", async () => {
+  const { reporter, nodes, server, call } = await started()
+  for (const tenant of ["acme", "beta"]) nodes.set(`of-${tenant}`, { ...server, role: "client", tenants: [tenant] })
+  await reporter.refresh({ tenant: "acme", share: "acme" })
+  expect(call).toHaveBeenCalledWith(["n0", "of-acme"], "reportRanges", null, expect.objectContaining({ share: "acme" }))
 })

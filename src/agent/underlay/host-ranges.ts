@@ -2,12 +2,14 @@
 import { aligned, Timer, waitAtMost } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { Job } from "../../base/job.ts"
+import { ADMINISTRATORS } from "../../base/shares.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { type AddressRange, rangeOf } from "../../model/addresses/address-ranges.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { rangesOfHost, ROUTE_PREFIX_MIN } from "../../model/addresses/subnet-choice.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
+import { mayServe } from "../../model/tenants/tenant.ts"
 import { serversKnow } from "../../model/versions/features.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
@@ -91,11 +93,17 @@ export class HostRanges {
     return rangesOfHost([...this.#routed, ...reserved.map(rangeOf)])
   }
 
-  /** Has this node, and in a small cluster every node, report now. Call before a subnet is chosen. Never rejects. */
-  async refresh(): Promise<void> {
+  /**
+   * Has this node, and in a small cluster every node, report now. Nodes that may not run `tenant` are not asked. The
+   * request counts towards the limits of `share`. Call before a subnet is chosen. Never rejects.
+   */
+  async refresh({ tenant, share = ADMINISTRATORS }: { tenant?: string; share?: string } = {}): Promise<void> {
     const { nodeId, clusterState, requests, clock } = this.#deps
-    const nodeIds = clusterState.nodes.size <= ASKED_NODES_MAX ? [...clusterState.nodes.keys()] : [nodeId]
-    await waitAtMost(clock, REFRESH_MAX_MS, requests.call(nodeIds, "reportRanges", null, { timeoutMs: ASK_TIMEOUT_MS }))
+    const { nodes } = clusterState
+    const candidates = nodes.size <= ASKED_NODES_MAX ? [...nodes.keys()] : [nodeId]
+    const nodeIds = candidates.filter((id) => tenant === undefined || mayServe(nodes.get(id) ?? {}, tenant))
+    const answers = requests.call(nodeIds, "reportRanges", null, { timeoutMs: ASK_TIMEOUT_MS, share })
+    await waitAtMost(clock, REFRESH_MAX_MS, answers)
   }
 
   async #report(): Promise<void> {

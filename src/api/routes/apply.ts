@@ -39,7 +39,8 @@ export const applyRoutes: ApiRoute[] = [
       // The leader checks the features too, but an older leader does not know this call.
       requireFeatures(call.node.clusterState, body)
       checkOwnHost(call, body)
-      if (Object.values(body.networks ?? {}).some(({ subnet }) => !subnet?.length)) await call.node.hostRanges.refresh()
+      if (Object.values(body.networks ?? {}).some(({ subnet }) => !subnet?.length))
+        await call.node.hostRanges.refresh({ tenant: call.node.clusterState.tenant, share: call.share })
       const earlier = new Map(call.node.clusterState.records("services"))
       const earlierRoutes = new Map(call.node.clusterState.records("routes"))
       // An older leader refuses the field `isByTenant`. It does not need the field, because it supports no routes.

@@ -46,7 +46,7 @@ export const networkRoutes: ApiRoute[] = [
     ...create,
     summary: "Create a network; omitted fields get defaults",
     object: ({ body }) => body.name,
-    async handle({ node, caller, localNetworks, tunnel, body, author, waitFor }) {
+    async handle({ node, caller, localNetworks, tunnel, body, share, author, waitFor }) {
       admitVni({ node, caller }, body.vni)
       // The leader checks the features too, but an older leader would not name the outdated nodes.
       const settings = networkSettings(body, validateSubnets(body) ?? withDefaultSubnet(body))
@@ -56,7 +56,7 @@ export const networkRoutes: ApiRoute[] = [
         requireFeature(node.clusterState, "tunnel", "--secure")
         tunnel?.requireWireguard("--secure")
       }
-      if (!body.subnets?.length) await node.hostRanges.refresh()
+      if (!body.subnets?.length) await node.hostRanges.refresh({ tenant: node.clusterState.tenant, share })
       const { network, revision, ...created } = await node.cluster.createNetwork({
         ...body,
         tenant: node.clusterState.tenant,
