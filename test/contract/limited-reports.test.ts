@@ -1,6 +1,7 @@
 /** What a limited node reports or occupies restricts its own tenant, acme, and no other. */
 import { beforeAll, expect, test } from "bun:test"
 import type { NodeFacts } from "../../src/cluster/cluster.ts"
+import { METHODS } from "../../src/cluster/rpc/methods.ts"
 import { rangeOf } from "../../src/model/addresses/address-ranges.ts"
 import type { NetworkSpec } from "../../src/model/networks/network.ts"
 import { parsePortMapping } from "../../src/model/ports/port-mapping.ts"
@@ -35,6 +36,12 @@ test("only its tenant avoids the addresses of its host", async () => {
   const subnetOf = async (tenant: string) =>
     (await world.local.createNetwork({ name: "new", tenant })).network.subnets[0]!.subnet
   expect([await subnetOf("zebra"), await subnetOf("acme")]).toEqual(["10.0.1.0/24", "172.16.0.0/24"])
+})
+
+test("a report with a reversed range, which would hide other hosts' ranges from the search, is refused", () => {
+  const isAccepted = (range: number[]) =>
+    METHODS.reportRanges.params.safeParse({ id: base.ids.limited, ranges: [range] }).success
+  expect({ single: isAccepted([7, 7]), reversed: isAccepted([7, 6]) }).toEqual({ single: true, reversed: false })
 })
 
 test("its workloads' ports and another tenant's services do not exclude each other", async () => {

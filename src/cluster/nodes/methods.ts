@@ -16,6 +16,8 @@ import {
   nodeFactsSchema,
 } from "../rpc/schemas.ts"
 
+const addressRange = z.tuple([z.int(), z.int()]).refine(([first, last]) => first <= last)
+
 export const NODE_METHODS = {
   /**
    * Stores the facts that a node reports about itself. Errors: node_not_found, not_member (forbidden), address_taken,
@@ -32,7 +34,7 @@ export const NODE_METHODS = {
   /** Stores the addresses that the node's host uses. Needs the feature `host_ranges` on the servers. */
   reportRanges: method({
     requires: "node",
-    params: z.strictObject({ id, ranges: z.array(z.tuple([z.int(), z.int()])).max(2 * HOST_RANGES_PER_FAMILY_MAX) }),
+    params: z.strictObject({ id, ranges: z.array(addressRange).max(2 * HOST_RANGES_PER_FAMILY_MAX) }),
     answer: revisionAnswer,
     decidedBy: "leader",
     repeatable: true,
