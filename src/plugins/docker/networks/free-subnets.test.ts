@@ -92,3 +92,9 @@ test("an internal network with all unique local addresses does not prevent an IP
   const all = { ...red, internal: true, subnets: [{ subnet: "fd00::/8", gateway: null }] }
   expect(await offer(withNetworks([all]), "::/64")).toMatch(/^fd.*\/64$/)
 })
+
+test("a subnet in use is reported for its first network only, not for a later one that names it", async () => {
+  const subnets = onHost("10.0.0.0/8 via 192.168.1.1", "172.16.0.0/12", "192.168.0.0/16")
+  const subnet = await offer(subnets)
+  expect({ first: subnets.takeInUse(subnet), later: subnets.takeInUse(subnet) }).toEqual({ first: true, later: false })
+})

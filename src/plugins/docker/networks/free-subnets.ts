@@ -55,7 +55,7 @@ export class FreeSubnets {
   #nextIpv4 = 0
   readonly #turns = new KeyedQueue()
   /** The latest subnets that were chosen although a host uses them. */
-  #inUse: string[] = []
+  readonly #inUse = new Set<string>()
 
   constructor(context: Pick<PluginContext, "node" | "kernel" | "api">) {
     this.#c = context
@@ -100,9 +100,9 @@ export class FreeSubnets {
     return ![...taken, ...foreign].some((merged) => findOverlap(merged, rangeOf(subnet)))
   }
 
-  /** Whether `choose` has lately returned the subnet although a host uses it. */
-  isInUse(subnet: string): boolean {
-    return this.#inUse.includes(subnet)
+  /** Returns whether `choose` has returned the subnet although a host uses it, and forgets that. */
+  takeInUse(subnet: string): boolean {
+    return this.#inUse.delete(subnet)
   }
 
   /** Returns the cluster's choice of a subnet. Errors: subnets_exhausted, and those of a call to the leader. */
@@ -115,7 +115,8 @@ export class FreeSubnets {
         ? await cluster.chooseSubnet(query)
         : chooseSubnet(query, { ...this.#usedInCluster(), hosts: await hostRanges.read() })
       const subnet = (choice.isInUse && this.#besideRoutes(query)) || choice.subnet
-      if (choice.isInUse) this.#inUse = [subnet, ...this.#inUse].slice(0, OFFERS_MAX)
+      if (choice.isInUse) this.#inUse.add(subnet)
+      if (this.#inUse.size > OFFERS_MAX) this.#inUse.delete(this.#inUse.values().next().value!)
       if (family === 4) this.#nextIpv4 = rangeOf(subnet)[1] + 1
       return subnet
     })

@@ -189,7 +189,7 @@ export class NetworkAdoption {
       const created = await node.cluster.createNetwork({ ...spec, author: { node: node.name, program: "docker" } })
       await node.waitForRevision(created.revision)
       this.#logReplacedSubnets(created.network, chosen)
-      const inUse = created.network.subnets.filter(({ subnet }) => this.freeSubnets.isInUse(subnet))
+      const inUse = created.network.subnets.filter(({ subnet }) => this.freeSubnets.takeInUse(subnet))
       const problems = created.problems ?? inUse.map(({ subnet }) => subnetInUse(spec.name, subnet))
       emitSubnetWarnings(this.#c.events, created.network, problems)
       return created.network
