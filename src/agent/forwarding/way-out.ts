@@ -1,6 +1,7 @@
 /** Probes one way out of the host: ovl's egress bridge or Docker's, in one address family. */
 import { type Family, subnetOfInterface } from "../../model/addresses/ip.ts"
-import type { ExitBridge } from "../../model/diagnostics/forwarding.ts"
+import { forwardingOffAt } from "../../model/diagnostics/docker-causes.ts"
+import { type ExitBridge, OUTSIDE_ADDRESSES } from "../../model/diagnostics/forwarding.ts"
 import { isOfDockerDriver } from "../../model/endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
@@ -13,7 +14,7 @@ import type { NodeRequests } from "../requests/node-requests.ts"
 import { type EgressInterface, EgressProbe, egressAddress } from "./egress-probe.ts"
 import { areRunning } from "./port-prober.ts"
 import { egressTargets, type ProbeTarget } from "./probe-peers.ts"
-import type { ProbeIds, Verdict } from "./probe-tools.ts"
+import { failing, type ProbeIds, type Verdict } from "./probe-tools.ts"
 import { UplinkWatch } from "./uplink-watch.ts"
 
 /** The most endpoints that one probe looks at for a usable egress interface. */
@@ -63,9 +64,9 @@ export class WayOut {
     const turns = this.#turns
     const source = this.#usableInterface(turns)
     if (!source) return notObserved("no workload has a usable egress interface")
-    // ovl repairs its own source NAT, and its source filter drops what that has missed.
-    const missingNat = this.isDockers && !outside ? this.uplink.missingNat(source) : null
-    if (missingNat) return missingNat
+    // ovl repairs forwarding and source NAT for its own bridge, but not for Docker's.
+    const lostSetup = this.isDockers && !outside && (this.#forwardingOff(source) ?? this.uplink.missingNat(source))
+    if (lostSetup) return lostSetup
     // The filter cannot tell a probe from a workload's imitation, so it passes only the probes that stay in the host.
     if (source.isClosed) {
       const verdict = outside ? null : await this.egress.run(source, undefined)
@@ -86,6 +87,15 @@ export class WayOut {
     const first = this.#usableInterface({ source: 0 }) ?? source
     const roundTrip = { targets, target, isSilent: verdict.isTargetSilent === true }
     return (await this.uplink.check(first, roundTrip)) ?? verdict
+  }
+
+  /** Without another node to answer, no probe would show that the uplink does not forward. */
+  #forwardingOff({ bridge }: EgressInterface): Verdict | null {
+    const { diagnostics } = this.deps.kernel
+    const uplink = diagnostics.route(HOST_NAMESPACE, OUTSIDE_ADDRESSES[this.family], null)?.device
+    const cause =
+      uplink && forwardingOffAt([bridge, uplink], this.family, (key) => diagnostics.sysctl(HOST_NAMESPACE, key))
+    return cause ? { ...failing("link", `this host does not forward between ${bridge} and ${uplink}`), cause } : null
   }
 
   /** Returns the next workload's interface on the bridge. The interface has closed egress only if all have. */

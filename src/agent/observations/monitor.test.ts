@@ -96,6 +96,15 @@ test("the cause of a lasting failure is searched again, but not at each probe", 
   expect(seen.searches).toBe(2)
 })
 
+test("another symptom gets a search of its own", async () => {
+  let symptom = "nothing leaves"
+  const { seen, pass } = monitored({ probe: async () => ({ state: "failing", detail: symptom }) })
+  await pass(2 * CONFIRM_MS)
+  symptom = "nothing is answered"
+  await pass(2 * RECHECK_MS)
+  expect(seen.searches).toBe(2)
+})
+
 test("a search that fails leaves the cause unknown", async () => {
   const { monitor, seen, pass } = monitored({ findCause: () => Promise.reject(new Error("refused")) })
   seen.state = "failing"

@@ -124,7 +124,8 @@ export class Monitor {
 
   async #accept({ state, detail }: ProbeResult): Promise<void> {
     this.#failedProbes = state === "failing" ? this.#failedProbes + 1 : 0
-    if (this.#failedProbes === 0) this.#cause = null
+    // A cause explains only the symptom for which it was searched.
+    if (this.#failedProbes === 0 || detail !== this.#last.detail) this.#cause = null
     if (this.#failedProbes >= FAILED_PROBES_MIN && !this.#timer.isClosed) await this.#searchCause()
     if (this.#failedProbes === 0 || this.#failedProbes >= FAILED_PROBES_MIN)
       this.#last = { state, detail, at: state === "not_observed" ? null : this.#options.clock.now() }

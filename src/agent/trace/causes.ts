@@ -1,7 +1,7 @@
 /** Finds the first broken step of a trace and its cause. Pure. */
 import { VXLAN_OVERHEAD_V4_BYTES, VXLAN_OVERHEAD_V6_BYTES } from "../../base/limits.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
-import { MISSING_DOCKER_NAT } from "../../model/diagnostics/drop-causes.ts"
+import { MISSING_DOCKER_NAT } from "../../model/diagnostics/docker-causes.ts"
 import { portText, type TraceFault, type TracePlace, type TraceProtocol } from "../../model/diagnostics/trace.ts"
 import { isBehindNamespace, nounBehindNamespace } from "../../model/endpoints/endpoint-kind.ts"
 import { isPrivateAddress } from "../../model/nodes/node-addresses.ts"

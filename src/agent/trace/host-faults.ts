@@ -1,5 +1,6 @@
 /** Faults on the path of a trace that are not in ovl's own objects: routes, listening sockets, connection tracking. */
 import type { Diagnostics } from "../../kernel/kernel.ts"
+import { forwardingOffAt } from "../../model/diagnostics/docker-causes.ts"
 import { antiSpoofText, conntrackFull } from "../../model/diagnostics/drop-causes.ts"
 import { bareIp, familyOf, parseSubnet } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
@@ -7,6 +8,7 @@ import { portText, type TraceFault, type TraceProtocol } from "../../model/diagn
 import { addressesOf } from "../../model/endpoints/endpoint.ts"
 import { isBehindNamespace } from "../../model/endpoints/endpoint-kind.ts"
 import { formatExposedPort } from "../../model/endpoints/host-device.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { commandIn } from "../../model/kernel/namespace-command.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { routerOf } from "../../model/routing/routers.ts"
@@ -33,7 +35,12 @@ export function hostFaults({ clusterState, kernel: { diagnostics } }: TraceHost,
           neighbourFault(diagnostics, end, netns),
           unexposedPortFault(end) ?? closedPortFault(diagnostics, end, netns),
         ]
-  const inHost = [hostRouteFault(end), conntrackFault(diagnostics), heldPortFault(diagnostics, end)]
+  const inHost = [
+    hostRouteFault(end),
+    forwardingFault(diagnostics, end),
+    conntrackFault(diagnostics),
+    heldPortFault(diagnostics, end),
+  ]
   return [...inWorkload, ...inHost, ...workedAroundFaults(end)].filter((fault) => fault !== null)
 }
 
@@ -184,6 +191,18 @@ function hostRouteFault({ nextHost, hostRoute, tunnelPath }: LocalEnd): TraceFau
       ? ["the WireGuard device or its route is missing; nothing is sent without it", "ovl status"]
       : [`the host has no route to ${nextHost}`, `ip route show table all match ${nextHost}`]
   return { place: "underlay", stops: "outbound", code: "trace_route", detail, hint }
+}
+
+/** Returns a fault if the host does not forward between the bridge of a container's runtime and the uplink. */
+function forwardingFault(
+  diagnostics: Diagnostics,
+  { runtimeInterface, bridge, hostRoute, peerIp }: LocalEnd,
+): TraceFault | null {
+  if (!runtimeInterface || !hostRoute) return null
+  const sysctl = (key: string) => diagnostics.sysctl(HOST_NAMESPACE, key)
+  const cause = forwardingOffAt([bridge.name, hostRoute.device], familyOf(peerIp), sysctl)
+  const detail = `the host does not forward: ${cause?.text}`
+  return cause && { place: "firewall", stops: "all", code: "path_blocked", detail, hint: cause.hint }
 }
 
 /** Returns a fault if the conntrack table is full, which drops the first packet of each new connection. */

@@ -1,6 +1,7 @@
 /** Finds the rule of nf_tables, or of iptables-nft, that drops or diverts the packets of a trace. */
 import { shellWord } from "../../base/shell-word.ts"
-import { RESTART_DOCKER, ruleDropText, ruleName } from "../../model/diagnostics/drop-causes.ts"
+import { RESTART_DOCKER } from "../../model/diagnostics/docker-causes.ts"
+import { ruleDropText, ruleName } from "../../model/diagnostics/drop-causes.ts"
 import type { Diagnostics, RuleTrace, RuleVerdict, TransportMark } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"

@@ -47,11 +47,3 @@ export function conntrackFull(table: { count: number; max: number } | null): Fou
 export function namesCause(detail: string): boolean {
   return /^(in \S+, )?the (rule|policy) |^rp_filter |^anti-spoofing | does not forward: /.test(detail)
 }
-
-/** Docker writes its firewall rules only when it starts, and does not restore them after a flush. */
-export const RESTART_DOCKER = "systemctl restart docker"
-
-export const MISSING_DOCKER_NAT = {
-  text: "Docker's source NAT is missing, as after a flush of the firewall or with `--iptables=false`",
-  hint: RESTART_DOCKER,
-}

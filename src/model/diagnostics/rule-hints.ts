@@ -10,7 +10,7 @@ import {
   TUNNEL_TABLE,
   USER_CHAIN,
 } from "../kernel/firewall.ts"
-import { RESTART_DOCKER } from "./drop-causes.ts"
+import { RESTART_DOCKER } from "./docker-causes.ts"
 import type { NamedPacket, SoughtPacket } from "./sought-packet.ts"
 
 export interface ChainName {

@@ -84,6 +84,20 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("a host with one c
     expect(lab.exchange("web", OUTSIDE, 80).result).toBe("answered")
   })
 
+  test.each(["net.ipv4.ip_forward", "net.ipv4.conf.eth0.forwarding"])(
+    "status and trace name %s=0, and the hint mends it",
+    async (key) => {
+      await start()
+      lab.node.machine.run(`sysctl ${key}=0`)
+      const { hint } = await problem("egress_failing")
+      const remedy = `sysctl -w ${key}=1`
+      expect({ hint, ofTrace: lab.trace("web", OUTSIDE).hops.at(-1)?.hint }).toEqual({ hint: remedy, ofTrace: remedy })
+      lab.node.machine.sh(hint)
+      await untilNo("egress_failing")
+      expect(lab.exchange("web", OUTSIDE, 80).result).toBe("answered")
+    },
+  )
+
   testWithIptables("a drop in DOCKER-USER may be meant, and is only a warning", async () => {
     await start()
     lab.node.machine.run("iptables -I DOCKER-USER -i docker_gwbridge -j DROP")
