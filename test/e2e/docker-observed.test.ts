@@ -51,7 +51,7 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("a host with one c
     await until(() => lab.node.status().problems.every(({ code }) => code !== "docker_user_bypassed"), "nothing warns")
     expect({ warned, call }).toEqual({
       warned: [
-        "your IPv4 rules in DOCKER-USER do not guard the ports that ovl publishes: 0.0.0.0:8090/tcp of service web",
+        "your IPv4 rules in DOCKER-USER may not guard the ports that ovl publishes: 0.0.0.0:8090/tcp of service web",
       ],
       call: "dropped",
     })

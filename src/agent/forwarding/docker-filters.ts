@@ -1,6 +1,7 @@
 /**
- * Warns that the administrator's filters in DOCKER-USER, such as the bans of fail2ban, do not guard the ports that ovl
- * publishes. ovl accepts their connections ahead of that chain.
+ * Warns that the administrator's filters in DOCKER-USER, such as the bans of fail2ban, may not guard the ports that
+ * ovl publishes. ovl accepts their connections in a chain of its own, and which rules precede that depends on the order
+ * in which the programs have started.
  */
 import { listOf } from "../../base/name-list.ts"
 import type { Family } from "../../model/addresses/ip.ts"
@@ -34,8 +35,8 @@ export class DockerFilters implements Component {
       return {
         code: "docker_user_bypassed",
         level: "warning",
-        message: `your IPv${family} rules in ${DOCKER_USER_CHAIN} do not guard the ports that ovl publishes: ${names}`,
-        hint: `add the drops and jumps of \`${program} -S ${DOCKER_USER_CHAIN}\` to the chain ${USER_CHAIN} too, and match a port there by \`-m conntrack --ctorigdstport PORT\``,
+        message: `your IPv${family} rules in ${DOCKER_USER_CHAIN} may not guard the ports that ovl publishes: ${names}`,
+        hint: `copy your rules of \`${program} -S ${DOCKER_USER_CHAIN}\` to the chain ${USER_CHAIN} on every node: all of them, in their order, with RETURN in place of ACCEPT`,
       }
     })
   }

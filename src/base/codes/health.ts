@@ -124,9 +124,10 @@ export const HEALTH_CODES = {
   docker_user_bypassed: {
     kinds: [],
     problem: "warning",
-    means: "Rules of yours in `DOCKER-USER` may drop clients, but the ports that ovl publishes do not pass them.",
+    means:
+      "Rules of yours in `DOCKER-USER` may drop clients, but connections to the ports that ovl publishes can bypass them.",
     causes: "fail2ban, CrowdSec or ufw-docker beside a published port of a service or of `ovl run`.",
-    remedy: "Add the same drops, and jumps to the same chains, to `OVL-USER`.",
+    remedy: "Copy them to `OVL-USER` in their order, with `RETURN` in place of `ACCEPT`.",
   },
   egress_failing: {
     kinds: [],

@@ -6,7 +6,7 @@ import { tryOr } from "../../base/errors.ts"
 import { atOnce, type Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import {
-  ADMINISTRATORS_CHAINS,
+  DOCKER_USER_CHAIN,
   CHAIN_PREFIX,
   NATIVE_TABLE_PREFIX,
   TABLES,
@@ -170,13 +170,10 @@ export function tablesOf(saveText: string): InstalledTables {
     if (table === undefined) continue
     const found = emptyTable()
     tables.set(name, found)
-    const filterOf = (rule: string) => {
-      const target = targetOf(rule)
-      if (["DROP", "REJECT"].includes(target)) return rule
-      return table.chains.has(target) && !target.startsWith(CHAIN_PREFIX) ? target : []
-    }
+    const mayDrop = (target: string) =>
+      ["DROP", "REJECT"].includes(target) || (table.chains.has(target) && !target.startsWith(CHAIN_PREFIX))
+    found.dockerFilters = table.chains.get(DOCKER_USER_CHAIN)?.filter((rule) => mayDrop(targetOf(rule))) ?? []
     for (const [chain, rules] of table.chains) {
-      if (ADMINISTRATORS_CHAINS.includes(chain)) found.filters.set(chain, rules.flatMap(filterOf))
       if (chain.startsWith(CHAIN_PREFIX)) {
         found.chains.set(chain, rules)
         continue

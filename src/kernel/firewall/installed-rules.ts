@@ -150,11 +150,8 @@ export interface InstalledTable {
   jumps: InstalledJump[]
   /** The names of the table's chains that are not ovl's. */
   otherChains: Set<string>
-  /**
-   * The administrator's rules that may drop a packet, in DOCKER-USER and in OVL-USER. A jump stands here as its target
-   * chain, and any other rule as its fingerprint.
-   */
-  filters: Map<string, string[]>
+  /** Fingerprints of the rules in DOCKER-USER that drop or reject, or that jump to a chain which is not ovl's. */
+  dockerFilters: string[]
   /**
    * Set if the table has rules that are not ovl's, including those in OVL-USER, or a policy that drops. Only the
    * nf_tables back end sets it.
@@ -193,5 +190,5 @@ export interface RulesPlace {
 }
 
 export function emptyTable(): InstalledTable {
-  return { chains: new Map(), jumps: [], otherChains: new Set(), filters: new Map() }
+  return { chains: new Map(), jumps: [], otherChains: new Set(), dockerFilters: [] }
 }

@@ -6,7 +6,7 @@ import { OvlError } from "../../base/errors.ts"
 import { atOnce } from "../../base/steps.ts"
 import { LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import { ADMINISTRATORS_CHAINS, CHAIN_PREFIX, TABLES, USER_CHAIN } from "../../model/kernel/firewall.ts"
+import { DOCKER_USER_CHAIN, CHAIN_PREFIX, TABLES, USER_CHAIN } from "../../model/kernel/firewall.ts"
 import {
   attributeList,
   attributesOf,
@@ -198,26 +198,20 @@ function dropsByPolicy(chain: Map<number, Buffer>): boolean {
 function readRules(rules: readonly Map<number, Buffer>[], found: InstalledTable): void {
   for (const [chain, members] of Map.groupBy(rules, (rule) => readString(rule.get(RULE.chain)))) {
     const own = found.chains.get(chain)
-    if (ADMINISTRATORS_CHAINS.includes(chain)) found.filters.set(chain, members.flatMap(filterOf))
     for (const [at, rule] of members.entries()) {
       const jumps = own ? [] : jumpOf(rule, { chain, isFirst: at === 0, isLast: at === members.length - 1 })
       own?.push(fingerprint(rule, expressionsOf(rule)))
       found.jumps.push(...jumps)
+      if (chain === DOCKER_USER_CHAIN && jumps.length === 0 && expressionsOf(rule).some(mayDrop))
+        found.dockerFilters.push(fingerprint(rule, expressionsOf(rule)))
       if (own ? chain === USER_CHAIN : jumps.length === 0) found.hasOthers = true
     }
   }
 }
 
-/** Returns the rule's entry in `InstalledTable.filters`, or none if the rule drops nothing. */
-function filterOf(rule: Map<number, Buffer>): string | [] {
-  const expressions = expressionsOf(rule)
-  const target = expressions.map(targetOf).find(Boolean)
-  if (target) return target.startsWith(CHAIN_PREFIX) ? [] : target
-  return expressions.some(drops) ? fingerprint(rule, expressions) : []
-}
-
-/** iptables-nft writes REJECT as an expression `target`, which names the extension. */
-function drops(expression: Expression): boolean {
+/** Whether the expression drops, rejects or jumps. iptables-nft writes REJECT as a `target` with the extension's name. */
+function mayDrop(expression: Expression): boolean {
+  if (targetOf(expression) !== "") return true
   const name = readString(expression.get(EXPRESSION.name))
   if (name === "target") return readString(attributesOf(expression.get(EXPRESSION.data)!).get(TARGET_NAME)) === "REJECT"
   return name === "reject" || verdictOf(expression).get(VERDICT_CODE)?.readInt32BE(0) === NF_DROP

@@ -1,12 +1,7 @@
 /** Finds the administrator's chain OVL-USER, which stays behind when ovl's rules move to another back end's tables. */
 import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
-import {
-  DOCKER_USER_CHAIN,
-  NATIVE_TABLE_PREFIX,
-  USER_CHAIN,
-  type UserRulesReading,
-} from "../../model/kernel/firewall.ts"
+import { NATIVE_TABLE_PREFIX, USER_CHAIN, type UserRulesReading } from "../../model/kernel/firewall.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { ownTables, PLACES, sharedTables } from "./backends.ts"
 import type { InstalledTable, RulesPlace } from "./installed-rules.ts"
@@ -76,10 +71,10 @@ export class UserRulesReader {
     // iptables-legacy has no handles, and replaces the whole table for an edit as for a restore (IPT_SO_SET_REPLACE).
     const wasReloaded = !isMoving && (filter?.handle === undefined || handles !== this.#handles.get(family))
     this.#handles.set(family, handles)
-    const ofDocker = new Set(filter?.filters.get(DOCKER_USER_CHAIN))
-    const onlyThere = ofDocker.difference(new Set(filter?.filters.get(USER_CHAIN))).size
-    const dockerFilters = { all: ofDocker.size, onlyThere }
-    this.listener({ family, fingerprints: filter?.chains.get(USER_CHAIN) ?? [], wasReloaded, dockerFilters })
+    const fingerprints = filter?.chains.get(USER_CHAIN) ?? []
+    const ofDocker = new Set(filter?.dockerFilters)
+    const dockerFilters = { all: ofDocker.size, onlyThere: ofDocker.difference(new Set(fingerprints)).size }
+    this.listener({ family, fingerprints, wasReloaded, dockerFilters })
   }
 }
 

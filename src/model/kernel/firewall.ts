@@ -15,7 +15,6 @@ export const CHAIN_PREFIX = "OVL-"
 export const USER_CHAIN = "OVL-USER"
 /** Docker's chain for the rules of other programs. Docker's own rules, which drop packets of other bridges, come later. */
 export const DOCKER_USER_CHAIN = "DOCKER-USER"
-export const ADMINISTRATORS_CHAINS = [USER_CHAIN, DOCKER_USER_CHAIN]
 /** The tunnel's table in nf_tables, of the family `inet`. */
 export const TUNNEL_TABLE = "ovl-wg"
 /** The nf_tables table, of the family `inet`, that restricts what nodes limited to tenants send through the tunnel. */

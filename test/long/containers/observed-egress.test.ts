@@ -153,4 +153,14 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("a host with one c
         await untilNo("docker_user_bypassed")
       }
     })
+
+  testWithIptables("a jump in OVL-USER that matches less does not end the warning", async () => {
+    await start()
+    const { machine } = lab.node
+    lab.node.ovl("run -d --network shop --name public -p 8080:80")
+    machine.sh(
+      "iptables -N banned; iptables -I OVL-USER -p tcp --dport 9999 -j banned; iptables -I DOCKER-USER -j banned",
+    )
+    expect((await problem("docker_user_bypassed")).level).toBe("warning")
+  })
 })
