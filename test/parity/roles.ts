@@ -50,6 +50,6 @@ function canonical(address: string): string {
 
 /** Old engines do not show a gateway that the address management has chosen. */
 export function gatewayOf({ Driver }: Network, { Subnet, Gateway, IPRange }: IpamConfig): string {
-  if (Gateway) return Gateway
-  return Driver === "bridge" && IPRange ? bareIp(IPRange) : bareIp(Subnet).replace(/(?<=\.)0$|(?<=::)$/, "1")
+  const first = Driver === "bridge" && IPRange ? bareIp(IPRange) : bareIp(Subnet).replace(/(?<=\.)0$|(?<=::)$/, "1")
+  return canonical(bareIp(Gateway || first))
 }
