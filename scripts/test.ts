@@ -51,7 +51,15 @@ const SHARED_PROCESSES = [
 const RUNS_ALONE = /^\/\/ Runs alone: \S/m
 /** The longest first, so that no processor waits for the last one. */
 const ORDER = [
-  ...["test/sim/", "test/chores/", "test/compat/", "test/netns/lab", "test/e2e/docker", "test/e2e/page"],
+  ...[
+    "test/sim/",
+    "test/chores/",
+    "test/parity/walk",
+    "test/compat/",
+    "test/netns/lab",
+    "test/e2e/docker",
+    "test/e2e/page",
+  ],
   ...["test/e2e/servers", "test/e2e/secure", "test/e2e/disk", "test/e2e/workload", "test/e2e/guests"],
   ...["test/netns/egress", "test/netns/overlay", "test/contract/kernel-linux", "test/e2e/", "test/powercut/"],
 ]

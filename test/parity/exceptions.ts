@@ -123,6 +123,16 @@ export const EXCEPTIONS: readonly Exception[] = [
       situation.isInternal(subject),
   },
   {
+    row: "the published ports of a container that is left with only internal networks",
+    excuses({ kind, subject, target, bridge, ovl }, situation) {
+      if (situation.version >= 26) return false
+      if (kind === "ports") return !ovl.includes("->") && situation.isInternal(subject)
+      return (
+        kind === "published" && [ABSENT, NO_ANSWER].includes(ovl) && situation.isInternal(target ?? serverOf(bridge))
+      )
+    },
+  },
+  {
     row: "`Gateway` and `IPv6Gateway`",
     excuses: ({ kind, network, detail, ovl }, situation) =>
       kind === "inspect" && /^(IPv6)?Gateway$/.test(detail) && ovl === "" && situation.isOfOvl(network),
