@@ -165,6 +165,19 @@ export const EXCEPTIONS: readonly Exception[] = [
       bridge.replace(/via ([\d.]+)\.(\d+) (?=\1\.\2\/)/, "via $1.1 ") === ovl,
   },
   {
+    row: "the IPv4 address of a container with `--ip6` but no `--ip`",
+    excuses: ({ kind, subject, network, detail }, situation) =>
+      situation.version < 29 &&
+      kind === "kept address" &&
+      detail === "IPAddress" &&
+      situation.hasOnlyIp6(subject, network),
+  },
+  {
+    row: "the MAC in `docker inspect` of a container that was created again",
+    excuses: ({ kind, subject, network }, situation) =>
+      kind === "interface" && situation.isOfOvl(network) && situation.showsCopiedMac(subject, network),
+  },
+  {
     row: "a container that has disabled IPv6",
     excuses(found, { withoutIpv6, version }) {
       const { kind, subject, detail } = found

@@ -83,7 +83,7 @@ class ProbePlan {
       add(client, "tcp", "::")
       add(client, "udp", "::")
       add(client, "tcp", "0.0.0.0", PORTS.ipv4)
-      const [own] = this.#inHostsFile(container, container.Config.Hostname)
+      const own = this.#addressOfHostname(container)
       if (own) add(client, "tcp", own, PORTS.hostname)
     }
     return servers
@@ -188,9 +188,14 @@ class ProbePlan {
 
   /** With several networks, chance decides which address the host name has first, and so whether its server is published. */
   #hasOneAddress(container: Container): boolean {
-    const own = this.#inHostsFile(container, container.Config.Hostname)
     const attached = Object.values(container.NetworkSettings.Networks)
-    return attached.length === 1 && own[0] === attached[0]!.IPAddress
+    return attached.length === 1 && this.#addressOfHostname(container) === attached[0]!.IPAddress
+  }
+
+  /** A host name that is missing in /etc/hosts gets a network's address from DNS. */
+  #addressOfHostname(container: Container): string | undefined {
+    const [listed] = this.#inHostsFile(container, container.Config.Hostname)
+    return listed ?? Object.values(container.NetworkSettings.Networks)[0]?.IPAddress
   }
 
   #isAmbiguous(hostPort: number): boolean {

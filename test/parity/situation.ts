@@ -1,4 +1,5 @@
 /** What the exceptions may ask about the hosts after a step. */
+import { ipv4OfMac, macOfAddress } from "../../src/model/addresses/mac.ts"
 import type { Inventories } from "./continuity.ts"
 import type { Container, Network } from "./inventory.ts"
 import { DISABLE_IPV6 } from "./words.ts"
@@ -24,6 +25,19 @@ export class Situation {
   get withoutIpv6(): string[] {
     const { containers } = this.inventories.ovl
     return containers.flatMap(({ Name, HostConfig }) => (HostConfig.Sysctls?.[DISABLE_IPV6] === "1" ? Name : []))
+  }
+
+  /** Whether the container has `--ip6` on this network, but no `--ip`. */
+  hasOnlyIp6(container: string, network = ""): boolean {
+    const chosen = this.#container(container)?.NetworkSettings.Networks[network]?.IPAMConfig
+    return Boolean(chosen?.IPv6Address) && !chosen?.IPv4Address
+  }
+
+  /** Whether Docker shows the MAC of another address than the container has, which only a copy can have asked for. */
+  showsCopiedMac(container: string, network = ""): boolean {
+    const { MacAddress = "", IPAddress = "" } = this.#container(container)?.NetworkSettings.Networks[network] ?? {}
+    const hasCopies = this.steps.some((step) => step.startsWith("recreate-as-"))
+    return hasCopies && ipv4OfMac(MacAddress) !== null && MacAddress !== macOfAddress(IPAddress)
   }
 
   isOfOvl(network: string | undefined): boolean {
