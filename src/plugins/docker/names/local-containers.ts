@@ -174,8 +174,12 @@ export class LocalContainers {
   }
 }
 
-export function aliasesOn({ Aliases, DNSNames }: Shown): string[] {
-  return [...(Aliases ?? []), ...(DNSNames ?? [])]
+/**
+ * Returns a container's further names on a network. The first of `DNSNames` is the container's own name, which can be
+ * the one before a rename after a restart of Docker with `live-restore`.
+ */
+export function aliasesOn({ Aliases, DNSNames }: Pick<Shown, "Aliases" | "DNSNames">): string[] {
+  return [...(Aliases ?? []), ...(DNSNames?.slice(1) ?? [])]
 }
 
 /**

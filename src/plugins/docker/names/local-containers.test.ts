@@ -1,0 +1,7 @@
+import { expect, test } from "bun:test"
+import { aliasesOn } from "./local-containers.ts"
+
+test("the name with which DNSNames begins is no alias, since Docker may have kept it from before a rename", () => {
+  const aliases = aliasesOn({ Aliases: ["db"], DNSNames: ["former", "db", "0123456789ab", "host"] })
+  expect(new Set(aliases)).toEqual(new Set(["db", "0123456789ab", "host"]))
+})
