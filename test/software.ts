@@ -215,12 +215,12 @@ export const SOFTWARE: readonly Software[] = [
 export const RUN_APART: readonly RunApart[] = [
   {
     name: "Docker 29, built from moby/moby at b985e2313a86 (after 29.7.2), with iptables",
-    passed: "`test/e2e/docker.test.ts`, and some seeds of `make parity`",
+    passed: "`test/e2e/docker.test.ts`, and eight seeds of `make parity`",
   },
   {
     name: "The same with `--firewall-backend=nftables`",
     passed:
-      "eleven end-to-end files: `docker`, `docker-beside`, `-egress`, `-engines`, `-images`, `-life`, `-names`, `-networks` and `-options`, `neighbours` and `reservations`",
+      "eleven end-to-end files: `docker`, `docker-beside`, `-egress`, `-engines`, `-images`, `-life`, `-names`, `-networks` and `-options`, `neighbours` and `reservations`; seven seeds of `make parity`",
   },
 ]
 

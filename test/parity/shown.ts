@@ -122,7 +122,8 @@ function filesOf(side: Side, container: Container, roles: Roles): Record<string,
   const linesOf = (path: string) => {
     const lines = readProc(side, container, `root${path}`).split("\n")
     const content = lines.filter((line) => /^[^#]/.test(line)).map((line) => roles.in(line.replaceAll(/\s+/g, " ")))
-    return sorted([...new Set(content)])
+    // After `live-restore`, a disconnect leaves its line on both hosts. The spelling of that dead address does not count.
+    return sorted([...new Set(content.map((line) => line.replace("::ffff:unused-address", "unused-address")))])
   }
   return { "/etc/hosts": linesOf("/etc/hosts"), "/etc/resolv.conf": linesOf("/etc/resolv.conf") }
 }
