@@ -1,5 +1,5 @@
 /** Implements `network rm`: removes networks, and reports the objects that are removed with them. */
-import { asOvlError, nullIfCode, type OvlError } from "../base/errors.ts"
+import { asOvlError, nullIfNotFound, type OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
 import type { NetworkRemoval } from "../model/networks/network-removal.ts"
 import type { Problem } from "../model/nodes/node.ts"
@@ -59,10 +59,10 @@ function objectsOf(removal: NetworkRemoval): string[] {
 /**
  * Returns warnings about the services and endpoints that only `--force` removes. The daemon's answer to the removal
  * does not list them, so that it stays 204 as programs expect. An older daemon cannot list the
- * services and endpoints, and removes the network without these warnings.
+ * services and endpoints, and removes the network without these warnings. The removal reports an unknown name.
  */
 async function forcedLosses(client: Client, name: string): Promise<Problem[]> {
-  const removal = await client.networkRemoval(name, { force: true }).catch(nullIfCode("path_unknown"))
+  const removal = await client.networkRemoval(name, { force: true }).catch(nullIfNotFound)
   if (!removal) return []
   const warning = (code: Problem["code"], kind: string, texts: string[], hint: string): Problem[] => {
     const message = `network ${removal.network}: ${plural(texts.length, kind)} removed with it: ${texts.join("; ")}`

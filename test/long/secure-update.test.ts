@@ -189,7 +189,7 @@ describeAsRoot("open connections survive the change", () => {
         isClear: false,
         bytes: 1338,
       })
-      for (const options of ["", ', driver_opts: {encrypted: "true"}']) {
+      for (const options of ["", ', driver_opts: {multicast: "true"}', ', driver_opts: {encrypted: "true"}']) {
         await stream.stop()
         for (const host of [two, one]) compose(host, "down")
         await write(options)

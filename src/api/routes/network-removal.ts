@@ -18,6 +18,8 @@ import { flagSchema, type ApiRoute, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settleRemoval } from "./settle.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
+import { nameSchema } from "../../model/names.ts"
+import { serversKnow } from "../../model/versions/features.ts"
 import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import { openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 
@@ -31,6 +33,7 @@ export const networkRemovalRoutes: ApiRoute[] = [
     query: z.strictObject({ force: flagSchema, prune: flagSchema }),
     answer: { status: 204, mayWarn: true },
     async handle({ node, params, query, wantsBody, author, waitFor }) {
+      if (!node.clusterState.findNetwork(params.ref!) && (await forgetSettings(node, params.ref!))) return []
       const network = node.clusterState.get("networks", params.ref!)
       const { id, name, closed, closedEgress } = network
       const rules = ruleTexts(node.clusterState, id)
@@ -131,4 +134,11 @@ function removedWith(network: string, kind: "rule" | "route" | "name", texts: st
   const hint = `a new network of this name starts ${successor}`
   const code = ({ rule: "rules_removed", route: "routes_removed", name: "names_removed" } as const)[kind]
   return texts.length === 0 ? [] : [{ code, message, hint, level: "warning" }]
+}
+
+/** Drops the settings of a network that `compose down` has removed. Resolves to false if this name has none. */
+async function forgetSettings({ id, cluster, clusterState }: LocalNode, name: string): Promise<boolean> {
+  const { nodes, tenant } = clusterState
+  const mayAsk = serversKnow(nodes.values(), "former_settings") && !nodes.get(id)?.tenants
+  return mayAsk && nameSchema.safeParse(name).success && (await cluster.forgetSettings({ name, tenant })).hadSettings
 }

@@ -33,6 +33,7 @@ import { nodesWithout, requireFeature } from "../../model/versions/features.ts"
 import type { Records } from "../draft.ts"
 import { checkConsulPrefix } from "../../model/networks/consul-access.ts"
 import { withFormerClosings } from "./former-closings.ts"
+import { inheritedSettings, settingsRemoval } from "./former-settings.ts"
 
 /** The allocation cursor for new networks: the last VNI and the number of the last default subnet. */
 export interface NetworksCursor {
@@ -55,9 +56,11 @@ const CURSOR_STEP = rangeSize(4, DEFAULT_PREFIX[4])
 export async function createNetwork(context: ClusterContext, spec: NetworkSpec): Promise<Answer<"createNetwork">> {
   checkNetworkSpec(spec)
   const fields = { id: randomHex(context.random, 64), created: timestamp(context.clock) }
-  const decided = await context.transactions.run([NETWORKS_LOCK, NODES_LOCK], () =>
-    decideNetwork(context.store, context.clusterState(), spec, fields),
-  )
+  const decided = await context.transactions.run([NETWORKS_LOCK, NODES_LOCK], () => {
+    const inherited = inheritedSettings(context.store, spec)
+    const marked = inherited.secure ? { ...fields, wasUnencrypted: true as const } : fields
+    return decideNetwork(context.store, context.clusterState(), { ...spec, ...inherited }, marked)
+  })
   return { ...decided.result, revision: decided.revision }
 }
 
@@ -107,6 +110,7 @@ export function decideNetwork(
     operations: [
       ...networkOperations(kvPrefix, network),
       ...startCursor(store, network),
+      ...settingsRemoval(store, network),
       put(keys.NETWORKS_CURSOR_KEY, { vni: last, subnet: number, count: cursor.count + 1 }),
     ],
     result: { network, ...warnings },

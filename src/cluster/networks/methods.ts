@@ -80,4 +80,11 @@ export const NETWORK_METHODS = {
     decidedBy: "leader",
     durationMs: ({ force }) => (force ? REMOVAL_MAX_MS : 0),
   }),
+  /** Drops the settings that Docker's next network of this name would inherit. Needs the feature `former_settings`. */
+  forgetSettings: method({
+    requires: "admin",
+    params: networkRecordSchema.pick({ name: true, tenant: true }).strict(),
+    answer: z.object({ hadSettings: z.boolean() }),
+    decidedBy: "leader",
+  }),
 }

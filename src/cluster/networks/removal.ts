@@ -30,6 +30,7 @@ import type { Records } from "../draft.ts"
 import { isClosedBeyondOptions } from "../../model/networks/closing-options.ts"
 import { nameRemoval, namesOn } from "../dns/names.ts"
 import { rememberClosings } from "./former-closings.ts"
+import { rememberSettings } from "./former-settings.ts"
 
 /**
  * Removes a network. If `force` is set, as many endpoints as fit are removed in the same commit, and any others in
@@ -44,7 +45,7 @@ export async function removeNetwork(
   for (;;) {
     const decided = await transactions.run([NETWORKS_LOCK, SERVICES_LOCK, RULES_LOCK, networkLock(params.id)], () => {
       const { value: network } = versionedRecord(store, "networks", params.id)
-      if (params.prune && network?.wasUnencrypted) throw networkWasMadeSecure(network)
+      if (params.prune?.exceptNode === null && network?.wasUnencrypted) throw networkWasMadeSecure(network)
       return decideRemoval(store, params)
     })
     if (decided.result !== "removed") continue
@@ -85,6 +86,8 @@ export function decideRemoval(
   // network open. Driver options and labels do not keep it, because they come back with the project.
   if (prune && (hasLastingRules(store, id) || (isClosedBeyondOptions(network) && prune.exceptNode !== null)))
     throw networkHasRules(network)
+  // Only Docker's removal names a node.
+  const remembered = prune?.exceptNode ? rememberSettings(store, network) : []
   if (services.length > 0) return { ...serviceRemoval(store, services), result: "more" }
   if (hasRules) return { ...rules, result: "more" }
   if (hasNames) return { ...names, result: "more" }
@@ -98,7 +101,12 @@ export function decideRemoval(
   const removed = networkRemoval(store, network)
   return {
     compare: [...compare, ...rules.compare, ...routes.compare, ...names.compare, ...removed.compare],
-    operations: [...emptied.operations, ...removed.operations, ...(force ? rememberCursor(store, network, first) : [])],
+    operations: [
+      ...emptied.operations,
+      ...removed.operations,
+      ...remembered,
+      ...(force ? rememberCursor(store, network, first) : []),
+    ],
     result: "removed",
   }
 }

@@ -65,6 +65,7 @@ const CHANGES: Partial<Record<MethodName, Change>> = {
   createNetwork: change("network create", "name"),
   updateNetwork: change("network update"),
   removeNetwork: change("network rm"),
+  forgetSettings: change("network rm"),
   createService: change("service create", "name"),
   updateService: change("service update"),
   drainMember: change("service drain", "endpointId"),

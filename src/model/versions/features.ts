@@ -149,6 +149,10 @@ export const FEATURES = {
   promotion: "0.6.0",
   /** The option `network update --secure`. Afterwards the network is a secure network for older nodes too. */
   secure_update: "0.6.0",
+  /** The settings of `network update` pass to Docker's next network of the same name. The leader needs the feature. */
+  former_settings: "0.6.0",
+  /** The command `ovl undo`. Beside older nodes, the history has undo commands that those can run too. */
+  undo: "0.6.0",
 } as const
 
 export type Feature = keyof typeof FEATURES

@@ -1,0 +1,88 @@
+/**
+ * Passes the settings that `ovl network update` has given a network of Docker on to Docker's next network of that name.
+ * The network itself is removed by `compose down`, because Compose applies an edit by removing and creating it.
+ */
+import { CREATED_BY_LABEL } from "../../model/labels.ts"
+import { foldName } from "../../model/names.ts"
+import { DRIVER_OPTION_LABEL, isOptionOn } from "../../model/networks/closing-options.ts"
+import { CLOSINGS } from "../../model/networks/closings.ts"
+import type { NetworkRecord, NetworkSpec, NetworkUpdate } from "../../model/networks/network.ts"
+import { chosenProxyLabels } from "../../model/networks/proxy-labels.ts"
+import { FORMER_SETTINGS_PREFIX } from "../../model/store/keys.ts"
+import { tenantOf } from "../../model/tenants/tenant.ts"
+import type { Operation } from "../../store/store.ts"
+import type { ClusterContext } from "../context.ts"
+import type { Records } from "../draft.ts"
+import { allNodesKnow } from "../nodes/node-records.ts"
+import { decode, entriesWithPrefix, put, read, readRecord, remove } from "../records.ts"
+import { NETWORKS_LOCK } from "../transactions.ts"
+import { networkWasMadeSecure } from "./errors.ts"
+
+/** The settings of this many removed networks are kept. The oldest are dropped first, but never an encryption. */
+export const FORMER_SETTINGS_MAX = 256
+const PROXY_OPTION = `${DRIVER_OPTION_LABEL}proxy-labels`
+
+interface FormerSettings {
+  settings: NetworkUpdate
+  /** The value of the network's driver option `proxy-labels`. An edit of that option overrides the setting. */
+  proxyOption?: string
+}
+type Named = Pick<NetworkSpec, "name" | "tenant">
+
+/** The key includes the tenant's creation time, so that a later tenant of the same name inherits nothing. */
+function keyOf(store: Records, network: Named): string {
+  const tenant = foldName(tenantOf(network))
+  const created = readRecord(store, "tenants", tenant)?.created ?? ""
+  return `${FORMER_SETTINGS_PREFIX}${tenant}/${created}/${foldName(network.name)}`
+}
+
+/** Returns the settings that the network's driver options would not give it. A closed network is not removed. */
+function updatedSettings(network: NetworkRecord): NetworkUpdate {
+  const { wasUnencrypted: secure, flows, egressFlows, consul, consulPrefix, labels } = network
+  const hasClosingOption = CLOSINGS.some(({ key }) => isOptionOn(labels[DRIVER_OPTION_LABEL + key]))
+  const labelRules = hasClosingOption ? undefined : network.labelRules
+  const chosen = chosenProxyLabels(network)
+  const proxyLabels = PROXY_OPTION in labels && chosen === isOptionOn(labels[PROXY_OPTION]) ? undefined : chosen
+  return { secure, flows, egressFlows, labelRules, proxyLabels, consul, consulPrefix }
+}
+
+/**
+ * Returns the operations for the commit in which Docker removes the network. Errors: network_in_use if the network was
+ * made secure, and that cannot be passed on.
+ */
+export function rememberSettings(store: Records, network: NetworkRecord): Operation[] {
+  const settings = updatedSettings(network)
+  if (Object.values(settings).every((each) => each === undefined)) return []
+  const stored = [...entriesWithPrefix(store, FORMER_SETTINGS_PREFIX)].sort((a, b) => a.modRevision - b.modRevision)
+  const isFull = stored.length >= FORMER_SETTINGS_MAX
+  const dropped = isFull ? stored.find((entry) => !decode<FormerSettings>(entry).settings.secure) : undefined
+  const hasRoom = !isFull || dropped !== undefined
+  if (settings.secure && !(hasRoom && allNodesKnow(store, "former_settings"))) throw networkWasMadeSecure(network)
+  if (!hasRoom) return []
+  const former: FormerSettings = { settings, proxyOption: network.labels[PROXY_OPTION] }
+  return [...(dropped ? [remove(dropped.key)] : []), put(keyOf(store, network), former)]
+}
+
+/** Returns the settings that a new network inherits. Only a network that Docker creates inherits any. */
+export function inheritedSettings(store: Records, spec: NetworkSpec): NetworkUpdate {
+  const former = read<FormerSettings>(store, keyOf(store, spec))
+  if (!former || spec.labels?.[CREATED_BY_LABEL] !== "docker") return {}
+  const { proxyLabels, ...others } = former.settings
+  return spec.labels[PROXY_OPTION] === former.proxyOption ? former.settings : others
+}
+
+/** Returns the operations that drop the settings kept for this name. Every creation of a network commits them. */
+export function settingsRemoval(store: Records, network: Named): Operation[] {
+  const key = keyOf(store, network)
+  return store.get(key) ? [remove(key)] : []
+}
+
+/** Drops the settings kept for a name that no network has, and says whether there were any. */
+export async function forgetSettings({ store, transactions }: ClusterContext, network: Named) {
+  await store.barrier()
+  const { result } = await transactions.run([NETWORKS_LOCK], () => {
+    const operations = settingsRemoval(store, network)
+    return { compare: [], operations, result: { hadSettings: operations.length > 0 } }
+  })
+  return result
+}
