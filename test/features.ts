@@ -64,8 +64,8 @@ export const FEATURES: readonly Feature[] = [
   feature("egress by name, and its flows", "e2e/egress-names"),
   feature("egress in traces, labs and files", "e2e/egress-trace, netns/lab-egress, contract/egress-files"),
   feature("files", "e2e/apply", { commands: "apply, export", pages: "topics/apply" }),
-  feature("history and undo", "e2e/history, contract/history, sim/undo", {
-    commands: "history",
+  feature("history and undo", "e2e/history, contract/history, contract/undo, sim/undo", {
+    commands: "history, undo",
     pages: "operate/mistakes",
   }),
   feature("routes", "e2e/routes, e2e/node-routes", { commands: "route", pages: "topics/routes" }),

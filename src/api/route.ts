@@ -6,7 +6,7 @@ import * as z from "zod"
 import type { NodeApi } from "../agent/node-api.ts"
 import type { Log } from "../base/log.ts"
 import { dataDisk } from "../linux/disk-thread.ts"
-import type { Author } from "../model/history/change.ts"
+import { type Author, COMMAND_ID_MAX_CHARS } from "../model/history/change.ts"
 import { tokenIdOf } from "../model/nodes/tokens.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenants/tenant.ts"
 import type { Caller, Requirement } from "./access.ts"
@@ -182,7 +182,7 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
       const requested =
         definition.isRefusedIfLimited && clusterState.nodes.get(id)?.tenants ? ALL_TENANTS : input.tenant
       const user = () => bindings.user?.()
-      const author = () => authorOf(nodeApi.node.name, caller, user())
+      const author = () => authorOf(nodeApi.node.name, caller, user(), request)
       const share = shareOf(caller)
       const wantsBody = /\breturn=representation\b/.test(request.headers.get("prefer") ?? "")
       const call = {
@@ -222,8 +222,14 @@ export function route<Body extends z.ZodType = z.ZodUndefined, Query extends z.Z
   }
 }
 
-function authorOf(node: string, { grant }: Caller, user: string | undefined): Author {
-  return { node, ...(grant && { token: tokenIdOf(grant.token) }), ...(user !== undefined && { user }) }
+function authorOf(node: string, { grant }: Caller, user: string | undefined, { headers }: Request): Author {
+  const commandId = headers.get("x-ovl-command")?.slice(0, COMMAND_ID_MAX_CHARS)
+  return {
+    node,
+    ...(grant && { token: tokenIdOf(grant.token) }),
+    ...(user !== undefined && { user }),
+    ...(commandId && { commandId }),
+  }
 }
 
 async function inTurn(

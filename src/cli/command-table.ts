@@ -66,6 +66,7 @@ export const COMMAND_TABLE: Readonly<Record<string, () => Promise<Command>>> = {
   apply: async () => (await import("./commands/file/apply.ts")).apply,
   export: async () => (await import("./commands/file/apply.ts")).exportFile,
   history: async () => (await import("./commands/file/history.ts")).history,
+  undo: async () => (await import("./commands/file/undo.ts")).undo,
   flows: async () => (await import("./commands/network/flows.ts")).flows,
   "tenant create": async () => (await import("./commands/access/tenant.ts")).tenantCreate,
   "tenant ls": async () => (await import("./commands/access/tenant.ts")).tenantLs,

@@ -11,13 +11,14 @@ import { withTenant } from "../model/tenants/tenant-hints.ts"
 /** The codes of warnings that `-q` does not hide. */
 const NEVER_HIDDEN = [
   // The command has taken services or rules away from their clients.
-  ...["service_unavailable", "service_cut_off", "apply_emptied"],
+  ...["service_unavailable", "service_cut_off", "apply_emptied", "access_cut"],
   // A workload or route does not work as it was asked for, or a program had no time to save its data.
   ...["workload_incomplete", "route_down", "workload_killed"],
   // A workload stays disconnected from a network that was created again with less protection.
   ...["network_not_closed", "network_not_internal", "network_not_secure"],
   // More traffic passes than before, or than the rules say.
   ...["network_open", "egress_open", "egress_uncovered", "port_opened", "route_opens_lan", "apply_not_pruned"],
+  ...["access_opened", "label_protects_nothing"],
   // Others can read what a network has kept to itself.
   ...["host_unencrypted", "consul_prefix_shared"],
   // Access remains that the removal of a node, a token or a tenant was meant to end.

@@ -150,6 +150,11 @@ export class Client {
     return this.#post("/api/v1/apply", request, request.dryRun)
   }
 
+  /** Takes back the change of the history with this number. */
+  undo(change: number, dryRun?: boolean): Promise<ApplyView> {
+    return this.#post("/api/v1/undo", { change, dryRun }, dryRun)
+  }
+
   /**
    * Returns the file of `ovl export`. With `at`, the file shows the cluster as it was at that time, or just before the
    * change with that number.

@@ -10,6 +10,8 @@ import { isProxyFailure, KEEP_ALIVE_HEADER, unframed } from "./keep-alive.ts"
 export type DaemonAddress = ({ socket: string } | { url: string; token?: string; trust?: () => Promise<Trust> }) & {
   /** The tenant that requests are about, or `*`. */
   tenant?: string
+  /** An id of the running command. The history records the changes of requests with the same id as one change. */
+  commandId?: string
 }
 
 /** The certificates to accept. Without `checkServerIdentity`, they must have the name of the URL's host. */
@@ -98,6 +100,7 @@ async function transmit(
   const isNamed = address.tenant !== undefined && !["default", "*"].includes(address.tenant)
   const query = isNamed ? `${target.includes("?") ? "&" : "?"}tenant=${encodeURIComponent(address.tenant!)}` : ""
   if (address.tenant !== undefined && !isNamed) headers["X-Ovl-Tenant"] = address.tenant
+  if (address.commandId !== undefined) headers["X-Ovl-Command"] = address.commandId
   if (bytes !== undefined) options.body = bytes as BodyInit
   if ("socket" in address) options.unix = address.socket
   else {

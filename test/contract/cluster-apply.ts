@@ -133,7 +133,7 @@ export function applyContract(harness: () => Harness): void {
     const problemsOf = async (red: NetworkEntry) =>
       (await cluster.applyFile({ name: "shop", networks: { red }, dryRun: true })).problems
     expect(await problemsOf({ rules: [WEB_TO_DB] })).toMatchObject([
-      { code: "network_open", message: expect.stringContaining("the file opens it") },
+      { code: "network_open", message: expect.stringContaining("the file allows connections without a rule") },
       { code: "network_open", message: expect.stringContaining("has no effect") },
     ])
     expect([await problemsOf({ closed: false }), await problemsOf({ closed: true, flows: true })]).toEqual([[], []])

@@ -12,6 +12,7 @@ import { fileText, readClusterFile } from "../../src/model/file/cluster-file.ts"
 import { fileObjects } from "../../src/model/file/export.ts"
 import { clusterFileSchema } from "../../src/model/file/schema.ts"
 import type { Point } from "../../src/model/history/change.ts"
+import { undoRequest } from "../../src/model/history/undo-request.ts"
 import type { Store } from "../../src/store/store.ts"
 import { SERVER_ID } from "./cluster-harness.ts"
 import { shellWord } from "../../src/base/shell-word.ts"
@@ -48,6 +49,11 @@ export function olderLeader(local: LocalCluster, store: Store, clock: Clock): Cl
   }
 }
 
+/** Makes the calls of `ovl undo`. */
+export async function undoChange(cluster: Cluster, change: number, tenant = "default") {
+  return cluster.applyFile({ ...undoRequest(await entriesOf(cluster, tenant), change), tenant })
+}
+
 /** Carries out an undo command with the calls that `ovl` would make. */
 export async function runUndo(cluster: LocalCluster, line: string): Promise<void> {
   let exported = ""
@@ -55,6 +61,7 @@ export async function runUndo(cluster: LocalCluster, line: string): Promise<void
     const tenant = /--tenant (\S+)/.exec(command)?.[1] ?? "default"
     const [noun, ...words] = command.replace(/^ovl (--tenant \S+ )?/, "").split(" ")
     if (noun === "tenant") await cluster.createTenant({ name: words[1]! })
+    else if (noun === "undo") await undoChange(cluster, Number(words[0]), tenant)
     else if (noun === "export") {
       const at = words.indexOf("--at")
       exported = await pastFile(cluster, Number(words[at + 1]), tenant, words.slice(0, at))

@@ -81,7 +81,7 @@ describe("a removal", () => {
       "- rule web to db on 5432/tcp in red",
       "- route to 10.9.0.0/16 in red (via: gw)",
     ])
-    expect(undo).toBe("ovl export red --at 2 | ovl apply -")
+    expect(undo).toBe("ovl undo 2")
     await runUndo(h.local, undo!)
     expect(await presentFile(h.local)).toBe(before)
   })
@@ -94,7 +94,7 @@ describe("a removal", () => {
       h.local.removeNetwork({ id: idOf("red"), force: true }),
       h.local.addRule({ networkId: idOf("blue"), from: "a", to: "b" }),
     ])
-    const undo = "ovl export red --at 3 | ovl apply -"
+    const undo = "ovl undo 3"
     expect((await entriesOf(h.local)).slice(2)).toMatchObject([
       { command: "network rm", undo },
       { command: "rule add" },
@@ -108,7 +108,7 @@ describe("a removal", () => {
     await applyRed()
     const { problems } = await h.local.applyFile({ name: "shop", prune: true })
     expect(problems?.map(({ hint }) => hint)).toEqual([
-      "if the file was cut off, apply a whole copy of it, or undo this: `ovl export red --at 2 | ovl apply -`",
+      "if the file was cut off, apply a whole copy of it, or undo this: `ovl undo 2`",
     ])
   })
 
@@ -120,7 +120,7 @@ describe("a removal", () => {
     const afterAddition = (await entriesOf(h.local))[1]!.undo
     await h.local.removeService({ id: clusterState.get("services", "web").id })
     expect({ afterAddition, afterRemoval: (await entriesOf(h.local))[1]!.undo }).toEqual({
-      afterAddition: "ovl export red --at 2 | ovl apply -",
+      afterAddition: "ovl undo 2",
       afterRemoval: null,
     })
   })

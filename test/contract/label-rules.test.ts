@@ -32,3 +32,17 @@ test("the cluster's refusal of the rules is named", async () => {
 test("a network that ignores labels is named", async () => {
   expect(await warningsOfRun(false)).toEqual([expect.stringContaining("network red does not allow rules from labels")])
 })
+
+test("a rule to an outside name is named while egress is open", async () => {
+  const { agent } = await fixture.client("c1", "192.168.1.52")
+  const { revision } = await fixture.cluster.createNetwork({ name: "red", closed: true, labelRules: true })
+  await agent.state.replica.waitForRevision(revision)
+  const codesOf = async (name: string, to: string) => {
+    const spec = { networks: ["red"], name, detach: true, labels: { "ovl.rule.out.to": to } }
+    return (await agent.workloads.manager.run(spec)).problems?.map(({ code }) => code) ?? []
+  }
+  expect({ inside: await codesOf("web", "db"), outside: await codesOf("job", "dns:example.com") }).toEqual({
+    inside: [],
+    outside: ["label_protects_nothing"],
+  })
+})

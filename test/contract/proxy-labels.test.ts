@@ -64,5 +64,5 @@ test("the history offers no undo by a file that would leave the setting as it is
   await apply({ "proxy-labels": false })
   expect(await lastUndo()).toBeNull()
   await apply({ "proxy-labels": true })
-  expect(await lastUndo()).toContain("ovl export red --at")
+  expect(await lastUndo()).toContain("ovl undo")
 })

@@ -73,7 +73,10 @@ describeAsRoot("a closed network", () => {
     expect([await toDb(), await web.briefly(toSsh)]).toEqual([FROM_DB, ENDED])
     expect(two.ovl("rule ls red")).not.toContain(id)
     const { status, stderr } = one.try("apply - -q --dry-run", { input: file.replace(/^ *closed: true\n/m, "") })
-    expect([status, stderr]).toEqual([0, expect.stringContaining("network red was closed, and the file opens it")])
+    expect([status, stderr]).toEqual([
+      0,
+      expect.stringContaining("network red: the file allows connections without a rule"),
+    ])
   })
 
   test("opening keeps the connections, and leaves the namespace as it was", async () => {

@@ -82,6 +82,36 @@ describeUnless(whyNoDocker())("the egress of Docker's containers", () => {
     await until(() => node.get<{ name: string }[]>("networks").every(({ name }) => name !== "shop"))
   })
 
+  test("settings of `network update` pass to Docker's next network of that name, until `network rm`", async () => {
+    const { node, engine } = edge
+    const exists = () => node.get<{ name: string }[]>("networks").some(({ name }) => name === "blog")
+    const create = async (options = "") => {
+      engine.docker(`network create -d ovl --ipam-driver ovl ${options} blog`)
+      await until(exists)
+    }
+    const remove = async () => {
+      engine.docker("network rm blog")
+      await until(() => !exists())
+    }
+    await create()
+    node.ovl("network update blog --egress-flows --consul read")
+    await remove()
+    await create("-o mtu=1300")
+    expect(node.network("blog")).toMatchObject({ egressFlows: true, consul: "read", mtu: 1300 })
+    await remove()
+    const statuses = { first: node.try("network rm --force blog").status, second: node.try("network rm blog").status }
+    await create()
+    expect({ ...statuses, consul: node.network("blog").consul }).toEqual({ first: 0, second: 3, consul: undefined })
+  })
+
+  test("status names a port of Docker beside the label `publish-from`", async () => {
+    const labels = ["port=80", "publish=8081:80", `publish-from=${API}`].map((each) => `-l ovl.service.${each}`)
+    edge.engine.run("admin", `--network open -p 8082:81 -p 127.0.0.1:8083:82 ${labels.join(" ")}`)
+    const found = () => edge.node.status().problems.find(({ code }) => code === "label_protects_nothing")
+    await until(found)
+    expect(found()!.message).toEndWith("of admin does not limit Docker's published 81/tcp")
+  })
+
   test("labels count on an administrator's network only while it allows them", async () => {
     const { node, engine } = edge
     engine.docker("network create -d ovl --ipam-driver ovl --ipam-opt ovl.network=shut -o closed-egress alias")

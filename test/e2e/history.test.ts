@@ -18,6 +18,15 @@ networks:
       front: {select: web, port: 80}
 `
 
+const PAIRS = `networks:
+  blue: {}
+  green:
+    rules: [{from: a, to: b}, {from: b, to: a}]
+    routes: [{to: 192.0.2.1, via: a}, {to: 192.0.2.2, via: b}]
+    services: {a: {port: 80}, b: {port: 80}}
+    names: {a.lan: {to: a}, b.lan: {to: b}}
+`
+
 describeAsRoot("the history of a server and a client", () => {
   let cluster: TestCluster
   let server: TestNode
@@ -46,6 +55,33 @@ describeAsRoot("the history of a server and a client", () => {
       expect({ command, file: server.ovl("export") }).toEqual({ command: mistake.split(" red")[0]!, file: before })
     },
   )
+
+  test.each([
+    ["rule", () => client.ovl("rule ls green -q").replaceAll("\n", " ").trim()],
+    [
+      "route",
+      () =>
+        client
+          .json<{ id: string }[]>("route ls green")
+          .map(({ id }) => id)
+          .join(" "),
+    ],
+    ["service", () => "a.green b.green"],
+    ["name", () => "green a.lan b.lan"],
+    ["network", () => "--force green blue"],
+  ])("`%s rm` of several objects is one change, and `ovl undo` takes it back", (kind, operands) => {
+    client.ovl("apply -", { input: PAIRS })
+    const before = { file: server.ovl("export"), change: newest(server).change! }
+    client.ovl(`${kind} rm ${operands()}`)
+    const removed = server.ovl("export")
+    const planned = client.ovl(`undo ${before.change + 1} --dry-run`)
+    expect(server.ovl("export")).toBe(removed)
+    expect(client.ovl(`undo ${before.change + 1}`)).toBe(planned.replace("dry run: ", ""))
+    expect({ file: server.ovl("export"), change: newest(server).change }).toEqual({
+      ...before,
+      change: before.change + 2,
+    })
+  })
 
   test("a time before the history is refused in one line", () => {
     const { status, stdout, stderr } = client.try("export --at 1d")

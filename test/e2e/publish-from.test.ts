@@ -177,11 +177,24 @@ describeAsRoot("--publish-from", () => {
     const input = `name: saved\n${one.ovl("export")}`
     const sources = () => one.get<ServiceView>("services/web").publishFrom
     const { stderr } = one.try("apply - -q --adopt", { input: input.replace(/^ *publish-from:.*\n?/m, "") })
-    expect(stderr).toContain("service web had --publish-from, and the file lifts it")
+    expect(stderr).toContain("service web in red: the file allows clients of published ports outside --publish-from")
     expect(sources()).toBeUndefined()
     expect(one.ovl("history")).toContain("publish-from")
     one.ovl("apply -", { input })
     expect(sources()).toEqual([`${API}/32`])
+  })
+
+  test("`run --replace` warns of the limits that it lifts, also with -q", () => {
+    one.ovl("network create shut --closed-egress")
+    const replace = (options: string) => one.try(`run -d -q --replace --name admin --network red ${options}`).stderr
+    const limited = `--network shut -p 127.0.0.1:9100:80 -p 9101:80 --publish-from ${API}`
+    const quiet = [replace(limited), replace(`${limited} -p 9102:80`)]
+    const lifted = replace("-p 9100:80")
+    one.ovl("rm --force admin")
+    one.ovl("network rm shut")
+    expect(quiet).toEqual(["", ""])
+    for (const text of ["the port 0.0.0.0:9100", `outside --publish-from ${API}/32`, "egress without a rule"])
+      expect(lifted).toContain(text)
   })
 
   test("a tenant may narrow the list of its service, but not widen it", () => {

@@ -108,6 +108,7 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
     "write",
     ["/api/v1/apply?tenant={tenant}", () => ({ name: "shop", prune: true, networks: { filed: {} } })],
   ],
+  "POST /api/v1/undo": ["write", ["/api/v1/undo?tenant={tenant}", () => ({ change: 1, dryRun: true })]],
   "POST /api/v1/routes": ["write", ["/api/v1/routes", ({ network }) => ({ network, to: "192.0.2.9", via: "db" })]],
   "POST /api/v1/rules": ["write", ["/api/v1/rules", ({ network }) => ({ network, from: "db", to: "any" })]],
   "POST /api/v1/names": ["write", ["/api/v1/names", ({ network }) => ({ network, name: "db.lan", to: ["db"] })]],

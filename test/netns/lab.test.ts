@@ -319,7 +319,7 @@ expect: [a reaches b, all of both reach each other]
   })
 
   test("a file that opens a closed network warns, also with -q", async () => {
-    const warning = /^warning: network six was closed, and the file opens it: everything passes there\nhint: .*\n$/
+    const warning = /^warning: network six: the file allows connections without a rule\nhint: .*\n$/
     expect(done(await machine.on("n1", "ovl network update six --closed"))).toBe("done")
     expect((await up(FILE, "-q", "--dry-run")).stderr).toMatch(warning)
     expect(await up(FILE, "-q")).toMatchObject({ status: 0, stderr: expect.stringMatching(warning) })

@@ -5,8 +5,9 @@ import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { ClusterState, type ChangeBatch } from "../../model/cluster-state.ts"
+import { ClusterState, type Change, type ChangeBatch } from "../../model/cluster-state.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
+import { parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { serviceRecord } from "../../model/services/fixture.ts"
 import { networkRecord } from "../../overlay/fixture.ts"
 import { StateFiles } from "../host/state-file.ts"
@@ -129,10 +130,34 @@ test("egress that a revert has opened is closed again, and the network itself st
   expect(reported).toContain("network red lost the setting --closed-egress")
 })
 
-test("a restore that opens egress is logged with the command that closes it", () => {
-  const warned: unknown[] = []
-  start({ ...silentLog, warn: (_, fields) => warned.push(fields) }).warnOfOpened(withClosedEgress(), snapshotOf(OPEN))
-  expect(warned).toEqual([{ network: "red", hint: expect.stringContaining("ovl network update red --closed-egress") }])
+test("a restore is reported with all the access that it opens, but not with rules that were added after it", async () => {
+  const seen = withClosedEgress()
+  const rule = (id: string, created: string): Change => ({
+    type: "rule",
+    id,
+    value: { id, networkId: OPEN.id, from: id, to: "net:outside", ports: [], created },
+  })
+  const restored = snapshotOf({ ...OPEN, consul: "write" })
+  const service = { ...SERVICE, created: OPEN.created, publish: [parsePortMapping("81:80")] }
+  const changes: Change[] = [
+    ...restored.changes,
+    rule("removed", OPEN.created),
+    rule("later", "2026-01-03T00:00:00.000Z"),
+    { type: "service", id: service.id, value: service },
+  ]
+  start().warnOfOpened(seen, Date.parse(CLOSED.updated!), { ...restored, changes })
+  await pass(0)
+  expect(reported).toEqual([
+    "network red lost the setting --closed-egress",
+    "network red allows write access to Consul's keys, removed to net:outside again",
+    "service s1 allows the port 0.0.0.0:81->80/tcp again",
+  ])
+})
+
+test("a recovery that offers Consul's API again is reported", async () => {
+  revert(start(), { ...OPEN, closed: true, consul: "read" }, true)
+  await pass(0)
+  expect(reported).toEqual(["network red allows read access to Consul's keys again"])
 })
 
 test("a service keeps the --publish-from that a revert has lifted", async () => {

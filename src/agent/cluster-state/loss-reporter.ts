@@ -14,19 +14,18 @@ import {
   DIFFERENCES_MAX,
   differencesOf,
   differencesSchema,
+  type Histories,
   lostChangesProblem,
+  openingsOf,
   reopenedNetworks,
   widenedServices,
 } from "../../model/store/lost-changes.ts"
 import { qualifiedName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/nodes/node.ts"
-import { coversSources } from "../../model/ports/sources.ts"
 import { ruleRecordSchema } from "../../model/rules/rule.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
-import { liftedClosings, lostProtections } from "../../model/networks/closings.ts"
-import { commandIn } from "../../model/tenants/tenant.ts"
 
 export const LOSS_RETRY_MS = 1_000
 /** How long a node shows a loss by itself while the servers are too old for its report. */
@@ -90,18 +89,17 @@ export class LossReporter implements Component {
   /**
    * Records the changes that the cluster has lost. `seen` is this node's cluster state, last changed at `seenAtMs`, and
    * `snapshot` comes from a rolled-back history. Returns the snapshot to apply, in which closed networks stay closed.
-   * After a recovery only reopened networks and ports are reported: other records also differ because the recovery removes
+   * After a recovery only the access that it opens is reported: other records also differ because the recovery removes
    * servers, or because this node was behind.
    */
   begin(seen: ClusterState, seenAtMs: number, snapshot: ChangeBatch, isAfterRecovery = false): ChangeBatch {
     const { clusterId, clock, log } = this.#deps
-    const present = new ClusterState()
-    present.apply(snapshot)
-    const histories = { seen, seenAt: new Date(seenAtMs).toISOString(), present }
+    const histories = historiesOf(seen, seenAtMs, snapshot)
+    const { present } = histories
     const reopened = new Set(reopenedNetworks(histories).map(({ id }) => id))
     const limited = widenedServices(histories).map(({ id, name, publishFrom = [] }) => ({ id, name, publishFrom }))
-    if (isAfterRecovery && reopened.size + limited.length === 0) return snapshot
-    const differences = isAfterRecovery ? [] : differencesOf(histories)
+    const differences = isAfterRecovery ? openingsOf(histories) : differencesOf(histories)
+    if (isAfterRecovery && reopened.size + limited.length + differences.length === 0) return snapshot
     const lostRules = [...seen.records("rules").values()].filter(({ id }) => !present.records("rules").has(id))
     // The nodes of containers define the rules of their labels again. A copy from here would outlast the containers.
     const byHand = lostRules.filter(({ fromLabels }) => !fromLabels)
@@ -136,34 +134,16 @@ export class LossReporter implements Component {
     }
   }
 
-  /** Reports the networks and ports that a restore opens. The restored server cannot name them from the backup. */
-  warnOfOpened(seen: ClusterState, snapshot: ChangeBatch): void {
+  /** Reports the access that a restore opens. The restored server cannot name it from the backup. */
+  warnOfOpened(seen: ClusterState, seenAtMs: number, snapshot: ChangeBatch): void {
     const { clusterId, clock, log } = this.#deps
-    const opened: string[] = []
-    for (const { type, id, value } of snapshot.changes) {
-      if (value === null) continue
-      if (type === "service" && !coversSources(seen.records("services").get(id)?.publishFrom, value.publishFrom)) {
-        log.warn("the restore has widened --publish-from of a service", { service: value.name })
-        opened.push(`service ${value.name} has a wider --publish-from`)
-      }
-      if (type !== "network") continue
-      const before = seen.networks.get(id)
-      const lost = lostProtections(before, value)
-      if (lost.length === 0) continue
-      const network = qualifiedName(value)
-      const command = commandIn(value.tenant, `network update ${value.name} ${lost.join(" ")}`)
-      if (liftedClosings(before, value).length > 0)
-        log.warn("the restore has opened a network or its egress", {
-          network,
-          hint: `add its rules again, then: ${command}`,
-        })
-      if (before?.secure && !value.secure)
-        log.warn("the restore has made a network unencrypted", { network, hint: command })
-      opened.push(`network ${network} lost the setting ${lost.join(" and ")}`)
-    }
-    if (opened.length === 0) return
+    const differences = openingsOf(historiesOf(seen, seenAtMs, snapshot))
+    if (differences.length === 0) return
+    log.warn("the restore has opened access", {
+      differences: differences.join("; "),
+      hint: "repeat the changes that had limited it, the rules first",
+    })
     const time = new Date(clock.now()).toISOString()
-    const differences = opened.slice(0, DIFFERENCES_MAX)
     const cause = { isEtcd: false, isAfterRecovery: true, isAfterRestore: true }
     this.#record({ clusterId, time, ...cause, differences, closed: [], limited: [] })
   }
@@ -284,6 +264,12 @@ export class LossReporter implements Component {
     if (refusal) return `${what} is open and could not be closed again (${refusal})`
     return `${what} is closed again ${ruleRefusal ? `without some rules (${ruleRefusal})` : "with its rules"}`
   }
+}
+
+function historiesOf(seen: ClusterState, seenAtMs: number, snapshot: ChangeBatch): Histories {
+  const present = new ClusterState()
+  present.apply(snapshot)
+  return { seen, seenAt: new Date(seenAtMs).toISOString(), present }
 }
 
 /** Resolves to the code with which the cluster has refused the call, or to null. Rejects if no server answers. */

@@ -318,7 +318,7 @@ export class ClusterStateReplica {
       // A recovery raises the epoch by one. A restore raises it to the time in seconds.
       if (this.#epoch === epochBefore + 1) return lossReporter?.begin(this.clusterState, seenAtMs, batch, true) ?? batch
       lossReporter?.forget()
-      lossReporter?.warnOfOpened(this.clusterState, batch)
+      lossReporter?.warnOfOpened(this.clusterState, seenAtMs, batch)
       return batch
     }
     if (!batch.opening?.isRewound) return batch

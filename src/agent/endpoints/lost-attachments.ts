@@ -15,7 +15,7 @@ import type { AgentContext } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import { dataDirError } from "../host/identity.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
-import { protectionOptions } from "../../model/networks/closings.ts"
+import { lostProtections } from "../../model/access.ts"
 
 /** The most endpoints that are reported as lost with their removed network. Beyond it, the oldest are dropped. */
 const LOSSES_MAX = 1_024
@@ -163,7 +163,7 @@ function isNamed(network: Loss["network"], name: string): boolean {
 function problemOfLoss(loss: Loss, successor: NetworkRecord | undefined): Problem {
   const { endpoint, network } = loss
   const [noun, remedy] = nounAndRemedy(loss)
-  const options = protectionOptions(network, successor)
+  const options = lostProtections(network, successor).join(" and ")
   const weaker = successor && options ? `; the new ${network.name} lacks ${options}` : ""
   const create = successor ? "" : `create ${network.name} again${options && ` with ${options}`}, then `
   return {

@@ -15,7 +15,9 @@ import { workloadKey, workloadOf } from "../../model/workloads/workload-name.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { AgentContext } from "../components.ts"
 import { selectEndpoints } from "../../model/services/members.ts"
-import { isNameSelector } from "../../model/services/selector.ts"
+import { bareIp, parseIp } from "../../model/addresses/ip.ts"
+import type { NetworkRecord } from "../../model/networks/network.ts"
+import { isDnsSelector, isNameSelector, OUTSIDE_SELECTOR } from "../../model/services/selector.ts"
 
 /** The delay before a pass. It is short, because a new container's first DNS answers wait for its rules. */
 const PASS_DELAY_MS = 5
@@ -80,9 +82,9 @@ export class LabelRules {
       message: `network ${name} does not allow rules from labels`,
       hint: `add the rules with \`ovl rule add\`, or allow labels: \`ovl network update ${name} --label-rules\``,
     }))
-    return [...rulesOfLabels(first.labels).errors, ...refusals, ...this.#withoutDnsPrefix(endpoints)].map((why) =>
-      notApplied(first, why),
-    )
+    const reasons = [...rulesOfLabels(first.labels).errors, ...refusals, ...this.#withoutDnsPrefix(endpoints)]
+    const allowing = networks.filter(({ labelRules }) => labelRules)
+    return [...reasons.map((why) => notApplied(first, why)), ...onOpenNetworks(first, allowing)]
   }
 
   /** Finds the targets that look like a domain name, and that are the name of nothing on the workload's networks. */
@@ -126,6 +128,22 @@ export class LabelRules {
     }
     return failures
   }
+}
+
+/** Warns of the rules of a workload's labels whose traffic is open on each of the `networks` that accept them. */
+function onOpenNetworks({ workload, tenant, labels }: EndpointRecord, networks: readonly NetworkRecord[]): Problem[] {
+  const limits = ({ closed, closedEgress }: NetworkRecord, to: string) => {
+    if (isDnsSelector(to)) return closedEgress
+    // An address may be reached by egress, or across the network.
+    const mayBeOutside = to === OUTSIDE_SELECTOR || parseIp(bareIp(to))
+    return closed || (closedEgress && mayBeOutside)
+  }
+  const open = rulesOfLabels(labels).rules.filter(({ to }) => !networks.some((each) => limits(each, to)))
+  if (networks.length === 0 || open.length === 0) return []
+  const { name } = networks[0]!
+  const message = `labels ovl.rule.* of ${workload} limit nothing: network ${name} needs no rule to ${open[0]!.to}`
+  const hint = `when all rules are there: ovl network update ${name} ${isDnsSelector(open[0]!.to) ? "--closed-egress" : "--closed"}`
+  return [problemOfTenant({ code: "label_protects_nothing", message, hint, level: "warning" }, tenant)]
 }
 
 function notApplied({ workload, tenant }: EndpointRecord, why: Pick<OvlError, "message" | "hint">): Problem {

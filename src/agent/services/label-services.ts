@@ -15,6 +15,7 @@ import {
   hasServiceLabels,
   hasSettings,
   MEMBERSHIP_LABEL,
+  oneForEachService,
   requestOfLabels,
 } from "../../model/services/from-labels.ts"
 import { featureOfOptions, withDefaults } from "../../model/services/settings.ts"
@@ -22,6 +23,7 @@ import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { workloadKey, type WorkloadName, workloadOf } from "../../model/workloads/workload-name.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { AgentContext } from "../components.ts"
+import { LabelAccess } from "./label-access.ts"
 
 /** The delay before a pass. A pass reads all endpoints of this node, so changes within this time share one pass. */
 const PASS_DELAY_MS = 20
@@ -33,7 +35,7 @@ const SERVICES_PER_TURN_MAX = 64
  */
 const PASS_RETRY_MS = 2_000
 
-export interface LabelServicesOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "clock"> {
+export interface LabelServicesOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "clock" | "log"> {
   cluster: Pick<Cluster, "createService" | "updateService">
   replica: Pick<ClusterStateReplica, "waitForRevision">
 }
@@ -41,6 +43,7 @@ export interface LabelServicesOptions extends Pick<AgentContext, "nodeId" | "clu
 export class LabelServices {
   readonly #deps: LabelServicesOptions
   readonly #passes: Job
+  readonly #access: LabelAccess
   /** This node's endpoints with labels of a service, at the last pass. */
   #labelled: EndpointRecord[] = []
   #failures: Problem[] = []
@@ -52,6 +55,7 @@ export class LabelServices {
 
   constructor(options: LabelServicesOptions) {
     this.#deps = options
+    this.#access = new LabelAccess(options)
     this.#passes = new Job(() => this.#pass(), { retry: { clock: options.clock, ms: PASS_RETRY_MS } })
   }
 
@@ -72,7 +76,11 @@ export class LabelServices {
     const misplaced = [...workloads.values()].filter((own) => own.every(({ labels }) => !(MEMBERSHIP_LABEL in labels!)))
     const hint = "name one of its networks of ovl, or leave the label out"
     const why = "ovl.service.network names none of its networks"
-    return [...this.#failures, ...misplaced.map(([first]) => notApplied(workloadOf(first!), why, hint))]
+    return [
+      ...this.#failures,
+      ...misplaced.map(([first]) => notApplied(workloadOf(first!), why, hint)),
+      ...this.#access.problems([...workloads.values()]),
+    ]
   }
 
   close(): void {
@@ -86,13 +94,10 @@ export class LabelServices {
   async #pass(): Promise<JobResult> {
     const { clusterState, nodeId } = this.#deps
     this.#labelled = clusterState.endpointsOfNode(nodeId).filter(({ labels }) => hasServiceLabels(labels))
-    const services = new Map(
-      this.#labelled.map((each) => [`${each.networkId} ${each.labels![MEMBERSHIP_LABEL]}`, each]),
-    )
     for (const id of this.#forbidden.keys()) if (!clusterState.endpoints.has(id)) this.#forbidden.delete(id)
     const failures: Problem[] = []
     let result: JobResult = "done"
-    for (const [at, { networkId, labels }] of [...services.values()].entries()) {
+    for (const [at, { networkId, labels }] of oneForEachService(this.#labelled).entries()) {
       if ((at + 1) % SERVICES_PER_TURN_MAX === 0) await sleep(this.#deps.clock, 0)
       const name = labels![MEMBERSHIP_LABEL]
       const member = name === undefined ? undefined : definingMember(clusterState, networkId, name)
@@ -122,11 +127,12 @@ export class LabelServices {
     const change = service
       ? cluster.updateService({ ...withDefaults(request, service), id: service.id })
       : cluster.createService({ ...request, name, networkId, fromLabels: true })
-    const { revision } = await change.catch((thrown) => {
+    const { service: changed, revision } = await change.catch((thrown) => {
       const error = asOvlError(thrown)
       if (error.code === "node_limited") this.#forbidden.set(member.id, { attempt, error })
       throw error
     })
+    if (service) this.#access.changed(service, changed, member)
     await replica.waitForRevision(revision)
   }
 }

@@ -9,7 +9,7 @@ import { tenantOf } from "../../model/tenants/tenant.ts"
 import { networkNotSecure } from "../endpoints/secure-successor.ts"
 import { isNamed } from "./network-references.ts"
 import type { NetworkReference, WorkloadRecord } from "./record.ts"
-import { protectionOptions } from "../../model/networks/closings.ts"
+import { lostProtections } from "../../model/access.ts"
 
 /** The reason why a workload does not join a network by itself. */
 type Obstacle = "gone" | "not secure" | "not closed" | "egress open" | "not internal" | "overlap"
@@ -120,7 +120,7 @@ export function missingNetworkProblems({ name: workload, status }: WorkloadRecor
   if (missing.obstacle === null) return []
   const { name } = missing.reference
   const giveUp = `\`ovl network disconnect ${name} ${workload}\` ends the wait`
-  const options = protectionOptions(missing.reference)
+  const options = lostProtections(missing.reference).join(" and ")
   const joins = status === "running" ? "it joins by itself" : "it joins at its next start"
   const [why, remedy] =
     missing.obstacle === "gone"

@@ -3,6 +3,9 @@ import { readFileSync, writeFileSync } from "node:fs"
 import { resolve } from "node:path"
 import { asOvlError, messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { checkProgram, ExecError } from "../../linux/exec.ts"
+import { type Access, accessChanges, accessWarnings } from "../../model/access.ts"
+import type { ClusterState } from "../../model/cluster-state.ts"
+import { accessOfLabels } from "../../model/services/from-labels.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { supervisorOf } from "./command-processes.ts"
 import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
@@ -12,7 +15,7 @@ import type { WorkloadLifecycle } from "./workload-lifecycle.ts"
 import type { WorkloadOptions } from "./workload-options.ts"
 import type { WorkloadTable } from "./workload-table.ts"
 
-interface Parts extends Pick<WorkloadOptions, "catchUp" | "endpoints" | "runDir"> {
+interface Parts extends Pick<WorkloadOptions, "catchUp" | "clusterState" | "endpoints" | "runDir"> {
   lifecycle: WorkloadLifecycle
   table: WorkloadTable
   /** This signal is aborted when the caller has disconnected. */
@@ -21,7 +24,8 @@ interface Parts extends Pick<WorkloadOptions, "catchUp" | "endpoints" | "runDir"
 
 /**
  * Stops and removes `former`, and creates `next`. If that creation fails, `former` is put back. Resolves with the
- * warnings of the stop. Errors: workload_in_foreground, no_server, and those of creating a workload.
+ * warnings of the stop, and of the access that `next` opens.
+ * Errors: workload_in_foreground, no_server, and those of creating a workload.
  */
 export async function replaceWorkload(parts: Parts, former: WorkloadRecord, next: WorkloadRecord): Promise<Problem[]> {
   const { lifecycle, table, catchUp, runDir, signal } = parts
@@ -53,7 +57,33 @@ export async function replaceWorkload(parts: Parts, former: WorkloadRecord, next
     )
     throw new OvlError(code, `${message}; the former ${former.name} ${outcome}`, { kind, hint, cause: error })
   }
-  return warnings
+  return [...warnings, ...openedBy(parts.clusterState, former, next)]
+}
+
+/** Warns of the limits that the former workload had, on its own ports, on those of its labels, and by its networks. */
+function openedBy(clusterState: ClusterState, former: WorkloadRecord, next: WorkloadRecord): Problem[] {
+  const opened = [ownPorts, ({ labels }: WorkloadRecord) => accessOfLabels(labels)].flatMap((accessOf) =>
+    accessOf(next).publish?.length ? accessChanges(accessOf(former), accessOf(next)).opened : [],
+  )
+  opened.push(...accessChanges(byNetworks(clusterState, former), byNetworks(clusterState, next)).opened)
+  return accessWarnings(
+    `workload ${next.name}: the replacement allows`,
+    opened.filter(({ liftsLimit }) => liftsLimit),
+    () => "--replace keeps no option of the former workload: unless that is intended, repeat it with that option",
+  )
+}
+
+function ownPorts({ ports }: WorkloadRecord): Access {
+  return { publish: ports, publishFrom: ports[0]?.publishFrom }
+}
+
+/** One network with closed egress closes all of a workload's egress. The other limits need all of its networks. */
+function byNetworks(clusterState: ClusterState, record: WorkloadRecord): Access {
+  const networks = record.networks.flatMap(({ id }) => clusterState.networks.get(id) ?? [])
+  const allAre = (field: "secure" | "closed" | "internal") =>
+    networks.length > 0 && networks.every((each) => each[field])
+  const closedEgress = allAre("internal") || networks.some((each) => each.closedEgress)
+  return { secure: allAre("secure"), closed: allAre("closed"), closedEgress }
 }
 
 /** Restores a workload that was stopped and removed. Resolves with its state, for an error message. */

@@ -1,5 +1,10 @@
-/** `/api/v1/apply`: creates and changes the networks, rules, routes, services and names of a file. */
-import { serversKnow } from "../../model/versions/features.ts"
+/**
+ * `/api/v1/apply` creates and changes the networks, rules, routes, services and names of a file. `/api/v1/undo` applies
+ * the file that takes a change back.
+ */
+import * as z from "zod"
+import { type UndoScope, undoRequest } from "../../model/history/undo-request.ts"
+import { requireFeature, serversKnow } from "../../model/versions/features.ts"
 import {
   type ApplyRequest,
   applyRequestSchema,
@@ -40,50 +45,71 @@ export const applyRoutes: ApiRoute[] = [
     object: ({ body, result }) => (body.dryRun ? null : auditText(body, result as ApplyView | null)),
     async handle({ body, ...call }) {
       checkSize(body)
-      // The leader checks the features too, but an older leader does not know this call.
-      requireFeatures(call.node.clusterState, body)
-      checkOwnHost(call, body)
-      if (Object.values(body.networks ?? {}).some(({ subnet }) => !subnet?.length))
-        await call.node.hostRanges.refresh({ tenant: call.node.clusterState.tenant, share: call.share })
-      const earlier = new Map(call.node.clusterState.records("services"))
-      const earlierRoutes = new Map(call.node.clusterState.records("routes"))
-      // An older leader refuses the field `isByTenant`. It does not need the field, because it supports no routes.
-      const isByTenant =
-        call.caller.tenants !== null && serversKnow(call.node.clusterState.nodes.values(), "network_routes")
-      const request = { ...body, tenant: call.node.clusterState.tenant, ...(isByTenant && { isByTenant }) }
-      await prepareSecuring(call, await networksToSecure(call, request), body.dryRun)
-      const {
-        changes,
-        foreign,
-        unlisted,
-        undo,
-        problems = [],
-        stopsTraffic,
-        ...stored
-      } = await call.node.cluster.applyFile({ ...request, author: call.author() })
-      if (body.dryRun) return withProblems({ changes, foreign, unlisted }, problems)
-      const hint = "the file is applied, but what it forbids may still pass on those nodes; see `ovl status` there"
-      const { tenant } = request
-      const lags = await settle(call, {
-        what: "apply",
-        ...stored,
-        tenant,
-        ifUnconfirmed: stopsTraffic ? hint : undefined,
-      })
-      const losses = await lossWarnings(call, stored.serviceIds, earlier)
-      const routerNodes = await routerNodeWarnings(call, earlierRoutes)
-      const hasSecured = Object.entries(body.networks ?? {}).some(
-        ([name, { secure }]) => secure && call.node.clusterState.findNetwork(name)?.wasUnencrypted,
-      )
-      return withProblems({ changes, foreign, unlisted, undo }, [
-        ...(hasSecured ? withUnencryptedNodes(lags) : lags),
-        ...problems,
-        ...losses,
-        ...routerNodes,
-      ])
+      return apply(call, body)
+    },
+  }),
+  route({
+    method: "POST",
+    path: "/api/v1/undo",
+    operationId: "undoChange",
+    summary: "Take back one change of the history in one transaction",
+    requirement: "write",
+    body: z.strictObject({ change: z.int().min(0), dryRun: z.boolean().optional() }),
+    answer: { status: 200, schema: applyViewSchema },
+    change: "undo",
+    object: ({ body }) => (body.dryRun ? null : `change ${body.change}`),
+    async handle({ body: { change, dryRun }, ...call }) {
+      const { clusterState, cluster } = call.node
+      requireFeature(clusterState, "undo", "undo", "run the line `undo` of `ovl history`")
+      const { entries } = await cluster.listHistory({ tenant: clusterState.tenant, isAdministrator: false })
+      return apply(call, { ...undoRequest(entries, change), dryRun })
     },
   }),
 ]
+
+async function apply(call: Omit<RouteCall<unknown, unknown>, "body">, body: ApplyRequest & { undo?: UndoScope }) {
+  // The leader checks the features too, but an older leader does not know this call.
+  requireFeatures(call.node.clusterState, body)
+  checkOwnHost(call, body)
+  if (!body.undo && Object.values(body.networks ?? {}).some(({ subnet }) => !subnet?.length))
+    await call.node.hostRanges.refresh({ tenant: call.node.clusterState.tenant, share: call.share })
+  const earlier = new Map(call.node.clusterState.records("services"))
+  const earlierRoutes = new Map(call.node.clusterState.records("routes"))
+  // An older leader refuses the field `isByTenant`. It does not need the field, because it supports no routes.
+  const isByTenant =
+    call.caller.tenants !== null && serversKnow(call.node.clusterState.nodes.values(), "network_routes")
+  const request = { ...body, tenant: call.node.clusterState.tenant, ...(isByTenant && { isByTenant }) }
+  await prepareSecuring(call, await networksToSecure(call, request), body.dryRun)
+  const {
+    changes,
+    foreign,
+    unlisted,
+    undo,
+    problems = [],
+    stopsTraffic,
+    ...stored
+  } = await call.node.cluster.applyFile({ ...request, author: call.author() })
+  if (body.dryRun) return withProblems({ changes, foreign, unlisted }, problems)
+  const hint = "the file is applied, but what it forbids may still pass on those nodes; see `ovl status` there"
+  const { tenant } = request
+  const lags = await settle(call, {
+    what: "apply",
+    ...stored,
+    tenant,
+    ifUnconfirmed: stopsTraffic ? hint : undefined,
+  })
+  const losses = await lossWarnings(call, stored.serviceIds, earlier)
+  const routerNodes = await routerNodeWarnings(call, earlierRoutes)
+  const hasSecured = Object.entries(body.networks ?? {}).some(
+    ([name, { secure }]) => secure && call.node.clusterState.findNetwork(name)?.wasUnencrypted,
+  )
+  return withProblems({ changes, foreign, unlisted, undo }, [
+    ...(hasSecured ? withUnencryptedNodes(lags) : lags),
+    ...problems,
+    ...losses,
+    ...routerNodes,
+  ])
+}
 
 /** Returns the networks that the file makes secure in place. Errors: nodes_too_old, and those of a dry run. */
 async function networksToSecure(

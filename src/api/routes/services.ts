@@ -12,7 +12,8 @@ import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { parsePortMapping, type PortMapping } from "../../model/ports/port-mapping.ts"
 import { behindRouterWarnings } from "../../model/services/behind-router.ts"
-import { coversSources, parseSources } from "../../model/ports/sources.ts"
+import { accessChanges } from "../../model/access.ts"
+import { parseSources } from "../../model/ports/sources.ts"
 import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
 import { sortedRules } from "../../model/rules/resolve.ts"
 import { RulesByTarget } from "../../model/rules/rules-by-target.ts"
@@ -200,7 +201,7 @@ export function checkSources(
   sources: readonly string[] | undefined,
   present: readonly ServiceRecord[],
 ): void {
-  if (present.some(({ publishFrom }) => !coversSources(publishFrom, sources)))
+  if (present.some(({ publishFrom }) => accessChanges({ publishFrom }, { publishFrom: sources }).opened.length > 0))
     admit(caller, "full", "widening --publish-from")
 }
 

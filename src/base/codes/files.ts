@@ -46,10 +46,30 @@ export const FILE_CODES = {
   },
   change_not_found: {
     kinds: ["not_found"],
-    means: "The history has no change with the number given to `--at`.",
+    means: "The history has no change with the number given to `--at` or `ovl undo`.",
     causes:
       "A typing error; the number is another tenant's; or a restore has taken the cluster back before that change.",
     remedy: "`ovl history` lists the numbers.",
+  },
+  undo_refused: {
+    kinds: ["conflict"],
+    means: "`ovl undo` cannot take this change back. Nothing was changed.",
+    causes: "Later changes build on it, a gap follows it, or it made a network secure.",
+    remedy: "Save `ovl export --at CHANGE`, keep the part that you need, and apply it.",
+  },
+  access_opened: {
+    kinds: [],
+    problem: "warning",
+    means: "A change allows access that was not allowed before: by a rule, to Consul's keys, or without encryption.",
+    causes: "An undo, a file that omits a key, or `ovl run --replace` with other networks.",
+    remedy: "Unless that is intended, set the former value again.",
+  },
+  access_cut: {
+    kinds: [],
+    problem: "warning",
+    means: "An undo ends access that the undone change had allowed.",
+    causes: "That change added a rule or a published port, or opened a network.",
+    remedy: "If programs need that access, undo the undo.",
   },
   history_missing: {
     kinds: ["not_found"],

@@ -74,9 +74,18 @@ export const SERVICE_CODES = {
   port_opened: {
     kinds: [],
     problem: "warning",
-    means: "A file has lifted `--publish-from` of a service, so every client may use its published ports.",
-    causes: "The list was set by a command, or its key was removed from the file.",
-    remedy: "Add `publish-from` to the service's entry.",
+    means: "Published ports admit more clients than before, or than the labels of a service's member ask for.",
+    causes:
+      "A file, `run --replace`, an undo or the labels of another member lack `publish-from`, have a longer list, or name a wider address.",
+    remedy: "Set the list again. Give all members of a service the same labels.",
+  },
+  label_protects_nothing: {
+    kinds: [],
+    problem: "warning",
+    means: "A label that is meant to limit access leaves it open.",
+    causes:
+      "`ovl.service.publish-from` covers only `ovl.service.publish`, not `-p` or `ports:`. Labels `ovl.rule.*` limit only a closed network or closed egress.",
+    remedy: "Publish the ports by `ovl.service.publish`, or close the network.",
   },
   service_port_taken: {
     kinds: [],

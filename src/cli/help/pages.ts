@@ -16,7 +16,7 @@ const SHARED_LINES: readonly { words: readonly string[]; about: string }[] = [
   { words: ["install", "uninstall"], about: "Install ovl as a systemd service; remove it again" },
   { words: ["backup", "authority"], about: "Save or inspect the whole cluster; rotate its authority" },
   { words: ["rule", "route", "name"], about: "What may connect; ways beyond a network; DNS records" },
-  { words: ["apply", "export", "history"], about: "Set networks from a file; write it; list changes" },
+  { words: ["apply", "export", "history", "undo"], about: "Networks as a file, and their changes" },
   { words: ["flows", "reservation"], about: "Who connects to whom; addresses of stopped containers" },
   { words: ["run", "exec"], about: "Run a command on networks; run another one beside it" },
   { words: ["ps", "logs", "rm"], about: "List the workloads of `ovl run`; their output; remove them" },

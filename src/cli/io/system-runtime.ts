@@ -7,5 +7,6 @@ export const systemRuntime: Runtime = {
   now: () => Date.now(),
   sleep: (ms) => Bun.sleep(ms),
   labs: async () => (await import("../../lab/list.ts")).listLabHosts(),
-  openClient: async (address) => (await import("../../client/client.ts")).createClient(address),
+  openClient: async (address) =>
+    (await import("../../client/client.ts")).createClient({ ...address, commandId: crypto.randomUUID() }),
 }

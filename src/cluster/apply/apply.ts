@@ -23,11 +23,11 @@ import {
   concernedBy,
   droppedWarnings,
   expectedLosses,
-  openedWarnings,
   unlistedOf,
   unlistedWarning,
   warningsOf,
 } from "./outcome.ts"
+import { changedByUndo, openedByFile } from "./access-warnings.ts"
 import { predictedState } from "./predicted-state.ts"
 import { stagesOf } from "./stages.ts"
 
@@ -42,8 +42,10 @@ export async function applyFile(
   undoOf: () => string | undefined,
 ): Promise<Answer<"applyFile">> {
   const current = () => context.clusterState().of(tenantOf(request))
-  checkSize(request)
-  checkNamed(request)
+  if (!request.undo) {
+    checkSize(request)
+    checkNamed(request)
+  }
   // The barrier ensures that an answer without a commit, such as a dry run, also reflects the newest state.
   await context.store.barrier()
   // The locks of the file's networks keep concurrent attaches from conflicting with this transaction. A network that is
@@ -65,15 +67,16 @@ export async function applyFile(
   const unlisted: Unlisted[] = []
   await forEachInSlices(steps, (step) => {
     if (step.action === "foreign") answer.foreign++
-    if (step.action === "unlisted") unlisted.push(unlistedOf(step))
+    if (step.action === "unlisted" && !request.undo) unlisted.push(unlistedOf(step))
     answer.changes.push(...changesOf(request, step))
   })
   const sorted = sortedBy(unlisted, ({ network, kind, name }) => `${network} ${kind} ${name}`)
   const undo = request.prune ? undoOf() : undefined
   const problems = [
     ...result.problems,
-    ...openedWarnings(request, steps),
-    ...droppedWarnings(request, steps, undo),
+    ...(request.undo
+      ? changedByUndo(steps)
+      : [...openedByFile(request, steps), ...droppedWarnings(request, steps, undo)]),
     ...unlistedWarning(request, steps, sorted),
     ...(await warningsOf(request.dryRun ? await predictedState(current(), operations) : current(), steps)),
     ...(request.dryRun ? await expectedLosses(current(), request, steps) : []),
@@ -106,7 +109,13 @@ async function decide(
   // The time slice may end after each function that adds some of the file's changes to the transaction, because one
   // such function may build an index or read all networks.
   await forEachInSlices(
-    stagesOf(context, draft, steps, { tenant: clusterState.tenant, origin: request.name }, problems),
+    stagesOf(
+      context,
+      draft,
+      steps,
+      { tenant: clusterState.tenant, origin: request.name, undo: request.undo },
+      problems,
+    ),
     (stage) => stage(),
     1,
   )

@@ -1,6 +1,7 @@
 /** The calls that apply a file: rows of `METHODS`. */
 import * as z from "zod"
 import { applyRequestSchema, applyViewSchema } from "../../model/file/apply.ts"
+import { undoScopeSchema } from "../../model/history/undo-request.ts"
 import { tenantNameSchema } from "../../model/tenants/tenant.ts"
 import { authorField, idSchema as id, method, revisionSchema as revision } from "../rpc/schemas.ts"
 
@@ -18,6 +19,8 @@ export const APPLY_METHODS = {
       tenant: tenantNameSchema.optional(),
       /** True if the caller is a tenant and not an administrator. Needs the feature `network_routes` on the servers. */
       isByTenant: z.boolean().optional(),
+      /** Set if the file takes a change back. Needs the feature `undo`. */
+      undo: undoScopeSchema.optional(),
       ...authorField,
     }),
     answer: applyViewSchema.extend({

@@ -21,11 +21,9 @@ import { ruleWarnings } from "../../model/rules/view.ts"
 import { networkProblems, spoofWithoutMulticast } from "../../model/views.ts"
 import { newRule } from "../rules/rules.ts"
 import { newService } from "../services/services.ts"
-import { liftedClosings, openedByFile } from "../../model/networks/closings.ts"
 import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { egressTargetOf } from "../../model/rules/egress.ts"
-import { sourcesLiftedByFile } from "../../model/ports/sources.ts"
 import { nameWarnings } from "../../model/dns/view.ts"
 import { lanAndClientWarnings } from "./lan-and-client-warnings.ts"
 import { sharedPrefixWarnings } from "../../model/networks/consul-access.ts"
@@ -128,24 +126,6 @@ function emptiedWarning(
   const remedy = `apply a whole copy of it${undo === undefined ? "" : `, or undo this: \`${undo}\``}`
   const hint = `if the file was cut off, ${isDone ? remedy : "restore it before you prune"}`
   return [{ code: "apply_emptied", message, hint, level: "warning" }]
-}
-
-/**
- * Warns, in a dry run too, if the file opens a network, its egress or a port by omitting the key. A file of suggested rules
- * does so if it is saved under the name of the network's own file.
- */
-export function openedWarnings(file: ClusterFile, steps: readonly Step[]): Problem[] {
-  return steps.flatMap((step) => {
-    const isChanged = step.action === "update" || step.action === "replace"
-    if (step.kind === "service" && isChanged && step.found?.publishFrom) {
-      const isOmitted = file.networks![step.network]!.services?.[step.wanted!.name]?.["publish-from"] === undefined
-      return isOmitted ? sourcesLiftedByFile(`service ${step.name}`, step.found.publishFrom, "ovl apply") : []
-    }
-    if (step.kind !== "network" || !isChanged) return []
-    return liftedClosings(step.found, step.wanted)
-      .filter(({ key }) => file.networks![step.name]![key] === undefined)
-      .map((closing) => openedByFile(step.name, closing, `add \`${closing.key}: true\` to its entry, and apply again`))
-  })
 }
 
 /** Predicts for a dry run which clients the changes of services would cut off, under the rules that would remain. */

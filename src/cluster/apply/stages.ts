@@ -8,6 +8,7 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import { vipsOf, withDefaults } from "../../model/services/settings.ts"
 import { networkStays, type Step } from "../../model/file/plan.ts"
 import { titleOf } from "../../model/file/parts.ts"
+import type { UndoScope } from "../../model/history/undo-request.ts"
 import * as keys from "../../model/store/keys.ts"
 import { parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { recordKey } from "../../model/resources.ts"
@@ -42,11 +43,13 @@ export function* stagesOf(
   context: ClusterContext,
   draft: Draft,
   steps: Step[],
-  { tenant, origin }: { tenant: string; origin: string | undefined },
+  { tenant, origin, undo }: { tenant: string; origin: string | undefined; undo?: UndoScope },
   problems: Problem[],
 ): Generator<() => void> {
   const now = timestamp(context.clock)
-  const fields = () => ({ id: randomHex(context.random, 64), created: now, origin })
+  // An undo leaves an object its origin, and gives a removed object its former one.
+  const originOf = (step: Step) => (undo ? (undo.restored[titleOf(step)] ?? step.found)?.origin : origin)
+  const fields = (step: Step) => ({ id: randomHex(context.random, 64), created: now, origin: originOf(step) })
   const idOf = (network: string) => read<string>(draft, keys.networkNameKey(tenant, network))!
   const each = <Kind extends Step["kind"]>(
     kind: Kind,
@@ -74,40 +77,48 @@ export function* stagesOf(
       now,
     )
   })
-  yield* each("network", ["create", "replace"], ({ found, wanted }) => {
+  yield* each("network", ["create", "replace"], (step) => {
+    const { found, wanted } = step
     checkNetworkSpec(wanted!)
     // If the file's entry omits `secure`, the plan shows no change of that setting. A network that is replaced must
     // therefore keep its value, and not get the cluster's default. The same holds for `proxy-labels`.
     const secure = wanted!.secure ?? found?.secure
-    const kept = found && {
-      proxyLabels: wanted!.proxyLabels ?? found.proxyLabels,
-      wasUnencrypted: found.wasUnencrypted,
+    const former = undo?.restored[titleOf(step)] ?? found
+    const kept = former && {
+      proxyLabels: wanted!.proxyLabels ?? former.proxyLabels,
+      wasUnencrypted: former.wasUnencrypted,
     }
     const spec = { ...wanted!, secure, tenant }
-    const decision = decideNetwork(draft, context.clusterState(), spec, { ...fields(), ...kept }, vnis)
+    const decision = decideNetwork(draft, context.clusterState(), spec, { ...fields(step), ...kept }, vnis)
     problems.push(...(decision.result.problems ?? []))
     return decision
   })
-  yield* each("service", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
+  yield* each("service", ["create", "replace", "update"], (step) => {
+    const { action, network, found, wanted } = step
     if (action === "update") return decideServiceUpdate(draft, { ...withDefaults(wanted!, found!), id: found!.id }, now)
     return decideService(
       draft,
       context.clusterState(),
-      newService({ ...wanted!, networkId: idOf(network) }, fields()),
+      newService({ ...wanted!, networkId: idOf(network) }, fields(step)),
       wanted!,
     )
   })
-  yield* each("rule", ["create", "replace"], ({ network, wanted }) =>
-    decideRule(draft, context.clusterState(), { ...newRule(idOf(network), wanted!, now), origin }),
+  yield* each("rule", ["create", "replace"], (step) =>
+    decideRule(draft, context.clusterState(), {
+      ...newRule(idOf(step.network), step.wanted!, now),
+      origin: originOf(step),
+    }),
   )
-  yield* each("route", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
+  yield* each("route", ["create", "replace", "update"], (step) => {
+    const { action, network, found, wanted } = step
     const clusterState = context.clusterState()
-    const route = { ...newRoute(clusterState, idOf(network), wanted!, now), origin }
+    const route = { ...newRoute(clusterState, idOf(network), wanted!, now), origin: originOf(step) }
     if (action !== "update") return decideRoute(draft, clusterState, route)
     return routerChange(draft, clusterState, found!, route)
   })
-  yield* each("name", ["create", "replace", "update"], ({ action, network, found, wanted }) => {
-    const record = { ...newName(idOf(network), wanted!, now), origin }
+  yield* each("name", ["create", "replace", "update"], (step) => {
+    const { action, network, found, wanted } = step
+    const record = { ...newName(idOf(network), wanted!, now), origin: originOf(step) }
     if (action !== "update") return decideName(draft, context.clusterState(), record)
     return nameChange(draft, { ...record, created: found!.created, updated: now })
   })

@@ -30,7 +30,7 @@ export function historyCalls(
 ): Pick<Cluster, RecordedCall | "listHistory" | "exportAt"> {
   function recorded<P extends { author?: Author | undefined }, A>(name: RecordedCall, given: P, change: Change<P, A>) {
     const { author = null, ...params } = given
-    const call: ChangingCall = { command: RECORDED_CALLS[name], author, changes: new Map() }
+    const call: ChangingCall = { command: "undo" in params ? "undo" : RECORDED_CALLS[name], author, changes: new Map() }
     const transactions = context.transactions.committingBy((transaction) => recorder.commit(transaction, call))
     return change({ ...context, transactions }, params, () => undoOfCall(context, call))
   }

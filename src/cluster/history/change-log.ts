@@ -16,6 +16,8 @@ import { decode, entriesWithPrefix, put, read, readRecord, remove } from "../rec
 const PART_MAX_BYTES = 262_144
 /** The bytes that each change counts towards HISTORY_MAX_BYTES in addition to its objects. */
 const SUMMARY_BYTES = 512
+/** The most changes of others between two calls of a command that still have one undo. */
+const INTERRUPTIONS_MAX = 64
 
 const HEADS_PREFIX = `${HISTORY_PREFIX}heads/`
 const headKey = (tenant: string) => HEADS_PREFIX + foldName(tenant)
@@ -102,6 +104,20 @@ export function storedChanges(store: Store, { tenant, first, last }: Head, from 
     changes.push({ ...summary, content })
   }
   return changes
+}
+
+/**
+ * Returns the first and the last change that earlier calls of the same command have made, or undefined. The search
+ * passes over at most INTERRUPTIONS_MAX other changes.
+ */
+export function changesOfCommand(store: Store, head: Head, { command, author }: Pick<Summary, "command" | "author">) {
+  if (author?.commandId === undefined) return undefined
+  for (let last = head.last; last >= Math.max(head.first, head.last - INTERRUPTIONS_MAX); last--) {
+    const summary = summaryOf(store, head.tenant, last)
+    if (summary.command === command && Bun.deepEquals(summary.author, author))
+      return { first: summary.continues ?? last, last }
+  }
+  return undefined
 }
 
 function summaryOf(store: Store, tenant: string, number: number): Summary {

@@ -1,7 +1,7 @@
 /** Derives from a transaction's operations how the transaction changes the objects that have a history. */
 import { forEachInSlices } from "../../linux/slices.ts"
 import { fileObject, type FileRecord, isInFile, networkIdOf } from "../../model/file/export.ts"
-import type { ObjectChange } from "../../model/history/change.ts"
+import { type ObjectChange, unexportedSchema } from "../../model/history/change.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { type Plural, recordKey, type RecordOf } from "../../model/resources.ts"
 import type { Operation, Store } from "../../store/store.ts"
@@ -66,7 +66,8 @@ function objectChange(
   const [old, current] = [before, after].map((each) => each && fileObject(each, network, (id) => nodeName(store, id)))
   const { kind, id, name } = (current ?? old)!
   const object = { kind, id, network, name, before: old?.entry ?? null, after: current?.entry ?? null }
-  if (!before || !after) return { action: after ? "create" : "remove", ...object }
+  if (!before) return { action: "create", ...object }
+  if (!after) return { action: "remove", ...object, unexported: unexportedSchema.parse(before.record) }
   const adoptedBy = originOf(before) === originOf(after) ? undefined : originOf(after)
   const isSame = versionOf(before) === versionOf(after) && Bun.deepEquals(object.before, object.after)
   return isSame && adoptedBy === undefined ? undefined : { action: "update", ...object, adoptedBy }

@@ -2,7 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { sortedBy } from "../../base/sort.ts"
 import { forEachInSlices, takeTurn } from "../../linux/slices.ts"
-import type { HistoryEntry, HistoryView, ObjectChange } from "../../model/history/change.ts"
+import { authorSchema, type HistoryEntry, type HistoryView, type ObjectChange } from "../../model/history/change.ts"
 import { HISTORY_MAX_BYTES } from "../../model/history/limits.ts"
 import { LaterChanges, undoCommand } from "../../model/history/undo.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -10,6 +10,7 @@ import { foldName } from "../../model/names.ts"
 import { withTenant } from "../../model/tenants/tenant-hints.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../../model/tenants/tenant.ts"
 import type { ClusterContext } from "../context.ts"
+import { allNodesKnow } from "../nodes/node-records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { type Gap, objectsOf, storedChanges, storedHead, storedHeads } from "./change-log.ts"
 import type { GapDetector } from "./gaps.ts"
@@ -38,7 +39,7 @@ export async function listHistory(
   let isNetworkKnown = false
   for (const each of tenants) {
     const history = await tenantHistory(context, gaps, { tenant: each, removed })
-    let entries = await entriesOf(history)
+    let entries = await entriesOf(history, allNodesKnow(store, "undo"))
     if (network !== undefined) {
       const present = clusterState().of(each).findNetwork(network)
       entries = onNetwork(entries, present?.name ?? network)
@@ -72,7 +73,7 @@ function onNetwork(entries: HistoryEntry[], name: string): HistoryEntry[] {
     .filter(({ change, objects }) => change === null || objects.length > 0)
 }
 
-async function entriesOf(history: TenantHistory): Promise<HistoryEntry[]> {
+async function entriesOf(history: TenantHistory, hasUndoCommand: boolean): Promise<HistoryEntry[]> {
   const { tenant, created, changes } = history
   const newestFirst = gapEntries(history, history.gap)
   const later = new LaterChanges()
@@ -86,7 +87,8 @@ async function entriesOf(history: TenantHistory): Promise<HistoryEntry[]> {
   const visit = (stored: (typeof changes)[number]) => {
     const { number, time, command, author, continues = number, gap } = stored
     const objects = objectsOf(stored).sort((a, b) => Number(b.kind === "network") - Number(a.kind === "network"))
-    const entry: HistoryEntry = { change: number, time, tenant, command, author, objects, undo: null }
+    const shown = author && authorSchema.parse(author)
+    const entry: HistoryEntry = { change: number, time, tenant, command, author: shown, objects, undo: null }
     if (stored.tenantCreated !== created) entry.isTenantRemoved = true
     newestFirst.push(entry, ...gapEntries(history, gap))
     const call = calls.getOrInsert(continues, { entries: [], objects: [] })
@@ -94,7 +96,8 @@ async function entriesOf(history: TenantHistory): Promise<HistoryEntry[]> {
     call.objects = objects.concat(call.objects)
     if (continues === number) {
       const mayUndo = isExportable && stored.tenantCreated === owner && later.allowUndo(call.objects)
-      const undo = mayUndo ? undoCommand(number, call.objects) : null
+      // `ovl undo` reads the history of an existing tenant, which lacks the changes of a removed one.
+      const undo = mayUndo ? undoCommand(number, call.objects, hasUndoCommand && created !== undefined) : null
       for (const each of call.entries) each.undo = undo && forTenant(undo, history)
       later.add(call.objects)
     }
@@ -132,7 +135,7 @@ export function undoOfCall({ store }: ClusterContext, { changes }: ChangingCall)
   const since = storedChanges(store, head, first)
   if (since.slice(1).some(({ gap }) => gap)) return undefined
   const own = since.filter(({ number, continues = number }) => continues === first)
-  const undo = undoCommand(first, own.flatMap(objectsOf))
+  const undo = undoCommand(first, own.flatMap(objectsOf), allNodesKnow(store, "undo"))
   if (undo === null) return undefined
   return tenant === DEFAULT_TENANT ? undo : withTenant(undo, tenant)
 }

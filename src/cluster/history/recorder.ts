@@ -5,7 +5,15 @@ import { fileRecords } from "../../model/file/export.ts"
 import type { Author } from "../../model/history/change.ts"
 import type { Operation, Store, Transaction, TransactionResult } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
-import { appendChange, dropRemovedTenants, emptyHead, storedHead, tenantCreated, writeHead } from "./change-log.ts"
+import {
+  appendChange,
+  changesOfCommand,
+  dropRemovedTenants,
+  emptyHead,
+  storedHead,
+  tenantCreated,
+  writeHead,
+} from "./change-log.ts"
 import { type ChangedObjects, changedObjects } from "./changed-objects.ts"
 import { digestWith, type GapDetector, gapEnd, type Sentinel, needsSentinel, openGap } from "./gaps.ts"
 
@@ -27,6 +35,8 @@ interface TenantOperations {
    * limit.
    */
   recorded: { operations: Operation[]; number: number } | null
+  /** The number of the command's first change, if an earlier commit has made one. */
+  first: number | undefined
   /** The operations to commit if the change cannot be recorded. They note a gap in this tenant's history only. */
   unrecorded: Operation[]
 }
@@ -83,13 +93,13 @@ export class HistoryRecorder {
       whole ??
       (await tryWith(tenants.flatMap(({ unrecorded }) => unrecorded))) ??
       (await this.#writer.transact(transaction))
-    for (const { tenant, recorded } of result.succeeded ? tenants : []) {
+    for (const { tenant, recorded, first } of result.succeeded ? tenants : []) {
       if (!whole || !recorded) {
         log.warn("no room for the history of a change", { tenant, command: call.command })
         continue
       }
       this.#verified.add(tenant)
-      call.changes.set(tenant, { first: call.changes.get(tenant)?.first ?? recorded.number, last: recorded.number })
+      call.changes.set(tenant, { first: first ?? recorded.number, last: recorded.number })
     }
     return result
   }
@@ -121,7 +131,7 @@ export class HistoryRecorder {
     const isTrusted = this.#verified.has(tenant) && gapEnd(head, sentinel) === undefined
     const digest = isTrusted ? head.digest : await digestWith("0", fileRecords(clusterState().of(tenant)))
     const gap = openGap(head, sentinel, digest, time)
-    const own = changes.get(tenant)
+    const own = changes.get(tenant) ?? changesOfCommand(store, head, { command, author })
     const change = { time, command, author, tenantCreated: created, continues: own?.first, gap }
     const next = {
       ...head,
@@ -132,7 +142,7 @@ export class HistoryRecorder {
     }
     const recorded = appendChange(store, next, change, lines, own?.last)
     if (!stored) recorded?.operations.push(...dropRemovedTenants(store))
-    return { tenant, recorded, unrecorded: [writeHead({ ...head, unrecordedAt: time })] }
+    return { tenant, recorded, first: own?.first, unrecorded: [writeHead({ ...head, unrecordedAt: time })] }
   }
 }
 

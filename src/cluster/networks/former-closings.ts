@@ -3,7 +3,7 @@
  * from that change until the removal would otherwise connect its workloads to an open or unencrypted successor.
  */
 import { foldName } from "../../model/names.ts"
-import { lostProtections } from "../../model/networks/closings.ts"
+import { lostProtections } from "../../model/access.ts"
 import type { FormerClosing, NetworkRecord } from "../../model/networks/network.ts"
 import { FORMER_CLOSINGS_PREFIX } from "../../model/store/keys.ts"
 import type { Operation } from "../../store/store.ts"

@@ -15,7 +15,7 @@ import {
   LINK_LOCAL_ADDRESSES_MAX,
   moreAliasesSchema,
 } from "../../model/endpoints/endpoint.ts"
-import { authorSchema } from "../../model/history/change.ts"
+import { callAuthorSchema } from "../../model/history/change.ts"
 import { lostChangesSchema } from "../../model/store/lost-changes.ts"
 import { logPositionSchema } from "../../model/store/log-position.ts"
 import { networkSpecSchema } from "../../model/networks/network.ts"
@@ -80,7 +80,7 @@ export const textSchema = z.string().max(4096)
  * The field that names the author of one of the `RECORDED_CALLS`. An older server refuses the field, and `callServer`
  * then repeats the call without it.
  */
-export const authorField = { author: authorSchema.optional() }
+export const authorField = { author: callAuthorSchema.optional() }
 export const revisionAnswer = z.object({ revision: revisionSchema })
 
 /**

@@ -115,8 +115,8 @@ export async function reviewRestoredAccess(options: ReviewOptions): Promise<void
 }
 
 /**
- * Returns the component that warns in a server's status about the access that a restore brought back. It lists the
- * unencrypted networks only without a live client node, because such a node names those that were secure.
+ * Returns the component that warns in a server's status about the access that a restore brought back. It lists
+ * networks only without a live client node, because such a node names those that the restore has opened.
  */
 export function restoreWarnings(
   store: Store,
@@ -148,7 +148,9 @@ function restoredAccess(
   const clients = [...endpoints].filter(
     (each) => isWireguardClient(each) && each.created <= restore.time && now < expiryOf(each),
   )
-  const plain = [...networks].filter(({ secure, created }) => !secure && created <= restore.time)
+  const restored = [...networks].filter(({ created }) => created <= restore.time)
+  const plain = restored.filter(({ secure }) => !secure)
+  const withConsul = restored.filter(({ consul, updated = "" }) => consul && updated <= restore.time)
   const warning = (what: string, texts: string[], hint: string): Problem[] => {
     const message = `the restore of ${restore.time} brought back ${what}: ${listOf(texts, namedMax)}`
     return texts.length === 0 ? [] : [{ code: "access_restored", message, hint, level: "warning" }]
@@ -173,6 +175,11 @@ function restoredAccess(
       "unencrypted networks",
       plain.map(qualifiedName).sort(),
       "if you made one of them secure after the backup, repeat `ovl network update NET --secure`",
+    ),
+    ...warning(
+      "networks with Consul's API",
+      withConsul.map(qualifiedName).sort(),
+      "if you limited one of them after the backup, repeat `ovl network update NET --consul MODE`",
     ),
   ]
 }

@@ -27,9 +27,8 @@ import { outerAddress, portOf } from "../sites/reach.ts"
 import { endpointNameOf, ownName, tenantIn } from "../tenants.ts"
 import { consulPrefixOf, type ConsulRequest, parseConsulPrefix } from "../../model/networks/consul-access.ts"
 import { DEFAULT_TENANT } from "../../model/names.ts"
-import { liftedClosings, openedByFile } from "../../model/networks/closings.ts"
+import { type Access, accessChanges, accessWarnings } from "../../model/access.ts"
 import { egressChanges, type EgressRequest } from "../../model/networks/egress-settings.ts"
-import { sourcesLiftedByFile } from "../../model/ports/sources.ts"
 import { proxyLabelsChange } from "../../model/networks/proxy-labels.ts"
 
 /** The cluster as its daemons report it. */
@@ -208,16 +207,20 @@ function consulAccessOf({ tenants = [] }: Topology, nameInLab: string, settings:
 
 /** Returns a warning for each closed network, egress or limited service that the file opens, in place or by replacing it. */
 export function openedWarnings(wanted: Topology, live: ObservedCluster): Problem[] {
+  const warnings = (subject: string, before: Access, after: Access) =>
+    accessWarnings(
+      `${subject}: the file allows`,
+      accessChanges(before, after).opened,
+      (key) => `unless that is intended, restore \`${key}\` in its entry, and run \`ovl lab up\` with the file`,
+    )
   const ofServices = (wanted.services ?? []).flatMap(({ name, network, publishFrom }) => {
-    const present = live.parts.service?.find((each) => each.name === name && each.network === network)?.publishFrom
-    return present && !publishFrom ? sourcesLiftedByFile(`service ${name}`, present, "ovl lab up") : []
+    const present = live.parts.service?.find((each) => each.name === name && each.network === network)
+    return warnings(`service ${name}`, { publishFrom: present?.publishFrom }, { publishFrom })
   })
-  const ofNetworks = wanted.networks.flatMap((network) =>
-    liftedClosings(liveNetwork(live, network.name), network).map((closing) => {
-      const hint = `to keep it closed, add \`${closing.key}: true\` to its entry, and run \`ovl lab up\` with the file`
-      return openedByFile(network.name, closing, hint)
-    }),
-  )
+  const ofNetworks = wanted.networks.flatMap((network) => {
+    const { closed, closedEgress } = liveNetwork(live, network.name) ?? {}
+    return warnings(`network ${network.name}`, { ...network, closed, closedEgress }, network)
+  })
   return [...ofNetworks, ...ofServices]
 }
 

@@ -51,8 +51,11 @@ export type Step = AnyMatch & {
 
 type Stored = NetworkRecord | StoredPart<PartKind>
 
-/** The request to plan. `isByTenant` says that the caller is no administrator and may not change routes via a node. */
-type PlanRequest = ApplyRequest & { isByTenant?: boolean }
+/**
+ * The request to plan. `isByTenant` says that the caller is no administrator and may not change routes via a node. With
+ * `undo`, the file owns exactly the objects with these ids.
+ */
+type PlanRequest = ApplyRequest & { isByTenant?: boolean; undo?: { ids: string[] } }
 
 /** The settings of a network that `network update` changes. It also sets `secure`, but never clears it. */
 const IN_PLACE = [
@@ -80,10 +83,12 @@ export class FilePlan {
   readonly #networkIds = new Set<string>()
   /** Ids of the networks that the file only names, without settings, and that stay as they are even with `adopt`. */
   readonly #onlyNamed = new Set<string>()
+  readonly #undone: ReadonlySet<string>
 
   constructor(clusterState: ClusterState, request: PlanRequest) {
     this.#clusterState = clusterState
     this.#request = request
+    this.#undone = new Set(request.undo?.ids)
   }
 
   /**
@@ -107,8 +112,8 @@ export class FilePlan {
     }
   }
 
-  #hasOrigin({ origin }: Stored): boolean {
-    return origin !== undefined && origin === this.#request.name
+  #hasOrigin({ id, origin }: Stored): boolean {
+    return this.#undone.has(id) || (origin !== undefined && origin === this.#request.name)
   }
 
   /**

@@ -1,6 +1,7 @@
 /** The history of networks, rules, routes and services, as the API shows it. */
 import * as z from "zod"
 import { NAME_MAX_CHARS } from "../name-rule.ts"
+import { networkRecordSchema } from "../networks/network.ts"
 
 /** The node, user, token and program that requested a change. */
 export const authorSchema = z.object({
@@ -13,9 +14,20 @@ export const authorSchema = z.object({
   /** The container runtime whose request the daemon passed on, or `ovl` for a request of the daemon itself. */
   program: z.string().max(64).optional(),
 })
-export type Author = z.infer<typeof authorSchema>
+
+export const COMMAND_ID_MAX_CHARS = 64
+
+/**
+ * The author in a call. Calls of one kind with the same author and `commandId` form one change. A server of 0.5.0 drops
+ * that field, and records each call by itself.
+ */
+export const callAuthorSchema = authorSchema.extend({ commandId: z.string().max(COMMAND_ID_MAX_CHARS).optional() })
+export type Author = z.infer<typeof callAuthorSchema>
 
 const entrySchema = z.record(z.string(), z.unknown())
+
+/** The fields of a record that its entry in a file lacks. */
+export const unexportedSchema = networkRecordSchema.pick({ origin: true, proxyLabels: true, wasUnencrypted: true })
 
 const objectChangeSchema = z.object({
   action: z.enum(["create", "update", "remove"]),
@@ -32,6 +44,8 @@ const objectChangeSchema = z.object({
   after: entrySchema.nullable(),
   /** The name of the file that has adopted the object. Set only if the update moved the object to another file. */
   adoptedBy: z.string().optional(),
+  /** What an undo gives back to a removed object, beside the settings in `before`. Version 0.5.0 does not record it. */
+  unexported: unexportedSchema.optional(),
 })
 export type ObjectChange = z.infer<typeof objectChangeSchema>
 

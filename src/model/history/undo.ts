@@ -1,6 +1,5 @@
 /**
- * Builds the command that undoes a change. The command never prunes and never forces, so it removes only what the
- * change created.
+ * Builds the command that undoes a change. The command never forces, and removes only what the change created.
  */
 import { foldName } from "../names.ts"
 import { PART_KINDS } from "../file/parts.ts"
@@ -8,7 +7,7 @@ import type { ObjectChange } from "./change.ts"
 import { nameRemovalCommand } from "../dns/settings.ts"
 import { makesSecure } from "./object-text.ts"
 
-/** The limit on names and ids in one undo command. A user could not check a longer command before running it. */
+/** The limit on names and ids in an undo of several commands. A user could not check a longer command before running it. */
 const UNDO_NAMES_MAX = 64
 /**
  * The order in which an undo removes objects. Networks come last, because a network with a service cannot be removed.
@@ -17,19 +16,24 @@ const REMOVAL_ORDER = [...PART_KINDS.toReversed(), "network"]
 
 /**
  * Returns the shell command that undoes the change with the number `change`, whose objects are `objects`. Returns null
- * if there is nothing to undo, if no file can undo it, or if the command would exceed UNDO_NAMES_MAX.
+ * if there is nothing to undo, or if no file can undo it. `hasUndoCommand` says whether `ovl undo` can be used.
  */
-export function undoCommand(change: number, objects: readonly ObjectChange[]): string | null {
+export function undoCommand(change: number, objects: readonly ObjectChange[], hasUndoCommand: boolean): string | null {
+  if (objects.some(makesSecure) || objects.filter(isLoss).some(choosesProxyLabels)) return null
+  if (!objects.some((each) => each.action === "create" || isLoss(each))) return null
+  return hasUndoCommand ? `ovl undo ${change}` : undoInSteps(change, objects)
+}
+
+/** Returns an undo of the commands that 0.5.0 has, or null if it would exceed UNDO_NAMES_MAX. */
+function undoInSteps(change: number, objects: readonly ObjectChange[]): string | null {
   const created = objects.filter(({ action }) => action === "create")
   const lost = objects.filter(isLoss)
   const networks = [...new Set(lost.map(({ network }) => network))].sort()
-  if (created.length + networks.length > UNDO_NAMES_MAX || lost.some(choosesProxyLabels)) return null
-  if (objects.some(makesSecure)) return null
-  const commands = REMOVAL_ORDER.flatMap((kind) => {
-    const ofKind = created.filter((object) => object.kind === kind)
-    if (kind === "name") return nameRemovals(ofKind)
-    return ofKind.length > 0 ? `ovl ${kind} rm ${ofKind.map(referenceTo).join(" ")}` : []
-  })
+  if (created.length + networks.length > UNDO_NAMES_MAX) return null
+  // A new rule is removed after the former rules are back, so that no connection is cut that both versions allow.
+  const newNetworks = created.flatMap(({ kind, name }) => (kind === "network" ? name : []))
+  const isLast = ({ kind, network }: ObjectChange) => kind === "rule" && !newNetworks.includes(network)
+  const commands = removals(created.filter((each) => !isLast(each)))
   const exported = `ovl export ${networks.join(" ")} --at ${change}`
   // An update is undone through a file instead of a pipe, because only a file with a name may change an existing
   // object.
@@ -37,7 +41,15 @@ export function undoCommand(change: number, objects: readonly ObjectChange[]): s
   if (lost.some(({ action }) => action === "update"))
     commands.push(`${exported} > ${file}`, `ovl apply ${file} --adopt`)
   else if (lost.length > 0) commands.push(`${exported} | ovl apply -`)
-  return commands.join(" && ") || null
+  return [...commands, ...removals(created.filter(isLast))].join(" && ")
+}
+
+function removals(objects: readonly ObjectChange[]): string[] {
+  return REMOVAL_ORDER.flatMap((kind) => {
+    const ofKind = objects.filter((object) => object.kind === kind)
+    if (kind === "name") return nameRemovals(ofKind)
+    return ofKind.length > 0 ? `ovl ${kind} rm ${ofKind.map(referenceTo).join(" ")}` : []
+  })
 }
 
 /** Whether the change removed the object or replaced one of its settings. An adoption alone does neither. */

@@ -68,6 +68,15 @@ function covers(address: string | null, other: string | null): boolean {
   return address === null || address === other || (address === ANY_IPV6 && (other?.includes(":") ?? false))
 }
 
+/** Whether every packet that matches `inner` matches `outer` too. */
+export function coversMapping(outer: HostPorts, inner: HostPorts): boolean {
+  const { protocol, hostPort, count, address } = inner
+  return (
+    covers(outer.address, address) &&
+    [hostPort, hostPort + count - 1].every((port) => hasHostPort(outer, protocol, port))
+  )
+}
+
 /** Whether a packet could match both mappings. */
 export function mappingsOverlap(a: HostPorts, b: HostPorts): boolean {
   const sameAddress = covers(a.address, b.address) || covers(b.address, a.address)
@@ -89,6 +98,11 @@ export function isIpv6Only({ address }: Pick<PortMapping, "address">): boolean {
 /** Whether the port is reachable at 127.0.0.1. */
 export function isOnLoopback({ address }: Pick<PortMapping, "address">): boolean {
   return address === null || address.startsWith("127.")
+}
+
+/** Whether only the host itself reaches a port at this address. */
+export function isLoopbackOnly(address: string | null): boolean {
+  return address === IPV6_LOOPBACK || (address?.startsWith("127.") ?? false)
 }
 
 /** Returns the error for a host port that is in use. `owner` names what uses it. */

@@ -1,7 +1,6 @@
 /** `--publish-from`: the subnets whose clients may use the ports of a workload or service. Undefined admits every client. */
 import { OvlError } from "../../base/errors.ts"
 import { formatSubnet, hostPrefix, parseIp, parseSubnet, subnetContainsSubnet } from "../addresses/ip.ts"
-import type { Problem } from "../nodes/node.ts"
 import type { FeatureUse } from "../versions/features.ts"
 import { parsePortMapping, type PortMapping } from "./port-mapping.ts"
 
@@ -73,11 +72,4 @@ export function admitsClient(sources: Sources, address: string): boolean {
 export function unlistedClient(address: string) {
   const detail = `--publish-from of this port does not list the client's address ${address}`
   return { code: "path_blocked", detail, hint: "ovl service ls; ovl ps --all-nodes" } as const
-}
-
-/** Warns that a file omits the sources that `owner`, such as `service web`, has had. */
-export function sourcesLiftedByFile(owner: string, sources: readonly string[], command: string): Problem {
-  const message = `${owner} had --publish-from, and the file lifts it: every client may use its published ports`
-  const hint = `to keep the list, add \`publish-from: ${JSON.stringify(sources)}\` to its entry, and run \`${command}\` again`
-  return { code: "port_opened", message, hint, level: "warning" }
 }

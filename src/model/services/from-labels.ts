@@ -3,6 +3,12 @@
  * endpoints on the chosen networks, and the service selects that label.
  */
 import { durationMs } from "../../base/duration.ts"
+import { tryOr } from "../../base/errors.ts"
+import type { Access } from "../access.ts"
+import type { Problem } from "../nodes/node.ts"
+import { parsePortMapping } from "../ports/port-mapping.ts"
+import { parseSources } from "../ports/sources.ts"
+import { problemOfTenant } from "../tenants/tenant.ts"
 import { canonicalIp } from "../addresses/ip.ts"
 import { subnetOfAddress } from "../addresses/network-subnets.ts"
 import type { ClusterState } from "../cluster-state.ts"
@@ -16,6 +22,8 @@ import { CHECK_INTERVAL_DEFAULT_MS, checkText, newSettings, serviceInvalid } fro
 
 export const MEMBERSHIP_LABEL = "ovl.service"
 const PREFIX = `${MEMBERSHIP_LABEL}.`
+export const PUBLISH_LABEL = `${PREFIX}publish`
+export const PUBLISH_FROM_LABEL = `${PREFIX}publish-from`
 /**
  * The settings that labels `ovl.service.*` can have. A workload with only `name` and `network` joins a service that
  * other workloads define.
@@ -137,7 +145,7 @@ function optionsOfLabels(labels: Labels, invalid: Invalid): ServiceUpdate {
     checkFailures: number("check-failures", "the count of failures", 3),
     affinity: choice("affinity", "client"),
     prefer: choice("prefer", "local"),
-    publishFrom: `${PREFIX}publish-from` in labels ? listOf(labels, "publish-from") : undefined,
+    publishFrom: PUBLISH_FROM_LABEL in labels ? listOf(labels, "publish-from") : undefined,
   }
 }
 
@@ -167,4 +175,24 @@ export function hasSettings(service: ServiceRecord, request: ServiceUpdate): boo
   const hasVip = (vip: string | undefined) => vip === undefined || service.vips.includes(canonicalIp(vip) ?? vip)
   const isSame = JSON.stringify({ ...service, ...newSettings(service.name, request) }) === JSON.stringify(service)
   return isSame && hasVip(request.vip) && hasVip(request.vip6)
+}
+
+/** Returns one of the endpoints for each service that they are members of. */
+export function oneForEachService(endpoints: readonly EndpointRecord[]): EndpointRecord[] {
+  return [...new Map(endpoints.map((each) => [`${each.networkId} ${each.labels![MEMBERSHIP_LABEL]}`, each])).values()]
+}
+
+/** Returns the published ports and their sources that the labels ask for. Malformed labels ask for nothing. */
+export function accessOfLabels(labels: Labels = {}): Access {
+  return tryOr({}, () => ({
+    publish: listOf(labels, "publish").map(parsePortMapping),
+    publishFrom: PUBLISH_FROM_LABEL in labels ? parseSources(listOf(labels, "publish-from")) : undefined,
+  }))
+}
+
+/** Warns that a workload's label `publish-from` does not apply to `ports`. */
+export function unlimitedPorts({ workload, tenant }: EndpointRecord, ports: string): Problem {
+  const message = `the label ${PUBLISH_FROM_LABEL} of ${workload} does not limit ${ports}`
+  const hint = `it covers only the ports of the label ${PUBLISH_LABEL}: move those of -p or \`ports:\` there`
+  return problemOfTenant({ code: "label_protects_nothing", message, hint, level: "warning" }, tenant)
 }

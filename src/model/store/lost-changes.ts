@@ -8,8 +8,7 @@ import type { Problem } from "../nodes/node.ts"
 import type { Plural, RecordOf } from "../resources.ts"
 import { describeRoute } from "../routing/settings.ts"
 import { describeRule } from "../rules/settings.ts"
-import { liftedClosings, lostProtections } from "../networks/closings.ts"
-import { coversSources } from "../ports/sources.ts"
+import { type AccessChange, accessChanges, lostProtections } from "../access.ts"
 import type { ServiceRecord } from "../services/service.ts"
 
 /** The most differing records that one node reports after a rollback, and the longest text for each. */
@@ -48,7 +47,8 @@ export interface Histories {
   present: ClusterState
 }
 
-const changedAt = ({ created, updated }: NetworkRecord | ServiceRecord) => updated ?? created
+type Timed = Pick<NetworkRecord, "created" | "updated">
+const changedAt = ({ created, updated }: Timed) => updated ?? created
 
 /** Returns the networks that the rollback opened or left unencrypted, or whose egress it opened, and that were not changed since. */
 export function reopenedNetworks({ seen, present }: Histories): NetworkRecord[] {
@@ -62,8 +62,37 @@ export function reopenedNetworks({ seen, present }: Histories): NetworkRecord[] 
 export function widenedServices({ seen, present }: Histories): ServiceRecord[] {
   return [...seen.records("services").values()].filter((service) => {
     const older = present.records("services").get(service.id)
-    return older && !coversSources(service.publishFrom, older.publishFrom) && changedAt(older) <= changedAt(service)
+    const isWider = older && accessChanges(service, older).opened.some(({ key }) => key === "publish-from")
+    return isWider && changedAt(older) <= changedAt(service)
   })
+}
+
+/**
+ * Returns one phrase for each network and service that allows more after a restore or a recovery than the node has
+ * seen. A record that is newer than what the node has seen is the work of an operator, and is left out.
+ */
+export function openingsOf({ seen, seenAt, present }: Histories): string[] {
+  const isOld = (record: Timed, known?: Timed) => changedAt(record) <= (known ? changedAt(known) : seenAt)
+  const phrase = (subject: string, opened: readonly AccessChange[]) =>
+    opened.length > 0 ? `${subject} allows ${listOf(opened.map(({ what }) => what))} again` : []
+  const networks = present.networks.values().flatMap((network) => {
+    const before = seen.networks.get(network.id)
+    if (!before) return []
+    const subject = `network ${qualifiedName(network)}`
+    const settings = isOld(network, before) ? network : before
+    const { opened } = accessChanges(
+      { ...before, rules: [...seen.rulesOf(network.id)] },
+      { ...settings, rules: [...present.rulesOf(network.id)].filter((rule) => isOld(rule)) },
+    )
+    const lost = lostProtections(before, settings)
+    const others = opened.filter(({ liftsLimit }) => !liftsLimit)
+    return [lost.length > 0 ? `${subject} lost the setting ${lost.join(" and ")}` : [], phrase(subject, others)].flat()
+  })
+  const services = [...present.records("services").values()].flatMap((service) => {
+    const before = seen.records("services").get(service.id)
+    return isOld(service, before) ? phrase(`service ${service.name}`, accessChanges(before ?? {}, service).opened) : []
+  })
+  return withinLimits([...networks, ...services])
 }
 
 /**
@@ -75,7 +104,7 @@ export function differencesOf(histories: Histories): string[] {
     const network = clusterState.networks.get(networkId)
     return network ? ` of ${qualifiedName(network)}` : ""
   }
-  const all = [
+  return withinLimits([
     ...compare(histories, "networks", describeNetwork, networkChange),
     ...compare(histories, "nodes", ({ name }) => `node ${name}`, nodeChange),
     ...compare(histories, "rules", (rule, clusterState) => `rule${on(rule, clusterState)} (${describeRule(rule)})`),
@@ -93,7 +122,11 @@ export function differencesOf(histories: Histories): string[] {
       otherUpdate,
     ),
     ...compare(histories, "names", (each, clusterState) => `name ${each.name}${on(each, clusterState)}`, otherUpdate),
-  ].map((text) => text.slice(0, DIFFERENCE_MAX_CHARS))
+  ])
+}
+
+function withinLimits(phrases: readonly string[]): string[] {
+  const all = phrases.map((text) => text.slice(0, DIFFERENCE_MAX_CHARS))
   if (all.length <= DIFFERENCES_MAX) return all
   return [...all.slice(0, DIFFERENCES_MAX - 1), `${all.length - DIFFERENCES_MAX + 1} further records differ`]
 }
@@ -127,7 +160,7 @@ function describeNetwork(network: NetworkRecord): string {
 function networkChange(seen: NetworkRecord, present: NetworkRecord): string | null {
   const lost = lostProtections(seen, present)
   if (lost.length > 0) return `lost the setting ${lost.join(" and ")}`
-  if (liftedClosings(present, seen).length > 0) return "had been opened"
+  if (lostProtections(present, seen).length > 0) return "had been opened"
   return otherUpdate(seen, present)
 }
 

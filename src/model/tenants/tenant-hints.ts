@@ -2,7 +2,7 @@
 
 /** The first words of the commands that name networks, workloads or services. */
 const WORDS =
-  "network|endpoint|service|rule|route|name|apply|export|history|flows|reservation|run|exec|ps|logs|stop|start|restart|kill|pause|unpause|rm|attach|detach|ping|trace|capture|events|wait|graph"
+  "network|endpoint|service|rule|route|name|apply|export|history|undo|flows|reservation|run|exec|ps|logs|stop|start|restart|kill|pause|unpause|rm|attach|detach|ping|trace|capture|events|wait|graph"
 
 export function takesTenant(path: readonly string[]): boolean {
   return WORDS.split("|").includes(path[0]!)

@@ -18,7 +18,12 @@ import {
 } from "../../model/labels.ts"
 import { foldName } from "../../model/name-rule.ts"
 import type { Problem } from "../../model/nodes/node.ts"
-import { isServiceLabel, MEMBERSHIP_LABEL } from "../../model/services/from-labels.ts"
+import {
+  isServiceLabel,
+  MEMBERSHIP_LABEL,
+  PUBLISH_FROM_LABEL,
+  PUBLISH_LABEL,
+} from "../../model/services/from-labels.ts"
 import type { RuleRecord } from "../../model/rules/rule.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { labelSelectorText, parseSelector } from "../../model/services/selector.ts"
@@ -36,8 +41,6 @@ import { ProxyEntries, type ProxyEntriesOptions } from "./proxy-entries.ts"
  * rule or service is acknowledged even if Docker or the leader has not answered.
  */
 const CATCH_UP_MAX_MS = 1_000
-const PUBLISH_LABEL = "ovl.service.publish"
-const PUBLISH_FROM_LABEL = "ovl.service.publish-from"
 /** This name limits ports as an OCI annotation, but has no effect as a label of Docker. */
 const OCI_PUBLISH_FROM = "ovl.publish-from"
 

@@ -3,6 +3,9 @@ import * as z from "zod"
 import type { StateFiles } from "../../../agent/host/state-file.ts"
 import { removePortTranslation } from "../../../kernel/gateway-bridge/linux-gateway-bridge.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
+import { listOf } from "../../../base/name-list.ts"
+import { isLoopbackOnly } from "../../../model/ports/port-mapping.ts"
+import { accessOfLabels, unlimitedPorts } from "../../../model/services/from-labels.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
 import { PROTOCOL } from "../../../packets/fields.ts"
 import type { DockerContainer } from "../docker-api.ts"
@@ -40,8 +43,26 @@ export class DockerPorts {
     dataplane.gatewayBridge.setContainers(new Map(containers))
   }
 
-  /** Warns of containers on a network with IPv6 whose IPv6 clients come through Docker's proxy. */
   problems(): Problem[] {
+    return [...this.#besideSources(), ...this.#proxiedIpv6()]
+  }
+
+  /** Warns of the ports that Docker publishes beside those of a service with the label `publish-from`. */
+  #besideSources(): Problem[] {
+    const { state, node } = this.context
+    return [...bindingsBySandbox(state)].flatMap(([sandbox, [first]]) => {
+      const endpoint = node.clusterState.endpoints.get(first!.id)
+      const { publish, publishFrom } = accessOfLabels(endpoint?.labels)
+      const ports = Object.entries(this.containers.inSandbox(sandbox)?.NetworkSettings.Ports ?? {})
+      const open = ports.flatMap(([port, hosts]) => (hosts?.some(({ HostIp }) => !isLoopbackOnly(HostIp)) ? port : []))
+      // The labels of services have a warning of their own for a list without any port.
+      if (!publishFrom || !publish?.length || open.length === 0) return []
+      return unlimitedPorts(endpoint!, `Docker's published ${listOf(open)}`)
+    })
+  }
+
+  /** Warns of containers on a network with IPv6 whose IPv6 clients come through Docker's proxy. */
+  #proxiedIpv6(): Problem[] {
     const { state, node, dataplane } = this.context
     if (dataplane.gatewayBridge.families.includes(6)) return []
     return [...bindingsBySandbox(state)].flatMap(([sandbox, bindings]) => {

@@ -1,0 +1,123 @@
+/**
+ * Says what a change opens or cuts. A file, a lab, `run --replace`, the labels of replicas, a restore and an undo all
+ * compare the access before and after with `accessChanges`.
+ */
+import { listOf } from "../base/name-list.ts"
+import type { NetworkSpec } from "./networks/network.ts"
+import type { Problem } from "./nodes/node.ts"
+import { coversMapping, mappingsOverlap } from "./ports/port-mapping.ts"
+import { formatPortMapping, type PortMapping } from "./ports/port-mapping-text.ts"
+import { coversSources } from "./ports/sources.ts"
+import { describeRule, mergePorts, parseRulePort, type RuleSettings } from "./rules/settings.ts"
+
+/** The settings of a network that allow access when they are `opensIf`. `key` is the name in a file, and the option. */
+const FLAGS = [
+  { field: "secure", key: "secure", opensIf: false, code: "access_opened", what: "unencrypted traffic" },
+  { field: "closed", key: "closed", opensIf: false, code: "network_open", what: "connections without a rule" },
+  { field: "closedEgress", key: "closed-egress", opensIf: false, code: "egress_open", what: "egress without a rule" },
+  { field: "internal", key: "internal", opensIf: false, code: "egress_open", what: "a way to the outside" },
+  { field: "allowSpoof", key: "allow-spoof", opensIf: true, code: "access_opened", what: "forged source addresses" },
+  { field: "labelRules", key: "label-rules", opensIf: true, code: "access_opened", what: "rules from labels" },
+  {
+    field: "proxyLabels",
+    key: "proxy-labels",
+    opensIf: true,
+    code: "access_opened",
+    what: "routes from Traefik's labels",
+  },
+] as const
+
+/** What decides the access to and from a network, a service or a workload. Each of them has some of the fields. */
+export interface Access
+  extends Partial<Record<(typeof FLAGS)[number]["field"], unknown>>,
+    Pick<NetworkSpec, "consul" | "consulPrefix"> {
+  rules?: readonly RuleSettings[]
+  publish?: readonly PortMapping[]
+  publishFrom?: readonly string[]
+}
+
+/** Access that only one of two versions allows. */
+export interface AccessChange {
+  /** The key of a file that decides this access. */
+  key: string
+  code: Problem["code"]
+  /** The access as the object of a sentence, such as `egress without a rule`. */
+  what: string
+  /** True if the other version limits this access, and false if the other version lacks the feature, rule or port. */
+  liftsLimit: boolean
+}
+
+export function accessChanges(before: Access, after: Access): { opened: AccessChange[]; cut: AccessChange[] } {
+  return { opened: onlyIn(after, before), cut: onlyIn(before, after) }
+}
+
+function onlyIn(own: Access, other: Access): AccessChange[] {
+  const flags = FLAGS.filter(({ field, opensIf }) => !!own[field] === opensIf && !!other[field] !== opensIf)
+  return [
+    ...flags.map(({ key, code, what, opensIf }) => ({ key, code, what, liftsLimit: !opensIf })),
+    ...consulOnlyIn(own, other),
+    ...rulesOnlyIn(own, other),
+    ...portsOnlyIn(own, other),
+  ]
+}
+
+function consulOnlyIn({ consul = "off", consulPrefix }: Access, other: Access): AccessChange[] {
+  const hasMode = consul === other.consul || other.consul === "write"
+  const hasKeys = other.consulPrefix ? consulPrefix?.startsWith(other.consulPrefix) : !consulPrefix
+  if (consul === "off" || (hasMode && hasKeys)) return []
+  const what = `${consul} access to Consul's keys${consulPrefix ? ` below ${consulPrefix}` : ""}`
+  return [{ key: hasMode ? "consul-prefix" : "consul", code: "access_opened", what, liftsLimit: false }]
+}
+
+/** Rules are compared only with rules of the same selectors, because other selectors may match other workloads later. */
+function rulesOnlyIn({ rules = [] }: Access, other: Access): AccessChange[] {
+  if (!other.closed && !other.closedEgress) return []
+  const sidesOf = ({ from, to }: RuleSettings) => `${from} ${to}`
+  const bySides = Map.groupBy(other.rules ?? [], sidesOf)
+  return rules.flatMap((rule) => {
+    const similar = bySides.get(sidesOf(rule)) ?? []
+    const allowed = similar.flatMap(({ ports }) => ports)
+    const ports = rule.ports.filter((port) => !hasPorts(allowed, port))
+    if (similar.some((each) => each.ports.length === 0) || (rule.ports.length > 0 && ports.length === 0)) return []
+    return { key: "rules", code: "access_opened", what: describeRule({ ...rule, ports }), liftsLimit: false }
+  })
+}
+
+function hasPorts(allowed: readonly string[], range: string): boolean {
+  const merged = (texts: readonly string[]) =>
+    JSON.stringify(mergePorts(texts.map(parseRulePort), { joinsAdjacent: true }))
+  return allowed.includes(range) || merged([...allowed, range]) === merged(allowed)
+}
+
+function portsOnlyIn({ publish = [], publishFrom }: Access, other: Access): AccessChange[] {
+  const known = other.publish ?? []
+  const changes = publish
+    .filter((mapping) => !known.some((each) => coversMapping(each, mapping)))
+    .map((mapping): AccessChange => {
+      const liftsLimit = known.some((each) => mappingsOverlap(each, mapping) && each.address !== mapping.address)
+      return { key: "publish", code: "port_opened", what: `the port ${formatPortMapping(mapping)}`, liftsLimit }
+    })
+  if (coversSources(other.publishFrom, publishFrom)) return changes
+  const what = `clients of published ports outside --publish-from ${other.publishFrom!.join(",")}`
+  return [...changes, { key: "publish-from", code: "port_opened", what, liftsLimit: true }]
+}
+
+/** Returns the options, such as `--secure`, that limit access in `before` and not in `after`. */
+export function lostProtections(before: Access = {}, after: Access = {}): string[] {
+  const flags = ({ secure, closed, closedEgress, internal }: Access) => ({ secure, closed, closedEgress, internal })
+  return accessChanges(flags(before), flags(after)).opened.map(({ key }) => `--${key}`)
+}
+
+/**
+ * Returns one warning for each code among the changes. `clause` begins each message, as in `network red: the file
+ * allows`. `hintFor` gets the key of the warning's first change.
+ */
+export function accessWarnings(clause: string, changes: readonly AccessChange[], hintFor: (key: string) => string) {
+  return Array.from(
+    Map.groupBy(changes, ({ code }) => code),
+    ([code, own]): Problem => {
+      const message = `${clause} ${listOf(own.map(({ what }) => what))}`
+      return { code, message, hint: hintFor(own[0]!.key), level: "warning" }
+    },
+  )
+}

@@ -1,0 +1,129 @@
+/** One command is one change of the history, and `ovl undo` takes a change back in one step. */
+import { afterEach, beforeEach, expect, test } from "bun:test"
+import { VERSION } from "../../src/base/version.ts"
+import { changeText, FILE_PARTS_MAX } from "../../src/model/file/apply.ts"
+import type { NetworkEntry } from "../../src/model/file/schema.ts"
+import { openMemoryStore } from "../../src/store/open-memory.ts"
+import { type Harness, localHarness } from "./cluster-harness.ts"
+import { entriesOf, presentFile, runUndo, undoChange } from "./history-fixture.ts"
+
+let h: Harness
+beforeEach(async () => {
+  h = await localHarness(async (clock) => openMemoryStore({ clock }))
+  for (const id of [h.node, h.otherNode]) await setVersion(VERSION, id)
+})
+afterEach(() => h.close())
+
+const setVersion = (version: string, id = h.otherNode) => h.local.updateNode({ id, facts: { version } })
+const apply = (red: NetworkEntry, name = "shop") => h.local.applyFile({ name, networks: { red }, prune: true })
+const red = () => h.local.storedClusterState().get("networks", "red")
+const ruleIds = () => [...h.local.storedClusterState().records("rules").keys()]
+const newest = async () => (await entriesOf(h.local)).at(-1)!
+const undoNewest = async () => undoChange(h.local, (await newest()).change!)
+const rulesFrom = (count: number) => Array.from({ length: count }, (_, n) => ({ from: `web${n}`, to: "db" }))
+const toDb = (...port: number[]) => ({ closed: true, rules: [{ from: "web", to: "db", port }] })
+const removeRule = (id: string, commandId: string, user = "root") =>
+  h.local.removeRule({ id, author: { node: "n1", user, commandId } })
+
+test("the calls of one command are one change, and those of another command or user are not", async () => {
+  await apply({ rules: rulesFrom(4) })
+  const ids = ruleIds()
+  await removeRule(ids[0]!, "first")
+  await removeRule(ids[1]!, "first")
+  await removeRule(ids[2]!, "first", "other")
+  await removeRule(ids[3]!, "second")
+  const removals = (await entriesOf(h.local)).slice(1)
+  expect(removals.map(({ objects }) => objects.length)).toEqual([2, 1, 1])
+  expect(removals[0]!.author).toEqual({ node: "n1", user: "root" })
+})
+
+test("a command that another change interrupts has one undo", async () => {
+  await apply({ rules: rulesFrom(2) })
+  const [first, second] = ruleIds()
+  await removeRule(first!, "rm")
+  await h.local.createNetwork({ name: "blue" })
+  await removeRule(second!, "rm")
+  await undoNewest()
+  expect(ruleIds()).toHaveLength(2)
+})
+
+test("an undo is one change, and names all that it changes, opens and cuts", async () => {
+  const site = { port: 80, publish: "81:80" }
+  await apply({ ...toDb(443, 22), consul: "write", services: { site } })
+  await apply({ ...toDb(443, 80), services: { site: { ...site, "publish-from": "192.0.2.0/24" } } })
+  const { changes, problems } = await undoNewest()
+  expect((await entriesOf(h.local)).map(({ command }) => command)).toEqual(["apply", "apply", "undo"])
+  expect(changes.map(changeText)).toEqual([
+    "~ network red (consul: default -> write)",
+    "+ rule web to db on 22/tcp, 443/tcp in red",
+    "~ service site in red (publish-from: 192.0.2.0/24 -> default)",
+    "- rule web to db on 80/tcp, 443/tcp in red",
+  ])
+  expect(problems?.map(({ code, message }) => `${code}: ${message}`)).toEqual([
+    "access_opened: network red: the undo allows write access to Consul's keys, web to db on 22/tcp",
+    "access_cut: network red: the undo ends web to db on 80/tcp",
+    "port_opened: service site in red: the undo allows clients of published ports outside --publish-from 192.0.2.0/24",
+  ])
+})
+
+test("after an undo, the file owns its objects as before, and later additions stay", async () => {
+  await apply(toDb(443))
+  await apply({ ...toDb(80), flows: true })
+  const { change } = await newest()
+  await h.local.addRule({ networkId: red().id, from: "a", to: "b" })
+  await undoChange(h.local, change!)
+  expect(await apply(toDb(443))).toMatchObject({ changes: [], foreign: 0, unlisted: [{ name: "a to b" }] })
+})
+
+test("a removed network returns without the defaults of a new one", async () => {
+  await setVersion("0.5.0")
+  await apply({})
+  await setVersion(VERSION)
+  await h.local.removeNetwork({ id: red().id, force: false })
+  await h.local.setSecureByDefault({ enabled: true })
+  await undoNewest()
+  const { secure, proxyLabels, origin } = red()
+  expect({ secure, proxyLabels, origin }).toEqual({ secure: false, proxyLabels: undefined, origin: "shop" })
+})
+
+test("an undo brings back more rules than one file may have", async () => {
+  const rules = rulesFrom(FILE_PARTS_MAX + 1)
+  await apply({ rules: rules.slice(1) })
+  await apply({ rules: rules.slice(0, 1) }, "more")
+  const before = await presentFile(h.local)
+  await h.local.removeNetwork({ id: red().id, force: false })
+  await undoNewest()
+  expect(await presentFile(h.local)).toBe(before)
+})
+
+test("a change is not undone twice", async () => {
+  await apply(toDb(443))
+  await apply(toDb(80))
+  await undoChange(h.local, 2)
+  await expect(undoChange(h.local, 2)).rejects.toMatchObject({ code: "undo_refused" })
+})
+
+test("beside a node of 0.5.0, the undo has its commands, and removes a rule after the former one is back", async () => {
+  await setVersion("0.5.0")
+  await apply(toDb(443))
+  const before = await presentFile(h.local)
+  await apply(toDb(443, 80))
+  const { undo } = await newest()
+  expect(undo).toBe(`ovl export red --at 2 | ovl apply - && ovl rule rm ${ruleIds()[0]}`)
+  await runUndo(h.local, undo!)
+  expect(await presentFile(h.local)).toBe(before)
+})
+
+test("a file warns of a list that it widens or that a renamed service lacks, unless it says `any`", async () => {
+  const site = { port: 80, publish: "81:80" }
+  await apply({ services: { site: { ...site, "publish-from": "192.0.2.0/25" } } })
+  const codesOf = async (services: NetworkEntry["services"]) => {
+    const request = { name: "shop", networks: { red: { services } }, prune: true, dryRun: true }
+    return (await h.local.applyFile(request)).problems?.map(({ code }) => code).filter((code) => code === "port_opened")
+  }
+  expect({
+    wider: await codesOf({ site: { ...site, "publish-from": "192.0.2.0/24" } }),
+    renamed: await codesOf({ other: site }),
+    stated: await codesOf({ site: { ...site, "publish-from": "any" } }),
+  }).toEqual({ wider: ["port_opened"], renamed: ["port_opened"], stated: [] })
+})
