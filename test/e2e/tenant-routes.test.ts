@@ -54,7 +54,7 @@ interface Names {
 /** A path with `{network}` and the like, or that with a body. */
 type Request = string | [target: string, body: (names: Names) => object]
 
-/** The routes that a tenant's token may use, in an order in which all succeed. Null: it streams, or always fails. */
+/** The routes that a tenant's token may use, in an order in which all succeed. Null: it streams, always fails, or has a test of its own. */
 const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: Request | null]> = {
   "GET /healthz": ["anybody", "/healthz"],
   "GET /metrics": ["anybody", "/metrics"],
@@ -108,7 +108,7 @@ const OF_TENANTS: Record<string, [needs: "anybody" | "read" | "write", request: 
     "write",
     ["/api/v1/apply?tenant={tenant}", () => ({ name: "shop", prune: true, networks: { filed: {} } })],
   ],
-  "POST /api/v1/undo": ["write", ["/api/v1/undo?tenant={tenant}", () => ({ change: 1, dryRun: true })]],
+  "POST /api/v1/undo": ["write", null],
   "POST /api/v1/routes": ["write", ["/api/v1/routes", ({ network }) => ({ network, to: "192.0.2.9", via: "db" })]],
   "POST /api/v1/rules": ["write", ["/api/v1/rules", ({ network }) => ({ network, from: "db", to: "any" })]],
   "POST /api/v1/names": ["write", ["/api/v1/names", ({ network }) => ({ network, name: "db.lan", to: ["db"] })]],
@@ -268,6 +268,19 @@ describeAsRoot("the routes, for two tenants", () => {
       }
       expect([method, path, admitted]).toEqual([method, path, [...admittedTo(`${method} ${path}`)]])
     }
+  })
+
+  test("a tenant's token undoes only its own changes, and publishes no port that way", async () => {
+    const undo = async (query = "") => {
+      const { change } = node.json<{ change: number }[]>("--tenant acme history").at(-1)!
+      return (await ask("acme write", "POST", `/api/v1/undo${query}`, { change })).status
+    }
+    node.ovl("--tenant acme network create brief")
+    const foreign = await undo("?tenant=default")
+    const own = await undo()
+    node.ovl("--tenant acme service create shown --network red --port 80 -p 8099:80")
+    node.ovl("--tenant acme service rm shown")
+    expect({ foreign, own, publishing: await undo() }).toEqual({ foreign: 404, own: 200, publishing: 403 })
   })
 
   test("a tenant's token cannot publish a port or capture the underlay", async () => {

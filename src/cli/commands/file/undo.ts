@@ -11,7 +11,10 @@ export const undo = defineCommand({
   summary: "Take back one change of `ovl history`",
   details:
     "The undo is one step: it applies whole or not at all, and connections that both versions allow go on. It prints what it creates (+), changes (~) and removes (-), and warns of the access that it opens or cuts.",
-  examples: [{ what: "Look first", line: "ovl undo 12 --dry-run\n  ovl undo 12" }],
+  examples: [
+    { what: "Show what it would change", line: "ovl undo 12 --dry-run" },
+    { what: "Take back change 12", line: "ovl undo 12" },
+  ],
   arguments: { change: { name: "CHANGE", description: "A number of `ovl history`" } },
   options: {
     "dry-run": { kind: "flag", config: NO_CONFIG_KEY, variable: "OVL_UNDO_DRY_RUN", description: "Change nothing" },
