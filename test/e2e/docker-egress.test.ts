@@ -108,7 +108,7 @@ describeUnless(whyNoDocker())("the egress of Docker's containers", () => {
     const labels = ["port=80", "publish=8081:80", `publish-from=${API}`].map((each) => `-l ovl.service.${each}`)
     edge.engine.run("admin", `--network open -p 8082:81 -p 127.0.0.1:8083:82 ${labels.join(" ")}`)
     const found = () => edge.node.status().problems.find(({ code }) => code === "label_protects_nothing")
-    await until(found)
+    await until(() => found() !== undefined)
     expect(found()!.message).toEndWith("of admin does not limit Docker's published 81/tcp")
   })
 
