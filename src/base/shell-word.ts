@@ -1,9 +1,14 @@
-/** Bytes that are not UTF-8, as `byte-text.ts` represents them. */
-const ESCAPED_BYTES = /[\udc80-\udcff]+/gu
+import { bytesFromText } from "./byte-text.ts"
 
-/** Quotes a word for a POSIX shell where it needs quotes. `printf` writes the bytes that are not UTF-8. */
+/**
+ * Characters that a terminal would interpret, and bytes that are not UTF-8, as `byte-text.ts` represents them. A line
+ * feed is left out, because a shell drops it from the end of a command's output.
+ */
+const UNPRINTABLE = /(?:(?!\n)[\p{Cc}\p{Bidi_Control}\u2028\u2029\udc80-\udcff])+/gu
+
+/** Quotes a word for a POSIX shell where it needs quotes. `printf` writes what cannot be shown. */
 export function shellWord(word: string): string {
   if (/^[\w@%+=:,./-]+$/.test(word)) return word
-  const octal = (bytes: string) => Array.from(bytes, (byte) => `\\${(byte.charCodeAt(0) & 0xff).toString(8)}`).join("")
-  return `'${word.replaceAll("'", "'\\''").replace(ESCAPED_BYTES, (bytes) => `'"$(printf '${octal(bytes)}')"'`)}'`
+  const octal = (text: string) => Array.from(bytesFromText(text), (byte) => `\\${byte.toString(8)}`).join("")
+  return `'${word.replaceAll("'", "'\\''").replace(UNPRINTABLE, (text) => `'"$(printf '${octal(text)}')"'`)}'`
 }
