@@ -45,12 +45,14 @@ export function assembleFlows(
     learntAddresses: dns.learntAddresses,
   })
   dns.egressLookups.onLookup = (workload, name, verdict) => recorder.addLookup(workload, name, verdict)
+  dns.servers.onChosenServers = (endpointId, servers) => recorder.addNameServers(endpointId, servers)
   requests.handle("flows", (request) => recorder.answer(request))
   const scoped = (tenant: string, share: string) => tenantContext({ ...context, replica, requests }, tenant, share)
-  const load = () => import("../agent/flows/reports.ts")
   const reports: NodeApi["flows"] = {
-    report: async (query, tenant, share) => (await load()).flowReport(scoped(tenant, share), query),
-    suggest: async (query, tenant, share) => (await load()).suggestRules(scoped(tenant, share), query),
+    report: async (query, tenant, share) =>
+      (await import("../agent/flows/reports.ts")).flowReport(scoped(tenant, share), query),
+    suggest: async (query, tenant, share) =>
+      (await import("../agent/flows/suggestions.ts")).suggestRules(scoped(tenant, share), query),
   }
   return { recorder, reports }
 }

@@ -78,6 +78,8 @@ export interface RelayedQuery extends Omit<Lookup, "query"> {
   query: Query | null
   /** Asks the container's own name server. Without it, the host's resolvers are asked. */
   send?: ((message: Uint8Array) => Promise<Uint8Array | null>) | undefined
+  /** The container's own name servers, if it may use them under closed egress only with a rule. */
+  chosen?: readonly string[]
 }
 
 interface ListenFailure {
@@ -112,6 +114,8 @@ export class NameServers {
   readonly #firstProbes: Timer
   /** Pending while the cluster state catches up after a start, and then null. Await it before `answerIfKnown`. */
   catchingUp: Promise<void> | null = null
+  /** Is called for each query of a container that has name servers of its own. */
+  onChosenServers: (endpointId: string, servers: readonly string[]) => void = () => {}
 
   constructor(options: NameServersOptions) {
     this.#deps = options
@@ -216,7 +220,8 @@ export class NameServers {
    * Resolves an outside name for a listener in a container, under the container's egress rules. With closed egress,
    * `send` gets only the question of the message. Null stands for SERVFAIL.
    */
-  async relay({ endpointIds, message, query, transport, send }: RelayedQuery): Promise<Uint8Array | null> {
+  async relay({ endpointIds, message, query, transport, send, chosen }: RelayedQuery): Promise<Uint8Array | null> {
+    if (chosen?.length) this.onChosenServers(endpointIds[0]!, chosen)
     const { egressLookups, random } = this.#deps
     const isClosed = egressLookups.isClosed(endpointIds)
     if (!query) return send && !isClosed ? send(message) : null

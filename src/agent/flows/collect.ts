@@ -44,6 +44,8 @@ export interface Collected {
   coverage: Coverage
   /** The time until which workloads may have run without being recorded, in milliseconds since the epoch. */
   missedUntil?: number
+  /** When the daemons that were down during the recording have last started, by the node's name. */
+  resumed?: ReadonlyMap<string, number>
 }
 
 /**
@@ -88,6 +90,11 @@ export async function collectFlows(options: CollectOptions, query: FlowQuery): P
     stopped: collection.stopped,
     coverage,
     missedUntil: collection.missedUntil,
+    resumed: new Map(
+      [...collection.answers].flatMap(([id, { resumed }]) =>
+        resumed ? [[clusterState.nameOf("nodes", id), resumed]] : [],
+      ),
+    ),
   }
 }
 
@@ -104,7 +111,7 @@ class Collection {
   readonly removed = new Map<string, Traits>()
   readonly stopped = new Set<string>()
   /** What each node has answered about its recording. This map and `failures` are keyed by node id. */
-  readonly answers = new Map<string, Pick<FlowsAnswer, "began" | "isLate" | "losses">>()
+  readonly answers = new Map<string, Pick<FlowsAnswer, "began" | "isLate" | "resumed" | "losses">>()
   readonly failures = new Map<string, string>()
   isCut = false
 
@@ -199,7 +206,7 @@ function problemsOf(
   return problems
 }
 
-function listed(nodes: readonly string[]): string {
+export function listed(nodes: readonly string[]): string {
   const more = nodes.length > NODES_NAMED_MAX ? ` and ${nodes.length - NODES_NAMED_MAX} more` : ""
   return `node${nodes.length > 1 ? "s" : ""} ${nodes.slice(0, NODES_NAMED_MAX).join(", ")}${more}`
 }

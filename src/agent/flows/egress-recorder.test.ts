@@ -1,5 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
+import type { ChangeBatch } from "../../model/cluster-state.ts"
+import type { NetworkRecord } from "../../model/networks/network.ts"
+import { STATE_FILES } from "../host/data-files.ts"
 import { FLOW_RETENTION_MS, FLOWS_MAX, type KernelFlow } from "../../model/flows/flow.ts"
 import { GREEN, networkRecord, RED } from "../../overlay/fixture.ts"
 import { APP, EgressWorld, JOB } from "../dns/fixture.ts"
@@ -14,8 +17,7 @@ let recorder: FlowRecorder
 /** The kernel's flows by key, or null without the table. */
 let table: Map<string, Omit<KernelFlow, "ageMs"> & { last: number }> | null
 
-beforeEach(() => {
-  ;[edge, table] = [new EgressWorld(), new Map()]
+function startRecorder(): void {
   const kernel = new FakeKernel()
   kernel.flows.read = () => {
     const flows = table?.values().map(({ last, ...flow }) => ({ ...flow, ageMs: edge.context.clock.now() - last }))
@@ -24,9 +26,14 @@ beforeEach(() => {
   kernel.flows.delete = (_, flows) => {
     for (const { key } of flows) table?.delete(key)
   }
-  learntAddresses = new LearntAddresses(edge.context)
   recorder = new FlowRecorder({ ...edge.context, kernel, learntAddresses, isLocal: () => true, stoppedOn: () => [] })
   recorder.clusterStateSynced()
+}
+
+beforeEach(() => {
+  ;[edge, table] = [new EgressWorld(), new Map()]
+  learntAddresses = new LearntAddresses(edge.context)
+  startRecorder()
   edge.populate({ egressFlows: true })
   recorder.networksChanged()
 })
@@ -131,3 +138,32 @@ test("live flows stay in the host's table, which has more room than that of a ne
   await recorded()
   expect(table!.size).toBe(FLOWS_MAX)
 })
+
+const BY_DOCKER = { egressFlows: true, labels: { "ovl.created-by": "docker" } } as const
+
+test.each<[string, Partial<NetworkRecord>, string[] | null]>([
+  ["passes to Docker's next network of that name", BY_DOCKER, ["app dns:a.test 443 1"]],
+  ["does not pass to a network that ovl creates", { egressFlows: true }, null],
+  ["ends with a successor that does not record", { labels: BY_DOCKER.labels }, null],
+])("after `compose down` and a restart, the recording %s", async (_, settings, lines) => {
+  edge.populate(BY_DOCKER)
+  recorder.applyBatch(networkBatch(RED))
+  lookUp("a.test")
+  connect(443)
+  await recorded()
+  edge.change(...[APP, JOB].map(({ id }) => ({ type: "endpoint", id, value: null }) as const))
+  edge.change({ type: "network", id: RED, value: null })
+  recorder.applyBatch(networkBatch(RED))
+  await recorder.close()
+  startRecorder()
+  edge.change({ type: "network", id: GREEN, value: networkRecord(GREEN, 257, { name: "red", ...settings }) })
+  recorder.applyBatch(networkBatch(GREEN))
+  const files = edge.context.stateFiles.list(STATE_FILES.flows)
+  expect(files).toEqual(lines ? [`${GREEN}-egress.json`] : [])
+  if (lines) expect((await recorded(GREEN)).lines).toEqual(lines)
+})
+
+function networkBatch(id: string): ChangeBatch {
+  const { networks, revision } = edge.context.clusterState
+  return { revision, snapshot: false, changes: [{ type: "network", id, value: networks.get(id) ?? null }] }
+}

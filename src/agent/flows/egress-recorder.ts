@@ -2,7 +2,9 @@
  * Records the flows that leave one network, under the names that their clients have asked for. One table of the host
  * counts the flows of all networks, by the workloads' egress addresses.
  */
-import { isUnidentified } from "../../model/endpoints/endpoint-kind.ts"
+import { isUnidentified, kindOf } from "../../model/endpoints/endpoint-kind.ts"
+import { familyOf } from "../../model/addresses/ip.ts"
+import { DNS_PORT } from "../../model/dns/queries.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { connectionOf, nameEnd } from "../../model/flows/egress-flow.ts"
 import { type FlowRow, FLOWS_MAX, type KernelFlow, type KernelFlows, type Verdict } from "../../model/flows/flow.ts"
@@ -38,8 +40,9 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
     options: EgressRecorderOptions,
     networkId: string,
     readonly reader: FlowReader,
+    predecessor?: Recording,
   ) {
-    super(options, networkId, `${networkId}-egress.json`)
+    super(options, networkId, `${networkId}-egress.json`, predecessor)
   }
 
   get hasClients(): boolean {
@@ -65,6 +68,8 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
     const isUnreported = sources.length === 0 && !this.#workloads.get(id)?.sources.length
     const addresses = isUnreported ? (this.history.owners.present.get(id)?.addresses ?? []) : sources
     const from = isStarting ? Math.min(Date.parse(endpoint.created), now) : now
+    // While the daemon was down, the runtime's resolver may have answered an open container's lookups.
+    if (isStarting && kindOf(endpoint) === "container" && !workload.policy.isClosed) this.history.resumed = now
     const identified = isUnidentified(endpoint) ? null : undefined
     this.history.setOwner({ id, party: `workload ${endpoint.workload}`, addresses, from, identified }, now)
     this.endpoints.set(id, endpoint)
@@ -89,6 +94,21 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
     this.add({ ...ends, family: 4, protocol: LOOKUP, port: null, verdict, connections: 1, last: this.deps.clock.now() })
   }
 
+  /** Records that a workload's lookup is meant for a name server of its own choice. */
+  addNameServer(workload: string, address: string): void {
+    const ends = { from: `workload ${workload}`, to: `address ${address}`, family: familyOf(address) } as const
+    const row: FlowRow = {
+      ...ends,
+      protocol: "udp",
+      port: DNS_PORT,
+      verdict: "allowed",
+      connections: 1,
+      last: this.deps.clock.now(),
+      isRelayed: true,
+    }
+    this.add({ ...row, ...(this.#isPrivate(address, row) && { isPrivate: true }) })
+  }
+
   override add(row: FlowRow): void {
     if (this.history.has(row)) return super.add(row)
     const client = `${row.verdict} ${row.from}`
@@ -101,7 +121,7 @@ export class EgressRecorder extends Recording<EgressRecorderOptions> {
     this.#added.set(row.verdict, ofAll + 1).set(client, ofClient + 1)
     super.add(row)
     // The kernel has no trace of a lookup, so a daemon that is killed would lose it.
-    if (row.protocol === LOOKUP && ofClient < RESERVED_FLOWS) this.saveSoon()
+    if ((row.protocol === LOOKUP || row.isRelayed) && ofClient < RESERVED_FLOWS) this.saveSoon()
   }
 
   /** The table may exist for other networks only, so its readings show nothing about a network without clients. */

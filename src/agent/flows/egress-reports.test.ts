@@ -3,10 +3,11 @@ import { type Change, ClusterState } from "../../model/cluster-state.ts"
 import { flow, NETWORK, workload } from "../../model/flows/fixture.ts"
 import type { SeenFlow } from "../../model/flows/flow.ts"
 import { flowPortText, LOOKUP } from "../../model/flows/text.ts"
-import type { RuleSettings } from "../../model/rules/settings.ts"
+import { ruleAddCommand, type RuleSettings } from "../../model/rules/settings.ts"
 import { GREEN, networkRecord } from "../../overlay/fixture.ts"
 import type { Collected } from "./collect.ts"
-import { egressSuggestionFor, reportFor } from "./reports.ts"
+import { reportFor } from "./reports.ts"
+import { suggestionFor } from "./suggestions.ts"
 
 const PRIVATE = { address: "192.168.1.20", isPrivate: true } as const
 const REFUSED = { verdict: "refused" } as const
@@ -19,10 +20,13 @@ function seen(text: string, more: Partial<SeenFlow> = {}): SeenFlow {
   return { ...flow(text), to: `address ${to}`, ...more }
 }
 
+const OWN_SERVER = seen("app 192.168.1.53 53", { protocol: "udp", isPrivate: true, isRelayed: true })
+
 /** `app` has a rule to each of `targets` on the network `networkId`. */
 function collected(flows: SeenFlow[], targets: string[] = [], networkId = NETWORK): Collected {
   const network = networkRecord(NETWORK, 256, {
     name: "red",
+    subnets: [{ subnet: "10.65.10.0/24", gateway: "10.65.10.1" }],
     egressFlows: true,
     labels: { "com.docker.compose.project": "shop" },
   })
@@ -46,7 +50,7 @@ function collected(flows: SeenFlow[], targets: string[] = [], networkId = NETWOR
 
 const textOf = ({ from, to, ports }: RuleSettings) => [from, to, ...ports].join(" ")
 
-test.each<[string, Collected, string[], string?]>([
+test.each<[string, Collected, string[], ...string[]]>([
   [
     "a name gets one rule with its ports",
     collected([seen("app dns:a.test"), seen("app dns:a.test 443"), seen("app dns:a.test 80")]),
@@ -56,6 +60,7 @@ test.each<[string, Collected, string[], string?]>([
     "replicas share a rule only for what all of them did",
     collected([seen("web-1 dns:a.test 443"), seen("web-2 dns:a.test 443"), seen("web-1 dns:b.test 443")]),
     ["web dns:a.test 443/tcp", "web-1 dns:b.test 443/tcp"],
+    "may need web to dns:b.test on 443/tcp",
   ],
   [
     "a name with a private address gets rules for both",
@@ -115,11 +120,20 @@ test.each<[string, Collected, string[], string?]>([
     collected([seen("app dns:\\042.test", REFUSED), seen("app dns:.", REFUSED)]),
     [],
     "left out",
+    "left out",
   ],
   [
     "a workload that is older than the recording may have kept an address",
     { ...collected([seen("app 203.0.113.9 443")]), missedUntil: 2_000 },
     ["app 203.0.113.9 443/tcp"],
+    "the connections of the start are missing: app",
+    "no name is known",
+  ],
+  [
+    "an address may have been looked up while the daemon was down",
+    { ...collected([seen("app 203.0.113.9 443")]), resumed: new Map([["h1", 2_000]]) },
+    ["app 203.0.113.9 443/tcp"],
+    "ovl was down on node h1",
     "no name is known",
   ],
   [
@@ -130,17 +144,45 @@ test.each<[string, Collected, string[], string?]>([
     ]),
     ["label:com.docker.compose.service=db-dump dns:a.test 80/tcp 443/tcp"],
   ],
-])("%s", async (_, given, rules, warning = "") => {
-  const found = await egressSuggestionFor(given)
+  [
+    "the rule of compose run also selects the running containers of its service",
+    collected([seen("shop-web-run-0123456789ab dns:a.test 443")]),
+    ["label:com.docker.compose.service=web dns:a.test 443/tcp"],
+    "also the other containers of a service: web",
+  ],
+  ["a container's own name server gets only a warning", collected([OWN_SERVER]), [], "own name server"],
+])("%s", async (_, given, rules, ...warnings) => {
+  const found = await suggestionFor(given, { egress: true })
   expect({ rules: found.rules.map(textOf), warnings: found.problems.map(({ message }) => message) }).toEqual({
     rules,
-    warnings: warning ? [expect.stringContaining(warning)] : [],
+    warnings: warnings.map((each) => expect.stringContaining(each)),
   })
 })
 
-test("the warning about a removed workload has its rule", async () => {
-  const { problems } = await egressSuggestionFor(collected([seen("job dns:a.test 443")]))
-  expect(problems[0]?.hint).toContain("`ovl rule add red --from job --to dns:a.test --port 443/tcp`")
+test("each warning about a job, a replica or a name server has the rule that --widen prints", async () => {
+  const jobs = [1, 2, 3, 4].map((n) => seen(`job-${n} dns:n${n}.test 443`))
+  const given = collected([...jobs, OWN_SERVER, seen("web-1 dns:a.test 443")])
+  const { problems } = await suggestionFor(given, { egress: true })
+  const { rules } = await suggestionFor(given, { egress: true, widen: true })
+  const hinted = problems.map(({ hint }) => /`(ovl rule add .*?)`/.exec(hint)?.[1])
+  expect(hinted).toHaveLength(6)
+  expect(hinted.sort()).toEqual(rules.map((rule) => ruleAddCommand("red", rule)).sort())
+})
+
+test("no rule is advised that would not help", async () => {
+  const { problems } = await suggestionFor(collected([{ ...OWN_SERVER, to: "address 10.65.10.53" }]), { egress: true })
+  expect(problems.map(({ hint }) => hint)).toEqual([expect.stringContaining("--forward")])
+})
+
+test("a loss does not advise --since, and --since warns of the flows that it leaves out", async () => {
+  const recent = collected([seen("app dns:b.test 443")])
+  recent.coverage.problems = [{ code: "flows_lost", message: "lost", hint: "add --since 1h", level: "error" }]
+  const whole = collected([seen("app dns:a.test 443"), seen("app dns:b.test 443")])
+  const { problems } = await suggestionFor(recent, { egress: true }, whole)
+  expect(problems).toMatchObject([
+    { code: "flows_lost", hint: expect.not.stringContaining("--since") },
+    { message: "left out, since they are older than --since: app to dns:a.test on 443/tcp" },
+  ])
 })
 
 test("a report has each flow's rule or missing rules, and no lookup that led to a connection", async () => {

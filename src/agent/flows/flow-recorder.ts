@@ -8,14 +8,14 @@ import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { FlowRow, FlowsAnswer, FlowsRequest, Verdict } from "../../model/flows/flow.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { EdgeSource } from "../../model/kernel/edge.ts"
-import { recordsEgress, recordsFlows } from "../../model/networks/network.ts"
+import { type NetworkRecord, recordsEgress, recordsFlows } from "../../model/networks/network.ts"
 import { recordingNetworks } from "../../model/rules/egress.ts"
 import type { EdgeWorkload } from "../../overlay/edge-workloads.ts"
 import type { Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import { EgressRecorder, type EgressRecorderOptions } from "./egress-recorder.ts"
 import { FlowReader } from "./flow-reader.ts"
-import type { Recording } from "./recording.ts"
+import { lineageOf, type Recording } from "./recording.ts"
 import { NetworkRecorder, type NetworkRecorderOptions } from "./network-recorder.ts"
 
 /**
@@ -58,6 +58,7 @@ export class FlowRecorder implements Component {
 
   clusterStateSynced(): void {
     this.#isSynced = true
+    this.#passOnRecordings()
     for (const { networkId } of this.#all()) this.#follow(networkId)
     readTables(this.#all())
     for (const recorder of this.#egress.values()) recorder.removeEndedOwners()
@@ -66,6 +67,8 @@ export class FlowRecorder implements Component {
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { clusterState, nodeId } = this.#deps
     const toRead = new Set<NetworkRecorder>()
+    if (this.#isSynced && (snapshot || changes.some(({ type }) => type === "network" || type === "tenant")))
+      this.#passOnRecordings()
     if (snapshot) {
       for (const id of new Set([...this.#recorders.keys(), ...this.#egress.keys(), ...clusterState.networks.keys()]))
         this.#follow(id)
@@ -107,6 +110,12 @@ export class FlowRecorder implements Component {
     for (const { networkId, workload } of endpoints) this.#egress.get(networkId)?.addLookup(workload, name, verdict)
   }
 
+  /** Records the name servers of its own that a workload's lookup is meant for, as `addLookup` records the name. */
+  addNameServers(endpointId: string, servers: readonly string[]): void {
+    for (const { networkId, workload } of this.#deps.edge.workloadOf(endpointId)?.endpoints ?? [])
+      for (const server of servers) this.#egress.get(networkId)?.addNameServer(workload, server)
+  }
+
   async answer(request: FlowsRequest): Promise<FlowsAnswer | null> {
     const { clusterState, isLocal, stoppedOn } = this.#deps
     const recorder = (request.egress ? this.#egress : this.#recorders).get(request.networkId)
@@ -137,9 +146,32 @@ export class FlowRecorder implements Component {
 
   #follow(id: string): void {
     const network = this.#deps.clusterState.networks.get(id)
-    if (!network || !recordsEgress(network)) this.#tryDiscard(this.#egress.get(id))
-    if (!network || !recordsFlows(network)) this.#tryDiscard(this.#recorders.get(id))
-    else if (!this.#recorders.has(id) && this.#hasEndpoint(id)) this.#add(id).followClusterState()
+    for (const recording of [this.#egress.get(id), this.#recorders.get(id)]) {
+      recording?.noteLineage()
+      if (recording && !(network ? isWanted(recording, network) : recording.lineage)) this.#tryDiscard(recording)
+    }
+    if (network && recordsFlows(network) && !this.#recorders.has(id) && this.#hasEndpoint(id))
+      this.#add(id).followClusterState()
+  }
+
+  /**
+   * Passes the recordings of networks that `compose down` has removed on to those that `compose up` has created. Any
+   * other network of the same name ends them, and so does the removal of their tenant.
+   */
+  #passOnRecordings(): void {
+    const { clusterState } = this.#deps
+    for (const former of this.#all()) {
+      if (!former.lineage || clusterState.networks.has(former.networkId)) continue
+      const { name, tenant } = former.lineage
+      if (tenant && clusterState.find("tenants", tenant.name)?.created !== tenant.created) this.#tryDiscard(former)
+      const next = clusterState.findNetwork(name)
+      if (!next || former.isClosed) continue
+      if (isWanted(former, next) && Bun.deepEquals(former.lineage, lineageOf(clusterState, next.id))) {
+        if (former instanceof EgressRecorder) this.#addEgress(next.id, former)
+        else this.#add(next.id, former).followClusterState()
+      }
+      this.#tryDiscard(former)
+    }
   }
 
   /** Follows a workload whose egress is recorded. The kernel does not have the change yet. */
@@ -169,14 +201,17 @@ export class FlowRecorder implements Component {
     return [...this.#deps.clusterState.nodesOf(id)].includes(this.#deps.nodeId)
   }
 
-  #add(id: string): NetworkRecorder {
+  #add(id: string, predecessor?: Recording): NetworkRecorder {
     this.#timer.setUnlessPending(READ_INTERVAL_MS)
-    return this.#recorders.getOrInsert(id, new NetworkRecorder(this.#deps, id))
+    return this.#recorders.getOrInsertComputed(id, () => new NetworkRecorder(this.#deps, id, predecessor))
   }
 
-  #addEgress(id: string): EgressRecorder {
+  #addEgress(id: string, predecessor?: Recording): EgressRecorder {
     this.#timer.setUnlessPending(READ_INTERVAL_MS)
-    return this.#egress.getOrInsert(id, new EgressRecorder(this.#deps, id, this.#egressReader))
+    return this.#egress.getOrInsertComputed(
+      id,
+      () => new EgressRecorder(this.#deps, id, this.#egressReader, predecessor),
+    )
   }
 
   /**
@@ -209,6 +244,11 @@ export class FlowRecorder implements Component {
     }
     if (this.#all().length > 0) this.#timer.set(aligned(this.#deps.clock, READ_INTERVAL_MS))
   }
+}
+
+/** Whether the network records the kind of flows that the recording has. */
+function isWanted(recording: Recording, network: NetworkRecord): boolean {
+  return recording instanceof EgressRecorder ? recordsEgress(network) : recordsFlows(network)
 }
 
 /** Begins one reading of each table that these recordings use. */

@@ -18,8 +18,8 @@ export interface NetworkRecorderOptions extends RecordingOptions {
 export class NetworkRecorder extends Recording<NetworkRecorderOptions> {
   readonly reader: FlowReader
 
-  constructor(options: NetworkRecorderOptions, networkId: string) {
-    super(options, networkId, `${networkId}.json`)
+  constructor(options: NetworkRecorderOptions, networkId: string, predecessor?: Recording) {
+    super(options, networkId, `${networkId}.json`, predecessor)
     this.reader = new FlowReader(options, hiddenNamespace(networkId), () => [this])
   }
 

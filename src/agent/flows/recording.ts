@@ -2,6 +2,7 @@
 import type * as z from "zod"
 import { steadyTime } from "../../base/clock.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
+import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import {
   fastPathOf,
@@ -13,7 +14,9 @@ import {
   traitsSchema,
   VERDICTS,
 } from "../../model/flows/flow.ts"
-import { FlowHistory, savedHistorySchema } from "../../model/flows/history.ts"
+import { FlowHistory, type Lineage, savedHistorySchema } from "../../model/flows/history.ts"
+import { CREATED_BY_LABEL } from "../../model/labels.ts"
+import { qualifiedName } from "../../model/tenants/tenant.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import type { AgentContext } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
@@ -40,25 +43,43 @@ export abstract class Recording<Options extends RecordingOptions = RecordingOpti
   /** Whether workloads may have sent packets while no nf_tables table was recording their flows. */
   #hasMissed: boolean
 
+  /** `predecessor` is the recording of a removed network, whose history this recording continues. */
   constructor(
     protected readonly deps: Options,
     readonly networkId: string,
     fileName: string,
+    predecessor?: Recording,
   ) {
     this.#steadyTime = steadyTime(deps.clock)
     const path = deps.stateFiles.pathOf(STATE_FILES.flows, fileName)
     const content = () => this.history.saved()
     this.file = deps.stateFiles.open(STATE_FILES.flows, savedHistorySchema, { path, content })
     const saved = this.file.load()
-    const history = new FlowHistory(saved ?? { began: deps.clock.now(), isLate: false })
+    const history = predecessor?.history ?? new FlowHistory(saved ?? { began: deps.clock.now(), isLate: false })
     this.history = history
+    this.noteLineage()
+    if (predecessor) {
+      this.file.changed()
+      this.file.flush()
+    }
     const hasNamespace = deps.kernel.identify(hiddenNamespace(networkId)) !== null
     this.#hasMissed = hasNamespace && !history.isRecording
     // The recording starts over: a reboot loses the kernel's unread counts, and a power cut may damage the file.
     if (saved ? saved.isRecording && !hasNamespace : this.file.isDamaged) {
-      Object.assign(history, { began: deps.clock.now(), isLate: true, isRecording: false })
+      const now = deps.clock.now()
+      Object.assign(history, { began: now, resumed: now, isLate: true, isRecording: false })
       this.saveSoon()
     }
+  }
+
+  /** Is set for a network that Docker has created, and stays set after the network's removal. */
+  get lineage(): Lineage | undefined {
+    return this.history.lineage
+  }
+
+  /** Call while the network exists. */
+  noteLineage(): void {
+    this.history.lineage ??= lineageOf(this.deps.clusterState, this.networkId)
   }
 
   get isRecording(): boolean {
@@ -172,4 +193,12 @@ export abstract class Recording<Options extends RecordingOptions = RecordingOpti
   protected saveSoon(): void {
     this.file.saveSoon(SAVE_DELAY_MS)
   }
+}
+
+/** Returns nothing unless the network exists and Docker has created it. */
+export function lineageOf(clusterState: ClusterState, networkId: string): Lineage | undefined {
+  const network = clusterState.networks.get(networkId)
+  if (network?.labels[CREATED_BY_LABEL] !== "docker") return undefined
+  const tenant = clusterState.find("tenants", network.tenant)
+  return { name: qualifiedName(network), tenant: tenant && { name: tenant.name, created: tenant.created } }
 }

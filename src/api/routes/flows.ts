@@ -50,7 +50,7 @@ export const flowRoutes: ApiRoute[] = [
     path: "/api/v1/networks/:ref/suggested-rules",
     operationId: "suggestRules",
     summary:
-      "Show the rules that a network lacks for its allowed flows, and with refused for those too; widen covers all peers",
+      "Show the rules that a network lacks for its allowed flows, and with refused for those too; widen covers all replicas and peers",
     query: query.extend({ widen: flagSchema }),
     answer: { status: 200, schema: suggestionSchema },
     handle({ flows, tenant, share, params, query: { refused, ...rest }, disableIdleTimeout }) {

@@ -165,7 +165,15 @@ export const RULE_CODES = {
     problem: "error",
     means: "Some flows were not recorded, or not kept.",
     causes: "A port scan has filled the node's record, or another program has removed the table that records.",
-    remedy: "With --since, ask only for the time after the loss.",
+    remedy:
+      "With --since, list only the time after the loss. Before `rule suggest`, let the application repeat its work.",
+  },
+  flows_gap: {
+    kinds: [],
+    problem: "warning",
+    means: "The recording may lack flows, so the suggested rules may too.",
+    causes: "A workload started before the recording, a daemon was down while containers ran, or a host has rebooted.",
+    remedy: "Restart the workloads, let the application do all its work again, and suggest again.",
   },
   flows_ports_change: {
     kinds: [],
@@ -178,23 +186,25 @@ export const RULE_CODES = {
   flows_between_peers: {
     kinds: [],
     problem: "warning",
-    means: "The rules allow the recorded flows, but not those after peers have changed roles.",
-    causes: "Workloads that share a service, alias or label connect to each other, as standbys do to their primary.",
+    means: "The rules allow the recorded flows, but not the same flows of other replicas or peers.",
+    causes:
+      "Only some replicas have made a connection, or peers connect to each other, as standbys do to their primary.",
     remedy: "Read the rules of `ovl rule suggest NET --widen`, and add them.",
   },
   flows_rule_uncertain: {
     kinds: [],
     problem: "warning",
-    means: "A suggested egress rule may allow more or less than the workload needs.",
-    causes: "A name had no connection, a workload is older than the recording, or the destination is a name server.",
+    means: "A suggested rule may allow more or less than the workload needs.",
+    causes:
+      "A name had no connection, a lookup was not recorded, the destination is a name server, or a container's name or address will change.",
     remedy: "Read the rules that the message names before you add them.",
   },
   flows_without_rule: {
     kinds: [],
     problem: "warning",
-    means: "No rule allows just this flow, so none is suggested.",
+    means: "The suggested rules would refuse a recorded flow.",
     causes:
-      "Its protocol is not TCP, UDP or ICMP, its workload or service was removed, or its address has got an owner since.",
-    remedy: "If the flow is needed, add a wider rule with `ovl rule add`.",
+      "Every rule for the flow allows more, its workload or service was removed, it leads to a container's own name server, or it is older than --since.",
+    remedy: "If the flow is needed, add the rule that the warning names, or suggest with --widen.",
   },
 } as const satisfies CodeTable

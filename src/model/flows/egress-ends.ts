@@ -8,14 +8,12 @@ import type { RuleSettings } from "../rules/settings.ts"
 import { selects } from "../services/members.ts"
 import { askedNameOf, connectionOf } from "./egress-flow.ts"
 import { type FlowEnd, flowKey, type SeenFlow, splitFlowEnd } from "./flow.ts"
-import type { FlowEnds } from "./flow-ends.ts"
+import { type FlowEnds, RANKS } from "./flow-ends.ts"
 import { joinRules, portOf, RuleFinder } from "./suggest.ts"
 import { LOOKUP } from "./text.ts"
+import { findWiderRules } from "./wider-rules.ts"
 
-/** The suggested rules, by what was seen of their destinations. */
-export type EgressRules = Record<"connections" | "allowedLookups" | "refusedLookups", RuleSettings[]>
-
-type Judge = (flow: SeenFlow) => RuleRecord | undefined
+type RecordOf = (flow: SeenFlow) => RuleRecord | undefined
 
 /** Leaves out the allowed lookups of names to which the same client has connected. */
 export function withoutUsedLookups(flows: readonly SeenFlow[]): SeenFlow[] {
@@ -26,7 +24,7 @@ export function withoutUsedLookups(flows: readonly SeenFlow[]): SeenFlow[] {
 
 export class EgressEnds {
   readonly #rulesElsewhere = new Map<FlowEnd, EgressRule[]>()
-  #present: Judge | undefined
+  #present: RecordOf | undefined
 
   /** `clusterState` must have the endpoints of the network, and of the tenant's networks with closed egress. */
   constructor(
@@ -36,7 +34,7 @@ export class EgressEnds {
   ) {}
 
   /** Returns a function that finds a rule by which a flow passes, among `rules` and those of the client's other networks. */
-  judge(rules: readonly RuleSettings[]): Judge {
+  judge(rules: readonly RuleSettings[]): RecordOf {
     const ruleOf = this.#partJudge(rules)
     return (flow) => {
       const found = partsOf(flow).map(ruleOf)
@@ -47,42 +45,56 @@ export class EgressEnds {
   /** Returns the narrowest rules that the network lacks for the flow. The result is empty if no rule can name it. */
   narrowestRules(flow: SeenFlow): RuleSettings[] {
     this.#present ??= this.#partJudge([...this.clusterState.rulesOf(this.network.id)])
-    const port = portOf(flow)
-    const [client] = this.ends.groupsOf(flow.from).toSorted((a, b) => a.ends.size - b.ends.size)
+    const port = flow.protocol === LOOKUP ? null : portOf(flow)
+    const [client] = this.ends
+      .groupsOf(flow.from)
+      .filter(({ rank }) => rank !== RANKS.sharedLabel)
+      .sort((a, b) => a.ends.size - b.ends.size)
     const missing = partsOf(flow).filter((part) => !this.#present!(part))
     if (!client || (port === null && flow.protocol !== LOOKUP)) return []
     if (missing.some(({ to }) => this.ends.groupsOf(to).length === 0)) return []
     return missing.map(({ to }) => ({ from: client.selectors[0]!, to: splitFlowEnd(to)[1], ports: port ? [port] : [] }))
   }
 
-  /** Sets `found` to the rules that the flows need besides `existing`. It yields after each small step. */
-  *findRules(flows: readonly SeenFlow[], existing: readonly RuleSettings[], found: EgressRules): Generator<void> {
-    const byKind = Object.groupBy(flows, ({ protocol, verdict }) => (protocol === LOOKUP ? verdict : "connections"))
-    const find = (some: SeenFlow[] = []) => this.#find(some, [...existing, ...Object.values(found).flat()])
-    found.connections = yield* find(byKind.connections)
-    // A refused lookup has kept the client from connecting, so its port is unknown.
-    found.refusedLookups = (yield* find(byKind.refused)).map((rule) => ({ ...rule, ports: [] }))
-    found.allowedLookups = yield* find(byKind.allowed)
+  /** Returns the rules that the flows need besides `existing`. It yields after each small step. */
+  *findRules(
+    flows: readonly SeenFlow[],
+    existing: readonly RuleSettings[],
+    widen: boolean,
+  ): Generator<void, RuleSettings[]> {
+    // A rule for a name server lets every name out, so it is more than a relayed lookup has needed.
+    const wanted = flows.filter(({ isRelayed }) => widen || !isRelayed)
+    const byKind = Object.groupBy(wanted, ({ protocol, verdict }) => (protocol === LOOKUP ? verdict : "connections"))
+    const found: RuleSettings[] = []
+    for (const kind of ["connections", "refused", "allowed"] as const) {
+      const rules = yield* this.#find(byKind[kind] ?? [], [...existing, ...found], widen)
+      // A refused lookup has kept the client from connecting, so its port is unknown.
+      found.push(...rules.map((rule) => (kind === "refused" ? { ...rule, ports: [] } : rule)))
+    }
+    return found
   }
 
-  *#find(flows: readonly SeenFlow[], existing: readonly RuleSettings[]): Generator<void, RuleSettings[]> {
-    const ruleOf = this.#partJudge(existing)
+  *#find(
+    flows: readonly SeenFlow[],
+    existing: readonly RuleSettings[],
+    widen: boolean,
+  ): Generator<void, RuleSettings[]> {
+    const judge = (rules: readonly RuleSettings[]) => this.#partJudge(rules)
+    const rules = widen ? yield* findWiderRules(this.ends, judge, flows.flatMap(partsOf), existing) : []
+    const ruleOf = judge([...existing, ...rules])
     const parts = new Map<string, { part: SeenFlow; isNeeded: boolean }>()
     for (const part of flows.values().flatMap(partsOf)) {
-      const key = flowKey({ ...part, verdict: "allowed", address: undefined })
+      const key = flowKey({ ...part, verdict: "allowed", address: undefined, isRelayed: undefined })
       yield void parts.set(key, { part, isNeeded: parts.get(key)?.isNeeded || !ruleOf(part) })
     }
     const finder = new RuleFinder(this.ends)
-    // A rule cannot allow a lookup alone, and ICMP is the least that it can allow besides.
-    for (const { part, isNeeded } of parts.values())
-      yield finder.add(part.protocol === LOOKUP ? { ...part, protocol: "icmp" } : part, isNeeded)
-    const rules: RuleSettings[] = []
+    for (const { part, isNeeded } of parts.values()) yield finder.add(part, isNeeded)
     yield* finder.find(rules)
     return joinRules(rules)
   }
 
   /** Returns a judge for the results of `partsOf`. */
-  #partJudge(rules: readonly RuleSettings[]): Judge {
+  #partJudge(rules: readonly RuleSettings[]): RecordOf {
     const recordOf = (rule: RuleSettings): RuleRecord => ({ id: "", created: "", ...rule, networkId: this.network.id })
     // A suggestion may have thousands of rules for one name or address each, and a flow can match only its own.
     const byTarget = Map.groupBy(rules.map(recordOf), ({ to }) => (to.includes("/") || to.startsWith("net:") ? "" : to))

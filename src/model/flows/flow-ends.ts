@@ -4,6 +4,7 @@ import { aliasesOf } from "../endpoints/aliases.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { addressesOf } from "../endpoints/endpoint.ts"
 import { namespaceProgramOf } from "../endpoints/endpoint-kind.ts"
+import { COMPOSE_PROJECT_LABEL, COMPOSE_SERVICE_LABEL } from "../labels.ts"
 import { foldName } from "../name-rule.ts"
 import {
   allows,
@@ -21,12 +22,20 @@ import { DNS_PREFIX, isNameSelector, labelSelectorText, parseSelector } from "..
 import type { ServiceRecord } from "../services/service.ts"
 import { findPort } from "../services/settings.ts"
 import { CONSUL_FLOW_END, type FlowEnd, type SeenFlow, splitFlowEnd, type Traits } from "./flow.ts"
+import {
+  composeRunServiceOf,
+  hasChangingName,
+  isNamingLabel,
+  isSettingLabel,
+  ownNameOf,
+  stemOf,
+} from "./workload-names.ts"
 
 /**
  * The rank of each kind of selector. A lower rank is preferred: such a selector also matches the replica that replaces
- * a workload, but little else.
+ * a workload, but little else. A `sharedLabel` is one that other programs may have too, so only peers get rules by it.
  */
-export const RANKS = { service: 0, alias: 1, name: 2, label: 3, address: 4 } as const
+export const RANKS = { service: 0, alias: 1, name: 2, label: 3, changingName: 4, address: 5, sharedLabel: 6 } as const
 /** Matches the alias that Docker and Podman give each container: the beginning of its id. */
 const CONTAINER_ID = /^[0-9a-f]{12,}$/
 
@@ -53,6 +62,7 @@ export class FlowEnds {
   readonly #containerLabels: Set<string> | null
   readonly #groups = new Map<string, Group>()
   readonly #groupsOfEnd = new Map<FlowEnd, Group[]>()
+  readonly #rolesOfEnd = new Map<FlowEnd, Group[]>()
 
   /** `clusterState` must have the endpoints of the network. `removed` also has the workloads that are only `stopped`. */
   constructor(
@@ -79,7 +89,7 @@ export class FlowEnds {
       if (end === CONSUL_FLOW_END) return [alone]
       if (kind === "name") return selectorOfName(name.slice(DNS_PREFIX.length)) ? [alone] : []
       if (kind === "address") return this.#owned.has(name) ? [] : [alone]
-      if (kind === "workload") return this.#groupsOfWorkload(end, name)
+      if (kind === "workload") return withoutRepetitions(this.#groupsOfWorkload(end))
       const service = this.clusterState.serviceNamed(this.networkId, name)
       return service
         ? [{ ...alone, selectors: isNameSelector(name) ? alone.selectors : [service.vips[0]!], service }]
@@ -92,9 +102,45 @@ export class FlowEnds {
     return this.groupsOf(end).filter(({ ends }) => ends.values().some((each) => !this.isRemoved(each)))
   }
 
-  /** Returns what selectors read of a workload. */
+  /**
+   * Returns the selectors that also name an end's replicas and successors, best first. Such a selector may name workloads
+   * that have made no recorded connection.
+   */
+  rolesOf(end: FlowEnd): Group[] {
+    return this.#rolesOfEnd.getOrInsertComputed(end, () => {
+      if (splitFlowEnd(end)[0] !== "workload") return this.groupsOf(end)
+      const service = this.composeRunService(end)
+      if (service)
+        return [
+          { selectors: [labelSelectorText(COMPOSE_SERVICE_LABEL, service)], rank: RANKS.label, ends: new Set([end]) },
+        ]
+      const stem = `-${foldName(stemOf(this.traitsOf(end)))}`
+      const lasting = this.#groupsOfWorkload(end).filter(({ rank }) => rank <= RANKS.label)
+      // Compose names a container after its service, whereas a further alias may be shared by several services.
+      const namesakes = lasting.filter(({ rank, selectors }) => rank < RANKS.name && stem.endsWith(`-${selectors[0]}`))
+      const plural = lasting.filter(({ ends }) => ends.size > 1)
+      const bySize = (a: Group, b: Group) => a.ends.size - b.ends.size
+      return [...namesakes.sort(bySize), ...plural.sort(bySize), ...lasting]
+    })
+  }
+
+  /** Whether a suggested selector names a workload by something that its next container may lack. */
+  isChanging(selector: string): boolean {
+    return this.#owned.has(selector) || this.#groups.get(selector)?.rank === RANKS.changingName
+  }
+
+  /** Returns the service of a container of `docker compose run`, and null for any other end. */
+  composeRunService(end: FlowEnd): string | null {
+    const [kind, name] = splitFlowEnd(end)
+    const project = this.clusterState.networks.get(this.networkId)?.labels[COMPOSE_PROJECT_LABEL]
+    return kind === "workload" ? composeRunServiceOf(name, project) : null
+  }
+
+  /** Returns what selectors read of a workload. An endpoint stores Compose's label only once a rule names it. */
   traitsOf(end: FlowEnd): Traits {
-    return this.#traits.get(end) ?? { workload: splitFlowEnd(end)[1], ip: null }
+    const traits = this.#traits.get(end) ?? { workload: splitFlowEnd(end)[1], ip: null }
+    const service = this.composeRunService(end)
+    return service ? { ...traits, labels: { ...traits.labels, [COMPOSE_SERVICE_LABEL]: service } } : traits
   }
 
   isRemoved(end: FlowEnd): boolean {
@@ -109,9 +155,11 @@ export class FlowEnds {
     return isService ? this.#group(foldName(name), RANKS.service, end).ends : new Set([end])
   }
 
-  #groupsOfWorkload(end: FlowEnd, workload: string): Group[] {
+  #groupsOfWorkload(end: FlowEnd): Group[] {
     const { clusterState, networkId } = this
     const traits = this.traitsOf(end)
+    const ownName = ownNameOf(traits)
+    const isChanging = hasChangingName(traits)
     const isMember = (service: ServiceRecord) => {
       const selector = selectorOf(clusterState, service)
       return (selector.kind === "name" || selector.kind === "label") && selects(selector, traits)
@@ -123,22 +171,23 @@ export class FlowEnds {
         .filter(isMember)
         .map(({ name }) => name)
         .filter(isNameSelector),
-      alias: names(aliasesOf(traits).filter((alias) => !CONTAINER_ID.test(alias))),
-      name: names([workload]),
+      alias: names(aliasesOf(traits).filter((alias) => !CONTAINER_ID.test(alias) && alias !== ownName)),
+      name: names(isChanging && ownName === traits.workload ? [] : [ownName]),
       label: Object.entries(traits.labels ?? {})
-        .filter(([key]) => this.#containerLabels?.has(key) ?? true)
+        .filter(([key]) => !isSettingLabel(key) && (this.#containerLabels?.has(key) ?? true))
         .map(([key, value]) => labelSelectorText(key, value)),
+      changingName: names(isChanging ? [traits.workload] : []),
     }
-    const groups = (["service", "alias", "name", "label"] as const).flatMap((kind) =>
+    const groups = (["service", "alias", "name", "label", "changingName"] as const).flatMap((kind) =>
       texts[kind]
         .sort((a, b) => a.length - b.length || (a < b ? -1 : 1))
         .map((text) => this.#group(kind === "label" ? text : foldName(text), RANKS[kind], end)),
     )
-    const addresses = this.removed.includes(traits) ? [] : addressesOf(traits).map(bareIp)
+    // Another workload may get the address, so it stands only for a workload whose names all mean something else.
+    const hasName = [texts.alias, texts.name, texts.changingName].some(({ length }) => length > 0)
+    const addresses = hasName || this.removed.includes(traits) ? [] : addressesOf(traits).map(bareIp)
     if (addresses.length > 0) groups.push({ selectors: addresses, rank: RANKS.address, ends: new Set([end]) })
-    // Groups with the same ends are dropped: a container has many labels, most of which select the same workloads.
-    const isSame = (a: Group, b: Group) => !a.service && a.ends.size === b.ends.size && a.ends.isSubsetOf(b.ends)
-    return groups.filter((group, at) => !groups.slice(0, at).some((better) => isSame(better, group)))
+    return groups.sort((a, b) => a.rank - b.rank)
   }
 
   #group(text: string, rank: number, first: FlowEnd): Group {
@@ -148,7 +197,13 @@ export class FlowEnds {
       const present = selectEndpoints(this.clusterState, this.networkId, selector)
       const members = present.length > 0 ? present : this.removed.filter((traits) => selects(selector, traits))
       const ends = new Set(members.map(({ workload }): FlowEnd => `workload ${workload}`))
-      return { selectors: [text], rank, ends: ends.size > 0 ? ends : new Set([first]), service }
+      const isShared = !service && selector.kind === "label" && !isNamingLabel(selector.key, members)
+      return {
+        selectors: [text],
+        rank: isShared ? RANKS.sharedLabel : rank,
+        ends: ends.size > 0 ? ends : new Set([first]),
+        service,
+      }
     })
   }
 
@@ -228,6 +283,12 @@ export class FlowEnds {
     const address = endpoint && addressesOf(endpoint).find((each) => familyOf(each) === family)
     return { address: bareIp(address ?? UNKNOWN_ADDRESS[family]), endpoint }
   }
+}
+
+/** Drops each group that has the ends of a better one. Most of a container's many labels select the same workloads. */
+function withoutRepetitions(groups: readonly Group[]): Group[] {
+  const isSame = (a: Group, b: Group) => !a.service && a.ends.size === b.ends.size && a.ends.isSubsetOf(b.ends)
+  return groups.filter((group, at) => !groups.slice(0, at).some((better) => isSame(better, group)))
 }
 
 const UNKNOWN_ADDRESS = { 4: "0.0.0.0", 6: "::" } as const

@@ -58,6 +58,8 @@ export const flowRowSchema = z.object({
   address: z.string().optional(),
   /** Set if `net:outside` leaves out the address of an egress flow, so that only a rule by address allows the flow. */
   isPrivate: z.literal(true).optional(),
+  /** Set for the queries that ovl has passed to a container's own name server. Closed egress needs a rule for them. */
+  isRelayed: z.literal(true).optional(),
 })
 export type FlowRow = z.infer<typeof flowRowSchema>
 
@@ -65,8 +67,17 @@ export type FlowRow = z.infer<typeof flowRowSchema>
 export type SeenFlow = Omit<FlowRow, "family"> & { families: Set<FlowRow["family"]> }
 
 /** Identifies a flow. A name has one flow for each of its private addresses, since each needs a rule. */
-export function flowKey({ from, to, protocol, port, verdict, address, isPrivate }: Omit<FlowRow, "family">): string {
-  const key = `${from} ${to} ${protocol} ${port} ${verdict}`
+export function flowKey({
+  from,
+  to,
+  protocol,
+  port,
+  verdict,
+  address,
+  isPrivate,
+  isRelayed,
+}: Omit<FlowRow, "family">): string {
+  const key = `${from} ${to} ${protocol} ${port} ${verdict}${isRelayed ? " relayed" : ""}`
   return isPrivate && address ? `${key} ${address}` : key
 }
 
@@ -95,6 +106,8 @@ export const flowsAnswerSchema = z.object({
   began: z.number(),
   /** True if workloads may have sent packets on this node before it began to record flows, at the time `began`. */
   isLate: z.boolean(),
+  /** When the daemon last started after a time in which flows or their names may have been missed. */
+  resumed: z.number().optional(),
   losses: lossesSchema,
   rows: z.array(flowRowSchema),
   /** The workloads of `rows` that have been removed. */
@@ -117,13 +130,13 @@ export interface FlowQuery {
 }
 
 export interface SuggestionQuery extends FlowQuery {
-  /** Whether a rule for one of several peers names all of them. */
+  /** Whether rules name all replicas and peers of a recorded workload, and workloads that were removed. */
   widen?: boolean | undefined
 }
 
 const ruleSettingsSchema = ruleRecordSchema.pick({ from: true, to: true, ports: true })
 
-export const flowViewSchema = flowRowSchema.omit({ family: true, isPrivate: true }).extend({
+export const flowViewSchema = flowRowSchema.omit({ family: true, isPrivate: true, isRelayed: true }).extend({
   from: z.string(),
   fromKind: flowEndKindSchema,
   to: z.string(),

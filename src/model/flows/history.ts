@@ -29,9 +29,18 @@ const RULES_DELAY_MS = 500
 /** TCP repeats a first SYN after a second, and again within two more. */
 const SYN_REPEATED_WITHIN_MS = 3_000
 
+/** Identifies the networks that Docker creates one after another under one name, as `compose down` and `up` do. */
+const lineageSchema = z.object({
+  name: z.string(),
+  tenant: z.object({ name: z.string(), created: z.string() }).optional(),
+})
+export type Lineage = z.infer<typeof lineageSchema>
+
 export const savedHistorySchema = z.object({
+  lineage: lineageSchema.optional(),
   began: z.number(),
   isLate: z.boolean(),
+  resumed: z.number().optional(),
   /** True if the kernel had the table of flows, with the elements in `counters`, when the history was saved. */
   isRecording: z.boolean(),
   losses: lossesSchema,
@@ -53,9 +62,12 @@ function keyOf(row: FlowRow): string {
 }
 
 export class FlowHistory {
+  lineage: Lineage | undefined
   began: number
   isLate: boolean
   isRecording: boolean
+  /** When the daemon last started after a time in which flows or their names may have been missed. */
+  resumed: number | undefined
   readonly losses: Losses
   readonly owners: AddressOwners
   /** The counter and the time of the last packet of each kernel element, as last read, by the element's key. */
@@ -66,8 +78,10 @@ export class FlowHistory {
   #serial = 0
 
   constructor(saved: Pick<SavedHistory, "began" | "isLate"> & Partial<SavedHistory>) {
+    this.lineage = saved.lineage
     this.began = saved.began
     this.isLate = saved.isLate
+    this.resumed = saved.resumed
     this.isRecording = saved.isRecording ?? false
     this.losses = saved.losses ?? {}
     this.owners = new AddressOwners(saved.owners ?? [])
@@ -83,10 +97,10 @@ export class FlowHistory {
   }
 
   saved(): SavedHistory {
-    const { began, isLate, isRecording, losses } = this
+    const { lineage, began, isLate, resumed, isRecording, losses } = this
     const rows = Array.from(this.#rows.values(), ({ row }) => row)
     const lists = { counters: [...this.counters], owners: [...this.owners.all], removed: [...this.removed.values()] }
-    return { began, isLate, isRecording, losses, rows, ...lists }
+    return { lineage, began, isLate, resumed, isRecording, losses, rows, ...lists }
   }
 
   /**
@@ -210,6 +224,7 @@ export class FlowHistory {
     return {
       began: this.began,
       isLate: this.isLate,
+      ...(this.resumed !== undefined && this.resumed >= now - withinMs && { resumed: this.resumed }),
       losses: Object.fromEntries(Object.entries(this.losses).filter(([what, time]) => isWanted(what, time))),
       rows,
       removed: [...ends].flatMap((end) => this.removed.get(end) ?? []),

@@ -43,12 +43,23 @@ test("a replaced replica needs no rule of its own, and existing rules count", ()
   expect(suggest(ends, ["web-1 db 5432", "web-2 db 22"], existing)).toEqual(["web to db on 22/tcp"])
 })
 
-test("a label is used where it saves a rule, unless containers may have it too", () => {
-  const jobs = [workload(2, "a", { labels: { app: "job" } }), workload(3, "b", { labels: { app: "job" } }), TIERS[2]!]
-  const flows = ["a db 80", "b db 80"]
+test("a label stands for the replicas that it names, unless containers may have it too", () => {
+  const jobs = [...[1, 2].map((n) => workload(n + 1, `job-${n}`, { labels: { app: "job" } })), TIERS[2]!]
+  const flows = ["job-1 db 80", "job-2 db 80"]
   expect(suggest(flowEndsOf(jobs), flows)).toEqual(["label:app=job to db on 80/tcp"])
   const container = workload(5, "c", { owner: { program: "docker", id: "c", ifname: "eth0" } })
-  expect(suggest(flowEndsOf([...jobs, container]), flows)).toEqual(["a to db on 80/tcp", "b to db on 80/tcp"])
+  expect(suggest(flowEndsOf([...jobs, container]), flows)).toEqual(["job-1 to db on 80/tcp", "job-2 to db on 80/tcp"])
+})
+
+test.each([
+  ["ovl.service.port", "web-1", "web-2"],
+  ["traefik.enable", "web-1", "web-2"],
+  ["env", "web-1", "web-2"],
+  ["app", "billing", "shop"],
+])("the label %s of %s and %s gets no rule, since a later service may have it", (key, ...names) => {
+  const clients = names.map((name, at) => workload(at + 2, name, { labels: { [key]: "80" } }))
+  const flows = names.map((name) => `${name} db 80`)
+  expect(suggest(flowEndsOf([...clients, TIERS[2]!]), flows)).toEqual(names.map((name) => `${name} to db on 80/tcp`))
 })
 
 test("a workload whose name means something else is given by its address", () => {

@@ -6,8 +6,13 @@
 import { familyOf, parseIp } from "../addresses/ip.ts"
 import { formatRulePort, mergePorts, parseRulePort, RULE_PORTS_MAX, type RuleSettings } from "../rules/settings.ts"
 import { findPort } from "../services/settings.ts"
-import { type SeenFlow, splitFlowEnd } from "./flow.ts"
-import type { Group, FlowEnds } from "./flow-ends.ts"
+import { type FlowEnd, type SeenFlow, splitFlowEnd } from "./flow.ts"
+import { type FlowEnds, type Group, RANKS } from "./flow-ends.ts"
+import { LOOKUP } from "./text.ts"
+
+/** Finds a rule by which a flow passes. */
+export type RuleOf = (flow: SeenFlow) => RuleSettings | undefined
+export type Judge = (rules: readonly RuleSettings[]) => RuleOf
 
 interface Candidate {
   from: Group
@@ -30,15 +35,19 @@ export class RuleFinder {
   add(flow: SeenFlow, isNeeded: boolean): void {
     const port = portOf(flow)
     if (port === null) return
-    for (const from of this.ends.currentGroupsOf(flow.from)) {
+    for (const from of this.#groupsOf(flow.from)) {
       const clientCandidates = this.#candidates.getOrInsertComputed(from, () => new Map())
-      for (const to of this.ends.currentGroupsOf(flow.to).filter((group) => meansPort(group, flow))) {
+      for (const to of this.#groupsOf(flow.to).filter((group) => meansPort(group, flow))) {
         const { ports } = clientCandidates.getOrInsertComputed(to, () => ({ from, to, ports: new Map() }))
         const seen = ports.getOrInsertComputed(port, () => ({ pairs: 0, needed: [] }))
         if (flow.from !== flow.to && from.ends.has(flow.from) && to.ends.has(flow.to)) seen.pairs++
         if (isNeeded) seen.needed.push(flow)
       }
     }
+  }
+
+  #groupsOf(end: FlowEnd): Group[] {
+    return this.ends.currentGroupsOf(end).filter(({ rank }) => rank !== RANKS.sharedLabel)
   }
 
   /** Appends the suggested rules to `rules`. It yields after each small step, so that the caller can do other work. */
@@ -70,9 +79,12 @@ export class RuleFinder {
   }
 }
 
-/** Returns the flow's port as a rule writes it, or null if no rule can match exactly this flow. */
+/**
+ * Returns the flow's port as a rule writes it, or null if no rule can match exactly this flow. A rule cannot allow a
+ * lookup alone, and ICMP is the least that it can allow besides.
+ */
 export function portOf({ protocol, port }: SeenFlow): string | null {
-  return protocol === "icmp" ? "icmp" : port ? `${port}/${protocol}` : null
+  return protocol === "icmp" || protocol === LOOKUP ? "icmp" : port ? `${port}/${protocol}` : null
 }
 
 /**

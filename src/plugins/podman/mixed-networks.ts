@@ -202,7 +202,12 @@ export class MixedNetworks {
     // aardvark-dns identifies a container by its source address, so it is never asked from the host.
     const isFromHost = (server: string) =>
       isRecorded && chosen.includes(server) && isBehindEgress(kernel, { netns, networks }, server)
-    return names.relay({ ...asked, endpointIds, send: (message) => askInTurn(asked, servers, { message, isFromHost }) })
+    return names.relay({
+      ...asked,
+      endpointIds,
+      chosen,
+      send: (message) => askInTurn(asked, servers, { message, isFromHost }),
+    })
   }
 }
 

@@ -132,10 +132,10 @@ export const ruleSuggest = defineCommand({
   path: ["rule", "suggest"],
   task: "Networks",
   summary: "Print the rules that allow a network's recorded flows",
-  details: `Prints \`ovl rule add\` lines for the flows that no rule allows yet, and changes nothing. A rule names a service, alias or label only if all workloads that it now selects were seen to make these connections. With --widen, workloads that share one and connect to each other get the same rules, which then survive a failover. With --egress, the rules name the exact names and addresses outside. Refused flows count only with --refused. ${INCOMPLETE}`,
+  details: `Prints \`ovl rule add\` lines for the flows that no rule allows yet, and changes nothing. A rule names a service, alias or label only if all workloads that it now selects were seen to make these connections. Each flow that the rules would refuse causes a warning, which names a wider rule. --widen prints those too: for all replicas and peers, removed jobs, and a container's own name server. With --egress, the rules name the exact names and addresses outside. Refused flows count only with --refused. ${INCOMPLETE}`,
   examples: [
     { what: "Read them first, then run them", line: "ovl rule suggest red" },
-    { what: "For a database whose primary may change", line: "ovl rule suggest red --widen" },
+    { what: "For replicas, jobs, and a primary that may change", line: "ovl rule suggest red --widen" },
     { what: "Before closing egress", line: "ovl rule suggest red --egress" },
     { what: "As a file for ovl apply, with the refused flows", line: "ovl rule suggest red --refused --yaml" },
   ],
@@ -143,7 +143,11 @@ export const ruleSuggest = defineCommand({
   options: {
     egress: { kind: "flag", config: NO_CONFIG_KEY, description: "Allow the flows that leave the network" },
     refused: { kind: "flag", config: NO_CONFIG_KEY, description: "Also allow the flows that were refused" },
-    widen: { kind: "flag", config: NO_CONFIG_KEY, description: "Allow for all peers what was seen of one of them" },
+    widen: {
+      kind: "flag",
+      config: NO_CONFIG_KEY,
+      description: "Allow for all replicas and peers what was seen of one",
+    },
     yaml: { kind: "flag", config: NO_CONFIG_KEY, description: "Print a file for ovl apply" },
     since: SINCE,
   },

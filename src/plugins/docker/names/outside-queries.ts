@@ -87,16 +87,17 @@ export class OutsideQueries {
   ): Promise<Uint8Array | null> {
     const { names, kernel } = this.deps
     const { endpointIds, networks } = client
-    const servers = this.#serversOf(asked.netns, client)
+    const own = usable(this.containers.inSandbox(asked.netns)?.HostConfig.Dns ?? [])
+    const servers = this.#serversOf(own, client)
+    const chosen = networks.every(({ labelRules }) => labelRules) ? [] : own
     const isFromHost = (server: string) => isBehindEgress(kernel, { netns: asked.netns, networks }, server)
     const send = (message: Uint8Array) => askInTurn(asked, servers, { message, isFromHost })
-    if (servers.length > 0) return names.relay({ ...asked, endpointIds, send })
-    return attached.every(({ internal }) => internal) ? null : names.relay({ ...asked, endpointIds })
+    if (servers.length > 0) return names.relay({ ...asked, endpointIds, send, chosen })
+    return attached.every(({ internal }) => internal) ? null : names.relay({ ...asked, endpointIds, chosen })
   }
 
   /** Returns the container's name servers, or else the engine's. An empty list stands for the host's. */
-  #serversOf(netns: string, { endpointIds, networks }: Client): readonly string[] {
-    const chosen = usable(this.containers.inSandbox(netns)?.HostConfig.Dns ?? [])
+  #serversOf(chosen: readonly string[], { endpointIds, networks }: Client): readonly string[] {
     // A container whose labels may open any address gains nothing by its choice of a server.
     const mayChoose = networks.every(({ closedEgress, labelRules }) => !closedEgress || labelRules)
     const own = mayChoose ? chosen : permittedServers(this.deps.dataplane.edge, endpointIds[0]!, chosen)

@@ -1,11 +1,12 @@
 /**
- * Finds the rules that survive a failover. Workloads that share a service, alias or label and connect to each other are
- * peers. Any peer may take the role of another, so a rule for one of them should name their group.
+ * Finds the rules that survive a deployment and a failover. Any replica may get the work of another, and a removed job
+ * may run again, so a rule should name their role. Workloads that share a service, alias or label and connect to each
+ * other are peers, and their role is that group.
  */
 import type { RuleSettings } from "../rules/settings.ts"
 import { type FlowEnd, type SeenFlow, splitFlowEnd } from "./flow.ts"
 import { type FlowEnds, type Group, RANKS } from "./flow-ends.ts"
-import { meansPort, portOf, rulesBetween } from "./suggest.ts"
+import { type Judge, joinRules, meansPort, type RuleOf, portOf, rulesBetween } from "./suggest.ts"
 
 /** With more pairs of client and server, two groups count as allowed only if a single rule allows all pairs. */
 const TRIED_PAIRS_MAX = 1_024
@@ -18,33 +19,30 @@ interface Widening {
   flow: SeenFlow
 }
 
-export class PeerRuleFinder {
+class WiderRuleFinder {
   /** The groups within which a flow was recorded. */
   readonly #peerGroups = new Set<Group>()
   readonly #widenings = new Map<string, Widening>()
   /** The results of `#coversGroups`, which are the same for every port. */
   readonly #coverage = new Map<string, boolean>()
 
-  constructor(private readonly ends: FlowEnds) {}
+  constructor(
+    private readonly ends: FlowEnds,
+    private readonly judge: Judge,
+  ) {}
 
   /** Reads all flows, also those that have a rule. Like `find`, it yields after each small step. */
   *read(all: readonly SeenFlow[]): Generator<void> {
     const flows = all.filter((flow) => portOf(flow) !== null && flow.from !== flow.to)
     // Services and aliases come first, because a label such as `env=test` may also cover the clients of their peers.
     for (const flow of flows) yield this.#notePeers(flow, isNamed)
-    for (const flow of flows) yield this.#notePeers(flow, () => !this.#isToNamedPeer(flow))
-    const clients = new Outsiders()
-    const servers = new Outsiders()
-    for (const flow of flows) yield this.#classify(flow, clients, servers)
-    for (const { flow, peers, seen } of clients.entries)
-      yield this.#add(this.#exactGroup(flow, "from", seen), peers, flow)
-    for (const { flow, peers, seen } of servers.entries)
-      yield this.#add(peers, this.#exactGroup(flow, "to", seen), flow)
+    for (const flow of flows) yield this.#notePeers(flow, (group) => this.#mayBePeersByLabel(flow, group))
+    for (const flow of flows) yield this.#widen(flow)
   }
 
-  /** Appends to `found` the rules for groups of peers that allow more than `rules` do. Call `read` first. */
+  /** Appends to `found` the rules for roles that allow more than `rules` do. Call `read` first. */
   *find(rules: readonly RuleSettings[], found: RuleSettings[]): Generator<void> {
-    const ruleOf = this.ends.judge(rules)
+    const ruleOf = this.judge(rules)
     const chosen = new Set<string>()
     for (const widening of [...this.#widenings.values()].sort((a, b) => pairsOf(b) - pairsOf(a))) {
       yield
@@ -52,7 +50,7 @@ export class PeerRuleFinder {
       const { from, to, flow } = widening
       const rule = ruleOf(flow)
       if (rule && (yield* this.#coversGroups(rule, widening))) continue
-      if (pairsOf(widening) <= TRIED_PAIRS_MAX && (yield* allowsAll(ruleOf, withEachPair(widening)))) continue
+      if (rule && pairsOf(widening) <= TRIED_PAIRS_MAX && (yield* allowsAll(ruleOf, withEachPair(widening)))) continue
       found.push(...rulesBetween(from, to, [portOf(flow)!]))
       chosen.add(keyOf(widening))
     }
@@ -69,7 +67,7 @@ export class PeerRuleFinder {
   /** Returns whether a rule that allows the widening's flow also selects all its other clients and servers. */
   *#coversGroups(rule: RuleSettings, widening: Widening): Generator<void, boolean> {
     const key = `${rule.from} ${rule.to} ${groupsKeyOf(widening)} ${[...widening.flow.families]}`
-    const covers = this.#coverage.get(key) ?? (yield* allowsAll(this.ends.judge([rule]), withEachEnd(widening)))
+    const covers = this.#coverage.get(key) ?? (yield* allowsAll(this.judge([rule]), withEachEnd(widening)))
     this.#coverage.set(key, covers)
     return covers
   }
@@ -79,6 +77,12 @@ export class PeerRuleFinder {
     if (shared) this.#peerGroups.add(shared)
   }
 
+  /** A label that other programs may share makes no peers of a workload whose service or alias says what it is. */
+  #mayBePeersByLabel(flow: SeenFlow, { rank }: Group): boolean {
+    const hasRole = (end: FlowEnd) => this.ends.groupsOf(end).some((group) => group.rank < RANKS.name)
+    return !this.#isToNamedPeer(flow) && !(rank === RANKS.sharedLabel && [flow.from, flow.to].some(hasRole))
+  }
+
   #isToNamedPeer({ to }: SeenFlow): boolean {
     return this.ends
       .workloadsOf(to)
@@ -86,15 +90,22 @@ export class PeerRuleFinder {
       .some((end) => this.#peerGroupsOf(end).some(isNamed))
   }
 
-  #classify(flow: SeenFlow, clients: Outsiders, servers: Outsiders): void {
+  #widen(flow: SeenFlow): void {
     const shared = this.#sharedGroups(flow).find((group) => this.#peerGroups.has(group))
-    const from = shared ?? this.#peerGroupsOf(flow.from)[0]
+    const from = shared ?? this.#peerGroupsOf(flow.from)[0] ?? this.ends.rolesOf(flow.from)[0]
     const serverGroups = this.#peerGroupsOf(flow.to).filter((group) => meansPort(group, flow))
     const preferred = serverGroups.some(isNamed) ? serverGroups.filter(isNamed) : serverGroups
-    const to = preferred.find((group) => group === shared) ?? preferred[0]
-    if (from && to) this.#add(from, to, flow)
-    else if (to) clients.add(to, flow, flow.from)
-    else if (from) servers.add(from, flow, flow.to)
+    const to =
+      preferred.find((group) => group === shared) ??
+      preferred[0] ??
+      this.ends.rolesOf(flow.to).find((group) => meansPort(group, flow))
+    if (!from || !to || (this.#isAlone(flow.from, from) && this.#isAlone(flow.to, to))) return
+    this.#widenings.set(keyOf({ from, to, flow }), { from, to, flow })
+  }
+
+  /** Whether the group selects only this end, which still exists, so that the exact rules name the group too. */
+  #isAlone(end: FlowEnd, group: Group): boolean {
+    return group.ends.size === 1 && group.ends.has(end) && this.ends.currentGroupsOf(end).includes(group)
   }
 
   /** Returns the client's groups that have the server. Of a called service they have all members, or else some. */
@@ -118,29 +129,20 @@ export class PeerRuleFinder {
       .filter(({ ends }) => ends.size > 1)
       .sort((a, b) => Number(isNamed(b)) - Number(isNamed(a)) || a.ends.size - b.ends.size)
   }
-
-  /** Returns the best group for the end of a flow that is not a peer. The group selects only ends that were seen. */
-  #exactGroup(flow: SeenFlow, side: "from" | "to", seen: ReadonlySet<FlowEnd>): Group | undefined {
-    return this.ends
-      .currentGroupsOf(flow[side])
-      .filter((group) => group.ends.isSubsetOf(seen) && (side === "from" || meansPort(group, flow)))
-      .sort((a, b) => b.ends.size - a.ends.size)[0]
-  }
-
-  #add(from: Group | undefined, to: Group | undefined, flow: SeenFlow): void {
-    if (from && to) this.#widenings.set(keyOf({ from, to, flow }), { from, to, flow })
-  }
 }
 
-/** Flows of which only one end is a peer. `seen` has the other ends of all such flows with the same peers and port. */
-class Outsiders {
-  readonly entries: { flow: SeenFlow; peers: Group; seen: ReadonlySet<FlowEnd> }[] = []
-  readonly #seen = new Map<string, Set<FlowEnd>>()
-
-  add(peers: Group, flow: SeenFlow, outsider: FlowEnd): void {
-    const seen = this.#seen.getOrInsertComputed(`${peers.selectors} ${portOf(flow)}`, () => new Set())
-    if (!seen.has(outsider)) this.entries.push({ flow, peers, seen: seen.add(outsider) })
-  }
+/** Returns the rules for the roles of these flows that allow more than `rules` do. It yields after each small step. */
+export function* findWiderRules(
+  ends: FlowEnds,
+  judge: Judge,
+  flows: readonly SeenFlow[],
+  rules: readonly RuleSettings[],
+): Generator<void, RuleSettings[]> {
+  const finder = new WiderRuleFinder(ends, judge)
+  const found: RuleSettings[] = []
+  yield* finder.read(flows)
+  yield* finder.find(rules, found)
+  return joinRules(found)
 }
 
 function pairsOf({ from, to }: Widening): number {
@@ -157,7 +159,7 @@ function keyOf(widening: Widening): string {
 }
 
 function isNamed({ rank }: Group): boolean {
-  return rank !== RANKS.label
+  return rank < RANKS.label
 }
 
 function* withEachEnd({ from, to, flow }: Widening): Generator<SeenFlow> {
@@ -170,7 +172,7 @@ function* withEachPair({ from, to, flow }: Widening): Generator<SeenFlow> {
     for (const server of to.ends) if (client !== server) yield { ...flow, from: client, to: server }
 }
 
-function* allowsAll(ruleOf: (flow: SeenFlow) => unknown, flows: Iterable<SeenFlow>): Generator<void, boolean> {
+function* allowsAll(ruleOf: RuleOf, flows: Iterable<SeenFlow>): Generator<void, boolean> {
   for (const flow of flows) {
     if (!ruleOf(flow)) return false
     yield

@@ -7,7 +7,7 @@ import { describeRule, type RuleSettings } from "../../model/rules/settings.ts"
 import { serviceRecord } from "../../model/services/fixture.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { networkRecord } from "../../overlay/fixture.ts"
-import { suggestionFor } from "./reports.ts"
+import { suggestionFor } from "./suggestions.ts"
 
 interface Given {
   endpoints?: EndpointRecord[]
@@ -32,7 +32,8 @@ async function suggest(flows: string[], given: Given = {}) {
     ...services.map((value): Change => ({ type: "service", id: value.id, value })),
     ...records.map((value): Change => ({ type: "rule", id: value.id, value })),
   ])
-  const network = networkRecord(NETWORK, 256, { name: "red" })
+  const network = networkRecord(NETWORK, 256, { name: "red", labels: { "com.docker.compose.project": "shop" } })
+  clusterState.applyUnversioned([{ type: "network", id: NETWORK, value: network }])
   const coverage = { network: "red", since: "", complete: true, problems: [] }
   const stopped = new Set(given.stopped)
   const found = await suggestionFor(
@@ -91,18 +92,24 @@ describe("peers", () => {
     ],
     ["nested labels", REPLICATION, { endpoints: zoned }, ["label:app=db to label:app=db on 5432/tcp"]],
     ["a removed primary", REPLICATION, { endpoints: TIERS.slice(1), removed: [TIERS[0]!] }, ["db to db on 5432/tcp"]],
-    ["replicas that are no peers", ["app-1 db-1 5432"], {}, ["app-1 to db-1 on 5432/tcp"]],
+    ["replicas that are no peers", ["app-1 db-1 5432"], {}, ["app to db on 5432/tcp"]],
     [
       "clients and servers of the primary",
       [...REPLICATION, "app-1 db-1 5432", "app-2 db-1 5432", "app-1 db-1 8008", "db-1 backup 22"],
       {},
-      ["app to db on 5432/tcp", "app-1 to db on 8008/tcp", "db to backup on 22/tcp", "db to db on 5432/tcp"],
+      ["app to db on 5432/tcp, 8008/tcp", "db to backup on 22/tcp", "db to db on 5432/tcp"],
     ],
     [
       "a label that the clients have too",
       ["app-1 db-1 5432", ...REPLICATION],
       { endpoints: [...databases({ aliases: ["db"], labels }), ...apps({ labels })] },
       ["app-1 to db on 5432/tcp", "db to db on 5432/tcp"],
+    ],
+    [
+      "a label that all services have",
+      ["app-1 db-1 5432"],
+      { endpoints: [...databases({ aliases: ["db"], labels }), ...apps({ aliases: ["app"], labels })] },
+      ["app to db on 5432/tcp"],
     ],
   ])("--widen with %s", async (_, flows, given, rules) => {
     expect(await suggest(flows, { ...given, widen: true })).toEqual({ rules, warnings: [] })
@@ -117,10 +124,23 @@ describe("a workload without an endpoint", () => {
     async (more) => {
       expect(await suggest(flows, { removed: [workload(30, "job", more)] })).toEqual({
         rules: [],
-        warnings: ["left out, since a workload was removed: job to backup on 22/tcp, backup to job on 80/tcp"],
+        warnings: ["job to backup on 22/tcp", "backup to job on 80/tcp"].map(
+          (each) => `left out, since a workload was removed: ${each}`,
+        ),
       })
     },
   )
+
+  test.each([
+    ["job", {}, "job"],
+    ["job-7", { aliases: ["jobs"] }, "jobs"],
+    ["shop-dump-run-0123456789ab", {}, "label:com.docker.compose.service=dump"],
+  ])("%s gets the rule for its next run with --widen", async (name, more, selector) => {
+    expect(await suggest([`${name} backup 22`], { removed: [workload(30, name, more)], widen: true })).toEqual({
+      rules: [`${selector} to backup on 22/tcp`],
+      warnings: [],
+    })
+  })
 
   test("keeps its rules while it is stopped", async () => {
     expect(await suggest(flows, { removed: [workload(30, "job")], stopped: ["job"] })).toEqual({
@@ -128,4 +148,48 @@ describe("a workload without an endpoint", () => {
       warnings: [],
     })
   })
+})
+
+describe("replicas", () => {
+  const backup = TIERS.at(-1)!
+  const onTwoHosts = [
+    workload(2, "shop-web-1", { aliases: ["web", "backend"] }),
+    workload(3, "shop-web-1.h2", { aliases: ["shop-web-1", "web", "backend"] }),
+    workload(4, "shop-api-1", { aliases: ["api", "backend"] }),
+    backup,
+  ]
+
+  test("of a client or a server that were idle get a warning with the wider rule", async () => {
+    expect(await suggest(["app-1 backup 22", "backup db-1 5432"])).toEqual({
+      rules: ["app-1 to backup on 22/tcp", "backup to db-1 on 5432/tcp"],
+      warnings: ["app to backup on 22/tcp", "backup to db on 5432/tcp"].map((rule) =>
+        expect.stringContaining(`may need ${rule}`),
+      ),
+    })
+  })
+
+  test("that only an address tells apart get no rule by address", async () => {
+    expect(await suggest(["shop-web-1 backup 22"], { endpoints: onTwoHosts })).toEqual({
+      rules: [],
+      warnings: [expect.stringContaining("would allow more than was seen: shop-web-1 to backup")],
+    })
+  })
+
+  test("are named by the alias of their Compose service, not by one that other services have", async () => {
+    const flows = ["shop-web-1.h2 backup 22", "shop-api-1 backup 80"]
+    expect(await suggest(flows, { endpoints: onTwoHosts, widen: true })).toEqual({
+      rules: ["api to backup on 80/tcp", "web to backup on 22/tcp"],
+      warnings: [],
+    })
+  })
+
+  test.each(["eager_turing", `shop-web-${"c0ffee12".repeat(5)}`])(
+    "of %s would have another name, which is a warning",
+    async (name) => {
+      expect(await suggest([`${name} backup 22`], { endpoints: [workload(2, name), backup] })).toEqual({
+        rules: [`${name} to backup on 22/tcp`],
+        warnings: [`the next container may have another name or address than this one: ${name}`],
+      })
+    },
+  )
 })

@@ -1,0 +1,217 @@
+/** The warnings of `rule suggest`: what its rules would refuse, and what the recording may lack. */
+import { DNS_PORT } from "../../model/dns/queries.ts"
+import type { ChangingPorts } from "../../model/flows/changing-ports.ts"
+import { type SeenFlow, splitFlowEnd } from "../../model/flows/flow.ts"
+import type { FlowEnds } from "../../model/flows/flow-ends.ts"
+import type { RuleOf } from "../../model/flows/suggest.ts"
+import { flowPortText, LOOKUP } from "../../model/flows/text.ts"
+import { COMPOSE_SERVICE_LABEL } from "../../model/labels.ts"
+import type { Problem } from "../../model/nodes/node.ts"
+import { isExemptFromEgressRules } from "../../model/rules/egress.ts"
+import { describeRule, ruleAddCommand, type RuleSettings } from "../../model/rules/settings.ts"
+import { selectEndpoints } from "../../model/services/members.ts"
+import { type Collected, listed } from "./collect.ts"
+
+/** The most warnings of one kind that each have their own rules. One further warning counts the rest. */
+export const WARNINGS_MAX = 50
+const ITEMS_NAMED_MAX = 10
+const REPEAT_HINT = "nothing is missing once the application has done all its work since then; until then, go on recording"
+const NAME_HINT = "give the workload an alias or a label that lasts, and write the rule for that"
+
+export class SuggestionWarnings {
+  readonly #network: string
+  readonly #widenCommand: string
+
+  constructor(
+    private readonly collected: Collected,
+    private readonly ends: FlowEnds,
+    isEgress: boolean,
+  ) {
+    this.#network = collected.network.name
+    this.#widenCommand = `\`ovl rule suggest ${this.#network}${isEgress ? " --egress" : ""} --widen\``
+  }
+
+  /** Returns the problems of the recording, and warnings about its other gaps. */
+  ofRecording(): Problem[] {
+    const { coverage, missedUntil = 0, resumed = new Map() } = this.collected
+    const lastStart = Math.max(0, ...resumed.values())
+    return [
+      // The hint of `ovl flows` is --since, which would drop the rules of all earlier flows.
+      ...coverage.problems.map((each) => (each.code === "flows_lost" ? { ...each, hint: REPEAT_HINT } : each)),
+      ...(lastStart > 0
+        ? [
+            warning(
+              "flows_gap",
+              `flows or their names may be missing: ovl was down on ${listed([...resumed.keys()])} before ${new Date(lastStart).toISOString()}`,
+              REPEAT_HINT,
+            ),
+          ]
+        : []),
+      // After a reboot, the workloads have started again although their endpoints are old.
+      ...ofItems(
+        "flows_gap",
+        "started before the recording, so the connections of the start are missing",
+        missedUntil > lastStart ? [...this.#workloadsBefore(missedUntil)] : [],
+        "restart these workloads, and suggest again",
+      ),
+    ]
+  }
+
+  ofEarlierFlows(flows: readonly SeenFlow[]): Problem[] {
+    return ofItems(
+      "flows_without_rule",
+      "left out, since they are older than --since",
+      flows.map(flowText),
+      "if they are still needed, suggest without --since",
+    )
+  }
+
+  /** Warns of flows between the same two roles. `wider` has the rules that would allow them, if there are any. */
+  ofRefusedFlows(flows: readonly SeenFlow[], wider: readonly RuleSettings[]): Problem {
+    const commands = wider.map((rule) => `\`${ruleAddCommand(this.#network, rule)}\``).join(" and ")
+    const leftOut = (why: string, condition: string, otherwise: string) =>
+      warning(
+        "flows_without_rule",
+        `left out, since ${why}: ${listOf(flows.map(flowText))}`,
+        wider.length > 0 ? `${condition}, run ${commands}, or suggest with --widen` : otherwise,
+      )
+    if (flows.every(({ isRelayed }) => isRelayed))
+      return leftOut(
+        "a rule for a container's own name server lets every name out",
+        "without a rule, the host's name server is asked instead; if that lacks the names",
+        `the host's name server will be asked instead; \`ovl name add ${this.#network} ZONE --forward ADDRESS\` keeps a zone`,
+      )
+    if (flows.every(({ from, to }) => this.ends.isRemoved(from) || this.ends.isRemoved(to)))
+      return leftOut(
+        "a workload was removed",
+        "if the workload will run again, as a nightly job does",
+        `if it will run again, ${NAME_HINT}`,
+      )
+    return leftOut(
+      "a rule would allow more than was seen",
+      "if it is needed",
+      "for one that is needed, write a wider rule; `ovl rule add` without --port allows every protocol",
+    )
+  }
+
+  ofFurtherRefusals(flows: readonly SeenFlow[]): Problem[] {
+    return ofItems(
+      "flows_without_rule",
+      "also left out",
+      flows.map(flowText),
+      `${this.#widenCommand} prints the wider rules`,
+    )
+  }
+
+  /** Warns of each rule that replicas or peers need as soon as one gets the work of another. */
+  ofReplicas(wider: readonly RuleSettings[]): Problem[] {
+    const what = "the rules fit only the present roles of replicas or peers; a deployment or a failover may need"
+    const all = `${this.#widenCommand} prints all wider rules`
+    const named = wider
+      .slice(0, WARNINGS_MAX)
+      .map((rule) =>
+        warning(
+          "flows_between_peers",
+          `${what} ${describeRule(rule)}`,
+          `run \`${ruleAddCommand(this.#network, rule)}\`; ${all}`,
+        ),
+      )
+    return [
+      ...named,
+      ...ofItems("flows_between_peers", `${what} also`, wider.slice(WARNINGS_MAX).map(describeRule), all),
+    ]
+  }
+
+  ofChangingPorts(changing: readonly ChangingPorts[]): Problem[] {
+    const [first] = changing
+    if (!first) return []
+    const [rule] = this.ends.narrowestRules(first.flows[0]!)
+    const example = rule ? ruleAddCommand(this.#network, { ...rule, ports: [first.range] }) : `--port ${first.range}`
+    return ofItems(
+      "flows_ports_change",
+      "these ports seem to change with each transfer, and the rules allow only those seen",
+      changing.map(
+        ({ flows }) => flowText(flows[0]!) + (flows.length > 1 ? ` and ${flows.length - 1} other ports` : ""),
+      ),
+      `unless they are fixed, allow the program's whole range, such as \`${example}\``,
+    )
+  }
+
+  ofChangingSelectors(rules: readonly RuleSettings[]): Problem[] {
+    const changing = rules.flatMap(({ from, to }) => [from, to]).filter((selector) => this.ends.isChanging(selector))
+    return doubt("the next container may have another name or address than this one", changing, NAME_HINT)
+  }
+
+  /** Warns of the egress rules that need a second look. `flows` are those that the suggested rules newly allow. */
+  ofEgressRules(flows: readonly SeenFlow[], ruleOf: RuleOf): Problem[] {
+    const { clusterState, network, missedUntil = 0, resumed = new Map() } = this.collected
+    const older = this.#workloadsBefore(Math.max(missedUntil, ...resumed.values()))
+    const lacksName = ({ from, to, connections, isRelayed }: SeenFlow) =>
+      (connections === 0 || older.has(splitFlowEnd(from)[1])) && to.startsWith("address ") && !isRelayed
+    const lookups = (isMeant: (ports: string[]) => boolean) =>
+      flows.flatMap((flow) => {
+        const rule = flow.protocol === LOOKUP && ruleOf(flow)
+        return rule && isMeant(rule.ports) ? `${rule.from} to ${rule.to}` : []
+      })
+    const runServices = new Set(flows.flatMap(({ from }) => this.ends.composeRunService(from) ?? []))
+    const isRunning = (name: string) => selectEndpoints(clusterState, network.id, { kind: "name", name }).length > 0
+    return [
+      ...doubt(
+        "only looked up, so the rule allows just the lookup and ping",
+        lookups((ports) => ports.join() === "icmp"),
+        "if the workload connects there at times, add the port",
+      ),
+      ...doubt(
+        "refused at the lookup, so the port is unknown and the rule allows all",
+        lookups((ports) => ports.length === 0),
+        "add --port if you know it",
+      ),
+      ...doubt(
+        "the workload ran while its lookups were not recorded, so no name is known",
+        flows.filter(lacksName).map(flowText),
+        "if it has looked the address up, it needs a dns: rule; restart it, and suggest again",
+      ),
+      ...doubt(
+        "a rule for a name server lets every name out",
+        flows.filter(({ port }) => port === DNS_PORT).map(flowText),
+        "leave it out if the workload can use its default name server",
+      ),
+      ...doubt(
+        `the rules for \`compose run\` select by ${COMPOSE_SERVICE_LABEL}, and so also the other containers of a service`,
+        [...runServices].filter(isRunning),
+        "to keep them apart, give the job a service of its own",
+      ),
+    ]
+  }
+
+  /** Returns the names of the network's workloads that have run since before this time. */
+  #workloadsBefore(time: number): Set<string> {
+    const endpoints = [...this.collected.clusterState.endpointsOf(this.collected.network.id)]
+    const older = endpoints.filter((each) => !isExemptFromEgressRules(each) && Date.parse(each.created) < time)
+    return new Set(older.map(({ workload }) => workload).sort())
+  }
+}
+
+function warning(code: Problem["code"], message: string, hint: string): Problem {
+  return { code, message, hint, level: "warning" }
+}
+
+/** Returns one warning that lists the items, or none without items. */
+function ofItems(code: Problem["code"], what: string, items: readonly string[], hint: string): Problem[] {
+  return items.length > 0 ? [warning(code, `${what}: ${listOf(items)}`, hint)] : []
+}
+
+function doubt(what: string, items: readonly string[], hint: string): Problem[] {
+  return ofItems("flows_rule_uncertain", what, [...new Set(items)], hint)
+}
+
+/** Names the first few items, and counts the others. */
+function listOf(items: readonly string[]): string {
+  const named = items.slice(0, ITEMS_NAMED_MAX).join(", ")
+  return items.length > ITEMS_NAMED_MAX ? `${named}, and ${items.length - ITEMS_NAMED_MAX} more` : named
+}
+
+function flowText(flow: SeenFlow): string {
+  const ends = `${splitFlowEnd(flow.from)[1]} to ${splitFlowEnd(flow.to)[1]}`
+  return flow.protocol === LOOKUP ? ends : `${ends} on ${flowPortText(flow)}`
+}
