@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test ci test-all test-results bench chaos chores parity sim sim-mutants big-cluster powercut vm soak check reference docs build install dist release clean install-deps
+.PHONY: help lab test ci test-all test-results bench chaos chores parity closing sim sim-mutants big-cluster powercut vm soak check reference docs build install dist release clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -27,6 +27,7 @@ help:
 	@echo "make chaos          apply faults to a real cluster and check its guarantees (root); ARGS='--servers 5 --seconds 300'"
 	@echo "make chores         walk through an operator's life at random and check every step (root); ARGS='--seeds 30'"
 	@echo "make parity         run the same random Docker commands on bridge networks and on ovl's, and compare (root); ARGS='--seeds 30'"
+	@echo "make closing        record, suggest and close random applications, and repeat their traffic (root); ARGS='--seeds 200'"
 	@echo "make sim            simulate thousands of clusters with faults; ARGS='--seed N' repeats one"
 	@echo "make sim-mutants    simulate with known bugs, all of which must be caught"
 	@echo "make big-cluster    simulate 1,000 and 10,000 nodes and print what they cost; ARGS='--nodes 3000'"
@@ -116,6 +117,13 @@ parity:
 	@$(BUN) scripts/build.ts
 	@$(BUN) scripts/current-programs.ts
 	@$(BUN) scripts/parity.ts $(ARGS)
+
+closing:
+	$(call need-root,network namespaces for the daemons)
+	@$(INSTALL) test
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/current-programs.ts
+	@$(BUN) scripts/closing.ts $(ARGS)
 
 sim:
 	@$(INSTALL) build

@@ -55,6 +55,7 @@ const ORDER = [
     "test/sim/",
     "test/chores/",
     "test/parity/walk",
+    "test/closing/walk",
     "test/compat/",
     "test/netns/lab",
     "test/e2e/docker",

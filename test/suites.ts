@@ -118,7 +118,7 @@ export const SUITES: readonly Suite[] = [
     needsRoot: false,
     files: [
       ...EXPENSIVE,
-      "test/{chaos,chores,parity,powercut}/*",
+      "test/{chaos,chores,closing,parity,powercut}/*",
       "test/chores/watch/*",
       "test/powercut/client/*",
       "test/sim/sim",
@@ -523,6 +523,7 @@ export const PROOFS: readonly Proof[] = [
   { name: "chores-etcd", minutes: 5, make: ["chores", "ARGS=--etcd"] },
   { name: "parity", minutes: 8, make: ["parity", "ARGS=--seeds 20"] },
   { name: "parity-old", minutes: 4, make: ["parity", "ARGS=--seeds 10", "OVL_TEST_DOCKER=installed"] },
+  { name: "closing", minutes: 30, make: ["closing", "ARGS=--seeds 200"] },
   { name: "sim-mutants", minutes: 5, make: ["sim-mutants"] },
   { name: "sim", minutes: 7, make: ["sim"] },
   { name: "big-cluster", minutes: 5, make: ["big-cluster"] },

@@ -11,6 +11,16 @@ interface EdgeOptions {
   confinement?: Confinement
 }
 
+/** A container's network and name server, for the host's programs. */
+export function inContainer(engine: DockerHost, container: string): Place {
+  const { State, ResolvConfPath } = engine.get<{ State: { Pid: number }; ResolvConfPath: string }>(
+    `/containers/${container}/json`,
+  )!
+  const withResolver = `mount --bind ${ResolvConfPath} /etc/resolv.conf && exec "$@"`
+  const prefix = ["nsenter", "-n", "-t", String(State.Pid), "unshare", "-m", "sh", "-c", withResolver, "sh"]
+  return { machine: engine.node.machine, prefix }
+}
+
 export class DockerEdge {
   readonly node: TestNode
 
@@ -48,14 +58,8 @@ export class DockerEdge {
     await this.engine.endpoint(name)
   }
 
-  /** A container's network and name server, for the host's programs. */
   inside(container: string): Place {
-    const { State, ResolvConfPath } = this.engine.get<{ State: { Pid: number }; ResolvConfPath: string }>(
-      `/containers/${container}/json`,
-    )!
-    const withResolver = `mount --bind ${ResolvConfPath} /etc/resolv.conf && exec "$@"`
-    const prefix = ["nsenter", "-n", "-t", String(State.Pid), "unshare", "-m", "sh", "-c", withResolver, "sh"]
-    return { machine: this.node.machine, prefix }
+    return inContainer(this.engine, container)
   }
 
   /** The messages of the node's problems with this code. */

@@ -15,7 +15,8 @@ import { type Collected, listed } from "./collect.ts"
 /** The most warnings of one kind that each have their own rules. One further warning counts the rest. */
 export const WARNINGS_MAX = 50
 const ITEMS_NAMED_MAX = 10
-const REPEAT_HINT = "nothing is missing once the application has done all its work since then; until then, go on recording"
+const REPEAT_HINT =
+  "nothing is missing once the application has done all its work since then; until then, go on recording"
 const NAME_HINT = "give the workload an alias or a label that lasts, and write the rule for that"
 
 export class SuggestionWarnings {

@@ -1,0 +1,2 @@
+/** `make closing`. */
+import "../test/closing/main.ts"
