@@ -125,7 +125,8 @@ export class Project {
     const { Id } = engine.get<{ Id: string }>(`/containers/${name}/json`)!
     const find = () => engine.node.get<EndpointView[]>("endpoints").find(({ owner }) => owner?.id === Id)
     await until(() => find() !== undefined, `${name} has its endpoint`)
-    const listens = () => engine.inside(name, "netstat -ltn").stdout.includes(`:${SERVER_PORTS[0]} `)
+    const listens = () =>
+      engine.node.machine.run(`nsenter -n -t ${engine.pidOf(name)} ss -Hltn sport ${SERVER_PORTS[0]}`) !== ""
     await until(listens, `${name} listens`)
     return find()!.ip!.split("/")[0]!
   }

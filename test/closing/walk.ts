@@ -4,6 +4,7 @@
  */
 import assert from "node:assert/strict"
 import type { Coverage } from "../../src/model/flows/flow.ts"
+import { EDGE_TABLE } from "../../src/model/kernel/edge.ts"
 import { ruleAddCommand, type RuleSettings } from "../../src/model/rules/settings.ts"
 import { inContainer } from "../support/docker-edge.ts"
 import { answering, API, NAS } from "../support/outside.ts"
@@ -108,8 +109,8 @@ class Walk {
           "all nodes answer",
         )
       case "lost-table":
-        node.machine.run("nft delete table inet ovl_flows")
-        return until(() => node.machine.try("nft list table inet ovl_flows").status === 0, "the table is repaired")
+        node.machine.run(`nft delete table inet ${EDGE_TABLE}`)
+        return until(() => node.machine.try(`nft list table inet ${EDGE_TABLE}`).status === 0, "the table is repaired")
     }
   }
 
