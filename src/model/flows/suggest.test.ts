@@ -56,7 +56,8 @@ test.each([
   ["traefik.enable", "web-1", "web-2"],
   ["env", "web-1", "web-2"],
   ["app", "billing", "shop"],
-])("the label %s of %s and %s gets no rule, since a later service may have it", (key, ...names) => {
+])("the label %s of %s and %s gets no rule, since a later service may have it", (key, one, two) => {
+  const names = [one, two]
   const clients = names.map((name, at) => workload(at + 2, name, { labels: { [key]: "80" } }))
   const flows = names.map((name) => `${name} db 80`)
   expect(suggest(flowEndsOf([...clients, TIERS[2]!]), flows)).toEqual(names.map((name) => `${name} to db on 80/tcp`))
