@@ -108,7 +108,7 @@ describeAsRoot("flows", () => {
     )
   })
 
-  test("--widen covers the peers of a server; a stopped client gets its rule, and a removed one does not", () => {
+  test("--widen covers the peers of a server; a stopped or removed client gets its rule", () => {
     one.ovl("network create data --internal --flows")
     for (const name of ["pg-1", "pg-2"]) two.ovl(`run -d --network data --name ${name} --alias pg`)
     one.ovl("run -d --network data --name job")
@@ -119,7 +119,8 @@ describeAsRoot("flows", () => {
     one.ovl("stop job")
     expect(two.ovl("rule suggest data --widen")).toBe(`${ofJob}\n${ofPeers}`)
     one.ovl("rm job")
-    expect(two.ovl("rule suggest data --widen")).toBe(ofPeers!)
+    expect(two.ovl("rule suggest data")).not.toContain("job")
+    expect(two.ovl("rule suggest data --widen")).toBe(`${ofJob}\n${ofPeers}`)
   })
 
   test("an older connection through a service, whose member sends first, is no flow to that member", async () => {

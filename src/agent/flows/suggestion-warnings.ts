@@ -1,5 +1,7 @@
 /** The warnings of `rule suggest`: what its rules would refuse, and what the recording may lack. */
 import { DNS_PORT } from "../../model/dns/queries.ts"
+import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
+import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import type { ChangingPorts } from "../../model/flows/changing-ports.ts"
 import { type SeenFlow, splitFlowEnd } from "../../model/flows/flow.ts"
 import type { FlowEnds } from "../../model/flows/flow-ends.ts"
@@ -26,7 +28,7 @@ export class SuggestionWarnings {
   constructor(
     private readonly collected: Collected,
     private readonly ends: FlowEnds,
-    isEgress: boolean,
+    private readonly isEgress: boolean,
   ) {
     this.#network = collected.network.name
     this.#widenCommand = `\`ovl rule suggest ${this.#network}${isEgress ? " --egress" : ""} --widen\``
@@ -188,7 +190,10 @@ export class SuggestionWarnings {
   /** Returns the names of the network's workloads that have run since before this time. */
   #workloadsBefore(time: number): Set<string> {
     const endpoints = [...this.collected.clusterState.endpointsOf(this.collected.network.id)]
-    const older = endpoints.filter((each) => !isExemptFromEgressRules(each) && Date.parse(each.created) < time)
+    // Within a network, only containers count, because each deployment starts them again.
+    const counts = (each: EndpointRecord) =>
+      this.isEgress ? !isExemptFromEgressRules(each) : kindOf(each) === "container"
+    const older = endpoints.filter((each) => counts(each) && Date.parse(each.created) < time)
     return new Set(older.map(({ workload }) => workload).sort())
   }
 }
