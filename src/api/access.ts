@@ -8,6 +8,7 @@ import type { LocalNode } from "../agent/node-api.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import { restartWith } from "../linux/installed-service.ts"
+import { canonicalDomain } from "../model/dns/domain.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenants/tenant.ts"
 import { isRestrictedToken, parseToken } from "../transport/tls/join-token.ts"
 import { type Listener, queryOf } from "./request-context.ts"
@@ -70,7 +71,7 @@ export interface AccessRequest {
  * Errors: host_refused, origin_refused (forbidden).
  */
 export function refuseCrossSite(listener: Listener, target: string, headers: Headers): void {
-  if (listener.kind === "gateway") return refuseBrowser(headers)
+  if (listener.kind === "gateway") return refuseBrowser(listener, headers)
   if (listener.kind !== "tcp") return
   const host = headers.get("host") ?? ""
   const mayBeProxied = listener.scheme === "https" || listener.mayBeProxied
@@ -93,10 +94,13 @@ export function refuseCrossSite(listener: Listener, target: string, headers: Hea
 }
 
 /** Refuses the requests of web pages at a gateway address, which a browser on a guest or WireGuard client reaches. */
-function refuseBrowser(headers: Headers): void {
+function refuseBrowser({ isOwnName }: Extract<Listener, { kind: "gateway" }>, headers: Headers): void {
   const host = headers.get("host")
-  if (host !== null && !isAddressOrLoopbackName(host))
-    throw new OvlError("host_refused", `request refused: Host ${JSON.stringify(host)} is not an address`)
+  const isRecord = (text: string) => isOwnName?.(canonicalDomain(HOST_WITH_PORT.exec(text)?.[2] ?? ""))
+  if (host !== null && !isAddressOrLoopbackName(host) && !isRecord(host)) {
+    const why = "is not an address, nor the exact name of a record of this network that points to the gateway"
+    throw new OvlError("host_refused", `request refused: Host ${JSON.stringify(host)} ${why}`)
+  }
   if (headers.has("origin")) throw new OvlError("origin_refused", "request refused: web pages cannot use this API")
 }
 

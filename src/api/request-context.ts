@@ -9,13 +9,14 @@
  * require a token.
  * `peer` marks a request that the named node forwarded over mutual TLS. If `tenants` is set, the request can access
  * only these tenants.
- * `gateway` marks a request of a workload to its network's gateway address.
+ * `gateway` marks a request of a workload to its network's gateway address. `isOwnName` returns true for a name that
+ * a record of the network gives to the gateway.
  */
 export type Listener =
   | { kind: "unix" }
   | { kind: "tcp"; loopback: boolean; scheme: "http" | "https"; mayBeProxied?: boolean | undefined }
   | { kind: "peer"; node: string; tenants?: readonly string[] | undefined }
-  | { kind: "gateway"; networkId: string; workload: string }
+  | { kind: "gateway"; networkId: string; workload: string; isOwnName?: (name: string) => boolean }
 
 export interface Bindings {
   listener: Listener

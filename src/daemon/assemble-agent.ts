@@ -144,6 +144,8 @@ export function assembleAgent(options: AgentOptions, components = new Components
     tunnel: tunnel.manager,
     settlePaths: (networkIds) => agent.diagnostics.paths.settle(networkIds),
     hasWorkload: (workload) => agent.workloads.manager.has(workload),
+    awaitsLabels: (endpoint) =>
+      agent.workloads.labelRules.isAwaited(endpoint) || agent.services.fromLabels.isAwaited(endpoint),
   })
   const dns = assembleDns(context, {
     options,
@@ -151,6 +153,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     causes,
     dataplane,
     synced,
+    pendingRules: endpoints.pendingRules,
     programsFind: (workload, name) => agent.workloads.manager.programsFind(workload, name),
   })
   const workloads = assembleWorkloads(context, {

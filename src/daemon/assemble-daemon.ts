@@ -205,6 +205,7 @@ function addComponents(opened: Opened, agent: Agent): NodeApi {
       ...context,
       app,
       flows: agent.flows.recorder,
+      pendingRules: agent.endpoints.pendingRules,
       localNetworks: () => dataplane.networks.ids(),
     }),
     registryDns: opened.dns && listening(() => listenForRegistryNames(app, node.name, opened.dns!)),
@@ -240,7 +241,7 @@ async function reservedSubnets({ options, isLabHost }: Opened, docker: DockerPlu
 
 function dockerPlugin(agent: Agent, node: LocalNode, socket: string | null) {
   const { context, stateFiles, synced, state } = agent
-  const { manager: endpoints, former, secureContainers } = agent.endpoints
+  const { manager: endpoints, pendingRules, former, secureContainers } = agent.endpoints
   const { containerLabels, containerAliases, dnsRedirects } = agent.containers
   return startDockerPlugin({
     ...context,
@@ -255,6 +256,7 @@ function dockerPlugin(agent: Agent, node: LocalNode, socket: string | null) {
     names: agent.dns.servers,
     memberWithdrawals: agent.services.memberWithdrawals,
     endpoints,
+    pendingRules,
     former,
     secureContainers,
     containerLabels,

@@ -9,6 +9,7 @@ import type { NameProbeTools } from "../agent/dns/name-probe.ts"
 import { NameServers } from "../agent/dns/name-servers.ts"
 import { OutsideNames } from "../agent/dns/outside-names.ts"
 import { askZoneServer } from "../agent/dns/zone-sockets.ts"
+import type { PendingRules } from "../agent/endpoints/pending-rules.ts"
 import type { StateFiles } from "../agent/host/state-file.ts"
 import type { CauseSearch } from "../agent/observations/cause-search.ts"
 import { tryOr } from "../base/errors.ts"
@@ -21,6 +22,7 @@ interface Dependencies {
   causes: CauseSearch
   dataplane: Pick<DataPlane, "edge" | "networks" | "presence">
   synced: Promise<void>
+  pendingRules: PendingRules
   programsFind: NameProbeTools["programsFind"]
 }
 
@@ -28,7 +30,7 @@ export type DnsParts = ReturnType<typeof assembleDns>
 
 export function assembleDns(
   context: AgentContext,
-  { options, stateFiles, causes, dataplane, synced, programsFind }: Dependencies,
+  { options, stateFiles, causes, dataplane, synced, pendingRules, programsFind }: Dependencies,
 ) {
   const { nodeId, clusterState, kernel, clock } = context
   const { edge, networks, presence } = dataplane
@@ -42,7 +44,7 @@ export function assembleDns(
     nodeAddress: () => clusterState.nodes.get(nodeId)?.address,
   })
   const learntAddresses = new LearntAddresses({ ...context, stateFiles, edge })
-  const egressLookups = new EgressLookups({ ...context, edge, learntAddresses, searchDomains })
+  const egressLookups = new EgressLookups({ ...context, edge, learntAddresses, pendingRules, searchDomains })
   const zones = new ForwardedZones({
     ...context,
     ask: askZoneServer,

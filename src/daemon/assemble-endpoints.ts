@@ -6,6 +6,7 @@ import type { EndpointOptions } from "../agent/endpoints/endpoint-allocator.ts"
 import { EndpointManager } from "../agent/endpoints/endpoint-manager.ts"
 import { HostAttachments } from "../agent/endpoints/host-attachments.ts"
 import { LostAttachments } from "../agent/endpoints/lost-attachments.ts"
+import { PendingRules, type PendingRulesOptions } from "../agent/endpoints/pending-rules.ts"
 import { RestoredEndpoints } from "../agent/endpoints/restored-endpoints.ts"
 import { SecureContainers } from "../agent/endpoints/secure-containers.ts"
 import { TakenEndpoints } from "../agent/endpoints/taken-endpoints.ts"
@@ -20,7 +21,9 @@ import type { WorkloadName } from "../model/workloads/workload-name.ts"
 import type { AgentOptions } from "./agent-options.ts"
 import type { StateParts } from "./assemble-cluster-state.ts"
 
-interface Dependencies extends Pick<EndpointOptions, "tunnel" | "settlePaths"> {
+interface Dependencies
+  extends Pick<EndpointOptions, "tunnel" | "settlePaths">,
+    Pick<PendingRulesOptions, "awaitsLabels"> {
   options: Pick<AgentOptions, "isService">
   stateFiles: StateFiles
   requests: NodeRequests
@@ -33,7 +36,7 @@ export type EndpointParts = ReturnType<typeof assembleEndpoints>
 
 export function assembleEndpoints(
   context: AgentContext,
-  { options, stateFiles, requests, state, dataplane, tunnel, settlePaths, hasWorkload }: Dependencies,
+  { options, stateFiles, requests, state, dataplane, tunnel, settlePaths, hasWorkload, awaitsLabels }: Dependencies,
 ) {
   const { replica, contact, unreported, pendingRemovals, save: saveClusterState } = state
   const former = new FormerAddresses({ ...context, stateFiles })
@@ -43,6 +46,7 @@ export function assembleEndpoints(
     await dataDisk.saved()
     return released
   })
+  const pendingRules = new PendingRules({ ...context, awaitsLabels })
   const manager = new EndpointManager({
     ...context,
     requests,
@@ -50,6 +54,7 @@ export function assembleEndpoints(
     contact,
     unreported,
     pendingRemovals,
+    pendingRules,
     saveClusterState,
     dataplane,
     tunnel,
@@ -74,6 +79,7 @@ export function assembleEndpoints(
   })
   return {
     manager,
+    pendingRules,
     former,
     reservations,
     restored,

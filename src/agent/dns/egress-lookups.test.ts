@@ -16,6 +16,9 @@ let listeners: Map<string, AnswerQuery>
 /** The messages that have reached a resolver, and the recorded lookups. */
 let sent: Uint8Array[]
 let recorded: string[]
+/** Whether the rules cannot judge the workload yet, and what happens while a query waits for them. */
+let isPending: boolean
+let whilePending: () => Promise<void>
 
 async function send(message: Uint8Array): Promise<Uint8Array> {
   sent.push(message)
@@ -25,10 +28,12 @@ async function send(message: Uint8Array): Promise<Uint8Array> {
 
 beforeEach(() => {
   ;[edge, listeners, sent, recorded] = [new EgressWorld(), new Map(), [], []]
+  isPending = false
   const searchDomains = () => ["Corp.example."]
   egressLookups = new EgressLookups({
     ...edge.context,
     learntAddresses: new LearntAddresses(edge.context),
+    pendingRules: { has: () => isPending, wait: () => whilePending() },
     searchDomains,
   })
   egressLookups.onLookup = (_, name, verdict) => recorded.push(`${name} ${verdict}`)

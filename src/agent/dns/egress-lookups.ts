@@ -11,6 +11,7 @@ import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { EdgeWorkload } from "../../overlay/edge-workloads.ts"
 import type { AgentContext, Component } from "../components.ts"
 import type { Edge } from "../dataplane/edge/edge.ts"
+import type { PendingRules } from "../endpoints/pending-rules.ts"
 import type { LearntAddresses } from "./learnt-addresses.ts"
 
 /** `ovl status` shows a failure to learn an answer for this time, unless the same lookup succeeds before. */
@@ -19,6 +20,7 @@ const FAILURE_SHOWN_MS = 60_000
 export interface EgressLookupsOptions extends Pick<AgentContext, "clusterState" | "clock" | "log"> {
   edge: Pick<Edge, "workloadOf">
   learntAddresses: Pick<LearntAddresses, "add">
+  pendingRules: Pick<PendingRules, "has" | "wait">
   searchDomains: () => readonly string[]
 }
 
@@ -49,11 +51,18 @@ export class EgressLookups implements Component {
     return closingNetworks(clusterState, endpoints).length > 0
   }
 
+  /** Returns a limited wait if a rule may be about to allow the name, and otherwise null. Await it before `judge`. */
+  whenDecided(lookup: Lookup): Promise<void> | null {
+    return this.#isUndecided(lookup) ? this.#deps.pendingRules.wait(lookup.endpointIds) : null
+  }
+
   /** Returns the answer to a query that must reach no resolver, or else the query to forward. */
-  judge({ endpointIds, query, transport }: Lookup): { reply: Uint8Array } | { forward: Query } {
+  judge(lookup: Lookup): { reply: Uint8Array } | { forward: Query } {
+    const { endpointIds, query, transport } = lookup
     if (!this.isClosed(endpointIds)) return { forward: query }
     const workload = this.#workloadOf(endpointIds)
-    if (!workload) return { reply: replyTo(query, transport, RCODE.serverFailure) }
+    // NXDOMAIN would end the client's tries.
+    if (!workload || this.#isUndecided(lookup)) return { reply: replyTo(query, transport, RCODE.serverFailure) }
     const isAllowed = (name: string | null) => judgeName(workload.policy, name).isForwarded
     // The case of an allowed name's letters could carry data.
     if (isAllowed(query.name)) return { forward: inLowerCase(query) }
@@ -79,6 +88,13 @@ export class EgressLookups implements Component {
     const message = `workload ${workload}: got SERVFAIL for ${failure.name}, whose addresses cannot be allowed: ${failure.why}`
     const hint = "ovl tries again at the next lookup; the daemon's log has details"
     return [problemOfTenant({ code: "names_not_served", message, hint, level: "error" }, tenant)]
+  }
+
+  #isUndecided({ endpointIds, query }: Lookup): boolean {
+    const policy = this.#workloadOf(endpointIds)?.policy
+    // A name without a dot is a neighbour's, which needs no rule.
+    if (!policy?.isClosed || query.labels === 1) return false
+    return !judgeName(policy, query.name).isForwarded && this.#deps.pendingRules.has(endpointIds)
   }
 
   #learn(workload: EdgeWorkload, query: Query, response: Uint8Array): boolean {

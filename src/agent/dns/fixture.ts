@@ -20,6 +20,7 @@ import { assert } from "../../base/assert.ts"
 
 export const OPEN_EGRESS: NameServersOptions["egressLookups"] = {
   isClosed: () => false,
+  whenDecided: () => null,
   judge: ({ query }) => ({ forward: query }),
   admit: (_, response) => response,
 }

@@ -62,7 +62,7 @@ export interface NameServersOptions extends Pick<AgentContext, "nodeId" | "clust
   /** Opens a DNS listener. It is null if DNS is disabled. */
   listen: OpenDnsListener | null
   upstreams: Upstreams
-  egressLookups: Pick<EgressLookups, "isClosed" | "judge" | "admit">
+  egressLookups: Pick<EgressLookups, "isClosed" | "whenDecided" | "judge" | "admit">
   zones: Pick<ForwardedZones, "forward">
   /** Receives the outcomes of forwarded queries. */
   outsideNames: Pick<OutsideNames, "add"> | null
@@ -228,6 +228,7 @@ export class NameServers {
     if ((isClosed || !send) && !isServed(query)) return replyTo(query, transport, RCODE.refused)
     const lookup = { endpointIds, query, transport }
     if (!send) return new Promise((resolve) => this.#forward(lookup, resolve))
+    await egressLookups.whenDecided(lookup)
     const verdict = egressLookups.judge(lookup)
     if ("reply" in verdict) return verdict.reply
     const id = isClosed ? u16(random.bytes(2), 0) : query.id
@@ -360,6 +361,15 @@ export class NameServers {
     reply(answerIfKnown(this.#names, [network], parsed.query, "udp") ?? replyTo(parsed.query, "udp", RCODE.nameError))
   }
 
+  /** Passes on the verdict of the workload's egress rules: at once, unless a rule may be about to allow the name. */
+  #judge(lookup: Lookup, onVerdict: (verdict: ReturnType<EgressLookups["judge"]>) => void): void {
+    const { egressLookups } = this.#deps
+    const judge = () => onVerdict(egressLookups.judge(lookup))
+    const decided = egressLookups.whenDecided(lookup)
+    if (decided) void decided.then(judge)
+    else judge()
+  }
+
   /** Asks the host's resolvers, unless the workload's egress rules refuse the name. Calls `reply` once. */
   #forward(lookup: Lookup, reply: (bytes: Uint8Array) => void): void {
     const { egressLookups } = this.#deps
@@ -367,11 +377,12 @@ export class NameServers {
       this.#counts.countAnswer(lookup.transport, bytes, isForwarded)
       reply(bytes)
     }
-    const verdict = egressLookups.judge(lookup)
-    if ("reply" in verdict) return send(verdict.reply, false)
-    this.#askResolvers({ ...lookup, query: verdict.forward }, (response) =>
-      send(egressLookups.admit(lookup, response), true),
-    )
+    this.#judge(lookup, (verdict) => {
+      if ("reply" in verdict) return send(verdict.reply, false)
+      this.#askResolvers({ ...lookup, query: verdict.forward }, (response) =>
+        send(egressLookups.admit(lookup, response), true),
+      )
+    })
   }
 
   #askResolvers({ endpointIds, query, transport }: Lookup, reply: (response: Uint8Array) => void): void {
@@ -398,16 +409,17 @@ export class NameServers {
       reply(bytes)
     }
     if ("message" in own) return send(own.hasFixedAddress ? egressLookups.admit(lookup, own.message) : own.message)
-    const verdict = egressLookups.judge(lookup)
-    if ("reply" in verdict) return send(verdict.reply)
     const sources: NameSources = {
       zones,
       resolve: (query) => answerQuestion(this.#context, client, query, lookup.transport),
       askResolvers: (query, onResponse) => this.#askResolvers({ ...lookup, query }, onResponse),
     }
-    askZone(sources, { ...lookup, ...own, query: verdict.forward }, (response) =>
-      send(egressLookups.admit(lookup, response)),
-    )
+    this.#judge(lookup, (verdict) => {
+      if ("reply" in verdict) return send(verdict.reply)
+      askZone(sources, { ...lookup, ...own, query: verdict.forward }, (response) =>
+        send(egressLookups.admit(lookup, response)),
+      )
+    })
   }
 
   #answerFor(networkId: string, gateway: string): AnswerQuery {

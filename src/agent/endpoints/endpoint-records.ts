@@ -11,6 +11,7 @@ import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { kindOf, lifecycleOf } from "../../model/endpoints/endpoint-kind.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { missingRules } from "../../model/rules/from-labels.ts"
+import { hasServiceLabels } from "../../model/services/from-labels.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { UnreportedEndpoints } from "../cluster-state/unreported-endpoints.ts"
@@ -18,6 +19,7 @@ import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
 import { CallBatcher, RemovalQueue } from "./call-batcher.ts"
+import type { PendingRules } from "./pending-rules.ts"
 import type { PendingRemovals } from "../cluster-state/pending-removals.ts"
 
 /** How long an attach waits for the other nodes to program the endpoint before it reports them as lagging. */
@@ -44,6 +46,7 @@ export interface EndpointRecordsOptions extends Pick<AgentContext, "cluster" | "
   pendingRemovals: PendingRemovals
   unreported: Pick<UnreportedEndpoints, "has" | "put" | "forget">
   contact: LeaderContact
+  pendingRules: Pick<PendingRules, "wait">
   /** Resolves when this node's copy of the cluster state is on disk, or writing it has failed. */
   saveClusterState(): Promise<void>
 }
@@ -102,12 +105,13 @@ export class EndpointRecords {
     try {
       const { endpoints, revision: ofRecords } = await this.#createRecords(wanted)
       created = true
-      const revision = Math.max(ofRecords, await this.#addLabelRules(endpoints))
-      await replica.waitForRevision(revision)
+      const ofRules = Math.max(ofRecords, await this.#addLabelRules(endpoints))
+      await replica.waitForRevision(ofRules)
       for (let at = 0; at < endpoints.length; at += NETWORKS_PER_TURN_MAX) {
         if (at > 0) await takeTurn()
         await this.#program(endpoints.slice(at, at + NETWORKS_PER_TURN_MAX))
       }
+      const revision = Math.max(ofRules, await this.#awaitLabelServices(endpoints))
       await dataplane.attacher.awaitRules(endpoints)
       const others = this.awaitOtherNodes(endpoints, revision)
       const [isConfirmed] = await Promise.all([others, alongside(), dataplane.settled()])
@@ -154,6 +158,18 @@ export class EndpointRecords {
         ),
       )
     return Math.max(0, ...(await Promise.all(revisions)))
+  }
+
+  /**
+   * Waits for the services of the endpoints' labels, because a rule may select the endpoints by such a service. Resolves
+   * with a revision that has them, or with 0. A container of Docker gets its labels only after the attach.
+   */
+  async #awaitLabelServices(endpoints: readonly EndpointRecord[]): Promise<number> {
+    const { pendingRules, replica } = this.#deps
+    const ids = endpoints.filter((each) => hasServiceLabels(each.labels)).map(({ id }) => id)
+    if (ids.length === 0) return 0
+    await pendingRules.wait(ids)
+    return replica.clusterState.revision
   }
 
   async #program(endpoints: EndpointRecord[], mayRetry = true): Promise<void> {

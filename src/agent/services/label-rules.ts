@@ -32,6 +32,8 @@ export class LabelRules {
   readonly #deps: LabelRulesOptions
   readonly #passes: Job
   #failures: Problem[] = []
+  /** The endpoints whose missing rules the cluster has refused at the last attempt. */
+  readonly #refused = new WeakSet<EndpointRecord>()
   #isSynced = false
 
   constructor(options: LabelRulesOptions) {
@@ -50,6 +52,11 @@ export class LabelRules {
       return type === "network" ? value?.labelRules : type === "rule" && value === null
     }
     if (this.#isSynced && (snapshot || changes.some(mayNeedRule))) this.#passes.request(PASS_DELAY_MS)
+  }
+
+  /** Returns true if a rule of the endpoint's labels is missing, and has not been refused. */
+  isAwaited(endpoint: EndpointRecord): boolean {
+    return !this.#refused.has(endpoint) && this.#lacksRule(endpoint)
   }
 
   problems(): Problem[] {
@@ -122,8 +129,11 @@ export class LabelRules {
       try {
         const { revision } = await cluster.addLabelRules({ id: endpoint.id })
         await replica.waitForRevision(revision)
-      } catch (error) {
-        if (clusterState.endpoints.has(endpoint.id)) failures.push(notApplied(endpoint, asOvlError(error)))
+        this.#refused.delete(endpoint)
+      } catch (thrown) {
+        const error = asOvlError(thrown)
+        if (error.kind !== "unavailable") this.#refused.add(endpoint)
+        if (clusterState.endpoints.has(endpoint.id)) failures.push(notApplied(endpoint, error))
       }
     }
     return failures

@@ -34,6 +34,11 @@ const SERVICES_PER_TURN_MAX = 64
  * whose endpoints this node does not receive.
  */
 const PASS_RETRY_MS = 2_000
+/**
+ * A service that another node's member defines counts as refused if it is still missing this long after that member was
+ * created. This node does not learn of the refusal itself.
+ */
+const CREATED_ELSEWHERE_WITHIN_MS = 10_000
 
 export interface LabelServicesOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "clock" | "log"> {
   cluster: Pick<Cluster, "createService" | "updateService">
@@ -51,6 +56,8 @@ export class LabelServices {
    * The requests refused with node_limited, by the defining member's id. They are not repeated until something changes.
    */
   readonly #forbidden = new Map<string, { attempt: string; error: OvlError }>()
+  /** The ids of the defining members whose service was refused in the last pass. */
+  #refused = new Set<string>()
   #isSynced = false
 
   constructor(options: LabelServicesOptions) {
@@ -69,6 +76,18 @@ export class LabelServices {
       type === "endpoint" && value?.nodeId === this.#deps.nodeId && hasServiceLabels(value.labels)
     const mayMatter = ({ type }: Change) => this.#labelled.length > 0 && type !== "member"
     if (snapshot || changes.some((each) => mayMatter(each) || isNew(each))) this.#schedule()
+  }
+
+  /** Returns true if the service that the endpoint's labels name is missing, and has not been refused. */
+  isAwaited({ networkId, labels }: EndpointRecord): boolean {
+    const { clusterState, nodeId, clock } = this.#deps
+    const name = labels?.[MEMBERSHIP_LABEL]
+    if (name === undefined || clusterState.serviceNamed(networkId, name)) return false
+    const member = definingMember(clusterState, networkId, name)
+    // A node that has just returned has no defining member until the cluster counts the node as alive.
+    if (!member) return true
+    if (member.nodeId === nodeId) return !this.#refused.has(member.id)
+    return Math.abs(clock.now() - Date.parse(member.created)) < CREATED_ELSEWHERE_WITHIN_MS
   }
 
   problems(): Problem[] {
@@ -96,6 +115,7 @@ export class LabelServices {
     this.#labelled = clusterState.endpointsOfNode(nodeId).filter(({ labels }) => hasServiceLabels(labels))
     for (const id of this.#forbidden.keys()) if (!clusterState.endpoints.has(id)) this.#forbidden.delete(id)
     const failures: Problem[] = []
+    const refused = new Set<string>()
     let result: JobResult = "done"
     for (const [at, { networkId, labels }] of oneForEachService(this.#labelled).entries()) {
       if ((at + 1) % SERVICES_PER_TURN_MAX === 0) await sleep(this.#deps.clock, 0)
@@ -104,9 +124,11 @@ export class LabelServices {
       if (member?.nodeId !== nodeId || this.#passes.isClosed) continue
       const error = await this.#apply(name!, member).catch(asOvlError)
       if (error) failures.push(notApplied(member, error.message, error.hint))
+      if (error && error.kind !== "unavailable") refused.add(member.id)
       if (error && error.kind !== "usage" && error.code !== "node_limited") result = "again"
     }
     this.#failures = failures
+    this.#refused = refused
     return result
   }
 

@@ -8,12 +8,12 @@
  * since Docker 28 it forwards from the host's namespace, where the container cannot be identified
  * (libnetwork/resolver.go).
  */
+import { RULES_APPLY_WITHIN_MS } from "../../../agent/endpoints/pending-rules.ts"
 import { waitAtMost } from "../../../base/clock.ts"
 import { tryOr } from "../../../base/errors.ts"
 import { lastAddress, type Query } from "../../../dns/message.ts"
 import { systemClock } from "../../../linux/system-clock.ts"
 import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
-import { isUnidentified } from "../../../model/endpoints/endpoint-kind.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
 import type { Observation } from "../../../model/nodes/observation.ts"
 import { qualifiedName } from "../../../model/tenants/tenant.ts"
@@ -23,19 +23,11 @@ import { LocalContainers } from "./local-containers.ts"
 import { type Attachment, inLookupOrder, lookups } from "./lookup-order.ts"
 import { type Client, OutsideQueries } from "./outside-queries.ts"
 import { DOCKER_RESOLVER } from "../../containers/names/dns-tables.ts"
-import { missingRules } from "../../../model/rules/from-labels.ts"
-import { judgeName } from "../../../model/rules/egress.ts"
-import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import { recordsEgress } from "../../../model/networks/network.ts"
 
 /** The first queries of a container wait this long for Docker's API to show it. */
 const DESCRIBED_WITHIN_MS = 2_000
 const DESCRIBED_POLL_MS = 5
-/**
- * On a closed network, a container's first queries also wait this long for the rules to apply to the container.
- * Resolvers repeat a query only after 2 s or more.
- */
-const RULES_APPLY_WITHIN_MS = 1_500
 /** How long to wait for Docker's resolver to answer for its own containers, which it does at once. */
 const OWN_ANSWER_WITHIN_MS = 250
 
@@ -66,7 +58,8 @@ export class ContainerResolvers {
     this.#listeners = new ContainerListeners({
       dnsRedirects: context.dnsRedirects,
       isReady: () => context.node.clusterState.revision > 0,
-      resolve: async (asked) => (await this.#ownAnswer(asked)) ?? this.#outsideAnswer(asked),
+      resolve: async (asked) =>
+        (await this.#ownAnswer(asked)) ?? this.outside.answer(asked, this.#clientIn(asked.netns)),
       networkOf: (netns) => this.#clientIn(netns).networks[0],
       isGuarded: (netns) => this.#isClosed(netns),
     })
@@ -141,25 +134,6 @@ export class ContainerResolvers {
     return (await this.#answerOfOtherNetwork(asked, sandbox)) ?? answer
   }
 
-  /** A name that a rule may yet allow gets SERVFAIL after another wait, because NXDOMAIN would end the client's tries. */
-  async #outsideAnswer(asked: ContainerQuery): Promise<Uint8Array | null> {
-    const { node, dataplane } = this.#c
-    const { endpointIds } = this.#clientIn(asked.netns)
-    const isUndecided = () => {
-      const endpoints = endpointIds.flatMap((id) => node.clusterState.endpoints.get(id) ?? [])
-      const policy = dataplane.edge.workloadOf(endpointIds[0] ?? "")?.policy
-      // A name without a dot is a neighbour's, which needs no rule.
-      if (!policy || asked.query?.labels === 1 || judgeName(policy, asked.query?.name ?? null).isForwarded) return false
-      return endpoints.some((each) => this.#awaitsRules(each))
-    }
-    if (isUndecided()) await this.#awaitRules(endpointIds)
-    return isUndecided() ? null : this.outside.answer(asked, this.#clientIn(asked.netns))
-  }
-
-  #awaitsRules(endpoint: EndpointRecord): boolean {
-    return isUnidentified(endpoint) || missingRules(this.#c.node.clusterState, endpoint).length > 0
-  }
-
   #described(netns: string): readonly Attachment[] | undefined {
     return this.containers.isLoaded ? this.containers.attachmentsOf(netns) : undefined
   }
@@ -172,19 +146,15 @@ export class ContainerResolvers {
   }
 
   /**
-   * Waits a limited time until the endpoints' names and the rules of their labels are stored, and the nodes have applied
-   * them. Never rejects.
+   * Waits a limited time until the endpoints' names, and the rules and services of their labels, are stored, and the
+   * nodes have applied them. Never rejects.
    */
   async #awaitRules(endpointIds: readonly string[]): Promise<void> {
-    const { node, endpoints, contact } = this.#c
+    const { node, endpoints, contact, pendingRules } = this.#c
     const deadline = performance.now() + RULES_APPLY_WITHIN_MS
-    const current = () => endpointIds.flatMap((id) => node.clusterState.endpoints.get(id) ?? [])
-    while (current().some((each) => this.#awaitsRules(each))) {
-      if (performance.now() > deadline) return
-      await Bun.sleep(DESCRIBED_POLL_MS)
-    }
-    const stored = current()
-    if (stored.length === 0 || !contact.isUp) return
+    await pendingRules.wait(endpointIds)
+    const stored = endpointIds.flatMap((id) => node.clusterState.endpoints.get(id) ?? [])
+    if (stored.length === 0 || !contact.isUp || pendingRules.has(endpointIds)) return
     const programmed = endpoints.allocator.records.awaitOtherNodes(stored, node.clusterState.revision)
     await waitAtMost(
       systemClock,
