@@ -43,3 +43,13 @@ test.each([lineLog, jsonLog])("a token is hidden in the message and in every fie
   ).warn(`no network ${token}`, { why: `${token}\n` })
   expect([written.match(/\[token:0123456789ab\]/g)?.length, written.includes("sss")]).toEqual([2, false])
 })
+
+test.each([lineLog, jsonLog])("a terminal's controls are escaped in the message and in every field", (logOf) => {
+  let written = ""
+  logOf(
+    (line) => (written += line),
+    "info",
+    () => "T",
+  ).warn("label \x1b[8m", { escape: "\x1b[8m", csi: "\x9b8m", order: "\u202e" })
+  expect(written).toMatch(/^[ -~]+\n$/)
+})

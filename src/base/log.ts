@@ -1,5 +1,6 @@
 /** The daemon's log: one line on stderr for each event, with level, message and fields. Tokens in them are hidden. */
 import { fieldsWithoutSecrets, withoutSecrets } from "./secrets.ts"
+import { jsonText, TERMINAL_CONTROLS, unicodeEscape } from "./terminal-controls.ts"
 
 export type LogLevel = "debug" | "info" | "warn" | "error"
 /** The fields of a log line. `time`, `level` and `message` are reserved, because every line has them already. */
@@ -26,15 +27,13 @@ export function lineLog(write: (line: string) => void, minLevel: LogLevel, now: 
       .filter(([, v]) => v !== undefined)
       .map(([k, v]) => ` ${k}=${quote(String(v))}`)
       .join("")
-    return `${time} ${level.padEnd(5)} ${message}${rest}`
+    return `${time} ${level.padEnd(5)} ${message.replace(TERMINAL_CONTROLS, unicodeEscape)}${rest}`
   })
 }
 
 /** Writes one JSON object for each event, with `time`, `level`, `message` and the fields. */
 export function jsonLog(write: (line: string) => void, minLevel: LogLevel, now: () => string): Log {
-  return logOf(write, minLevel, now, (time, level, message, fields) =>
-    JSON.stringify({ time, level, message, ...fields }),
-  )
+  return logOf(write, minLevel, now, (time, level, message, fields) => jsonText({ time, level, message, ...fields }))
 }
 
 function logOf(write: (line: string) => void, minLevel: LogLevel, now: () => string, lineOf: LineOf): Log {
@@ -62,7 +61,7 @@ export function journalLog(logOfLines: typeof lineLog): typeof lineLog {
 }
 
 function quote(text: string): string {
-  return /^[^\s"]+$/.test(text) ? text : JSON.stringify(text)
+  return /^[^\s"]+$/.test(text) && text.search(TERMINAL_CONTROLS) < 0 ? text : jsonText(text)
 }
 
 export const silentLog: Log = lineLog(

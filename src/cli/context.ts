@@ -1,4 +1,5 @@
 /** The context of a running command: its options and arguments, the daemon's client, and functions for output. */
+import { jsonText } from "../base/terminal-controls.ts"
 import type { Client, DaemonAddress } from "../client/client.ts"
 import type { LabHosts } from "../lab/list.ts"
 import type { ArgumentTable, ArgumentValues, GivenOption, OptionTable, OptionValues, Origin } from "./option.ts"
@@ -74,13 +75,6 @@ export interface Context<O extends OptionTable = OptionTable, A extends Argument
 
 const WRITE_MIN_BYTES = 65_536
 
-/**
- * Formats indented JSON. Escapes DEL and the C1 controls too, which JSON.stringify leaves and some terminals interpret.
- */
-function jsonText(value: unknown): string {
-  return JSON.stringify(value, null, 2).replace(/[\x7f-\x9f]/g, (c) => `\\u00${c.charCodeAt(0).toString(16)}`)
-}
-
 /** The part of a context that is the same for all commands. */
 export class BaseContext {
   /** Where each option's value came from. */
@@ -137,10 +131,10 @@ export class BaseContext {
     return this.#runtime.sleep(ms)
   }
 
-  /** Writes to stdout. */
+  /** Writes to stdout. A terminal gets a text with its control characters escaped; bytes are written as they are. */
   write(chunk: string | Uint8Array): void {
     this.#hasOutput ||= chunk.length > 0
-    this.io.stdout(chunk)
+    this.io.stdout(typeof chunk === "string" && this.io.stdoutIsTerminal ? this.style.escape(chunk) : chunk)
   }
 
   /** Whether anything has been written to stdout. */
@@ -153,14 +147,14 @@ export class BaseContext {
   }
 
   writeJson(value: unknown): void {
-    this.write(`${jsonText(value)}\n`)
+    this.write(`${jsonText(value, 2)}\n`)
   }
 
   /** The same output as `writeJson` of an array, written item by item. */
   async writeJsonItems(items: AsyncIterable<unknown>): Promise<void> {
     let separator = "[\n"
     await this.writeTexts(items, (item) => {
-      const text = `${separator}  ${jsonText(item).replaceAll("\n", "\n  ")}`
+      const text = `${separator}  ${jsonText(item, 2).replaceAll("\n", "\n  ")}`
       separator = ",\n"
       return text
     })

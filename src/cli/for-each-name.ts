@@ -5,7 +5,6 @@ import type { Problem } from "../model/nodes/node.ts"
 import type { Context } from "./context.ts"
 import { errorJson } from "./render/error.ts"
 import { withProgress } from "./render/progress.ts"
-import { escapeControls } from "./render/text.ts"
 import { withVersionHint } from "./version-hint.ts"
 
 /** The most requests that `detach` and `rm` send in parallel. The daemon combines them into few transactions. */
@@ -60,7 +59,7 @@ export async function forEachName(
   for (const [index, name] of names.entries()) {
     startUpTo(index + width)
     try {
-      const answer = await withProgress(context, answers[index]!, `${context.commandName} ${escapeControls(name)}`)
+      const answer = await withProgress(context, answers[index]!, `${context.commandName} ${name}`)
       const warnings = Array.isArray(answer) ? (answer as Problem[]) : []
       done.push(name)
       problems.push(...warnings)

@@ -114,3 +114,24 @@ test("colour on a terminal, but no escape codes of foreign text", async () => {
   expect(doctorText(view, styleFor(true, true, {}), null)).not.toContain("\x1b")
   expect(doctorText(view, styleFor(true, false, {}), null)).toContain("\x1b")
 })
+
+test("a terminal gets no control character of a text that a command prints as it is", async () => {
+  const metrics = () => `red ${HOSTILE} \x9b8m \u202e\n`
+  const { stdout } = await ovl(["metrics"], { client: { metrics }, terminal: true })
+  expect(stdout).toBe("red \\x1b[31mred \\x9b8m \\u202e\n")
+})
+
+test("JSON has a terminal's controls only as escapes, in results and in errors", async () => {
+  const text = "\x1b\x7f\x9b\u061c\u202e"
+  const shown = await ovl(["node", "inspect", "far"], { client: { "get nodes": () => ({ text }) } })
+  const fail = () => Promise.reject(new OvlError("no_daemon", text))
+  const failed = await ovl(["--json", "status"], { client: { status: fail } })
+  expect(shown.stdout + failed.stderr).toMatch(/^[\n -~]+$/)
+  expect([JSON.parse(shown.stdout).text, JSON.parse(failed.stderr).error.message]).toEqual([text, text])
+})
+
+test("status marks a backup that is outdated", async () => {
+  const problems = [{ code: "backup_outdated", message: "", hint: "", level: "warning" }]
+  const status = () => ({ ...STATUS, lastBackup: "2026-01-31T12:00:00.000Z", problems })
+  expect((await ovl(["status"], { client: { status } })).stdout).toMatch(/^backup +saved .*, outdated$/m)
+})

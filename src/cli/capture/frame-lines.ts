@@ -1,4 +1,5 @@
 /** Formats captured frames as lines of text or of JSON. */
+import { jsonText } from "../../base/terminal-controls.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
 import type { Client } from "../../client/client.ts"
 import { decodeFrame, decodeVxlan, type DecodedFrame } from "../../packets/decode.ts"
@@ -81,7 +82,7 @@ export class FrameLines {
         if (!this.#named.has(block.name)) await this.#loadNames().catch(() => {})
       } else if (block.kind === "frame") {
         const view = this.view(block)
-        text += this.json ? `${JSON.stringify(view)}\n` : frameLine(view, this.style)
+        text += this.json ? `${jsonText(view)}\n` : frameLine(view, this.style)
       }
     }
     return text
@@ -135,7 +136,7 @@ export function frameLine(
     vni === null ? null : `${network ?? "?"} VNI ${vni}`,
     `${inner.from} > ${inner.to}`,
     outer && `(${outer.from} > ${outer.to})`,
-    summary,
+    escapeControls(summary),
   ]
   return `${parts.filter((part) => part !== null).join("  ")}\n`
 }

@@ -1,4 +1,5 @@
 /** Names of existing objects for completion, from the daemon or this host. Any error yields an empty list. */
+import { TERMINAL_CONTROLS } from "../../base/terminal-controls.ts"
 import type { Client } from "../../client/client.ts"
 import type { ValueFormat } from "../option.ts"
 
@@ -36,7 +37,7 @@ export function beginningWith(typed: string, candidates: readonly Candidate[]): 
 export function completionText({ candidates, shell }: Completion): string {
   const lines = candidates
     .filter(({ word }) => /^[\w.,:=@%+/-]+$/.test(word))
-    .map(({ word, description }) => `${word}\t${description.replace(/\p{Cc}/gu, " ")}`)
+    .map(({ word, description }) => `${word}\t${description.replace(TERMINAL_CONTROLS, " ")}`)
   return `${[shell, ...lines].join("\n")}\n`
 }
 

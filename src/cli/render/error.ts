@@ -1,4 +1,5 @@
 /** Formats an error for stderr: two lines of text, or with `--json` one document. */
+import { jsonText } from "../../base/terminal-controls.ts"
 import { AssertionError } from "../../base/assert.ts"
 import { asOvlError, type ErrorBody, OvlError } from "../../base/errors.ts"
 import { fieldsWithoutSecrets, withoutSecrets } from "../../base/secrets.ts"
@@ -11,14 +12,14 @@ import { escapeLines } from "./text.ts"
  */
 export function errorText(thrown: unknown, json: boolean, verbose: boolean, style: Style): string {
   const error = withBugHint(thrown)
-  if (json) return `${JSON.stringify(errorJson(error))}\n`
+  if (json) return `${jsonText(errorJson(error))}\n`
   const lines = [`${style.bad("ovl:")} ${escapeLines(error.message)}`]
   if (error.hint !== "") lines.push(`${style.dim("hint:")} ${escapeLines(error.hint)}`)
   if (verbose) lines.push(`${style.dim("more:")} \`ovl explain ${error.code}\``)
   if (verbose)
     for (let at: unknown = error.cause; at instanceof Error; at = at.cause)
       lines.push(`cause: ${escapeLines(at.message)}`)
-  if (verbose && error.code === "internal" && thrown instanceof Error) lines.push(thrown.stack ?? "")
+  if (verbose && error.code === "internal" && thrown instanceof Error) lines.push(escapeLines(thrown.stack ?? ""))
   return `${withoutSecrets(lines.join("\n"))}\n`
 }
 

@@ -7,7 +7,7 @@ import {
   type KernelView,
 } from "../../model/kernel/kernel-view.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
-import { type Column, table } from "./text.ts"
+import { type Column, escapeControls, table } from "./text.ts"
 
 /** Maximum number of lines for each kind of object, such as FDB entries. */
 const KERNEL_ROWS_SHOWN_MAX = 50
@@ -42,7 +42,10 @@ function keptText(kept: readonly KeptValue[]): string {
   if (kept.length === 0) return ""
   const lines = kept
     .slice(0, KERNEL_ROWS_SHOWN_MAX)
-    .map(({ endpoint, object, expected, found }) => `${endpoint}: ${object}: expected ${expected}, found ${found}\n`)
+    .map(
+      ({ endpoint, object, expected, found }) =>
+        `${escapeControls(`${endpoint}: ${object}: expected ${expected}, found ${found}`)}\n`,
+    )
   const rest = kept.length > lines.length ? `and ${kept.length - lines.length} more\n` : ""
   return `\nchanged inside workloads, and not repaired:\n${lines.join("")}${rest}`
 }

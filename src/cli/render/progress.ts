@@ -5,6 +5,7 @@
 import type { Settings } from "../context.ts"
 import type { Io } from "../io/io.ts"
 import type { Style } from "./style.ts"
+import { escapeControls } from "./text.ts"
 
 export interface Progress {
   /** Marks the current step as done and begins this one. */
@@ -21,7 +22,7 @@ export function progressOf(context: { settings: Settings; io: Io; errorStyle: St
   const { settings, io, errorStyle } = context
   if (settings.quiet || settings.json) return SILENT
   if (io.stderrIsTerminal) return new LiveProgress(io, errorStyle)
-  return settings.verbose ? { ...SILENT, step: (text) => io.stderr(`${text}\n`) } : SILENT
+  return settings.verbose ? { ...SILENT, step: (text) => io.stderr(`${escapeControls(text)}\n`) } : SILENT
 }
 
 /** A wait that is shorter than this is not reported as a step. */
@@ -51,8 +52,8 @@ class LiveProgress implements Progress {
 
   readonly step = (text: string): void => {
     this.#finish(this.#style.good("ok"))
-    this.#present = text
-    this.#io.stderr(`${this.#style.dim("..")} ${text}`)
+    this.#present = escapeControls(text)
+    this.#io.stderr(`${this.#style.dim("..")} ${this.#present}`)
   }
 
   clear(): void {

@@ -1,5 +1,6 @@
 /** Text formatting that commands share: tables, aligned values, relative times, and escaped control characters. */
 import { foreignByte } from "../../base/byte-text.ts"
+import { TERMINAL_CONTROLS, unicodeEscape } from "../../base/terminal-controls.ts"
 
 /** A column: its title, and the text of a row in it. */
 export interface Column<Row> {
@@ -30,12 +31,6 @@ export function alignedFacts(pairs: readonly (readonly [string, string])[]): str
   return pairs.map(([name, value]) => `${name.padEnd(width)}${GAP}${value}\n`).join("")
 }
 
-/**
- * Characters that a terminal interprets: controls, and those that change the order or the lines of the text (Unicode's
- * Bidi_Control, U+2028, U+2029). Bytes that are not UTF-8 are lone surrogates here (see `byte-text.ts`).
- */
-const TERMINAL_CONTROLS = /[\p{Cc}\p{Bidi_Control}\u2028\u2029\ud800-\udfff]/gu
-
 /** Makes text from users safe for a terminal: control characters become escapes such as `\x1b`. */
 export function escapeControls(text: string): string {
   return text.replace(TERMINAL_CONTROLS, (character) => SHORT_ESCAPES[character] ?? hexEscape(character))
@@ -52,7 +47,7 @@ function hexEscape(character: string): string {
   const code = character.charCodeAt(0)
   const byte = foreignByte(character)
   if (byte !== null) return `\\${byte.slice(1)}`
-  return code < 0x100 ? `\\x${code.toString(16).padStart(2, "0")}` : `\\u${code.toString(16)}`
+  return code < 0x100 ? `\\x${code.toString(16).padStart(2, "0")}` : unicodeEscape(character)
 }
 
 const DOTS = "..."

@@ -1,3 +1,4 @@
+import { jsonText } from "../../../base/terminal-controls.ts"
 import { asOvlError } from "../../../base/errors.ts"
 import { EVENT_HISTORY_MAX_EVENTS } from "../../../base/limits.ts"
 import type { Client } from "../../../client/client.ts"
@@ -81,7 +82,7 @@ async function followEvents(
         lost = false
         from = new Date(Date.parse(event.time) + 1).toISOString()
         if (wanted(event))
-          context.write(context.settings.json ? `${JSON.stringify(event)}\n` : eventLine(event, context.style))
+          context.write(context.settings.json ? `${jsonText(event)}\n` : eventLine(event, context.style))
       }
       if (signal.aborted) return
     } catch (thrown) {

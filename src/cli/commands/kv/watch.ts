@@ -1,3 +1,4 @@
+import { jsonText } from "../../../base/terminal-controls.ts"
 import { defineCommand } from "../../command.ts"
 import type { Context } from "../../context.ts"
 import { keyOf, prefixOf } from "../../kv/checks.ts"
@@ -43,7 +44,7 @@ export const kvWatch = defineCommand({
     })
     for await (const change of changes) {
       if (command.length > 0) await runFor(context, change, command)
-      else if (context.settings.json) context.writeLine(JSON.stringify(changeDocument(change)))
+      else if (context.settings.json) context.writeLine(jsonText(changeDocument(change)))
       else context.writeLine(changeLine(change, context.io.stdoutIsTerminal ? context.io.stdoutColumns : null))
     }
   },

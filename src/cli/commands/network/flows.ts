@@ -1,4 +1,5 @@
 /** The commands `flows` and `rule suggest`. */
+import { jsonText } from "../../../base/terminal-controls.ts"
 import { asOvlError } from "../../../base/errors.ts"
 import type { Coverage, FlowReport, FlowView } from "../../../model/flows/flow.ts"
 import { flowPortText } from "../../../model/flows/text.ts"
@@ -60,7 +61,7 @@ function columnsOf(context: BaseContext, isFollowing = false): Column<FlowView>[
 
 /** Writes to stderr since when flows were recorded and why some may be missing, and returns the exit status. */
 function writeCoverage(context: BaseContext, { network, since, complete, problems }: Coverage): number {
-  if (context.settings.json) context.io.stderr(`${JSON.stringify({ network, since, complete, problems })}\n`)
+  if (context.settings.json) context.io.stderr(`${jsonText({ network, since, complete, problems })}\n`)
   else {
     context.notice(`recorded since ${since} (${relativeTime(since, context.now())})`)
     // These warnings ignore --quiet, because in a pipe nothing else shows that the result is incomplete.
@@ -111,7 +112,7 @@ function changeWriter(context: BaseContext): (report: FlowReport) => void {
   let problems: string | null = null
   return (report) => {
     const changed = report.flows.filter((flow) => flow.connections > (shown.get(keyOf(flow)) ?? 0))
-    if (context.settings.json) context.write(changed.map((flow) => `${JSON.stringify(flow)}\n`).join(""))
+    if (context.settings.json) context.write(changed.map((flow) => `${jsonText(flow)}\n`).join(""))
     else if (changed.length > 0 || problems === null) {
       // The table is formatted with all flows, although only the changed ones are printed, so that the columns stay
       // aligned.
