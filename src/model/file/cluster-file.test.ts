@@ -83,3 +83,23 @@ test("a variable in a label stays, with a warning", () => {
     warnings: ["f:1: networks.red.labels.stage: the variable $STAGE is not expanded"],
   })
 })
+
+test.each([
+  ['"2222:22"', "2222:22"],
+  ['"no"', "no"],
+  ['"oFF"', "oFF"],
+  ['"1_000"', "1_000"],
+  ['"1,000"', "1,000"],
+  ['"2026-01-31"', "2026-01-31"],
+  ['"<<"', "<<"],
+  ['"="', "="],
+  ['"::1"', "::1"],
+  ['"/health?full"', "/health?full"],
+  ['"a\\u009b\\u202e\\n"', "a\x9b\u202e\n"],
+  ["8080:80", "8080:80"],
+])("an export writes %s, which YAML 1.1 reads as a string too", (written, value) => {
+  const labels = { [value]: value }
+  const text = fileText({ networks: { red: { labels } } })
+  expect(text).toContain(`  ${written}: ${written}\n`)
+  expect(read(text).networks!.red!.labels).toEqual(labels)
+})

@@ -1,11 +1,12 @@
 /** The text of the file of `ovl apply` and `ovl export`. */
-import { Document, isMap, visit } from "yaml"
+import { isMap, visit } from "yaml"
 import { checkSize } from "./apply.ts"
 import type { FileWarning } from "./file-error.ts"
 import type { FileFormat } from "./file-format.ts"
 import { parseFile } from "./parse.ts"
 import { resolveNetworks } from "./resolve-networks.ts"
 import { type ClusterFile, clusterFileSchema } from "./schema.ts"
+import { yamlDocument, yamlText } from "./yaml-text.ts"
 
 export const CLUSTER_FILE_MAX_BYTES = 2_097_152
 
@@ -35,11 +36,11 @@ export function readClusterFile(path: string, text: string, warn?: (warnings: Fi
 
 /** Formats a file of `ovl export` as YAML, with one line for each rule and route, and for each list of values. */
 export function fileText(file: ClusterFile): string {
-  const document = new Document(file, { aliasDuplicateObjects: false })
+  const document = yamlDocument(file)
   visit(document, {
     Seq(_, list) {
       for (const each of list.items.some(isMap) ? list.items.filter(isMap) : [list]) each.flow = true
     },
   })
-  return document.toString({ lineWidth: 0, flowCollectionPadding: false, blockQuote: false })
+  return yamlText(document)
 }

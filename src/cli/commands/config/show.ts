@@ -79,8 +79,8 @@ async function configFileText(
     }
     level[last] = value
   }
-  const { stringify } = await import("yaml")
-  return stringify(root)
+  const { yamlDocument, yamlText } = await import("../../../model/file/yaml-text.ts")
+  return yamlText(yamlDocument(root))
 }
 
 // An option that the configuration file can contain, with its present value and origin, for `ovl config show`.
