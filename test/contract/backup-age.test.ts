@@ -69,10 +69,10 @@ test("a backup is good for seven days, and the metric has its age", async () => 
   expect(Math.round(measure!.values[0]![1] / 86_400)).toBe(6)
 })
 
-test("a backup of a replaced authority is outdated until the next one is saved", async () => {
+test("a backup of a replaced authority is outdated, also on the first day, until the next one is saved", async () => {
   await save()
   await api.store.transact({ operations: [put(AUTHORITY_KEY, await createAuthority())] })
-  expect(after(2).problems()).toMatchObject([
+  expect(after(0).problems()).toMatchObject([
     { code: "backup_outdated", message: expect.stringContaining("authority") },
   ])
   await save()

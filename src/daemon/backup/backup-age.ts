@@ -20,6 +20,8 @@ const DAY_MS = 86_400_000
 const OUTDATED_DAYS = 7
 
 const HINT = "save one with `ovl backup save FILE`, and keep it on another machine; --backup-every schedules them"
+const OF_FORMER_AUTHORITY =
+  "is from before the authority was replaced: the nodes would not follow a server that is restored from it"
 
 interface Options {
   store: Store
@@ -38,23 +40,22 @@ function backupProblems({ store, clusterState, clock, isLabHost }: Options): Pro
   // Do not warn while the cluster has an older server, which may save backups without recording them.
   if (isLabHost || !cluster || !serversKnow(clusterState.nodes.values(), "backup_records")) return []
   const now = clock.now()
-  // Do not warn in a cluster's first day. The absolute age is used, so that a creation time that a wrong clock has put
-  // in the future does not suppress the warnings until then.
-  if (Math.abs(now - Date.parse(cluster.created)) < DAY_MS) return []
   const backup = lastBackup(store)
+  const isUsable = backup === null || backup.authority === fingerprint(clusterAuthority(store).certPem)
+  // In a cluster's first day, only an unusable backup gets a warning. The absolute age is used, so that a creation time
+  // that a wrong clock has put in the future does not suppress the warnings until then.
+  if (isUsable && Math.abs(now - Date.parse(cluster.created)) < DAY_MS) return []
   if (backup === null) {
     const message = `no backup of this cluster is recorded; versions before ${FEATURES.backup_records} recorded none`
     return [{ code: "backup_missing", message, hint: HINT, level: "warning" }]
   }
-  const why = whyOutdated(backup, fingerprint(clusterAuthority(store).certPem), now)
+  const why = isUsable ? whyTooOld(backup, now) : OF_FORMER_AUTHORITY
   if (why === null) return []
   const message = `the last recorded backup, of ${backup.time}, ${why}`
   return [{ code: "backup_outdated", message, hint: HINT, level: "warning" }]
 }
 
-function whyOutdated(backup: LastBackup, authority: string, now: number): string | null {
-  if (backup.authority !== authority)
-    return "is from before the authority was replaced: the nodes would not follow a server that is restored from it"
+function whyTooOld(backup: LastBackup, now: number): string | null {
   const ageMs = now - Date.parse(backup.time)
   if (ageMs < -DAY_MS) return "is dated in the future, so its age is unknown: a clock is or was wrong"
   return ageMs > OUTDATED_DAYS * DAY_MS ? `is ${Math.floor(ageMs / DAY_MS)} days old` : null

@@ -66,7 +66,9 @@ export function statusText(view: StatusView, style: Style, nowMs: number, isVerb
   if (view.dns) lines.push(["dns", `consul. at ${view.dns}`])
   if (view.cni) lines.push(["cni", escapeControls(cniText(view.cni))])
   const saved = view.lastBackup ?? view.backup?.newest
-  if (saved !== undefined) lines.push(["backup", saved === null ? "none yet" : `saved ${relativeTime(saved, nowMs)}`])
+  const flaw = view.problems.some(({ code }) => code === "backup_outdated") ? `, ${style.warn("outdated")}` : ""
+  if (saved !== undefined)
+    lines.push(["backup", saved === null ? "none yet" : `saved ${relativeTime(saved, nowMs)}${flaw}`])
   lines.push(...downgradeLines(view.downgradeBlockers ?? [], isVerbose))
   return alignedFacts(lines)
 }
