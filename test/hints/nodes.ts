@@ -60,13 +60,26 @@ export const NODE_ROWS: Row<Hosts>[] = [
     },
   },
   {
-    text: "or stop the container",
+    text: "end its workload",
     async situation(hosts) {
       const [s1, c1] = await hosts.start(["s1", "c1"])
       return {
         printed: printedBy(s1, "ovl endpoint rm on-c1", this.text),
         follow: (command) => run(c1, command("ovl rm")),
         isCured: () => !s1.ovl("endpoint ls").includes("on-c1"),
+      }
+    },
+  },
+  {
+    text: "ends the WireGuard client",
+    sites: 0,
+    async situation(hosts) {
+      const [s1, c1] = await hosts.start(["s1", "c1"])
+      c1.ovl("attach --network red --wireguard phone")
+      return {
+        printed: printedBy(s1, "ovl endpoint rm phone", this.text),
+        follow: (command) => run(s1, command("ovl")),
+        isCured: () => !s1.ovl("endpoint ls").includes("phone"),
       }
     },
   },

@@ -8,6 +8,7 @@ import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { HOST_NAMESPACE, mark } from "../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isRouterEndpoint, kindOf, lifecycleOf } from "../../model/endpoints/endpoint-kind.ts"
+import { removalHint } from "../../model/endpoints/removal-hint.ts"
 import { endpointName, foldName } from "../../model/names.ts"
 import { type EndpointNames, withNames } from "../../cluster/endpoints/rename.ts"
 import { EndpointCreator } from "./endpoint-creator.ts"
@@ -101,7 +102,7 @@ export class EndpointManager extends EndpointCreator {
       const node = this.clusterState.nameOf("nodes", remote.nodeId)
       throw new OvlError("endpoint_elsewhere", `cannot detach ${reference}: it is on node ${node}`, {
         hint: this.clusterState.alive.has(remote.nodeId)
-          ? "run the command on that node"
+          ? removalHint(remote, node)
           : `that node has failed: \`ovl endpoint rm ${reference}\` frees the endpoint`,
       })
     }
@@ -111,7 +112,7 @@ export class EndpointManager extends EndpointCreator {
         "endpoint_of_workload",
         `cannot detach ${reference}: it belongs to a workload started by \`ovl run\``,
         {
-          hint: `\`ovl rm --force ${reference}\` ends the workload`,
+          hint: `\`ovl rm --force ${own[0]!.workload}\` ends the workload`,
         },
       )
     await this.allocator.records.remove(own)

@@ -42,8 +42,9 @@ export function serviceTarget(clusterState: ClusterState, { from, to, network }:
 export function refuseService(clusterState: ClusterState, request: Request): void {
   const target = clusterState.endpointsNamed(request.to).length === 0 && serviceTarget(clusterState, request)
   if (!target) return
+  const network = clusterState.nameOf("networks", target.service.networkId)
   const why = `${target.vip} is the address of service ${target.service.name}, which does not answer ping`
   throw new OvlError("service_not_probed", `cannot ping: ${why}`, {
-    hint: `\`ovl trace ${request.from} ${request.to}\` connects to it; \`ovl service inspect ${target.service.name}\` lists its members`,
+    hint: `\`ovl trace ${request.from} ${request.to}\` connects to it; \`ovl service inspect ${target.service.name}.${network}\` lists its members`,
   })
 }

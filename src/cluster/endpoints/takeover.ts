@@ -18,6 +18,7 @@ import { recordKey } from "../../model/resources.ts"
 import { isRouter } from "../../model/routing/router-routes.ts"
 import { TAKEOVERS_MAX, type TakeoverRecord } from "../../model/endpoints/takeover.ts"
 import type { Store } from "../../store/store.ts"
+import { removalHint } from "../../model/endpoints/removal-hint.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import { nodeRecords, tenantsOfNode } from "../nodes/node-records.ts"
 import { hasFailed, versionedNodeInCluster, nodeName } from "../nodes/nodes.ts"
@@ -91,7 +92,11 @@ export function takeoverLocks({ endpoints }: Pick<Taken, "endpoints">): string[]
 export function takeover(store: Store, taken: Taken, created: string): Changes {
   const records = takeoverRecords(store, taken, created)
   const alive = records.find(({ nodeId }) => !hasFailed(store, nodeId))
-  if (alive) throw nodeNotFailed(alive)
+  if (alive)
+    throw nodeNotFailed(
+      alive,
+      taken.endpoints.find(({ id }) => id === alive.id),
+    )
   requireFeature({ nodes: nodeRecords(store) }, "takeovers", `taking over ${records[0]!.workload}`)
   if (!hasRoomFor(store, records)) throw takeoversExhausted(store)
   const { compare, operations } = removal(store, taken.endpoints)
@@ -155,9 +160,10 @@ function takeoversExhausted(store: Store): OvlError {
   })
 }
 
-function nodeNotFailed({ workload, node }: TakeoverRecord): OvlError {
+/** `endpoint` is undefined for the reservation of a stopped container. */
+function nodeNotFailed({ workload, node }: TakeoverRecord, endpoint: EndpointRecord | undefined): OvlError {
   return new OvlError("node_not_failed", `cannot remove endpoint ${workload}: its node ${node} has not failed`, {
-    hint: `on ${node}, run \`ovl rm --force ${workload}\` or \`ovl detach ${workload}\`, or stop the container`,
+    hint: endpoint ? removalHint(endpoint, node) : `on ${node}, remove the stopped container`,
   })
 }
 

@@ -5,10 +5,11 @@ import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import { isHost, isRouterEndpoint, isWireguardClient } from "../endpoints/endpoint-kind.ts"
 import { selectEndpoints } from "../services/members.ts"
 import type { RouteRecord } from "./route.ts"
+import { ROUTER_REMOVAL_HINT } from "../endpoints/removal-hint.ts"
 
 export function endpointOfRoute({ name }: EndpointRecord): OvlError {
   return new OvlError("endpoint_of_route", `endpoint ${name}: it is the router of a route`, {
-    hint: "it is removed with the last of its routes, which `ovl route ls` lists",
+    hint: ROUTER_REMOVAL_HINT,
   })
 }
 

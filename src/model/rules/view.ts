@@ -4,7 +4,7 @@ import { nameHint } from "../../base/nearest.ts"
 import { parseSubnet, subnetsOverlap } from "../addresses/ip.ts"
 import { aliasesOf } from "../endpoints/aliases.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import { type NetworkRecord, recordsEgress } from "../networks/network.ts"
+import { hasGateway, type NetworkRecord, recordsEgress } from "../networks/network.ts"
 import type { Problem } from "../nodes/node.ts"
 import { DEFAULT_DESTINATION, destinationsOf } from "../routing/settings.ts"
 import { selectEndpoints } from "../services/members.ts"
@@ -50,27 +50,28 @@ export function ruleWarnings(clusterState: ClusterState, rule: RuleRecord): Prob
 }
 
 /** `isOnlyEgress` says that nothing across the network has the rule's destination, so `--closed` would not help. */
-function openNetworkWarning(
-  { name, closed, closedEgress }: NetworkRecord,
-  { id, to }: RuleRecord,
-  isOnlyEgress: boolean,
-): Problem[] {
+function openNetworkWarning(network: NetworkRecord, { id, to }: RuleRecord, isOnlyEgress: boolean): Problem[] {
+  const { name, closed, closedEgress } = network
   if (closed) return []
   const aside = closedEgress && to === "any" ? ", and any opens no egress" : ""
   const message = `rule ${id}: has no effect while network ${name} is open${aside}`
   const hint = closedEgress
     ? "for egress, --to takes net:outside, an address or dns:NAME; rules between workloads need --closed"
-    : `when all rules are there: ovl network update ${name} ${isOnlyEgress ? "--closed-egress" : "--closed"}`
+    : closingHint(network, isOnlyEgress ? "--closed-egress" : "--closed")
   return [{ code: "network_open", message, hint, level: "warning" }]
 }
 
 function openEgressWarning(clusterState: ClusterState, network: NetworkRecord, { id, to }: RuleRecord): Problem[] {
   if (network.closedEgress || (network.closed && !selectsNothing(clusterState, network, to))) return []
   const message = `rule ${id}: has no effect while the egress of network ${network.name} is open`
-  const hint =
-    (network.closed && recordHint(clusterState, network, to)) ||
-    `when all rules are there: ovl network update ${network.name} --closed-egress`
+  const hint = (network.closed && recordHint(clusterState, network, to)) || closingHint(network, "--closed-egress")
   return [{ code: "egress_open", message, hint, level: "warning" }]
+}
+
+function closingHint({ name, allowSpoof }: NetworkRecord, option: string): string {
+  return allowSpoof
+    ? `${option} needs a network with a subnet, and without --allow-spoof`
+    : `when all rules are there: ovl network update ${name} ${option}`
 }
 
 /** Says how a destination that selects nothing on the network would apply to egress, or returns null. */
@@ -93,7 +94,10 @@ function recordHint(clusterState: ClusterState, { id }: NetworkRecord, text: str
 
 function selectorHint(clusterState: ClusterState, network: NetworkRecord, text: string): string {
   if (text === OUTSIDE_SELECTOR) return OUTSIDE_HINT
-  if (text === CONSUL_SELECTOR) return `ovl network update ${network.name} --consul read`
+  if (text === CONSUL_SELECTOR)
+    return hasGateway(network)
+      ? `ovl network update ${network.name} --consul read`
+      : "--consul needs a network with a gateway"
   return nameHint(text, namesOn(clusterState, network), `ovl endpoint ls --network ${shellWord(network.name)}`)
 }
 

@@ -26,7 +26,11 @@ export function listingView(
   const network = clusterState.nameOf("networks", service.networkId)
   const { port, protocol } = service.ports[0]!
   const mapping = `HOSTPORT:${port}${protocol === "udp" ? "/udp" : ""}`
-  const ways = `\`ovl attach --network ${network} --host\` or \`ovl service update ${service.name}.${network} -p ${mapping}\``
+  const publish = service.fromLabels
+    ? `, or add the label ovl.service.publish=${mapping}`
+    : ` or \`ovl service update ${service.name}.${network} -p ${mapping}\``
+  const mayPublish = !clusterState.networks.get(service.networkId)?.internal
+  const ways = `\`ovl attach --network ${network} --host\`${mayPublish ? publish : ""}`
   return { listing, hint: `this host cannot reach the service, so Consul's catalog omits it here; run ${ways}` }
 }
 
