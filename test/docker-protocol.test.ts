@@ -94,6 +94,7 @@ function openDriver(): PluginCalls {
   context = {
     ...agent.containers,
     endpoints: agent.endpoints.manager,
+    pendingRules: agent.endpoints.pendingRules,
     former: agent.endpoints.former,
     secureContainers: agent.endpoints.secureContainers,
     dataplane: agent.kernel.dataplane,

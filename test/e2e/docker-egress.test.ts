@@ -125,6 +125,28 @@ describeUnless(whyNoDocker())("the egress of Docker's containers", () => {
     expect(answering(edge.inside("guest"), [], [`${API}:80`])).toEqual([])
   })
 
+  test.each([
+    ["network-alias", "front", "--network-alias front"],
+    ["label", "label:role=front", "-l role=front"],
+    ["service", "site", "-l ovl.service.name=site -l ovl.service.port=80"],
+  ])(
+    "a rule that selects a container by its %s allows its first lookup and its first call of Consul",
+    async (way, from, options) => {
+      const { node } = edge
+      await edge.createNetwork(way, "--closed --closed-egress --consul read")
+      for (const to of ["dns:api.example.test", "net:consul"]) node.ovl(`rule add ${way} --from ${from} --to ${to}`)
+      const leader = `http://${node.network(way).subnets[0]!.gateway}:8500/v1/status/leader`
+      const script = `busybox wget -qO- ${leader} & busybox nslookup -type=a api.example.test; wait`
+      const outputOf = (more: string) =>
+        node.machine.try(["sh", "-c", `docker run --rm --network ${way} ${more} busybox sh -c '${script}' 2>&1`]).stdout
+      const answersIn = (output: string) => [":8300", API, "403", "NXDOMAIN"].filter((each) => output.includes(each))
+      expect({ selected: answersIn(outputOf(options)), other: answersIn(outputOf("")) }).toEqual({
+        selected: [":8300", API],
+        other: ["403", "NXDOMAIN"],
+      })
+    },
+  )
+
   // This test is the last, because Docker does not restore its own rules.
   test("a closed container reaches neither the outside nor its host between a flush and the repair", async () => {
     const { node, outside } = edge

@@ -83,6 +83,32 @@ describeUnless(NOT_ROOT, notInstalled("curl", "nft"))("--consul", () => {
     expect({ named: statusOf("shut"), other: statusOf("neighbour") }).toEqual({ named: "200", other: "403" })
   })
 
+  test("a rule to a service from labels holds at the first request, and a refused service delays no refusal", () => {
+    client.ovl("network create early --subnet 10.65.10.0/24 --consul read --closed")
+    for (const from of ["site", "broken"]) client.ovl(`rule add early --from ${from} --to net:consul`)
+    const firstStatus = (name: string, port: string) =>
+      client.try(
+        `run --network early --label ovl.service.name=${name} --label ovl.service.port=${port} -- curl -s -o /dev/null -w %{http_code} ${API}/catalog/nodes`,
+      ).stdout
+    expect({ site: firstStatus("site", "80"), broken: firstStatus("broken", "none") }).toEqual({
+      site: "200",
+      broken: "403",
+    })
+  })
+
+  test("Host may be an exact record of the network that points to the gateway, and no other name", () => {
+    create("named", "--consul read")
+    client.ovl("network create beside --subnet 10.65.10.0/24")
+    for (const record of ["named consul", "named *.wild.test", "beside foreign"])
+      client.ovl(`name add ${record} --to ${GATEWAY}`)
+    client.ovl("name add named elsewhere --to 10.65.10.9")
+    const isAccepted = (host: string) =>
+      curl("named", `-o /dev/null -w %{http_code} -H Host:${host} ${API}/catalog/nodes`) === "200"
+    const accepted = ["consul:8500", "Consul.:8500", "consul"]
+    const refused = ["a.wild.test:8500", "*.wild.test:8500", "foreign:8500", "elsewhere:8500", "consul.test:8500"]
+    expect([...accepted, ...refused].filter(isAccepted)).toEqual(accepted)
+  })
+
   test("the removal of its rule ends a blocking query", async () => {
     create("ended", "--consul read --closed")
     const rule = client.ovl("rule add ended --from any --to net:consul")

@@ -103,6 +103,24 @@ describe.each([
     expect({ sent, recorded: recorded.length }).toEqual({ sent: [], recorded: questions.length })
   })
 
+  test("a name waits for a rule that is about to come", async () => {
+    isPending = true
+    whilePending = async () => {
+      await Promise.resolve()
+      const value = { id: "late", networkId: RED, from: "any", to: "dns:late.test", ports: [], created: "" }
+      edge.change({ type: "rule", id: value.id, value })
+      isPending = false
+    }
+    expect(await ask(question("late.test"))).toEndWith("A 203.0.113.80")
+  })
+
+  test("while the rules cannot judge the workload, a name gets SERVFAIL and is not recorded", async () => {
+    isPending = true
+    whilePending = async () => {}
+    expect(await ask(question("late.test"))).toStartWith("SERVFAIL")
+    expect({ sent, recorded }).toEqual({ sent: [], recorded: [] })
+  })
+
   test("a second question, another class or a transfer takes no allowed name to a resolver", async () => {
     await ask(Uint8Array.of(...question("api.test"), ...question("secret.test").slice(12)).with(5, 2))
     await ask(question("api.test", "A", { class: 3 }))

@@ -11,7 +11,7 @@ import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { EdgeWorkload } from "../../overlay/edge-workloads.ts"
 import type { AgentContext, Component } from "../components.ts"
 import type { Edge } from "../dataplane/edge/edge.ts"
-import type { PendingRules } from "../endpoints/pending-rules.ts"
+import type { PendingRules } from "../cluster-state/pending-rules.ts"
 import type { LearntAddresses } from "./learnt-addresses.ts"
 
 /** `ovl status` shows a failure to learn an answer for this time, unless the same lookup succeeds before. */

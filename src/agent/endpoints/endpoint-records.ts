@@ -19,7 +19,7 @@ import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
 import { CallBatcher, RemovalQueue } from "./call-batcher.ts"
-import type { PendingRules } from "./pending-rules.ts"
+import type { PendingRules } from "../cluster-state/pending-rules.ts"
 import type { PendingRemovals } from "../cluster-state/pending-removals.ts"
 
 /** How long an attach waits for the other nodes to program the endpoint before it reports them as lagging. */

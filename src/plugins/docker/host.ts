@@ -2,7 +2,7 @@
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
 import type { NameServers } from "../../agent/dns/name-servers.ts"
 import type { EndpointManager } from "../../agent/endpoints/endpoint-manager.ts"
-import type { PendingRules } from "../../agent/endpoints/pending-rules.ts"
+import type { PendingRules } from "../../agent/cluster-state/pending-rules.ts"
 import type { SecureContainers } from "../../agent/endpoints/secure-containers.ts"
 import type { FormerAddresses } from "../../agent/reservations/former-addresses.ts"
 import type { LeaderContact } from "../../agent/servers/leader-contact.ts"

@@ -1,7 +1,7 @@
 /** Admits the connections of one network's workloads to Consul's API, and closes them when their access ends. */
 import type { Socket } from "node:net"
 import type { AgentContext } from "../../../agent/components.ts"
-import type { PendingRules } from "../../../agent/endpoints/pending-rules.ts"
+import type { PendingRules } from "../../../agent/cluster-state/pending-rules.ts"
 import type { FlowRecorder } from "../../../agent/flows/flow-recorder.ts"
 import type { Shares } from "../../../base/shares.ts"
 import { canonicalIp, familyOf } from "../../../model/addresses/ip.ts"

@@ -8,7 +8,7 @@
  * since Docker 28 it forwards from the host's namespace, where the container cannot be identified
  * (libnetwork/resolver.go).
  */
-import { RULES_APPLY_WITHIN_MS } from "../../../agent/endpoints/pending-rules.ts"
+import { RULES_APPLY_WITHIN_MS } from "../../../agent/cluster-state/pending-rules.ts"
 import { waitAtMost } from "../../../base/clock.ts"
 import { tryOr } from "../../../base/errors.ts"
 import { lastAddress, type Query } from "../../../dns/message.ts"
