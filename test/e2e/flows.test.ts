@@ -101,7 +101,7 @@ describeAsRoot("flows", () => {
     await client.briefly(() => reach(40_001))
     const { status, stderr } = one.try("rule suggest red --refused")
     expect([status, stderr]).toEqual([0, expect.stringMatching(/warning: .*change.*client to files on 40001\/tcp/)])
-    one.ovl(/`ovl (rule add .*)`/.exec(stderr)![1]!)
+    one.ovl(/whole range, such as `ovl (rule add .*)`/.exec(stderr)![1]!)
     expect(await reach(50_002)).toEqual(["files 10.65.10.4"])
     expect(one.try("rule suggest red --refused").stderr).not.toMatch(
       /warning: (?!left out, since a workload was removed: web )/,
