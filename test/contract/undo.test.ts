@@ -114,6 +114,18 @@ test("beside a node of 0.5.0, the undo has its commands, and removes a rule afte
   expect(await presentFile(h.local)).toBe(before)
 })
 
+test("a change from before the upgrade keeps its line, and `ovl undo` takes it back too", async () => {
+  await setVersion("0.5.0")
+  await apply(toDb(443))
+  const before = await presentFile(h.local)
+  await apply(toDb(443, 80))
+  const { undo } = await newest()
+  await setVersion(VERSION)
+  expect((await newest()).undo).toBe(undo)
+  await undoNewest()
+  expect(await presentFile(h.local)).toBe(before)
+})
+
 test("a file warns of a list that it widens or that a renamed service lacks, unless it says `any`", async () => {
   const site = { port: 80, publish: "81:80" }
   await apply({ services: { site: { ...site, "publish-from": "192.0.2.0/25" } } })

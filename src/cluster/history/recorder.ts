@@ -5,6 +5,7 @@ import { fileRecords } from "../../model/file/export.ts"
 import type { Author } from "../../model/history/change.ts"
 import type { Operation, Store, Transaction, TransactionResult } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
+import { allNodesKnow } from "../nodes/node-records.ts"
 import {
   appendChange,
   changesOfCommand,
@@ -132,7 +133,8 @@ export class HistoryRecorder {
     const digest = isTrusted ? head.digest : await digestWith("0", fileRecords(clusterState().of(tenant)))
     const gap = openGap(head, sentinel, digest, time)
     const own = changes.get(tenant) ?? changesOfCommand(store, head, { command, author })
-    const change = { time, command, author, tenantCreated: created, continues: own?.first, gap }
+    const hasUndoCommand = allNodesKnow(store, "undo")
+    const change = { time, command, author, tenantCreated: created, continues: own?.first, hasUndoCommand, gap }
     const next = {
       ...head,
       tenant,

@@ -19,7 +19,10 @@ export type UndoScope = z.infer<typeof undoScopeSchema>
 export function undoRequest(entries: readonly HistoryEntry[], change: number) {
   const chosen = entries.find((entry) => entry.change === change)
   if (!chosen) throw new OvlError("change_not_found", `change ${change}: not found`, { hint: "see `ovl history`" })
-  if (!chosen.undo?.match(/ undo \d+$/)) throw refused(change, chosen)
+  if (chosen.undo === null)
+    throw new OvlError("undo_refused", `change ${change} has no undo`, {
+      hint: `\`ovl export --at ${change}\` prints the state before it: keep the part that you need, and apply that`,
+    })
   // The changes of an interrupted command share their undo.
   const objects = entries.flatMap((entry) => (entry.undo === chosen.undo ? entry.objects : []))
   const networks: NonNullable<ClusterFile["networks"]> = {}
@@ -36,11 +39,4 @@ export function undoRequest(entries: readonly HistoryEntry[], change: number) {
     restored: Object.fromEntries(removed.map((object) => [titleOf(object), object.unexported ?? {}])),
   }
   return { networks, prune: true, undo }
-}
-
-function refused(change: number, { undo }: HistoryEntry): OvlError {
-  const hint = undo
-    ? `run \`${undo}\``
-    : `\`ovl export --at ${change}\` prints the state before it: keep the part that you need, and apply that`
-  return new OvlError("undo_refused", `change ${change} cannot be undone by \`ovl undo\``, { hint })
 }
