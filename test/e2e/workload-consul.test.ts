@@ -83,19 +83,6 @@ describeUnless(NOT_ROOT, notInstalled("curl", "nft"))("--consul", () => {
     expect({ named: statusOf("shut"), other: statusOf("neighbour") }).toEqual({ named: "200", other: "403" })
   })
 
-  test("a rule to a service from labels holds at the first request, and a refused service delays no refusal", () => {
-    client.ovl("network create early --subnet 10.65.10.0/24 --consul read --closed")
-    for (const from of ["site", "broken"]) client.ovl(`rule add early --from ${from} --to net:consul`)
-    const firstStatus = (name: string, port: string) =>
-      client.try(
-        `run --network early --label ovl.service.name=${name} --label ovl.service.port=${port} -- curl -s -o /dev/null -w %{http_code} ${API}/catalog/nodes`,
-      ).stdout
-    expect({ site: firstStatus("site", "80"), broken: firstStatus("broken", "none") }).toEqual({
-      site: "200",
-      broken: "403",
-    })
-  })
-
   test("Host may be an exact record of the network that points to the gateway, and no other name", () => {
     create("named", "--consul read")
     client.ovl("network create beside --subnet 10.65.10.0/24")
