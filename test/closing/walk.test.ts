@@ -19,6 +19,7 @@ describeUnless(whyNoDocker())("closing with the suggested rules refuses nothing 
   test.each([
     [3, "a lost table and a name server of its own", ["flows_lost", "flows_without_rule"]],
     [4, "a stopped daemon, an idle replica and a job", ["flows_gap", "flows_between_peers", "flows_without_rule"]],
+    [5, "compose down, and a job with a name server of its own", ["flows_without_rule"]],
   ])("seed %d: %s", async (seed, _, warnings) => {
     expect(await walk(site, seed)).toEqual(expect.arrayContaining(warnings))
   })

@@ -122,11 +122,14 @@ class WiderRuleFinder {
     return this.#pluralGroupsOf(end).filter((group) => this.#peerGroups.has(group))
   }
 
-  /** Returns an end's groups of several workloads: services and aliases before labels, and the smallest first. */
+  /**
+   * Returns an end's groups of several workloads: services and aliases before labels, and the smallest first. A name that
+   * containers of several hosts have counts only if they have no better role.
+   */
   #pluralGroupsOf(end: FlowEnd): Group[] {
     return this.ends
       .currentGroupsOf(end)
-      .filter(({ ends }) => ends.size > 1)
+      .filter((group) => group.ends.size > 1 && (group.rank !== RANKS.name || group === this.ends.rolesOf(end)[0]))
       .sort((a, b) => Number(isNamed(b)) - Number(isNamed(a)) || a.ends.size - b.ends.size)
   }
 }

@@ -56,7 +56,7 @@ const suggestWider: Chore = {
   },
 }
 
-/** The outside host has two addresses, and only the one that was called may stay open. */
+/** The outside host has two addresses, and only the one that was called may stay open, also for an idle replica. */
 const suggestEgress: Chore = {
   ...suggestWider,
   command: "suggest-egress",
@@ -65,14 +65,15 @@ const suggestEgress: Chore = {
     const node = site.node(host.name)
     const other = site.node(name!)
     node.ovl(`network create ${NETWORK} --subnet ${SUBNET} --egress-flows`)
-    other.ovl(`run -d --network ${NETWORK} --name job`)
+    for (const each of ["job", "idle"]) other.ovl(`run -d --network ${NETWORK} --name ${each} --alias jobs`)
     await untilPings(other, "job", OUTSIDE)
     addSuggestedRules(node, "--egress", [["job", OUTSIDE]])
+    addSuggestedRules(node, "--egress --widen", [["jobs", OUTSIDE]])
     await untilPings(other, "job", OUTSIDE_UNDERLAY)
     node.ovl(`network update ${NETWORK} --closed-egress`)
-    await untilPings(other, "job", OUTSIDE)
+    for (const each of ["job", "idle"]) await untilPings(other, each, OUTSIDE)
     assert.ok(!pings(other, "job", OUTSIDE_UNDERLAY), `job reaches ${OUTSIDE_UNDERLAY} without a rule`)
-    other.ovl("rm --force job")
+    other.ovl("rm --force job idle")
     return node.try(`network rm ${NETWORK}`)
   },
 }
