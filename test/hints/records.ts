@@ -41,6 +41,8 @@ const NETWORK_ROWS: Row<Records>[] = [
     text: " rm ",
     source: "history/undo.ts",
     async situation(world) {
+      // The line `undo` names removals only beside a node that lacks `ovl undo`.
+      await world.join({ version: "0.5.0" })
       await world.run("ovl service create db --network red --port 5432")
       return {
         printed: await world.printed("ovl history red", "ovl service rm"),
