@@ -7,7 +7,6 @@ import { fieldsWithoutSecrets, withoutSecrets } from "../base/secrets.ts"
 import type { EventView } from "../model/event.ts"
 import { healthOf, type Problem, type StatusView } from "../model/nodes/node.ts"
 import type { ObservationView } from "../model/nodes/observation.ts"
-import { ownHint } from "../model/nodes/problem-causes.ts"
 import { sharedNetworks } from "../model/services/ports.ts"
 import { withTenant } from "../model/tenants/tenant-hints.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenants/tenant.ts"
@@ -97,6 +96,7 @@ export function shownProblems(viewer: Viewer, problems: readonly Problem[], node
         tenant: owner,
         message: `tenant ${owner}: ${problem.message}`,
         hint: withTenant(problem.hint, owner),
+        ...(problem.ownHint && { ownHint: withTenant(problem.ownHint, owner) }),
         ...(problem.symptom && { symptom: `tenant ${owner}: ${problem.symptom}` }),
       },
     ]
@@ -104,8 +104,8 @@ export function shownProblems(viewer: Viewer, problems: readonly Problem[], node
 }
 
 /** Leaves out the problem's cause and its remedy, which show the host's firewall, routes and resources. */
-function withoutHostFacts({ cause: _cause, symptom, ...problem }: Problem): Problem {
-  if (symptom === undefined) return { ...problem, hint: ownHint(problem) }
+function withoutHostFacts({ cause: _cause, ownHint, symptom, ...problem }: Problem): Problem {
+  if (symptom === undefined) return { ...problem, hint: ownHint ?? problem.hint }
   return { ...problem, message: symptom, hint: askAdministrator(problem.code) }
 }
 

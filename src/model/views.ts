@@ -290,6 +290,7 @@ export function tooNarrowForIpv6(clusterState: ClusterState, network: NetworkRec
       message: `network ${name} cannot carry workloads${where}: IPv6 needs an MTU of ${IPV6_MTU_MIN_BYTES}, and ${cause}`,
       hint: `create the network again without its IPv6 subnet, or ${otherRemedy}`,
       level: "warning",
+      about: { networkId: network.id },
       tenant,
     },
   ]

@@ -176,7 +176,10 @@ export class UnusableInterfaces implements Part {
     const message = `endpoint ${name} of network ${network}: ${defects.map(({ text }) => text).join("; ")}`
     const commands = defects.flatMap((each) => each.commands).join("; ")
     const hint = `if that is not intended, run as root on ${clusterState.nameOf("nodes", nodeId)}: \`${commands}\``
-    return problemOfTenant({ code: "interface_unusable", message, hint, level: "warning" }, tenant)
+    return problemOfTenant(
+      { code: "interface_unusable", message, hint, level: "warning", about: { networkId } },
+      tenant,
+    )
   }
 }
 

@@ -141,7 +141,7 @@ export class NameServers {
     return [...this.#served].flatMap(([id, { probes }]) => {
       const { name = id, tenant } = this.#deps.clusterState.networks.get(id) ?? {}
       const problem = (texts: Diagnosis) =>
-        problemOfTenant({ code: "names_not_served", ...texts, level: "error" }, tenant)
+        problemOfTenant({ code: "names_not_served", ...texts, level: "error", about: { networkId: id } }, tenant)
       const title = `network ${name}: no DNS for its workloads on this node`
       const retry = "ovl retries automatically; the daemon's log has details"
       const unopened = this.#lastingFailure(id)

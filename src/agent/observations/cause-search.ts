@@ -24,7 +24,11 @@ export interface CauseSearch {
 /** Returns the message of a problem: the symptom, and then its cause. A guess is not called the cause. */
 export function withCause(symptom: string, cause: FoundCause | null): string {
   if (cause === null) return `${symptom}; cause unknown`
-  return cause.isGuess ? `${symptom}; cause unknown, but noticed: ${cause.text}` : `${symptom}: ${cause.text}`
+  return `${symptom}${cause.isGuess ? ";" : ":"} ${findingText(cause)}`
+}
+
+function findingText({ text, isGuess }: FoundCause): string {
+  return isGuess ? `cause unknown, but noticed: ${text}` : text
 }
 
 /** Returns the hint of a problem. `advice` is the hint for an unknown cause, which a guess does not replace. */
@@ -38,9 +42,9 @@ export function hintFor(cause: FoundCause | null, advice: string): string {
 
 /** Returns the texts of a problem whose cause was searched on this host. `advice` is the hint for an unknown cause. */
 export function diagnosis(symptom: string, cause: FoundCause | null, advice: string): Diagnosis {
-  const known = cause &&
-    (!cause.isGuess || cause.removal) && { cause: { id: cause.rule ?? cause.removal ?? cause.hint } }
-  return { message: withCause(symptom, cause), hint: hintFor(cause, advice), symptom, ...known }
+  const texts = { message: withCause(symptom, cause), hint: hintFor(cause, advice), symptom }
+  if (!cause || (cause.isGuess && !cause.removal)) return texts
+  return { ...texts, cause: { id: cause.rule ?? cause.removal ?? cause.hint, text: findingText(cause) } }
 }
 
 export type Diagnosis = Pick<Problem, "message" | "hint" | "symptom" | "cause">

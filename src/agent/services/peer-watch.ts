@@ -116,7 +116,7 @@ export class PeerWatch implements Component {
     if (names.length === 0) return []
     const more = names.length > NAMED_MAX ? `, and ${names.length - NAMED_MAX} more` : ""
     const message = `hosts with members of services do not answer this node: ${names.slice(0, NAMED_MAX).join(", ")}${more}`
-    return [{ code: "service_host_silent", message, hint: "ovl service ls", level: "warning" }]
+    return [{ code: "service_host_silent", message, hint: "ovl service ls", level: "warning", about: { nodes: names } }]
   }
 
   close(): void {

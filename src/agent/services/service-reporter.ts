@@ -154,6 +154,9 @@ export class ServiceReporter implements Component {
     const unavailable = this.#followed().filter(({ members }) => whyUnavailable(members))
     return unavailable.slice(0, PROBLEMS_MAX).map(({ service, members }, at) => {
       const { network } = this.#names(service)
+      const nodes = [
+        ...new Set(members.map(({ endpoint }) => this.#deps.clusterState.nameOf("nodes", endpoint.nodeId))),
+      ]
       const others = at === PROBLEMS_MAX - 1 ? unavailable.length - PROBLEMS_MAX : 0
       const message = `service ${service.name} on ${network}: ${whyUnavailable(members)}`
       return {
@@ -163,6 +166,7 @@ export class ServiceReporter implements Component {
         level: "warning",
         // A problem that counts further services gets no tenant, because the count includes all tenants' services.
         ...(others <= 0 && { tenant: this.#tenantOf(service) }),
+        ...(nodes.length === 1 && { about: { nodes } }),
       }
     })
   }

@@ -102,7 +102,7 @@ function voterProblem(
   const lost = isOtherAuthority ? undefined : lostNode?.(id)
   // A server keeps its lease in etcd without any connection to other servers.
   const found = lost && servers?.store ? { ...lost, connections: undefined } : lost
-  return { code: "voter_lost", ...lostNodeTexts(found, { name, symptom, ifDown }) }
+  return { code: "voter_lost", about: { nodes: [name] }, ...lostNodeTexts(found, { name, symptom, ifDown }) }
 }
 
 /** Describes how many more failures the cluster tolerates. `spare` is that number of voters, or null if unknown. */

@@ -239,10 +239,11 @@ function tokenProblems({ here, info }: StatusFacts): Problem[] {
 
 export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
   const notInSync = facts.kernel.problems.map(
-    ({ message, since, hint }): Problem => ({
+    ({ message, since, hint, networkId }): Problem => ({
       code: "kernel_not_in_sync",
       message,
       since,
+      ...(networkId && { about: { networkId } }),
       hint: hint ? `${hint}; ovl retries automatically` : "ovl retries automatically; the daemon's log has details",
       level: "error",
     }),
@@ -284,6 +285,7 @@ function nodeProblems(facts: StatusFacts): Problem[] {
     )
     .map((node) => ({
       code: "node_failed",
+      about: { nodes: [node.name] },
       ...lostNodeTexts(facts.lostNode?.(node.id), {
         name: node.name,
         symptom: `node ${node.name} (${node.address}) does not respond`,

@@ -189,7 +189,7 @@ function nodeSilent({ name }: NodeRecord, why: string): OvlError {
 
 function workloadsMissing({ name }: NodeRecord, why: string): Problem {
   const message = `the workloads of node ${name} are not known: ${why}`
-  return { code: "workload_node_silent", message, hint: "ovl node ls", level: "error" }
+  return { code: "workload_node_silent", message, hint: "ovl node ls", level: "error", about: { nodes: [name] } }
 }
 
 function taskLost(node: NodeRecord, { action, name }: WorkloadTask, why: string): OvlError {

@@ -15,7 +15,8 @@ export function workloadPaused(verb: string, { name }: WorkloadRecord): OvlError
 }
 
 export function pausedProblem({ name }: WorkloadRecord): Problem {
-  return { code: "workload_paused", level: "warning", message: `workload ${name} is paused`, hint: unpauseHint(name) }
+  const message = `workload ${name} is paused`
+  return { code: "workload_paused", level: "warning", message, hint: unpauseHint(name), about: { workload: name } }
 }
 
 export function notRestoredProblem({ name, reason }: WorkloadRecord): Problem {

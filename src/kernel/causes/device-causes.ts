@@ -127,14 +127,15 @@ export function silentNeighbour(passage: Passage): FoundCause | null {
   const next = via ?? query.to
   const row = stack.neighbours.find(({ index, ip }) => index === exit?.index && ip === next)
   if (!exit || !row) return null
-  const hint = `ip neigh show ${next} dev ${shellWord(exit.name)}`
+  const entry = `${next} dev ${shellWord(exit.name)}`
+  const hint = `ip neigh show ${entry}`
   const neighbour = via === null ? next : `the gateway ${via}`
   // A static entry is never verified, so it hides a changed MAC. ovl keeps the entries on its own devices correct.
   if (row.state === "permanent" && !exit.name.startsWith("ovl"))
     return {
       text: `${neighbour} has a static neighbour entry on ${exit.name}, and ${row.mac} may be wrong`,
       hint,
-      removal: hint.replace("show", "del"),
+      removal: `ip neigh del ${entry}`,
     }
   if (unansweredNeighbour(passage) === null) return null
   const protocol = familyOf(next) === 4 ? "ARP" : "neighbour discovery"

@@ -172,13 +172,21 @@ export const problemSchema = z.object({
   tenant: z.string().optional(),
   /** The name of the other node, if the problem concerns the path to that node. */
   peer: z.string().optional(),
+  /** What the problem concerns. Code reads this field, never the message. Versions before 0.6.0 leave it out. */
+  about: z
+    .object({ nodes: z.array(z.string()), networkId: z.string(), workload: z.string() })
+    .partial()
+    .optional(),
   /** The time at which the problem began, in ISO 8601, if the node knows it. */
   since: z.string().optional(),
   /**
    * The problem's cause, for administrators. Problems with the same cause have the same `id`, which is the code of the
    * problem that is the cause, if there is such a problem. `node` is set if the cause is on another node.
+   * `text` is what a search on this host has found.
    */
-  cause: z.object({ id: z.string(), node: z.string().optional() }).optional(),
+  cause: z.object({ id: z.string(), node: z.string().optional(), text: z.string().optional() }).optional(),
+  /** Set if another problem explains this one: the hint without that problem's remedy. */
+  ownHint: z.string().optional(),
   /** The message without the cause and other facts of the host. If it is set, only administrators see message and hint. */
   symptom: z.string().optional(),
 })

@@ -8,7 +8,12 @@ function problem(code: Problem["code"], more: Partial<Problem> = {}): Problem {
 
 /** Returns a problem whose search has found a rule. */
 function dropped(code: Problem["code"], more: Partial<Problem> = {}): Problem {
-  return problem(code, { message: `${code}: rule 7 drops`, symptom: code, cause: { id: "rule 7" }, ...more })
+  return problem(code, {
+    message: `${code}: rule 7 drops`,
+    symptom: code,
+    cause: { id: "rule 7", text: "rule 7 drops" },
+    ...more,
+  })
 }
 
 function entries(...problems: Problem[]): string[] {
@@ -38,7 +43,7 @@ test("one rule is one fault with the remedies of all its problems, also beside a
 })
 
 test("a lost node stands for the problems that name it, and for no others", () => {
-  const about = (code: Problem["code"], node: string) => problem(code, { message: `node ${node} is silent` })
+  const about = (code: Problem["code"], node: string) => problem(code, { about: { nodes: [node] } })
   const lost = [about("node_failed", "n1"), about("node_failed", "n2")]
   expect(
     entries(...lost, about("route_down", "n2"), about("service_host_silent", "n1"), about("route_down", "n3")),
@@ -50,13 +55,13 @@ test("a lost node stands for the problems that name it, and for no others", () =
 })
 
 test("an MTU that is too small for IPv6 stands for the problems of that network alone", () => {
-  const of = (network: string, tenant: string) => ({ message: `network ${network}: no address`, tenant })
-  const narrow = problem("network_too_narrow", { message: "network red cannot carry workloads", tenant: "acme" })
+  const red = { about: { networkId: "red" }, tenant: "acme" }
+  const narrow = problem("network_too_narrow", red)
   const effects = [
-    dropped("names_not_served", { ...of("red", "acme"), level: "error" }),
-    problem("kernel_not_in_sync", { message: "links of network red: no IPv6" }),
+    dropped("names_not_served", { ...red, level: "error" }),
+    problem("kernel_not_in_sync", { about: red.about }),
   ]
-  const others = [problem("interface_unusable", of("red", "other")), problem("consul_not_served", of("blue", "acme"))]
+  const others = [problem("interface_unusable", { about: { networkId: "blue" } }), problem("consul_not_served")]
   expect(entries(...effects, ...others, narrow)).toEqual([
     "error network_too_narrow,names_not_served,kernel_not_in_sync: mend network_too_narrow",
     "warning interface_unusable: mend interface_unusable",
@@ -76,10 +81,6 @@ const BLOCKED = problem("path_blocked", { peer: "b" })
 
 test.each([
   ["a finding", dropped("path_blocked", { peer: "a", hint: "nft insert" })],
-  [
-    "a finding of 0.5.0",
-    problem("path_blocked", { peer: "a", message: "path_blocked: rule 7 drops", hint: "nft insert" }),
-  ],
   [
     "a shortage",
     problem("conntrack_full", { message: "rule 7 drops", hint: "nft insert", cause: { id: "conntrack_full" } }),

@@ -1,5 +1,4 @@
 /** Relates problems to their causes, so that the terminal, `doctor` and the page show one entry for one fault. Pure. */
-import { tenantOf } from "../name-rule.ts"
 import type { Problem } from "./node.ts"
 
 /** The codes of the warnings that give advice, while nothing fails. */
@@ -17,9 +16,6 @@ const OF_TRAFFIC = [...OF_PATHS, ...OF_CLUSTER, ...OF_FORWARDING, ...OF_LOOKUPS]
 const OF_DAEMON = [...OF_TRAFFIC, "names_not_served", "consul_not_served", "bridge_blocked", "kernel_not_in_sync"]
 const OF_WRITES = ["store_not_writable", "store_full", "voter_stalled"]
 const OF_PEER = ["handshake_failed", "service_host_silent", "service_unavailable", "route_down", "route_no_standby"]
-
-/** Separates the remedy of the cause from an effect's own hint. */
-const IF_IT_STAYS = "; if this problem stays: "
 
 /**
  * The codes of the problems that are causes, each with the codes of the problems that it explains. The first cause that
@@ -42,31 +38,23 @@ const EFFECTS: Record<string, readonly string[]> = {
   network_too_narrow: ["names_not_served", "consul_not_served", "kernel_not_in_sync", "interface_unusable"],
 }
 
-export function mentions({ message }: Problem, name: string): boolean {
-  return message.split(/[\s,:;()]+/).includes(name)
+export function concerns({ peer, about }: Problem, node: string): boolean {
+  return peer === node || (about?.nodes ?? []).includes(node)
 }
 
-/** Returns the name of the node that the problem reports as lost, which is the second word of its message. */
-function lostNodeOf({ code, message }: Problem): string | undefined {
-  return code === "node_failed" || code === "voter_lost" ? message.split(" ")[1] : undefined
-}
-
-/** Returns the name of the network whose MTU is too small for IPv6, which is the second word of the message. */
-function narrowNetworkOf({ code, message }: Problem): string | undefined {
-  return code === "network_too_narrow" ? message.split(" ")[1] : undefined
+function lostNodeOf({ code, about }: Problem): string | undefined {
+  return code === "node_failed" || code === "voter_lost" ? about?.nodes?.[0] : undefined
 }
 
 function explains(root: Problem, effect: Problem): boolean {
-  const network = narrowNetworkOf(root)
   // The kernel has taken this network's IPv6 addresses away, and a search finds only that they are missing.
-  if (network)
-    return effect.message.includes(`network ${network}:`) && (!effect.tenant || effect.tenant === tenantOf(root))
+  if (root.about?.networkId) return effect.about?.networkId === root.about.networkId
   // Any other cause that a search has found stays.
   if (effect.cause) return false
   // A tenant's problem concerns one network, and a block that ovl works around has no effects.
   if (root.tenant !== undefined || (root.peer !== undefined && !(root.cause && root.level === "error"))) return false
   const node = root.peer ?? lostNodeOf(root)
-  return node === undefined || mentions(effect, node)
+  return node === undefined || concerns(effect, node)
 }
 
 function rootOf(effect: Problem, problems: readonly Problem[]): Problem | undefined {
@@ -77,18 +65,12 @@ function rootOf(effect: Problem, problems: readonly Problem[]): Problem | undefi
 
 function causeOf(root: Problem): Problem["cause"] {
   const lost = lostNodeOf(root)
-  const network = narrowNetworkOf(root)
-  if (network) return { id: `network ${tenantOf(root)}/${network}` }
+  if (root.about?.networkId) return { id: `network ${root.about.networkId}` }
   return root.cause ?? { id: lost ? `node ${lost}` : root.code }
 }
 
-function isEffect({ hint }: Problem): boolean {
-  return hint.includes(IF_IT_STAYS)
-}
-
-/** Returns the problem's hint without the remedy of the problem that explains it. */
-export function ownHint({ hint }: Problem): string {
-  return hint.split(IF_IT_STAYS).at(-1)!
+function isEffect({ ownHint }: Problem): boolean {
+  return ownHint !== undefined
 }
 
 /** Marks those of a node's problems that another of its problems explains. */
@@ -102,17 +84,15 @@ export function attributeCauses(problems: readonly Problem[]): Problem[] {
   const explaining = new Set(firstRoots.filter((root, at) => root !== problems[at]))
   return problems.map((problem, at) => {
     const root = firstRoots[at]!
-    if (root !== problem) return { ...problem, cause: causeOf(root), hint: root.hint + IF_IT_STAYS + problem.hint }
+    const hint = `${root.hint}; if this problem stays: ${problem.hint}`
+    if (root !== problem) return { ...problem, cause: causeOf(root), hint, ownHint: problem.hint }
     return explaining.has(problem) ? { ...problem, cause: causeOf(problem) } : problem
   })
 }
 
-/** A node before 0.6.0 marks no cause. The hint of its path's problem is a command only if it has found one. */
-const COMMAND = /^(ip|ip6?tables|nft|sysctl|nsenter)\b/
-
 /** Returns whether the problem names a cause that a search has found on its own host. */
 function hasOwnFinding(problem: Problem): boolean {
-  return problem.cause ? !problem.cause.node && !isEffect(problem) : COMMAND.test(problem.hint)
+  return problem.cause?.text !== undefined && !isEffect(problem)
 }
 
 /**
@@ -126,14 +106,12 @@ export function withPeerCause(problem: Problem, self: string, ofPeer: readonly P
   const isSameFault = (each: Problem) =>
     each.peer === self && OF_TUNNEL.includes(each.code) === OF_TUNNEL.includes(code)
   const found = ofPeer.find((each) => isSameFault(each) && hasOwnFinding(each)) ?? rootOf(problem, onHost)
-  if (!found) return problem
-  const repeated = found.symptom ?? symptom
-  const finding = found.message.startsWith(repeated) ? found.message.slice(repeated.length + 2) : found.message
+  if (!found?.cause) return problem
   return {
     ...problem,
     symptom,
-    cause: { id: found.cause?.id ?? found.hint, node },
-    message: `${symptom}: on ${node}, ${finding}`,
+    cause: { id: found.cause.id, node },
+    message: `${symptom}: on ${node}, ${found.cause.text ?? found.message}`,
     hint: `on ${node}: ${found.hint}`,
   }
 }

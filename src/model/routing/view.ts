@@ -105,7 +105,9 @@ export function routeProblem(clusterState: ClusterState, route: RouteRecord): Pr
   if (reason === null) return null
   const message = `${titleOf(clusterState, route)} is down: ${reason}`
   const remedy = remedyOf(clusterState, route)
-  return { code: "route_down", message, hint: `${remedy}, or ${removalHint(route)}`, level: "warning" }
+  const router = routerOf(clusterState, route)
+  const about = router ? { about: { nodes: [clusterState.nameOf("nodes", router.nodeId)] } } : {}
+  return { code: "route_down", message, hint: `${remedy}, or ${removalHint(route)}`, level: "warning", ...about }
 }
 
 /**

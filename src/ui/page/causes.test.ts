@@ -12,9 +12,9 @@ const NOTHING = { tenant: "default", reports: [], nodes: [], services: [], workl
 const titlesOf = (findings: Partial<Findings>) =>
   causesOf({ ...NOTHING, ...findings }).map(({ level, title }) => `${level} ${title}`)
 
-const report = (host: string, code: Problem["code"], message: string, peer?: string): Report => ({
+const report = (host: string, code: Problem["code"], message: string, more?: Partial<Problem>): Report => ({
   host,
-  problem: { code, message, hint: "", level: "error", peer },
+  problem: { code, message, hint: "", level: "error", ...more },
 })
 
 /** Builds a service on the network `red`. Each of `members` is written `NAME NODE HEALTH`. */
@@ -24,7 +24,7 @@ function service(name: string, ...members: string[]): ServiceView {
 }
 
 test("the reports of paths that share a node are one cause, and equal reports of several nodes too", () => {
-  const blocked = (host: string, peer: string) => report(host, "path_blocked", `${host} to ${peer}`, peer)
+  const blocked = (host: string, peer: string) => report(host, "path_blocked", `${host} to ${peer}`, { peer })
   const reports = [
     ...["a", "b", "c"].flatMap((peer) => [blocked("x", peer), blocked(peer, "x")]),
     blocked("y", "z"),
@@ -33,14 +33,16 @@ test("the reports of paths that share a node are one cause, and equal reports of
   expect(titlesOf({ reports })).toEqual(["error x: x to a", "error y: y to z", "error a, b: no nft"])
 })
 
-test("a failed node stands for its members and its reports, but not for those of a node with a longer name", () => {
+test("a failed node stands for its members and its reports, but not for those of another node or of 0.5.0", () => {
   const nodes = [{ name: "n1", state: "failed" }] as NodeView[]
-  const reports = ["n1", "n10"].map((name) => report("n2", "route_down", `node ${name} has failed`))
+  const reports = ["n1", "n10"].map((name) => report("n2", "route_down", `${name}: lost`, { about: { nodes: [name] } }))
+  const ofRelease = report("n3", "route_down", "node n1 has failed")
   const own = [service("db", "db-1 n1 critical"), service("web", "web-1 n1 critical", "web-2 n2 critical")]
-  expect(titlesOf({ nodes, reports, services: servicesOf(own, null) })).toEqual([
+  expect(titlesOf({ nodes, reports: [...reports, ofRelease], services: servicesOf(own, null) })).toEqual([
     "error Node n1 does not respond",
     "error Service web.red is down",
-    "error n2: node n10 has failed",
+    "error n2: n10: lost",
+    "error n3: node n1 has failed",
   ])
 })
 
@@ -76,12 +78,11 @@ test("an unhealthy container is a cause, but not once more if it fails in a serv
 })
 
 test("a paused workload is one cause, whether it is listed or only its node reports it", () => {
-  const reports = ["web", "db"].map((name) => report("n1", "workload_paused", `workload ${name} is paused`))
+  const reports = ["web", "db"].map((name) =>
+    report("n1", "workload_paused", `${name}: paused`, { about: { workload: name } }),
+  )
   const workloads = [{ name: "web", node: "n1", status: "running", paused: true }] as WorkloadView[]
-  expect(titlesOf({ reports, workloads })).toEqual([
-    "error n1: workload db is paused",
-    "warning Workload web is paused",
-  ])
+  expect(titlesOf({ reports, workloads })).toEqual(["error n1: db: paused", "warning Workload web is paused"])
 })
 
 test("the faults that commands have set in a lab are one cause, also one that a node reports for its duration", () => {

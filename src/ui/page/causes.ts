@@ -6,7 +6,7 @@ import { shellWord } from "../../base/shell-word.ts"
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
 import { tenantOf } from "../../model/name-rule.ts"
 import type { NodeView, Problem } from "../../model/nodes/node.ts"
-import { ADVICE_CODES, faultOf, mentions, withPeerCause } from "../../model/nodes/problem-causes.ts"
+import { ADVICE_CODES, concerns, faultOf, withPeerCause } from "../../model/nodes/problem-causes.ts"
 import type { WorkloadView } from "../../model/workloads/workload.ts"
 import { hasCrashed, workloadStatus } from "../../model/workloads/workload-status.ts"
 import type { LabFacts } from "../lab-facts.ts"
@@ -44,7 +44,7 @@ export interface Findings {
   lab: LabFacts | null
 }
 
-/** The codes of the problems whose message names a failed node as their reason. */
+/** The codes of the problems that a failed node explains. */
 const OF_FAILED_NODE: readonly string[] = ["node_failed", "voter_lost", "route_down"]
 const NAMES_MAX = 4
 
@@ -56,13 +56,13 @@ export function causesOf({ tenant, reports, nodes, services, workloads, endpoint
   // Problems about services are left out, because the list of services gives more detail.
   const isOfServices = (problem: Problem) =>
     (problem.code === "service_unavailable" && tenantOf(problem) === tenant) ||
-    (problem.code === "service_host_silent" && failingMembers.some(({ node }) => mentions(problem, node)))
+    (problem.code === "service_host_silent" && failingMembers.some(({ node }) => concerns(problem, node)))
   const pausedOnes = workloads.filter((each) => each.paused)
   // Problems about paused workloads and lab faults are left out too, where those are listed themselves.
   const isOfPaused = ({ host, problem }: Report) =>
     problem.code === "workload_paused" &&
     tenantOf(problem) === tenant &&
-    pausedOnes.some(({ name, node }) => node === host && mentions(problem, name))
+    pausedOnes.some(({ name, node }) => node === host && problem.about?.workload === name)
   const isOfLab = ({ code }: Problem) => code === "lab_fault" && lab !== null
   const others = reports.filter((each) => !isOfServices(each.problem) && !isOfPaused(each) && !isOfLab(each.problem))
   const causeKey = ({ host, problem: { cause } }: Report) => `${cause?.node ?? host} ${cause?.id}`
@@ -95,7 +95,7 @@ export function isFault({ level }: Cause): boolean {
 
 function isAbout(problem: Problem, node: string): boolean {
   if (problem.cause) return problem.cause.id === `node ${node}`
-  return problem.peer === node || (OF_FAILED_NODE.includes(problem.code) && mentions(problem, node))
+  return problem.peer === node || (OF_FAILED_NODE.includes(problem.code) && concerns(problem, node))
 }
 
 function failedNode(name: string, reports: Report[], services: readonly Service[]): Cause {

@@ -1,6 +1,6 @@
 /** The health of the application in a few words, for the top bar and the first screen. */
 import { listOf } from "../../base/name-list.ts"
-import { mentions } from "../../model/nodes/problem-causes.ts"
+import { concerns } from "../../model/nodes/problem-causes.ts"
 import type { View } from "./cluster.ts"
 import { countOf, type Level } from "./parts.tsx"
 
@@ -32,7 +32,7 @@ export function unknownsOf({ cluster: { nodes }, connected, activity, registry, 
     state === "alive" && activity.hosts.get(name)?.failure ? name : [],
   )
   const absent = [...silent, ...nodes.flatMap(({ name, state }) => (state === "alive" ? [] : name))]
-  const unlisted = workloads.value?.problems.find((problem) => !absent.some((name) => mentions(problem, name)))
+  const unlisted = workloads.value?.problems.find((problem) => !absent.some((name) => concerns(problem, name)))
   return [
     silent.length > 0 && `No report from ${listOf(silent, NAMES_MAX)}.`,
     workloads.failure && `The status of workloads is not known: ${workloads.failure.message}`,

@@ -64,7 +64,8 @@ export class ConsulGateways implements Component {
       return failures.map(({ symptom }) => {
         const message = `network ${network.name}: no Consul API for its workloads on this node: ${symptom}`
         const hint = `look for listeners and rules of other programs in the namespace ${hiddenNamespace(network.id)}`
-        return problemOfTenant({ code: "consul_not_served", message, hint, level: "error" }, network.tenant)
+        const about = { networkId: network.id }
+        return problemOfTenant({ code: "consul_not_served", message, hint, level: "error", about }, network.tenant)
       })
     })
   }
