@@ -23,6 +23,8 @@ const CONNTRACK = "/proc/sys/net/netfilter/nf_conntrack"
 const TRACE_PRIORITY = -500
 
 export const linuxDiagnostics: Diagnostics = {
+  gateways: new Map(),
+
   route(ns, to, from, iif) {
     using socket = open(ns)
     const found = route.get(socket, to, from, iif === undefined ? undefined : link.get(socket, iif)?.index)

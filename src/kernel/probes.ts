@@ -33,8 +33,15 @@ export interface Shortage extends FoundCause {
   code: "conntrack_full" | "descriptors_exhausted" | "local_ports_exhausted" | "neighbours_full" | "memory_low"
 }
 
+export interface Gateway {
+  via: string
+  device: string
+}
+
 /** Reads kernel state other than ovl's own objects, for traces and warnings. */
 export interface Diagnostics {
+  /** The host's last known default gateways. The egress probe records them, and the hints of `findCause` name them. */
+  gateways: Map<4 | 6, Gateway>
   /**
    * Looks up a route as `ip route get` does, and returns null if there is none. `iif` is the interface at which the
    * packet arrives.

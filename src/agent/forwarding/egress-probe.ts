@@ -68,7 +68,14 @@ export class EgressProbe {
 
   /** Notes whether the host has a route to the outside. Call it at the start, so that a later loss is a failure. */
   noteRoute(): void {
-    this.#hadRoute ||= this.#route(OUTSIDE_ADDRESSES[this.family]) !== null
+    const route = this.#route(OUTSIDE_ADDRESSES[this.family])
+    this.#hadRoute ||= route !== null
+    if (!route?.via) return
+    const { via, device } = route
+    const { diagnostics, forwarding } = this.deps.kernel
+    // A new gateway replaces the recorded one only after it has answered.
+    if (!diagnostics.gateways.has(this.family) || forwarding.neighbourAnswers(device, via))
+      diagnostics.gateways.set(this.family, { via, device })
   }
 
   /** Returns true if the host has lost the route to the outside that it had. */

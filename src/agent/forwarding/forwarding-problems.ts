@@ -18,7 +18,7 @@ const PORT_CODES = {
   beyond: { code: "port_unanswered", level: "warning" },
 } as const
 
-const UPLINK_HINT = "if the gateway is wrong: `ip route replace default via GATEWAY`; otherwise check it and the uplink"
+const UPLINK_HINT = "check the gateway and the uplink"
 const HOST_HINT = "run `ovl doctor` on this node, and see `nft list ruleset`, `ip rule` and `tc qdisc`"
 
 /** `name` names the way out, such as `IPv4 egress`. */

@@ -4,7 +4,7 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
 import { deviceSysctl } from "../../model/kernel/dataplane.ts"
 import type { QdiscDrops } from "../../netlink/qdisc.ts"
-import { type Device, holderOf, type Passage } from "./passage.ts"
+import { type Device, formerDefaultRoute, holderOf, type Passage } from "./passage.ts"
 import { contains } from "./route-walk.ts"
 
 /** These qdiscs are defaults, which drop some packets of any fast sender in order to slow it down. */
@@ -139,5 +139,8 @@ export function silentNeighbour(passage: Passage): FoundCause | null {
     }
   if (unansweredNeighbour(passage) === null) return null
   const protocol = familyOf(next) === 4 ? "ARP" : "neighbour discovery"
-  return { text: `${neighbour} does not answer ${protocol} on ${exit.name}`, hint }
+  const text = `${neighbour} does not answer ${protocol} on ${exit.name}`
+  const former = decision.route?.dst === "default" && stack.formerGateway?.via !== via && formerDefaultRoute(stack)
+  if (!former) return { text, hint }
+  return { text: `${text}, and has replaced \`${former}\``, hint, removal: `ip route replace ${former}` }
 }

@@ -20,7 +20,7 @@ import {
   missingSource,
   silentNeighbour,
 } from "./device-causes.ts"
-import { IPSEC_CAUSE, ipsecDrops } from "./ipsec-causes.ts"
+import { ipsecCause, ipsecDrops } from "./ipsec-causes.ts"
 import { type NetworkStack, type Passage, passageOf } from "./passage.ts"
 import {
   divertedRoute,
@@ -36,7 +36,7 @@ import { startTrace } from "./search-trace.ts"
 /** The time between the two samples of a counter of drops in a search without a probe. */
 const SAMPLE_MS = 1_000
 
-type Host = Pick<Diagnostics, "sysctl" | "trackedConnections">
+type Host = Pick<Diagnostics, "sysctl" | "trackedConnections" | "gateways">
 
 /** The packets in one namespace, and what was observed there while the probe was sent. */
 interface Scene {
@@ -108,10 +108,10 @@ export async function findCause(
     ifRouted(harmfulSysctl),
     ifRouted((passage) => divertedRoute(passage) ?? shadowingRoute(passage)),
     ifRouted((passage) => overridingRoute(passage) ?? deafDevice(passage) ?? silentNeighbour(passage)),
-    async (_, { netns }) => {
+    async (_, { netns, passages }) => {
       if (netns !== HOST_NAMESPACE) return null
       if (!send && ipsecBefore > 0) await endOfSample()
-      return ipsecDrops() > ipsecBefore ? IPSEC_CAUSE : null
+      return ipsecDrops() > ipsecBefore ? ipsecCause(passages) : null
     },
   ]
   for (const step of [...steps, ...guesses]) {
@@ -172,6 +172,7 @@ function readStack(host: Host, netns: NamespacePath, family: Family): NetworkSta
     neighbours: neigh.list(socket),
     rules: listRules(socket, family),
     routes: route.list(socket, { table: "all", family }),
+    formerGateway: netns === HOST_NAMESPACE ? host.gateways.get(family) : undefined,
     sysctl: (key) => host.sysctl(netns, key),
   }
 }

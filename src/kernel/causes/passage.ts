@@ -1,10 +1,12 @@
 /** Works out how a packet crosses a namespace: where it arrives, how it is routed, and where it leaves. Pure. */
+import { shellWord } from "../../base/shell-word.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { afterTranslation, type SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
 import type { Address } from "../../netlink/addr.ts"
 import type { Link } from "../../netlink/link-decode.ts"
 import type { Neighbour } from "../../netlink/neigh.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
+import type { Gateway } from "../probes.ts"
 import { devicesOf, type RouteDecision, type RouteQuery, type Routing, walkRoutes } from "./route-walk.ts"
 
 export type Device = Pick<Link, "index" | "name" | "up" | "noCarrier" | "noArp" | "master" | "kind">
@@ -14,6 +16,7 @@ export interface NetworkStack extends Routing {
   links: readonly Device[]
   addresses: readonly Address[]
   neighbours: readonly Neighbour[]
+  formerGateway?: Gateway
   sysctl(key: string): string | null
 }
 
@@ -68,4 +71,10 @@ function arrivalOf(stack: NetworkStack, { arrivesAt, from, to }: SoughtPacket): 
   const holder = holderOf(stack, to)
   const back = from === null ? null : exitOf(stack, routeBack(stack, from, to))
   return back ?? (holder?.name === "lo" ? null : holder)
+}
+
+/** Returns the default route by the former gateway in the syntax of `ip route`, or null if its device is gone. */
+export function formerDefaultRoute({ formerGateway: gateway, links }: NetworkStack): string | null {
+  const exists = gateway && links.some(({ name }) => name === gateway.device)
+  return exists ? `default via ${gateway.via} dev ${shellWord(gateway.device)}` : null
 }

@@ -6,7 +6,7 @@ import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
 import { deviceSysctl } from "../../model/kernel/dataplane.ts"
 import { FORWARDING_KEYS } from "../../model/workloads/sysctls.ts"
 import { type KernelRoute, MAIN_TABLE } from "../../netlink/route.ts"
-import { exitOf, holderOf, type NetworkStack, type Passage, routeBack } from "./passage.ts"
+import { exitOf, formerDefaultRoute, holderOf, type NetworkStack, type Passage, routeBack } from "./passage.ts"
 import { bestRoute, contains, devicesOf, prefixLength } from "./route-walk.ts"
 
 const LOCAL_TABLE = 255
@@ -27,7 +27,10 @@ export function refusedRoute(passage: Passage): FoundCause | null {
     if (bestRoute(stack.routes, way === "input" ? LOCAL_TABLE : MAIN_TABLE, to))
       return { text: `no routing rule leads to the route to ${to}`, hint: `${ip} rule add ${lookup}` }
     const text = `there is no route to ${to}${hasDefault ? "" : ", and no default route"}`
-    return { text, hint: `${ip} route add ${subnetRoute(stack, to) ?? "default via GATEWAY"}` }
+    return {
+      text,
+      hint: `${ip} route add ${subnetRoute(stack, to) ?? formerDefaultRoute(stack) ?? "default via GATEWAY"}`,
+    }
   }
   if (route === null) {
     const text = `the routing rule ${rule.priority} (${rule.action}) refuses packets to ${to}`

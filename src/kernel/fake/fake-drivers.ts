@@ -240,6 +240,7 @@ export function fakeDiagnostics(host: FakeHost): Diagnostics {
     trackedConnections: () => null,
     shortages: () => [],
     hasPortmapRules: () => false,
+    gateways: new Map(),
     findCause: async () => null,
     traceRules: () => null,
   }

@@ -90,12 +90,13 @@ describeAsRoot("faults between two hosts", () => {
   )
 
   test(
-    "an IPsec policy without an association is named",
+    "an IPsec policy without an association is named, and its hint removes only that policy",
     async () => {
+      two.machine.run("ip xfrm policy add dst 192.0.2.1 dir out action block")
       two.machine.run(`ip xfrm policy add dst ${one.address} dir out tmpl proto esp mode transport`)
-      await hintOf(two, /an IPsec policy of this host drops/)
-      two.machine.run("ip xfrm policy flush")
+      two.machine.sh((await hintOf(two, /an IPsec policy of this host drops/)).split("`")[1]!)
       await untilWell()
+      two.machine.run("ip xfrm policy delete dst 192.0.2.1 dir out")
     },
     3 * WAIT_MS,
   )

@@ -266,6 +266,18 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("the observation of forwarding
     TIMEOUT_MS,
   )
 
+  test.each(["del default", "replace default via 192.168.1.250"])(
+    "after ip route %s, the hint restores the former gateway",
+    async (change) => {
+      await untilAllWork()
+      one.machine.sh(`ip route ${change}; ip netns exec ovl-web ping -c1 -W1 203.0.113.1; true`)
+      const { hint } = await untilStatus(one, ({ problems }) => problems.find(({ cause }) => cause))
+      one.machine.sh(hint.split("`")[1] ?? hint)
+      await untilAllWork()
+    },
+    TIMEOUT_MS,
+  )
+
   test(
     "the hints for a firewall that forwards nothing admit users' traffic too",
     async () => {
