@@ -59,6 +59,17 @@ test("services with the same failing members are one cause; one without members 
   ])
 })
 
+test("a cause says where to run its remedy, and lists its effects, also on a service that counts as passing", () => {
+  const cause = { id: "rule", node: "n2" }
+  const reports = [
+    report("n1", "service_unavailable", "app is cut off", { cause, ownHint: "" }),
+    report("n2", "path_blocked", "a rule drops", { cause: { id: "rule" }, hint: "nft insert" }),
+  ]
+  expect(causesOf({ ...NOTHING, reports })).toMatchObject([
+    { hint: "On n2: `nft insert`", lines: [{ text: "Effect on n1: app is cut off" }] },
+  ])
+})
+
 test("a single server is no fault", () => {
   expect(titlesOf({ reports: [report("n1", "single_server", "one server")] })).toEqual(["advice n1: one server"])
 })

@@ -13,6 +13,7 @@ import type { LabFacts } from "../lab-facts.ts"
 import { compareNames } from "./map-model.ts"
 import type { Selection } from "./selection.ts"
 import { isFailing, type Member, type Service } from "./service-model.ts"
+import { isCommandLine } from "./trace-hints.ts"
 
 const LEVELS = ["error", "warning", "advice"] as const
 
@@ -55,7 +56,9 @@ export function causesOf({ tenant, reports, nodes, services, workloads, endpoint
   const failingMembers = troubled.flatMap(({ members }) => members.filter(isFailing))
   // Problems about services are left out, because the list of services gives more detail.
   const isOfServices = (problem: Problem) =>
-    (problem.code === "service_unavailable" && tenantOf(problem) === tenant) ||
+    (problem.code === "service_unavailable" &&
+      tenantOf(problem) === tenant &&
+      (troubled.length > 0 || !problem.cause)) ||
     (problem.code === "service_host_silent" && failingMembers.some(({ node }) => concerns(problem, node)))
   const pausedOnes = workloads.filter((each) => each.paused)
   // Problems about paused workloads and lab faults are left out too, where those are listed themselves.
@@ -163,8 +166,8 @@ function withCommonCause(reports: Report[]): Cause {
   return {
     level,
     title: `${hostOf(head)}: ${head.message}`,
-    lines: effects.map((each) => ({ text: `${hostOf(each)}: ${each.symptom ?? each.message}` })),
-    hint,
+    lines: effects.map((each) => ({ text: `Effect on ${hostOf(each)}: ${each.symptom ?? each.message}` })),
+    hint: isCommandLine(hint) ? `On ${hostOf(head)}: \`${hint}\`` : hint,
     command: `ovl explain ${head.code}`,
   }
 }

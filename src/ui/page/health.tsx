@@ -97,13 +97,13 @@ function CauseNote({ cause: { level, title, lines, hint, command } }: { cause: C
         <Status level={LOOKS[level]} text={level} />
         <strong>{title}</strong>
       </header>
+      {hint !== "" && <Hint text={hint} />}
       {shown.map(({ subject, text }) => (
         <p key={`${subject?.name} ${text}`}>
           {subject && <DetailsLink to={subject.selection} text={subject.name} />} {text}
         </p>
       ))}
       {more}
-      {hint !== "" && <Hint text={hint} />}
       {command !== "" && <Command line={command} />}
     </article>
   )
