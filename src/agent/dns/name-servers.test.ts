@@ -158,6 +158,7 @@ test("reports a listener that fails for long, until it works", async () => {
       hint: "ovl retries automatically; the daemon's log has details",
       level: "error",
       tenant: "default",
+      about: { networkId: RED },
     },
   ])
   refuse = () => false

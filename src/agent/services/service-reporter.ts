@@ -154,9 +154,10 @@ export class ServiceReporter implements Component {
     const unavailable = this.#followed().filter(({ members }) => whyUnavailable(members))
     return unavailable.slice(0, PROBLEMS_MAX).map(({ service, members }, at) => {
       const { network } = this.#names(service)
-      const nodes = [
-        ...new Set(members.map(({ endpoint }) => this.#deps.clusterState.nameOf("nodes", endpoint.nodeId))),
-      ]
+      const { clusterState } = this.#deps
+      const nodes = members
+        .filter(({ isLost, isTried, endpoint }) => isLost || isTried || !clusterState.alive.has(endpoint.nodeId))
+        .map(({ endpoint }) => clusterState.nameOf("nodes", endpoint.nodeId))
       const others = at === PROBLEMS_MAX - 1 ? unavailable.length - PROBLEMS_MAX : 0
       const message = `service ${service.name} on ${network}: ${whyUnavailable(members)}`
       return {
@@ -166,7 +167,7 @@ export class ServiceReporter implements Component {
         level: "warning",
         // A problem that counts further services gets no tenant, because the count includes all tenants' services.
         ...(others <= 0 && { tenant: this.#tenantOf(service) }),
-        ...(nodes.length === 1 && { about: { nodes } }),
+        ...(nodes.length > 0 && { about: { nodes: [...new Set(nodes)] } }),
       }
     })
   }

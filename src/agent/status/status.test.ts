@@ -184,10 +184,10 @@ test("kernel not in sync: degraded", () => {
 test("a lost voter degrades, a failed client is only a problem", () => {
   const voterLost = statusView(facts({}, ["c1"]))
   expect(voterLost.health).toBe("degraded")
-  expect(voterLost.problems.map((each) => each.code)).toEqual(["voter_lost"])
+  expect(voterLost.problems).toMatchObject([{ code: "voter_lost", about: { nodes: ["s1"] } }])
   const clientLost = statusView(facts({}, ["s1"]))
   expect(clientLost.health).toBe("ok")
-  expect(clientLost.problems.map((each) => each.code)).toEqual(["node_failed"])
+  expect(clientLost.problems).toMatchObject([{ code: "node_failed", about: { nodes: ["c1"] } }])
 })
 
 test("has `big` only where the server says that the cluster is", () => {

@@ -61,6 +61,13 @@ workloads:
   ])
 })
 
+test("the hint for a mistyped selector suggests a name, and no command", () => {
+  const text = "name: lab\nnetworks: { lan: { rules: [{ from: web, to: wbe }] } }\nworkloads: { web: { network: lan } }"
+  const hints: string[] = []
+  readLabFile("f", text, { machine: thisMachine(folder, false), warn: (all) => hints.push(all[0]!.hint) })
+  expect(hints).toEqual(["did you mean web?"])
+})
+
 test.each([
   ["sysctls: { net.ipv4.ip_foward: 1 }", "no such key in a workload: did you mean net.ipv4.ip_forward?"],
   ["sysctls: { net.ipv4.conf.eth0.rp_fliter: 1 }", "did you mean net.ipv4.conf.eth0.rp_filter?"],
