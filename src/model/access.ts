@@ -8,7 +8,8 @@ import type { Problem } from "./nodes/node.ts"
 import { coversMapping, mappingsOverlap } from "./ports/port-mapping.ts"
 import { formatPortMapping, type PortMapping } from "./ports/port-mapping-text.ts"
 import { coversSources } from "./ports/sources.ts"
-import { describeRule, mergePorts, parseRulePort, type RuleSettings } from "./rules/settings.ts"
+import { describeRoute, type RouteSettings } from "./routing/settings.ts"
+import { describeRule, mergePorts, parseRulePort, type RulePort, type RuleSettings } from "./rules/settings.ts"
 
 /** The settings of a network that allow access when they are `opensIf`. `key` is the name in a file, and the option. */
 const FLAGS = [
@@ -32,6 +33,7 @@ export interface Access
   extends Partial<Record<(typeof FLAGS)[number]["field"], unknown>>,
     Pick<NetworkSpec, "consul" | "consulPrefix"> {
   rules?: readonly RuleSettings[]
+  routes?: readonly Pick<RouteSettings, "to" | "from">[]
   publish?: readonly PortMapping[]
   publishFrom?: readonly string[]
 }
@@ -57,6 +59,7 @@ function onlyIn(own: Access, other: Access): AccessChange[] {
     ...flags.map(({ key, code, what, opensIf }) => ({ key, code, what, liftsLimit: !opensIf })),
     ...consulOnlyIn(own, other),
     ...rulesOnlyIn(own, other),
+    ...routesOnlyIn(own, other),
     ...portsOnlyIn(own, other),
   ]
 }
@@ -73,20 +76,30 @@ function consulOnlyIn({ consul = "off", consulPrefix }: Access, other: Access): 
 function rulesOnlyIn({ rules = [] }: Access, other: Access): AccessChange[] {
   if (!other.closed && !other.closedEgress) return []
   const sidesOf = ({ from, to }: RuleSettings) => `${from} ${to}`
-  const bySides = Map.groupBy(other.rules ?? [], sidesOf)
+  const allowedBySides = new Map<string, RulePort[] | "all">()
+  for (const [sides, similar] of Map.groupBy(other.rules ?? [], sidesOf)) {
+    const ports = similar.flatMap((each) => each.ports).map(parseRulePort)
+    const hasAll = similar.some((each) => each.ports.length === 0)
+    allowedBySides.set(sides, hasAll ? "all" : mergePorts(ports, { joinsAdjacent: true }))
+  }
   return rules.flatMap((rule) => {
-    const similar = bySides.get(sidesOf(rule)) ?? []
-    const allowed = similar.flatMap(({ ports }) => ports)
-    const ports = rule.ports.filter((port) => !hasPorts(allowed, port))
-    if (similar.some((each) => each.ports.length === 0) || (rule.ports.length > 0 && ports.length === 0)) return []
+    const allowed = allowedBySides.get(sidesOf(rule)) ?? []
+    if (allowed === "all") return []
+    const ports = rule.ports.filter((port) => !hasPort(allowed, parseRulePort(port)))
+    if (rule.ports.length > 0 && ports.length === 0) return []
     return { key: "rules", code: "access_opened", what: describeRule({ ...rule, ports }), liftsLimit: false }
   })
 }
 
-function hasPorts(allowed: readonly string[], range: string): boolean {
-  const merged = (texts: readonly string[]) =>
-    JSON.stringify(mergePorts(texts.map(parseRulePort), { joinsAdjacent: true }))
-  return allowed.includes(range) || merged([...allowed, range]) === merged(allowed)
+function hasPort(merged: readonly RulePort[], port: RulePort): boolean {
+  if (port.protocol === "icmp") return merged.some(({ protocol }) => protocol === "icmp")
+  return merged.some((each) => each.protocol === port.protocol && each.first <= port.first && port.last <= each.last)
+}
+
+function routesOnlyIn({ routes = [] }: Access, other: Access): AccessChange[] {
+  const known = new Set(other.routes?.map(describeRoute))
+  const added = routes.map(describeRoute).filter((text) => !known.has(text))
+  return added.map((text) => ({ key: "routes", code: "access_opened", what: `the route ${text}`, liftsLimit: false }))
 }
 
 function portsOnlyIn({ publish = [], publishFrom }: Access, other: Access): AccessChange[] {

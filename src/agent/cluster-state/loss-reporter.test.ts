@@ -143,13 +143,14 @@ test("a restore is reported with all the access that it opens, but not with rule
     ...restored.changes,
     rule("removed", OPEN.created),
     rule("later", "2026-01-03T00:00:00.000Z"),
+    { type: "route", id: "r", value: { id: "r", networkId: OPEN.id, from: "any", to: "10.9.0.0/16", created: "" } },
     { type: "service", id: service.id, value: service },
   ]
   start().warnOfOpened(seen, Date.parse(CLOSED.updated!), { ...restored, changes })
   await pass(0)
   expect(reported).toEqual([
     "network red lost the setting --closed-egress",
-    "network red allows write access to Consul's keys, removed to net:outside again",
+    "network red allows write access to Consul's keys, removed to net:outside, the route to 10.9.0.0/16 again",
     "service s1 allows the port 0.0.0.0:81->80/tcp again",
   ])
 })

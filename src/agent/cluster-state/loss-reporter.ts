@@ -141,7 +141,7 @@ export class LossReporter implements Component {
     if (differences.length === 0) return
     log.warn("the restore has opened access", {
       differences: differences.join("; "),
-      hint: "repeat the changes that had limited it, the rules first",
+      hint: "repair the rules first, then run `ovl network update NET` with each lost setting",
     })
     const time = new Date(clock.now()).toISOString()
     const cause = { isEtcd: false, isAfterRecovery: true, isAfterRestore: true }

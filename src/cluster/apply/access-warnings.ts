@@ -41,20 +41,17 @@ export function changedByUndo(steps: readonly Step[]): Problem[] {
 
 /** Compares each network that stays, and each service that changes. */
 function compare(steps: readonly Step[]): Compared[] {
-  const rules = Map.groupBy(
-    steps.filter((step) => step.kind === "rule"),
-    ({ network }) => network,
-  )
+  const byNetwork = Map.groupBy(steps, ({ network }) => network)
   const services = steps.filter((step) => step.kind === "service").filter(isChange)
   const ofNetworks = steps.flatMap((step) => {
     if (step.kind !== "network" || !step.found || !step.wanted) return []
     const { found, wanted } = step
-    const own = rules.get(step.network) ?? []
+    const rules = byNetwork.get(step.network)!.filter((each) => each.kind === "rule")
+    const routes = byNetwork.get(step.network)!.filter((each) => each.kind === "route")
     // A file that omits `secure` or `proxy-labels` leaves that setting as it is.
     const settings = isChange(step) ? { secure: found.secure, proxyLabels: found.proxyLabels, ...wanted } : found
-    const before = { ...found, rules: own.flatMap((each) => each.found ?? []) }
-    const kept = own.flatMap((each) => (each.action === "remove" ? [] : (each.wanted ?? each.found!)))
-    return { step, ...accessChanges(before, { ...settings, rules: kept }) }
+    const before = { ...found, rules: present(rules), routes: present(routes) }
+    return { step, ...accessChanges(before, { ...settings, rules: remaining(rules), routes: remaining(routes) }) }
   })
   const ofServices = services.map((step) => {
     const after: Access = step.wanted ? newSettings(step.name, step.wanted) : { publishFrom: step.found!.publishFrom }
@@ -65,6 +62,14 @@ function compare(steps: readonly Step[]): Compared[] {
     return { step, ...accessChanges(before ?? { publishFrom: after.publishFrom }, after) }
   })
   return [...ofNetworks, ...ofServices]
+}
+
+function present<Found>(steps: readonly { found?: Found }[]): Found[] {
+  return steps.flatMap(({ found }) => found ?? [])
+}
+
+function remaining<Found, Wanted>(steps: readonly { action: string; found?: Found; wanted?: Wanted }[]) {
+  return steps.filter(({ action }) => action !== "remove").map(({ found, wanted }) => wanted ?? found!)
 }
 
 function isChange({ action }: Step): boolean {

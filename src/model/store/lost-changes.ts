@@ -73,6 +73,7 @@ export function widenedServices({ seen, present }: Histories): ServiceRecord[] {
  */
 export function openingsOf({ seen, seenAt, present }: Histories): string[] {
   const isOld = (record: Timed, known?: Timed) => changedAt(record) <= (known ? changedAt(known) : seenAt)
+  const old = <Part extends Timed>(parts: Iterable<Part>) => [...parts].filter((part) => isOld(part))
   const phrase = (subject: string, opened: readonly AccessChange[]) =>
     opened.length > 0 ? `${subject} allows ${listOf(opened.map(({ what }) => what))} again` : []
   const networks = present.networks.values().flatMap((network) => {
@@ -81,8 +82,8 @@ export function openingsOf({ seen, seenAt, present }: Histories): string[] {
     const subject = `network ${qualifiedName(network)}`
     const settings = isOld(network, before) ? network : before
     const { opened } = accessChanges(
-      { ...before, rules: [...seen.rulesOf(network.id)] },
-      { ...settings, rules: [...present.rulesOf(network.id)].filter((rule) => isOld(rule)) },
+      { ...before, rules: [...seen.rulesOf(network.id)], routes: [...seen.routesOf(network.id)] },
+      { ...settings, rules: old(present.rulesOf(network.id)), routes: old(present.routesOf(network.id)) },
     )
     const lost = lostProtections(before, settings)
     const others = opened.filter(({ liftsLimit }) => !liftsLimit)
