@@ -112,7 +112,8 @@ describe("a removal", () => {
     ])
   })
 
-  test("has no undo once that would also take back a later removal", async () => {
+  test("beside a node of 0.5.0 has no undo once that would also take back a later removal", async () => {
+    await h.local.updateNode({ id: h.otherNode, facts: { version: "0.5.0" } })
     await applyRed()
     const clusterState = h.local.storedClusterState()
     await h.local.removeRule({ id: [...clusterState.records("rules").keys()][0]! })
@@ -120,7 +121,7 @@ describe("a removal", () => {
     const afterAddition = (await entriesOf(h.local))[1]!.undo
     await h.local.removeService({ id: clusterState.get("services", "web").id })
     expect({ afterAddition, afterRemoval: (await entriesOf(h.local))[1]!.undo }).toEqual({
-      afterAddition: "ovl undo 2",
+      afterAddition: "ovl export red --at 2 | ovl apply -",
       afterRemoval: null,
     })
   })

@@ -49,18 +49,24 @@ test("a command that another change interrupts has one undo", async () => {
 
 test("an undo is one change, and names all that it changes, opens and cuts", async () => {
   const site = { port: 80, publish: "81:80" }
-  await apply({ ...toDb(443, 22), consul: "write", services: { site } })
+  await apply({
+    ...toDb(443, 22),
+    consul: "write",
+    services: { site },
+    routes: [{ to: "192.168.7.0/24", via: "gate" }],
+  })
   await apply({ ...toDb(443, 80), services: { site: { ...site, "publish-from": "192.0.2.0/24" } } })
   const { changes, problems } = await undoNewest()
   expect((await entriesOf(h.local)).map(({ command }) => command)).toEqual(["apply", "apply", "undo"])
   expect(changes.map(changeText)).toEqual([
     "~ network red (consul: default -> write)",
     "+ rule web to db on 22/tcp, 443/tcp in red",
+    "+ route to 192.168.7.0/24 in red (via: gate)",
     "~ service site in red (publish-from: 192.0.2.0/24 -> default)",
     "- rule web to db on 80/tcp, 443/tcp in red",
   ])
   expect(problems?.map(({ code, message }) => `${code}: ${message}`)).toEqual([
-    "access_opened: network red: the undo allows write access to Consul's keys, web to db on 22/tcp",
+    "access_opened: network red: the undo allows write access to Consul's keys, web to db on 22/tcp, the route to 192.168.7.0/24",
     "access_cut: network red: the undo ends web to db on 80/tcp",
     "port_opened: service site in red: the undo allows clients of published ports outside --publish-from 192.0.2.0/24",
   ])
@@ -92,6 +98,25 @@ test("an undo brings back more rules than one file may have", async () => {
   await apply({ rules: rules.slice(0, 1) }, "more")
   const before = await presentFile(h.local)
   await h.local.removeNetwork({ id: red().id, force: false })
+  await undoNewest()
+  expect(await presentFile(h.local)).toBe(before)
+})
+
+test("a removal is undone after later ones, but not after that of its network", async () => {
+  await apply({ rules: rulesFrom(3) })
+  for (const id of ruleIds()) await removeRule(id, id)
+  await undoChange(h.local, 2)
+  expect(ruleIds()).toHaveLength(1)
+  await h.local.removeNetwork({ id: red().id, force: false })
+  await expect(undoChange(h.local, 3)).rejects.toMatchObject({ code: "undo_refused" })
+})
+
+test("an object that a command has changed twice returns to its first state", async () => {
+  await apply(toDb(443))
+  const before = await presentFile(h.local)
+  const author = { node: "n1", commandId: "deploy" }
+  for (const port of [22, 80])
+    await h.local.applyFile({ name: "shop", networks: { red: toDb(port) }, prune: true, author })
   await undoNewest()
   expect(await presentFile(h.local)).toBe(before)
 })

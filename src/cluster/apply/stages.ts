@@ -178,7 +178,7 @@ function removeNetwork(draft: Draft, step: StepOf<"network">): Transaction {
   } catch (error) {
     if (!(error instanceof OvlError) || error.code !== "network_in_use") throw error
     const why = `that would disconnect workloads; ${error.message}`
-    throw networkStays(step, why, "remove or detach them first, or keep the network in the file as it was")
+    throw networkStays(step, why, "remove or detach them first, or keep the network as it is")
   }
 }
 

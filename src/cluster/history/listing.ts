@@ -95,9 +95,9 @@ async function entriesOf(history: TenantHistory, hasUndoCommand: boolean): Promi
     call.entries.push(entry)
     call.objects = objects.concat(call.objects)
     if (continues === number) {
-      const mayUndo = isExportable && stored.tenantCreated === owner && later.allowUndo(call.objects)
       // `ovl undo` reads the history of an existing tenant, which lacks the changes of a removed one.
       const isOneStep = hasUndoCommand && stored.hasUndoCommand === true && created !== undefined
+      const mayUndo = isExportable && stored.tenantCreated === owner && later.allowUndo(call.objects, isOneStep)
       const undo = mayUndo ? undoCommand(number, call.objects, isOneStep) : null
       for (const each of call.entries) each.undo = undo && forTenant(undo, history)
       later.add(call.objects)

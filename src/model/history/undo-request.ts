@@ -24,7 +24,9 @@ export function undoRequest(entries: readonly HistoryEntry[], change: number) {
       hint: `\`ovl export --at ${change}\` prints the state before it: keep the part that you need, and apply that`,
     })
   // The changes of an interrupted command share their undo.
-  const objects = entries.flatMap((entry) => (entry.undo === chosen.undo ? entry.objects : []))
+  const all = entries.flatMap((entry) => (entry.undo === chosen.undo ? entry.objects : []))
+  // An object that the command has changed several times returns to the state before the first time.
+  const objects = Array.from(Map.groupBy(all, titleOf).values(), (own) => ({ ...own.at(-1)!, before: own[0]!.before }))
   const networks: NonNullable<ClusterFile["networks"]> = {}
   for (const [name, own] of Map.groupBy(objects, ({ network }) => network)) {
     const former = own.flatMap(({ before, ...object }) => (before ? { ...object, entry: before } : []))

@@ -79,27 +79,33 @@ function referenceTo({ kind, id, name, network }: ObjectChange): string {
 export class LaterChanges {
   /**
    * The changed objects of each changed network, by the network's folded name. `hasOnlyAdditions` is true if all of
-   * them are new rules, routes or services.
+   * them are new rules, routes or services. `isKept` is true if the network was neither removed nor created.
    */
-  readonly #networks = new Map<string, { objects: Set<string>; hasOnlyAdditions: boolean }>()
+  readonly #networks = new Map<string, { objects: Set<string>; hasOnlyAdditions: boolean; isKept: boolean }>()
 
   add(objects: readonly ObjectChange[]): void {
     for (const object of objects) {
       const later = this.#networks.getOrInsertComputed(foldName(object.network), () => ({
         objects: new Set(),
         hasOnlyAdditions: true,
+        isKept: true,
       }))
       later.objects.add(keyOf(object))
       later.hasOnlyAdditions &&= isAddition(object)
+      later.isKept &&= keepsNetwork(object)
     }
   }
 
-  /** Whether the `undoCommand` of an earlier change with these objects leaves all later changes as they are. */
-  allowUndo(objects: readonly ObjectChange[]): boolean {
+  /**
+   * Whether the `undoCommand` of an earlier change with these objects leaves all later changes as they are. `ovl undo`
+   * touches only these objects, whereas the undo in steps applies the export of their whole networks.
+   */
+  allowUndo(objects: readonly ObjectChange[], hasUndoCommand: boolean): boolean {
     return objects.every((object) => {
       const later = this.#networks.get(foldName(object.network))
       if (!later) return true
       if (later.objects.has(keyOf(object))) return false
+      if (hasUndoCommand) return later.isKept && keepsNetwork(object)
       return isAddition(object) || (object.action !== "create" && later.hasOnlyAdditions)
     })
   }
@@ -107,6 +113,10 @@ export class LaterChanges {
 
 function isAddition({ action, kind }: ObjectChange): boolean {
   return action === "create" && kind !== "network"
+}
+
+function keepsNetwork({ action, kind }: ObjectChange): boolean {
+  return kind !== "network" || action === "update"
 }
 
 function keyOf({ kind, name }: ObjectChange): string {
