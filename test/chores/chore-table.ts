@@ -17,6 +17,7 @@ import { HOST_MEMBER_CHORES } from "./steps/host-members.ts"
 import { HOST_CHORES } from "./steps/hosts.ts"
 import { INSIDE_CHORES } from "./steps/inside.ts"
 import { KEY_CHORES } from "./steps/keys.ts"
+import { KEPT_SETTINGS_CHORES } from "./steps/kept-settings.ts"
 import { LABEL_RULE_CHORES } from "./steps/label-rules.ts"
 import { PROXY_LABEL_CHORES } from "./steps/proxy-labels.ts"
 import { LISTING_CHORES } from "./steps/listings.ts"
@@ -92,6 +93,7 @@ export const CHORES: readonly Chore[] = [
   ...DOCKER_NETWORK_CHORES,
   ...DOCKER_MOVE_CHORES,
   ...LABEL_RULE_CHORES,
+  ...KEPT_SETTINGS_CHORES,
   ...PROXY_LABEL_CHORES,
 ]
 

@@ -2,7 +2,9 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { VERSION } from "../../src/base/version.ts"
 import { FORMER_SETTINGS_MAX } from "../../src/cluster/networks/former-settings.ts"
+import { entriesWithPrefix } from "../../src/cluster/records.ts"
 import type { NetworkUpdate } from "../../src/model/networks/network.ts"
+import { formerSettingsPrefix } from "../../src/model/store/keys.ts"
 import { DRIVER } from "../../src/plugins/docker/docker-api.ts"
 import { specOf } from "../../src/plugins/docker/networks/network-spec.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
@@ -29,9 +31,9 @@ const idOf = (name: string) => h.local.storedClusterState().get("networks", name
 const update = (settings: NetworkUpdate, name = "shop") => h.local.updateNetwork({ id: idOf(name), ...settings })
 const down = (name = "shop") => h.local.removeNetwork({ id: idOf(name), force: false, prune: { exceptNode: h.node } })
 
-async function up(Options: Record<string, string> = {}, Name = "shop") {
+async function up(Options: Record<string, string> = {}, Name = "shop", tenant = "default") {
   const asked = { Id: "", Name, Driver: DRIVER, Options, Labels: {}, IPAM: { Driver: DRIVER } }
-  return (await h.local.createNetwork(specOf(asked, []))).network
+  return (await h.local.createNetwork({ ...specOf(asked, []), tenant })).network
 }
 
 test("all settings outlast every removal by Docker, and an edit applies beside them", async () => {
@@ -92,6 +94,18 @@ test.each<[string, () => Promise<unknown>]>([
   expect((await up()).consul).toBeUndefined()
 })
 
+test("settings that a leader of 0.5.0 has left behind go with the network that it created", async () => {
+  await up()
+  await update({ consul: "write" })
+  await down()
+  const left = [...entriesWithPrefix(h.store, formerSettingsPrefix("default"))]
+  await up()
+  await update({ consul: "off" })
+  await h.store.transact({ operations: left.map(({ key, value }) => ({ op: "put", key, value })) })
+  await down()
+  expect((await up()).consul).toBeUndefined()
+})
+
 test("beside a node of 0.5.0, a network that was made secure stays", async () => {
   await up()
   await update({ secure: true })
@@ -99,7 +113,11 @@ test("beside a node of 0.5.0, a network that was made secure stays", async () =>
   await expect(down()).rejects.toMatchObject({ code: "network_in_use" })
 })
 
-test("beyond the bound the oldest settings are dropped, but no encryption", async () => {
+test("beyond the bound the oldest settings are dropped, but no encryption and none of another tenant", async () => {
+  await h.local.createTenant({ name: "acme" })
+  const { id } = await up({}, "shop", "acme")
+  await h.local.updateNetwork({ id, flows: true })
+  await h.local.removeNetwork({ id, force: false, prune: { exceptNode: h.node } })
   for (let n = 0; n <= FORMER_SETTINGS_MAX; n++) {
     await up({}, `n${n}`)
     await update({ flows: true, secure: n === 0 }, `n${n}`)
@@ -108,7 +126,9 @@ test("beyond the bound the oldest settings are dropped, but no encryption", asyn
   const secure = await up({}, "n0")
   const oldest = await up({}, "n1")
   const next = await up({}, "n2")
-  expect({ secure: secure.secure, oldest: oldest.flows, next: next.flows }).toEqual({
+  const other = await up({}, "shop", "acme")
+  expect({ secure: secure.secure, oldest: oldest.flows, next: next.flows, other: other.flows }).toEqual({
+    other: true,
     secure: true,
     oldest: undefined,
     next: true,

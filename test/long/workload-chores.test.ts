@@ -133,6 +133,7 @@ testWithDocker(
         h2: docker-move
         h2: docker-label-rule
         h2: docker-proxy-labels
+        h2: docker-kept-settings
         h2: damage-file docker.json --how=truncated
         h1: ovl network create blue --subnet=10.65.2.0/24
         h2: docker run -d --name=c2 --network=blue

@@ -8,7 +8,7 @@ import { DRIVER_OPTION_LABEL, isOptionOn } from "../../model/networks/closing-op
 import { CLOSINGS } from "../../model/networks/closings.ts"
 import type { NetworkRecord, NetworkSpec, NetworkUpdate } from "../../model/networks/network.ts"
 import { chosenProxyLabels } from "../../model/networks/proxy-labels.ts"
-import { FORMER_SETTINGS_PREFIX } from "../../model/store/keys.ts"
+import { formerSettingsPrefix } from "../../model/store/keys.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import type { Operation } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
@@ -18,7 +18,7 @@ import { decode, entriesWithPrefix, put, read, readRecord, remove } from "../rec
 import { NETWORKS_LOCK } from "../transactions.ts"
 import { networkWasMadeSecure } from "./errors.ts"
 
-/** The settings of this many removed networks are kept. The oldest are dropped first, but never an encryption. */
+/** A tenant keeps the settings of this many removed networks. The oldest are dropped first, but never an encryption. */
 export const FORMER_SETTINGS_MAX = 256
 const PROXY_OPTION = `${DRIVER_OPTION_LABEL}proxy-labels`
 
@@ -31,9 +31,9 @@ type Named = Pick<NetworkSpec, "name" | "tenant">
 
 /** The key includes the tenant's creation time, so that a later tenant of the same name inherits nothing. */
 function keyOf(store: Records, network: Named): string {
-  const tenant = foldName(tenantOf(network))
-  const created = readRecord(store, "tenants", tenant)?.created ?? ""
-  return `${FORMER_SETTINGS_PREFIX}${tenant}/${created}/${foldName(network.name)}`
+  const tenant = tenantOf(network)
+  const created = readRecord(store, "tenants", foldName(tenant))?.created ?? ""
+  return `${formerSettingsPrefix(tenant)}${created}/${foldName(network.name)}`
 }
 
 /** Returns the settings that the network's driver options would not give it. A closed network is not removed. */
@@ -53,7 +53,8 @@ function updatedSettings(network: NetworkRecord): NetworkUpdate {
 export function rememberSettings(store: Records, network: NetworkRecord): Operation[] {
   const settings = updatedSettings(network)
   if (Object.values(settings).every((each) => each === undefined)) return []
-  const stored = [...entriesWithPrefix(store, FORMER_SETTINGS_PREFIX)].sort((a, b) => a.modRevision - b.modRevision)
+  const stored = [...entriesWithPrefix(store, formerSettingsPrefix(tenantOf(network)))]
+  stored.sort((a, b) => a.modRevision - b.modRevision)
   const isFull = stored.length >= FORMER_SETTINGS_MAX
   const dropped = isFull ? stored.find((entry) => !decode<FormerSettings>(entry).settings.secure) : undefined
   const hasRoom = !isFull || dropped !== undefined
@@ -71,7 +72,10 @@ export function inheritedSettings(store: Records, spec: NetworkSpec): NetworkUpd
   return spec.labels[PROXY_OPTION] === former.proxyOption ? former.settings : others
 }
 
-/** Returns the operations that drop the settings kept for this name. Every creation of a network commits them. */
+/**
+ * Returns the operations that drop the settings kept for this name. Every creation of a network commits them,
+ * and so does a removal that keeps none, because a leader of 0.5.0 leaves them behind.
+ */
 export function settingsRemoval(store: Records, network: Named): Operation[] {
   const key = keyOf(store, network)
   return store.get(key) ? [remove(key)] : []

@@ -30,7 +30,7 @@ import type { Records } from "../draft.ts"
 import { isClosedBeyondOptions } from "../../model/networks/closing-options.ts"
 import { nameRemoval, namesOn } from "../dns/names.ts"
 import { rememberClosings } from "./former-closings.ts"
-import { rememberSettings } from "./former-settings.ts"
+import { rememberSettings, settingsRemoval } from "./former-settings.ts"
 
 /**
  * Removes a network. If `force` is set, as many endpoints as fit are removed in the same commit, and any others in
@@ -104,7 +104,7 @@ export function decideRemoval(
     operations: [
       ...emptied.operations,
       ...removed.operations,
-      ...remembered,
+      ...(remembered.length > 0 ? remembered : settingsRemoval(store, network)),
       ...(force ? rememberCursor(store, network, first) : []),
     ],
     result: "removed",

@@ -110,6 +110,7 @@ function decideRemoval(store: Store, reference: string, force: boolean): Decisio
       ...(force ? [{ op: "deletePrefix", prefix: keys.kvKey(prefix) } as const] : []),
       ...deleteRecord("tenants", tenant),
       remove(keys.lastEndpointKey(name)),
+      { op: "deletePrefix", prefix: keys.formerSettingsPrefix(name) },
       put(keys.TENANTS_CHANGED_KEY, `-${name}`),
       count.operation,
     ],

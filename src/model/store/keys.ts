@@ -68,8 +68,8 @@ export const addressCursorKey = (networkId: string): string => `ovl/cursors/addr
 export const FORMER_CURSORS_PREFIX = "ovl/cursors/removed/"
 /** The closings of removed networks, by a hash of their tenant and name, and their id. */
 export const FORMER_CLOSINGS_PREFIX = "ovl/former-closings/"
-/** The settings that `network update` gave the networks that Docker has removed, by tenant and name. */
-export const FORMER_SETTINGS_PREFIX = "ovl/former-settings/"
+/** The settings that `network update` gave the networks of a tenant that Docker has removed. */
+export const formerSettingsPrefix = (tenant: string): string => `ovl/former-settings/${foldName(tenant)}/`
 /** The key that holds the addresses of the network's most recently removed services. */
 export const formerVipsKey = (networkId: string): string => `ovl/cursors/vips/${networkId}`
 export const addressesPrefix = (networkId: string): string => `ovl/addresses/${networkId}/`
