@@ -11,7 +11,7 @@ import { ProbeIds } from "../agent/forwarding/probe-tools.ts"
 import { GuestManager } from "../agent/guests/guest-manager.ts"
 import { StateFiles } from "../agent/host/state-file.ts"
 import { QueuedCauseSearch } from "../agent/observations/cause-search.ts"
-import { OwnLosses } from "../agent/observations/own-losses.ts"
+import { LocalDrops } from "../agent/observations/local-drops.ts"
 import { NodeRequests } from "../agent/requests/node-requests.ts"
 import { hostProblems, shortageProblems } from "../agent/status/host-problems.ts"
 import { readTraffic, trafficMeasures } from "../agent/traffic/traffic.ts"
@@ -117,8 +117,8 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const restrictions = new Restrictions(context)
   const probeIds = new ProbeIds(systemRandom)
   const causes = new QueuedCauseSearch(context)
-  const losses = new OwnLosses(context)
-  const hostProber = new HostProber({ ...context, probeIds, losses })
+  const drops = new LocalDrops(context)
+  const hostProber = new HostProber({ ...context, probeIds, drops })
   const requests = new NodeRequests(context)
   const checker = new Checker(systemClock)
 
@@ -175,9 +175,9 @@ export function assembleAgent(options: AgentOptions, components = new Components
     searchDomains: dns.searchDomains,
   })
   const wireguard = assembleWireguard(context, { stateFiles, requests, state, dataplane, endpoints })
-  const routes = assembleRoutes(context, { options, requests, causes, hostProber, losses, state, kernel, endpoints })
+  const routes = assembleRoutes(context, { options, requests, causes, hostProber, drops, state, kernel, endpoints })
   const containers = assembleContainers(context, stateFiles)
-  const registry = assembleRegistry(context, { options, checker, losses })
+  const registry = assembleRegistry(context, { options, checker, drops })
   workloads.manager.watchRestricted(registry.downgradeGuard.restrictedChanged)
   const services = assembleServices(context, {
     stateFiles,
@@ -185,7 +185,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     causes,
     hostProber,
     checker,
-    losses,
+    drops,
     state,
     dataplane,
     workloads: workloads.manager,
@@ -196,7 +196,7 @@ export function assembleAgent(options: AgentOptions, components = new Components
     options,
     requests,
     causes,
-    losses,
+    drops,
     replica,
     kernel,
     tunnel: tunnel.manager,

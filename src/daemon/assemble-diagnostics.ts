@@ -1,5 +1,5 @@
 /** Creates the parts of the agent that observe paths and traffic. */
-import type { OwnLosses } from "../agent/observations/own-losses.ts"
+import type { LocalDrops } from "../agent/observations/local-drops.ts"
 import { startCaptureProcess } from "../agent/capture/capture-process.ts"
 import { Capturer } from "../agent/capture/capturer.ts"
 import type { ClusterStateReplica } from "../agent/cluster-state/replica.ts"
@@ -32,7 +32,7 @@ interface Dependencies {
   options: Pick<AgentOptions, "fallback" | "preferTunnel" | "hasInjectedFaults">
   requests: NodeRequests
   causes: CauseSearch
-  losses: OwnLosses
+  drops: LocalDrops
   replica: ClusterStateReplica
   kernel: KernelParts
   tunnel: TunnelParts["manager"]
@@ -46,14 +46,14 @@ export type DiagnosticParts = ReturnType<typeof assembleDiagnostics>
 /** Creates the parts for probes, pings, captures and traces, and registers the answers to other nodes' requests. */
 export function assembleDiagnostics(
   context: AgentContext,
-  { options, requests, causes, losses, replica, kernel, tunnel, names, services, components }: Dependencies,
+  { options, requests, causes, drops, replica, kernel, tunnel, names, services, components }: Dependencies,
 ) {
   const { fallback, preferTunnel, hasInjectedFaults } = options
   const { dataplane, underlay } = kernel
   const prober = new Prober({
     ...context,
     requests,
-    losses,
+    drops,
     onHealth: services.onHealth,
     onTunnelled: (nodeId, bytes) => tunnel?.countOwnPacket(nodeId, bytes),
     openSocket: (onPacket) => openProbeSocket(onPacket, context.log),

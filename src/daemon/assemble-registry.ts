@@ -2,7 +2,7 @@
  * Creates this node's Consul registry, and the guard against a downgrade to a version that would not check the
  * registry's entries.
  */
-import type { OwnLosses } from "../agent/observations/own-losses.ts"
+import type { LocalDrops } from "../agent/observations/local-drops.ts"
 import type { Checker } from "../agent/checks/checker.ts"
 import type { AgentContext } from "../agent/components.ts"
 import { downgradeGuard } from "../agent/host/downgrade-guard.ts"
@@ -13,16 +13,16 @@ import type { AgentOptions } from "./agent-options.ts"
 interface Dependencies {
   options: Pick<AgentOptions, "identity" | "store">
   checker: Checker
-  losses: OwnLosses
+  drops: LocalDrops
 }
 
 export type RegistryParts = ReturnType<typeof assembleRegistry>
 
-export function assembleRegistry(context: AgentContext, { options, checker, losses }: Dependencies) {
+export function assembleRegistry(context: AgentContext, { options, checker, drops }: Dependencies) {
   const { identity, store } = options
   const hasRegistrations = (): boolean | undefined => local.hasEntries
   const guard = downgradeGuard({ ...context, identity, store, hasRegistrations })
   const mayHaveEntries = hasMark(identity, "records")
-  const local = new LocalRegistry({ ...context, checker, losses, mayHaveEntries, onStored: guard.registryChanged })
+  const local = new LocalRegistry({ ...context, checker, drops, mayHaveEntries, onStored: guard.registryChanged })
   return { local, downgradeGuard: guard }
 }

@@ -1,6 +1,6 @@
 /** Creates the parts of the agent that carry the routes of networks through this node. */
-import type { OwnLosses } from "../agent/observations/own-losses.ts"
-import { probe, withoutOwnLosses } from "../agent/checks/probes.ts"
+import type { LocalDrops } from "../agent/observations/local-drops.ts"
+import { probe, withoutLocalDrops } from "../agent/checks/probes.ts"
 import type { AgentContext } from "../agent/components.ts"
 import { unsafeRouters } from "../agent/endpoints/unsafe-routers.ts"
 import type { HostProber } from "../agent/forwarding/host-prober.ts"
@@ -18,7 +18,7 @@ interface Dependencies {
   causes: CauseSearch
   hostProber: HostProber
   state: StateParts
-  losses: OwnLosses
+  drops: LocalDrops
   kernel: KernelParts
   endpoints: EndpointParts
 }
@@ -27,7 +27,7 @@ export type RouteParts = ReturnType<typeof assembleRoutes>
 
 export function assembleRoutes(
   context: AgentContext,
-  { options, requests, causes, hostProber, losses, state, kernel, endpoints }: Dependencies,
+  { options, requests, causes, hostProber, drops, state, kernel, endpoints }: Dependencies,
 ) {
   const routers = new RouterNamespaces({
     ...context,
@@ -41,8 +41,8 @@ export function assembleRoutes(
     daemonNamespaces: endpoints.daemonNamespaces,
     routeProbes: options.routeProbes.map(({ address, port }) => ({ to: address, protocol: "tcp", port })),
     prober: hostProber,
-    connect: withoutOwnLosses(probe, losses),
-    losses,
+    connect: withoutLocalDrops(probe, drops),
+    drops,
   })
   kernel.watch.onForeignChange(() => routers.hostChanged())
   requests.handle("routeRelays", (params) => routers.answer(params))

@@ -1,8 +1,8 @@
 /** Creates the parts that define services by labels and track their members' health, and applies their findings. */
 import * as z from "zod"
-import type { OwnLosses } from "../agent/observations/own-losses.ts"
+import type { LocalDrops } from "../agent/observations/local-drops.ts"
 import type { Checker } from "../agent/checks/checker.ts"
-import { probe, withoutOwnLosses } from "../agent/checks/probes.ts"
+import { probe, withoutLocalDrops } from "../agent/checks/probes.ts"
 import type { AgentContext, Component, Components } from "../agent/components.ts"
 import type { DataPlane } from "../agent/dataplane/dataplane.ts"
 import type { HostProber } from "../agent/forwarding/host-prober.ts"
@@ -35,7 +35,7 @@ interface Dependencies {
   causes: CauseSearch
   hostProber: HostProber
   checker: Checker
-  losses: OwnLosses
+  drops: LocalDrops
   state: StateParts
   dataplane: Pick<DataPlane, "presence" | "publishedPorts">
   workloads: Pick<WorkloadManager, "isPaused">
@@ -53,7 +53,7 @@ export function assembleServices(
     causes,
     hostProber,
     checker,
-    losses,
+    drops,
     state,
     dataplane,
     workloads,
@@ -94,7 +94,7 @@ export function assembleServices(
     ...context,
     onFinding,
     checker,
-    probe: withoutOwnLosses(probe, losses),
+    probe: withoutLocalDrops(probe, drops),
     diagnostics: kernel.diagnostics,
     isAttaching: (endpoint) => presence.isAttaching(endpoint),
     hasNamespace: (endpoint) => !presence.hasVanished(endpoint),

@@ -4,7 +4,7 @@ import { messageOf } from "../../base/errors.ts"
 import { errnoText, isErrno, isShortage, LinuxError } from "../../linux/errno.ts"
 import { TcpClient } from "../../linux/tcp-client.ts"
 import { familyOf, ipBytes, parseIp } from "../../model/addresses/ip.ts"
-import type { OwnLosses } from "../observations/own-losses.ts"
+import type { LocalDrops } from "../observations/local-drops.ts"
 import type { ProbeResult } from "./checker.ts"
 import { streamOf, untilAborted } from "./tcp-stream.ts"
 
@@ -78,10 +78,10 @@ export async function probe(target: ProbeTarget, signal: AbortSignal): Promise<P
 }
 
 /** Returns `probeOnce` without the results that this host may have caused, by dropping the probe's connection itself. */
-export function withoutOwnLosses(probeOnce: typeof probe, losses: Pick<OwnLosses, "reason">): typeof probe {
+export function withoutLocalDrops(probeOnce: typeof probe, drops: Pick<LocalDrops, "reason">): typeof probe {
   return async (target, signal) => {
     const result = await probeOnce(target, signal)
-    return result?.awaited === "connection" && losses.reason(target.namespace) !== null ? null : result
+    return result?.awaited === "connection" && drops.reason(target.namespace) !== null ? null : result
   }
 }
 

@@ -13,7 +13,7 @@ import { ipBytes, parseIp } from "../../model/addresses/ip.ts"
 import { type HttpProbe, OUTPUT_MAX_BYTES, type ProbeSettings } from "../../model/registry/records.ts"
 import { hostOfUrl, whyNotProbed } from "../../model/registry/targets.ts"
 import { parseAddress } from "../../transport/address.ts"
-import type { OwnLosses } from "../observations/own-losses.ts"
+import type { LocalDrops } from "../observations/local-drops.ts"
 import type { ProbeResult } from "./checker.ts"
 import { type HttpResponse, parseResponse } from "./http-response.ts"
 import { streamOf, untilAborted } from "./tcp-stream.ts"
@@ -27,7 +27,7 @@ const DEFAULT_HEADERS = { "User-Agent": "Consul Health Check", Accept: "text/pla
 export async function probeRegistered(
   target: ProbeSettings["target"],
   signal: AbortSignal,
-  losses?: Pick<OwnLosses, "reason">,
+  drops?: Pick<LocalDrops, "reason">,
 ): Promise<ProbeResult | null> {
   const what = typeof target === "string" ? `TCP connect ${target}` : `HTTP ${target.method} ${shown(target.url)}`
   try {
@@ -42,7 +42,7 @@ export async function probeRegistered(
     return { isPassing: status >= 200 && status < 300, isWarning: status === 429, output }
   } catch (error) {
     const isUnanswered = signal.aborted || isErrno(error, "ETIMEOUT", "EAI_AGAIN", "ENOTFOUND")
-    if (isShortage(error) || (isUnanswered && losses?.reason())) return null
+    if (isShortage(error) || (isUnanswered && drops?.reason())) return null
     return {
       isPassing: false,
       output: `${what}: ${error instanceof LinuxError ? errnoText(error.errno) : messageOf(error)}`,

@@ -6,7 +6,7 @@ import { type Clock, Timer } from "../../base/clock.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { RouteTarget } from "../../model/routing/route-probe.ts"
 import { PROBE_MARKS, type ProbeId, probeFrame } from "../../packets/forwarding-probe.ts"
-import type { OwnLosses } from "../observations/own-losses.ts"
+import type { LocalDrops } from "../observations/local-drops.ts"
 import { NOT_RECORDING, type ProbeIds, type ProbeKernel, whyUnrecorded } from "./probe-tools.ts"
 
 const TRIES_MAX = 3
@@ -40,7 +40,7 @@ export class HostProber {
   readonly #timer: Timer
 
   constructor(
-    private readonly deps: { kernel: ProbeKernel; clock: Clock; probeIds: ProbeIds; losses: Pick<OwnLosses, "reason"> },
+    private readonly deps: { kernel: ProbeKernel; clock: Clock; probeIds: ProbeIds; drops: Pick<LocalDrops, "reason"> },
   ) {
     this.#timer = new Timer(deps.clock, () => this.#round())
   }
@@ -103,7 +103,7 @@ export class HostProber {
   /** Returns why the loss of the probes proves nothing, or null. */
   #doubt({ sentAt }: Pending): string | null {
     // Anybody's traffic can fill a table of the kernel, which must cause neither an error nor a takeover.
-    return this.deps.losses.reason() ?? whyUnrecorded(this.deps, sentAt)
+    return this.deps.drops.reason() ?? whyUnrecorded(this.deps, sentAt)
   }
 
   #reject(pending: Pending, error: unknown): void {

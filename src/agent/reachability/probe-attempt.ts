@@ -39,7 +39,7 @@ export class ProbeAttempt {
   /** Why this host could not send. */
   refused: string | null = null
   /** Set if a shortage of this host has kept a request from being sent. A missing answer then proves nothing. */
-  isSpoilt = false
+  isInconclusive = false
   /** The sizes of the workloads' frames that have arrived from the other node while answers were missing. */
   frames: ReceivedSizes = { small: false, full: false }
   /** The other node's report of what it received. */
@@ -74,7 +74,7 @@ export class ProbeAttempt {
   sent(refusal: string | null, monotonic: number): void {
     this.sentAt = monotonic
     this.refused = refusal
-    this.isSpoilt ||= isShortage(refusal)
+    this.isInconclusive ||= isShortage(refusal)
   }
 
   /** Records an answer to a probe. `monotonic` and `now` are its arrival time on the monotonic and the wall clock. */
@@ -117,8 +117,8 @@ export class ProbeAttempt {
     // Small frames of workloads say nothing about a size, so full-size probes count only where small probes pass.
     const isOverruled = !open && there.small === true && back.small === true
     const judged = ({ small, full }: ProbeDirection) => ({
-      small: small || (this.isSpoilt ? null : small),
-      full: full || (this.isSpoilt || isOverruled ? null : full),
+      small: small || (this.isInconclusive ? null : small),
+      full: full || (this.isInconclusive || isOverruled ? null : full),
     })
     return {
       node: node.name,

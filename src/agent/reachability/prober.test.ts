@@ -76,7 +76,7 @@ function start(nodeId: string, clusterState: ClusterState): Prober {
   })
   targets.set(nodeId, requests)
   return new Prober({
-    losses: { reason: () => null },
+    drops: { reason: () => null },
     onHealth() {},
     onTunnelled() {},
     ...common,

@@ -22,7 +22,7 @@ import { decodeHealth, type HealthPacket } from "../../model/services/health-pac
 import { isInTunnelRange } from "../../model/tunnel/addresses.ts"
 import { overlayMtu } from "../../model/views.ts"
 import type { AgentContext } from "../components.ts"
-import type { OwnLosses } from "../observations/own-losses.ts"
+import type { LocalDrops } from "../observations/local-drops.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { isListedNarrow, watchFrames } from "./arriving-frames.ts"
 import {
@@ -47,7 +47,7 @@ const REMEMBERED_ROUNDS_MAX = 512
 export interface ProberOptions
   extends Pick<AgentContext, "nodeId" | "clusterId" | "clusterState" | "clock" | "random" | "log"> {
   requests: NodeRequests
-  losses: Pick<OwnLosses, "reason">
+  drops: Pick<LocalDrops, "reason">
   openSocket: (onPacket: OnProbePacket) => ProbeSocket
   /**
    * Called with each packet about the health of service members, which shares the socket. `sender` is a cluster node.
@@ -176,7 +176,7 @@ export class Prober {
     const attempts = nodes.flatMap((node) => this.#smallAttempt(node, way, round) ?? [])
     await this.#run(round, attempts, { withoutRound })
     const known = attempts.filter(
-      ({ small, report, frames, isSpoilt }) => small || (report && !frames.small && !isSpoilt),
+      ({ small, report, frames, isInconclusive }) => small || (report && !frames.small && !isInconclusive),
     )
     return new Map(known.map(({ node, small }) => [node.id, small]))
   }
@@ -196,7 +196,7 @@ export class Prober {
     if (!attempt) return true
     await this.#watching([attempt], () => this.#ask(this.#begin(attempt), SEARCH_TRIES))
     this.#attempts.delete(attempt.key)
-    return !(attempt.small || attempt.frames.small || attempt.isSpoilt)
+    return !(attempt.small || attempt.frames.small || attempt.isInconclusive)
   }
 
   /** Returns the nodes that have answered only some of their probes since the last call, and the way of these probes. */
@@ -225,7 +225,7 @@ export class Prober {
       await this.#wait(batch < LOSS.batches ? LOSS.pauseMs : LOSS.lastPauseMs)
     }
     for (const { key } of attempts) this.#attempts.delete(key)
-    const answered = attempts.filter(({ isSpoilt }) => !isSpoilt).map(({ small }) => small)
+    const answered = attempts.filter(({ isInconclusive }) => !isInconclusive).map(({ small }) => small)
     const counted = answered.slice(answered.indexOf(true), answered.lastIndexOf(true) + 1)
     return counted.length < LOSS_PROBES_MIN ? null : counted.filter((each) => !each).length / counted.length
   }
@@ -252,7 +252,7 @@ export class Prober {
     })
     if (this.#closed) throw new Error("it is stopping")
     // The requester would take the probes that were not sent for lost ones.
-    if (attempt.isSpoilt) throw new Error("it cannot send probes")
+    if (attempt.isInconclusive) throw new Error("it cannot send probes")
     const { small, full } = this.#received.get(round, probeNodeTag(requesterId))
     return { small: small || attempt.frames.small, full: full || attempt.frames.full }
   }
@@ -377,8 +377,8 @@ export class Prober {
    */
   async #largest({ node, full, small, fullThere, fullBack, complete }: ProbeAttempt, known?: number) {
     // A host that drops some packets itself would find any size.
-    if (!small || complete || this.#deps.losses.reason() !== null) return null
-    let isSpoilt = false
+    if (!small || complete || this.#deps.drops.reason() !== null) return null
+    let isInconclusive = false
     const passes = async (size: number, tries: number) => {
       // A direction that full-size frames pass needs no search.
       const attempt = Object.assign(new ProbeAttempt(node, randomHex(this.#deps.random, 16), size), {
@@ -387,11 +387,11 @@ export class Prober {
       })
       await this.#ask(this.#begin(attempt), tries)
       this.#attempts.delete(attempt.key)
-      isSpoilt ||= attempt.isSpoilt
+      isInconclusive ||= attempt.isInconclusive
       return attempt.complete
     }
     const isLimit = async (size: number) => !(await passes(size + 1, CONFIRM_TRIES)) && passes(size, CONFIRM_TRIES)
-    if (known !== undefined && known < full && (await isLimit(known))) return isSpoilt ? null : known
+    if (known !== undefined && known < full && (await isLimit(known))) return isInconclusive ? null : known
     let low = PROBE_SMALL_BYTES
     let high = full
     while (high - low > 1 && !this.#closed) {
@@ -399,7 +399,7 @@ export class Prober {
       if (await passes(size, SEARCH_TRIES)) low = size
       else high = size
     }
-    return (await isLimit(low)) && !isSpoilt ? low : null
+    return (await isLimit(low)) && !isInconclusive ? low : null
   }
 
   #receive(payload: Uint8Array, source: string, port = VXLAN_PORT): void {

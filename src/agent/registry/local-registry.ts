@@ -22,7 +22,7 @@ import {
 import { DEFAULT_TENANT, mayServe } from "../../model/tenants/tenant.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { EntriesWriter, type EntriesWriterOptions } from "./entries-writer.ts"
-import type { OwnLosses } from "../observations/own-losses.ts"
+import type { LocalDrops } from "../observations/local-drops.ts"
 import { RunningCheck, type RunningCheckOptions } from "./running-check.ts"
 
 /** An update of a TTL check waits at most this long for its new status to be committed, and succeeds in any case. */
@@ -33,7 +33,7 @@ export interface LocalRegistryOptions
     Omit<EntriesWriterOptions, "addPending" | "onChange">,
     Pick<RunningCheckOptions, "checker"> {
   probe?: RunningCheckOptions["probe"]
-  losses?: OwnLosses
+  drops?: LocalDrops
   /** False if the node is known to have had no registrations when its daemon stopped. Reads then need no server. */
   mayHaveEntries: boolean
   /** Called when `hasEntries` may have changed. */
@@ -50,9 +50,9 @@ export interface Registered extends Pick<EntriesReader, "instance"> {
 }
 
 /** Returns the function that runs a probe. Its module is loaded on first use, because it imports TLS and streams. */
-function probeWith(losses: OwnLosses | undefined): RunningCheckOptions["probe"] {
+function probeWith(drops: LocalDrops | undefined): RunningCheckOptions["probe"] {
   return async (target, signal) =>
-    (await import("../checks/registered-probes.ts")).probeRegistered(target, signal, losses)
+    (await import("../checks/registered-probes.ts")).probeRegistered(target, signal, drops)
 }
 
 /**
@@ -80,7 +80,7 @@ export class LocalRegistry implements Component {
       this.#pending.add(id)
       this.#writer.wake()
     }
-    this.#checkOptions = { probe: probeWith(options.losses), ...options, onChange }
+    this.#checkOptions = { probe: probeWith(options.drops), ...options, onChange }
   }
 
   /** Whether anything is registered on this node. Undefined until the stored entries are read. */

@@ -14,7 +14,7 @@ import { isIn, type RouteTarget, silentContacts } from "../../model/routing/rout
 import type { probe } from "../checks/probes.ts"
 import type { ProbeSender } from "../forwarding/host-prober.ts"
 import { type Failure, inconclusive, Monitor, type MonitorOptions, type ProbeResult } from "../observations/monitor.ts"
-import type { OwnLosses } from "../observations/own-losses.ts"
+import type { LocalDrops } from "../observations/local-drops.ts"
 import { HostPath, type HostPathOptions } from "./host-path.ts"
 
 export const ROUTE_PROBE_MS = 6_000
@@ -29,7 +29,7 @@ export interface RouteWatchOptions extends HostPathOptions {
   /** The servers that the operator has named with `--route-probe`. */
   routeProbes: readonly RouteTarget[]
   connect: typeof probe
-  losses: Pick<OwnLosses, "reason">
+  drops: Pick<LocalDrops, "reason">
   /** Whether ovl has changes of the kernel still to make, so that a lost probe proves nothing. */
   isChanging(): boolean
 }

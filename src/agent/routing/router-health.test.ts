@@ -35,7 +35,7 @@ function world() {
     mtu: 1500,
   })
   const health = new RouterHealth({
-    losses: { reason: () => state.shortage },
+    drops: { reason: () => state.shortage },
     clock,
     kernel,
     routeProbes: [],

@@ -104,7 +104,7 @@ export class RouterHealth {
     if (now < this.#heldUntil) return "has failed to carry the route after its last takeover"
     // The probes of a host that is short of a resource find no obstacle, because their loss proves nothing.
     const hasPassed = canBeProbed && this.#watches.values().every((watch) => watch.hasPassed)
-    const shortage = hasPassed ? null : this.#deps.losses.reason()
+    const shortage = hasPassed ? null : this.#deps.drops.reason()
     if (shortage !== null) return `cannot be probed: ${shortage}`
     if (!canBeProbed && needsProbes) return "cannot be probed"
     if (canBeProbed && !this.#watches.values().every(({ isDecided }) => isDecided)) return "has not been probed yet"

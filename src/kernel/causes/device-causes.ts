@@ -80,7 +80,7 @@ export function droppingQdisc(
 }
 
 /** Returns a setting that keeps the packet's device from receiving answers: it has become a port, or has `arp off`. */
-export function deafDevice({ stack, exit }: Passage): FoundCause | null {
+export function misconfiguredDevice({ stack, exit }: Passage): FoundCause | null {
   if (!exit || exit.name.startsWith("ovl")) return null
   const name = shellWord(exit.name)
   const found = (text: string, setting: string) => ({

@@ -12,7 +12,7 @@ import { listDrops, type QdiscDrops } from "../../netlink/qdisc.ts"
 import { listAll as listRules } from "../../netlink/rule.ts"
 import type { Diagnostics } from "../probes.ts"
 import {
-  deafDevice,
+  misconfiguredDevice,
   droppingQdisc,
   harmfulSysctl,
   ipv6Disabled,
@@ -107,7 +107,7 @@ export async function findCause(
     },
     ifRouted(harmfulSysctl),
     ifRouted((passage) => divertedRoute(passage) ?? shadowingRoute(passage)),
-    ifRouted((passage) => overridingRoute(passage) ?? deafDevice(passage) ?? silentNeighbour(passage)),
+    ifRouted((passage) => overridingRoute(passage) ?? misconfiguredDevice(passage) ?? silentNeighbour(passage)),
     async (_, { netns, passages }) => {
       if (netns !== HOST_NAMESPACE) return null
       if (!send && ipsecBefore > 0) await endOfSample()

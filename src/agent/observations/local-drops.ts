@@ -15,16 +15,16 @@ const FULL_SHARE = 0.99
 /** These shortages drop packets in every namespace. */
 const COMMON_SHORTAGES = ["neighbours_full", "memory_low"]
 
-export interface OwnLossesOptions {
+export interface LocalDropsOptions {
   clock: Pick<Clock, "monotonic">
   kernel: { diagnostics: Pick<Diagnostics, "shortages" | "sysctl"> }
 }
 
-export class OwnLosses {
+export class LocalDrops {
   readonly #reasons = new Map<NamespacePath, string | null>()
   #readAt = Number.NEGATIVE_INFINITY
 
-  constructor(private readonly deps: OwnLossesOptions) {}
+  constructor(private readonly deps: LocalDropsOptions) {}
 
   /** Returns why a probe that was sent from the namespace and got no answer proves nothing, or null. */
   reason(ns: NamespacePath = HOST_NAMESPACE): string | null {
