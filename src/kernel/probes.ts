@@ -31,6 +31,8 @@ export interface CniAttachment {
 /** A resource that the host or the daemon has run out of. */
 export interface Shortage extends FoundCause {
   code: "conntrack_full" | "descriptors_exhausted" | "local_ports_exhausted" | "neighbours_full" | "memory_low"
+  /** For `neighbours_full`, the number of entries that the kernel has refused since it started. */
+  refusals?: number
 }
 
 export interface Gateway {

@@ -1,6 +1,8 @@
 import { expect, test } from "bun:test"
 import { readdirSync } from "node:fs"
+import type { HttpProbe } from "../../model/registry/records.ts"
 import { probe } from "./probes.ts"
+import { probeRegistered } from "./registered-probes.ts"
 
 const address = "127.0.0.1"
 const never = () => new AbortController().signal
@@ -66,4 +68,11 @@ test("a missing namespace fails, and probes leave no descriptor open", async () 
   const before = readdirSync("/proc/self/fd").length
   for (let count = 0; count < 50; count++) await probe(target, never())
   expect(readdirSync("/proc/self/fd").length).toBeLessThan(before + 10)
+})
+
+test("local drops do not excuse a registered server that accepts the connection and hangs", async () => {
+  const timeout = new AbortController()
+  using listening = server(() => timeout.abort())
+  const target = { url: `http://${address}:${listening.port}`, method: "GET", headers: {}, body: "" } as HttpProbe
+  expect(await probeRegistered(target, timeout.signal, { watch: () => () => true })).toMatchObject({ isPassing: false })
 })

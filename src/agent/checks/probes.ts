@@ -78,10 +78,11 @@ export async function probe(target: ProbeTarget, signal: AbortSignal): Promise<P
 }
 
 /** Returns `probeOnce` without the results that this host may have caused, by dropping the probe's connection itself. */
-export function withoutLocalDrops(probeOnce: typeof probe, drops: Pick<LocalDrops, "reason">): typeof probe {
+export function withoutLocalDrops(probeOnce: typeof probe, drops: Pick<LocalDrops, "watch">): typeof probe {
   return async (target, signal) => {
+    const mayBeDropped = drops.watch(target.namespace)
     const result = await probeOnce(target, signal)
-    return result?.awaited === "connection" && drops.reason(target.namespace) !== null ? null : result
+    return result?.awaited === "connection" && mayBeDropped() ? null : result
   }
 }
 

@@ -27,9 +27,10 @@ const DEFAULT_HEADERS = { "User-Agent": "Consul Health Check", Accept: "text/pla
 export async function probeRegistered(
   target: ProbeSettings["target"],
   signal: AbortSignal,
-  drops?: Pick<LocalDrops, "reason">,
+  drops?: Pick<LocalDrops, "watch">,
 ): Promise<ProbeResult | null> {
   const what = typeof target === "string" ? `TCP connect ${target}` : `HTTP ${target.method} ${shown(target.url)}`
+  const mayBeDropped = drops?.watch()
   try {
     if (typeof target === "string") {
       const { host, port } = parseAddress(target)
@@ -41,13 +42,20 @@ export async function probeRegistered(
     const output = `${what}: ${status} ${reason} Output: ${body}`
     return { isPassing: status >= 200 && status < 300, isWarning: status === 429, output }
   } catch (error) {
-    const isUnanswered = signal.aborted || isErrno(error, "ETIMEOUT", "EAI_AGAIN", "ENOTFOUND")
-    if (isShortage(error) || (isUnanswered && drops?.reason())) return null
-    return {
-      isPassing: false,
-      output: `${what}: ${error instanceof LinuxError ? errnoText(error.errno) : messageOf(error)}`,
-    }
+    if (isShortage(error) || (error instanceof Unanswered && mayBeDropped?.())) return null
+    return { isPassing: false, output: `${what}: ${textOf(error)}` }
   }
+}
+
+const textOf = (error: unknown) => (error instanceof LinuxError ? errnoText(error.errno) : messageOf(error))
+
+/** A name lookup or a TCP handshake that got no answer. */
+class Unanswered extends Error {}
+
+function connect(host: string, port: number, signal: AbortSignal): Promise<TcpClient> {
+  return connectToAny(host, port, signal).catch((cause) => {
+    throw signal.aborted || isErrno(cause, "ETIMEOUT", "EAI_AGAIN") ? new Unanswered(textOf(cause), { cause }) : cause
+  })
 }
 
 /** Returns the URL with its password masked. */
@@ -59,7 +67,7 @@ function shown(text: string): string {
 }
 
 /** Tries the addresses of a name in turn. Linux connects 0.0.0.0 and :: to the host itself. */
-async function connect(host: string, port: number, signal: AbortSignal): Promise<TcpClient> {
+async function connectToAny(host: string, port: number, signal: AbortSignal): Promise<TcpClient> {
   const addresses = parseIp(host) ? [{ address: host }] : await untilAborted(lookup(host, { all: true }), signal)
   const refusal = addresses.map(({ address }) => whyNotProbed(address)).find((why) => why !== null)
   let failure: unknown = new Error(refusal ?? `${host} has no address`)

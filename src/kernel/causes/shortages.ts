@@ -6,15 +6,13 @@ import { socketAddress } from "../../linux/ip-sockets.ts"
 import { close } from "../../linux/libc.ts"
 import { openFilesLimit } from "../../linux/process.ts"
 import { bind, openSocket, SOCK_DGRAM, SOCK_STREAM } from "../../linux/sockets.ts"
-import { conntrackFull } from "../../model/diagnostics/drop-causes.ts"
+import { conntrackFull, FULL_SHARE } from "../../model/diagnostics/drop-causes.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
 import { AF_INET } from "../../netlink/constants.ts"
 import { NetlinkSocket, neigh } from "../../netlink/index.ts"
 import type { Diagnostics, Shortage } from "../probes.ts"
 import { readSysctl } from "../sysctl.ts"
 
-/** Entries of a full table expire all the time, so it counts as full from this share on. */
-const FULL_SHARE = 0.99
 const LOW_MEMORY_KIB = 32_768
 const PORT_RANGE = "net.ipv4.ip_local_port_range"
 
@@ -69,10 +67,12 @@ function memoryShortage(text: string): Shortage {
 
 function fullNeighbours(): Shortage | null {
   using socket = NetlinkSocket.open()
-  const { family, limit } = neigh.tables(socket).find(isOverflowing) ?? {}
+  const tables = neigh.tables(socket)
+  const { family, limit } = tables.find(isOverflowing) ?? {}
   if (limit === undefined) return null
   const hint = `sysctl -w net.ipv${family}.neigh.default.gc_thresh3=${4 * limit}`
-  return { code: "neighbours_full", text: `the IPv${family} neighbour table is full: ${limit} entries`, hint }
+  const refusals = tables.reduce((sum, { overflows }) => sum + overflows, 0)
+  return { code: "neighbours_full", text: `the IPv${family} neighbour table is full: ${limit} entries`, hint, refusals }
 }
 
 /** `entries` includes the permanent entries, to which the limit does not apply. The kernel collects garbage when it refuses one. */

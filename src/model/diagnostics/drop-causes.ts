@@ -34,6 +34,9 @@ export function notForwardedText(workload: string, destination: string, sysctl: 
   return `${workload} does not have ${destination} and does not forward: ${sysctl} is 0`
 }
 
+/** Entries of a full table expire all the time, so it counts as full from this share on. */
+export const FULL_SHARE = 0.99
+
 /** Returns a cause if the conntrack table is full, which drops the first packet of each new connection. */
 export function conntrackFull(table: { count: number; max: number } | null, share = 1): FoundCause | null {
   if (table === null || table.max === 0 || table.count < table.max * share) return null
