@@ -1,10 +1,11 @@
-import { afterEach, beforeEach, expect, test } from "bun:test"
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { type Identity, loadIdentity, saveIdentity } from "../../agent/host/identity.ts"
 import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
+import { dataDisk, writeNow } from "../../linux/disk-thread.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
 import { type LocalCluster, openCluster } from "../../cluster/local-cluster.ts"
@@ -67,6 +68,16 @@ test("a failed recovery restores the node's epoch", async () => {
     [0, 0],
     [1, 0],
   ])
+})
+
+test("a write that fails after its rename leaves the former epoch on disk", async () => {
+  replication.leader = null
+  using _ = spyOn(dataDisk, "write").mockImplementationOnce((write) => {
+    writeNow(write)
+    throw new Error("EIO")
+  })
+  await expect(recover()).rejects.toThrow("cannot use")
+  expect(epochs()).toEqual([0, 0])
 })
 
 test("an interrupted recovery is completed by the next start or by repeating it", async () => {

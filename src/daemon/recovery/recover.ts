@@ -41,13 +41,15 @@ export async function recoverAlone({
   const before = identity.recoveryEpoch
   const epoch = Math.max(before, preview.recoveryEpoch + 1)
   const setEpoch = (to: number) => {
-    identity.recoveryEpoch = to
+    if (identity.recoveryEpoch !== to) {
+      identity.recoveryEpoch = to
+      onEpoch(to)
+    }
     saveIdentity(dataDir, identity)
-    onEpoch(to)
   }
-  // Other servers stop when they learn the new epoch, so it is on disk before this server uses it.
-  if (epoch !== before) saveIdentity(dataDir, { ...identity, recoveryEpoch: epoch })
   try {
+    // Other servers stop when they learn the new epoch, so it is on disk before this server uses it.
+    if (epoch !== before) saveIdentity(dataDir, { ...identity, recoveryEpoch: epoch })
     await dataDisk.saved()
     if (epoch !== before) setEpoch(epoch)
     await dataDisk.saved()
