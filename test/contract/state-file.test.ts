@@ -113,6 +113,17 @@ test("the cancelled write of a removed file does not disturb its successor, at w
   }
 })
 
+test("a scheduled write that fails is repeated without a further change", async () => {
+  const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: ["a"] }) })
+  spyOn(dataDisk, "writeInBackground").mockRejectedValueOnce(new Error("no space left"))
+  file.saveSoon(0)
+  await until(() => {
+    clock.advance(1_000)
+    return file.isSaved
+  }, "the file is written")
+  expect(start().loaded).toEqual({ ids: ["a"] })
+})
+
 test("no write in the background lands after close", async () => {
   const file = start().files.open(STATE_FILES.withdrawn, schema, { content: () => ({ ids: ["a"] }) })
   file.changed()

@@ -1,5 +1,5 @@
 import { afterAll, expect, mock, test } from "bun:test"
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { silentLog } from "../../base/log.ts"
@@ -28,12 +28,14 @@ test.each([
   const options = { nodeId: "n", clusterState: new ClusterState(), kernel, clock, log: silentLog, stateFiles }
   const start = () => new NetworkRecorder({ ...options, isLocal: () => false }, NETWORK)
   writeFileSync(path, saved)
+  utimesSync(path, 0, 0)
   const began = clock.now()
   await start().close()
   clock.advance(1_000)
   const recorder = start()
   const answer = await recorder.answer({ networkId: NETWORK, withinMs: FLOW_RETENTION_MS, rowsMax: 1, cursors: {} })
   expect([answer.isLate, answer.began, recorder.isUnused]).toEqual([true, began, false])
+  expect(stateFiles.damaged.problems()).toEqual([])
   clock.advance(FLOW_RETENTION_MS)
   expect(recorder.isUnused).toBe(true)
 })

@@ -65,7 +65,7 @@ export abstract class Recording<Options extends RecordingOptions = RecordingOpti
     const hasNamespace = deps.kernel.identify(hiddenNamespace(networkId)) !== null
     this.#hasMissed = hasNamespace && !history.isRecording
     // The recording starts over: a reboot loses the kernel's unread counts, and a power cut may damage the file.
-    if (saved ? saved.isRecording && !hasNamespace : this.file.isDamaged) {
+    if (saved ? saved.isRecording && !hasNamespace : this.file.isTorn || this.file.isDamaged) {
       const now = deps.clock.now()
       Object.assign(history, { began: now, resumed: now, isLate: true, isRecording: false })
       this.saveSoon()

@@ -1,17 +1,20 @@
 /** The JSON files in which the daemon keeps its state: loaded and validated once, and replaced atomically. */
 import { readdirSync, readFileSync, rmSync, statSync } from "node:fs"
+import { uptime } from "node:os"
 import { join } from "node:path"
 import type * as z from "zod"
 import { type Clock, Timer } from "../../base/clock.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import { type Log, silentLog } from "../../base/log.ts"
 import { dataDisk, type DiskWrite, writeNow } from "../../linux/disk-thread.ts"
-import { isErrno } from "../../linux/errno.ts"
+import { isShortage } from "../../linux/errno.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { removal, replacement } from "./atomic-files.ts"
 import { BackgroundFile } from "./background-file.ts"
 import { DamagedFiles, statsOf } from "./damaged-files.ts"
 import { isUnfinished, originalName, STATE_FILES, type StateFileKind, WORKLOAD_RECORD } from "./data-files.ts"
+
+const RETRY_MS = 5_000
 
 /** The state files of one data directory. */
 export class StateFiles {
@@ -93,7 +96,7 @@ export class StateFiles {
       return read()
     } catch (error) {
       // A lack of descriptors or memory does not mean that the file is damaged.
-      if (isErrno(error, "EMFILE", "ENFILE", "ENOMEM")) throw error
+      if (isShortage(error)) throw error
       this.damaged.add(path, kind, reasonOf(error))
       return null
     }
@@ -109,6 +112,8 @@ export interface StateFileOptions<T> {
 
 export class StateFile<T> {
   readonly path: string
+  /** Set by `load` if a power cut has left the file incomplete, which is normal without fsync(2). It is removed. */
+  isTorn = false
   readonly #timer: Timer
   readonly #background: BackgroundFile
   readonly #writeOptions: { durable: boolean; makesFolder?: boolean }
@@ -123,7 +128,9 @@ export class StateFile<T> {
     private readonly options: StateFileOptions<T>,
   ) {
     this.path = options.path ?? files.pathOf(kind)
-    this.#timer = new Timer(files.clock, () => void this.flushInBackground())
+    this.#timer = new Timer(files.clock, async () => {
+      if (!(await this.flushInBackground())) this.#timer.setUnlessPending(RETRY_MS)
+    })
     this.#writeOptions = { durable: !kind.isVolatile, makesFolder: kind.isFolder }
     this.#background = new BackgroundFile(this.path, this.#writeOptions)
   }
@@ -155,12 +162,16 @@ export class StateFile<T> {
     if (pending !== undefined) return pending === null ? null : schema.parse(JSON.parse(String(pending)))
     let intact: T | undefined
     const value = files.read(path, kind, () => {
-      const json: unknown = JSON.parse(readRegularFile(path))
+      const text = readRegularFile(path)
+      this.isTorn = kind.isVolatile === true && isFromEarlierBoot(path) && tryOr(null, () => JSON.parse(text)) === null
+      if (this.isTorn) return null
+      const json: unknown = JSON.parse(text)
       const { data, error } = schema.safeParse(json)
       if (!error) return data
       if (kind.hasEntries) intact = schema.safeParse(withoutBadEntries(json, error.issues)).data
       throw error
     })
+    if (this.isTorn && files.isDaemon) this.trySave(null)
     if (intact !== undefined && !statsOf(path)) this.trySave(intact)
     return value ?? intact ?? null
   }
@@ -222,7 +233,7 @@ export class StateFile<T> {
     this.#changes++
   }
 
-  /** Schedules a write in the background. Changes within `delayMs` are written together. */
+  /** Schedules a write in the background. Changes within `delayMs` are written together. A failure is retried. */
   saveSoon(delayMs: number): void {
     this.changed()
     this.#timer.setUnlessPending(delayMs)
@@ -263,6 +274,10 @@ export class StateFile<T> {
     this.files.damaged.remove(this.path)
     this.#write(removal(this.path, this.#writeOptions))
   }
+}
+
+function isFromEarlierBoot(path: string): boolean {
+  return statSync(path).mtimeMs < systemClock.now() - uptime() * 1_000
 }
 
 /** Reads a file's text, and throws unless it is a regular file: reading a FIFO or a device might never end. */
