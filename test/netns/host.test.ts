@@ -2,7 +2,8 @@
 import { expect, test } from "bun:test"
 import { existsSync, readFileSync } from "node:fs"
 import { join } from "node:path"
-import { describeAsRoot } from "../support/needs.ts"
+import { TestHost } from "../support/host.ts"
+import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 import { until } from "../support/wait.ts"
 
 /** Prints the pid of a program on a host and the path of a scratch directory, and keeps running. */
@@ -21,5 +22,11 @@ describeAsRoot("a test host", () => {
     expect(existsSync(directory)).toBe(true)
     child.kill("SIGKILL")
     await until(() => !existsSync(`/proc/${pid}`) && !existsSync(directory))
+  })
+
+  testUnless(notInstalled("podman"))("keeps Podman's locks and storage off the machine", async () => {
+    await using host = await TestHost.start("podman")
+    const folders = "/etc/cni/net.d /etc/containers $(podman info -f {{.Store.GraphRoot}})"
+    expect(host.sh(`stat -f -c %T ${folders}`)).toBe("tmpfs\n".repeat(3))
   })
 })

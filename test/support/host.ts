@@ -37,9 +37,17 @@ ${FORGET_RUN}
 umount -a -t nsfs 2>/dev/null || true
 mount -t tmpfs -o mode=0755 run /run
 mkdir -p /run/netns
-for dir in /etc/ovl /opt/cni /usr/local/libexec/netavark /var/lib/docker /etc/containers/networks; do
+for dir in /etc/ovl /opt/cni /usr/local/libexec/netavark /var/lib/docker; do
   if [ -d $dir ]; then mount -t tmpfs private $dir; fi
 done
+# The daemon asks an installed Podman, and every question writes locks beside its configuration and in its storage.
+for dir in /etc/cni /etc/containers; do
+  if [ -d $dir ]; then (cd $dir; mount -t tmpfs -o mode=0755 private $dir; cp -a . $dir); fi
+done
+if [ -d /etc/containers ]; then
+  rm -rf /etc/containers/networks/* /etc/containers/storage.conf
+  echo 'storage = { driver = "vfs", runroot = "/run/containers/storage", graphroot = "/run/containers/graph" }' >/etc/containers/storage.conf
+fi
 sysctl -qw net.ipv6.conf.default.accept_dad=0 net.ipv6.conf.all.accept_dad=0
 ip link set lo up
 echo ready
