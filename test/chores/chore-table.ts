@@ -38,6 +38,7 @@ import { UNATTENDED_CHORES } from "./steps/unattended.ts"
 import { UNDO_CHORES } from "./steps/undo.ts"
 import { SERVICE_CHORES } from "./steps/services.ts"
 import { endTakeovers, TAKEOVER_CHORES } from "./steps/takeovers.ts"
+import { useVpn } from "./steps/vpn.ts"
 import { SHORTAGE_CHORES } from "./steps/shortages.ts"
 import { SUGGESTION_CHORES } from "./steps/suggestions.ts"
 import { TOO_NEW_CHORES } from "./steps/too-new.ts"
@@ -87,6 +88,7 @@ export const CHORES: readonly Chore[] = [
   ...DAMAGE_CHORES,
   ...FULL_DISK_CHORES,
   ...SHORTAGE_CHORES,
+  useVpn,
   ...REVERTED_DISK_CHORES,
   ...LISTING_CHORES,
   ...CONTAINER_CHORES,

@@ -186,6 +186,12 @@ export class Site {
     if (ended !== null) this.#logs.set(host, `${this.#logs.get(host) ?? ""}${ended.stderr}--- exit ${ended.status}\n`)
   }
 
+  async whileStopped(host: string, change: () => void): Promise<void> {
+    await this.stopDaemon(host, "SIGTERM")
+    change()
+    await this.startDaemon(host)
+  }
+
   /**
    * A cached cluster state may lack the changes of the last second. After a removal, a node may then start a workload
    * before it learns that its network is gone, which the model cannot foresee.

@@ -30,14 +30,9 @@ const fill: Chore = {
   async perform(site, { host, step }) {
     const node = site.node(host.name)
     const store = join(node.dataDir, "store")
-    const restartWith = async (move: () => void) => {
-      await site.stopDaemon(host.name, "SIGTERM")
-      move()
-      await site.startDaemon(host.name)
-    }
     const untilWorks = (line: string) => until(() => node.try(line).status === 0, `${host.name}: ovl ${line} works`)
     const isReported = () => node.status().problems.some(({ message }) => message.includes(`${host.name} is full`))
-    await restartWith(() => moveToSmallDisk(node.machine, store, FREE_MEGABYTES))
+    await site.whileStopped(host.name, () => moveToSmallDisk(node.machine, store, FREE_MEGABYTES))
     await untilWorks(`kv put ${FILL_PREFIX}first 1`)
     if (!step.has("keys")) {
       fillDisk(node.machine, store)
@@ -55,7 +50,7 @@ const fill: Chore = {
     await until(() => !isReported(), `${host.name} has room again`)
     await untilWorks(`kv put ${FILL_PREFIX}last 1`)
     await untilWorks(`kv del ${FILL_PREFIX}last`)
-    await restartWith(() => moveFromSmallDisk(node.machine, store))
+    await site.whileStopped(host.name, () => moveFromSmallDisk(node.machine, store))
   },
 }
 

@@ -24,21 +24,16 @@ function starve(resource: (typeof RESOURCES)[number]): Chore {
     async perform(site, { host, operands: [other] }) {
       const node = site.node(host.name)
       const store = join(node.dataDir, "store")
-      const restartWith = async (move: () => void) => {
-        await site.stopDaemon(host.name, "SIGTERM")
-        move()
-        await site.startDaemon(host.name)
-      }
       const hangWithWrite = async () => {
         const thaw = await hangDisk(node.machine, store)
         const write = node.machine.start([...node.program, "token", "create", "--ttl", "1s"])
         return () => thaw().then(async () => void (await write.ended))
       }
       const traffic = await StarvedTraffic.start(node, site.node(other!))
-      if (isDisk) await restartWith(() => moveToSmallDisk(node.machine, store, FREE_MEGABYTES, "ext4"))
+      if (isDisk) await site.whileStopped(host.name, () => moveToSmallDisk(node.machine, store, FREE_MEGABYTES, "ext4"))
       const { cut } = await traffic.during(node.daemon!, isDisk ? hangWithWrite : () => SHORTAGES[resource](node))
       await traffic.remove()
-      if (isDisk) await restartWith(() => moveFromSmallDisk(node.machine, store))
+      if (isDisk) await site.whileStopped(host.name, () => moveFromSmallDisk(node.machine, store))
       if (cut.length > 0) throw new Error(`only with the daemon stopped, connections reach ${cut.join(", ")}`)
     },
   }
