@@ -57,13 +57,16 @@ export async function writeInBackground(writes: readonly PendingWrite[], signal?
   running.wait()
 }
 
-/** Starts a write to the end of a regular file. Returns null without aio in the C library. */
+/**
+ * Starts a write to the end of a regular file. Returns null without aio in the C library. It sets O_APPEND, also for
+ * the processes that share the descriptor: aio does not advance their offset, so they would overwrite these bytes.
+ */
 export function startAppend(write: PendingWrite): RunningWrites | null {
   const calls = aioCalls()
+  if (calls === null) return null
   const { fcntl } = libc().calls
-  // Without O_APPEND, aio writes at the offset of its control block.
   fcntl(write.fd, F_SETFL, fcntl(write.fd, F_GETFL, 0) | constants.O_APPEND)
-  return calls && new RunningWrites(calls, [write])
+  return new RunningWrites(calls, [write])
 }
 
 function writeInTurn(writes: readonly PendingWrite[]): void {

@@ -61,6 +61,7 @@ export class BootGuardRecord implements Component {
     if (text === (pending === undefined ? readTextIfExists(path) : pending)) return
     if (text === null) return dataDisk.write({ ...removal(path), isOptional: true })
     const write = replacement(path, text, 0o600)
+    // `makesFolder` would close /etc/ovl to other users, whose commands read the configuration there.
     write.steps.unshift(["mkdirSync", dirname(path), { recursive: true }])
     dataDisk.write({ ...write, isOptional: true })
   }

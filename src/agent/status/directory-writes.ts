@@ -5,7 +5,7 @@ import { dirname, join } from "node:path"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { dataDisk, testWrite, UNNAMED_FILE } from "../../linux/disk-thread.ts"
-import { isErrno } from "../../linux/errno.ts"
+import { isErrno, isShortage } from "../../linux/errno.ts"
 import { freeSpaceOf } from "../../linux/free-space.ts"
 import { stalledPaths } from "../../linux/stalled-writes.ts"
 import type { Problem } from "../../model/nodes/node.ts"
@@ -158,7 +158,7 @@ class ProbedDirectory {
       return null
     } catch (error) {
       // A lack of descriptors or memory says nothing about the directory.
-      if (isErrno(error, "EMFILE", "ENFILE", "ENOMEM")) throw error
+      if (isShortage(error)) throw error
       return faultOf(path, error)
     }
   }
