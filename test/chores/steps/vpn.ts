@@ -21,9 +21,9 @@ export const useVpn: Chore = {
     const member = await runMember(node, "beside-vpn", "--network vpn -p 7996:80")
     node.machine.connect("vpn0", outside, "vpn0")
     // Like a VPN's server, the far end accepts only the client's address.
-    outside.sh(`set -e; ip addr add 198.18.9.1/30 dev vpn0
-      nft 'table ip vpn { chain in { type filter hook input priority 0; iifname vpn0 ip saddr != 198.18.9.2 drop; }; }'`)
-    node.machine.sh("ip addr add 198.18.9.2/30 dev vpn0 && ip route add default dev vpn0 table 51820")
+    outside.sh(`set -e; ip addr add 198.18.19.1/30 dev vpn0
+      nft 'table ip vpn { chain in { type filter hook input priority 0; iifname vpn0 ip saddr != 198.18.19.2 drop; }; }'`)
+    node.machine.sh("ip addr add 198.18.19.2/30 dev vpn0 && ip route add default dev vpn0 table 51820")
     setRules("add")
     const answer = () => ask({ machine: outside, source: OUTSIDE }, node.address, 7996, { waitSeconds: 1 })
     await until(() => answer().startsWith("beside-vpn "), "the published port answers by the uplink")
