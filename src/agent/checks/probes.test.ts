@@ -1,7 +1,10 @@
 import { expect, test } from "bun:test"
 import { readdirSync } from "node:fs"
+import { ManualClock } from "../../base/manual-clock.ts"
+import type { Shortage } from "../../kernel/kernel.ts"
 import type { HttpProbe } from "../../model/registry/records.ts"
-import { probe } from "./probes.ts"
+import { LocalDrops } from "../observations/local-drops.ts"
+import { probe, withoutLocalDrops } from "./probes.ts"
 import { probeRegistered } from "./registered-probes.ts"
 
 const address = "127.0.0.1"
@@ -75,4 +78,20 @@ test("local drops do not excuse a registered server that accepts the connection 
   using listening = server(() => timeout.abort())
   const target = { url: `http://${address}:${listening.port}`, method: "GET", headers: {}, body: "" } as HttpProbe
   expect(await probeRegistered(target, timeout.signal, { watch: () => () => true })).toMatchObject({ isPassing: false })
+})
+
+test("a lasting shortage excuses only the connections during which the kernel refuses neighbours", async () => {
+  const clock = new ManualClock()
+  const table: Shortage = { code: "neighbours_full", text: "", hint: "", refusals: 1 }
+  const shortages = (): Shortage[] => [{ code: "memory_low", text: "", hint: "" }, { ...table }]
+  const drops = new LocalDrops({ clock, kernel: { diagnostics: { shortages, sysctl: () => null } } })
+  const isExcused = async (refusals: number) => {
+    const unanswered = withoutLocalDrops(async () => {
+      table.refusals = refusals
+      clock.advance(500)
+      return { isPassing: false, output: "", awaited: "connection" }
+    }, drops)
+    return (await unanswered({ address: "", port: 80 }, AbortSignal.abort())) === null
+  }
+  expect([await isExcused(2), await isExcused(2), await isExcused(3)]).toEqual([true, false, true])
 })

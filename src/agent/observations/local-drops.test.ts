@@ -2,7 +2,6 @@ import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { Shortage } from "../../kernel/kernel.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
-import { withoutLocalDrops } from "../checks/probes.ts"
 import { LocalDrops } from "./local-drops.ts"
 
 const NETWORK = "/run/netns/network"
@@ -20,20 +19,4 @@ test.each<[string, Shortage["code"] | null, string | null, boolean]>([
   expect(new LocalDrops({ clock: new ManualClock(), kernel: { diagnostics } }).reason(NETWORK) !== null).toBe(
     isLocalDrop,
   )
-})
-
-test("a lasting shortage excuses only the connections during which the kernel refuses neighbours", async () => {
-  const clock = new ManualClock()
-  const table: Shortage = { code: "neighbours_full", text: "", hint: "", refusals: 1 }
-  const shortages = (): Shortage[] => [{ code: "memory_low", text: "", hint: "" }, { ...table }]
-  const drops = new LocalDrops({ clock, kernel: { diagnostics: { shortages, sysctl: () => null } } })
-  const isExcused = async (refusals: number) => {
-    const unanswered = withoutLocalDrops(async () => {
-      table.refusals = refusals
-      clock.advance(500)
-      return { isPassing: false, output: "", awaited: "connection" }
-    }, drops)
-    return (await unanswered({ address: "", port: 80 }, AbortSignal.abort())) === null
-  }
-  expect([await isExcused(2), await isExcused(2), await isExcused(3)]).toEqual([true, false, true])
 })

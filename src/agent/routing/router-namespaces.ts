@@ -23,7 +23,7 @@ const TICKS_PER_COMPARISON = 5
 
 export interface RouterNamespacesOptions
   extends Omit<RouterNamespaceOptions, "watching">,
-    Pick<RouteWatchOptions, "prober" | "causes" | "routeProbes" | "connect" | "losses">,
+    Pick<RouteWatchOptions, "prober" | "causes" | "routeProbes" | "connect" | "drops">,
     Pick<RouteObstaclesOptions, "ownRoutes"> {
   replica: Pick<ClusterStateReplica, "holdNetworks" | "waitForRevision">
   contact: Pick<LeaderContact, "isClusterStateCurrent">
