@@ -94,12 +94,14 @@ describeUnless(whyNoDocker())("the egress of Docker's containers", () => {
       await until(() => !exists())
     }
     await create()
-    node.ovl("network update blog --egress-flows --consul read")
+    node.ovl("network update blog --egress-flows --consul read --secure")
     await remove()
     await create("-o mtu=1300")
     expect(node.network("blog")).toMatchObject({ egressFlows: true, consul: "read", mtu: 1300 })
     await remove()
-    const statuses = { first: node.try("network rm --force blog").status, second: node.try("network rm blog").status }
+    const { status, stderr } = node.try("network rm --force blog")
+    expect(stderr).toContain("may be created again unencrypted")
+    const statuses = { first: status, second: node.try("network rm blog").status }
     await create()
     expect({ ...statuses, consul: node.network("blog").consul }).toEqual({ first: 0, second: 3, consul: undefined })
   })

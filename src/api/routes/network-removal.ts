@@ -33,7 +33,9 @@ export const networkRemovalRoutes: ApiRoute[] = [
     query: z.strictObject({ force: flagSchema, prune: flagSchema }),
     answer: { status: 204, mayWarn: true },
     async handle({ node, params, query, wantsBody, author, waitFor }) {
-      if (!node.clusterState.findNetwork(params.ref!) && (await forgetSettings(node, params.ref!))) return []
+      const mayBeKept = !query.prune && !node.clusterState.findNetwork(params.ref!)
+      const forgotten = mayBeKept && (await forgetSettings(node, params.ref!))
+      if (forgotten) return forgotten.secure ? [encryptionRemoved(params.ref!)] : []
       const network = node.clusterState.get("networks", params.ref!)
       const { id, name, closed, closedEgress } = network
       const rules = ruleTexts(node.clusterState, id)
@@ -136,9 +138,10 @@ function removedWith(network: string, kind: "rule" | "route" | "name", texts: st
   return texts.length === 0 ? [] : [{ code, message, hint, level: "warning" }]
 }
 
-/** Drops the settings of a network that `compose down` has removed. Resolves to false if this name has none. */
-async function forgetSettings({ id, cluster, clusterState }: LocalNode, name: string): Promise<boolean> {
+/** Drops the settings of a network that `compose down` has removed, and resolves to them, or to null. */
+async function forgetSettings({ id, cluster, clusterState }: LocalNode, name: string) {
   const { nodes, tenant } = clusterState
   const mayAsk = serversKnow(nodes.values(), "former_settings") && !nodes.get(id)?.tenants
-  return mayAsk && nameSchema.safeParse(name).success && (await cluster.forgetSettings({ name, tenant })).hadSettings
+  if (!mayAsk || !nameSchema.safeParse(name).success) return null
+  return (await cluster.forgetSettings({ name, tenant })).settings
 }

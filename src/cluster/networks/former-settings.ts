@@ -81,12 +81,12 @@ export function settingsRemoval(store: Records, network: Named): Operation[] {
   return store.get(key) ? [remove(key)] : []
 }
 
-/** Drops the settings kept for a name that no network has, and says whether there were any. */
+/** Drops the settings kept for a name that no network has, and returns them. */
 export async function forgetSettings({ store, transactions }: ClusterContext, network: Named) {
   await store.barrier()
   const { result } = await transactions.run([NETWORKS_LOCK], () => {
-    const operations = settingsRemoval(store, network)
-    return { compare: [], operations, result: { hadSettings: operations.length > 0 } }
+    const settings = read<FormerSettings>(store, keyOf(store, network))?.settings ?? null
+    return { compare: [], operations: settingsRemoval(store, network), result: { settings } }
   })
   return result
 }

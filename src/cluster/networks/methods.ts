@@ -84,7 +84,7 @@ export const NETWORK_METHODS = {
   forgetSettings: method({
     requires: "admin",
     params: networkRecordSchema.pick({ name: true, tenant: true }).strict(),
-    answer: z.object({ hadSettings: z.boolean() }),
+    answer: z.object({ settings: z.object({ secure: z.boolean().optional() }).nullable() }),
     decidedBy: "leader",
   }),
 }
