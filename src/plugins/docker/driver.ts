@@ -196,6 +196,7 @@ export class DockerDriver {
     if (Type === "container") this.#paused.handle(Action, Actor.ID)
     // A container without a network of its own causes no event of a network. Its labels are among the attributes.
     if (["start", "destroy"].includes(Action) && needsEndpoint(Actor.Attributes ?? {})) this.#dueAt = 0
+    if (Action === "disconnect") containers.disconnected(Actor.Attributes?.container ?? "", Actor.ID)
     if (Action === "connect" || Action === "disconnect") return this.#reconnected(Actor.Attributes?.container ?? "")
     if (Action === "kill") return this.#signalled(Actor.ID, Number(Actor.Attributes?.signal))
     if (Action === "start" || Action === "destroy") this.#stopped.forgetFailure(Actor.ID)

@@ -64,6 +64,15 @@ export class LocalContainers {
   }
 
   /**
+   * Forgets a container's addresses on a network that it has left, because the next container may get them. `refresh` is
+   * too late for that: Docker answers no inspection while it restarts the container.
+   */
+  disconnected(id: string, dockerNetwork: string): void {
+    const left = this.#entries.get(id)?.attachments.find((each) => each.dockerNetwork === dockerNetwork)
+    if (left) left.addresses = []
+  }
+
+  /**
    * Returns a container's attachments in Docker's look-up order, or undefined until the container has been inspected.
    */
   attachmentsOf(sandbox: string): readonly Attachment[] | undefined {
