@@ -183,6 +183,18 @@ describe("replicas", () => {
     })
   })
 
+  test("of a name that Docker may have chosen are widened too, also after their removal", async () => {
+    const given = {
+      endpoints: [...TIERS, workload(30, "my_app")],
+      removed: [workload(31, "nightly_dump")],
+      widen: true,
+    }
+    expect(await suggest(["my_app db-1 5432", "nightly_dump backup 22"], given)).toEqual({
+      rules: ["my_app to db on 5432/tcp", "nightly_dump to backup on 22/tcp"],
+      warnings: [expect.stringContaining("may have another name")],
+    })
+  })
+
   test.each(["eager_turing", `shop-web-${"c0ffee12".repeat(5)}`])(
     "of %s would have another name, which is a warning",
     async (name) => {

@@ -27,6 +27,7 @@ import {
   hasChangingName,
   isNamingLabel,
   isSettingLabel,
+  mayBeChosenName,
   ownNameOf,
   stemOf,
 } from "./workload-names.ts"
@@ -115,7 +116,9 @@ export class FlowEnds {
           { selectors: [labelSelectorText(COMPOSE_SERVICE_LABEL, service)], rank: RANKS.label, ends: new Set([end]) },
         ]
       const stem = `-${foldName(stemOf(this.traitsOf(end)))}`
-      const lasting = this.#groupsOfWorkload(end).filter(({ rank }) => rank <= RANKS.label)
+      const lasting = this.#groupsOfWorkload(end).filter(
+        ({ rank, selectors }) => rank <= RANKS.label || mayBeChosenName(selectors[0]!),
+      )
       // Compose names a container after its service, whereas a further alias may be shared by several services.
       const namesakes = lasting.filter(({ rank, selectors }) => rank < RANKS.name && stem.endsWith(`-${selectors[0]}`))
       const plural = lasting.filter(({ ends }) => ends.size > 1)
