@@ -137,6 +137,13 @@ test.each<[string, Collected, string[], ...string[]]>([
     "no name is known",
   ],
   [
+    "such an address stays doubtful after the workload's restart",
+    { ...collected([seen("app 203.0.113.9 443", { last: 400 })]), resumed: new Map([["h1", 500]]) },
+    ["app 203.0.113.9 443/tcp"],
+    "ovl was down on node h1",
+    "no name is known",
+  ],
+  [
     "removed containers of compose run get a rule for their service",
     collected([
       seen("shop-db-dump-run-0123456789ab dns:a.test 443"),

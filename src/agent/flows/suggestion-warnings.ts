@@ -142,15 +142,22 @@ export class SuggestionWarnings {
 
   ofChangingSelectors(rules: readonly RuleSettings[]): Problem[] {
     const changing = rules.flatMap(({ from, to }) => [from, to]).filter((selector) => this.ends.isChanging(selector))
-    return doubt("the next container may have another name or address than this one", changing, NAME_HINT)
+    return doubt(
+      "the next container may have another name or address than this one",
+      changing,
+      `unless you have chosen it, ${NAME_HINT}`,
+    )
   }
 
   /** Warns of the egress rules that need a second look. `flows` are those that the suggested rules newly allow. */
   ofEgressRules(flows: readonly SeenFlow[], ruleOf: RuleOf): Problem[] {
     const { clusterState, network, missedUntil = 0, resumed = new Map() } = this.collected
-    const older = this.#workloadsBefore(Math.max(missedUntil, ...resumed.values()))
-    const lacksName = ({ from, to, connections, isRelayed }: SeenFlow) =>
-      (connections === 0 || older.has(splitFlowEnd(from)[1])) && to.startsWith("address ") && !isRelayed
+    const namesSince = Math.max(missedUntil, ...resumed.values())
+    const older = this.#workloadsBefore(namesSince)
+    const lacksName = ({ from, to, connections, last, isRelayed }: SeenFlow) =>
+      (connections === 0 || last < namesSince || older.has(splitFlowEnd(from)[1])) &&
+      to.startsWith("address ") &&
+      !isRelayed
     const lookups = (isMeant: (ports: string[]) => boolean) =>
       flows.flatMap((flow) => {
         const rule = flow.protocol === LOOKUP && ruleOf(flow)
@@ -172,7 +179,7 @@ export class SuggestionWarnings {
       ...doubt(
         "the workload ran while its lookups were not recorded, so no name is known",
         flows.filter(lacksName).map(flowText),
-        "if it has looked the address up, it needs a dns: rule; restart it, and suggest again",
+        "if it has looked the address up, leave the rule out; after its restart, the suggestions have the name too",
       ),
       ...doubt(
         "a rule for a name server lets every name out",

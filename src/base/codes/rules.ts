@@ -173,7 +173,8 @@ export const RULE_CODES = {
     problem: "warning",
     means: "The recording may lack flows, so the suggested rules may too.",
     causes: "A workload started before the recording, a daemon was down while containers ran, or a host has rebooted.",
-    remedy: "Restart the workloads, let the application do all its work again, and suggest again.",
+    remedy:
+      "Restart the workloads, let the application do all its work again, and suggest again. ovl cannot tell when that is done, so the warning about a daemon or a reboot stays for seven days.",
   },
   flows_ports_change: {
     kinds: [],
