@@ -1,4 +1,7 @@
-/** A container's label adds a rule, which ends with the container: "Rules from labels" in docs/reference/containers.md. */
+/**
+ * A container's label adds a rule, which holds from its first request and ends with the container: "Rules from labels"
+ * in docs/reference/containers.md.
+ */
 import assert from "node:assert/strict"
 import { until } from "../../support/wait.ts"
 import type { Chore } from "../chore.ts"
@@ -8,6 +11,7 @@ import { hasReadyDocker, RUN_WORDS } from "./containers.ts"
 const NETWORK = "labelled"
 /** No other step uses this subnet. */
 const SUBNET = "10.65.96.0/24"
+const LEADER_URL = "http://10.65.96.1:8500/v1/status/leader"
 const CALLER = "10.65.96.200"
 const TARGET = "10.65.96.201"
 
@@ -20,9 +24,11 @@ const useLabel: Chore = {
   async perform(site, { host }) {
     const node = site.node(host.name)
     const works = (line: string) => () => node.machine.try(line).status === 0
-    node.ovl(`network create ${NETWORK} --subnet ${SUBNET} --internal --closed --label-rules`)
+    node.ovl(`network create ${NETWORK} --subnet ${SUBNET} --internal --closed --label-rules --consul read`)
     node.ovl(`run -d --network ${NETWORK} --name target --ip ${TARGET}`)
     await until(works(`docker network inspect ${NETWORK}`), "Docker has the network")
+    const job = `--rm --network ${NETWORK} --label ovl.rule.api.to=net:consul`
+    node.machine.run(`docker run ${job} busybox busybox wget -qO- ${LEADER_URL}`)
     const options = `--name caller --network ${NETWORK} --ip ${CALLER} --label ovl.rule.call.to=target`
     node.machine.run(`docker run -d ${options} ${RUN_WORDS.join(" ")}`)
     await until(works(`docker exec caller ping -c1 -W1 ${TARGET}`), "the label's rule allows the call")
