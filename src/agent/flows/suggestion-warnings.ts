@@ -19,7 +19,7 @@ export const WARNINGS_MAX = 50
 const ITEMS_NAMED_MAX = 10
 const REPEAT_HINT =
   "nothing is missing once the application has done all its work since then; until then, go on recording"
-const NAME_HINT = "give the workload an alias or a label that lasts, and write the rule for that"
+const NAME_HINT = "write the rule for a name, an alias or a label that you have given the workload"
 
 export class SuggestionWarnings {
   readonly #network: string

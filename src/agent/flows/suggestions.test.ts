@@ -183,15 +183,15 @@ describe("replicas", () => {
     })
   })
 
-  test("of a name that Docker may have chosen are widened too, also after their removal", async () => {
+  test("of a server are widened for a client whose name seems generated, unless that client was removed", async () => {
     const given = {
       endpoints: [...TIERS, workload(30, "my_app")],
-      removed: [workload(31, "nightly_dump")],
+      removed: [workload(31, "eager_turing")],
       widen: true,
     }
-    expect(await suggest(["my_app db-1 5432", "nightly_dump backup 22"], given)).toEqual({
-      rules: ["my_app to db on 5432/tcp", "nightly_dump to backup on 22/tcp"],
-      warnings: [expect.stringContaining("may have another name")],
+    expect(await suggest(["my_app db-1 5432", "eager_turing db-1 5432"], given)).toEqual({
+      rules: ["my_app to db on 5432/tcp"],
+      warnings: [expect.stringContaining("was removed: eager_turing"), expect.stringContaining("another name")],
     })
   })
 
@@ -204,4 +204,20 @@ describe("replicas", () => {
       })
     },
   )
+})
+
+test("the work for the past runs of a job grows with their number, not with its square", async () => {
+  const readsFor = async (count: number) => {
+    let reads = 0
+    const names = Array.from({ length: count }, (_, at) => `job-${at}`)
+    const removed = names.map(
+      (name) => new Proxy(workload(30, name), { get: (...to) => ++reads && Reflect.get(...to) }),
+    )
+    await suggest(
+      names.map((name) => `${name} backup 22`),
+      { removed },
+    )
+    return reads
+  }
+  expect(await readsFor(400)).toBeLessThan(5 * (await readsFor(100)))
 })

@@ -27,7 +27,6 @@ import {
   hasChangingName,
   isNamingLabel,
   isSettingLabel,
-  mayBeChosenName,
   ownNameOf,
   stemOf,
 } from "./workload-names.ts"
@@ -61,6 +60,8 @@ export class FlowEnds {
    * further labels, which are stored once a rule names them.
    */
   readonly #containerLabels: Set<string> | null
+  /** The removed workloads by each name and alias. A job that runs every minute leaves thousands. */
+  readonly #removedByName = new Map<string, Traits[]>()
   readonly #groups = new Map<string, Group>()
   readonly #groupsOfEnd = new Map<FlowEnd, Group[]>()
   readonly #rolesOfEnd = new Map<FlowEnd, Group[]>()
@@ -75,6 +76,9 @@ export class FlowEnds {
     const present = [...clusterState.endpointsOf(networkId)]
     this.#existing = new Set([...present.map(({ workload }) => workload), ...stopped])
     for (const traits of [...removed, ...present]) this.#traits.set(`workload ${traits.workload}`, traits)
+    for (const traits of removed)
+      for (const name of [traits.workload, ...aliasesOf(traits)])
+        this.#removedByName.getOrInsert(foldName(name), []).push(traits)
     for (const address of present.flatMap(addressesOf)) this.#owned.add(bareIp(address))
     for (const { vips } of clusterState.servicesOf(networkId)) for (const vip of vips) this.#owned.add(vip)
     const containers = present.filter((each) => each.owner && namespaceProgramOf(each) === null)
@@ -116,9 +120,9 @@ export class FlowEnds {
           { selectors: [labelSelectorText(COMPOSE_SERVICE_LABEL, service)], rank: RANKS.label, ends: new Set([end]) },
         ]
       const stem = `-${foldName(stemOf(this.traitsOf(end)))}`
-      const lasting = this.#groupsOfWorkload(end).filter(
-        ({ rank, selectors }) => rank <= RANKS.label || mayBeChosenName(selectors[0]!),
-      )
+      // A job without `--name` would get a rule for each of its past runs, so a generated name ends with its workload.
+      const worstRank = this.isRemoved(end) ? RANKS.label : RANKS.changingName
+      const lasting = this.#groupsOfWorkload(end).filter(({ rank }) => rank <= worstRank)
       // Compose names a container after its service, whereas a further alias may be shared by several services.
       const namesakes = lasting.filter(({ rank, selectors }) => rank < RANKS.name && stem.endsWith(`-${selectors[0]}`))
       const plural = lasting.filter(({ ends }) => ends.size > 1)
@@ -198,7 +202,8 @@ export class FlowEnds {
       const service = this.clusterState.serviceNamed(this.networkId, text)
       const selector = service ? selectorOf(this.clusterState, service) : parseSelector(text)
       const present = selectEndpoints(this.clusterState, this.networkId, selector)
-      const members = present.length > 0 ? present : this.removed.filter((traits) => selects(selector, traits))
+      const former = selector.kind === "name" ? (this.#removedByName.get(selector.name) ?? []) : this.removed
+      const members = present.length > 0 ? present : former.filter((traits) => selects(selector, traits))
       const ends = new Set(members.map(({ workload }): FlowEnd => `workload ${workload}`))
       const isShared = !service && selector.kind === "label" && !isNamingLabel(selector.key, members)
       return {

@@ -2,10 +2,8 @@
 import { aliasesOf } from "../endpoints/aliases.ts"
 import type { Traits } from "./flow.ts"
 
-/** Matches a name with a container's id, or with a commit's as in Kamal. */
-const NAME_WITH_ID = /[-_][0-9a-f]{12,}(_|$)/
-/** Matches the names that Docker chooses, such as `eager_turing`. Its API does not tell these from a user's `my_app`. */
-const TWO_WORD_NAME = /^[a-z]+_[a-z]+$/
+/** Matches a name with a container's id, or with a commit's as in Kamal, and Docker's own choices such as `eager_turing`. */
+const GENERATED_NAME = /[-_][0-9a-f]{12,}(_|$)|^[a-z]+_[a-z]+$/
 /** Matches the number or id by which the names of replicas differ. */
 const REPLICA_SUFFIX = /[-_.]?(\d+|[0-9a-f]{12,})$/
 /** Matches label keys such as `app`, `com.docker.compose.service` and `app.kubernetes.io/name`. */
@@ -23,12 +21,7 @@ export function ownNameOf(traits: Traits): string {
 
 /** Whether the next container may have another name. The order of their starts decides which one is `NAME.NODE`. */
 export function hasChangingName(traits: Traits): boolean {
-  return NAME_WITH_ID.test(traits.workload) || mayBeChosenName(traits.workload) || ownNameOf(traits) !== traits.workload
-}
-
-/** Whether a name that looks generated may as well be a user's choice, which the next container has too. */
-export function mayBeChosenName(name: string): boolean {
-  return TWO_WORD_NAME.test(name)
+  return GENERATED_NAME.test(traits.workload) || ownNameOf(traits) !== traits.workload
 }
 
 /** Returns the part of the name that replicas share, such as `shop-web` of `shop-web-2`. */
