@@ -164,9 +164,9 @@ describeAsRoot("paths", () => {
     connect([a, b])
     const open = dropInput(b, "-p udp")
     await untilPair(a, b, "none")
-    await until(() => a.network("red").mtu === 1390, "the pair tries the tunnel", WAIT_MS)
-    await untilPair(a, b, "none")
-    expect([a.try("status").status, b.try("status").status]).toEqual([7, 7])
+    await until(() => a.try("status").status === 7 && b.try("status").status === 7, "both are degraded", WAIT_MS)
+    // The frames stay on VXLAN, because no probe has passed the tunnel.
+    expect(a.network("red").mtu).toBe(1450)
     open()
     await untilPair(a, b, "vxlan")
     await untilPings(a, b, 1450)
