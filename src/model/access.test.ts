@@ -38,6 +38,13 @@ test.each<[string, Access, Access]>([
   expect(accessChanges(wide, narrow)).toEqual({ opened: [], cut: forth.opened })
 })
 
+test("a published port that leads to another port of the workload opens that port", () => {
+  expect(accessChanges(publishing("81:80"), publishing("81:22"))).toMatchObject({
+    opened: [{ what: "the port 0.0.0.0:81->22/tcp" }],
+    cut: [{ what: "the port 0.0.0.0:81->80/tcp" }],
+  })
+})
+
 test.each<[string, Access, Access]>([
   ["a range is split among rules", closedWith(["80-90"]), closedWith(["80-85"], ["86-90"])],
   ["an open network gets a rule", {}, { rules: closedWith(["80"]).rules }],

@@ -104,8 +104,9 @@ function routesOnlyIn({ routes = [] }: Access, other: Access): AccessChange[] {
 
 function portsOnlyIn({ publish = [], publishFrom }: Access, other: Access): AccessChange[] {
   const known = other.publish ?? []
+  const offsetOf = ({ hostPort, port }: PortMapping) => port - hostPort
   const changes = publish
-    .filter((mapping) => !known.some((each) => coversMapping(each, mapping)))
+    .filter((mapping) => !known.some((each) => coversMapping(each, mapping) && offsetOf(each) === offsetOf(mapping)))
     .map((mapping): AccessChange => {
       const liftsLimit = known.some((each) => mappingsOverlap(each, mapping) && each.address !== mapping.address)
       return { key: "publish", code: "port_opened", what: `the port ${formatPortMapping(mapping)}`, liftsLimit }
