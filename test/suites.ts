@@ -95,7 +95,7 @@ export const SUITES: readonly Suite[] = [
       ),
       ...named(
         "test/e2e",
-        `closed-networks container-names damaged-files docker-beside flows full-disk guests host-member
+        `closed-networks container-names damaged-files docker-beside flows full-disk guests host-member log-budget
         inspect-kernel ports registry-dns service-ports services tenant-routes workloads`,
       ),
     ],

@@ -3,7 +3,14 @@ import type { NamedComponents } from "../agent/components.ts"
 import { existsSync, fstatSync } from "node:fs"
 import { createServer } from "node:net"
 import { ensurePrivateDir, loadIdentity } from "../agent/host/identity.ts"
-import { acquireDaemonLock, kernelStateFile, prepareRunDir, recordDataDir } from "../agent/host/run-dir.ts"
+import {
+  acquireDaemonLock,
+  kernelStateFile,
+  prepareRunDir,
+  recordDataDir,
+  workloadsDir,
+} from "../agent/host/run-dir.ts"
+import { LogKeeper } from "../agent/workload/log-keeper.ts"
 import { parseHttpAddress } from "../api/http-address.ts"
 import { AssertionError } from "../base/assert.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
@@ -30,6 +37,7 @@ export async function prepareHost({ options, components, stop }: Startup) {
   const https = parseHttpAddress(options.https ?? "off")
   const dns = parseHttpAddress(options.dns ?? "off")
   prepareRunDir(runDir)
+  components.add({ logKeeper: new LogKeeper(workloadsDir(runDir), systemClock) })
   const lock = acquireDaemonLock(runDir)
   components.add({ lock: { close: () => lock.release() } })
   recordDataDir(runDir, dataDir)

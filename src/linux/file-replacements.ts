@@ -6,16 +6,20 @@ import { whenReadable } from "./readable.ts"
 
 /** IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE. */
 const ENTRY_CHANGES = 0x3c0
+export const IN_MODIFY = 0x2
 const LINKS_FOLLOWED_MAX = 8
 const EVENTS_BYTES = 4_096
 
 export class FileReplacements {
   readonly #paths: readonly string[]
+  readonly #events: number
   /** The inotify descriptor. It stays open between waits, since closing such a descriptor blocks. */
   #fd: number | null = null
   #cancelWait: () => void = () => {}
 
-  constructor(paths: readonly string[]) {
+  /** `events` are the changes of an entry that count. */
+  constructor(paths: readonly string[], events = ENTRY_CHANGES) {
+    this.#events = events
     this.#paths = paths
   }
 
@@ -30,7 +34,7 @@ export class FileReplacements {
       this.#fd = fd
       while (poll(fd, POLLIN, 0) & POLLIN) readSync(fd, new Uint8Array(EVENTS_BYTES))
       const directories = new Set(this.#paths.flatMap(withLinkTargets).map((path) => dirname(path)))
-      if (![...directories].every((directory) => tryInotifyWatch(fd, directory, ENTRY_CHANGES))) return false
+      if (![...directories].every((directory) => tryInotifyWatch(fd, directory, this.#events))) return false
       this.#cancelWait = whenReadable([fd], wake)
       return true
     } catch {

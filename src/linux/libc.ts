@@ -138,6 +138,7 @@ export function tryInotifyWatch(fd: number, path: string, events: number): boole
 /** LOCK_SH and LOCK_EX of flock(2). */
 const LOCKS = { shared: 1, exclusive: 2 } as const
 const LOCK_NB = 4
+const LOCK_UN = 8
 
 /** Locks an open file without waiting; false if another process has a conflicting lock. */
 export function tryLock(fd: number, kind: keyof typeof LOCKS = "exclusive"): boolean {
@@ -145,6 +146,10 @@ export function tryLock(fd: number, kind: keyof typeof LOCKS = "exclusive"): boo
   const errno = lastErrno()
   if (errnoName(errno) === "EAGAIN") return false
   throw new LinuxError(`flock descriptor ${fd}`, errno)
+}
+
+export function unlock(fd: number): void {
+  check(libc().calls.flock(fd, LOCK_UN), `unlock descriptor ${fd}`)
 }
 
 const AT_FDCWD = -100

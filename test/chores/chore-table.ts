@@ -12,6 +12,7 @@ import { DOCKER_MOVE_CHORES } from "./steps/docker-move.ts"
 import { DOCKER_NETWORK_CHORES } from "./steps/docker-networks.ts"
 import { ENCRYPTION_CHORES } from "./steps/encryption.ts"
 import { FAULT_CHORES } from "./steps/faults.ts"
+import { LOUD_LOG_CHORES } from "./steps/loud-logs.ts"
 import { FULL_DISK_CHORES } from "./steps/full-disk.ts"
 import { HOST_MEMBER_CHORES } from "./steps/host-members.ts"
 import { HOST_CHORES } from "./steps/hosts.ts"
@@ -87,6 +88,7 @@ export const CHORES: readonly Chore[] = [
   ...TUNNEL_PREFERENCE_CHORES,
   ...DAMAGE_CHORES,
   ...FULL_DISK_CHORES,
+  ...LOUD_LOG_CHORES,
   ...SHORTAGE_CHORES,
   useVpn,
   ...REVERTED_DISK_CHORES,

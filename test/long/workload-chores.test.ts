@@ -96,7 +96,7 @@ test("a node continues after the damage of a state file", () =>
   ))
 
 test(
-  "a server's disk is filled by keys and by another program, alone and as one of three",
+  "/run is flooded by logs, and a server's disk is filled by keys and by another program, alone and as one of three",
   () =>
     expectToPass(
       "full-disk",
@@ -104,6 +104,7 @@ test(
       h1: ovl serve
       h1: ovl network create red --subnet=10.65.1.0/24
       h1: ovl run -d --name=w1 --network=red --restart=always -- chores-service w1
+      h1: flood-logs
       h1: fill-disk --keys
       h2: ovl join --server
       h3: ovl join --server

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test"
 import { mkdtempSync, readFileSync, renameSync, rmSync, statSync, truncateSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { BoundedLog } from "./supervise.ts"
+import { BoundedLog } from "./bounded-log.ts"
 
 let dir: string
 beforeEach(() => {

@@ -4,17 +4,7 @@
  * It works without a daemon too. SIGTERM ends the command without a restart. Given `-` in place of DIR, the supervisor
  * is a spare: it starts the process of the command ahead, and waits for its DIR.
  */
-import {
-  closeSync,
-  fchownSync,
-  fstatSync,
-  ftruncateSync,
-  openSync,
-  readFileSync,
-  readSync,
-  statSync,
-  writeSync,
-} from "node:fs"
+import { closeSync, fchownSync, openSync, readFileSync, writeSync } from "node:fs"
 import { join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
 import { send } from "../../client/http.ts"
@@ -31,6 +21,7 @@ import {
   type Restarts,
 } from "../../model/workloads/workload-options.ts"
 import type { EnterSpec } from "../../model/workloads/workload.ts"
+import { BoundedLog } from "./bounded-log.ts"
 import { countOomKills } from "./cgroup.ts"
 import { writeCommandState, writeExit } from "./command-files.ts"
 import { exitStatusOf } from "../../linux/foreground.ts"
@@ -276,52 +267,4 @@ function pause(ms: number, clock: Clock, stop: AbortSignal): Promise<void> {
     const cancel = clock.after(ms, end)
     stop.addEventListener("abort", end)
   })
-}
-
-/** A log file of bounded size: when it is full, the older half is dropped. Others may truncate, rename or delete it. */
-export class BoundedLog {
-  /** If this is false, the log is not created again after its file was renamed or deleted. */
-  reopens = true
-  readonly #path: string
-  readonly #maxBytes: number
-  #fd: number
-
-  constructor(path: string, maxBytes: number) {
-    this.#path = path
-    this.#maxBytes = maxBytes
-    this.#fd = openSync(path, "a+", 0o600)
-  }
-
-  /** Drops output that the file system has no space for, so that the command continues. */
-  append(chunk: Uint8Array): void {
-    const kept = chunk.length > this.#maxBytes / 2 ? chunk.subarray(chunk.length - this.#maxBytes / 2) : chunk
-    try {
-      if (this.reopens && statSync(this.#path, { throwIfNoEntry: false })?.ino !== fstatSync(this.#fd).ino)
-        this.#reopen()
-      const { size } = fstatSync(this.#fd)
-      if (size + kept.length > this.#maxBytes) this.#dropOlderHalf(size)
-      writeSync(this.#fd, kept)
-    } catch {
-      // The next chunk is tried again.
-    }
-  }
-
-  close(): void {
-    closeSync(this.#fd)
-  }
-
-  #reopen(): void {
-    const fd = openSync(this.#path, "a+", 0o600)
-    closeSync(this.#fd)
-    this.#fd = fd
-  }
-
-  /** Keeps the newer half of the log, from the beginning of a line. */
-  #dropOlderHalf(size: number): void {
-    const buffer = Buffer.alloc(Math.min(Math.floor(this.#maxBytes / 2), size))
-    const tail = buffer.subarray(0, readSync(this.#fd, buffer, 0, buffer.length, size - buffer.length))
-    // The file is open for appending, so writes continue at the new end.
-    ftruncateSync(this.#fd, 0)
-    writeSync(this.#fd, tail.subarray(tail.indexOf(0x0a) + 1))
-  }
 }

@@ -9,6 +9,8 @@ import { isAlive, killAll, lastProcess, refreshCommand, unpause } from "./comman
 import type { EtcFiles } from "./etc-files.ts"
 import { EtcMountKeeper } from "./etc-mount-keeper.ts"
 import { followNetworks } from "./network-references.ts"
+import { workloadsDir } from "../host/run-dir.ts"
+import { makeRoom } from "./log-budget.ts"
 import { deleteCommandFiles, readExit, saveRecord, type WorkloadRecord } from "./record.ts"
 import { FILES_PER_SLICE } from "./load-records.ts"
 import { NOT_STARTED } from "./saved-workloads.ts"
@@ -154,6 +156,7 @@ export class WorkloadLifecycle {
   }
 
   #start(record: WorkloadRecord, cause: StartCause, undo: (error: OvlError) => Promise<void>): Promise<void> {
+    makeRoom(workloadsDir(this.options.runDir))
     this.table.add(record, "starting")
     const start = async () => {
       // A supervisor that does not wait yet starts during the attach.
