@@ -25,6 +25,7 @@ import type { KernelParts } from "./assemble-kernel.ts"
 import type { ServiceParts } from "./assemble-services.ts"
 import type { TunnelParts } from "./assemble-tunnel.ts"
 import { hasService } from "../linux/installed-service.ts"
+import { hiddenNamespace } from "../model/kernel/dataplane.ts"
 import { handleQueries } from "./query-handlers.ts"
 import { tenantContext } from "./tenant-context.ts"
 
@@ -58,7 +59,9 @@ export function assembleDiagnostics(
     onTunnelled: (nodeId, bytes) => tunnel?.countOwnPacket(nodeId, bytes),
     openSocket: (onPacket) => openProbeSocket(onPacket, context.log),
   })
-  const paths = new Paths({ ...context, prober, tunnel, fallback, preferTunnel })
+  const framesOf = (networkId: string) => context.kernel.bridgeProber.vxlanFrames(hiddenNamespace(networkId))
+  const paths = new Paths({ ...context, prober, tunnel, fallback, preferTunnel, framesOf })
+  kernel.watch.onForeignChange(() => paths.hostChanged())
   if (tunnel) tunnel.onReconciled = () => paths.checkTunnels()
   const peerCauses = new PeerCauses({
     ...context,
@@ -71,7 +74,13 @@ export function assembleDiagnostics(
   const probes = new ProbeCalls({ ...context, prober, paths, tunnel, fallback, preferTunnel })
   const pinger = new Pinger({ ...context, replica, requests, echo: sendEchoRequests })
   const capturer = new Capturer({ ...context, replica, requests, tunnel, start: startCaptureProcess })
-  const bridges = new BridgeWatch({ ...context, causes, dataplane, hasInjectedFaults })
+  const bridges = new BridgeWatch({
+    ...context,
+    causes,
+    dataplane,
+    hasInjectedFaults,
+    onLook: (id, isActive) => names.noteActivity(id, isActive),
+  })
   const symptoms = () => [
     ...shortageProblems(context.kernel.diagnostics),
     ...kernelProblems({ kernel: dataplane.health() }),

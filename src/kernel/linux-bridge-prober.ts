@@ -1,10 +1,9 @@
 /** Implements `BridgeProber` for the real kernel. */
 import { LinuxError } from "../linux/errno.ts"
-import { readInterfaceCounters } from "../linux/interfaces.ts"
 import { PacketSocket } from "../linux/packet-socket.ts"
-import { BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../model/kernel/dataplane.ts"
+import { HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../model/kernel/dataplane.ts"
 import type { Operation } from "../model/kernel/operation.ts"
-import { fdb, type Link, link, type NetlinkSocket } from "../netlink/index.ts"
+import { fdb, type Link, link, type NetlinkSocket, stats } from "../netlink/index.ts"
 import { listDrops } from "../netlink/qdisc.ts"
 import { bridgeProbeFrame, bridgeProbeKey, IS_BRIDGE_PROBE } from "../packets/bridge-probe.ts"
 import { sameBytes } from "../packets/fields.ts"
@@ -14,6 +13,8 @@ import type { BridgeCrossing, BridgeEnd, BridgeProber, CrossingOutcome } from ".
 import type { NamespaceSockets } from "./namespace-sockets.ts"
 import type { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
 
+/** The index of `lo` in every namespace (include/net/flow.h). */
+const LOOPBACK_IFINDEX = 1
 const SNAPLEN_BYTES = 128
 /** A frame is sent this often before it counts as lost, so that a random loss is no failure. */
 const TRIES = 3
@@ -43,12 +44,20 @@ export class LinuxBridgeProber implements BridgeProber {
   ) {}
 
   activity(ns: NamespacePath): string {
-    const ports = [...readInterfaceCounters(ns)].filter(([name]) => name !== "lo" && name !== BRIDGE_NAME)
-    const received = ports.reduce((sum, [, { receive }]) => sum + receive.packets, 0)
     // The watch gets no notifications about traffic control.
-    const qdiscs = this.namespaces.with(ns, ({ socket }) => listDrops(socket)) ?? []
+    const [links = [], qdiscs = []] =
+      this.namespaces.with(ns, ({ socket }) => [stats.list(socket), listDrops(socket)] as const) ?? []
+    const received = links.reduce((sum, each) => sum + (each.index === LOOPBACK_IFINDEX ? 0 : each.received), 0)
     const queues = qdiscs.filter(({ kind }) => kind !== "noqueue").map(({ index, kind }) => `${kind}@${index}`)
     return [received, this.watch()?.rulesVersionOf(ns), this.watch()?.versionOf(ns), ...queues].join()
+  }
+
+  vxlanFrames(ns: NamespacePath): number {
+    const counts = this.namespaces.with(ns, ({ socket }) => {
+      const index = link.indexOf(socket, VXLAN_NAME)
+      return index === null ? null : stats.get(socket, index)
+    })
+    return counts ? counts.received + counts.offered : 0
   }
 
   isConnected(ns: NamespacePath, end: BridgeEnd): boolean {

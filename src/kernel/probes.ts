@@ -133,6 +133,8 @@ export type CrossingOutcome = "passed" | "lost" | "queued" | "unsent"
 export interface BridgeProber {
   /** Returns a value that changes when a port receives a frame, or the namespace's links, rules or qdiscs change. */
   activity(ns: NamespacePath): string
+  /** Returns how many frames the vxlan device has received or was given to send, or 0 if the device is missing. */
+  vxlanFrames(ns: NamespacePath): number
   /** Returns true if the port is in a bridge, and both the port and the endpoint's interface are up. */
   isConnected(ns: NamespacePath, end: BridgeEnd): boolean
   /** Returns the outcome of each probe. The FDB entries that the probes need exist only during the call. */

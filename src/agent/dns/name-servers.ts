@@ -49,7 +49,7 @@ const CATCH_UP_MAX_MS = 2_000
 export const REPORT_FAILURE_AFTER_MS = 3_000
 /** The time from the opening of a listener to its first probe, which must not delay the attach. */
 export const FIRST_PROBE_MS = 1_000
-/** The time between two probes of a listener. It is longer on a node with so many networks that they take turns. */
+/** The time between two probes of a listener whose network is in use. It is longer on a node with so many networks that they take turns. */
 export const PROBE_INTERVAL_MS = 15_000
 const NETWORKS_PROBED_PER_SECOND = 2
 
@@ -250,6 +250,11 @@ export class NameServers {
     const local = new Set(this.#deps.localNetworks())
     for (const id of this.#served.keys()) if (!local.has(id)) this.#stop(id)
     for (const id of local) if (!this.#served.has(id)) this.#serve(id)
+  }
+
+  /** Records whether a network has carried frames or has changed. The probes of an idle network's listeners pause. */
+  noteActivity(networkId: string, isActive: boolean): void {
+    for (const { monitor } of this.#served.get(networkId)?.probes.values() ?? []) monitor.noteActivity(isActive)
   }
 
   /** Does what `networksChanged` does, and also reopens the listeners whose hidden namespace was replaced. */

@@ -138,6 +138,24 @@ test("a listener that does not answer is an error with its cause, until it answe
   expect(names.problems()).toEqual([])
 })
 
+test("the probes of an idle network pause, and its first traffic starts them again", async () => {
+  let probes = 0
+  host.drops = () => ++probes < 0
+  const probesIn = async (turns: number, isActive: boolean) => {
+    probes = 0
+    for (let turn = 0; turn < turns; turn++) {
+      names.noteActivity(RED, isActive)
+      await passTime(clock, 10_000)
+    }
+    return probes
+  }
+  expect({
+    idle: await probesIn(36, false),
+    firstTraffic: await probesIn(1, true),
+    busy: await probesIn(6, true),
+  }).toEqual({ idle: 1, firstTraffic: 1, busy: 4 })
+})
+
 test("beside another program's table, the query is sent from a workload", async () => {
   host = { ...host, hasForeignTable: true, drops: (netns) => netns === "/run/netns/web" }
   await passTime(clock, 20_000)

@@ -15,6 +15,8 @@ export const INCONCLUSIVE_PROBES_MAX = 2
 export const CONFIRM_MS = 1_000
 /** The pause between the probes of a failing function, and the shortest one between probes that suspicions cause. */
 export const RECHECK_MS = 5_000
+/** The time between two probes of a working function whose subject is known to be unused and unchanged. */
+export const RESTING_MS = 300_000
 /** The cause of a lasting failure is searched again after this time. */
 export const CAUSE_MAX_AGE_MS = 60_000
 
@@ -66,6 +68,9 @@ export class Monitor {
   /** A suspicion stays until a probe has begun after it, because an earlier probe may have missed the fault. */
   #isSuspected = false
   #isProbing = false
+  /** Whether the subject has been used or changed since the last probe began. */
+  #wasActive = false
+  #isResting = false
 
   constructor(options: MonitorOptions) {
     this.#options = options
@@ -95,21 +100,37 @@ export class Monitor {
     this.#schedule()
   }
 
+  /**
+   * Records whether the subject has been used or changed since the previous call. Without either, the probes of a
+   * working function pause for RESTING_MS, so a caller must go on calling.
+   */
+  noteActivity(isActive: boolean): void {
+    this.#wasActive ||= isActive
+    const isResting = !this.#wasActive && this.#last.state === "working"
+    if (isResting === this.#isResting) return
+    this.#isResting = isResting
+    if (!this.#isProbing) this.#schedule(this.#probedAt)
+  }
+
   close(): void {
     this.#timer.close()
   }
 
-  #schedule(): void {
-    const { clock, idleMs } = this.#options
+  #schedule(since?: number): void {
+    const { clock } = this.#options
+    const idleMs = Math.max(this.#options.idleMs, this.#isResting ? RESTING_MS : 0)
     const pauseMs = this.#failedProbes > 0 && this.#failedProbes < FAILED_PROBES_MIN ? CONFIRM_MS : RECHECK_MS
     const isUrgent = this.#isSuspected || this.#failedProbes > 0
-    this.#timer.set(isUrgent ? Math.max(0, this.#probedAt + pauseMs - clock.monotonic()) : aligned(clock, idleMs))
+    this.#timer.set(
+      isUrgent ? Math.max(0, this.#probedAt + pauseMs - clock.monotonic()) : aligned(clock, idleMs, since),
+    )
   }
 
   async #probe(): Promise<void> {
     const { clock, probe, onChange } = this.#options
     this.#isProbing = true
     this.#isSuspected = false
+    this.#wasActive = false
     const wasFailing = this.failure !== null
     const result = await probe().catch((error) => inconclusive(`the probe could not be made: ${messageOf(error)}`))
     this.#inconclusiveProbes = result.isInconclusive ? this.#inconclusiveProbes + 1 : 0

@@ -35,6 +35,7 @@ function start({
   }
   let isStarted = isRestart
   const probes: (readonly BridgeCrossing[])[] = []
+  const looks: boolean[] = []
   const watch = new BridgeWatch({
     clock,
     nodeId: NODE_1,
@@ -46,6 +47,7 @@ function start({
     kernel: {
       bridgeProber: {
         activity: () => `${host.hasTraffic && clock.monotonic()}`,
+        vxlanFrames: () => 0,
         isConnected: (_, { port }) => port !== host.downPort,
         cross(_, crossings) {
           probes.push(crossings)
@@ -60,12 +62,13 @@ function start({
     },
     causes: { find: async () => RULE },
     hasInjectedFaults: () => host.hasFaults,
+    onLook: (_, isActive) => void looks.push(isActive),
   })
   watch.clusterStateSynced()
   isStarted = true
   const pass = (ms: number) => passTime(clock, ms)
   const seen = () => ({ states: watch.observations().map(({ state }) => state), problems: watch.problems() })
-  return { host, probes, pass, seen }
+  return { host, probes, looks, pass, seen }
 }
 
 test("lost frames are an error with the symptom and the cause, which ends with the cure", async () => {
@@ -128,6 +131,18 @@ test.each([
   host.hasTraffic = true
   await pass(BRIDGE_TURN_MS)
   expect(probes).toHaveLength(count + 1)
+})
+
+test("one turn looks at many idle networks, also with a single workload, and tells when their traffic begins", async () => {
+  const { host, looks, pass } = start({ networks: 20, workloads: 1 })
+  host.hasTraffic = false
+  await pass(4 * BRIDGE_TURN_MS - 1)
+  looks.length = 0
+  await pass(BRIDGE_TURN_MS)
+  const idle = looks.splice(0)
+  host.hasTraffic = true
+  await pass(BRIDGE_TURN_MS)
+  expect({ idle, busy: looks }).toEqual({ idle: Array(20).fill(false), busy: Array(BRIDGES_PER_TURN_MAX).fill(true) })
 })
 
 test("a turn's work is bounded, and successive turns reach every network and port", async () => {

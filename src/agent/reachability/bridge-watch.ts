@@ -17,9 +17,11 @@ import type { ProbeCounters } from "../traffic/probe-counters.ts"
 import { BridgeCheck, type BridgeCheckOptions } from "./bridge-check.ts"
 
 export const BRIDGE_TURN_MS = 10_000
-/** The most networks that one turn looks at, however many the node has. */
+/** The most active bridges that one turn looks at, however many the node has. */
 export const BRIDGES_PER_TURN_MAX = 8
-/** The pause between two looks of a turn. A look and its probe occupy the event loop for some milliseconds. */
+/** This many looks at idle bridges count as one look at an active bridge. */
+export const IDLE_LOOKS_PER_ACTIVE = 4
+/** The pause after a look at an active bridge, whose probe occupies the event loop for some milliseconds. */
 export const LOOK_PAUSE_MS = 100
 /** A look reads the counters of all ports, so a bridge skips one look for each this many ports. */
 const PORTS_READ_PER_LOOK = 128
@@ -28,6 +30,8 @@ const IDLE_PROBE_MS = 3_600_000
 
 export interface BridgeWatchOptions extends BridgeCheckOptions, Pick<AgentContext, "clock"> {
   dataplane: BridgeCheckOptions["dataplane"] & { networks: Pick<LocalNetworks, "ids"> }
+  /** Called at each look. `isActive` is false if the network has neither carried frames nor changed since the last. */
+  onLook: (networkId: string, isActive: boolean) => void
 }
 
 interface WatchedBridge {
@@ -36,6 +40,8 @@ interface WatchedBridge {
   /** The bridge's activity at the last look or probe; null before the first. */
   activity: string | null
   looksToSkip: number
+  /** False if the network has a single endpoint, so that only its activity is of interest. */
+  isProbed: boolean
 }
 
 export class BridgeWatch {
@@ -43,10 +49,10 @@ export class BridgeWatch {
   readonly #bridges = new Map<string, WatchedBridge>()
   readonly #timer: Timer
   readonly #nextLook: Timer
-  /** The ids of the networks at which this turn has not looked yet. */
+  /** The ids of the networks that wait for a look. A turn leaves the rest to the next turn. */
   #due: string[] = []
-  /** The position of the network at which the next turn begins. */
-  #next = 0
+  /** The number of active bridges at which this turn may still look. */
+  #looksLeft = 0
   /** The networks that the daemon has found at its start, until their first look. They are not new. */
   #atStart = new Set<string>()
 
@@ -93,48 +99,59 @@ export class BridgeWatch {
   /** Returns the local networks that have traffic to carry, which takes two endpoints. */
   #networks(): NetworkRecord[] {
     const { clusterState, dataplane } = this.#deps
-    const hasTwo = (id: string) => !Iterator.from(clusterState.endpointsOf(id)).drop(1).next().done
-    return [...dataplane.networks.ids()].filter(hasTwo).flatMap((id) => clusterState.networks.get(id) ?? [])
+    return [...dataplane.networks.ids()].flatMap(
+      (id) => (this.#hasTwoEndpoints(id) && clusterState.networks.get(id)) || [],
+    )
+  }
+
+  #hasTwoEndpoints(networkId: string): boolean {
+    return !Iterator.from(this.#deps.clusterState.endpointsOf(networkId)).drop(1).next().done
   }
 
   #turn(): void {
-    const networks = this.#networks()
-    const ids = new Set(networks.map(({ id }) => id))
-    for (const [id, { monitor }] of this.#bridges) {
-      if (ids.has(id)) continue
+    const ids = new Set(this.#deps.dataplane.networks.ids())
+    for (const [id, { monitor, isProbed }] of this.#bridges) {
+      if (ids.has(id) && isProbed === this.#hasTwoEndpoints(id)) continue
       monitor.close()
       this.#bridges.delete(id)
     }
-    if (this.#next >= networks.length) this.#next = 0
-    this.#due = networks.slice(this.#next, this.#next + BRIDGES_PER_TURN_MAX).map(({ id }) => id)
-    this.#next += BRIDGES_PER_TURN_MAX
+    this.#due = this.#due.filter((id) => ids.has(id))
+    if (this.#due.length === 0) this.#due = [...ids]
+    this.#looksLeft = BRIDGES_PER_TURN_MAX
     this.#lookAtNext()
   }
 
-  /** Looks at the next network of the turn, unless that network has been removed meanwhile. */
+  /** Looks at the next networks of the turn, up to the first active one. Removed networks are skipped. */
   #lookAtNext(): void {
-    const id = this.#due.shift()
-    if (this.#due.length > 0) this.#nextLook.set(LOOK_PAUSE_MS)
-    const network = id && this.#deps.clusterState.networks.get(id)
-    if (network) this.#look(network)
+    while (this.#due.length > 0 && this.#looksLeft > 0) {
+      const network = this.#deps.clusterState.networks.get(this.#due.shift()!)
+      if (!network) continue
+      const isActive = this.#look(network)
+      this.#deps.onLook(network.id, isActive)
+      this.#looksLeft -= isActive ? 1 : 1 / IDLE_LOOKS_PER_ACTIVE
+      if (isActive) return this.#nextLook.set(LOOK_PAUSE_MS)
+    }
   }
 
-  /** Asks for a probe if something has happened at the bridge since the last one. */
-  #look(network: NetworkRecord): void {
+  /** Asks for a probe if something has happened at the bridge since the last one. Returns false if the bridge is idle. */
+  #look(network: NetworkRecord): boolean {
     const { clusterState, nodeId } = this.#deps
     const bridge = this.#bridges.getOrInsertComputed(network.id, () => this.#watch(network))
-    if (bridge.looksToSkip-- > 0) return
+    if (bridge.looksToSkip-- > 0) return true
     const ports = [...clusterState.indexOfNode(nodeId).byNetwork.get(network.id)].length
     bridge.looksToSkip = Math.floor(ports / PORTS_READ_PER_LOOK)
     const before = bridge.activity
     const now = this.#activityOf(network.id)
     bridge.activity = now
-    if (!this.#atStart.delete(network.id) && now !== before) bridge.monitor.suspect()
+    if (!this.#atStart.delete(network.id) && now !== before && bridge.isProbed) bridge.monitor.suspect()
+    return now !== before || bridge.looksToSkip > 0
   }
 
   #watch(network: NetworkRecord): WatchedBridge {
     const check = new BridgeCheck(this.#deps, network.id)
     const probe = async () => {
+      // The probe hides earlier frames and changes from the next look.
+      this.#deps.onLook(network.id, true)
       const result = check.probe()
       // The probe's own frames are no reason for another probe.
       bridge.activity = this.#activityOf(network.id)
@@ -142,7 +159,8 @@ export class BridgeWatch {
     }
     const options = { clock: this.#deps.clock, subject: subjectOf(network), idleMs: IDLE_PROBE_MS }
     const monitor = new Monitor({ ...options, probe, findCause: () => check.findCause() })
-    const bridge: WatchedBridge = { monitor, counters: check.counters, activity: null, looksToSkip: 0 }
+    const isProbed = this.#hasTwoEndpoints(network.id)
+    const bridge: WatchedBridge = { monitor, counters: check.counters, activity: null, looksToSkip: 0, isProbed }
     return bridge
   }
 

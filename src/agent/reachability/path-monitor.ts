@@ -1,9 +1,12 @@
 /**
  * Checks in the background that plain VXLAN to the nodes of shared networks carries small and full-size frames in both
- * directions. Events mark when a fault begins and ends.
+ * directions. An idle path gets only small probes, because full-size ones are most of the cost. Events mark when a fault
+ * begins and ends.
  */
 import { Timer } from "../../base/clock.ts"
+import { tryOr } from "../../base/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
+import { PROBE_SMALL_BYTES } from "../../model/diagnostics/probe-packet.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { type ProbeFault, probeFaults, type ProbeView } from "../../model/diagnostics/probe.ts"
 import { isForwardedTo, isSecureAmong, mayBePlain } from "../../model/tunnel/paths.ts"
@@ -15,8 +18,14 @@ import type { Prober } from "./prober.ts"
 export const PATH_TURN_MS = 5_000
 /** The most paths that a node checks at a time, whatever the cluster's size. The longest-waiting paths go first. */
 export const PATHS_PER_TURN_MAX = 32
-/** The time between two checks of a path. A path with a fault is checked in every turn of the timer. */
+/** The time between two checks of a path. A path with a fault is checked in every turn of the timer, unless it is idle. */
 export const PATH_CHECK_INTERVAL_MS = 10_000
+/** The time between two full-size probes of an idle path. */
+export const IDLE_FULL_CHECK_MS = 300_000
+/** A path with a fault counts as idle only after this long, because a new fault is often repaired soon. */
+export const FAULT_IDLE_AFTER_MS = 120_000
+/** A path never counts as idle if it carries more networks than this, whose counters would take too long to read. */
+const COUNTED_NETWORKS_MAX = 64
 /**
  * A path whose probes get no answer is checked for this long after its nodes have ceased to share a network. A short-lived
  * workload may have failed on it, and its user asks for the status afterwards.
@@ -35,6 +44,8 @@ const DIRECTION_INTERVAL_MS = 30_000
 
 export interface PathMonitorOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "events" | "clock"> {
   prober: Pick<Prober, "probe">
+  /** Returns the number of frames that a network has exchanged with other nodes. */
+  framesOf: (networkId: string) => number
   /** Called when the results of the path checks may have changed. */
   onTurn: () => void
 }
@@ -47,7 +58,7 @@ export interface SharedNetworks {
    * Set only where plain VXLAN is possible. `full` is the largest frame of the shared networks, and `lowestMtu` the MTU
    * below which at least one of them cannot be lowered.
    */
-  plain?: { full: number; lowestMtu: number }
+  plain?: { full: number; lowestMtu: number; networkIds: string[] }
 }
 
 /** Result of the last check. Times are monotonic. */
@@ -65,6 +76,11 @@ interface PathState {
   isOverruled: boolean
   /** Whether any probe has passed since the nodes share a network. */
   hasWorked: boolean
+  /** The path's activity before the last full-size probe, and the time since which activity and faults are unchanged. */
+  activity: string | null
+  unchangedSince: number
+  /** Small probes suffice until this time, as long as the activity is unchanged. */
+  idleUntil: number
 }
 
 interface DuePath {
@@ -77,12 +93,14 @@ interface DuePath {
 export class PathMonitor {
   readonly #deps: PathMonitorOptions
   readonly #paths = new Map<string, PathState>()
-  readonly #checking = new Set<string>()
   #shared = new Map<string, SharedNetworks>()
   #sharedAt = ""
   /** The paths that are still checked without a shared network, by node id, each with the monotonic time of the end. */
   readonly #unshared = new Map<string, { full: number; until: number }>()
   readonly #timer: Timer
+  /** The activity of each path that is being checked, read before its probes. */
+  readonly #checking = new Map<string, string | null>()
+  #hostChanges = 0
   #isStarted = false
 
   constructor(options: PathMonitorOptions) {
@@ -97,6 +115,11 @@ export class PathMonitor {
 
   close(): void {
     this.#timer.close()
+  }
+
+  /** Call this when the host's links, routes or firewall have changed. The next check of each path is a full one. */
+  hostChanged(): void {
+    this.#hostChanges++
   }
 
   /** Returns the faults of plain VXLAN to the node, or null until a probe has had a result. */
@@ -186,19 +209,59 @@ export class PathMonitor {
   /** Checks the paths together, so that the nodes that do not answer share one request through the leader. */
   async #checkAll(due: readonly DuePath[], isDoubtful: boolean): Promise<void> {
     const turn = due.slice(0, Math.max(0, PATHS_PER_TURN_MAX - this.#checking.size))
-    for (const { node } of turn) this.#checking.add(node.id)
-    const bySize = [...Map.groupBy(turn, ({ full }) => full)]
-    await Promise.all(
-      bySize.map(([full, paths]) =>
-        this.#check(
-          paths.map(({ node }) => node),
-          full,
-          isDoubtful,
+    const frames = new Map<string, number>()
+    for (const { node } of turn) this.#checking.set(node.id, this.#activityOf(node.id, frames))
+    const checkFully = (paths: readonly DuePath[]) =>
+      Promise.all(
+        Array.from(
+          Map.groupBy(paths, ({ full }) => full),
+          ([full, some]) =>
+            this.#check(
+              some.map(({ node }) => node),
+              full,
+              isDoubtful,
+            ),
         ),
-      ),
-    )
+      )
+    const { idle = [], active = [] } = Object.groupBy(turn, (path) => (this.#isIdle(path) ? "idle" : "active"))
+    await Promise.all([checkFully(active), idle.length > 0 && this.#checkIdle(idle).then(checkFully)])
     for (const { node } of turn) this.#checking.delete(node.id)
     if (!this.#timer.isClosed) this.#deps.onTurn()
+  }
+
+  /**
+   * Returns a value that changes with the traffic of the path's networks, the cluster's nodes and networks, and the host.
+   * Returns null if the traffic is unknown. `frames` keeps the counters that this turn has read, by network id.
+   */
+  #activityOf(nodeId: string, frames: Map<string, number>): string | null {
+    const ids = this.shared().get(nodeId)?.plain?.networkIds
+    if (!ids || ids.length > COUNTED_NETWORKS_MAX) return null
+    const counts = tryOr(null, () => ids.map((id) => frames.getOrInsertComputed(id, this.#deps.framesOf)))
+    return counts && `${this.#sharedAt} ${this.#hostChanges} ${counts}`
+  }
+
+  #isIdle({ node }: DuePath): boolean {
+    const known = this.#paths.get(node.id)
+    return known?.activity === this.#checking.get(node.id) && this.#deps.clock.monotonic() < (known?.idleUntil ?? 0)
+  }
+
+  /** Sends small probes on idle paths. Returns the paths whose result has changed, which need a full check. */
+  async #checkIdle(paths: readonly DuePath[]): Promise<DuePath[]> {
+    const { prober, clock } = this.#deps
+    const nodes = paths.map(({ node }) => node)
+    const withoutRound = new Set(nodes.map(({ id }) => id))
+    const views = new Map(paired(nodes, await prober.probe(nodes, { full: PROBE_SMALL_BYTES + 1, withoutRound })))
+    const now = clock.monotonic()
+    return paths.filter(({ node }) => {
+      const known = this.#paths.get(node.id)
+      const view = views.get(node)
+      if (!known || !view) return false
+      const isAnswered = view.there.small === true && view.back.small === true
+      if (isAnswered !== (known.answeredAt !== null)) return true
+      known.answeredAt = isAnswered ? now : null
+      known.dueAt = now + PATH_CHECK_INTERVAL_MS - TIMER_SLACK_MS
+      return false
+    })
   }
 
   /**
@@ -256,8 +319,16 @@ export class PathMonitor {
     const answeredAt = isAnswered ? now : null
     const isOverruled = isAnswered && ms === null
     const hasWorked = isAnswered || before?.hasWorked === true
+    const activity = this.#checking.get(node.id) ?? null
+    const isUnchanged = before?.activity === activity && Bun.deepEquals(before.faults, faults)
+    const unchangedSince = isUnchanged ? before.unchangedSince : now
+    const hasLastingFault = Boolean(faults?.length) && !isOverruled && now - unchangedSince >= FAULT_IDLE_AFTER_MS
+    const mayIdle = activity !== null && (isOpen || hasLastingFault)
     this.#paths.set(node.id, {
       ...kept,
+      activity,
+      unchangedSince,
+      idleUntil: mayIdle ? now + IDLE_FULL_CHECK_MS : 0,
       faults,
       answeredAt,
       hasWorked,
@@ -319,8 +390,10 @@ function sharedByNode(clusterState: ClusterState, nodeId: string): Map<string, S
       const isSecure = isSecureAmong(clusterState, network, [self, node])
       shared[isSecure ? "hasSecure" : "hasPlain"] = true
       if (isSecure || !mayBePlain(clusterState, self, node)) continue
-      const { plain = { full, lowestMtu: lowest } } = shared
-      shared.plain = { full: Math.max(full, plain.full), lowestMtu: Math.max(lowest, plain.lowestMtu) }
+      shared.plain ??= { full, lowestMtu: lowest, networkIds: [] }
+      shared.plain.full = Math.max(full, shared.plain.full)
+      shared.plain.lowestMtu = Math.max(lowest, shared.plain.lowestMtu)
+      shared.plain.networkIds.push(network.id)
     }
   }
   return peers

@@ -1,5 +1,12 @@
 import { beforeEach, expect, test } from "bun:test"
-import { PATH_CHECK_INTERVAL_MS, PATH_TURN_MS, PATHS_PER_TURN_MAX, UNSHARED_CHECKED_MS } from "./path-monitor.ts"
+import {
+  FAULT_IDLE_AFTER_MS,
+  IDLE_FULL_CHECK_MS,
+  PATH_CHECK_INTERVAL_MS,
+  PATH_TURN_MS,
+  PATHS_PER_TURN_MAX,
+  UNSHARED_CHECKED_MS,
+} from "./path-monitor.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { ClusterState, Change } from "../../model/cluster-state.ts"
@@ -36,6 +43,7 @@ let spoiled: ProbeView["there"][]
 let watch: Paths
 let options: PathsOptions
 let hasWireguard: boolean
+let hasTraffic: boolean
 let tunnelAnswers: boolean
 /** Whether full-size frames pass the tunnel. */
 let passes: boolean | null
@@ -100,8 +108,11 @@ beforeEach(() => {
     changeNode(id, facts)
     return { revision: clusterState.revision }
   }
+  let frames = 0
+  hasTraffic = true
+  const framesOf = () => (hasTraffic ? ++frames : frames)
   const common = { clusterState, nodeId: NODE_1, events, clock, log: silentLog }
-  options = { ...common, prober, tunnel, cluster: { updateNode }, fallback: true }
+  options = { ...common, prober, tunnel, cluster: { updateNode }, fallback: true, framesOf }
   watch = new Paths(options)
   watch.clusterStateSynced()
 })
@@ -115,6 +126,55 @@ test("checks only nodes of shared networks, a new one in the next turn", async (
   expect(await pass(PATH_TURN_MS)).toEqual(["node-2 1450"])
   expect(await pass(PATH_CHECK_INTERVAL_MS - PATH_TURN_MS)).toEqual([])
   expect(await pass(PATH_TURN_MS)).toEqual(["node-2 1450"])
+})
+
+/** Passes the time, and returns the number of checks with small and with full-size probes. */
+async function checksIn(ms: number) {
+  const all = await pass(ms)
+  const full = all.filter((each) => each.endsWith(" 1450")).length
+  return { small: all.length - full, full }
+}
+
+async function shareIdly(): Promise<void> {
+  hasTraffic = false
+  share()
+  await pass(PATH_TURN_MS)
+}
+
+test("an idle path gets small probes at the usual interval, and full-size ones rarely", async () => {
+  await shareIdly()
+  expect(await checksIn(IDLE_FULL_CHECK_MS)).toEqual({ small: 29, full: 1 })
+  expect(watch.observations()).toMatchObject([{ state: "working" }])
+})
+
+test.each([
+  ["traffic", () => (hasTraffic = true)],
+  ["a change of the host", () => watch.hostChanged()],
+  ["a change of a node", () => changeNode(NODE_2, {})],
+])("%s makes the next check of an idle path a full one", async (_, wake) => {
+  await shareIdly()
+  await pass(6 * PATH_CHECK_INTERVAL_MS)
+  wake()
+  expect(await checksIn(PATH_CHECK_INTERVAL_MS)).toEqual({ small: 0, full: 1 })
+})
+
+test("a block of an idle path is found at the next check", async () => {
+  await shareIdly()
+  outbound = SHUT
+  await pass(PATH_CHECK_INTERVAL_MS)
+  expect(emitted).toContain("path_blocked")
+})
+
+test.each([
+  ["narrow", EATEN],
+  ["blocked", SHUT],
+])("an idle path that has long been %s gets small probes, and keeps its problem", async (_, result) => {
+  outbound = result
+  await shareIdly()
+  await pass(FAULT_IDLE_AFTER_MS + 4 * PATH_CHECK_INTERVAL_MS)
+  const problems = watch.problems()
+  expect(await checksIn(6 * PATH_CHECK_INTERVAL_MS)).toEqual({ small: 6, full: 0 })
+  expect({ hadProblem: problems.length > 0, now: watch.problems() }).toEqual({ hadProblem: true, now: problems })
 })
 
 /** Runs a workload on the other node for one turn, in which the probes have this result. */

@@ -136,6 +136,10 @@ export class Paths {
     this.#monitor.start()
   }
 
+  hostChanged(): void {
+    this.#monitor.hostChanged()
+  }
+
   close(): void {
     this.#monitor.close()
     this.#failures.close()

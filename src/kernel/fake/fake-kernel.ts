@@ -77,7 +77,12 @@ export class FakeKernel extends FakeObserver implements Kernel {
   readonly diagnostics = fakeDiagnostics(this.host)
   readonly forwarding = fakeForwarding()
   /** The fake bridges forward no frames, so no port can be probed. */
-  readonly bridgeProber: Kernel["bridgeProber"] = { activity: () => "", isConnected: () => false, cross: () => [] }
+  readonly bridgeProber: Kernel["bridgeProber"] = {
+    activity: () => "",
+    vxlanFrames: () => 0,
+    isConnected: () => false,
+    cross: () => [],
+  }
   readonly sockets = fakeSockets(this.host)
   /** Path MTUs by VTEP. */
   readonly pathMtus = new Map<string, PathMtu>()
