@@ -2,6 +2,7 @@
  * Decides which of this node's endpoints belong in the kernel. It leaves out endpoints that are being attached, which the
  * attach adds itself, and endpoints whose namespace is gone.
  */
+import { tryOr } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
@@ -30,8 +31,10 @@ export class EndpointPresence {
    * written. The set is empty otherwise.
    */
   unguarded: ReadonlySet<string> = new Set()
+  /** A process in each namespace, from the last reading of the host's processes. */
+  #holders: ReadonlyMap<string, number> = new Map()
   /** One reading of the host's processes serves all endpoints until the running code returns to the event loop. */
-  #holders: ReadonlyMap<string, number> | null = null
+  #areHoldersCurrent = false
 
   constructor(private readonly deps: EndpointPresenceOptions) {}
 
@@ -78,9 +81,15 @@ export class EndpointPresence {
     // The kernel reuses the ids of namespaces. The bridge port ends with the namespace, so it shows that the id is valid.
     const { device } = overlayPort(clusterState, endpoint, { mtu: 0, multicast: false })
     if (!kernel.observePort(hiddenNamespace(networkId), BRIDGE_NAME, device, mac)) return null
-    if (this.#holders === null) queueMicrotask(() => (this.#holders = null))
-    this.#holders ??= kernel.namespaceHolders()
-    return this.#holders.get(this.namespaceOf(endpoint) ?? "") ?? null
+    const id = this.namespaceOf(endpoint) ?? ""
+    const known = this.#holders.get(id)
+    if (known !== undefined && tryOr(null, () => kernel.identify(`/proc/${known}/ns/net`)) === id) return known
+    if (!this.#areHoldersCurrent) {
+      this.#holders = kernel.namespaceHolders()
+      this.#areHoldersCurrent = true
+      queueMicrotask(() => (this.#areHoldersCurrent = false))
+    }
+    return this.#holders.get(id) ?? null
   }
 
   /** Returns true if the endpoint's namespace has ended, and not merely lost its path. */

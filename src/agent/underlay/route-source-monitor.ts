@@ -12,6 +12,8 @@ import { deviceWithAddress } from "./choose-vtep.ts"
 import { type RouteKernel, routeSource, vtepToward } from "./route-source.ts"
 
 const CHECK_INTERVAL_MS = 60_000
+/** A check connects to the servers, so its result is kept this long unless the addresses or routes change. */
+const RESULT_KEPT_MS = 1_800_000
 
 export interface RouteSourceMonitorOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "clock" | "log"> {
   kernel: RouteKernel
@@ -21,6 +23,8 @@ export class RouteSourceMonitor {
   readonly #deps: RouteSourceMonitorOptions
   readonly #timer: Timer
   #problem: Problem | null = null
+  /** The addresses and route sources from which the problem was last derived, and the end of its validity. */
+  #checked = { inputs: "", until: 0 }
 
   constructor(options: RouteSourceMonitorOptions) {
     this.#deps = options
@@ -52,15 +56,18 @@ export class RouteSourceMonitor {
   }
 
   async #findProblem(): Promise<Problem | null> {
-    const { nodeId, clusterState, kernel } = this.#deps
+    const { nodeId, clusterState, kernel, clock } = this.#deps
     const own = clusterState.nodes.get(nodeId)?.address
     if (own === undefined) return null
     const servers = [...clusterState.nodes.values()].flatMap(({ id, name, state, address, peerAddress }) =>
       id !== nodeId && state === "member" && peerAddress && familyOf(address) === familyOf(own)
-        ? { name, address, peerAddress }
+        ? { name, address, peerAddress, source: routeSource(kernel, peerAddress) }
         : [],
     )
-    if (servers.some(({ peerAddress }) => routeSource(kernel, peerAddress) === own)) return null
+    const inputs = JSON.stringify([own, servers, clusterState.alive.size])
+    if (inputs === this.#checked.inputs && clock.monotonic() < this.#checked.until) return this.#problem
+    this.#checked = { inputs, until: clock.monotonic() + RESULT_KEPT_MS }
+    if (servers.some(({ source }) => source === own)) return null
     for (const server of servers) {
       const other = await vtepToward(kernel, server.peerAddress, own)
       if (other === null) continue
