@@ -106,7 +106,10 @@ async function start(startup: Startup) {
   }
   const nodeApi = assembleDaemon({ ...startup, ...host, ...clusterAccess, afterLeaving, intactRecords, ownLab })
   const { id: nodeId, server } = nodeApi.node
-  const mayPause = () => server?.status().role !== "leader" || server.status().members.length === 1
+  const mayPause = () => {
+    const status = server?.status()
+    return status?.role !== "leader" || status.members.length === 1 || status.isSlow === true
+  }
   const idleRuntime = new IdleRuntime({ nodeId, runtime: bunRuntime, clock: systemClock, mayPause })
   components.add({ loopDelay, idleRuntime })
   await components.start()

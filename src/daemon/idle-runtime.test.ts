@@ -70,6 +70,14 @@ test.each([{ heap: SHRINK_HEAP_MAX_BYTES + 1 }, { mayPause: false }])("a daemon 
   expect(pass(2 * IDLE_AFTER_MS)).toEqual(["normal", "lazy"])
 })
 
+test("a daemon that could not pause when it became idle shrinks once it may", () => {
+  const { state, pass } = started()
+  state.mayPause = false
+  pass(2 * IDLE_AFTER_MS)
+  state.mayPause = true
+  expect(pass(2 * IDLE_AFTER_MS)).toEqual(["shrink"])
+})
+
 test("the runtime reports what its process uses", () => {
   const bytes = 4 * SHRINK_GAIN_MIN_BYTES
   // The growth is measured in a new process, because this one may reuse or release the memory of earlier tests.

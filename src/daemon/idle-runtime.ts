@@ -18,7 +18,7 @@ export interface IdleRuntimeOptions {
   nodeId: string
   runtime: Runtime
   clock: Clock
-  /** Whether the process may pause. False on the leader of several servers, where a pause could cause an election. */
+  /** Whether the process may pause. False on a leader with fast heartbeats, where a pause could cause an election. */
   mayPause: () => boolean
 }
 
@@ -27,6 +27,8 @@ export class IdleRuntime implements Component {
   readonly #timer: Timer
   #loopMs = 0
   #quietMs = 0
+  /** Whether the daemon is idle, and has not been allowed to pause since. */
+  #awaitsPause = false
   /**
    * The process's anonymous memory after the heap was last shrunk; null until the sample that follows the shrinking.
    */
@@ -62,10 +64,12 @@ export class IdleRuntime implements Component {
     if (this.#shrunkBytes === null) this.#shrunkBytes = runtime.anonymousBytes()
     else if (this.#loopMs - before > LOAD_MS) return this.#noteLoad()
     this.#quietMs += SAMPLE_MS
-    if (this.#quietMs !== IDLE_AFTER_MS) return
-    runtime.setCompiler("lazy")
+    if (this.#quietMs === IDLE_AFTER_MS) runtime.setCompiler("lazy")
+    else if (!this.#awaitsPause) return
+    this.#awaitsPause = !this.#deps.mayPause()
+    if (this.#awaitsPause) return
     const hasGrown = runtime.anonymousBytes() - this.#shrunkBytes >= SHRINK_GAIN_MIN_BYTES
-    if (!hasGrown || runtime.heapBytes() > SHRINK_HEAP_MAX_BYTES || !this.#deps.mayPause()) return
+    if (!hasGrown || runtime.heapBytes() > SHRINK_HEAP_MAX_BYTES) return
     this.#shrunkBytes = null
     runtime.shrink()
   }
@@ -73,5 +77,6 @@ export class IdleRuntime implements Component {
   #noteLoad(): void {
     if (this.#quietMs >= IDLE_AFTER_MS) this.#deps.runtime.setCompiler("normal")
     this.#quietMs = 0
+    this.#awaitsPause = false
   }
 }

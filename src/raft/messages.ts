@@ -25,12 +25,16 @@ export type MessageBody =
       readonly round: number
       /** The term of the entry at `leaderCommit`, if known. Only the core's driver sets and reads this field. */
       readonly commitTerm?: number
+      /** Announces the slow pace of an idle leader. Only the core's driver sets and reads this field. */
+      readonly isSlow?: true
     }
   | {
       readonly type: "heartbeatResponse"
       readonly round: number
       /** The free space on the follower's disk. Only the core's driver sets and reads this field. */
       readonly room?: DiskRoom
+      /** Says that the follower understands `isSlow`. Only the core's driver sets and reads this field. */
+      readonly acceptsSlow?: true
     }
   | { readonly type: "timeoutNow" }
   | { readonly type: "readIndex"; readonly id: number }

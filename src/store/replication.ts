@@ -53,6 +53,8 @@ export interface ReplicationStatus {
   logEntries: number
   /** Milliseconds since the last message of the leader; 0 on the leader, null if there was none. */
   lastContactMs: number | null
+  /** Whether this server sends or expects the slow heartbeats of an idle cluster. Absent if the store is etcd. */
+  isSlow?: boolean
   members: ReplicationMember[]
   /** The error that stopped the store of this server; null while it works. It stays until the process is restarted. */
   failure: OvlError | null

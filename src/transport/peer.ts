@@ -147,6 +147,11 @@ export interface PeerConnection {
    * the effect of a `flush` afterwards, and saves the callback at the end of the turn.
    */
   post(kind: number, bytes: Uint8Array, atOnce?: boolean): void
+  /**
+   * Changes the keep-alive interval of both sides, up to the default interval. It has no effect with a server of 0.5.0
+   * or before.
+   */
+  keepAliveEvery(ms: number): void
   /** Writes queued frames now instead of at the end of the event-loop turn. */
   flush(): void
   /** Bytes that are not sent yet. Above `queueMaxBytes` the connection is closed. */

@@ -56,7 +56,7 @@ export class RaftPeers {
       self: { raftId: transport.self, nodeId: identity.nodeId },
       cluster: clusterIdentity(identity),
       connect: async ({ nodeId = "", timeoutMs, limits }) =>
-        this.#oldServers.admit(await mesh.connect(nodeId, { timeoutMs, limits })),
+        this.#oldServers.admit(mesh.paced(await mesh.connect(nodeId, { timeoutMs, limits }))),
       onMessage: (message) => (isStopped() ? undefined : transport.receive(message)),
       onUnreachable: (raftId) => transport.unreachable(raftId),
       onLost: (_, nodeId) => {
@@ -71,6 +71,7 @@ export class RaftPeers {
       log,
     })
     transport.setSend((messages) => (isStopped() ? undefined : this.transport.send(messages)))
+    transport.setOnPace((isSlow) => mesh.setPace(isSlow))
     transport.setFetch(async (from, index, cursor) => {
       const request = { snapshotIndex: index, snapshotTerm: 0, cursor: cursor === "" ? null : cursor }
       const { rows, next } = await this.transport.fetchPiece(from, request)

@@ -12,6 +12,7 @@ import type { ServerReach } from "../../model/store/raft.ts"
 import { hostOf, parseAddress } from "../../transport/address.ts"
 import type { CallContext, PeerConnection, PeerHandler } from "../../transport/peer.ts"
 import { serverOf } from "../../transport/raft/open-raft-transport.ts"
+import { peerLimits } from "../../transport/session/peer-limits.ts"
 import { protocolViolation } from "../../transport/session/session-errors.ts"
 import { STREAM_METHOD, STREAM_POST_KIND } from "../../transport/session/stream-wire.ts"
 import type { ObservedAddresses } from "./observed-addresses.ts"
@@ -27,6 +28,7 @@ const ATTEMPTS_MAX = 128
  * The keep-alive interval equals that of Raft's connections, so that both notice a dead path at about the same time.
  */
 const LIMITS = { keepAliveMs: 500 }
+const SLOW_KEEPALIVE_MS = peerLimits().keepAliveMs
 
 export interface ServerMeshOptions extends ServerRelayOptions {
   /** `HOST:PORT` at which others may reach this server now. */
@@ -57,6 +59,9 @@ export class ServerMesh {
   readonly #attempts = new Set<string>()
   /** The open connections through the relay, with the id of their server. */
   readonly #relayed = new Map<PeerConnection, string>()
+  /** The open connections whose keep-alives follow the pace of Raft's heartbeats. */
+  readonly #paced = new Set<PeerConnection>()
+  #isSlow = false
   #onConnected = (_: PeerConnection) => {}
 
   constructor(options: ServerMeshOptions) {
@@ -84,6 +89,20 @@ export class ServerMesh {
   searchSoon(): void {
     this.#pauseMs = SEARCH_PAUSE_MIN_MS
     this.#timer.set(0)
+  }
+
+  /** Slows the keep-alives between servers down while Raft's heartbeats are slow, or speeds them up again. */
+  setPace(isSlow: boolean): void {
+    this.#isSlow = isSlow
+    for (const connection of this.#paced) connection.keepAliveEvery(isSlow ? SLOW_KEEPALIVE_MS : LIMITS.keepAliveMs)
+  }
+
+  /** Subjects a connection to `setPace` until it closes, and returns it. */
+  paced(connection: PeerConnection): PeerConnection {
+    this.#paced.add(connection)
+    connection.onClose(() => this.#paced.delete(connection))
+    if (this.#isSlow) connection.keepAliveEvery(SLOW_KEEPALIVE_MS)
+    return connection
   }
 
   /** The direct connections, which the caller must not close. */
@@ -223,7 +242,7 @@ export class ServerMesh {
     this.#direct.get(nodeId)?.addresses.add(address)
     const isWanted = nodeId !== this.#options.self.nodeId && this.#dialer.directory.ids().includes(nodeId)
     if (this.#timer.isClosed || !isWanted || this.#direct.has(nodeId)) return connection.close()
-    const direct: Direct = { connection, addresses: new Set([address]), relayed: [] }
+    const direct: Direct = { connection: this.paced(connection), addresses: new Set([address]), relayed: [] }
     this.#direct.set(nodeId, direct)
     this.#failures.delete(nodeId)
     connection.onClose(() => {

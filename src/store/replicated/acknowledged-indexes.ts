@@ -43,7 +43,7 @@ export class AcknowledgedIndexes {
    */
   tick(raft: Raft): void {
     this.#ticks++
-    this.#unsavedTicks = this.#isSaved ? 0 : this.#unsavedTicks + 1
+    this.#unsavedTicks = this.isSaved ? 0 : this.#unsavedTicks + 1
     for (const server of membersOf(raft))
       this.record(raft, { server, index: Math.min(raft.commitIndex, raft.progress(server)?.matchIndex ?? 0) })
   }
@@ -64,7 +64,7 @@ export class AcknowledgedIndexes {
    */
   takeUnsaved(isFlushing: boolean): IndexesByServer | undefined {
     const isDue = isFlushing || this.#unsavedTicks >= UNSAVED_MAX_TICKS
-    if (!isDue || this.#isSaved || this.#disk.fullDiskError()) return undefined
+    if (!isDue || this.isSaved || this.#disk.fullDiskError()) return undefined
     this.#unsavedTicks = 0
     return this.#indexes
   }
@@ -88,7 +88,7 @@ export class AcknowledgedIndexes {
     }
   }
 
-  get #isSaved(): boolean {
+  get isSaved(): boolean {
     return this.#indexes === this.#disk.load().acknowledged
   }
 }

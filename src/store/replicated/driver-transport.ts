@@ -60,6 +60,11 @@ export class DriverTransport {
     this.#consensus.send = send
   }
 
+  /** Sets the function that is called when the slow heartbeats of an idle cluster begin or end. */
+  setOnPace(onPace: (isSlow: boolean) => void): void {
+    this.#consensus.onPace = onPace
+  }
+
   /** Sets the function that requests a chunk of another server's state. `cursor` is "" for the first. */
   setFetch(fetch: Fetch): void {
     this.#fetch = fetch

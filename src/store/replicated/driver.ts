@@ -29,6 +29,7 @@ import {
 } from "./driver-environment.ts"
 import { IncomingSnapshot, SnapshotPins } from "./snapshots.ts"
 import { HandOver } from "./hand-over.ts"
+import { IdlePace } from "./idle-pace.ts"
 import { LastContacts } from "./last-contacts.ts"
 import { encodeMemberChange, type MemberChange, memberChangeBusy, membersAfter } from "./member-changes.ts"
 import { MemberDisks } from "./member-disks.ts"
@@ -62,6 +63,7 @@ export class RaftDriver {
   readonly #reads: ReadIndexRequests
   readonly #role = new RoleTracker(this.counters)
   readonly #contacts: LastContacts
+  readonly #pace: IdlePace
   readonly #snapshotPins = new SnapshotPins()
   readonly #incomingSnapshot: IncomingSnapshot
   #raft: Raft
@@ -88,6 +90,7 @@ export class RaftDriver {
     this.#planner = new BatchPlanner(this.#disk, this.#state, this.#acknowledged)
     this.#incomingSnapshot = new IncomingSnapshot((offer) => environment.fetch(offer))
     this.#contacts = new LastContacts(() => environment.monotonic())
+    this.#pace = new IdlePace(environment, () => this.#hasWork)
     this.disks = new MemberDisks(this.#disk, (id) => this.isReachable(id))
     this.#admission = new SpaceAdmission(environment, this.disks, this.#proposals)
     this.#handOver = new HandOver(this.disks, (id) => this.isReachable(id), environment.log)
@@ -151,8 +154,27 @@ export class RaftDriver {
   get needsTicks(): boolean {
     if (this.#failure || this.#isClosed) return false
     if (!this.isOnlyMember) return true
-    const hasUpkeep = this.#state.hasUnflushed || this.#disk.hasStaleRows || this.waitsForSpace
-    return (!this.role.isLeader || !this.isIdle || hasUpkeep) && this.#batch === null
+    return (!this.role.isLeader || !this.isIdle || this.#hasUpkeep) && this.#batch === null
+  }
+
+  /** The monotonic time before which `tick` need not be called; null if every tick is needed. */
+  get restsUntil(): number | null {
+    return this.#pace.restsUntil(this.#raft)
+  }
+
+  /** Whether this server sends or expects the slow heartbeats of an idle cluster. */
+  get isSlow(): boolean {
+    return this.#pace.isSlow(this.#raft)
+  }
+
+  get #hasUpkeep(): boolean {
+    return this.#state.hasUnflushed || this.#disk.hasStaleRows || this.waitsForSpace
+  }
+
+  /** Whether anything waits for ticks. A leader's reads do not: an answer that is missing ends the slow pace. */
+  get #hasWork(): boolean {
+    if (!this.isIdle || this.#hasUpkeep || !this.#acknowledged.isSaved || !this.#snapshotPins.isEmpty) return true
+    return this.#raft.role === "leader" ? this.disks.betterLeader(this.#raft) !== null : !this.#reads.isEmpty
   }
 
   /** Whether a write has found no space, and is tried again at a later tick. */
@@ -169,7 +191,7 @@ export class RaftDriver {
     if (this.#failure) return
     this.#tick++
     const { role, term } = this.#raft
-    this.#raft.tick()
+    if (!this.#pace.stopsTimeout(this.#raft)) this.#raft.tick()
     if (role === "leader" && this.#raft.role !== role)
       this.#environment.log.warn("leader steps down: no answers from a majority", { term })
     // A batch with a large command never counts as stalled: it may take any time on a healthy disk.
@@ -181,6 +203,7 @@ export class RaftDriver {
     this.#reads.tick()
     if (!this.role.isLeader) this.#proposals.pending.expire(this.#tick - PROPOSAL_TIMEOUT_TICKS)
     this.#snapshotPins.follow(this.#raft, this.members.nodes.keys(), this.#tick)
+    this.#pace.tick(this.#raft)
   }
 
   /** Handles a Raft message from another server. */
@@ -196,6 +219,7 @@ export class RaftDriver {
     else this.#raft.receive(message)
     if (message.acknowledged) this.#acknowledged.record(this.#raft, message.acknowledged)
     this.disks.record(this.#raft, message)
+    this.#pace.record(this.#raft, message)
   }
 
   /** Returns an error if the command is refused at once. Otherwise calls `settle` once, later. */
@@ -225,12 +249,14 @@ export class RaftDriver {
   }
 
   transfer(to: NodeId): void {
+    this.#pace.wake()
     this.#raft.transfer(to)
   }
 
   /** Reports that recent messages to the server `id` were lost. A snapshot offer among them will be repeated. */
   unreachable(id: NodeId): void {
     if (this.#failure) return
+    this.#pace.wake()
     this.#raft.messagesLost(id)
     if (this.#snapshotPins.messagesLost(id)) this.#raft.snapshotFailed(id)
   }
@@ -358,8 +384,11 @@ export class RaftDriver {
       this.#snapshotPins.offered(message.to, message.snapshot.index)
       this.counters.snapshotsSent++
     }
-    if (messages.length > 0)
-      this.#environment.send(messages.map((each) => this.disks.annotate(this.#acknowledged.annotate(this.#raft, each))))
+    if (messages.length > 0) this.#environment.send(messages.map((each) => this.#annotate(each)))
+  }
+
+  #annotate(message: Message): Message {
+    return this.#pace.annotate(this.#raft, this.disks.annotate(this.#acknowledged.annotate(this.#raft, message)))
   }
 
   /** Reports results to the store first, so that reads show them when their proposers are answered. */

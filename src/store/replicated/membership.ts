@@ -58,6 +58,7 @@ export class Membership implements Replication {
       lastTerm: raft.log.term(lastIndex) ?? 0,
       logEntries: lastIndex + 1 - raft.log.firstIndex(),
       lastContactMs: this.#consensus.lastContactMs(),
+      isSlow: this.#driver.isSlow,
       members: ids.map(
         (id): ReplicationMember => ({
           nodeId: name(id),

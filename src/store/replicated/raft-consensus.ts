@@ -45,6 +45,7 @@ export class RaftConsensus implements Consensus {
   readonly #listeners = new Set<() => void>()
   #listener: StateListener | null = null
   #leads = false
+  #isSlow = false
   #pendingProposals = 0
   #closed = false
   #onAllSettled: (() => void) | null = null
@@ -55,6 +56,7 @@ export class RaftConsensus implements Consensus {
   #messages = 0
   readonly #ticks: RaftTicks
   send: (messages: readonly Message[]) => void = () => {}
+  onPace: (isSlow: boolean) => void = () => {}
   fetch: (offer: SnapshotOffer) => void = () => this.driver.snapshotFetched(null)
 
   /** Creates the Raft driver from the state on disk. Throws `data_corrupt` and `log_too_new`. */
@@ -241,9 +243,16 @@ export class RaftConsensus implements Consensus {
     await (this.driver.isOnlyMember ? settled : waitAtMost(this.#clock, RAFT_CLOSE_TICKS * RAFT_TICK_MS, settled))
   }
 
-  /** Schedules the next tick, if the driver needs ticks. A single server with nothing to write runs no timer. */
+  /**
+   * Schedules the next tick, if the driver needs ticks, and reports a change of the pace. A single server with nothing
+   * to write runs no timer.
+   */
   #scheduleTick(): void {
-    if (this.driver.needsTicks) this.#ticks.schedule()
+    const { driver } = this
+    if (driver.needsTicks) this.#ticks.schedule(driver.restsUntil)
+    if (driver.isSlow === this.#isSlow) return
+    this.#isSlow = !this.#isSlow
+    this.onPace(this.#isSlow)
   }
 
   #onRole({ isLeader: leader }: RaftRole): void {

@@ -14,6 +14,8 @@ export class RaftTicks {
   #lastMessageAt = Number.NEGATIVE_INFINITY
   /** Whether a heartbeat has made one tick run early, so that the timer is set to skip that tick. */
   #isAhead = false
+  /** The end of the rest for which the timer is set, if the driver rests. */
+  #restsUntil: number | null = null
 
   constructor(
     private readonly clock: Clock,
@@ -22,12 +24,22 @@ export class RaftTicks {
   ) {
     this.#timer = new Timer(clock, () => {
       this.#isAhead = false
+      this.#restsUntil = null
       tick()
     })
   }
 
-  /** Schedules the next tick, unless one is scheduled already. */
-  schedule(): void {
+  /**
+   * Schedules the next tick, unless one is scheduled already. `restsUntil` is `RaftDriver.restsUntil`; a rest that ends
+   * early is followed by a tick within RAFT_TICK_MS.
+   */
+  schedule(restsUntil: number | null = null): void {
+    if (restsUntil !== this.#restsUntil) {
+      const restMs = restsUntil === null ? this.#withinTick() : Math.ceil(restsUntil - this.clock.monotonic())
+      this.#timer.set(Math.max(0, restMs))
+      this.#restsUntil = restsUntil
+      this.#isAhead = false
+    }
     this.#timer.setUnlessPending(RAFT_TICK_MS)
   }
 
@@ -41,6 +53,7 @@ export class RaftTicks {
     this.#lastMessageAt = now
     if (!isHeartbeat || !wasQuiet) return this.timeoutRestarted()
     this.#isAhead = true
+    this.#restsUntil = null
     this.#timer.set(RAFT_TICK_MS + this.#withinTick())
     this.tick()
   }

@@ -41,6 +41,10 @@ export class ReadIndexRequests {
     this.#send = send
   }
 
+  get isEmpty(): boolean {
+    return this.#new.length + this.#requests.size + this.#confirmed.length === 0
+  }
+
   add(settle: Settle): void {
     this.#new.push({ since: this.#tick, settle })
   }

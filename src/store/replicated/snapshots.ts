@@ -27,6 +27,10 @@ export class SnapshotPins {
   /** The index of the snapshot that each server was offered last. */
   readonly #offered = new Map<NodeId, number>()
 
+  get isEmpty(): boolean {
+    return this.#states.size === 0
+  }
+
   /** Pins the current state, unless it is pinned already. Returns false if too many states are pinned. */
   pin(index: number, tables: PinnableTables, tick: number): boolean {
     const state = this.#states.get(index)

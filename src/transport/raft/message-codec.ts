@@ -29,6 +29,8 @@ const ENTRY_TYPES = ["command", undefined, "memberChange"] as const
 
 const REFUSAL = 1
 const TRANSFER = 2
+/** In a heartbeat, the bit of TRANSFER marks the slow pace. Servers of 0.5.0 and before refuse any further bit. */
+const SLOW = TRANSFER
 const SNAPSHOT = 4
 const FLAGS_END = 8
 
@@ -96,6 +98,7 @@ function slotsOf(message: Message): Partial<Slots> {
       return { flags: SNAPSHOT }
     case "heartbeat":
       return {
+        flags: message.isSlow ? SLOW : 0,
         commit: message.leaderCommit,
         context: message.round,
         logTerm: message.commitTerm,
@@ -103,7 +106,11 @@ function slotsOf(message: Message): Partial<Slots> {
         index: message.acknowledged?.index,
       }
     case "heartbeatResponse":
-      return { context: message.round, ...(message.room && roomSlots(message.room)) }
+      return {
+        context: message.round,
+        logTerm: message.acceptsSlow ? 1 : 0,
+        ...(message.room && roomSlots(message.room)),
+      }
     case "timeoutNow":
       return {}
     case "readIndex":
@@ -187,10 +194,13 @@ function readMessage(reader: ByteReader): Message {
       return { type: "installSnapshot", from, to, term, snapshot: readSnapshot(reader) }
     case NUMBERS.heartbeat: {
       const forDriver = { ...acknowledgedIn(hint, index), ...(logTerm > 0 && { commitTerm: logTerm }) }
-      return { type: "heartbeat", from, to, term, leaderCommit: commit, round: context, ...forDriver }
+      const pace = (flags & SLOW) !== 0 && { isSlow: true as const }
+      return { type: "heartbeat", from, to, term, leaderCommit: commit, round: context, ...forDriver, ...pace }
     }
-    case NUMBERS.heartbeatResponse:
-      return { type: "heartbeatResponse", from, to, term, round: context, ...roomIn(hint, index, commit) }
+    case NUMBERS.heartbeatResponse: {
+      const forDriver = { ...roomIn(hint, index, commit), ...(logTerm > 0 && { acceptsSlow: true as const }) }
+      return { type: "heartbeatResponse", from, to, term, round: context, ...forDriver }
+    }
     case NUMBERS.timeoutNow:
       return { type: "timeoutNow", from, to, term }
     case NUMBERS.readIndex:

@@ -124,10 +124,12 @@ export class Channel {
     this.#onDrain = callback
   }
 
-  /** Shortens the keep-alive interval at the request of the peer; a longer interval is ignored. */
+  /** Changes the keep-alive interval of this side. The peer must change to the same interval. */
   keepAliveEvery(ms: number): void {
-    if (ms >= this.#keepAliveMs || this.#closed) return
+    if (ms === this.#keepAliveMs || this.#closed) return
     this.#keepAliveMs = ms
+    this.#silentTicks = 0
+    this.#sentSinceTick = false
     this.#ticks.set(this.#keepAliveMs)
   }
 
@@ -175,7 +177,7 @@ export class Channel {
     for (const frame of frames) {
       if (this.#closed) return
       if (frame.type === FrameType.close) this.#receiveClose(frame.body)
-      else if (frame.type !== FrameType.keepAlive) this.#options.onFrame(frame)
+      else if (frame.type !== FrameType.keepAlive || frame.id !== 0) this.#options.onFrame(frame)
     }
   }
 

@@ -53,6 +53,7 @@ class ClientSession implements PeerConnection {
   readonly #options: ClientSessionOptions
   readonly #welcomed: () => void
   #open = false
+  #changesKeepAlive = false
   #lastId = 0
   readonly #calls = new Map<number, PendingCall>()
   readonly #subscriptions = new Map<number, OpenSubscription>()
@@ -124,6 +125,12 @@ class ClientSession implements PeerConnection {
     this.#channel.send(FrameType.post, kind, bytes, atOnce)
   }
 
+  keepAliveEvery(ms: number): void {
+    if (!this.#changesKeepAlive) return
+    this.#channel.send(FrameType.keepAlive, ms, undefined)
+    this.#channel.keepAliveEvery(ms)
+  }
+
   flush(): void {
     this.#channel.flush()
   }
@@ -162,6 +169,7 @@ class ClientSession implements PeerConnection {
     this.remote.cluster = { clusterId: clusterId ?? "", recoveryEpoch: recoveryEpoch ?? 0 }
     this.remote.version = greeting?.version
     this.remote.advertised = greeting?.advertised
+    this.#changesKeepAlive = greeting?.changesKeepAlive === true
     this.#open = true
     this.#welcomed()
   }

@@ -25,7 +25,10 @@ export const FrameType = {
   welcome: 2,
   /** Sent by either side to close the connection, with the reason. */
   close: 3,
-  /** Sent by either side when it has sent nothing else for a while. */
+  /**
+   * Sent by either side when it has sent nothing else for a while. An id other than 0 is the interval in milliseconds
+   * that the connecting side uses from now on, and requests from the listening side.
+   */
   keepAlive: 4,
   call: 5,
   answer: 6,

@@ -23,6 +23,8 @@ export interface Greeting {
   recoveryEpoch: number | null
   /** Requests keep-alives from the peer at this interval. The peer ignores an interval longer than its default. */
   keepAliveMs?: number
+  /** In a welcome: the connecting side may change the keep-alive interval later. 0.5.0 and before do not send it. */
+  changesKeepAlive?: boolean
   /** The node's release. 0.1.0 and 0.2.0 do not send it. */
   version?: string
   /** The `HOST:PORT` that the connecting side has dialled, from which a server behind NAT learns its public address. */
@@ -69,6 +71,7 @@ export function parseGreeting(body: unknown): Greeting | null {
     clusterId,
     recoveryEpoch: epoch,
     keepAliveMs,
+    changesKeepAlive: more.changesKeepAlive === true,
     version,
     dialled,
     advertised,

@@ -89,7 +89,13 @@ export class ServerSession {
     else if (frame.type === FrameType.call) this.#call(frame)
     else if (frame.type === FrameType.subscribe) this.#subscribe(frame)
     else if (frame.type === FrameType.unsubscribe) this.#publishers.get(frame.id)?.finish()
+    else if (frame.type === FrameType.keepAlive) this.#keepAliveEvery(frame.id)
     else this.#channel.close(protocolViolation(`unexpected frame type ${frame.type} from the connecting side`))
+  }
+
+  #keepAliveEvery(askedMs = Number.POSITIVE_INFINITY): void {
+    const { keepAliveMs } = this.#options.limits
+    this.#channel.keepAliveEvery(Math.min(Math.max(askedMs, KEEPALIVE_ASKED_MIN_MS), keepAliveMs))
   }
 
   #receiveGreeting(frame: Frame): void {
@@ -101,10 +107,10 @@ export class ServerSession {
     }
     this.#open = true
     this.#context.version = greeting?.version
-    const keepAliveMs = greeting?.keepAliveMs ?? Number.POSITIVE_INFINITY
-    this.#channel.keepAliveEvery(Math.max(keepAliveMs, KEEPALIVE_ASKED_MIN_MS))
+    this.#keepAliveEvery(greeting?.keepAliveMs)
     const advertised = this.#options.peer === null ? this.#options.listen.advertised?.() : undefined
-    this.#channel.send(FrameType.welcome, 0, { ...createGreeting(this.#clusterForPeer()), advertised })
+    const welcome = { ...createGreeting(this.#clusterForPeer()), advertised, changesKeepAlive: true }
+    this.#channel.send(FrameType.welcome, 0, welcome)
     this.#options.onWelcome(greeting?.dialled)
   }
 
