@@ -97,10 +97,14 @@ export const FEATURES: readonly Feature[] = [
     },
   ),
   feature("unattended hosts", "e2e/unattended", { commands: "token generate" }),
-  feature("replicated servers", "e2e/servers, e2e/servers-recover, chaos/cluster, powercut/power-cuts", {
-    commands: "raft",
-    pages: "operate/servers",
-  }),
+  feature(
+    "replicated servers",
+    "e2e/servers, e2e/servers-recover, compat/idle-servers, chaos/cluster, powercut/power-cuts",
+    {
+      commands: "raft",
+      pages: "operate/servers",
+    },
+  ),
   feature("a full disk", "e2e/full-disk"),
   feature("the store in etcd", "e2e/etcd", { pages: "operate/etcd" }),
   feature("a client becomes a server", "e2e/promotion"),

@@ -127,7 +127,7 @@ export const SUITES: readonly Suite[] = [
       "test/sim/reverted-disks",
       ...named(
         "test/compat",
-        `closed-networks containers data data-format earlier-tenant-data routing-data firewall mixed-cluster
+        `closed-networks containers data data-format earlier-tenant-data routing-data firewall idle-servers mixed-cluster
         mixed-names names-data option-forms segments`,
       ),
       ...named(

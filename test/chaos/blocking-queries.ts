@@ -7,6 +7,7 @@ import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
 import { RECOVERY_TIMEOUT_MS, becomesTrue } from "../support/wait.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import type { SeededRandom } from "../support/seeded-random.ts"
+import type { Lull } from "./lull.ts"
 import type { HttpNode } from "./cluster-under-test.ts"
 
 const FOLDER = "watched/"
@@ -37,7 +38,7 @@ export class BlockingQueries {
   #stopped = false
   #writing = true
 
-  constructor(options: { nodes: readonly HttpNode[]; random: SeededRandom }) {
+  constructor(options: { nodes: readonly HttpNode[]; random: SeededRandom; lull?: Lull }) {
     this.#nodes = options.nodes
     this.#random = options.random.fork("watchers")
     const watchers = [false, true].flatMap((isStale) => {
@@ -47,7 +48,7 @@ export class BlockingQueries {
         this.#watch(`roaming ${kind}`, isStale, () => this.#random.pick(this.#nodes)),
       ]
     })
-    this.#running = [this.#write(), ...watchers]
+    this.#running = [this.#write(options.lull), ...watchers]
   }
 
   /** To be called when the cluster has recovered. */
@@ -72,10 +73,11 @@ export class BlockingQueries {
     return connection
   }
 
-  async #write(): Promise<void> {
+  async #write(lull?: Lull): Promise<void> {
     const random = this.#random.fork("writer")
     const connections = this.#nodes.map((node) => this.#connect(node))
     for (let number = 1; this.#writing; number++) {
+      await lull?.over
       const done = await put(random.pick(connections), `${FOLDER}${random.whole(1, KEYS)}`, String(number))
       await Bun.sleep(done ? WRITE_PAUSE_MS : FAILURE_PAUSE_MS)
     }

@@ -48,6 +48,8 @@ export interface Round {
   /** Duration of the faults, and of the pause after them. */
   holdMs: number
   restMs: number
+  /** If set, the faults hit an idle cluster, and the clients write again this long after their start. */
+  idleForMs?: number
 }
 
 /** Relative frequency. */
@@ -99,6 +101,18 @@ export function planFaults(
     planned += round.holdMs + round.restMs
   }
   return rounds
+}
+
+/** One round on an idle cluster for each kind of fault that needs no writes. */
+export function planIdleFaults(random: SeededRandom, members: number, kinds: readonly FaultKind[]): Round[] {
+  return kinds
+    .filter((kind) => !EXCLUSIVE_FAULTS.has(kind))
+    .map((kind) => ({
+      faults: [planFault(random, kind, members)],
+      holdMs: HOLD_MAX_MS,
+      restMs: REST_MAX_MS,
+      idleForMs: random.whole(0, HOLD_MAX_MS),
+    }))
 }
 
 /** One round for each resource. */
@@ -154,8 +168,8 @@ function planFault(random: SeededRandom, kind: FaultKind, members: number): Faul
   }
 }
 
-export function roundText({ faults, holdMs, restMs }: Round): string {
-  return `${faults.map(faultText).join("; ")} for ${(holdMs / 1000).toFixed(1)} s, then ${(restMs / 1000).toFixed(1)} s pause`
+export function roundText({ faults, holdMs, restMs, idleForMs }: Round): string {
+  return `${idleForMs === undefined ? "" : "while idle: "}${faults.map(faultText).join("; ")} for ${(holdMs / 1000).toFixed(1)} s, then ${(restMs / 1000).toFixed(1)} s pause`
 }
 
 function faultText(fault: Fault): string {

@@ -8,6 +8,7 @@ import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import type { HistoryRecorder } from "./recorder.ts"
 import type { Consistency, StoreApi, Form, Outcome, StoreRequest } from "./store-api.ts"
 import type { SeededRandom } from "../support/seeded-random.ts"
+import type { Lull } from "./lull.ts"
 import type { HttpNode } from "./cluster-under-test.ts"
 
 /** Longer than any running node needs. */
@@ -27,6 +28,7 @@ export interface KvClientsOptions {
   recorder: HistoryRecorder
   random: SeededRandom
   count: number
+  lull?: Lull
 }
 
 export class KvClients {
@@ -71,6 +73,7 @@ class Client {
 
   async run(isStopped: () => boolean): Promise<void> {
     while (!isStopped()) {
+      await this.#options.lull?.over
       if (this.#random.next() > STAY_SHARE) this.#node = this.#random.pick(this.#options.nodes)
       const request = this.#nextRequest()
       const answered = request.consistency === "stale" ? await this.#askStale(request) : await this.#ask(request)

@@ -4,6 +4,7 @@ import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
 import { type HttpResponse, HttpConnection, NoResponse } from "../support/http-connection.ts"
 import type { LockAnswer, LockCall, LockOperation } from "./lock-model.ts"
 import type { SeededRandom } from "../support/seeded-random.ts"
+import type { Lull } from "./lull.ts"
 import type { HttpNode } from "./cluster-under-test.ts"
 
 const LOCKS = 2
@@ -18,6 +19,7 @@ export interface LockClientsOptions {
   nodes: readonly HttpNode[]
   random: SeededRandom
   count: number
+  lull?: Lull
 }
 
 export class LockClients {
@@ -45,6 +47,7 @@ export class LockClients {
     const random = this.#options.random.fork(name)
     const connections = this.#options.nodes.map((node) => new HttpConnection(node.http))
     while (!this.#stopped) {
+      await this.#options.lull?.over
       const session = await this.#makeSession(random.pick(connections))
       if (session === null) await Bun.sleep(FAILURE_PAUSE_MS)
       else await this.#useSession(name, session, random, connections)

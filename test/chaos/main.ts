@@ -3,7 +3,15 @@ import { startBusyLoops } from "./busy-loops.ts"
 import { watchCalm } from "./calm.ts"
 import { EtcdCluster } from "./etcd-cluster.ts"
 import { OvlCluster } from "./ovl-cluster.ts"
-import { ETCD_HOLD_FACTOR, FAULTS, type FaultKind, planFaults, planShortages, roundText } from "./fault-plan.ts"
+import {
+  ETCD_HOLD_FACTOR,
+  FAULTS,
+  type FaultKind,
+  planFaults,
+  planIdleFaults,
+  planShortages,
+  roundText,
+} from "./fault-plan.ts"
 import { saveRun } from "./saved-runs.ts"
 import { runChaos } from "./run.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
@@ -58,6 +66,7 @@ function planOf({ servers, seconds, faults, etcd }: Settings, seed: number) {
   const random = new SeededRandom(seed).fork("plan")
   const drawn = faults.filter((fault) => fault !== "starve")
   const rounds = planFaults(random, members, seconds * 1000, drawn, holdFactor)
+  if (!etcd && servers > 1) rounds.push(...planIdleFaults(random, members, drawn))
   return faults.includes("starve") ? [...rounds, ...planShortages(random, servers)] : rounds
 }
 

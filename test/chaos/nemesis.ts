@@ -3,6 +3,7 @@ import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
 import { HttpConnection } from "../support/http-connection.ts"
 import { eventually } from "../support/wait.ts"
 import { type Fault, type Round, roundText, type Target } from "./fault-plan.ts"
+import type { Lull } from "./lull.ts"
 import type { Member, ClusterUnderTest } from "./cluster-under-test.ts"
 
 const ALL_ADDRESSES = "0.0.0.0/0"
@@ -18,6 +19,7 @@ const FLOOD_PAUSE_MS = 100
 export interface NemesisOptions {
   cluster: ClusterUnderTest
   rounds: readonly Round[]
+  lull?: Lull
   say: (line: string) => void
 }
 
@@ -48,6 +50,7 @@ export async function runNemesis(options: NemesisOptions): Promise<NemesisCounts
     return now
   }
   for (const [number, round] of rounds.entries()) {
+    if (round.idleForMs !== undefined) await options.lull?.begin(round.idleForMs)
     let now = await observeLeader()
     // Faults may never depose the first leader. The second half of the plan is for the other version then.
     const next = cluster.members.find((member) => neverLed.has(versionOf(member)))

@@ -4,6 +4,7 @@ import { judgeRecorded, compareMembers } from "./judge-run.ts"
 import { SessionRenewals } from "./session-renewals.ts"
 import type { LockOperation } from "./lock-model.ts"
 import { LockClients } from "./lock-clients.ts"
+import { Lull } from "./lull.ts"
 import { type NemesisCounts, runNemesis } from "./nemesis.ts"
 import type { Round } from "./fault-plan.ts"
 import { HistoryRecorder } from "./recorder.ts"
@@ -49,15 +50,16 @@ export async function runChaos(options: RunOptions): Promise<RunResult> {
   const random = new SeededRandom(options.seed)
   const recorder = new HistoryRecorder()
   const { api, httpNodes: nodes } = cluster
-  const clients = new KvClients({ api, nodes, recorder, random, count: options.clients })
-  const locks = options.consul ? new LockClients({ nodes, random, count: LOCKERS }) : null
+  const lull = new Lull()
+  const clients = new KvClients({ api, nodes, recorder, random, count: options.clients, lull })
+  const locks = options.consul ? new LockClients({ nodes, random, count: LOCKERS, lull }) : null
   const leases = options.consul ? new SessionRenewals({ nodes, random, count: LEASES }) : null
-  const watchers = options.consul ? new BlockingQueries({ nodes, random }) : null
-  await options.streams?.start()
+  const watchers = options.consul ? new BlockingQueries({ nodes, random, lull }) : null
+  await options.streams?.start(lull)
   await Bun.sleep(CALM_MS)
   const withoutFaults = (await options.beforeFaults?.()) ?? []
   if (options.beforeFaults && leases?.ended) withoutFaults.push(`${leases.ended} sessions ended without a fault`)
-  const nemesis = await runNemesis({ cluster, rounds: options.rounds, say })
+  const nemesis = await runNemesis({ cluster, rounds: options.rounds, lull, say })
   const violations = await settle(cluster, recorder, options.clients)
   if (violations.length === 0) await Bun.sleep(CALM_MS)
   await clients.stop()

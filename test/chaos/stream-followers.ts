@@ -7,6 +7,7 @@ import type { Background } from "../support/host.ts"
 import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
 import { RECOVERY_TIMEOUT_MS, becomesTrue } from "../support/wait.ts"
 import { type HttpResponse, HttpConnection, NoResponse } from "../support/http-connection.ts"
+import type { Lull } from "./lull.ts"
 import type { OvlCluster } from "./ovl-cluster.ts"
 import type { SeededRandom } from "../support/seeded-random.ts"
 import { type FollowedBatch, judgeStreams } from "./judge-streams.ts"
@@ -36,14 +37,14 @@ export class StreamFollowers {
   }
 
   /** Requires a client node: the followers use its certificate and run on its machine. */
-  async start(): Promise<void> {
+  async start(lull?: Lull): Promise<void> {
     const [client] = this.#cluster.clients
     for (let number = 0; number < FOLLOWERS; number++) {
       const words = [process.execPath, PROGRAM, client!.node.dataDir, String(number)]
       this.#followers.push(client!.machine.start(words))
     }
     await Promise.all(this.#followers.map((follower) => follower.waitForOutput("revision")))
-    this.#creating = this.#make()
+    this.#creating = this.#make(lull)
   }
 
   /** To be called when the cluster has recovered. Returns the violations. */
@@ -79,9 +80,10 @@ export class StreamFollowers {
     return this.#cluster.httpNodes.map(({ machine }) => ({ unix: machine.file("/run/ovl/ovl.sock") }))
   }
 
-  async #make(): Promise<void> {
+  async #make(lull?: Lull): Promise<void> {
     const connections = this.#controls().map((address) => new HttpConnection(address))
     for (let number = 1; !this.#stopped; number++) {
+      await lull?.over
       const created = await send(this.#random.pick(connections), "POST", "/api/v1/networks", {
         name: `chaos-${number}`,
       })

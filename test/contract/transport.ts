@@ -276,6 +276,19 @@ export function transportContract(transport: string, makeHarness: () => Promise<
       expect(await closed(connection)).toBe("peer_closed")
     })
 
+    test("the client can change the keep-alive interval of both sides", async () => {
+      const { address } = await stage.listen()
+      const limits = { keepAliveMs: 50, silentKeepAlivesMax: 5 }
+      const { connection, freeze } = await stage.harness.connectHeld({ address, expect: CLUSTER, limits }, CLIENT)
+      for (const intervalMs of [2_000, 50]) {
+        connection.keepAliveEvery(intervalMs)
+        await Bun.sleep(500)
+        expect(await connection.call("echo", intervalMs)).toBe(intervalMs)
+      }
+      freeze()
+      expect(await closed(connection)).toBe("peer_closed")
+    })
+
     test("connecting without a listener, and listening on a used port", async () => {
       const { listener, address } = await stage.listen()
       expect(await codeOf(stage.listen({ port: listener.port }))).toBe("port_in_use")

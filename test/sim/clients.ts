@@ -85,6 +85,9 @@ export class Clients {
     const { random, plan, events } = cluster
     if (!client.server.isUp || random.happens(0.02)) client.server = this.guessLeader()
     if (!client.server.isUp) return this.pause(client)
+    const { lullMs } = plan.clients
+    const isLull = lullMs > 0 && !cluster.faultsStopped && Math.floor(events.now / lullMs) % 2 === 1
+    if (isLull && !client.isReader) return events.schedule(lullMs - (events.now % lullMs), () => this.pause(client))
     const turn = ++client.operation
     events.schedule(plan.clients.timeoutMs, () => {
       if (client.operation !== turn) return

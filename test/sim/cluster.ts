@@ -50,14 +50,17 @@ export class SimCluster implements ClusterView, ServerHost {
   readonly promotions = new Promotions(this)
   readonly clients: Clients
   steps = 0
+  heartbeats = 0
   /** The faults have stopped. */
   faultsStopped = false
   /** The error that ends the simulation: a violated invariant, or a server that stopped without cause. */
   fatal: Error | null = null
   private nextId = 1
+  private readonly releases: SeededRandom
 
   constructor(seed: number, plan: Plan) {
     this.random = new SeededRandom(seed)
+    this.releases = this.random.fork("releases")
     this.plan = plan
     const { events, random, situations } = this
     const voters = Array.from({ length: plan.voters }, (_, i) => i + 1)
@@ -86,7 +89,14 @@ export class SimCluster implements ClusterView, ServerHost {
   }
 
   start(): void {
-    for (const server of this.servers) server.start()
+    for (const server of this.servers) this.startInAnyRelease(server)
+  }
+
+  private startInAnyRelease(server: SimServer): void {
+    const wasOlder = server.isOlder
+    server.isOlder = this.releases.happens(this.plan.process.olderRate)
+    if (server.isOlder && !wasOlder && server.incarnation > 0) this.situations.add("server downgraded")
+    server.start()
   }
 
   server(id: NodeId): SimServer | undefined {
@@ -101,7 +111,7 @@ export class SimCluster implements ClusterView, ServerHost {
     const spare = this.servers.find((server) => !known(server))
     if (spare) return spare
     const added = this.add([])
-    added.start()
+    this.startInAnyRelease(added)
     return added
   }
 
@@ -153,6 +163,7 @@ export class SimCluster implements ClusterView, ServerHost {
       this.oracle.checkRaft(server)
       checkSent(this.oracle, server, message)
     })
+    if (message.type === "heartbeat") this.heartbeats++
     this.network.send(message)
   }
 
@@ -227,7 +238,7 @@ export class SimCluster implements ClusterView, ServerHost {
   restart(server: SimServer): void {
     if (server.driver !== null || this.server(server.id) !== server) return
     this.trace.note(this.events.now, this.steps, server.id, "starts", null)
-    server.start()
+    this.startInAnyRelease(server)
   }
 
   private planFaults(): void {
@@ -259,7 +270,10 @@ export class SimCluster implements ClusterView, ServerHost {
   /** The leader in half of the cases: its faults have the largest effect. */
   private victim(): SimServer {
     const leader = this.servers.find((server) => server.isLeader && !server.paused)
-    return leader !== undefined && this.random.happens(0.5) ? leader : this.random.pick(this.servers)
+    const victim = leader !== undefined && this.random.happens(0.5) ? leader : this.random.pick(this.servers)
+    if (victim.driver?.isSlow)
+      this.situations.add(victim === leader ? "fault of an idle leader" : "fault of an idle follower")
+    return victim
   }
 
   private repeatedly(everyMs: number, work: () => void): void {

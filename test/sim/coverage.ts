@@ -45,6 +45,12 @@ export const SITUATIONS = [
   "leadership transferred",
   "read waited for the first commit of a leader",
   "read answered during a leader change",
+  // The slow pace.
+  "fault of an idle leader",
+  "fault of an idle follower",
+  "idle leader cut off",
+  "idle beside an older server",
+  "server downgraded",
   // Membership.
   "learner joined",
   "learner promoted",

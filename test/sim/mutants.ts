@@ -180,6 +180,24 @@ const DRIVER: readonly Mutant[] = [
     "undefined",
   ),
   mutant(
+    "slow heartbeats go to an older server",
+    "store/replicated/idle-pace.ts",
+    " && message.acceptsSlow) this",
+    ") this",
+  ),
+  mutant(
+    "a follower waits for a slow heartbeat for ever",
+    "store/replicated/idle-pace.ts",
+    "return this.environment.monotonic() < this.#awaited.overdueAt",
+    "return true",
+  ),
+  mutant(
+    "an idle leader ignores missing answers",
+    "store/replicated/idle-pace.ts",
+    " < ANSWER_MAX_AGE_MS",
+    " < Infinity",
+  ),
+  mutant(
     "the server continues after a failed write",
     "store/replicated/driver.ts",
     `else if (error.code === "store_full") this.#diskFull(batch, error)\n      else this.#fail(error)`,

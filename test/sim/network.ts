@@ -150,6 +150,11 @@ export class Network {
     )
   }
 
+  /** Cuts one server off for good. */
+  isolate(ids: readonly NodeId[], victim: NodeId): void {
+    for (const id of ids) for (const path of [this.path(id, victim), this.path(victim, id)]) path.cut = true
+  }
+
   get isCut(): boolean {
     return [...this.paths.values()].some((to) => [...to.values()].some((path) => path.cut))
   }

@@ -50,6 +50,8 @@ export interface ProcessPlan {
   drift: number
   /** Additional delay of all messages to a slow server. */
   slowMs: number
+  /** Share of starts with a release that knows no slow heartbeats, so that restarts are upgrades and downgrades. */
+  olderRate: number
 }
 
 export interface DiskPlan {
@@ -82,6 +84,8 @@ export interface ClientsPlan {
   readRate: number
   /** Additional clients that only read, often, and mostly from one server. */
   readers: number
+  /** No client writes in every second period of this length, so that faults also hit an idle cluster. */
+  lullMs: number
 }
 
 const NEVER = 0
@@ -93,6 +97,8 @@ export function drawPlan(random: SeededRandom, events: number | undefined): Plan
   // Drawn in any case, so that `events` changes nothing else of the plan.
   const planned = random.pick([3_000, 6_000, 6_000, 12_000])
   const ofPromotions = random.fork("promotions")
+  const ofIdling = random.fork("idling")
+  const idles = ofIdling.happens(0.35)
   return {
     voters,
     events: events ?? planned,
@@ -118,6 +124,7 @@ export function drawPlan(random: SeededRandom, events: number | undefined): Plan
       blackoutEveryMs: sometimes(0.2, 3_000, 15_000),
       drift: random.happens(0.4) ? random.between(0, 0.5) : 0,
       slowMs: sometimes(0.3, 5, 150),
+      olderRate: ofIdling.pick([0, 0, 0.3]),
     },
     disk: {
       writeMs: random.pick([0, 0.3, 2, 10, 40]),
@@ -142,6 +149,7 @@ export function drawPlan(random: SeededRandom, events: number | undefined): Plan
       timeoutMs: random.pick([500, 5_000]),
       readRate: random.pick([0.1, 0.4, 0.8]),
       readers: random.happens(0.3) ? 3 : 0,
+      lullMs: idles ? ofIdling.pick([2_000, 6_000]) : NEVER,
     },
     bounds: {
       DELETE_SLICE_KEYS: random.pick([1, 2, 1_000]),
@@ -161,6 +169,7 @@ export function drawPlan(random: SeededRandom, events: number | undefined): Plan
       RAFT_SNAPSHOT_IDLE_TICKS: random.pick([20, 200]),
       // 0: without write-ahead.ts, which slows a simulation.
       WRITE_AHEAD_BYTES: random.pick([0, 0, 0, 0, 12_288, 65_536]),
+      RAFT_SLOW_AFTER_TICKS: ofIdling.pick([2, 10, 60]),
     },
   }
 }
@@ -178,6 +187,7 @@ export const FAULTS = [
   "process.blackoutEveryMs",
   "process.drift",
   "process.slowMs",
+  "process.olderRate",
   "disk.writeMs",
   "disk.stallRate",
   "disk.failEveryMs",

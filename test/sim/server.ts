@@ -51,6 +51,8 @@ export class SimServer {
   paused = false
   /** Length of its ticks; 1 is exact. */
   clockRate = 1
+  /** It runs a release that neither sends nor reads the fields of the slow pace. */
+  isOlder = false
   private readonly cluster: ServerHost
   private backlog: (() => void)[] = []
   /** The incarnation in which a call of `process` is scheduled. */
@@ -97,7 +99,7 @@ export class SimServer {
       {
         disk,
         send: (messages) => {
-          for (const message of messages) cluster.send(this, message)
+          for (const message of messages) cluster.send(this, this.inOwnRelease(message))
         },
         fetch: (offer: SnapshotOffer) => cluster.snapshots.fetch(this, offer, alive),
         onApplied: (batch) => cluster.commandsApplied(this, batch),
@@ -145,15 +147,22 @@ export class SimServer {
     this.cluster.events.schedule(TICK_MS * this.clockRate, () => {
       if (this.incarnation !== incarnation || this.driver === null) return
       // A paused process misses its ticks; they are not repeated.
-      if (!this.paused) this.do("tick", null, (driver) => driver.tick())
+      const rests = this.cluster.events.now < (this.driver.restsUntil ?? 0)
+      if (!this.paused && !rests) this.do("tick", null, (driver) => driver.tick())
       this.scheduleTick(incarnation)
     })
+  }
+
+  private inOwnRelease(message: Message): Message {
+    if (!this.isOlder) return message
+    if (message.type === "heartbeat") return { ...message, isSlow: undefined }
+    return message.type === "heartbeatResponse" ? { ...message, acceptsSlow: undefined } : message
   }
 
   receive(message: Message): void {
     if (this.driver === null) return
     if (this.paused && this.backlog.length >= BACKLOG_MAX) return
-    this.whenRunning(() => this.do("receives", message, (driver) => driver.receive(message)))
+    this.whenRunning(() => this.do("receives", message, (driver) => driver.receive(this.inOwnRelease(message))))
   }
 
   /** Runs `work` now, or when the pause ends; never if the server crashes before. */

@@ -6,6 +6,7 @@ import { TABLE_NAMES } from "../../src/store/tables/tables.ts"
 import { judgeStore } from "../linearize/judge.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
 import type { Situation } from "./coverage.ts"
+import { checkIdlePhase } from "./idle-phase.ts"
 import { drawPlan, type Plan, switchOff } from "./plan.ts"
 import type { SimServer } from "./server.ts"
 import type { Bounds } from "./tuning.ts"
@@ -88,6 +89,7 @@ function checkConvergence(cluster: SimCluster): void {
   compareTables(cluster)
   clients.settle()
   judge(cluster)
+  if (cluster.plan.clients.lullMs > 0) checkIdlePhase(cluster, membersOf(cluster))
 }
 
 function membersOf(cluster: SimCluster): SimServer[] {

@@ -23,6 +23,7 @@ export const TUNED = [
   "RAFT_SNAPSHOTS_MAX",
   "RAFT_SNAPSHOT_IDLE_TICKS",
   "WRITE_AHEAD_BYTES",
+  "RAFT_SLOW_AFTER_TICKS",
 ] as const
 
 export type Bounds = Record<(typeof TUNED)[number], number>

@@ -30,6 +30,7 @@ const ofType = <T extends Message["type"]>(type: T) => ({
 const positive = fc.integer({ min: 1, max: 2 ** 48 - 1 })
 const acknowledged = fc.option(fc.record({ server: positive, index: number }), { nil: undefined })
 const commitTerm = fc.option(positive, { nil: undefined })
+const mark = fc.constantFrom(true as const, undefined)
 
 const messages = fc.oneof(
   fc.record({
@@ -45,8 +46,8 @@ const messages = fc.oneof(
   fc.record({ ...ofType("requestPreVote"), acknowledged, lastEntry: entryId }),
   fc.record({ ...ofType("preVoteResponse"), acknowledged, isGranted: fc.boolean() }),
   fc.record({ ...ofType("installSnapshot"), snapshot }),
-  fc.record({ ...ofType("heartbeat"), acknowledged, commitTerm, leaderCommit: number, round: number }),
-  fc.record({ ...ofType("heartbeatResponse"), round: number }),
+  fc.record({ ...ofType("heartbeat"), acknowledged, commitTerm, isSlow: mark, leaderCommit: number, round: number }),
+  fc.record({ ...ofType("heartbeatResponse"), acceptsSlow: mark, round: number }),
   fc.record({
     ...ofType("heartbeatResponse"),
     round: number,

@@ -2,8 +2,19 @@
 import { removeIptables, restoreIptables } from "../../support/firewalls.ts"
 import { untilRelayed } from "../../support/tunnel.ts"
 import { until } from "../../support/wait.ts"
+import { UNTIL_IDLE_MS } from "../../chaos/lull.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
-import { allRun, type Fault, hasOldMember, hasOldServer, isReady, members, named, networksUsedBy } from "../model.ts"
+import {
+  allRun,
+  type Fault,
+  hasOldMember,
+  hasOldServer,
+  isReady,
+  members,
+  named,
+  networksUsedBy,
+  servers,
+} from "../model.ts"
 import { relayedPeer } from "../paths.ts"
 import type { Site } from "../site.ts"
 import type { Step } from "../step.ts"
@@ -151,6 +162,33 @@ const changeHost: Chore = {
   },
 }
 
+/** Longer than the others take to replace an idle leader, and shorter than a node's lease. */
+const CUT_LASTS_MS = 3_000
+
+/** Waits until the heartbeats are slow, and then drops a server's connections to other nodes for a moment. */
+const cutIdleServer: Chore = {
+  command: "cut-idle-server",
+  weight: 2,
+  possible: ({ model, host }) =>
+    model.fault === null &&
+    isReady(model, host) &&
+    allRun(model) &&
+    host.role === "server" &&
+    servers(model).length >= 3,
+  isAsynchronous: true,
+  async perform(site, { host }) {
+    await Bun.sleep(UNTIL_IDLE_MS)
+    const { address } = site.node(host.name)
+    const rules = ["saddr", "daddr"].flatMap((end) =>
+      ["sport", "dport"].map((port) => `ip ${end} ${address} tcp ${port} 8300 drop;`),
+    )
+    const chain = `type filter hook forward priority 0; ${rules.join(" ")}`
+    site.cluster.underlay.run(["nft", `table bridge fault { chain forward { ${chain} }; }`])
+    await Bun.sleep(CUT_LASTS_MS)
+    impose(site, null)
+  },
+}
+
 export function isHarmfulChange({ words: [command, name] }: Step): boolean {
   return command === changeHost.command && !HOST_CHANGES[name!]!.isHarmless
 }
@@ -164,4 +202,5 @@ export const FAULT_CHORES = [
   flushFirewall,
   reinstallIptables,
   changeHost,
+  cutIdleServer,
 ]

@@ -1,0 +1,81 @@
+/** Three idle servers are quiet, replace a lost leader, and keep the fast heartbeats beside a server of 0.5.0. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import { ovlCommand, type TestCluster, type TestNode } from "../support/cluster.ts"
+import { isRoot, describeUnless, NOT_ROOT } from "../support/needs.ts"
+import { allVote, leaderOf, startServers, succeeds } from "../support/servers.ts"
+import { becomesTrue } from "../support/wait.ts"
+import { releasedProgram } from "./released.ts"
+
+setDefaultTimeout(180_000)
+
+const WINDOW_MS = 4_000
+/**
+ * The most segments with data that three idle servers send in a second. Slow heartbeats and their answers make 12,
+ * keep-alives 18, and the nodes' leases a few. Fast heartbeats alone make 80, and fast keep-alives 60.
+ */
+const QUIET_SEGMENTS_MAX = 50
+const FAST_SEGMENTS_MIN = 80
+
+const released = isRoot ? releasedProgram("0.5.0") : { missing: NOT_ROOT }
+
+describeUnless("missing" in released ? released.missing : null)("three idle servers", () => {
+  let cluster: TestCluster
+  beforeAll(async () => {
+    cluster = await startServers(["s1", "s2", "s3"])
+    cluster.underlay.run([
+      "nft",
+      `table bridge count { chain forward { type filter hook forward priority 0;
+        tcp dport 8300 tcp flags psh counter; tcp sport 8300 tcp flags psh counter; }; }`,
+    ])
+  })
+  afterAll(() => cluster.close())
+
+  async function segmentsPerSecond(): Promise<number> {
+    const sent = () =>
+      cluster.underlay
+        .run("nft list table bridge count")
+        .matchAll(/packets (\d+)/g)
+        .reduce((sum, [, packets]) => sum + Number(packets), 0)
+    const [before, startedAt] = [sent(), performance.now()]
+    await Bun.sleep(WINDOW_MS)
+    return Math.round((1_000 * (sent() - before)) / (performance.now() - startedAt))
+  }
+
+  /** A late answer, as on a busy machine, brings the fast pace back for a while. So one quiet window suffices. */
+  async function expectToBecomeQuiet(): Promise<void> {
+    const rates: number[] = []
+    const isQuiet = async () => rates.push(await segmentsPerSecond()) > 0 && rates.at(-1)! <= QUIET_SEGMENTS_MAX
+    expect(await becomesTrue(isQuiet, 60_000), `segments a second: ${rates}`).toBe(true)
+  }
+
+  const otherThan = (node: TestNode) => cluster.nodes.find((each) => each !== node)!
+
+  test("become quiet, and are all reported alive", async () => {
+    await expectToBecomeQuiet()
+    await allVote(cluster.nodes)
+  })
+
+  test("replace a leader that is cut off", async () => {
+    await expectToBecomeQuiet()
+    const leader = await leaderOf(cluster.nodes)
+    leader.machine.sh("iptables -I INPUT -p tcp -j DROP; iptables -I OUTPUT -p tcp -j DROP")
+    await succeeds(otherThan(leader), "kv put after-the-cut 1")
+    leader.machine.sh("iptables -D INPUT -p tcp -j DROP; iptables -D OUTPUT -p tcp -j DROP")
+    expect((await succeeds(leader, "kv get after-the-cut")).stdout.trim()).toBe("1")
+  })
+
+  test("are fast after the downgrade of a follower, and quiet again after its upgrade", async () => {
+    await expectToBecomeQuiet()
+    const follower = otherThan(await leaderOf(cluster.nodes))
+    const restartAs = async (program: readonly string[]) => {
+      await follower.stop()
+      follower.program = program
+      await follower.launch(follower.lastStart)
+      await allVote(cluster.nodes)
+    }
+    await restartAs("path" in released ? [released.path] : [])
+    for (let window = 0; window < 3; window++) expect(await segmentsPerSecond()).toBeGreaterThan(FAST_SEGMENTS_MIN)
+    await restartAs(ovlCommand())
+    await expectToBecomeQuiet()
+  })
+})
