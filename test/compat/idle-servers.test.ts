@@ -36,7 +36,8 @@ describeUnless("missing" in released ? released.missing : null)("three idle serv
         .run("nft list table bridge count")
         .matchAll(/packets (\d+)/g)
         .reduce((sum, [, packets]) => sum + Number(packets), 0)
-    const [before, startedAt] = [sent(), performance.now()]
+    const before = sent()
+    const startedAt = performance.now()
     await Bun.sleep(WINDOW_MS)
     return Math.round((1_000 * (sent() - before)) / (performance.now() - startedAt))
   }
