@@ -11,6 +11,11 @@ export const VNI_MAX = 16_777_215
 export const VNI_FIRST = 256
 /** The port that IANA assigned to VXLAN (RFC 7348). */
 export const VXLAN_PORT = 4789
+/**
+ * The bounds of the outer source ports of VXLAN, among which the kernel chooses by a hash of the inner flow. A stateful
+ * firewall tracks a connection for each port in use, and routers and network cards spread the traffic by them.
+ */
+export const VXLAN_SOURCE_PORTS = [49_152, 49_215] as const
 /** What VXLAN adds to a packet: Ethernet 14 + IP 20 + UDP 8 + VXLAN 8 bytes over IPv4, and 20 more over IPv6. */
 export const VXLAN_OVERHEAD_V4_BYTES = 50
 export const VXLAN_OVERHEAD_V6_BYTES = 70

@@ -136,6 +136,7 @@ export const IFLA_TUN_VNET_HDR = 5
 export const IFLA_VXLAN_ID = 1
 export const IFLA_VXLAN_LOCAL = 4
 export const IFLA_VXLAN_LEARNING = 7
+export const IFLA_VXLAN_PORT_RANGE = 10
 export const IFLA_VXLAN_PROXY = 11
 export const IFLA_VXLAN_PORT = 15
 export const IFLA_VXLAN_LOCAL6 = 17

@@ -49,6 +49,8 @@ export interface VxlanInfo {
   port: number
   learning: boolean
   proxy: boolean
+  /** Set if the device has a range of source ports. */
+  hasSourcePorts?: true
 }
 
 export interface BridgeInfo {
@@ -226,5 +228,6 @@ function vxlanInfo(data: Vxlan): VxlanInfo {
     port: data.port?.readUInt16BE(0) ?? 0,
     learning: data.learning === 1,
     proxy: data.proxy === 1,
+    ...(data.portRange?.some(Boolean) && { hasSourcePorts: true }),
   }
 }

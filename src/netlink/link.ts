@@ -38,6 +38,7 @@ import {
   IFLA_VXLAN_LOCAL,
   IFLA_VXLAN_LOCAL6,
   IFLA_VXLAN_PORT,
+  IFLA_VXLAN_PORT_RANGE,
   IFLA_VXLAN_PROXY,
   IN6_ADDR_GEN_MODE_NONE,
   NLM_F_APPEND,
@@ -94,6 +95,8 @@ export interface NewVxlan extends NewLink {
   local?: string
   /** UDP port. The kernel's default is 8472, not the IANA port. */
   port?: number
+  /** The bounds of the source ports. The kernel cannot change them later. */
+  sourcePorts?: readonly [low: number, high: number]
   learning?: boolean
   proxy?: boolean
 }
@@ -202,6 +205,8 @@ function putVxlan(writer: MessageWriter, spec: NewVxlan): void {
   putFlag(writer, IFLA_VXLAN_LEARNING, spec.learning)
   putFlag(writer, IFLA_VXLAN_PROXY, spec.proxy)
   if (spec.port !== undefined) writer.attributeU16be(IFLA_VXLAN_PORT, spec.port)
+  if (spec.sourcePorts)
+    writer.attributeBytes(IFLA_VXLAN_PORT_RANGE, Buffer.from(Uint16Array.from(spec.sourcePorts).buffer).swap16())
 }
 
 function putQueues(writer: MessageWriter, queues: number | undefined): void {

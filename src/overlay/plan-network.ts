@@ -9,6 +9,7 @@ import {
   neighboursOf,
   type NetworkState,
   sameFlags,
+  LOCAL_PORTS,
   VXLAN_NAME,
 } from "../model/kernel/dataplane.ts"
 import type { ObservedNetwork, ObservedVxlan } from "../model/kernel/observed.ts"
@@ -26,6 +27,7 @@ import {
   markLoopback,
   removeFlood,
   removeNetwork,
+  setSysctl,
   vxlanPortFlags,
 } from "./operations.ts"
 import { changeOf, NOT_OBSERVED, type ObservedInterfaces, planAddresses, planPorts } from "./plan-links.ts"
@@ -51,6 +53,7 @@ export function planNetwork(
     ...(marked ? [] : [markLoopback(desired)]),
     ...bridge,
     ...vxlan.operations,
+    ...planLocalPorts(desired, observed, vxlan.kept),
     ...planRows(desired, vxlan.kept ? observed : null),
     ...planPorts(ports, desired.ports, observed.ports, interfaces),
   ]
@@ -111,6 +114,16 @@ function planVxlan(desired: NetworkState, observed: ObservedNetwork): { operatio
 function isBridgeRecreated(observed: ObservedNetwork): boolean {
   const { bridge } = observed
   return bridge === null || bridge.kind !== "bridge" || bridge.multicastSnooping
+}
+
+/**
+ * Narrows the source ports of a device from 0.5.0 or earlier, which the kernel takes from the namespace's local ports
+ * (`udp_flow_src_port` in include/net/udp.h). The health checks of services need the whole range of those.
+ */
+function planLocalPorts({ netns, services }: NetworkState, observed: ObservedNetwork, isKept: boolean): Operation[] {
+  const isNarrow = isKept && observed.vxlan?.usesLocalPorts === true && !services
+  if (isNarrow === (observed.hasNarrowLocalPorts ?? false)) return []
+  return [setSysctl(netns, LOCAL_PORTS.key, isNarrow ? LOCAL_PORTS.narrow : LOCAL_PORTS.kernelDefault)]
 }
 
 /** True if the properties that cannot be changed on an existing vxlan device are right. */

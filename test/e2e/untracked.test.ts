@@ -31,15 +31,29 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("untracked VXLAN", () => {
     expect(hasTraffic()).toBe(true)
   }
 
-  test("the workloads' connections add no entries on the host, and nft can list the rules", () => {
-    const entries = () => node.machine.run("cat /proc/net/nf_conntrack").match(/dport=4789 /g)?.length ?? 0
+  /** Opens 300 connections to the other host, and returns the entries that this adds to the node's conntrack. */
+  const entriesOfConnections = () => {
+    const entries = () => node.machine.run("cat /proc/net/nf_conntrack").match(/^.*dport=4789 /gm)?.length ?? 0
     const before = entries()
     const to = node.endpoint("on-server").ip?.split("/")[0]
-    const connect = `for port in {1..50}; do (: < /dev/tcp/${to}/$port) 2>&1; done; true`
+    const connect = `for port in {1..300}; do true < /dev/tcp/${to}/$port; done 2>&1; true`
     const refusals = node.machine.run(["ip", "netns", "exec", "ovl-on-node", "bash", "-c", connect])
-    expect(refusals).toContain("50: Connection refused")
-    expect(entries()).toBeLessThanOrEqual(before)
+    expect(refusals).toContain("300: Connection refused")
+    return entries() - before
+  }
+
+  test("the workloads' connections add no entries on the host, and nft can list the rules", () => {
+    expect(entriesOfConnections()).toBeLessThanOrEqual(0)
     expect(node.machine.run("nft --json list ruleset")).toContain("ovl-notrack")
+  })
+
+  test("tracked connections share a few entries, also if only their receiver tracks them", async () => {
+    node.machine.sh(byState("iptables"))
+    await expectTracked()
+    const entries = entriesOfConnections()
+    node.machine.run("iptables -F INPUT")
+    await until(isUntracked, "VXLAN is untracked again")
+    expect(entries).toBeWithin(1, 150)
   })
 
   test("a rule of iptables that admits VXLAN by its state ends it, until the rule is gone", async () => {

@@ -4,6 +4,7 @@
  */
 import { Timer } from "../../base/clock.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
+import { LOCAL_PORTS } from "../../model/kernel/dataplane.ts"
 import { type Operation, renderPlan } from "../../model/kernel/operation.ts"
 import { isPin } from "../../overlay/operations.ts"
 import type { Repair } from "../events/repair.ts"
@@ -157,10 +158,10 @@ export class Scheduler {
 
   /**
    * Nothing was damaged if a device that is new on the host, such as a container's, gets its settings, or if a bridge
-   * gets the rows for remote endpoints that 0.2.0 does not write.
+   * gets the rows for remote endpoints that 0.2.0 does not write, or if a device from 0.5.0 gets fewer source ports.
    */
   #isFirstSetting(operation: Operation): boolean {
-    if (isPin(operation)) return this.isStarting
+    if (isPin(operation) || (operation.op === "sysctl" && operation.key === LOCAL_PORTS.key)) return this.isStarting
     return operation.op === "sysctl" && operation.remember && !this.deps.kernel.hasChangedSysctl(operation.key)
   }
 }

@@ -4,6 +4,7 @@
  * links, where other programs would rename or configure it, and no move can be interrupted.
  */
 import { OvlError } from "../../base/errors.ts"
+import { VXLAN_SOURCE_PORTS } from "../../base/limits.ts"
 import { isErrno } from "../../linux/errno.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
 import { link } from "../../netlink/index.ts"
@@ -41,6 +42,7 @@ function create(sockets: NamespaceSockets, hidden: OpenNamespace, operation: Vxl
     vni,
     local,
     port,
+    sourcePorts: VXLAN_SOURCE_PORTS,
     mac,
     mtu,
     learning: false,

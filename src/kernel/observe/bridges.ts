@@ -11,6 +11,7 @@ import {
   markedId,
   type NamespacePath,
   NETWORK_DEVICES,
+  LOCAL_PORTS,
   VXLAN_NAME,
 } from "../../model/kernel/dataplane.ts"
 import type {
@@ -45,6 +46,7 @@ function observedVxlan(one: Link, nameOf: NameOf, rest: Pick<ObservedVxlan, "ipv
     port: info?.port ?? 0,
     learning: info?.learning ?? false,
     proxy: info?.proxy ?? false,
+    ...(info && !info.hasSourcePorts && { usesLocalPorts: true }),
     flags: flagsOf(one),
     ...rest,
   }
@@ -80,6 +82,7 @@ export function readNetwork(socket: NetlinkSocket, netns: NamespacePath, scope: 
   const macs = staticRows(rows)
   const inside = withNamespace(netns, () => ({
     filters: activeBridgeFilters(),
+    localPorts: readSysctl(LOCAL_PORTS.key),
     ipv6Off: readSysctl("net.ipv6.conf.default.disable_ipv6") !== "0",
     bridge: bridge !== undefined && hasIpv6(BRIDGE_NAME),
     vxlan: vxlan !== undefined && hasIpv6(VXLAN_NAME),
@@ -89,6 +92,7 @@ export function readNetwork(socket: NetlinkSocket, netns: NamespacePath, scope: 
     networkId: markedId(loopback?.alias ?? null),
     loopbackUp: loopback?.up ?? false,
     ipv6Off: inside.ipv6Off,
+    ...(inside.localPorts === LOCAL_PORTS.narrow && { hasNarrowLocalPorts: true }),
     bridgeFilters: inside.filters,
     bridge: bridge
       ? observedBridge(bridge, nameOf, { addresses: addressesOf(socket, bridge.index), ipv6: inside.bridge })

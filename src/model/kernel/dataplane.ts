@@ -3,6 +3,7 @@
  * cluster state and compares it with `observed.ts`; `kernel/` observes and applies. These two layers do not import each
  * other and share the types here, in `firewall.ts` and in `operation.ts`.
  */
+import { VXLAN_SOURCE_PORTS } from "../../base/limits.ts"
 
 /** A network namespace: `""` for the host's own, otherwise a path such as `/run/netns/1-249690033b`. */
 export type NamespacePath = string
@@ -12,6 +13,12 @@ export const HOST_NAMESPACE: NamespacePath = ""
 export const NETNS_DIRECTORY = "/run/netns"
 export const BRIDGE_NAME = "br0"
 export const VXLAN_NAME = "vxlan1"
+/** The sysctl for the local ports of a network's namespace, and its two values as the kernel prints them. */
+export const LOCAL_PORTS = {
+  key: "net.ipv4.ip_local_port_range",
+  kernelDefault: "32768\t60999",
+  narrow: VXLAN_SOURCE_PORTS.join("\t"),
+}
 /**
  * The bridge port that answers ARP and neighbour solicitations for services on a multicast network, where vxlan1 floods
  * them. It is a vxlan device without any destination.

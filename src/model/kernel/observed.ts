@@ -31,6 +31,8 @@ export interface ObservedVxlan extends ObservedLink {
   port: number
   learning: boolean
   proxy: boolean
+  /** Set if the device has no range of source ports, and so takes them from the local ports of its namespace. */
+  usesLocalPorts?: true
   flags: PortFlags | null
   /** True if IPv6 is enabled on the device. */
   ipv6: boolean
@@ -68,6 +70,8 @@ export interface ObservedNetwork {
   loopbackUp: boolean
   /** True if IPv6 is disabled for new devices in the namespace. */
   ipv6Off: boolean
+  /** Set if the namespace has the value `LOCAL_PORTS.narrow`. */
+  hasNarrowLocalPorts?: true
   /** Sysctls that are on and pass the bridge's frames through iptables. */
   bridgeFilters: readonly string[]
   bridge: ObservedBridge | null
