@@ -57,7 +57,7 @@ export function assembleDiagnostics(
     drops,
     onHealth: services.onHealth,
     onTunnelled: (nodeId, bytes) => tunnel?.countOwnPacket(nodeId, bytes),
-    openSocket: (onPacket) => openProbeSocket(onPacket, context.log),
+    openSocket: (onPacket) => openProbeSocket(onPacket, context.log, { probeLog: context.kernel.probeLog }),
   })
   const framesOf = (networkId: string) => context.kernel.bridgeProber.vxlanFrames(hiddenNamespace(networkId))
   const paths = new Paths({ ...context, prober, tunnel, fallback, preferTunnel, framesOf })

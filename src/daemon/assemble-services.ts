@@ -109,7 +109,7 @@ export function assembleServices(
     transits: () => publishedPorts.transits,
     hasServer: () => contact.isClusterStateCurrent,
     // Log nothing here: if a packet socket cannot be opened, the prober has already logged the reason.
-    capture: (filter, onPacket) => openProbeSocket(onPacket, { info: () => {} }, filter),
+    capture: (filter, onPacket) => openProbeSocket(onPacket, { info: () => {} }, { filter }),
   })
   const transitWatch = new TransitWatch({
     clock,

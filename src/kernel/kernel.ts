@@ -45,7 +45,7 @@ import type {
   EdgeDriver,
   FlowDriver,
 } from "./drivers.ts"
-import type { BridgeProber, Diagnostics, ForwardingObserver, PacketSockets } from "./probes.ts"
+import type { BridgeProber, Diagnostics, ForwardingObserver, PacketSockets, ProbeLog } from "./probes.ts"
 
 export type * from "./drivers.ts"
 export type * from "./probes.ts"
@@ -131,6 +131,7 @@ export interface Kernel {
   readonly forwarding: ForwardingObserver
   readonly bridgeProber: BridgeProber
   readonly sockets: PacketSockets
+  readonly probeLog: ProbeLog
   /** Called before `apply` creates an interface in a workload or another namespace. The creation may fail. */
   beforeInterface?: (netns: NamespacePath, ifname: string) => void
   /**

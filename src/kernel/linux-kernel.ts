@@ -75,6 +75,7 @@ import { LinuxFirewall } from "./firewall/linux-firewall.ts"
 import { guardMembers, subnetsContainedByGuard } from "./firewall/member-guard.ts"
 import { RulesetCache } from "./firewall/ruleset-cache.ts"
 import { hasPublishedPorts, KeptTable, removeUnmarkTable } from "./firewall/kept-table.ts"
+import { LinuxProbeLog } from "./firewall/probe-log.ts"
 import { UntrackedVxlan } from "./firewall/untracked-vxlan.ts"
 import {
   changeAntiSpoofPorts,
@@ -173,6 +174,7 @@ export class LinuxKernel implements Kernel {
   readonly gatewayBridge: Kernel["gatewayBridge"]
   readonly services: ServicesDriver
   readonly rules: RulesDriver
+  readonly probeLog = new LinuxProbeLog()
   readonly fastPath: LinuxFastPath
   readonly flows: FlowDriver
   readonly edge: LinuxEdge
@@ -469,6 +471,7 @@ export class LinuxKernel implements Kernel {
 
   purge(): string[] {
     this.untracked.set(null)
+    this.probeLog.setWanted(false)
     this.kept.remove()
     removeUnmarkTable()
     const removed = this.owned.purge((operations) => this.apply(operations, "best-effort"))
@@ -501,6 +504,7 @@ export class LinuxKernel implements Kernel {
   close(): void {
     this.watching?.close()
     this.untracked.set(null)
+    this.probeLog.setWanted(false)
     this.kept.remove()
     this.spare.close()
     this.inherited.close()

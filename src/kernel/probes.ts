@@ -206,3 +206,18 @@ export interface PacketSockets {
    */
   sendIp(ns: NamespacePath, to: string, protocol: number, packets: readonly Uint8Array[], from?: string | null): void
 }
+
+export interface ProbeLogListener {
+  bufferBytes: number
+  /** Receives a UDP packet with the words of a probe, from its IP header on. */
+  onPacket: (packet: Uint8Array) => void
+  /** Called when the log has begun, and before it ends. Without it, the listener must capture the probes itself. */
+  onActive: (isActive: boolean) => void
+}
+
+/** Receives the probes of VXLAN that pass the host's firewall, at almost no cost to the frames. */
+export interface ProbeLog {
+  listen(listener: ProbeLogListener | null): void
+  /** Begins or ends the log. A kernel that refuses the log causes no error. */
+  setWanted(isWanted: boolean): void
+}

@@ -186,7 +186,12 @@ export interface UdpCapture extends DatagramReader {
    * Use it only in a shortage: for that moment, the capture misses the packets to the host's other addresses.
    */
   send(sourcePort: number, datagram: RawDatagram & { mayFragment?: true }): string | null
+  /** A paused capture still sends. It receives nothing, so the kernel no longer clones each UDP packet for it. */
+  setPaused(isPaused: boolean): void
 }
+
+/** A paused capture is bound to a multicast group that is reserved for documentation (RFC 6676). */
+const UNUSED_GROUP = { 4: Uint8Array.fromHex("e9fc0000"), 6: Uint8Array.fromHex("ff0e00000000000000000db800000000") }
 
 /**
  * Starts capturing UDP packets in this thread's network namespace. Throws `LinuxError`: EPERM without CAP_NET_RAW,
@@ -197,18 +202,42 @@ export function openUdpCapture(options: UdpCaptureOptions): UdpCapture {
   return openSocket({ family, type: SOCK_RAW | SOCK_NONBLOCK, protocol: IPPROTO_UDP }, (fd) => {
     setSocketFilter(fd, filterProgram(options))
     setsockopt(fd, SOL_SOCKET, SO_RCVBUF, options.bufferBytes)
-    const deliver = (udp: Uint8Array, source: Uint8Array, destination: Uint8Array | null) => {
-      const sourcePort = (udp[0]! << 8) | udp[1]!
-      const port = (udp[2]! << 8) | udp[3]!
-      options.onPacket(udp.slice(UDP_HEADER_BYTES), { source, sourcePort, port, destination })
-    }
-    const onDatagram = (ip: Uint8Array) => deliver(ip.subarray((ip[0]! & 0xf) * 4), ip.slice(12, 16), ip.slice(16, 20))
+    const deliver = ({ payload, ends }: UdpPacket) => options.onPacket(payload, ends)
+    const onDatagram = (ip: Uint8Array) => deliver(splitUdpPacket(ip))
     const reader =
       family === AF_INET6
-        ? readWithSenders(fd, (udp, sender) => deliver(udp, sender.slice(8, 24), null))
+        ? readWithSenders(fd, (udp, sender) => deliver(splitUdp(udp, sender.slice(8, 24), null)))
         : readDatagrams(fd, { onDatagram, onFailed: options.onFailed })
-    return { close: () => reader.close(), send: (...packet) => refusalOf(() => sendByCapture(fd, family, ...packet)) }
+    let isPaused = false
+    const group = UNUSED_GROUP[options.family]
+    const rebind = () => bind(fd, socketAddress(isPaused ? group : new Uint8Array(group.length)))
+    return {
+      close: () => reader.close(),
+      send(...packet) {
+        const refusal = refusalOf(() => sendByCapture(fd, family, ...packet))
+        rebind()
+        return refusal
+      },
+      setPaused(value) {
+        isPaused = value
+        rebind()
+      },
+    }
   })
+}
+
+type UdpPacket = { payload: Uint8Array; ends: PacketEnds }
+
+/** Splits a UDP packet that begins with an IPv4 header, or with an IPv6 header without extensions. */
+export function splitUdpPacket(ip: Uint8Array): UdpPacket {
+  if (ip[0]! >> 4 === 6) return splitUdp(ip.subarray(40), ip.slice(8, 24), ip.slice(24, 40))
+  return splitUdp(ip.subarray((ip[0]! & 0xf) * 4), ip.slice(12, 16), ip.slice(16, 20))
+}
+
+function splitUdp(udp: Uint8Array, source: Uint8Array, destination: Uint8Array | null): UdpPacket {
+  const sourcePort = (udp[0]! << 8) | udp[1]!
+  const port = (udp[2]! << 8) | udp[3]!
+  return { payload: udp.slice(UDP_HEADER_BYTES), ends: { source, sourcePort, port, destination } }
 }
 
 function sendByCapture(fd: number, family: number, ...[sourcePort, datagram]: Parameters<UdpCapture["send"]>): void {
@@ -216,7 +245,6 @@ function sendByCapture(fd: number, family: number, ...[sourcePort, datagram]: Pa
     forbidFragments(fd, family, !datagram.mayFragment)
     sendByRawSocket(fd, sourcePort, datagram)
   } finally {
-    bind(fd, socketAddress(new Uint8Array(datagram.to.length)))
     if (family === AF_INET) setsockopt(fd, IPPROTO_IP, IP_TTL, OPTION_DEFAULT)
     else setsockopt(fd, IPPROTO_IPV6, IPV6_CHECKSUM, OPTION_DEFAULT)
   }

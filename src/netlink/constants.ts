@@ -5,6 +5,7 @@ export const NETLINK_ROUTE = 0
 export const NETLINK_NETFILTER = 12
 export const SOL_NETLINK = 270
 export const NETLINK_ADD_MEMBERSHIP = 1
+export const NETLINK_NO_ENOBUFS = 5
 export const NETLINK_LISTEN_ALL_NSID = 8
 export const NETLINK_CAP_ACK = 10
 export const NETLINK_EXT_ACK = 11

@@ -7,12 +7,14 @@ import { close as closeInThread, read, write } from "node:fs"
 import { assert } from "../base/assert.ts"
 import { LinuxError, nullOnErrno } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
-import { forceSendBuffer, MSG_DONTWAIT, recv, send, setsockopt } from "../linux/sockets.ts"
+import { type DatagramHandlers, type DatagramReader, readDatagrams } from "../linux/readable.ts"
+import { forceSendBuffer, MSG_DONTWAIT, recv, send, setsockopt, SO_RCVBUF, SOL_SOCKET } from "../linux/sockets.ts"
 import { slowCall, type Steps } from "../base/steps.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
   NETLINK_ADD_MEMBERSHIP,
   NETLINK_NETFILTER,
+  NETLINK_NO_ENOBUFS,
   NLA_F_NESTED,
   NLA_TYPE_MASK,
   NLM_F_ACK,
@@ -82,6 +84,9 @@ export const DELETE_ELEMENT = 14
 export const GET_GENERATION = 16
 /** The attribute NFTA_GEN_ID. */
 const GENERATION_ID = 1
+
+/** NFULNL_MSG_CONFIG, its command NFULNL_CFG_CMD_BIND, and NFULA_PAYLOAD (include/uapi/linux/netfilter/nfnetlink_log.h). */
+const LOG = { config: 0x401, bind: bytes(1, Uint8Array.of(1)), payload: 9 }
 
 const DELETIONS: ReadonlySet<number> = new Set([DELETE_TABLE, DELETE_CHAIN, DELETE_RULE, DELETE_SET, DELETE_ELEMENT])
 /** NLM_F_NONREC: a deletion is refused (EBUSY) if the object is in use or not empty. */
@@ -239,6 +244,28 @@ export class NetfilterSocket {
   /** Opens a socket in `namespace`, where `""` is this thread's own. The caller must close it. */
   static open(namespace: NamespaceRef): NetfilterSocket {
     return openNetlink(NETLINK_NETFILTER, namespace === "" ? undefined : namespace, (fd) => new NetfilterSocket(fd))
+  }
+
+  /**
+   * Passes the packets that rules log to this group to `onDatagram`, from their IP header on. Throws `LinuxError` if
+   * another program has the group, or the kernel lacks nfnetlink_log.
+   */
+  static readLog(group: number, bufferBytes: number, { onDatagram, onFailed }: DatagramHandlers): DatagramReader {
+    const onMessages = (datagram: Uint8Array) => {
+      for (const { body } of messagesOf(Buffer.from(datagram))) {
+        const packet = attributeOf(body.subarray(NFGENMSG_BYTES), LOG.payload)
+        if (packet) onDatagram(packet)
+      }
+    }
+    return openNetlink(NETLINK_NETFILTER, undefined, (fd) => {
+      setsockopt(fd, SOL_SOCKET, SO_RCVBUF, bufferBytes)
+      setsockopt(fd, SOL_NETLINK, NETLINK_NO_ENOBUFS, 1)
+      const socket = new NetfilterSocket(fd)
+      socket.#send({ type: LOG.config, flags: 0, family: 0, resource: group, attributes: [LOG.bind] })
+      const errno = socket.#firstRefusal()
+      if (errno !== null) throw new LinuxError("nfnetlink_log", errno)
+      return readDatagrams(fd, { onDatagram: onMessages, onFailed })
+    })
   }
 
   close(): void {

@@ -420,6 +420,12 @@ export function notrack(): Attribute[] {
   return [expression("notrack", [])]
 }
 
+/** Sends a copy of the packet at once to the socket that is bound to this group of nfnetlink_log. */
+export function logToGroup(group: number): Attribute[] {
+  // The attributes are the group and the number of packets to queue (enum nft_log_attributes).
+  return [expression("log", [bytes(1, Uint8Array.of(group >> 8, group)), bytes(4, Uint8Array.of(0, 1))])]
+}
+
 export function limit(perSecond: number): Attribute[] {
   // The attributes are the rate, its unit in seconds, and the burst (enum nft_limit_attributes).
   return [expression("limit", [wideNumber(1, perSecond), wideNumber(2, 1), number(3, perSecond)])]

@@ -16,7 +16,7 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("a port on every node", () => 
 
   const kernelOf = ({ machine }: TestNode) =>
     machine.sh(
-      "ip -br link; ip rule; ip netns; iptables -S; nft list tables | grep -v notrack | sort; sysctl net.ipv4.conf.eth0.forwarding net.netfilter.nf_conntrack_tcp_timeout_close_wait",
+      "ip -br link; ip rule; ip netns; iptables -S; nft list tables | grep -Ev 'notrack|probes' | sort; sysctl net.ipv4.conf.eth0.forwarding net.netfilter.nf_conntrack_tcp_timeout_close_wait",
     )
 
   beforeAll(async () => {

@@ -9,7 +9,7 @@ const BATCHED_DELETION = /\bpwrite64\(.* = -1 ESPIPE|<\.\.\. pwrite64 resumed>.*
 const UNNAMED = /nlmsg_type=0x([0-9a-f]+) /g
 
 /** These tables end with their daemon, so each start creates them. strace prints eight bytes, maybe as hex. */
-const DAEMON_TABLES = ["ovl-notr", "ovl-keep"].map(
+const DAEMON_TABLES = ["ovl-notr", "ovl-keep", "ovl-prob"].map(
   (name) => new RegExp(`NFT_MSG_NEWTABLE.*(${name}|${Buffer.from(name).toHex().replace(/../g, "\\\\x$&")})`),
 )
 

@@ -335,6 +335,7 @@ export class HostFirewall implements Part {
     this.#written = { inputs, rules }
     this.#published = ports
     kernel.untrackVxlan(ownVxlan(rules, clusterState.nodes.get(nodeId)?.address))
+    kernel.probeLog.setWanted(rules.vxlan !== null)
     this.#keepThroughFlush({ areRulesWritten: true })
     onPublished(servicePorts ? [...ports, ...loopbackPorts(servicePorts)] : ports)
     this.#stale.servicePortsChanged(servicePorts, wasRepaired)

@@ -1,11 +1,13 @@
-/** Sends and receives probes by raw sockets; an interface, so that tests can replace it. */
+/** Sends and receives probes; an interface, so that tests can replace it. */
 import { asOvlError, tryOr } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
+import type { ProbeLog } from "../../kernel/kernel.ts"
 import { isShortage } from "../../linux/errno.ts"
 import {
   type DeliveryWatch,
   openUdpCapture,
   sendUnfragmented,
+  splitUdpPacket,
   type UdpCapture,
   type UdpCaptureOptions,
   watchVxlan,
@@ -40,6 +42,8 @@ export type OnProbePacket = (payload: Uint8Array, source: string, port?: number)
 
 type Filter = Pick<UdpCaptureOptions, "port" | "otherPort" | "words">
 
+const PATH_PROBES: Filter = { port: VXLAN_PORT, otherPort: SECURE_VXLAN_PORT, words: PROBE_WORDS }
+
 /**
  * Sends a probe without fragmenting it. Like a new connection of a workload, it has a source port of its own. A daemon
  * that cannot get a socket sends by `capture`, so that other nodes do not take its shortage for a fault of the path.
@@ -57,11 +61,12 @@ function sendProbe(capture: UdpCapture | undefined, from: string, to: string, pa
 
 /**
  * Opens the raw sockets for probes. Never throws: a family whose socket cannot be opened is logged and not received.
+ * While `probeLog` is active, it receives the probes in their place.
  */
 export function openProbeSocket(
   onPacket: OnProbePacket,
   log: Pick<Log, "info">,
-  filter: Filter = { port: VXLAN_PORT, otherPort: SECURE_VXLAN_PORT, words: PROBE_WORDS },
+  { filter = PATH_PROBES, probeLog }: { filter?: Filter; probeLog?: ProbeLog },
 ): ProbeSocket {
   const captures = new Map<Family, UdpCapture>()
   for (const family of [4, 6] as const) {
@@ -85,6 +90,16 @@ export function openProbeSocket(
       failed(error)
     }
   }
+  probeLog?.listen({
+    bufferBytes: PROBE_BUFFER_BYTES,
+    onPacket(packet) {
+      const { payload, ends } = splitUdpPacket(packet)
+      if (ends.port === filter.port || ends.port === filter.otherPort) onPacket(payload, ipText(ends.source), ends.port)
+    },
+    onActive(isActive) {
+      for (const capture of captures.values()) capture.setPaused(isActive)
+    },
+  })
   return {
     send: (from, to, payload, port = VXLAN_PORT) => sendProbe(captures.get(familyOf(to)), from, to, payload, port),
     canReceive: (address) => captures.has(familyOf(address)),
@@ -93,6 +108,7 @@ export function openProbeSocket(
       return tryOr(null, () => watchVxlan({ from: ipBytes(from), to: ipBytes(to), port, ...sizes }))
     },
     close: () => {
+      probeLog?.listen(null)
       for (const capture of captures.values()) capture.close()
       captures.clear()
     },

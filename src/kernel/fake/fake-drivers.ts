@@ -298,7 +298,7 @@ export function fakeSockets(host: FakeHost): PacketSockets {
       bound.get(`${to} ${port}`)?.(payload, from)
       return null
     },
-    captureUdp: () => ({ send: () => null, close() {} }),
+    captureUdp: () => ({ send: () => null, setPaused() {}, close() {} }),
     sendUdpFromPort: () => null,
     sendIp() {},
   }

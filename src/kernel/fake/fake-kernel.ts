@@ -71,6 +71,7 @@ export class FakeKernel extends FakeObserver implements Kernel {
   readonly services = new FakeServices(this.host)
   readonly edge = new FakeEdge()
   readonly rules = new FakeRules(this.host)
+  readonly probeLog = { listen() {}, setWanted() {} }
   readonly fastPath = new FakeFastPath(this.host)
   readonly routes = new FakeRoutes()
   readonly flows: Kernel["flows"] = { read: () => ({ isNew: false, flows: [], overflowAgesMs: {} }), delete() {} }

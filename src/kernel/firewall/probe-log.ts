@@ -1,0 +1,81 @@
+/**
+ * The table `inet ovl-probes`, whose one rule logs the probes of VXLAN to the daemon. The rule runs behind the host's
+ * firewall and changes no verdict, so a probe arrives exactly if a frame would. A raw socket gets the same packets, but
+ * the kernel clones every frame for it. The table belongs to a socket (Linux 5.12), and ends with the daemon.
+ */
+import { tryOr } from "../../base/errors.ts"
+import { VXLAN_PORT } from "../../base/limits.ts"
+import { isShortage, LinuxError } from "../../linux/errno.ts"
+import type { DatagramReader } from "../../linux/readable.ts"
+import { PROBE_WORDS } from "../../model/diagnostics/probe-packet.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
+import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { logToGroup } from "../../netlink/nft-rules.ts"
+import { uint32 } from "../../packets/fields.ts"
+import type { ProbeLog, ProbeLogListener } from "../probes.ts"
+import { creationOf, deletionOf, hasTable, type Table } from "../tables/table.ts"
+import { LAST_PRIORITY } from "./forwarding-records.ts"
+import { l4proto, payload } from "./matches.ts"
+import { rule } from "./rule.ts"
+
+const GROUP = VXLAN_PORT
+const UDP_HEADER_BYTES = 8
+const IS_PROBE = PROBE_WORDS.map(({ offset, value }) => payload("transport", UDP_HEADER_BYTES + offset, uint32(value)))
+const RULE = rule([l4proto("udp"), ...IS_PROBE], { text: `log group ${GROUP}`, netlink: () => logToGroup(GROUP) })
+const TABLE: Table = {
+  family: "inet",
+  name: "ovl-probes",
+  chains: [{ name: "input", hook: "input", priority: LAST_PRIORITY, rules: [RULE] }],
+}
+
+export class LinuxProbeLog implements ProbeLog {
+  #listener: ProbeLogListener | null = null
+  #isWanted = false
+  /** A table that the kernel has refused is not sent again, because a refused transaction is slow. */
+  #isRefused = false
+  #reader: DatagramReader | null = null
+  #owner: NetfilterSocket | null = null
+
+  listen(listener: ProbeLogListener | null): void {
+    this.#stop()
+    this.#listener = listener
+    this.setWanted(this.#isWanted)
+  }
+
+  setWanted(isWanted: boolean): void {
+    this.#isWanted = isWanted
+    if (!isWanted) return this.#removeTable()
+    if (this.#owner || this.#isRefused || !this.#listener) return
+    const { bufferBytes, onPacket, onActive } = this.#listener
+    try {
+      this.#reader ??= NetfilterSocket.readLog(GROUP, bufferBytes, {
+        onDatagram: onPacket,
+        onFailed: () => this.#stop(),
+      })
+      this.#owner = NetfilterSocket.open(HOST_NAMESPACE)
+      // A saved rule set may have brought back the table without an owner.
+      const deletion = hasTable(this.#owner, TABLE) ? [deletionOf(TABLE)] : []
+      this.#owner.commit([...deletion, ...creationOf(TABLE, true)], FAMILY_INET)
+      onActive(true)
+    } catch (error) {
+      this.#stop()
+      if (!(error instanceof LinuxError)) throw error
+      this.#isRefused = !isShortage(error)
+    }
+  }
+
+  #removeTable(): void {
+    const owner = this.#owner
+    if (owner === null) return
+    this.#owner = null
+    this.#listener?.onActive(false)
+    tryOr(undefined, () => owner.commit([deletionOf(TABLE)], FAMILY_INET))
+    owner.release()
+  }
+
+  #stop(): void {
+    this.#removeTable()
+    this.#reader?.close()
+    this.#reader = null
+  }
+}

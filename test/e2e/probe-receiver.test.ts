@@ -1,0 +1,56 @@
+/** The daemon receives probes without a socket that gets a copy of each frame, and still behind the host's firewall. */
+import { afterAll, beforeAll, expect, test } from "bun:test"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
+import { probesPass } from "../support/doctor.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
+import { pings } from "../support/tunnel.ts"
+import { until } from "../support/wait.ts"
+
+const LATE_DROP = "table inet theirs { chain input { type filter hook input priority 1000000; udp dport 4789 drop; }; }"
+
+describeUnless(NOT_ROOT, notInstalled("nft"))("the receiver of probes", () => {
+  let cluster: TestCluster
+  let server: TestNode
+  let node: TestNode
+  beforeAll(async () => {
+    cluster = await TestCluster.start({ nodes: ["server", "node"], fallback: false })
+    ;[server, node] = cluster.nodes as [TestNode, TestNode]
+    node.ovl("network create red")
+    for (const each of cluster.nodes) each.ovl(`run -d --network red --name on-${each.name}`)
+  })
+  afterAll(() => cluster.close())
+
+  /** The packets that the filters of raw sockets have dropped, which is the last column of /proc/net/raw. */
+  const clonedPackets = () => Number(node.machine.sh("awk 'NR > 1 { n += $NF } END { print n + 0 }' /proc/net/raw"))
+  const isAnswered = () => probesPass(server, node)
+
+  test("gets no copy of frames", async () => {
+    await until(isAnswered, "probes are answered")
+    const before = clonedPackets()
+    expect(pings(node, "on-node", "on-server")).toBe(true)
+    expect(clonedPackets()).toBe(before)
+  })
+
+  test("gets no probe that a late rule of the operator drops", () => {
+    node.machine.run(["nft", LATE_DROP])
+    const isAnsweredBehindRule = isAnswered()
+    node.machine.run("nft delete table inet theirs")
+    expect(isAnsweredBehindRule).toBe(false)
+  })
+
+  test("answers after the node's last network has gone", async () => {
+    node.ovl("rm --force on-node")
+    await until(() => !node.machine.run("nft list tables").includes("ovl-probes"), "the table is gone")
+    expect(isAnswered()).toBe(true)
+  })
+
+  test("answers on a host that refuses its table", async () => {
+    node.ovl("run -d --network red --name on-node")
+    await node.stop()
+    node.machine.start(["sh", "-c", "(echo 'add table inet ovl-probes { flags owner; }'; cat) | nft --interactive"])
+    await until(() => node.machine.run("nft list tables").includes("ovl-probes"), "another program has the table")
+    await node.resume({ extra: ["--no-fallback"] })
+    await until(isAnswered, "probes are answered")
+    expect(node.machine.run("nft list table inet ovl-probes")).not.toContain("log group")
+  })
+})
