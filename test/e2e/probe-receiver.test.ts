@@ -3,7 +3,6 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { probesPass } from "../support/doctor.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
-import { pings } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
 
 const LATE_DROP = "table inet theirs { chain input { type filter hook input priority 1000000; udp dport 4789 drop; }; }"
@@ -20,15 +19,11 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("the receiver of probes", () => {
   })
   afterAll(() => cluster.close())
 
-  /** The packets that the filters of raw sockets have dropped, which is the last column of /proc/net/raw. */
-  const clonedPackets = () => Number(node.machine.sh("awk 'NR > 1 { n += $NF } END { print n + 0 }' /proc/net/raw"))
   const isAnswered = () => probesPass(server, node)
 
-  test("gets no copy of frames", async () => {
+  test("has no raw socket that gets every UDP packet", async () => {
     await until(isAnswered, "probes are answered")
-    const before = clonedPackets()
-    expect(pings(node, "on-node", "on-server")).toBe(true)
-    expect(clonedPackets()).toBe(before)
+    expect(node.machine.run("ss --raw --all --numeric")).not.toMatch(/(0\.0\.0\.0|\*|\[::\]):17 /)
   })
 
   test("gets no probe that a late rule of the operator drops", () => {
