@@ -4,7 +4,7 @@ import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
 import { NODE_1, NODE_2, topologyAt, tunnelClusterState } from "../../overlay/fixture.ts"
 import { HelloExchange } from "./hello-exchange.ts"
-import { encodeHello } from "./messages.ts"
+import { decodeHello, encodeHello } from "./messages.ts"
 import { isSettling, type PeerStatus } from "./peer-status.ts"
 
 const FINDER = { needsHellos: () => false, makeOffer: () => undefined, takeHello() {}, countOwnPacket() {} }
@@ -12,6 +12,8 @@ const FINDER = { needsHellos: () => false, makeOffer: () => undefined, takeHello
 /** One end of a pair. Its device has the handshake time `handshake`, which the daemon knows after a reconcile. */
 class End {
   handshake = 1
+  hasTraffic = false
+  readonly clock = new ManualClock()
   /** Whether the device's last handshake was made with the node's present WireGuard key. */
   hasSameKey = true
   readonly sent: Uint8Array[] = []
@@ -30,8 +32,8 @@ class End {
     const peers = new Map([[this.#observed.publicKey, this.#observed]])
     this.hellos = new HelloExchange({
       main: { peers, hasSession: () => this.hasSameKey && this.#observed.lastHandshake > 0 },
-      finder: FINDER,
-      clock: new ManualClock(),
+      finder: { ...FINDER, hasTrafficSince: () => this.hasTraffic },
+      clock: this.clock,
       send: (_address, payload, device) => {
         this.sent.push(payload)
         this.devices.push(device)
@@ -130,6 +132,28 @@ test("an answer does not confirm a session that this node has ended meanwhile", 
   first.hasSameKey = false
   await first.receiveFrom(second)
   expect(first.isSettling).toBe(true)
+})
+
+test("an idle pair exchanges full-size hellos rarely, and at the usual interval under traffic", async () => {
+  const one = new End(NODE_1, NODE_2)
+  const two = new End(NODE_2, NODE_1)
+  const fullSizeIn = async (turns: number) => {
+    let count = 0
+    for (let turn = 0; turn < turns; turn++) {
+      one.clock.advance(10_000)
+      one.pass()
+      count += one.sent.filter(({ length }) => length > 1_000).length
+      await two.receiveFrom(one)
+      const answers = two.sent.splice(0).filter((each) => decodeHello(each)?.kind === "answer")
+      two.sent.push(...answers)
+      await one.receiveFrom(two)
+    }
+    return count
+  }
+  await fullSizeIn(1)
+  const idle = await fullSizeIn(30)
+  one.hasTraffic = true
+  expect({ idle, busy: await fullSizeIn(3) }).toEqual({ idle: 1, busy: 3 })
 })
 
 test("a peer with a new device must confirm again", async () => {

@@ -11,6 +11,7 @@
 import type { Clock } from "../../base/clock.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import type { Topology, TunnelPeer } from "../../overlay/tunnel/topology.ts"
+import { IDLE_FULL_CHECK_MS } from "../reachability/path-monitor.ts"
 import type { DeviceSync } from "./device-sync.ts"
 import { hasFinalKeys } from "./key-rotation.ts"
 import { decodeHello, encodeHello, type Hello, isCandidate } from "./messages.ts"
@@ -27,7 +28,7 @@ const FRAME_HEADER_BYTES = 22
 
 export interface HelloExchangeOptions {
   main: Pick<DeviceSync, "peers" | "hasSession">
-  finder: Pick<PathFinder, "needsHellos" | "makeOffer" | "takeHello" | "countOwnPacket">
+  finder: Pick<PathFinder, "needsHellos" | "makeOffer" | "takeHello" | "countOwnPacket" | "hasTrafficSince">
   /** Requests a reconcile of the tunnel, and resolves after a reconcile that began after the call. */
   wake: () => Promise<void>
   /** Sends to a tunnel address, through `device` if it is given. Never throws. */
@@ -48,6 +49,8 @@ interface Exchange {
   onMain?: boolean
   small: Series
   full: Series
+  /** The peer's endpoint when the last full-size hello was sent. */
+  fullSentTo?: string | null
   /** Whether any hello has arrived from the peer. `isConfirmed` says whether an answer has arrived. */
   hasReceived: boolean
   isConfirmed: boolean
@@ -127,10 +130,20 @@ export class HelloExchange {
     }
   }
 
-  /** Sends the hellos that are due. Full-size hellos are sent, and counted as lost, only while small hellos pass. */
-  #ask(peer: TunnelPeer, { small, full, onMain }: Exchange, isUrgent: boolean): void {
-    if (peer.mtu > 0 && small.lost === 0 && this.#takeTurn(full, false))
+  /**
+   * Sends the hellos that are due. Full-size hellos are sent, and counted as lost, only while small hellos pass. They are
+   * rare on an idle path.
+   */
+  #ask(peer: TunnelPeer, exchange: Exchange, isUrgent: boolean): void {
+    const { main, finder, clock } = this.#deps
+    const { small, full, onMain } = exchange
+    const endpoint = main.peers.get(peer.tunnel.publicKey)?.endpoint
+    const isIdle = full.lost === 0 && endpoint === exchange.fullSentTo && !finder.hasTrafficSince(peer.id, full.sentAt)
+    const mayWait = isIdle && clock.monotonic() - full.sentAt < IDLE_FULL_CHECK_MS
+    if (peer.mtu > 0 && small.lost === 0 && !mayWait && this.#takeTurn(full, false)) {
+      exchange.fullSentTo = endpoint
       this.#send(peer, { kind: "ask", full: true, onMain }, peer.mtu + FRAME_HEADER_BYTES)
+    }
     if (this.#takeTurn(small, isUrgent || full.lost > 1)) this.#send(peer, { kind: "ask", full: false, onMain })
   }
 

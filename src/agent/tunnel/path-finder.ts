@@ -462,6 +462,11 @@ export class PathFinder {
 
   // The following methods report the results of the probes.
 
+  /** Whether workloads' packets may have passed to or from the peer since this time. */
+  hasTrafficSince(nodeId: string, since: number): boolean {
+    return (this.#pairs.get(nodeId)?.trafficUntil ?? Number.POSITIVE_INFINITY) > since
+  }
+
   isProbed(nodeId: string): boolean {
     return this.#pairs.has(nodeId)
   }
