@@ -4,7 +4,7 @@
  */
 
 /** Rates are better when higher, all others when lower; so a `count` is one of faults. */
-export type Unit = "ms" | "s" | "/s" | "Mbit/s" | "Gbit/s" | "kB" | "MiB" | "%" | "% of a core" | "count"
+export type Unit = "ms" | "s" | "/s" | "Mbit/s" | "Gbit/s" | "kB" | "GB" | "MiB" | "%" | "% of a core" | "count"
 
 export interface Row {
   /** States the sample that was taken: how many, how long, which statistic. */

@@ -13,6 +13,7 @@ import { dns } from "./dns.ts"
 import { docker } from "./docker.ts"
 import { egress } from "./egress.ts"
 import { firstPing } from "./first-ping.ts"
+import { idle } from "./idle.ts"
 import { kvGet } from "./kv/get.ts"
 import { kvLatency } from "./kv/latency.ts"
 import { kvMillion } from "./kv/million.ts"
@@ -67,6 +68,7 @@ const GROUPS: Record<string, Benchmark[]> = {
   Rules: [rules],
   "Closed egress": [egress],
   "Start and memory": [daemon, lab, labRun],
+  "Idle hosts": [idle],
   "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleStalls, scaleTraffic, scaleJoin, peers, replicatedFollowers],
   "Ten times the usual size": growth,
@@ -102,6 +104,7 @@ const BENCHMARKS = Object.values(GROUPS).flat()
 const COMPARED = [
   attach,
   daemon,
+  idle,
   lab,
   scaleHost,
   scaleJoin,
