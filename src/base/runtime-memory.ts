@@ -22,5 +22,15 @@ function memoryVariables(sizes: { shapesMib: number; codeMib: number }): Readonl
  */
 export const DAEMON_MEMORY = memoryVariables({ shapesMib: 1_024, codeMib: 64 })
 
+/**
+ * Bun's allocator, mimalloc, sweeps the heap for free pages whenever the event loop waits, by default up to ten times a
+ * second. Each wake-up of an idle daemon would cost a sweep. The interval is in milliseconds.
+ */
+export const DAEMON_SWEEPS = { MIMALLOC_PURGE_HOLES_MIN_INTERVAL: "5000" } as const
+
 /** The sizes for supervisors, for the process that becomes a workload's command, and for a lab's background processes. */
-export const HELPER_MEMORY = memoryVariables({ shapesMib: 64, codeMib: 16 })
+export const HELPER_MEMORY: Readonly<Record<string, string>> = {
+  ...memoryVariables({ shapesMib: 64, codeMib: 16 }),
+  // A helper does not inherit the daemon's interval, because it may wait for good right after its start.
+  MIMALLOC_PURGE_HOLES_MIN_INTERVAL: "100",
+}

@@ -54,7 +54,7 @@ export interface Runtime {
   labs(): Promise<readonly LabHosts[]>
   /** Starts an ordinary user's command again in the namespaces of that user's labs; see lab/user/entry.ts. */
   enterUserLabs?(mayCreate: boolean): Promise<void>
-  /** Starts a daemon's command again with smaller mappings; see daemon/limit-memory.ts. */
+  /** Starts a daemon's command again with its settings of memory; see daemon/limit-memory.ts. */
   limitMemory?(): Promise<void>
 }
 

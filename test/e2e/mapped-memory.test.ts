@@ -1,5 +1,6 @@
 /** The private writable memory of ovl's processes, which a host with `vm.overcommit_memory=2` charges in full. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
+import { DAEMON_SWEEPS } from "../../src/base/runtime-memory.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
@@ -44,6 +45,14 @@ describeAsRoot("mapped memory", () => {
     node.ovl(`run -d --network red --name ${name} -- sleep 1000`)
     return node.json<{ name: string; pid: number }[]>("ps").find((each) => each.name === name)!.pid
   }
+
+  test("a daemon without a limit keeps Bun's mappings, and its allocator sweeps less often", async () => {
+    await node.stop()
+    await node.serve({ env: { MIMALLOC_VERBOSE: "1" } })
+    const intervals = Array.from(node.daemon!.stderr.matchAll(/'purge_holes_min_interval': (\d+)/g), ([, ms]) => ms)
+    expect(intervals).toContain(DAEMON_SWEEPS.MIMALLOC_PURGE_HOLES_MIN_INTERVAL)
+    expect(mappedMib(Number(node.machine.run("cat /run/ovl/ovl.pid")))).toBeGreaterThan(DAEMON_MAX_MIB)
+  })
 
   test("the daemon has smaller mappings, and keeps its name", async () => {
     const pid = await startBy('"$@" --no-color join')
