@@ -1,6 +1,6 @@
 /** What hosts send and compute while nothing happens. All clusters are idle at the same time. */
 import { readFileSync } from "node:fs"
-import { IDLE_FULL_CHECK_MS } from "../src/agent/reachability/path-monitor.ts"
+import { IDLE_FULL_CHECK_MS } from "../src/base/limits.ts"
 import { TestCluster, type TestNode } from "../test/support/cluster.ts"
 import { leaderOf, startServers } from "../test/support/servers.ts"
 import { countUsage } from "../test/support/thread-usage.ts"

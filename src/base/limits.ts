@@ -182,6 +182,9 @@ export const JIT_THRESHOLD_FACTOR = 8
 export const LISTENER_LEASE_MS = 8_000
 export const LISTENER_RENEWAL_MS = 2_000
 
+/** The time between two full-size probes of an idle path, in plain VXLAN and in the tunnel. */
+export const IDLE_FULL_CHECK_MS = 300_000
+
 /** The longest `--ttl` of a token or a WireGuard client: ten years. */
 export const TTL_MAX_MS = 315_576_000_000
 /** The lowest `--mtu` of a WireGuard client, which is the size that every IPv4 host must accept (RFC 791). */

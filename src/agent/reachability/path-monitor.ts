@@ -5,6 +5,7 @@
  */
 import { Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
+import { IDLE_FULL_CHECK_MS } from "../../base/limits.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { PROBE_SMALL_BYTES } from "../../model/diagnostics/probe-packet.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
@@ -20,8 +21,6 @@ export const PATH_TURN_MS = 5_000
 export const PATHS_PER_TURN_MAX = 32
 /** The time between two checks of a path. A path with a fault is checked in every turn of the timer, unless it is idle. */
 export const PATH_CHECK_INTERVAL_MS = 10_000
-/** The time between two full-size probes of an idle path. */
-export const IDLE_FULL_CHECK_MS = 300_000
 /** A path with a fault counts as idle only after this long, because a new fault is often repaired soon. */
 export const FAULT_IDLE_AFTER_MS = 120_000
 /** A path never counts as idle if it carries more networks than this, whose counters would take too long to read. */

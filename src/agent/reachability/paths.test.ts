@@ -1,12 +1,12 @@
 import { beforeEach, expect, test } from "bun:test"
 import {
   FAULT_IDLE_AFTER_MS,
-  IDLE_FULL_CHECK_MS,
   PATH_CHECK_INTERVAL_MS,
   PATH_TURN_MS,
   PATHS_PER_TURN_MAX,
   UNSHARED_CHECKED_MS,
 } from "./path-monitor.ts"
+import { IDLE_FULL_CHECK_MS } from "../../base/limits.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { ClusterState, Change } from "../../model/cluster-state.ts"

@@ -9,9 +9,9 @@
  * At the end of a key rotation the routes still lead to the standby device, so hellos are bound to the main device.
  */
 import type { Clock } from "../../base/clock.ts"
+import { IDLE_FULL_CHECK_MS } from "../../base/limits.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import type { Topology, TunnelPeer } from "../../overlay/tunnel/topology.ts"
-import { IDLE_FULL_CHECK_MS } from "../reachability/path-monitor.ts"
 import type { DeviceSync } from "./device-sync.ts"
 import { hasFinalKeys } from "./key-rotation.ts"
 import { decodeHello, encodeHello, type Hello, isCandidate } from "./messages.ts"
