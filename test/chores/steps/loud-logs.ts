@@ -30,6 +30,7 @@ const flood: Chore = {
     for (const name of LOUD_NAMES)
       await until(() => node.ovl(`logs --tail 1 ${name}`) === "last", `${name} has its last line`)
     node.ovl(["rm", "--force", ...LOUD_NAMES])
+    node.machine.run("rm -r /run/loud")
     resize(blocks * bsize)
     return node.try("network rm loud --force")
   },
