@@ -1,7 +1,7 @@
 # Entry points for users and developers. Each target installs what it needs; only make and a network are required.
 
 .DEFAULT_GOAL := help
-.PHONY: help lab test ci test-all test-results bench chaos chores parity closing sim sim-mutants big-cluster powercut vm soak check reference docs build install dist release clean install-deps
+.PHONY: help lab test ci test-all test-results bench chaos chores parity closing sim sim-mutants big-cluster powercut vm soak check reference bytecode-order docs build install dist release clean install-deps
 
 PREFIX ?= /usr/local
 BUN := node_modules/.bin/bun
@@ -36,6 +36,7 @@ help:
 	@echo "make soak           use a cluster for an hour and check that nothing grows (root); ARGS='--minutes 480'"
 	@echo "make check          format, lint, types, layering, suites, documentation"
 	@echo "make reference      write docs/reference from the tables of commands, codes and events"
+	@echo "make bytecode-order record the profile by which the build orders the byte code (root)"
 	@echo "make docs           build the manual as a site with search, in dist/docs (micromamba)"
 	@echo "make build          build dist/ovl, a single executable"
 	@echo "make install        install dist/ovl to PREFIX/bin (default /usr/local), below DESTDIR (root)"
@@ -163,6 +164,13 @@ check:
 reference:
 	@$(INSTALL) build
 	@$(BUN) scripts/reference.ts
+
+bytecode-order:
+	$(call need-root,network namespaces for the daemons)
+	@$(INSTALL) test
+	@$(BUN) scripts/build.ts
+	@$(BUN) scripts/current-programs.ts
+	@$(BUN) scripts/record-bytecode-order.ts
 
 docs:
 	@$(INSTALL) build

@@ -33,6 +33,7 @@ function inputsHash(commit: string): string {
     "package-lock.json",
     "tsconfig.json",
     "scripts/build.ts",
+    "scripts/bytecode.order",
     "scripts/check-program.ts",
     "scripts/compile.ts",
     "scripts/constants.ts",

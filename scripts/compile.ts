@@ -11,6 +11,12 @@ import { hideVariables } from "./runtime-variables.ts"
 
 export const ROOT = resolve(import.meta.dir, "..")
 
+/**
+ * The profile of a running daemon. The byte code that it names lies together in the executable, so fewer pages become
+ * resident. The profile is committed, so that the build stays reproducible and needs no root.
+ */
+export const BYTECODE_ORDER = join(ROOT, "scripts/bytecode.order")
+
 const MODULES = { target: "bun", format: "esm", splitting: true, throw: false } as const
 
 /** The prebuilt addon in `lmdbPackage` for the C library of `runtime`, the bytes of the Bun that will load it. */
@@ -173,6 +179,7 @@ async function bundle(
       ...(platform.target && { target: platform.target }),
       executablePath: platform.runtime,
       execArgv: [`--max-http-header-size=${HTTP_HEAD_MAX_BYTES}`],
+      bytecodeOrder: BYTECODE_ORDER,
       jitPolicy: JIT_THRESHOLD_FACTOR,
       autoloadDotenv: false,
       autoloadBunfig: false,
