@@ -251,6 +251,24 @@ describeUnless(whyNoDocker())("containers that are created again", () => {
     await expectConnected()
   })
 
+  test("with the MAC of an address that is new to this host start just after a stopped container", async () => {
+    await runRecreated()
+    two.docker("rm -f web")
+    two.docker("stop queue")
+    createWithMac("web", macOfAddress("10.65.10.77"))
+    const { machine, daemon } = two.node
+    // While the daemon is stopped, each start keeps its container locked.
+    daemon!.signal("SIGSTOP")
+    const starts = []
+    for (const name of ["queue", "web"]) {
+      starts.push(machine.start(`docker start ${name}`).ended)
+      await until(() => machine.try(`timeout 2 docker inspect ${name}`).status === 124, `${name} is locked`)
+    }
+    daemon!.signal("SIGCONT")
+    expect((await Promise.all(starts)).map(({ stderr }) => stderr)).toEqual(["", ""])
+    await expectConnected()
+  })
+
   test("run after a restart of Docker, another update, and a reboot", async () => {
     await runRecreated()
     await two.stop()

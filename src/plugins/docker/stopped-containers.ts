@@ -131,36 +131,50 @@ export class StoppedContainers {
   /**
    * Starts the containers whose start failed for lack of ovl. Docker abandons a restart policy after a failed start, as
    * when it boots before ovl (moby/libnetwork#813). Containers are started one at a time, so that each gets its former
-   * address.
+   * address. The others are reported afterwards, because a user who follows the hint starts a container too.
    */
   async #startFailed(stopped: readonly ListedContainer[]): Promise<void> {
     this.mayHaveFailed = false
     this.#isStarting = true
-    for (const each of stopped) await this.#startIfFailed(each).catch(this.#warn(each.Id))
+    const left: string[] = []
+    for (const each of stopped) if (await this.#startIfFailed(each).catch(this.#warn(each.Id))) left.push(each.Id)
+    for (const id of left) await this.#reportIfStopped(id).catch(this.#warn(id))
     this.#isStarting = false
   }
 
-  async #startIfFailed({ Id: id, State }: ListedContainer): Promise<void> {
+  /** Resolves with true if the container is stopped, and ovl does not try to start it. */
+  async #startIfFailed({ Id: id, State }: ListedContainer): Promise<boolean> {
     const { api, log } = this.#c
-    const container = await api.container(id).catch(nullIfNotFound)
-    if (!container || container.State.Running) return this.forgetFailure(id)
+    const container = await this.#inspectStopped(id)
+    if (!container) return false
     const needsPlaceholder = wasFirstNetworkMissing(container) && (await this.#firstNetworks.mayStart(container))
     const maySucceed = this.#macs.learnFromError(container) || wasDriverDown(container) || needsPlaceholder
     // Docker does not apply the restart policy of a container that has never run.
     if (!maySucceed || State === "created" || !hasRestartPolicy(container)) {
       // Another error may be that of a start during a shutdown, after which the container is due at the next boot.
       if (container.State.Error === "" || wasFirstNetworkMissing(container)) this.#firstNetworks.leaveStopped(id)
-      return this.#report(container)
+      return true
     }
     const started = needsPlaceholder ? this.#firstNetworks.start(container) : api.start(id)
     await started.catch(async (error) => {
-      await this.#report(await api.container(id))
+      await this.#reportIfStopped(id)
       throw error
     })
     log.info("started a container that Docker could not start without ovl", { container: container.Name })
+    return false
   }
 
-  async #report(container: DockerContainer): Promise<void> {
+  /** Resolves with null, and ends the warning, if the container runs or was removed. */
+  async #inspectStopped(id: string): Promise<DockerContainer | null> {
+    const container = await this.#c.api.container(id).catch(nullIfNotFound)
+    if (container && !container.State.Running) return container
+    this.forgetFailure(id)
+    return null
+  }
+
+  async #reportIfStopped(id: string): Promise<void> {
+    const container = await this.#inspectStopped(id)
+    if (!container) return
     const hasSwarm = wasFirstNetworkMissing(container) && isInSwarm(await this.#c.api.info())
     const replaced = this.#replaced.get(container.Id)
     const problem =

@@ -36,6 +36,11 @@ const CHECKED_WITHOUT_SERVER_MAX = 512
 const ROUNDS_FOR_ONE = 8
 const ROUNDS_FOR_SEVERAL = 24
 const ROUND_PAUSE_MS = 4
+/**
+ * Fewer pings, without pauses, suffice if the one locked container is also the only one that has never run, as with
+ * `docker run`. A restarting container would be locked too, so it cannot lose its address by this.
+ */
+const ROUNDS_FOR_NEW = 3
 /** An engine without an open event stream that does not answer in this time is booting. */
 const BOOTING_AFTER_MS = 500
 /** The most stopped containers among which the successors of other containers are sought, the newest first. */
@@ -210,7 +215,22 @@ export class AddressLeases {
       return { former: starting.at(-1), needsServer: starting.length > 1 }
     }
     const starting = await this.#locked(await this.#candidates(networkId, entries)).catch(() => [])
+    if (starting.length > 1) for (const each of starting) this.#claimAddressOfMac(networkId, each)
     return starting.map((each) => this.#inherit(each)).at(-1) ?? {}
+  }
+
+  /**
+   * Records a free address for the starting container that has the MAC of that address. If another container gets the
+   * address, the two have swapped, and the first is not refused for its MAC.
+   */
+  #claimAddressOfMac(networkId: string, [containerId, { name, ip }]: Candidate): void {
+    const { former, node } = this.#c
+    if (ip === undefined) return
+    const mac = macOfAddress(ip)
+    if (former.all.some((each) => each.networkId === networkId && each.addresses.includes(ip))) return
+    if ([...node.clusterState.endpointsOf(networkId)].some((each) => each.mac === mac)) return
+    const addresses = [ip]
+    former.remember({ networkId, containerId, name, manager: PROGRAM, addresses, mac, fixed: false, restarts: false })
   }
 
   /**
@@ -292,14 +312,15 @@ export class AddressLeases {
       blocked.delete(candidate)
     }
     const answered = Promise.allSettled(candidates.map(awaitLock))
+    const isOnlyNew = () => this.#created.size === 1 && blocked.values().every(([id]) => this.#created.has(id))
+    const roundsNeeded = () => {
+      if (blocked.size > 1) return ROUNDS_FOR_SEVERAL
+      return isOnlyNew() ? ROUNDS_FOR_NEW : ROUNDS_FOR_ONE
+    }
     try {
-      for (
-        let round = 0;
-        blocked.size > 0 && round < (blocked.size > 1 ? ROUNDS_FOR_SEVERAL : ROUNDS_FOR_ONE);
-        round++
-      ) {
+      for (let round = 0; blocked.size > 0 && round < roundsNeeded(); round++) {
         await api.ping()
-        await Promise.race([answered, Bun.sleep(ROUND_PAUSE_MS)])
+        if (!isOnlyNew()) await Promise.race([answered, Bun.sleep(ROUND_PAUSE_MS)])
       }
       return [...blocked]
     } finally {
