@@ -530,6 +530,6 @@ export const PROOFS: readonly Proof[] = [
   virtualMachines("vm-install", "boot install reboot power-cut dhcp firewalls restore remove cloud-init"),
   virtualMachines("vm-system", "upgrade without-iptables nspawn systemd faults sysctls modules ubuntu"),
   virtualMachines("vm-tunnel", "secure nat paths clouds limited wireguard tunnel-cost"),
-  virtualMachines("vm-services", "services rules clock certificate full-disk log-rotation"),
+  virtualMachines("vm-services", "services rules clock certificate full-disk log-rotation small-host"),
   { name: "soak", minutes: 80, make: ["soak"] },
 ]

@@ -12,6 +12,7 @@ import { type Seed, writeSeedDisk } from "./seed-disk.ts"
 const COMMAND_TIMEOUT_MS = 600_000
 const CONDITION_TIMEOUT_MS = 240_000
 const POLL_MS = 1_000
+const MEMORY_MEGABYTES = 1_024
 /** The waits for a machine that counts its instructions are this many times as long. */
 const COUNTING_PATIENCE = 10
 const ENVIRONMENT = ["PATH=/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive"]
@@ -37,8 +38,9 @@ function withSlowClock(slowdown: number): string[] {
   return ["unshare", "--mount", "sh", "-ec", `mount -t tmpfs shm /dev/shm; ${environment} exec "$@"`, "sh"]
 }
 
-/** How the clocks of a machine run. */
-export interface Timing {
+/** The memory of a new machine, and how its clocks run. */
+export interface MachineOptions {
+  memoryMegabytes?: number
   /** One second of the machine's clocks, and of the waits for it, lasts this many seconds. */
   slowdown?: number
   /** While the machine is busy, its clocks advance by a nanosecond for each instruction. `instructions` needs this. */
@@ -66,6 +68,7 @@ export class Guest {
   readonly #hardware: Hardware
   #qemu: Bun.Subprocess | null = null
   #agent: Qmp | null = null
+  #memoryMegabytes = MEMORY_MEGABYTES
   #slowdown = 1
   #countsInstructions = false
   #hasSeed = false
@@ -124,8 +127,10 @@ export class Guest {
   }
 
   /** Boots with a new disk. cloud-init runs only on a machine with a seed. */
-  async create({ slowdown = 1, countsInstructions = false }: Timing, seed?: Seed): Promise<void> {
+  async create(options: MachineOptions, seed?: Seed): Promise<void> {
+    const { memoryMegabytes = MEMORY_MEGABYTES, slowdown = 1, countsInstructions = false } = options
     await this.cutPower()
+    this.#memoryMegabytes = memoryMegabytes
     this.#slowdown = slowdown
     this.#countsInstructions = countsInstructions
     this.#hasSeed = seed !== undefined
@@ -174,6 +179,7 @@ export class Guest {
   /** Continues from the state that `suspend` saved, with the present time. */
   async resume(directory: string): Promise<void> {
     await this.cutPower()
+    this.#memoryMegabytes = MEMORY_MEGABYTES
     this.#slowdown = 1
     this.#countsInstructions = false
     this.#hasSeed = false
@@ -206,7 +212,17 @@ export class Guest {
     const mac = `52:54:00:00:01:${this.address.split(".")[3]!.padStart(2, "0")}`
     const boot = "console=ttyS0 quiet mitigations=off tsc=reliable no_timer_check net.ifnames=0 panic=-1"
     return [
-      ["-nodefaults", "-no-user-config", "-no-reboot", "-display", "none", "-M", "q35", "-m", "1024"],
+      [
+        "-nodefaults",
+        "-no-user-config",
+        "-no-reboot",
+        "-display",
+        "none",
+        "-M",
+        "q35",
+        "-m",
+        `${this.#memoryMegabytes}`,
+      ],
       ["-accel", "tcg,tb-size=512", "-cpu", CPU, "-device", "virtio-rng-pci"],
       this.#countsInstructions ? ["-icount", "shift=0"] : [],
       ["-kernel", image.kernel, "-initrd", image.initramfs],

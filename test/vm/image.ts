@@ -24,6 +24,9 @@ const PACKAGES = [
 export const UBUNTU_DEBS = "/srv/ubuntu"
 const DOWNLOAD_UBUNTU_DEBS = `mkdir -p "$1${UBUNTU_DEBS}/partial"; chroot "$1" apt-get install --yes --download-only \
   --no-install-recommends -o Dir::Cache::archives=${UBUNTU_DEBS} apparmor sudo ${PROFILES.ubuntu.packages.join(" ")}`
+/** The scenario `small-host` makes a container's image of this package. */
+export const NGINX_DEB = "/srv/nginx_*.deb"
+const DOWNLOADS = `${DOWNLOAD_UBUNTU_DEBS} && chroot "$1" sh -c 'cd /srv && apt-get download nginx'`
 const APT_SOURCES = ["/etc/apt/sources.list.d/debian.sources", "/etc/apt/sources.list"]
 const MAKE_DISK = join(import.meta.dir, "make-disk.sh")
 
@@ -42,9 +45,7 @@ exec switch_root /root /sbin/init`
 
 export function debianImage(): Image {
   const kernel = guestKernel()
-  const id = Bun.hash([kernel.release, PACKAGES, DOWNLOAD_UBUNTU_DEBS, INIT, readFileSync(MAKE_DISK)].join()).toString(
-    16,
-  )
+  const id = Bun.hash([kernel.release, PACKAGES, DOWNLOADS, INIT, readFileSync(MAKE_DISK)].join()).toString(16)
   dropOutdated("image", id)
   const directory = cachedDirectory(`image-${id}`, (into) => {
     run(["sh", MAKE_DISK, rootArchive(), kernel.root, into])
@@ -55,11 +56,11 @@ export function debianImage(): Image {
 
 /** A host with Debian 12 uses its own mirrors, any other Debian's default. */
 function rootArchive(): string {
-  const directory = cachedDirectory(`root-${Bun.hash(PACKAGES + DOWNLOAD_UBUNTU_DEBS).toString(16)}`, (into) => {
+  const directory = cachedDirectory(`root-${Bun.hash(PACKAGES + DOWNLOADS).toString(16)}`, (into) => {
     console.log("vm: installing Debian 12 into an image, once; this takes minutes")
     const sources = APT_SOURCES.filter((path) => existsSync(path) && readFileSync(path, "utf8").includes("bookworm"))
     const options = ["--variant=minbase", `--include=${PACKAGES}`, "--dpkgopt=path-exclude=/usr/share/locale/*"]
-    options.push(`--customize-hook=${DOWNLOAD_UBUNTU_DEBS}`)
+    options.push(`--customize-hook=${DOWNLOADS}`)
     // In a mount namespace, so that an interrupted run leaves no mount.
     run(["unshare", "--mount", "mmdebstrap", ...options, "bookworm", join(into, "root.tar"), ...sources])
   })

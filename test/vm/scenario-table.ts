@@ -12,6 +12,7 @@ import { modules } from "./scenarios/modules.ts"
 import { nat, secure } from "./scenarios/secure.ts"
 import { rules } from "./scenarios/rules.ts"
 import { services } from "./scenarios/services.ts"
+import { smallHost } from "./scenarios/small-host.ts"
 import { sysctls } from "./scenarios/sysctls.ts"
 import { systemd } from "./scenarios/systemd.ts"
 import { certificate, clock, fullDisk, logRotation } from "./scenarios/time.ts"
@@ -24,5 +25,5 @@ import { wireguard } from "./scenarios/wireguard.ts"
 export const SCENARIOS = [
   ...[boot, install, reboot, powerCut, dhcp, firewalls, upgrade, restore, remove, secure, nat, paths, clouds],
   ...[limited, wireguard, tunnelCost, withoutIptables, services, rules, nspawn, systemd, faults, sysctls, modules],
-  ...[clock, certificate, fullDisk, logRotation, cloudInit, ubuntu],
+  ...[clock, certificate, fullDisk, logRotation, cloudInit, ubuntu, smallHost],
 ]

@@ -11,6 +11,8 @@ export interface Scenario {
   slowdown?: number
   /** Only the server's machine starts, and it counts its instructions. Only if `from` is null. */
   countsInstructions?: boolean
+  /** The memory of each machine. Only if `from` is null. */
+  memoryMegabytes?: number
   /** The state that the machines are saved as when all checks have passed. */
   leaves?: SavedState
   /** By title, in order. A check throws if it fails; the later ones build on it, and are skipped then. */

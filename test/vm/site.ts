@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, renameSync } from "node:fs"
 import { join } from "node:path"
 import { scratchDirectory } from "../support/host.ts"
 import { dropOutdated, VM_CACHE } from "./cache.ts"
-import { Guest, type Timing } from "./guest.ts"
+import { Guest, type MachineOptions } from "./guest.ts"
 import { debianImage } from "./image.ts"
 import { Link } from "./link.ts"
 import { packageMedia } from "./media.ts"
@@ -16,10 +16,13 @@ export class Site {
   readonly client: Guest
   readonly router: Guest
   readonly link: Link
+  /** The duration of a scenario that watches the hosts over time. */
+  readonly minutes: number
   readonly #stateIds: Record<SavedState, string>
 
   /** Builds what the cache lacks. Starts no machine. */
-  constructor(program: string) {
+  constructor(program: string, minutes: number) {
+    this.minutes = minutes
     const image = debianImage()
     const media = packageMedia(program)
     const directory = scratchDirectory().path
@@ -52,12 +55,12 @@ export class Site {
     renameSync(partial, this.directoryOf(state))
   }
 
-  /** Null boots new machines with this timing. To count instructions, only the server's machine starts. */
-  async start(state: SavedState | null, timing: Timing): Promise<void> {
+  /** Null boots new machines with these options. To count instructions, only the server's machine starts. */
+  async start(state: SavedState | null, options: MachineOptions): Promise<void> {
     // All first: a machine of the former scenario must not talk to one of this.
     await this.#onAll((guest) => guest.cutPower())
-    if (timing.countsInstructions) return this.server.create(timing)
-    await this.#onAll((guest) => (state === null ? guest.create(timing) : guest.resume(this.directoryOf(state))))
+    if (options.countsInstructions) return this.server.create(options)
+    await this.#onAll((guest) => (state === null ? guest.create(options) : guest.resume(this.directoryOf(state))))
   }
 
   async close(): Promise<void> {

@@ -1,0 +1,99 @@
+/** The README's application on two hosts with 512 MB, Docker and no swap. `--minutes` says for how long. */
+import { strict as assert } from "node:assert"
+import { pageCommand } from "../../support/page-commands.ts"
+import type { Guest } from "../guest.ts"
+import { NGINX_DEB } from "../image.ts"
+import type { Scenario } from "../scenario.ts"
+import { DAEMON_PID, healthy, installPackage, noFailedUnit } from "./steps.ts"
+
+const typed = (start: string) => pageCommand("README.md", start)
+const PAGE = "Welcome to the shop"
+/** The pause between two requests of the steady client, and between two rounds of new clients, in seconds. */
+const REQUEST_PAUSE = 1
+const ROUND_PAUSE = 10
+
+/** No registry is reachable, so both images are made of Debian's programs. */
+const IMPORT_BUSYBOX = `mkdir -p image/bin image/etc; cp --parents /lib64/* $(ldd /bin/busybox | grep -o '/lib/\\S*') image
+cp /bin/busybox image/bin; ln -s busybox image/bin/wget; tar -C image -c . | docker import - busybox`
+const IMPORT_NGINX = `dpkg -x ${NGINX_DEB} image; cp --parents $(ldd image/usr/sbin/nginx | grep -o '/lib/\\S*') /etc/{passwd,group} image
+mkdir -p image/{run,etc/nginx,var/lib/nginx,var/log/nginx}
+echo 'daemon off; events {} http { access_log /dev/stdout; server { return 200 "${PAGE}"; } }' > image/etc/nginx/nginx.conf
+tar -C image -c . | docker import --change 'CMD ["/usr/sbin/nginx"]' - nginx`
+
+/** Prints the page for each request, or curl's error. */
+const STEADY_CLIENT = `while sleep ${REQUEST_PAUSE}; do curl -fsS -m 60 http://web/; echo; done`
+/** Writes 10 MB in a minute or so, which three of them cannot keep in /run. */
+const LOUD_COMMAND = "while sleep 6; do yes GET /index.html 200 | head -n 50000; done"
+const LOUD_WORKLOADS = 3
+
+interface Room {
+  memory: number
+  run: number
+}
+
+/** Returns the available memory and the free space of /run, in MiB. */
+async function roomOf(host: Guest): Promise<Room> {
+  const output = await host.sh("grep MemAvailable /proc/meminfo; df -k --output=avail /run")
+  const [memory, run] = output.match(/\d+/g)!.map((kibibytes) => Math.floor(Number(kibibytes) / 1_024))
+  return { memory: memory!, run: run! }
+}
+
+export const smallHost: Scenario = {
+  name: "small-host",
+  from: null,
+  memoryMegabytes: 512,
+  checks: (site, { server, client } = site) => {
+    const processes = () => site.onHosts((host) => host.sh(`${DAEMON_PID} docker`))
+    let processesAtStart: string[] = []
+    const newClients = async () => {
+      assert.match(await client.sh(typed("docker run --rm")), new RegExp(PAGE))
+      assert.match(await server.sh(typed("ovl run")), new RegExp(PAGE))
+    }
+    return {
+      "the hosts run Docker, and /run has a tenth of the memory, as with Debian's initramfs": async () => {
+        await site.router.cutPower()
+        await site.onHosts(async (host) => {
+          await host.sh(`mount -o remount,size=10% /run; systemctl start docker; ${IMPORT_BUSYBOX}`)
+          await installPackage(host)
+        })
+        await server.sh(IMPORT_NGINX)
+      },
+      "the commands of the README start the application": async () => {
+        await server.sh(typed("ovl install serve"))
+        const token = await server.sh("ovl token create --join-only 2> /dev/null")
+        await client.sh(`ovl install join ${server.address} --token ${token}`)
+        await server.sh(typed("ovl network create"))
+        await site.onHosts((host) => host.until("docker network inspect shop"))
+        await server.sh(typed("docker run -d"))
+        await client.until(typed("ovl run"))
+        processesAtStart = await processes()
+      },
+      [`it answers a steady client and new ones for ${site.minutes} minutes, beside workloads that log much`]:
+        async () => {
+          await client.untilStarted("steady", `--network shop -- sh -c '${STEADY_CLIENT} > /root/answers 2>&1'`)
+          for (let n = 0; n < LOUD_WORKLOADS; n++)
+            await server.untilStarted(`loud${n}`, `--network shop -- sh -c '${LOUD_COMMAND}'`)
+          const rooms: Room[] = []
+          for (const end = performance.now() + site.minutes * 60_000; performance.now() < end; ) {
+            await newClients()
+            rooms.push(...(await site.onHosts(roomOf)))
+            await Bun.sleep(ROUND_PAUSE * 1_000)
+          }
+          const answers = (await client.sh("cat answers")).split("\n")
+          assert.deepEqual([...new Set(answers)], [PAGE])
+          const least = (kind: keyof Room) => Math.min(...rooms.map((room) => room[kind]))
+          console.log(`    ${answers.length} steady answers, ${rooms.length} new clients`)
+          console.log(
+            `    least room between two rounds: ${least("memory")} MiB of memory, ${least("run")} MiB in /run`,
+          )
+          assert.ok(least("run") >= 16, "systemd needs 16 MiB in /run to reload")
+        },
+      "no process was killed for lack of memory, no daemon has restarted, and the cluster is healthy": async () => {
+        await site.onHosts(async (host) => assert.equal(await host.sh("grep oom_kill /proc/vmstat"), "oom_kill 0"))
+        assert.deepEqual(await processes(), processesAtStart)
+        await site.onHosts(noFailedUnit)
+        await healthy(site)
+      },
+    }
+  },
+}
