@@ -115,7 +115,9 @@ export class FormerAddresses {
     const same = [own, ...displaced].find((each) => each?.addresses.join() === given.addresses.join())
     const reservation = same?.reservation?.isAddressless ? null : (same?.reservation ?? null)
     for (const other of displaced) {
-      const isSwap = own && other === same && other.manager !== null && !other.fixed && !own.fixed
+      // An address that was derived from a MAC has no IPv6 address beside it.
+      const hasLostAll = other.addresses.every((ip) => given.addresses.includes(ip))
+      const isSwap = own && hasLostAll && other.manager !== null && !other.fixed && !own.fixed
       Object.assign(other, { addresses: isSwap ? own.addresses : [], reservation: isSwap ? own.reservation : null })
     }
     const isOfUse = ({ manager, addresses, mac }: FormerAddress) =>

@@ -215,22 +215,23 @@ export class AddressLeases {
       return { former: starting.at(-1), needsServer: starting.length > 1 }
     }
     const starting = await this.#locked(await this.#candidates(networkId, entries)).catch(() => [])
-    if (starting.length > 1) for (const each of starting) this.#claimAddressOfMac(networkId, each)
-    return starting.map((each) => this.#inherit(each)).at(-1) ?? {}
+    const inherit = (each: Candidate) =>
+      (starting.length > 1 && this.#claimAddressOfMac(networkId, each)) || this.#inherit(each)
+    return starting.map(inherit).at(-1) ?? {}
   }
 
   /**
    * Records a free address for the starting container that has the MAC of that address. If another container gets the
-   * address, the two have swapped, and the first is not refused for its MAC.
+   * address, the two have swapped, and the first is not refused for its MAC. Returns null if there is no such address.
    */
-  #claimAddressOfMac(networkId: string, [containerId, { name, ip }]: Candidate): void {
+  #claimAddressOfMac(networkId: string, [containerId, { name, ip }]: Candidate): { former: FormerAddress } | null {
     const { former, node } = this.#c
-    if (ip === undefined) return
+    if (ip === undefined) return null
     const mac = macOfAddress(ip)
-    if (former.all.some((each) => each.networkId === networkId && each.addresses.includes(ip))) return
-    if ([...node.clusterState.endpointsOf(networkId)].some((each) => each.mac === mac)) return
-    const addresses = [ip]
-    former.remember({ networkId, containerId, name, manager: PROGRAM, addresses, mac, fixed: false, restarts: false })
+    if (former.all.some((each) => each.networkId === networkId && each.addresses.includes(ip))) return null
+    if ([...node.clusterState.endpointsOf(networkId)].some((each) => each.mac === mac)) return null
+    const entry = { networkId, containerId, name, addresses: [ip], mac, fixed: false, restarts: false }
+    return { former: former.remember({ ...entry, manager: PROGRAM }) }
   }
 
   /**
