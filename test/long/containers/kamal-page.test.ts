@@ -82,7 +82,7 @@ describeUnless(NOT_ROOT, notInstalled("wireguard-go", "curl", "openssl"))("Kamal
     expect(answers()).toEqual(local)
   })
 
-  test("hosts on which Kamal has created its bridge move to ovl by the page's steps", async () => {
+  test("hosts on which Kamal has created its bridge move to ovl by the reference's steps", async () => {
     await kamal("setup v1")
     lab.one.node.ovl("network create kamal --secure")
     for (const host of hosts) {
