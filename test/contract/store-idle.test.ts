@@ -34,6 +34,13 @@ test("reads are answered without a tick, and leave the pace slow", async () => {
   expect(slowCount()).toBe(3)
 })
 
+test("a late tick of the leader leaves the pace slow", async () => {
+  const monotonic = members.clock.monotonic.bind(members.clock)
+  spyOn(members.clock, "monotonic").mockImplementation(() => monotonic() + 300)
+  await members.ticks(20)
+  expect(slowCount()).toBe(3)
+})
+
 test("a write is committed without a tick, and the next tick wakes all servers", async () => {
   const written = leader.store.transact({ operations: [{ op: "put", key: "a", value: Buffer.from("a") }] })
   await members.settle()

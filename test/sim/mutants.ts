@@ -191,12 +191,7 @@ const DRIVER: readonly Mutant[] = [
     "return this.environment.monotonic() < this.#awaited.overdueAt",
     "return true",
   ),
-  mutant(
-    "an idle leader ignores missing answers",
-    "store/replicated/idle-pace.ts",
-    " < ANSWER_MAX_AGE_MS",
-    " < Infinity",
-  ),
+  mutant("an idle leader ignores missing answers", "store/replicated/idle-pace.ts", " >= answersSince", " > -Infinity"),
   mutant(
     "the server continues after a failed write",
     "store/replicated/driver.ts",

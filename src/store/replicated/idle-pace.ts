@@ -9,8 +9,6 @@ import { type NodeId, NONE } from "../../raft/types.ts"
 import { RAFT_SLOW_AFTER_TICKS, RAFT_SLOW_TICK_MS, RAFT_TICK_MS } from "../limits.ts"
 import type { DriverEnvironment } from "./driver-environment.ts"
 
-/** A leader keeps the slow pace only while every follower's last answer is younger than this. */
-const ANSWER_MAX_AGE_MS = RAFT_SLOW_TICK_MS + 2 * RAFT_TICK_MS
 /** A follower's election timeout starts this long after a slow heartbeat. */
 const OVERDUE_MS = 2 * RAFT_SLOW_TICK_MS
 
@@ -51,8 +49,11 @@ export class IdlePace {
 
   /** Call this at each tick, before the tick's heartbeats are sent, so that they announce the pace that follows. */
   tick(raft: Raft): void {
-    this.#tickedAt = this.environment.monotonic()
-    const isIdle = raft.log.lastIndex() === this.#lastIndex && this.#isSettled(raft) && !this.hasWork()
+    const now = this.environment.monotonic()
+    // An answer since the previous tick counts, however late this tick is.
+    const answersSince = Math.min(this.#tickedAt, now - RAFT_SLOW_TICK_MS)
+    this.#tickedAt = now
+    const isIdle = raft.log.lastIndex() === this.#lastIndex && this.#isSettled(raft, answersSince) && !this.hasWork()
     this.#idleTicks = isIdle ? this.#idleTicks + 1 : 0
     this.#lastIndex = raft.log.lastIndex()
   }
@@ -88,10 +89,10 @@ export class IdlePace {
    * Whether this server leads, and all others have the whole log, answer, and accept slow heartbeats. A learner needs
    * the fast pace, because its promotion depends on prompt answers.
    */
-  #isSettled(raft: Raft): boolean {
+  #isSettled(raft: Raft, answersSince: number): boolean {
     const { voters, learners } = raft.configuration
     if (raft.role !== "leader" || voters.length === 1 || learners.length > 0) return false
-    const answers = (id: NodeId) => this.#tickedAt - (this.#acceptedAt.get(id) ?? -Infinity) < ANSWER_MAX_AGE_MS
+    const answers = (id: NodeId) => (this.#acceptedAt.get(id) ?? -Infinity) >= answersSince
     return voters.every((id) => raft.progress(id)?.matchIndex === this.#lastIndex && (id === raft.id || answers(id)))
   }
 }
