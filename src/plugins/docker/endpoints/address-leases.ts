@@ -46,8 +46,8 @@ const BOOTING_AFTER_MS = 500
 /** The most stopped containers among which the successors of other containers are sought, the newest first. */
 const LISTED_MAX = 128
 
-/** A container that may be starting, with the addresses that it would get, or with its name. */
-type Candidate<Entry = Inheritance> = [containerId: string, entry: Entry]
+/** A container that may be starting, with the addresses that it would get, or with its name. See ROUNDS_FOR_NEW. */
+type Candidate<Entry = Inheritance> = [containerId: string, entry: Entry, isOnlyNew?: boolean]
 
 export class AddressLeases {
   readonly #c: PluginContext
@@ -282,9 +282,10 @@ export class AddressLeases {
     const subnets = node.clusterState.networks.get(networkId)?.subnets ?? []
     const owners = new Set(entries.filter(({ manager }) => manager !== null).map(({ containerId }) => containerId))
     const stopped = api.hasEventStream ? await api.stoppedContainers(LISTED_MAX).catch(() => []) : []
+    const created = stopped.filter(({ State }) => State === "created")
     return stopped.toReversed().flatMap((each): Candidate[] => {
       const inheritance = !owners.has(each.Id) && inheritanceOf(each, this.#macs.requestedBy(each), entries, subnets)
-      return inheritance ? [[each.Id, inheritance]] : []
+      return inheritance ? [[each.Id, inheritance, created.length === 1 && created[0] === each]] : []
     })
   }
 
@@ -313,7 +314,7 @@ export class AddressLeases {
       blocked.delete(candidate)
     }
     const answered = Promise.allSettled(candidates.map(awaitLock))
-    const isOnlyNew = () => this.#created.size === 1 && blocked.values().every(([id]) => this.#created.has(id))
+    const isOnlyNew = () => blocked.values().every(([, , isNew]) => isNew)
     const roundsNeeded = () => {
       if (blocked.size > 1) return ROUNDS_FOR_SEVERAL
       return isOnlyNew() ? ROUNDS_FOR_NEW : ROUNDS_FOR_ONE
