@@ -11,6 +11,8 @@ export interface Scenario {
   slowdown?: number
   /** Only the server's machine starts, and it counts its instructions. Only if `from` is null. */
   countsInstructions?: boolean
+  /** Only the server's machine starts. Only if `from` is null. */
+  isAlone?: boolean
   /** The memory of each machine. Only if `from` is null. */
   memoryMegabytes?: number
   /** The state that the machines are saved as when all checks have passed. */

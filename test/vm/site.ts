@@ -56,10 +56,10 @@ export class Site {
   }
 
   /** Null boots new machines with these options. To count instructions, only the server's machine starts. */
-  async start(state: SavedState | null, options: MachineOptions): Promise<void> {
+  async start(state: SavedState | null, options: MachineOptions & { isAlone?: boolean }): Promise<void> {
     // All first: a machine of the former scenario must not talk to one of this.
     await this.#onAll((guest) => guest.cutPower())
-    if (options.countsInstructions) return this.server.create(options)
+    if (options.isAlone || options.countsInstructions) return this.server.create(options)
     await this.#onAll((guest) => (state === null ? guest.create(options) : guest.resume(this.directoryOf(state))))
   }
 

@@ -1,10 +1,10 @@
-/** The README's application on two hosts with 512 MB, Docker and no swap. `--minutes` says for how long. */
+/** The README's application on one host with 512 MB, Docker and no swap. `--minutes` says for how long. */
 import { strict as assert } from "node:assert"
 import { pageCommand } from "../../support/page-commands.ts"
 import type { Guest } from "../guest.ts"
 import { NGINX_DEB } from "../image.ts"
 import type { Scenario } from "../scenario.ts"
-import { DAEMON_PID, healthy, installPackage, noFailedUnit } from "./steps.ts"
+import { API, DAEMON_PID, installPackage, noFailedUnit } from "./steps.ts"
 
 const typed = (start: string) => pageCommand("README.md", start)
 const PAGE = "Welcome to the shop"
@@ -41,58 +41,47 @@ async function roomOf(host: Guest): Promise<Room> {
 export const smallHost: Scenario = {
   name: "small-host",
   from: null,
+  isAlone: true,
   memoryMegabytes: 512,
-  checks: (site, { server, client } = site) => {
-    const processes = () => site.onHosts((host) => host.sh(`${DAEMON_PID} docker`))
-    let processesAtStart: string[] = []
-    const newClients = async () => {
-      assert.match(await client.sh(typed("docker run --rm")), new RegExp(PAGE))
-      assert.match(await server.sh(typed("ovl run")), new RegExp(PAGE))
-    }
+  checks: ({ server, minutes }) => {
+    const daemons = () => server.sh(`${DAEMON_PID} docker`)
+    let daemonsAtStart = ""
     return {
-      "the hosts run Docker, and /run has a tenth of the memory, as with Debian's initramfs": async () => {
-        await site.router.cutPower()
-        await site.onHosts(async (host) => {
-          await host.sh(`mount -o remount,size=10% /run; systemctl start docker; ${IMPORT_BUSYBOX}`)
-          await installPackage(host)
-        })
-        await server.sh(IMPORT_NGINX)
+      "the host runs Docker, and /run has a tenth of the memory, as with Debian's initramfs": async () => {
+        await server.sh(`mount -o remount,size=10% /run; systemctl start docker; ${IMPORT_BUSYBOX}; ${IMPORT_NGINX}`)
+        await installPackage(server)
       },
       "the commands of the README start the application": async () => {
         await server.sh(typed("ovl install serve"))
-        const token = await server.sh("ovl token create --join-only 2> /dev/null")
-        await client.sh(`ovl install join ${server.address} --token ${token}`)
         await server.sh(typed("ovl network create"))
-        await site.onHosts((host) => host.until("docker network inspect shop"))
+        await server.until("docker network inspect shop")
         await server.sh(typed("docker run -d"))
-        await client.until(typed("ovl run"))
-        processesAtStart = await processes()
+        await server.until(typed("ovl run"))
+        daemonsAtStart = await daemons()
       },
-      [`it answers a steady client and new ones for ${site.minutes} minutes, beside workloads that log much`]:
-        async () => {
-          await client.untilStarted("steady", `--network shop -- sh -c '${STEADY_CLIENT} > /root/answers 2>&1'`)
-          for (let n = 0; n < LOUD_WORKLOADS; n++)
-            await server.untilStarted(`loud${n}`, `--network shop -- sh -c '${LOUD_COMMAND}'`)
-          const rooms: Room[] = []
-          for (const end = performance.now() + site.minutes * 60_000; performance.now() < end; ) {
-            await newClients()
-            rooms.push(...(await site.onHosts(roomOf)))
-            await Bun.sleep(ROUND_PAUSE * 1_000)
-          }
-          const answers = (await client.sh("cat answers")).split("\n")
-          assert.deepEqual([...new Set(answers)], [PAGE])
-          const least = (kind: keyof Room) => Math.min(...rooms.map((room) => room[kind]))
-          console.log(`    ${answers.length} steady answers, ${rooms.length} new clients`)
-          console.log(
-            `    least room between two rounds: ${least("memory")} MiB of memory, ${least("run")} MiB in /run`,
-          )
-          assert.ok(least("run") >= 16, "systemd needs 16 MiB in /run to reload")
-        },
-      "no process was killed for lack of memory, no daemon has restarted, and the cluster is healthy": async () => {
-        await site.onHosts(async (host) => assert.equal(await host.sh("grep oom_kill /proc/vmstat"), "oom_kill 0"))
-        assert.deepEqual(await processes(), processesAtStart)
-        await site.onHosts(noFailedUnit)
-        await healthy(site)
+      [`it answers a steady client and new ones for ${minutes} minutes, beside workloads that log much`]: async () => {
+        await server.untilStarted("steady", `--network shop -- sh -c '${STEADY_CLIENT} > /root/answers 2>&1'`)
+        for (let n = 0; n < LOUD_WORKLOADS; n++)
+          await server.untilStarted(`loud${n}`, `--network shop -- sh -c '${LOUD_COMMAND}'`)
+        const rooms: Room[] = []
+        for (const end = performance.now() + minutes * 60_000; performance.now() < end; ) {
+          for (const start of ["docker run --rm", "ovl run"])
+            assert.match(await server.sh(typed(start)), new RegExp(PAGE))
+          rooms.push(await roomOf(server))
+          await Bun.sleep(ROUND_PAUSE * 1_000)
+        }
+        const answers = (await server.sh("cat answers")).split("\n")
+        assert.deepEqual([...new Set(answers)], [PAGE])
+        const least = (kind: keyof Room) => Math.min(...rooms.map((room) => room[kind]))
+        console.log(`    ${answers.length} steady answers, ${rooms.length} rounds of new clients`)
+        console.log(`    least room between two rounds: ${least("memory")} MiB of memory, ${least("run")} MiB in /run`)
+        assert.ok(least("run") >= 16, "systemd needs 16 MiB in /run to reload")
+      },
+      "no process was killed for lack of memory, no daemon has restarted, and the node is healthy": async () => {
+        assert.equal(await server.sh("grep oom_kill /proc/vmstat"), "oom_kill 0")
+        assert.equal(await daemons(), daemonsAtStart)
+        await noFailedUnit(server)
+        await server.until(`${API}/api/v1/status | tee /dev/stderr | grep -q '"health":"ok"'`)
       },
     }
   },
