@@ -108,7 +108,9 @@ describeAsRoot("the overlay between two hosts", () => {
 
   test("devices have the documented properties", async () => {
     const vxlan = await lab.h1.shell(`ip -d -n ${RED_NS} link show vxlan1`)
-    expect(vxlan).toContain(`vxlan id 256 local 192.168.1.51 srcport 0 0 dstport ${VXLAN_PORT} nolearning proxy`)
+    expect(vxlan).toContain(
+      `vxlan id 256 local 192.168.1.51 srcport 49152 49215 dstport ${VXLAN_PORT} nolearning proxy`,
+    )
     expect(vxlan).toContain("mtu 1450")
     expect(await lab.h1.shell(`ip -br -4 -n ${RED_NS} addr show br0`)).toContain("10.65.10.1/24")
     expect(await lab.h1.shell("grep -ic ':12B5 ' /proc/net/udp")).toBe("1\n")
