@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=../schemas/lab.schema.json
 #
-# Two hosts, and two networks that use the same subnet. docs/start/first-day.md walks through it.
+# Two hosts, and two networks that use the same subnet. docs/labs/tour.md walks through it.
 name: two-hosts
 description: Two hosts with two isolated networks
 

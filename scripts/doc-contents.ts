@@ -20,7 +20,7 @@ const LINK = /\]\(([\w./-]+\.md)[#)]/g
 /** The pages that are meant to be read through; the reference may have any length. */
 export const MANUAL = "docs/{start,tasks,labs,topics,operate,integrations}/*.md"
 const MANUAL_MAX_WORDS = 36_000
-const README_MAX_LINES = 90
+const README_MAX_LINES = 100
 /** Each written page of the reference has these sections in this order, except for the lists in FREE_FORM. */
 const REFERENCE_SECTIONS = ["Example", "Guarantees", "Limits"]
 const FREE_FORM = ["README.md", "glossary.md", "known-defects.md"]

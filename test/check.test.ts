@@ -107,7 +107,7 @@ test("a lockfile with a download address or a missing package is reported and re
 test("a page in no index or without its form, a long manual and a long README are reported", () => {
   const tree = join(root, "contents")
   const pages = {
-    "README.md": "line\n".repeat(91),
+    "README.md": "line\n".repeat(101),
     "docs/README.md": "# Index\n## Start\n[a](start/a.md#b)\n## More\n[r](reference/README.md) [a](start/a.md)",
     "docs/start/a.md": `# A\n${"word ".repeat(36_000)}`,
     "docs/reference/README.md": "# R\n[b](b.md) [elsewhere](../start/lost.md)",
@@ -126,6 +126,6 @@ test("a page in no index or without its form, a long manual and a long README ar
     "docs/start/lost.md: in no index",
     "docs/reference/b.md: needs the sections Example, Guarantees, Limits",
     "the manual has 36002 words, more than 36000: move rare cases to the reference",
-    "README.md: 91 lines, more than 90",
+    "README.md: 101 lines, more than 100",
   ])
 })

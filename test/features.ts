@@ -128,7 +128,8 @@ export const FEATURES: readonly Feature[] = [
     "e2e/docker, e2e/docker-life, e2e/docker-egress, e2e/docker-gateway, e2e/docker-observed, e2e/docker-confined",
     {
       commands: "reservation",
-      pages: "integrations/docker, tasks/compose, tasks/kamal, tasks/egress, tasks/tailscale, tasks/proxy",
+      pages:
+        "start/first-day, integrations/docker, tasks/compose, tasks/kamal, tasks/egress, tasks/tailscale, tasks/proxy",
     },
   ),
   feature("labels of Traefik", "e2e/docker-proxy-labels, contract/proxy-labels, contract/api-catalog"),
@@ -138,13 +139,13 @@ export const FEATURES: readonly Feature[] = [
   feature("hosts without iptables", "e2e/without-iptables"),
   feature("installation", "e2e/service, e2e/stock-install, packages, e2e/release", {
     commands: "install, uninstall",
-    pages: "start/install",
+    pages: "start/install, start/laptop",
   }),
   feature("adding hosts by SSH", "e2e/node-add", { commands: "node add" }),
   feature("upgrades", "compat/mixed-cluster, compat/data", { pages: "operate/upgrade" }),
-  feature("labs", "netns/lab, netns/lab-changes, netns/lab-routers, e2e/first-day, e2e/json-output", {
+  feature("labs", "netns/lab, netns/lab-changes, netns/lab-routers, e2e/lab-tour, e2e/json-output", {
     commands: "lab up, lab verify, lab exec, lab ls, lab down, lab validate",
-    pages: "start/first-day, start/what-is-ovl, labs/routed-lab",
+    pages: "labs/tour, start/what-is-ovl, labs/routed-lab",
   }),
   feature("labs without root", "e2e/user-labs"),
   feature("labs in a test suite", "e2e/lab-run", {

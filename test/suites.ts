@@ -139,7 +139,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/e2e",
         `access advertised-address apply authority backup bad-input boot-after-change boot-guard capture client client-failover closed-egress cni docker docker-confined docker-egress docker-gateway docker-life docker-moving docker-observed docker-proxy-labels
-        doctor down egress egress-ipv6 egress-names etcd families first-day forwarding health-checks history hung-disk json-output kv lab-run limited-nodes
+        doctor down egress egress-ipv6 egress-names etcd families forwarding health-checks history hung-disk json-output kv lab-run lab-tour limited-nodes
         doctor-firewall host-resolvers mapped-memory monitoring shells
         listeners membership merger nat node-add node-routes other-routing outside-rules overlay page paths ping podman probe promotion public-paths starved-node
         release remote-workloads restart reverted-server routers routes run-directory secure secure-update segments servers servers-recover servers-snapshot service
@@ -361,6 +361,7 @@ export const SUITES: readonly Suite[] = [
     prepare: [
       "sh scripts/unpack-packages.sh .cache/applications patroni postgresql-15 python3-consul2 redis-server nats-server",
       CURRENT_PROGRAMS,
+      OPENSSH,
       "sh scripts/install-conda.sh .cache/conda-applications traefik caddy",
       "sh scripts/unpack-packages.sh .cache/resolvers gcc musl musl-dev golang-1.19-go openjdk-17-jdk-headless",
       "sh scripts/unpack-packages.sh --from trixie .cache/resolvers-13 musl golang-1.24-go golang-1.24-src",
@@ -460,7 +461,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: "profiles",
-    about: "the README's steps, an upgrade and reboots on imitations of Ubuntu Server, Debian's cloud image and RHEL",
+    about: "an installation, an upgrade and reboots on imitations of Ubuntu Server, Debian's cloud image and RHEL",
     level: "long",
     minutes: 12,
     needsRoot: true,

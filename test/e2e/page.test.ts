@@ -201,9 +201,6 @@ describeUnless(
     await button("Ping").click()
     await see("namespace_01 cannot reach namespace_03")
     expect(await page.locator(".hop.broken b").allTextContents()).toEqual(["firewall"])
-    // The README shows this picture, so it waits until the nodes' own probes have noticed the fault too.
-    if (process.env.OVL_TEST_SCREENSHOTS) await page.getByText("All is well").waitFor({ state: "detached" })
-    await screenshot(page, "page-broken")
     sh((await commandsIn(".hop-details"))[0]!)
     await button("Ping").click()
     await see("namespace_03 answers namespace_01")

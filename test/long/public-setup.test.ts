@@ -42,22 +42,22 @@ function addWarnings(first: TestNode, args: string): string[] {
 }
 
 describeUnless(NOT_ROOT, NO_OPENSSH)("hosts with public addresses", () => {
-  test("show nothing of a request on the underlay after the README's steps", () =>
+  test("show nothing of a request on the underlay after the README's setup, also without --secure", () =>
     withRentedHosts(3, async ([first, second, third], cluster) => {
       const words = (start: string) => pageCommand("README.md", start).split(" ").slice(1)
       const tap = await UnderlayTap.start(cluster, "not tcp port 22")
       expect(installerOf(first, cluster)(...words("ovl install serve").slice(1)).status).toBe(0)
-      const added = first.try(words("ovl node add"), SLOW)
+      const added = first.try([...words("ovl node add"), "host-3"], SLOW)
       expect({ status: added.status, stderr: added.stderr }).toEqual({
         status: 0,
         stderr: expect.not.stringContaining("encrypt"),
       })
-      first.ovl(words("ovl network create"))
+      first.ovl("network create shop")
       await second.untilHasNetwork("shop")
       second.machine.sh(`mkdir /run/www; echo answer-${SECRET} >/run/www/index.html`)
       second.ovl("run -d --network shop --name web -- busybox httpd -f -h /run/www")
       await until(() => second.machine.run("ip netns exec ovl-web ss -Hltn").includes(":80 "), "web listens")
-      const request = [...words("ovl run --network shop"), "-sH", `Authorization: Bearer ${SECRET}`]
+      const request = [..."run --network shop -- curl http://web/".split(" "), "-sH", `Authorization: Bearer ${SECRET}`]
       const answers = [third, first].map((node) => node.ovl(request))
       expect({ answers, isClear: await tap.contains(SECRET) }).toEqual({
         answers: [`answer-${SECRET}`, `answer-${SECRET}`],

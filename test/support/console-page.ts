@@ -55,7 +55,7 @@ const NOT_RUN = /^<!-- not run: (\S.*) -->$/
 const FILE_BLOCK = /^\w+ ([\w./-]+)$/
 const HIDDEN = /^<!-- test: (\S.*) -->$/
 const RUN_BY = /^<!-- run by: (\S+) -->$/m
-const TUTORIAL = /^docs\/(tasks\/|labs\/|start\/first-day)/
+const TUTORIAL = /^docs\/(tasks|labs)\//
 
 type PageKind = "tutorial" | "examples"
 

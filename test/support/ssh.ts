@@ -33,7 +33,10 @@ export async function startSshd(machine: TestHost, key: string): Promise<void> {
   const { PATH = "" } = machine.env
   replaceSystemctl(machine, machine.file("/usr/local/bin"))
   machine.env.PATH = PATH
-  const sshd = machine.start(`/usr/sbin/sshd -De -f /dev/null -h ${key}`)
+  const sshd = machine.start([
+    ...`/usr/sbin/sshd -De -f /dev/null -h ${key} -o`.split(" "),
+    "Subsystem sftp internal-sftp",
+  ])
   await until(
     () => sshd.stderr.includes("listening on 0.0.0.0"),
     () => `sshd listens: ${sshd.stderr}`,

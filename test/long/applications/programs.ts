@@ -1,6 +1,6 @@
 /** The programs that `make test SUITE=applications` installs, and the hosts on which they run. */
 import { existsSync } from "node:fs"
-import { join } from "node:path"
+import { dirname, join } from "node:path"
 import type { TestCluster, TestNode } from "../../support/cluster.ts"
 import { ROOT } from "../../support/environment.ts"
 import { describeUnless, NOT_ROOT } from "../../support/needs.ts"
@@ -18,6 +18,17 @@ export const describeWithPrograms = describeUnless(
   NOT_ROOT,
   existsSync(PACKAGES) && existsSync(TRAEFIK) ? null : "needs the programs of `make test SUITE=applications`",
 )
+
+/** Each image has one static program, which starts as in the public image. */
+const PROXY_IMAGES = {
+  traefik: `ENTRYPOINT ["/traefik", "--global.checknewversion=false"]`,
+  caddy: `CMD ["/caddy", "run", "--config", "/etc/caddy/Caddyfile", "--adapter", "caddyfile"]`,
+}
+
+export function importProxyImage({ machine }: TestNode, name: keyof typeof PROXY_IMAGES): void {
+  const files = `tar -ch /lib*/ld-linux-* -C ${dirname(TRAEFIK)} ${name}`
+  machine.sh(`${files} | docker import -c '${PROXY_IMAGES[name]}' - ${name}`, { timeoutMs: 2 * SLOW_MS })
+}
 
 /** Gives the packages to the hosts of a cluster that has not started, and makes each host a server. */
 export async function serveWithPackages({ nodes }: TestCluster): Promise<void> {

@@ -1,19 +1,13 @@
 /** The manual's page on one proxy for all hosts, with real Traefik and Caddy in containers. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { readFileSync, writeFileSync } from "node:fs"
-import { dirname, join } from "node:path"
+import { join } from "node:path"
 import { addPrograms, followPage, PAGE_HOSTS } from "../../support/cluster-page.ts"
 import { type DockerLab, startDockerLab } from "../../support/docker-lab.ts"
 import { importPublicImages } from "../../support/public-images.ts"
-import { becomes, describeWithPrograms, SLOW_MS, TRAEFIK } from "./programs.ts"
+import { becomes, describeWithPrograms, importProxyImage, SLOW_MS } from "./programs.ts"
 
 setDefaultTimeout(4 * SLOW_MS)
-
-/** Each image has one static program, which starts as in the public image. */
-const IMAGES = {
-  traefik: `ENTRYPOINT ["/traefik", "--global.checknewversion=false"]`,
-  caddy: `CMD ["/caddy", "run", "--config", "/etc/caddy/Caddyfile", "--adapter", "caddyfile"]`,
-}
 
 describeWithPrograms("the page on one proxy for all hosts", () => {
   let lab: DockerLab
@@ -28,10 +22,8 @@ describeWithPrograms("the page on one proxy for all hosts", () => {
       addPrograms(cluster, node)
     }
     importPublicImages("docker", cluster.nodes, ["busybox"])
-    for (const [name, change] of Object.entries(IMAGES)) {
-      const files = `tar -ch /lib*/ld-linux-* -C ${dirname(TRAEFIK)} ${name}`
-      one.node.machine.sh(`${files} | docker import -c '${change}' - ${name}`, { timeoutMs: 2 * SLOW_MS })
-    }
+    importProxyImage(one.node, "traefik")
+    importProxyImage(one.node, "caddy")
   })
   afterAll(() => lab?.close())
 

@@ -1,4 +1,4 @@
-/** Labs of ordinary users: the samples, the first day, the lesson, several users, kills, and restricted machines. */
+/** Labs of ordinary users: the samples, the tour, the lesson, several users, kills, and restricted machines. */
 import { expect, setDefaultTimeout, test } from "bun:test"
 import { readdirSync } from "node:fs"
 import { join } from "node:path"
@@ -30,8 +30,8 @@ describeForUsers("an ordinary user", () => {
     expect(new User(machine).sh(`ovl lab up -q labs/${file}; ovl lab verify -q`)).toContain(" passed, 0 failed")
   })
 
-  test("follows the first day", async () => {
-    const path = "docs/start/first-day.md"
+  test("follows the tour", async () => {
+    const path = "docs/labs/tour.md"
     expect(differences(path, await runPage(readPages(ROOT).get(path)!, NOBODY))).toBe("")
   })
 

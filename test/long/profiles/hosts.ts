@@ -13,7 +13,7 @@ import { installBaseRpm } from "../publishing/hosts.ts"
 /** A web server with the same page as the image `nginx`. */
 export const OUTSIDE_NAME = "www.example.test"
 
-/** The images `nginx` and `busybox` of the README. */
+/** The images `nginx` and `busybox`, made of busybox alone. */
 const IMPORT_IMAGES = `mkdir -p /root/box/bin; cd /root/box; echo ${PAGE} >index.html; cp /bin/busybox bin
 for applet in sh httpd wget; do ln -s busybox bin/$applet; done
 tar -c . | docker import - busybox

@@ -1,4 +1,4 @@
-/** The README's steps, an upgrade and reboots on hosts of each profile. */
+/** An installation from a release, an upgrade and reboots on hosts of each profile. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { version } from "../../../package.json"
@@ -26,7 +26,7 @@ const FLOATING = "192.168.1.200/32"
 const TRUST_EGRESS_BRIDGE =
   "firewall-cmd --permanent --zone=trusted --add-interface=ovl_gwbridge; firewall-cmd --reload"
 
-const typed = (start: string) => pageCommand("README.md", start).replace("RELEASE", RELEASE_URL)
+const INSTALL = pageCommand("docs/reference/installation.md", "curl -fsSL").replace("$RELEASE", RELEASE_URL)
 
 let publisher: Publisher
 beforeAll(() => {
@@ -71,19 +71,21 @@ function expectClosedEgress(node: SystemNode): void {
   expect(shell(node, `docker run --rm --network shut busybox sh -c '${fetch}'`)).toBe("started")
 }
 
-function readmeSteps(profile: Profile): Promise<void> {
+function installation(profile: Profile): Promise<void> {
   return withHosts(profile, publisher, 3, async (hosts) => {
     const { nodes, rebootAll } = hosts
     const [first, second, third] = nodes as [SystemNode, SystemNode, SystemNode]
     for (const node of nodes) shell(node, `ip address add ${FLOATING} dev eth0`)
-    shell(first, typed("curl -fsSL"))
+    shell(first, INSTALL)
     expect(complaints(first)).toEqual([expect.stringContaining("drops VXLAN"), expect.stringContaining("port 8300")])
     for (const node of nodes) shell(node, profile.firewall.open(PORTS))
 
-    for (const start of ["ovl install serve", "ovl node add", "ovl network create"]) shell(first, typed(start))
-    shell(second, typed("docker run -d"))
-    expect(shell(third, typed("docker run --rm"))).toBe(PAGE)
-    expect(shell(first, typed("ovl run"))).toBe(PAGE)
+    shell(first, "ovl install serve")
+    shell(first, "ovl node add host-2 host-3 --server")
+    shell(first, "ovl network create shop")
+    shell(second, "docker run -d --network shop --name web nginx")
+    expect(shell(third, "docker run --rm --network shop busybox wget -qO- web")).toBe(PAGE)
+    expect(shell(first, "ovl run --network shop -- curl http://web/")).toBe(PAGE)
     for (const node of nodes) expect(shell(node, "ip address show eth0")).toContain(FLOATING)
     expect(shell(third, `runuser -u ${profile.user} -- sudo ovl status`)).toMatch(/^health +ok/)
     expectClosedEgress(third)
@@ -110,7 +112,7 @@ function upgrade(profile: Profile): Promise<void> {
     const endPings = await startPings(nodes)
     for (const node of nodes) shell(node, `ip address add ${FLOATING} dev eth0`)
 
-    shell(first, `${typed("curl -fsSL")}; /usr/bin/ovl install; /usr/bin/ovl node add host-2`)
+    shell(first, `${INSTALL}; /usr/bin/ovl install; /usr/bin/ovl node add host-2`)
     const { lost } = await endPings()
     const versions = first.nodes().map((each) => each.version)
     expect({ lost, versions }).toEqual({ lost: 0, versions: [version, version] })
@@ -126,6 +128,7 @@ function upgrade(profile: Profile): Promise<void> {
 
 for (const profile of Object.values(PROFILES))
   describeAsRoot(`hosts of the profile ${profile.name}`, () => {
-    test("the README's steps make a cluster that carries traffic, also after reboots", () => readmeSteps(profile))
+    test("an installation from a release makes a cluster that carries traffic, also after reboots", () =>
+      installation(profile))
     test(`an upgrade from ${LAST_RELEASE} loses no packet, and the cluster survives reboots`, () => upgrade(profile))
   })

@@ -1,5 +1,5 @@
 /**
- * Runs the commands of docs/start/first-day.md and compares their output; `manual.test.ts` does so for all pages.
+ * Runs the commands of docs/labs/tour.md and compares their output; `manual.test.ts` does so for all pages.
  * `bun scripts/manual.ts --write` updates the pages.
  */
 import { describe, expect, test } from "bun:test"
@@ -133,4 +133,4 @@ test("the pages have commands, and all are run", () => {
   for (const [page, file] of pagesRunByOthers(ROOT)) expect(readFileSync(join(ROOT, file), "utf8")).toContain(page)
 })
 
-describePages([...PAGES].filter(([path]) => path === "docs/start/first-day.md"))
+describePages([...PAGES].filter(([path]) => path === "docs/labs/tour.md"))
