@@ -1,12 +1,12 @@
-/** The README's application on one host with 512 MB, Docker and no swap. `--minutes` says for how long. */
+/** A web application on one host with 512 MB, Docker and no swap. `--minutes` says for how long. */
 import { strict as assert } from "node:assert"
-import { pageCommand } from "../../support/page-commands.ts"
 import type { Guest } from "../guest.ts"
 import { NGINX_DEB } from "../image.ts"
 import type { Scenario } from "../scenario.ts"
 import { API, DAEMON_PID, installPackage, noFailedUnit } from "./steps.ts"
 
-const typed = (start: string) => pageCommand("README.md", start)
+const DOCKER_CLIENT = "docker run --rm --network shop busybox wget -qO- web"
+const PLAIN_CLIENT = "ovl run --network shop -- curl http://web/"
 const PAGE = "Welcome to the shop"
 /** The pause between two requests of the steady client, and between two rounds of new clients, in seconds. */
 const REQUEST_PAUSE = 1
@@ -51,12 +51,12 @@ export const smallHost: Scenario = {
         await server.sh(`mount -o remount,size=10% /run; systemctl start docker; ${IMPORT_BUSYBOX}; ${IMPORT_NGINX}`)
         await installPackage(server)
       },
-      "the commands of the README start the application": async () => {
-        await server.sh(typed("ovl install serve"))
-        await server.sh(typed("ovl network create"))
+      "the application starts": async () => {
+        await server.sh("ovl install serve")
+        await server.sh("ovl network create shop")
         await server.until("docker network inspect shop")
-        await server.sh(typed("docker run -d"))
-        await server.until(typed("ovl run"))
+        await server.sh("docker run -d --network shop --name web nginx")
+        await server.until(PLAIN_CLIENT)
         daemonsAtStart = await daemons()
       },
       [`it answers a steady client and new ones for ${minutes} minutes, beside workloads that log much`]: async () => {
@@ -65,8 +65,7 @@ export const smallHost: Scenario = {
           await server.untilStarted(`loud${n}`, `--network shop -- sh -c '${LOUD_COMMAND}'`)
         const rooms: Room[] = []
         for (const end = performance.now() + minutes * 60_000; performance.now() < end; ) {
-          for (const start of ["docker run --rm", "ovl run"])
-            assert.match(await server.sh(typed(start)), new RegExp(PAGE))
+          for (const command of [DOCKER_CLIENT, PLAIN_CLIENT]) assert.match(await server.sh(command), new RegExp(PAGE))
           rooms.push(await roomOf(server))
           await Bun.sleep(ROUND_PAUSE * 1_000)
         }
