@@ -1,6 +1,8 @@
 /** The flows of a network as the API shows them. */
 import { compareTexts } from "../../base/sort.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
+import { bareIp } from "../../model/addresses/ip.ts"
+import { addressesOf } from "../../model/endpoints/endpoint.ts"
 import { EndsWithComposeRuns } from "../../model/flows/compose-runs.ts"
 import { EgressEnds, withoutUsedLookups } from "../../model/flows/egress-ends.ts"
 import { type FlowQuery, type FlowReport, type FlowView, type SeenFlow, splitFlowEnd } from "../../model/flows/flow.ts"
@@ -14,7 +16,7 @@ export async function flowReport(options: CollectOptions, query: FlowQuery): Pro
 }
 
 export async function reportFor(collected: Collected, { egress }: Pick<FlowQuery, "egress">): Promise<FlowReport> {
-  const { network, clusterState, flows, removed, coverage } = collected
+  const { network, clusterState, flows, removed, stopped, coverage } = collected
   const ends = egress
     ? new EgressEnds(clusterState, network, new EndsWithComposeRuns(clusterState, network.id, removed))
     : new FlowEnds(clusterState, network.id, removed)
@@ -34,7 +36,15 @@ export async function reportFor(collected: Collected, { egress }: Pick<FlowQuery
       (a.port ?? 0) - (b.port ?? 0) ||
       compareTexts(a.verdict, b.verdict),
   )
-  return { ...coverage, flows: views }
+  const present = new Set(Array.from(clusterState.endpointsOf(network.id), ({ workload }) => workload))
+  const absent = removed
+    .filter(({ workload }) => !present.has(workload))
+    .map((each) => ({
+      name: each.workload,
+      addresses: addressesOf(each).map(bareIp),
+      stopped: stopped.has(each.workload),
+    }))
+  return { ...coverage, flows: views, ...(absent.length > 0 && { absent }) }
 }
 
 function viewOf({

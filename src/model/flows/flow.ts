@@ -159,7 +159,11 @@ const coverageSchema = z.object({
 })
 export type Coverage = z.infer<typeof coverageSchema>
 
-export const flowReportSchema = coverageSchema.extend({ flows: z.array(flowViewSchema) })
+export const flowReportSchema = coverageSchema.extend({
+  flows: z.array(flowViewSchema),
+  /** The workloads that flows name and that have left the network, with their last addresses. Omitted if empty. */
+  absent: z.array(z.object({ name: z.string(), addresses: z.array(z.string()), stopped: z.boolean() })).optional(),
+})
 export type FlowReport = z.infer<typeof flowReportSchema>
 
 export const suggestionSchema = coverageSchema.extend({ rules: z.array(ruleSettingsSchema) })

@@ -87,9 +87,12 @@ function Frame({ cluster, activity, follower, connected, logOut }: FrameProps) {
   const view = useView({ cluster, connected, activity, changes, draw })
   follower.opened = view.selection ? hostOf(cluster, view.selection) : undefined
   const { labExec, tenant, isAdministrator, mayWrite, isLimited, status } = cluster
+  const firstNetwork = cluster.networks[0]?.name ?? ""
   document.title = `${screen.title} · ovl on ${status.node.name}`
   return (
-    <Session.Provider value={{ labExec, own: status.node.name, tenant, isAdministrator, mayWrite, isLimited }}>
+    <Session.Provider
+      value={{ labExec, own: status.node.name, firstNetwork, tenant, isAdministrator, mayWrite, isLimited }}
+    >
       <div class="frame">
         <TopBar view={view} logOut={logOut} />
         <Navigation view={view} screens={screens} current={screen} />

@@ -1,24 +1,23 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Clients on the left, servers with their ports on the right, and a line for each flow. */
-import type { FlowView } from "../../model/flows/flow.ts"
-import { flowPortText, isStillRefused } from "../../model/flows/text.ts"
+import { flowPortText } from "../../model/flows/text.ts"
+import { hasLine, lookOf, type ShownFlow } from "./flow-states.ts"
 import { compareNames } from "./map-model.ts"
-import { classes } from "./parts.tsx"
 
 const LINES_MAX = 40
 const ENDS_MAX = 12
 
-const serverOf = (flow: FlowView) => `${flow.to} ${flowPortText(flow)}`
+const serverOf = (flow: ShownFlow) => `${flow.to} ${flowPortText(flow)}`
 
 /** Draws the first flows that fit. */
-export function FlowPicture({ flows }: { flows: FlowView[] }) {
-  const wanted = flows.filter((flow) => flow.verdict === "allowed" || isStillRefused(flow))
-  const ends = (nameOf: (flow: FlowView) => string) => new Set([...new Set(wanted.map(nameOf))].slice(0, ENDS_MAX))
+export function FlowPicture({ flows }: { flows: ShownFlow[] }) {
+  const wanted = flows.filter(hasLine)
+  const ends = (nameOf: (flow: ShownFlow) => string) => new Set([...new Set(wanted.map(nameOf))].slice(0, ENDS_MAX))
   const first = ends(({ from }) => from)
   const firstServers = ends(serverOf)
   const drawn = wanted.filter((flow) => first.has(flow.from) && firstServers.has(serverOf(flow))).slice(0, LINES_MAX)
   if (drawn.length === 0) return null
-  const sorted = (nameOf: (flow: FlowView) => string) => [...new Set(drawn.map(nameOf))].sort(compareNames)
+  const sorted = (nameOf: (flow: ShownFlow) => string) => [...new Set(drawn.map(nameOf))].sort(compareNames)
   const clients = sorted(({ from }) => from)
   const servers = sorted(serverOf)
   const heightOf = (names: string[], name: string) => ((names.indexOf(name) + 0.5) / names.length) * 100
@@ -41,8 +40,8 @@ export function FlowPicture({ flows }: { flows: FlowView[] }) {
               const start = heightOf(clients, flow.from)
               const end = heightOf(servers, serverOf(flow))
               const path = `M0 ${start} C50 ${start} 50 ${end} 100 ${end}`
-              const key = `${flow.from} ${serverOf(flow)} ${flow.toKind} ${flow.verdict}`
-              return <path key={key} class={classes(isStillRefused(flow) && "refused")} d={path} />
+              const key = `${flow.from} ${serverOf(flow)} ${flow.toKind} ${flow.address} ${flow.verdict}`
+              return <path key={key} class={lookOf(flow)} d={path} />
             })}
           </svg>
         </div>

@@ -1,6 +1,6 @@
 /** @jsxImportSource hono/jsx/dom */
 /** Takes one network or its egress from open to closed: its flows, the rules that they suggest, and the rules that it has. */
-import type { FlowReport, FlowView, Suggestion } from "../../model/flows/flow.ts"
+import type { FlowReport, Suggestion } from "../../model/flows/flow.ts"
 import { flowPortText, isStillRefused } from "../../model/flows/text.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
 import type { RuleView } from "../../model/rules/rule.ts"
@@ -12,6 +12,8 @@ import { commandLine } from "./command-line.ts"
 import { Action } from "./confirm.tsx"
 import { EgressAccess } from "./egress-access.tsx"
 import { FlowPicture } from "./flow-picture.tsx"
+import { LOOKS, lookOf, type ShownFlow, shownFlows } from "./flow-states.ts"
+import { NextStep } from "./next-step.tsx"
 import { NetworkAccess, recordsFlows } from "./network-access.tsx"
 import { Command, dateOf, ErrorNote, type Level, Notes, ScreenHeader, Status } from "./parts.tsx"
 import { usePolled } from "./polled.ts"
@@ -27,8 +29,8 @@ const SCOPES = [
 const recordsEgress = ({ closedEgress, egressFlows }: NetworkView) => closedEgress === true || egressFlows === true
 const isRecorded = (network: NetworkView, egress: boolean) => (egress ? recordsEgress(network) : recordsFlows(network))
 
-export function Flows({ view: { cluster, changes } }: { view: View }) {
-  const { networks } = cluster
+export function Flows({ view }: { view: View }) {
+  const { networks } = view.cluster
   const [chosen, choose] = useParam("network")
   const [scope] = useParam("scope")
   const preferred = networks.find(recordsFlows) ?? networks.find(recordsEgress) ?? networks[0]
@@ -58,9 +60,11 @@ export function Flows({ view: { cluster, changes } }: { view: View }) {
         </select>
       </ScreenHeader>
       {network ? (
-        <NetworkFlows key={`${network.id} ${egress}`} network={network} egress={egress} changes={changes} />
+        <NetworkFlows key={`${network.id} ${egress}`} network={network} egress={egress} view={view} />
+      ) : chosen ? (
+        <p class="empty">{`There is no network ${chosen}.`}</p>
       ) : (
-        <p class="empty">{chosen ? `There is no network ${chosen}.` : "There is no network yet."}</p>
+        <NextStep noun="network" />
       )}
     </div>
   )
@@ -82,8 +86,8 @@ async function load(network: NetworkView, egress: boolean) {
   return { report, rules, suggested: suggestion?.rules ?? [], warnings: warnings ?? [] }
 }
 
-function NetworkFlows({ network, egress, changes }: { network: NetworkView; egress: boolean; changes: number }) {
-  const [loaded, failure] = usePolled(() => load(network, egress), [changes, isRecorded(network, egress)])
+function NetworkFlows({ network, egress, view }: { network: NetworkView; egress: boolean; view: View }) {
+  const [loaded, failure] = usePolled(() => load(network, egress), [view.changes, isRecorded(network, egress)])
   const { name } = network
   const withoutEffect = egress
     ? "without effect on egress while that is open"
@@ -95,13 +99,19 @@ function NetworkFlows({ network, egress, changes }: { network: NetworkView; egre
       {loaded && !egress && <NetworkAccess network={network} report={loaded.report} rules={loaded.rules.length} />}
       {loaded && <Notes problems={loaded.warnings} />}
       {loaded && loaded.suggested.length > 0 && <Suggested network={name} rules={loaded.suggested} egress={egress} />}
-      {loaded?.report && <FlowList report={loaded.report} egress={egress} />}
+      {loaded?.report && (
+        <FlowList
+          report={loaded.report}
+          flows={egress ? loaded.report.flows : shownFlows(loaded.report, network, view)}
+          egress={egress}
+        />
+      )}
       <section class="stack" aria-label="Rules">
         <header class="heading">
           <h3>Rules {!(egress ? network.closedEgress : network.closed) && <small>{withoutEffect}</small>}</h3>
           <AddRule networks={[network]} />
         </header>
-        <RuleTable rules={loaded?.rules ?? null} failure={loaded ? null : failure} prefix="rules." />
+        <RuleTable rules={loaded?.rules ?? null} failure={loaded ? null : failure} prefix="rules." network={name} />
         <Command line={commandLine("ovl rule ls", [name])} />
       </section>
     </div>
@@ -134,15 +144,17 @@ function Suggested({ network, rules, egress }: { network: string; rules: RuleSet
   )
 }
 
-function verdictOf(flow: FlowView): { level: Level; text: string } {
+function verdictOf(flow: ShownFlow): { level: Level; text: string } {
+  if (flow.fault) return { level: "bad", text: `failing: ${flow.fault}` }
   if (isStillRefused(flow)) return { level: "bad", text: "refused" }
   if (flow.verdict === "refused") return { level: "idle", text: "refused, now allowed" }
+  if (flow.isPast) return { level: "idle", text: "ended" }
   return flow.allowedBy ? { level: "ok", text: "allowed" } : { level: "warning", text: "passed, no rule" }
 }
 
-const COLUMNS: Column<FlowView>[] = [
+const COLUMNS: Column<ShownFlow>[] = [
   { title: "From", text: ({ from }) => from },
-  { title: "To", text: ({ to }) => to },
+  { title: "To", text: ({ to, gone, address }) => (gone && address ? `${to} (${address})` : to) },
   { title: "Port", text: flowPortText },
   {
     title: "Verdict",
@@ -155,16 +167,19 @@ const COLUMNS: Column<FlowView>[] = [
 ]
 
 function FlowList({
-  report: { network, since, problems, flows: all },
+  report: { network, since, problems },
+  flows: all,
   egress,
 }: {
   report: FlowReport
+  flows: ShownFlow[]
   egress: boolean
 }) {
-  const flows = all.toSorted((a, b) => Number(isStillRefused(b)) - Number(isStillRefused(a)))
-  const keyOf = (flow: FlowView) =>
-    [flow.from, flow.fromKind, flow.to, flow.toKind, flowPortText(flow), flow.verdict].join()
-  const allow = ({ missingRules: rules = [] }: FlowView) =>
+  const flows = all.toSorted((a, b) => LOOKS.indexOf(lookOf(a)) - LOOKS.indexOf(lookOf(b)))
+  const keyOf = (flow: ShownFlow) =>
+    [flow.from, flow.fromKind, flow.to, flow.address, flow.toKind, flowPortText(flow), flow.verdict].join()
+  const allow = ({ missingRules: rules = [], fault }: ShownFlow) =>
+    !fault &&
     rules[0] && (
       <Action verb="Allow" name={describeRule(rules[0])} needs="write" plan={() => planToAllow(network, rules)} />
     )
@@ -175,7 +190,15 @@ function FlowList({
       </h3>
       <Notes problems={problems} />
       <FlowPicture flows={flows} />
-      <Table noun="flow" rows={flows} columns={COLUMNS} keyOf={keyOf} actions={allow} pageRows={PAGE_ROWS} />
+      <Table
+        noun="flow"
+        rows={flows}
+        columns={COLUMNS}
+        keyOf={keyOf}
+        network={network}
+        actions={allow}
+        pageRows={PAGE_ROWS}
+      />
       <Command line={commandLine("ovl flows", [network], { egress })} />
     </section>
   )

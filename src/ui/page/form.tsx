@@ -171,11 +171,22 @@ export function TextArea({ label, value, onValue, placeholder, rows }: TextAreaP
   )
 }
 
-/** The search field, which the key `/` focuses. */
-export function Search({ label, value, onValue }: Pick<FieldProps, "label" | "value" | "onValue">) {
+/** A list with more items than this is worth a search. */
+export const SHORT_LIST_MAX = 8
+
+/** The search field for `count` items. Above a short list it appears only when the key `/` focuses it. */
+export function Search({
+  label,
+  value,
+  onValue,
+  count,
+}: Pick<FieldProps, "label" | "value" | "onValue"> & { count: number }) {
+  const isUnasked = count <= SHORT_LIST_MAX && value === ""
   return (
     <input
       type="search"
+      class={isUnasked ? "unasked" : ""}
+      tabindex={isUnasked ? -1 : 0}
       placeholder={label}
       aria-label={label}
       value={value}

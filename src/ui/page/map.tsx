@@ -15,6 +15,7 @@ import {
   type MapModel,
   mapModel,
 } from "./map-model.ts"
+import { NextStep } from "./next-step.tsx"
 import { classes, countOf, Hint, hueStyle } from "./parts.tsx"
 import { hostState, Picture, selecting } from "./picture.tsx"
 import { isFailing, type Service } from "./service-model.ts"
@@ -45,6 +46,7 @@ export function ClusterMap({ view }: { view: View }) {
         <div class="toolbar">
           <Search
             label="Search names, addresses, ports, labels"
+            count={Math.max(nodes.length, networks.length, networks.flatMap((each) => each.endpoints).length)}
             value={choice.search}
             onValue={(search) => setChoice({ ...choice, search })}
           />
@@ -71,12 +73,7 @@ export function ClusterMap({ view }: { view: View }) {
         ) : (
           <Picture view={view} hosts={model.hosts} />
         )}
-        {networks.length === 0 && (
-          <p class="empty">
-            There is no network yet. <a href={linkTo("networks")}>Create one</a>, or take{" "}
-            <a href={linkTo("lesson")}>the lesson</a>.
-          </p>
-        )}
+        {networks.every((each) => each.endpoints.length === 0) && <NextStep noun="endpoint" />}
       </section>
       {!view.selection && <LatestEvents view={view} />}
     </div>

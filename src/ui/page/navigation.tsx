@@ -5,9 +5,13 @@ import { linkTo, navigate, parseAddress } from "./address.ts"
 import { isFault } from "./causes.ts"
 import type { Cluster, View } from "./cluster.ts"
 import { useState } from "./hooks.ts"
+import { listKeys } from "./key-requests.ts"
+import { usePolled } from "./polled.ts"
 import { verdictOf } from "./verdict.ts"
 import { classes, Status } from "./parts.tsx"
 import type { Screen } from "./screens.tsx"
+
+const KEYS_PAUSE_MS = 30_000
 
 export function TopBar({ view, logOut }: { view: View; logOut(): void }) {
   const { node } = view.cluster.status
@@ -29,9 +33,16 @@ export function TopBar({ view, logOut }: { view: View; logOut(): void }) {
   )
 }
 
-/** Shows the list of screens, which folds behind a button on a narrow display. */
+/**
+ * Shows the list of screens, which folds behind a button on a narrow display. Tenants and keys are listed only if they
+ * are used or asked for.
+ */
 export function Navigation({ view, screens, current }: { view: View; screens: Screen[]; current: Screen }) {
   const [isOpen, setOpen] = useState(false)
+  const [showsAll, setShowsAll] = useState(false)
+  const [listing] = usePolled(() => listKeys(""), [], KEYS_PAUSE_MS)
+  const isUsed: Record<string, boolean> = { tenants: hasTenants(view.cluster), keys: Boolean(listing?.keys.length) }
+  const listed = screens.filter(({ id }) => showsAll || id === current.id || (isUsed[id] ?? true))
   const causes = view.causes.filter(isFault)
   const badge = classes("badge", causes.every(({ level }) => level === "warning") && "warning")
   return (
@@ -39,7 +50,7 @@ export function Navigation({ view, screens, current }: { view: View; screens: Sc
       <button type="button" class="menu" aria-expanded={String(isOpen)} onClick={() => setOpen(!isOpen)}>
         {current.title}
       </button>
-      {[...Map.groupBy(screens, ({ group }) => group)].map(([group, groupScreens]) => (
+      {[...Map.groupBy(listed, ({ group }) => group)].map(([group, groupScreens]) => (
         <div key={group}>
           <small>{group}</small>
           {groupScreens.map(({ id, title }) => (
@@ -55,13 +66,23 @@ export function Navigation({ view, screens, current }: { view: View; screens: Sc
           ))}
         </div>
       ))}
+      {listed.length < screens.length && (
+        <button type="button" class="quiet" onClick={() => setShowsAll(true)}>
+          More screens
+        </button>
+      )}
     </nav>
   )
 }
 
+function hasTenants({ tenants }: Cluster): boolean {
+  return tenants.some(({ name }) => name !== DEFAULT_TENANT)
+}
+
 /** Shows the choice of the tenant, unless `default` is the only tenant. */
-function TenantChoice({ cluster: { tenant, tenants } }: { cluster: Cluster }) {
-  if (tenants.every(({ name }) => name === DEFAULT_TENANT)) return null
+function TenantChoice({ cluster }: { cluster: Cluster }) {
+  const { tenant, tenants } = cluster
+  if (!hasTenants(cluster)) return null
   const choose = (event: Event) =>
     navigate(linkTo(parseAddress(location.hash).screen, { tenant: (event.target as HTMLSelectElement).value }))
   return (

@@ -12,12 +12,13 @@ import { useState } from "./hooks.ts"
 import { linkToDetails, type Selection } from "./selection.ts"
 
 /**
- * The session's context: where commands run, and what the user may do. `own` is the page's host; the other fields are
- * those of `Cluster`.
+ * The session's context: where commands run, and what the user may do. `own` is the page's host, and `firstNetwork`
+ * the network of example commands, or "". The other fields are those of `Cluster`.
  */
 export const Session = createContext({
   labExec: null as string | null,
   own: "",
+  firstNetwork: "",
   tenant: DEFAULT_TENANT,
   isAdministrator: false,
   mayWrite: false,

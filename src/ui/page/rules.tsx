@@ -65,6 +65,7 @@ interface RuleTableProps {
   failure?: Failure | null
   columns?: Column<RuleView>[]
   prefix?: string
+  network?: string
 }
 
 export function RuleTable({ rules, columns = RULE_COLUMNS, ...table }: RuleTableProps) {

@@ -5,8 +5,9 @@
 import type { Child } from "hono/jsx"
 import { useMemo } from "hono/jsx/dom"
 import { linkWith, navigate, type Params, useAddress } from "./address.ts"
-import { Search } from "./form.tsx"
+import { Search, SHORT_LIST_MAX } from "./form.tsx"
 import { compareNames } from "./map-model.ts"
+import { NextStep } from "./next-step.tsx"
 import { classes, countOf, ErrorNote, type Failure } from "./parts.tsx"
 import { columnId, type ColumnModel, filterRows, type Indexed, indexRows, sortRows } from "./table-model.ts"
 
@@ -36,6 +37,8 @@ interface TableProps<Row> {
   more?(row: Row): string
   actions?(row: Row): Child
   pageRows?: number
+  /** The network of the command that an empty table shows. */
+  network?: string
 }
 
 export function Table<Row>(props: TableProps<Row>) {
@@ -59,14 +62,17 @@ export function Table<Row>(props: TableProps<Row>) {
   const total = countOf(all.length, noun)
   const matching = found.length < all.length ? `${found.length.toLocaleString("en")} of ${total}` : total
   if (all.length === 0 && failure) return <ErrorNote failure={failure} />
-  if (all.length === 0) return <p class="empty table-empty">{rows ? `No ${noun}s.` : "Loading"}</p>
+  if (all.length === 0)
+    return rows ? <NextStep noun={noun} network={props.network} /> : <p class="empty table-empty">Loading</p>
+  const hasTools = all.length > SHORT_LIST_MAX || [search, ...wanted].some(Boolean)
   return (
     <div class="table">
       <ErrorNote failure={failure} />
-      <div class="toolbar">
-        <Search label={`Search ${noun}s`} value={search} onValue={(q) => set({ q }, "replace")} />
+      <div class={classes("toolbar", !hasTools && "unasked")}>
+        <Search label={`Search ${noun}s`} count={all.length} value={search} onValue={(q) => set({ q }, "replace")} />
         {columns.map(
           (column, at) =>
+            hasTools &&
             column.isChoice && (
               <Filter key={column.title} column={column} all={all} at={at} set={set} chosen={wanted[at]!} />
             ),

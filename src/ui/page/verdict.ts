@@ -18,6 +18,7 @@ export function verdictOf(view: View): { level: Level; text: string } {
   if (warnings > 0) return { level: "warning", text: countOf(warnings, "warning") }
   if (unknownsOf(view).length > 0) return { level: "warning", text: "Partly unknown" }
   if (!registry.value || !workloads.value) return { level: "idle", text: "Checking" }
+  if (cluster.networks.length + services.length === 0) return { level: "ok", text: "No network yet" }
   // The text names the tenant, because the workloads and services of other tenants are not loaded.
   return { level: "ok", text: cluster.tenants.length > 1 ? `All is well in ${cluster.tenant}` : "All is well" }
 }

@@ -3,6 +3,7 @@ import type { EndpointView } from "../../../model/endpoints/endpoint.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
+import type { Look } from "../flow-states.ts"
 import type { Workload } from "./workloads.ts"
 
 export type Box = { id: string; frame?: string } & (
@@ -12,6 +13,8 @@ export type Box = { id: string; frame?: string } & (
    * its endpoints that are drawn.
    */
   | { kind: "network"; network: NetworkView; members: Workload[]; drawn: number }
+  /** A workload that has left its network, and that a flow still names. */
+  | { kind: "gone"; name: string; state: string; isMissed: boolean }
   | { kind: "service"; service: ServiceView }
   /** The destination of a route, or an end of a flow or a trace that has no other box. */
   | { kind: "address"; address: string }
@@ -23,7 +26,7 @@ export type Line = { id: string; from: string; to: string } & (
   | { kind: "interface"; endpoint: EndpointView }
   | { kind: "route"; route: RouteView }
   | { kind: "member" }
-  | { kind: "flow"; text: string; isRefused: boolean }
+  | { kind: "flow"; text: string; look: Look }
   /** A step of the shown trace between two boxes that no other line joins. */
   | { kind: "trace" }
 )

@@ -2,11 +2,11 @@
  * Builds the boxes of the topology and the lines between them. A network is a frame around the workloads that are only
  * on it. A network that merely joins a router to one other workload is a line.
  */
-import type { FlowView } from "../../../model/flows/flow.ts"
-import { flowPortText, isStillRefused } from "../../../model/flows/text.ts"
+import { flowPortText } from "../../../model/flows/text.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
 import type { ServiceView } from "../../../model/services/service.ts"
+import { hasLine, LOOKS, lookOf, type ShownFlow } from "../flow-states.ts"
 import { type Box, boxId, type Line, serviceId } from "./elements.ts"
 import type { Step } from "./trace-steps.ts"
 import { type Way, withTrace } from "./trace-ways.ts"
@@ -37,7 +37,7 @@ export interface Graph extends Part {
 export function graphOf(
   workloads: readonly Workload[],
   { networks, services, routes }: Sources,
-  flows: ReadonlyMap<string, readonly FlowView[]>,
+  flows: ReadonlyMap<string, readonly ShownFlow[]>,
   steps: readonly Step[] = [],
 ): Graph {
   const byName = new Map(workloads.map((each) => [each.name, each]))
@@ -58,10 +58,13 @@ export function graphOf(
     ...flowLines(flows),
     ...services.flatMap((service) => memberLines(service, frames)),
   ]
-  const isDrawn = (id: string) => boxes.has(id) || id.startsWith(boxId("address", ""))
+  const gone = goneBoxes(flows)
+  const isDrawn = (id: string) => boxes.has(id) || gone.has(id) || id.startsWith(boxId("address", ""))
   const drawable = wanted.filter(({ from, to }) => from !== to && isDrawn(from) && isDrawn(to))
   const surplus = new Set(drawable.filter(({ kind }) => kind === "flow").slice(FLOW_LINES_MAX))
   const kept = drawable.filter((line) => !surplus.has(line)).slice(0, LINES_MAX)
+  for (const id of kept.flatMap(({ from, to }) => [from, to]))
+    if (!boxes.has(id) && gone.has(id)) boxes.set(id, gone.get(id)!)
   const { lines, ways } = withTrace(steps, [...boxes.values()], kept)
   return { boxes: arranged(boxes, lines), lines, ways, omitted: drawable.length - kept.length }
 }
@@ -94,6 +97,19 @@ function boxesOf(
       return { kind: "workload", id: boxId("workload", workload.name), workload, frame }
     }),
   ]
+}
+
+/** Returns a box for each workload that only flows still name, by id. */
+function goneBoxes(flows: ReadonlyMap<string, readonly ShownFlow[]>): Map<string, Box> {
+  const boxes = new Map<string, Extract<Box, { kind: "gone" }>>()
+  for (const [network, ofNetwork] of flows)
+    for (const { gone = {}, fault } of ofNetwork)
+      for (const [name, state] of Object.entries(gone)) {
+        const id = boxId("workload", name)
+        const isMissed = fault !== undefined || boxes.get(id)?.isMissed === true
+        boxes.set(id, { kind: "gone", id, name, state, isMissed, frame: boxId("network", network) })
+      }
+  return boxes
 }
 
 /**
@@ -147,23 +163,22 @@ function memberLines({ name, network, members }: ServiceView, frames: readonly N
     })
 }
 
-/**
- * Returns up to two lines for each pair of ends: one for refused flows, and one for allowed flows. Refused lines come
- * first.
- */
-function flowLines(flows: ReadonlyMap<string, readonly FlowView[]>): Line[] {
+/** Returns a line for each pair of ends and each look, in the order of `LOOKS`. */
+function flowLines(flows: ReadonlyMap<string, readonly ShownFlow[]>): Line[] {
   const all = [...flows].flatMap(([network, ofNetwork]) => {
-    const idOf = (kind: FlowView["toKind"], name: string) =>
+    const idOf = (kind: ShownFlow["toKind"], name: string) =>
       kind === "service"
         ? serviceId(name, network)
         : kind === "workload"
           ? boxId(kind, name)
           : boxId("address", `${name} ${network}`)
+    const failing = new Set(ofNetwork.flatMap(({ fault, from, to }) => (fault ? `${from} ${to}` : [])))
     return ofNetwork
-      .filter((flow) => flow.verdict === "allowed" || isStillRefused(flow))
+      .filter(hasLine)
+      .filter((flow) => !flow.isPast || !failing.has(`${flow.from} ${flow.to}`))
       .map((flow) => ({ flow, from: idOf(flow.fromKind, flow.from), to: idOf(flow.toKind, flow.to) }))
   })
-  const groups = Map.groupBy(all, ({ flow, from, to }) => `flow ${flow.verdict === "refused" ? 0 : 1} ${from} ${to}`)
+  const groups = Map.groupBy(all, ({ flow, from, to }) => `flow ${LOOKS.indexOf(lookOf(flow))} ${from} ${to}`)
   return [...groups.keys()].sort().map((id) => {
     const group = groups.get(id)!
     const { flow, from, to } = group[0]!
@@ -175,7 +190,7 @@ function flowLines(flows: ReadonlyMap<string, readonly FlowView[]>): Line[] {
       from,
       to,
       text: ports.slice(0, PORTS_MAX).join(", ") + more,
-      isRefused: isStillRefused(flow),
+      look: lookOf(flow),
     }
   })
 }

@@ -82,7 +82,7 @@ export function labelOf(line: Line, marks: Pick<Marks, "insides">): string[] {
     case "route":
       return [line.route.unverified ? "route unknown" : line.route.state === "up" ? "route" : "route down"]
     case "flow":
-      return [line.isRefused ? `refused ${line.text}` : line.text]
+      return [line.look === "allowed" ? line.text : `${line.look} ${line.text}`]
     case "member":
     case "trace":
       return []

@@ -1,6 +1,7 @@
 /** @jsxImportSource hono/jsx/dom */
 /** One connected part of the topology: frames below, lines in an SVG, and boxes and labels as links above it. */
 import { useMemo } from "hono/jsx/dom"
+import { linkTo } from "../address.ts"
 import type { View } from "../cluster.ts"
 import { classes, hueStyle } from "../parts.tsx"
 import { linkToDetails, type Selection } from "../selection.ts"
@@ -77,7 +78,11 @@ export function Part({ part, view, marks, ways, room }: PartProps) {
             return (
               <g
                 key={line.id}
-                class={classes(`line-${line.kind}`, isBroken(line, marks) && "broken")}
+                class={classes(
+                  `line-${line.kind}`,
+                  isBroken(line, marks) && "broken",
+                  line.kind === "flow" && line.look,
+                )}
                 style={hueOf(network)}
               >
                 <path d={pathOf(points)} />
@@ -171,6 +176,8 @@ function OtherBox({ box, isReached, rect }: OtherBoxProps) {
       `service, ${passing} of ${members.length} ok`,
     )
   }
+  if (box.kind === "gone")
+    return link(classes("outside", box.isMissed && "broken"), linkTo("endpoints", { q: box.name }), box.name, box.state)
   return (
     <span class={classes("box outside", isReached && "reached")} style={placeOf(rect)} title={box.address}>
       <b>{box.address}</b>
@@ -207,7 +214,10 @@ function Label({ line, marks, rect }: { line: Line; marks: Marks; rect: Rect }) 
 
 function isBroken(line: Line, { faults }: Marks): boolean {
   if (line.kind === "link") return faultsBetween(line.ends, faults).length > 0
-  return (line.kind === "flow" && line.isRefused) || (line.kind === "route" && line.route.state === "down")
+  return (
+    (line.kind === "flow" && ["refused", "failing"].includes(line.look)) ||
+    (line.kind === "route" && line.route.state === "down")
+  )
 }
 
 function sizeOf(rows: readonly string[]): Size {

@@ -2,7 +2,7 @@
 /** The view by workloads and links, on which a trace plays. */
 import { useLayoutEffect, useMemo, useRef } from "hono/jsx/dom"
 import type { Inside } from "../../../model/diagnostics/trace.ts"
-import type { FlowReport, FlowView } from "../../../model/flows/flow.ts"
+import type { FlowReport } from "../../../model/flows/flow.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
@@ -11,9 +11,11 @@ import { linkTo, linkWith, useParam } from "../address.ts"
 import { request } from "../api.ts"
 import type { View } from "../cluster.ts"
 import { statusOfWorkload } from "../endpoint-rows.ts"
+import { shownFlows } from "../flow-states.ts"
 import { Search } from "../form.tsx"
 import { useState } from "../hooks.ts"
 import { recordsFlows } from "../network-access.tsx"
+import { NextStep } from "../next-step.tsx"
 import { classes, countOf, DetailsLink, ErrorNote, Notes, Status } from "../parts.tsx"
 import { PlaybackButtons, usePlayback } from "../playback.tsx"
 import { usePolled } from "../polled.ts"
@@ -39,10 +41,13 @@ export function Topology({ view, tracer }: { view: View; tracer: Tracer }) {
   const recording = networks.filter(recordsFlows)
   const [live, failure] = usePolled(() => loadLive(drawn, networks, recording.slice(0, FLOW_NETWORKS_MAX)), [drawn])
   const steps = useMemo(() => (tracer.traced ? stepsOf(tracer.traced) : []), [tracer.traced])
-  const graph = useMemo(
-    () => graphOf(drawn, { networks, services, routes: live?.routes ?? [] }, live?.flows ?? new Map(), steps),
-    [drawn, live, steps],
-  )
+  const graph = useMemo(() => {
+    const flows = recording.flatMap((each) => {
+      const report = live?.reports.find(({ network }) => network === each.name)
+      return report ? [[each.name, shownFlows(report, each, view)] as const] : []
+    })
+    return graphOf(drawn, { networks, services, routes: live?.routes ?? [] }, new Map(flows), steps)
+  }, [drawn, live, steps])
   const [at, setAt] = useState(0)
   const ways = graph.ways.slice(0, at + 1).filter(({ direction }) => direction === steps[at]?.direction)
   const [picture, room] = useRoom()
@@ -56,7 +61,7 @@ export function Topology({ view, tracer }: { view: View; tracer: Tracer }) {
   return (
     <div class="screen topology">
       <div class="toolbar">
-        <Search label="Find a workload" value={search} onValue={setSearch} />
+        <Search label="Find a workload" count={all.length} value={search} onValue={setSearch} />
         <select aria-label="Network" onChange={(event: Event) => setNetwork((event.target as HTMLSelectElement).value)}>
           <option value="">All networks</option>
           {cluster.networks.map(({ id, name }) => (
@@ -73,9 +78,8 @@ export function Topology({ view, tracer }: { view: View; tracer: Tracer }) {
         <p class="note warning">{`Not drawn: ${omissions.join(", ")}. Search, or choose a network.`}</p>
       )}
       <section class="panel parts" aria-label="Workloads and links" ref={picture}>
-        {graph.boxes.length === 0 && (
-          <p class="empty">{all.length === 0 ? "There is no workload yet." : "No workload matches."}</p>
-        )}
+        {all.length === 0 && <NextStep noun="endpoint" />}
+        {all.length > 0 && graph.boxes.length === 0 && <p class="empty">No workload matches.</p>}
         {room.full > 0 &&
           partsOf(graph).map((part) => (
             <Part key={part.boxes[0]!.id} part={part} view={view} marks={marks} ways={ways} room={room} />
@@ -94,7 +98,7 @@ export function Topology({ view, tracer }: { view: View; tracer: Tracer }) {
   )
 }
 
-/** Lists the workloads that have ended. They have no endpoint, and so no box in the picture. */
+/** Lists the workloads that have ended. The picture has a box only for those that a flow names. */
 function Ended({ view, network }: { view: View; network: string }) {
   const ended = (view.workloads.value?.workloads ?? [])
     .filter(({ status, networks }) => status === "exited" && (network === "" || networks.includes(network)))
@@ -102,7 +106,7 @@ function Ended({ view, network }: { view: View; network: string }) {
   if (ended.length === 0) return null
   return (
     <div class="members">
-      <span class="count">Ended, and not drawn:</span>
+      <span class="count">Ended:</span>
       {ended.slice(0, ENDED_MAX).map((workload) => {
         const { id, name, node } = workload
         const { level, text } = statusOfWorkload(workload)
@@ -141,7 +145,7 @@ async function loadLive(
   return {
     routes,
     insides: new Map(insides.map((inside) => [inside.endpointId, inside])),
-    flows: new Map(reports.map(({ network, flows }): [string, FlowView[]] => [network, flows])),
+    reports,
     problems: [
       ...reports.flatMap(({ problems }) => problems.filter(({ level }) => level === "error")),
       ...(silence ? [silent] : []),

@@ -47,7 +47,7 @@ function endId(step: Step, end: "from" | "to", boxes: readonly Box[]): string {
 function fits(line: Line, { from, to, direction, ok }: Way, network: string | null): boolean {
   if (![from, to].every((id) => id === line.from || id === line.to)) return false
   if (line.kind === "link") return network === null || line.network.name === network
-  if (line.kind === "flow") return line.from === (direction === "there" ? from : to) && !(line.isRefused && ok)
+  if (line.kind === "flow") return line.from === (direction === "there" ? from : to) && !(line.look === "refused" && ok)
   return true
 }
 
