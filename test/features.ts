@@ -88,7 +88,7 @@ export const FEATURES: readonly Feature[] = [
       pages: "operate/troubleshooting, operate/metrics",
     },
   ),
-  feature("the web page", "e2e/page", { commands: "ui", pages: "topics/page" }),
+  feature("the web page", "e2e/page, e2e/page-first-day", { commands: "ui", pages: "topics/page" }),
   feature(
     "joining and leaving",
     "e2e/membership, e2e/advertised-address, e2e/down, e2e/bad-input, e2e/client-failover",

@@ -29,7 +29,8 @@ describeUnless(NOT_ROOT, notInstalled("chromium-headless-shell"))("changes on th
   const workloads = () => node.json<WorkloadView[]>("ps")
   /** Waits until the screen Keys has finished what `act` starts. */
   const settled = async (act: () => Promise<unknown>) => {
-    await Promise.all([page.waitForResponse(/\/v1\/kv\//), act()])
+    // The menu's own requests for keys begin their query with `separator`.
+    await Promise.all([page.waitForResponse(/\/v1\/kv\/(?!.*\?separator)/), act()])
     await page.locator("dialog").waitFor({ state: "detached" })
     await page.locator("button[type=submit]:enabled").waitFor()
   }

@@ -39,7 +39,7 @@ describeUnless(NOT_ROOT, ...["chromium-headless-shell", "busybox", "wg", "zbarim
       browser = await startBrowser(n1.machine)
       user = new PageUser(await browser.open())
       await user.page.goto(n1.ovl("ui --no-open"))
-      await header("All is well")
+      await header("No network yet")
       startShop(cluster)
     })
     afterEach(async () => {
@@ -167,7 +167,7 @@ describeUnless(NOT_ROOT, ...["chromium-headless-shell", "busybox", "wg", "zbarim
       expect(connects(n1, "web-1", "web-2:8081")).toBe(true)
       await paste("Add a rule", { From: "any", To: "any", Ports: "icmp" })
       await user.go("Rules")
-      await user.see("3 rules")
+      await user.page.locator("tbody tr").nth(2).waitFor()
       await user.go("Health")
       await user.page.getByLabel("Filter by type").selectOption("rule_added")
       await user.see(/^3 of \d+ events$/)

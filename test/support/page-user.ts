@@ -24,9 +24,16 @@ export class PageUser {
     return this.page.getByText(text).first().waitFor()
   }
 
+  /** Asks for the entries that the menu leaves out while they are not used. */
+  async #unfoldMenu(): Promise<void> {
+    await this.page.locator("#screens").waitFor()
+    await this.page.evaluate(() => document.querySelector<HTMLElement>("#screens > .quiet")?.click())
+    await this.page.locator("#screens > .quiet").waitFor({ state: "detached" })
+  }
+
   /** The titles in the menu, and those of the further tabs. */
   async screens(): Promise<string[]> {
-    await this.page.locator("#screens").waitFor()
+    await this.#unfoldMenu()
     const entries = await this.page.locator("#screens a").allTextContents()
     return entries.flatMap((text) => (text === "Map" ? [text, ...MAP_TABS] : text.replace(/\d+$/, "")))
   }
@@ -41,6 +48,7 @@ export class PageUser {
       if (!(await this.page.locator(".screen-tabs").isVisible())) await this.go("Map")
       return this.tab(screen)
     }
+    if (["Tenants", "Keys"].includes(screen)) await this.#unfoldMenu()
     if (await this.page.locator(".menu").isVisible()) await this.page.locator(".menu").click()
     await this.page.locator("#screens a", { hasText: screen }).click()
     await this.page.locator("#screens a[aria-current]", { hasText: screen }).waitFor({ state: "attached" })

@@ -60,6 +60,15 @@ export async function listKeys(folder: string): Promise<Listing> {
   return { folder, keys: (await response.json()) as string[], index: Number(response.headers.get("X-Consul-Index")) }
 }
 
+/** Whether the store has keys besides the records of networks, which ovl keeps in `PREFIX/docker/`. */
+export async function hasUserKeys(): Promise<boolean> {
+  const list = async (folder: string) =>
+    ((await (await get(`${target(folder)}?separator=/&keys`))?.json()) ?? []) as string[]
+  const top = await list("")
+  if (top.length !== 1) return top.length > 0
+  return (await list(top[0]!)).join() !== `${top[0]}docker/`
+}
+
 /** Reads a key, and resolves to null if it does not exist. */
 export async function readKey(key: string): Promise<StoredKey | null> {
   const json = await (await get(target(key)))?.text()

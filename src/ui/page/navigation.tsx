@@ -5,7 +5,7 @@ import { linkTo, navigate, parseAddress } from "./address.ts"
 import { isFault } from "./causes.ts"
 import type { Cluster, View } from "./cluster.ts"
 import { useState } from "./hooks.ts"
-import { listKeys } from "./key-requests.ts"
+import { hasUserKeys } from "./key-requests.ts"
 import { usePolled } from "./polled.ts"
 import { verdictOf } from "./verdict.ts"
 import { classes, Status } from "./parts.tsx"
@@ -40,8 +40,8 @@ export function TopBar({ view, logOut }: { view: View; logOut(): void }) {
 export function Navigation({ view, screens, current }: { view: View; screens: Screen[]; current: Screen }) {
   const [isOpen, setOpen] = useState(false)
   const [showsAll, setShowsAll] = useState(false)
-  const [listing] = usePolled(() => listKeys(""), [], KEYS_PAUSE_MS)
-  const isUsed: Record<string, boolean> = { tenants: hasTenants(view.cluster), keys: Boolean(listing?.keys.length) }
+  const [hasKeys] = usePolled(hasUserKeys, [], KEYS_PAUSE_MS)
+  const isUsed: Record<string, boolean> = { tenants: hasTenants(view.cluster), keys: hasKeys === true }
   const listed = screens.filter(({ id }) => showsAll || id === current.id || (isUsed[id] ?? true))
   const causes = view.causes.filter(isFault)
   const badge = classes("badge", causes.every(({ level }) => level === "warning") && "warning")

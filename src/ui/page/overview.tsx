@@ -51,7 +51,7 @@ function Figures({ view: { services, cluster, memberships, workloadOf } }: { vie
   const { nodes, networks } = cluster
   const endpoints = networks.flatMap((network) => network.endpoints)
   const degraded = services.filter(({ state }) => state === "degraded").length
-  const serving = degraded > 0 ? `services serving, ${degraded} degraded` : "services serving"
+  const serving = degraded > 0 ? `services serving, ${degraded}\u00a0degraded` : "services serving"
   const figures = [
     ["services", serving, services.filter(({ state }) => state !== "down"), services],
     [

@@ -168,7 +168,7 @@ function OtherBox({ box, isReached, rect }: OtherBoxProps) {
     const { name, network, members } = box.service
     const passing = members.filter(({ health, unverified }) => health === "passing" && !unverified).length
     const drained = members.filter(({ health }) => health === "draining").length
-    const look = classes("service", (passing === 0 || passing + drained < members.length) && "broken")
+    const look = classes("service", passing === 0 ? "broken" : passing + drained < members.length && "degraded")
     return link(
       look,
       linkToDetails({ kind: "service", name, network }),

@@ -1,0 +1,58 @@
+import { expect, test } from "bun:test"
+import type { FlowReport, FlowView } from "../../model/flows/flow.ts"
+import type { NetworkView } from "../../model/networks/network.ts"
+import type { WorkloadView } from "../../model/workloads/workload.ts"
+import { hasLine, lookOf, shownFlows } from "./flow-states.ts"
+import type { Service } from "./service-model.ts"
+
+const NOW = Date.parse("2027-01-01T12:00:00Z")
+const OLD = { last: "2027-01-01T11:00:00Z" }
+const ADDRESS = { toKind: "address" } as const
+const NETWORK = {
+  name: "shop",
+  subnets: [{ subnet: "10.0.0.0/24", gateway: "10.0.0.1" }],
+  endpoints: [
+    { name: "app", ip: "10.0.0.2/24" },
+    { name: "web-2", ip: "10.0.0.3/24" },
+    { name: "far", ip: "10.0.0.4/24", node: "n2", nodeFailed: true },
+    { name: "frozen", ip: "10.0.0.5/24" },
+  ],
+} as NetworkView
+const ABSENT = [
+  { name: "db", addresses: ["10.0.0.10"], stopped: true },
+  { name: "web-1", addresses: ["10.0.0.11"], stopped: true },
+  { name: "job", addresses: ["10.0.0.12"], stopped: false },
+]
+
+/** Returns what a picture shows of a flow of `app`. */
+function shown(given: Partial<FlowView>): string {
+  const usual = { from: "app", fromKind: "workload", toKind: "workload", verdict: "allowed", allowedBy: null }
+  const flows = [{ ...usual, last: new Date(NOW).toISOString(), ...given }]
+  const view = {
+    services: [{ state: "down", addresses: [], own: { name: "api", network: "shop" } } as unknown as Service],
+    workloadOf: ({ name }: { name: string }) => ({ paused: name === "frozen" }) as WorkloadView,
+  }
+  const flow = shownFlows({ flows, absent: ABSENT } as FlowReport, NETWORK, view, NOW)[0]!
+  return hasLine(flow) ? `${flow.to} ${flow.fault ?? lookOf(flow)}` : "nothing"
+}
+
+test.each<[string, Partial<FlowView>, string]>([
+  ["a running workload", { to: "web-2" }, "web-2 allowed"],
+  ["a stopped workload", { to: "db", ...OLD }, "db db is stopped"],
+  ["the address of a stopped workload", { to: "10.0.0.10", ...ADDRESS }, "db db is stopped"],
+  ["that address on a closed network", { to: "10.0.0.10", ...ADDRESS, verdict: "refused" }, "db db is stopped"],
+  ["a stopped replica", { to: "web-1" }, "web-1 past"],
+  ["a stopped replica that is still tried", { to: "10.0.0.11", ...ADDRESS }, "web-1 web-1 is stopped"],
+  ["a removed workload", { to: "job" }, "job past"],
+  ["a removed workload that is no longer tried", { to: "10.0.0.12", ...ADDRESS, ...OLD }, "job past"],
+  ["a stopped workload from a removed one", { from: "job", to: "db" }, "db past"],
+  ["an unused address", { to: "10.0.0.99", ...ADDRESS }, "10.0.0.99 no workload has 10.0.0.99"],
+  ["an address that has a workload again", { to: "10.0.0.3", ...ADDRESS }, "nothing"],
+  ["the gateway", { to: "10.0.0.1", ...ADDRESS }, "10.0.0.1 allowed"],
+  ["a routed address", { to: "192.168.7.1", ...ADDRESS }, "192.168.7.1 allowed"],
+  ["a workload of a failed node", { to: "far" }, "far node n2 has failed"],
+  ["a paused workload", { to: "frozen" }, "frozen frozen is paused"],
+  ["a service that is down", { to: "api", toKind: "service" }, "api no member of api serves"],
+])("judges a flow to %s", (_, flow, expected) => {
+  expect(shown(flow)).toBe(expected)
+})
