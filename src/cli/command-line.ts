@@ -25,7 +25,7 @@ import { errorText } from "./render/error.ts"
 import { positionalsBeforeCommand, type SplitLine } from "./parse/split-line.ts"
 import { tenantOfCommand } from "./tenant-option.ts"
 
-const HELP = ["-h", "--help"]
+const HELP = ["--help", "-h"]
 const DAEMON_COMMANDS = ["serve", "join"]
 
 /** Runs `argv` (without the program's own name) and resolves to the exit status. Never throws. */
@@ -48,17 +48,17 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
   const style = styleFor(runtime.io.stdoutIsTerminal, hasFlag(argv, ["--no-color"]), runtime.io.env)
   if (found.type === "help") {
     const { helpPage } = await import("./help/pages.ts")
-    runtime.io.stdout(helpPage(found.path, style))
+    runtime.io.stdout(helpPage(found.path, style, !hasFlag(argv, ["help", "--help"])))
     return 0
   }
   const { command } = found
-  const showHelp = async () => {
-    const { commandPage } = await import("./help/pages.ts")
-    runtime.io.stdout(commandPage(command, style))
+  const showHelp = async (spelling: string) => {
+    const { commandPage, shortCommandPage } = await import("./help/pages.ts")
+    runtime.io.stdout((spelling === "-h" ? shortCommandPage : commandPage)(command, style))
     return 0
   }
-  const commandAt = positionalsBeforeCommand(command)
-  if (isOn(found.before, "help") || hasFlag(found.rest, HELP, commandAt)) return showHelp()
+  const help = HELP.find((spelling) => hasFlag(found.rest, [spelling], positionalsBeforeCommand(command)))
+  if (help || isOn(found.before, "help")) return showHelp(help ?? found.before.get("help")!.given)
   if (command.path[0] === "lab" || command.options.name?.format === "lab") {
     const { delegate, findRunSocket } = await import("../lab/run/delegation-client.ts")
     const socket = findRunSocket(runtime.io.env)
@@ -69,7 +69,7 @@ async function dispatch(argv: readonly string[], runtime: Runtime): Promise<numb
   if (DAEMON_COMMANDS.includes(nameOf(command))) await runtime.limitMemory?.()
   const line = await readLine(command, found.rest, runtime.io)
   const options = mergeOptions(found.before, line.options)
-  if (isOn(options, "help")) return showHelp()
+  if (isOn(options, "help")) return showHelp(options.get("help")!.given)
   if (isOn(options, "version"))
     return runCommand(await COMMAND_TABLE.version!(), { options, positionals: [], command: null }, runtime)
   return runCommand(command, { ...line, options }, runtime)

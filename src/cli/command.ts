@@ -12,12 +12,12 @@ export interface Example {
 
 /** The groups of commands on the first help page, in its order. */
 export const TASKS = [
-  "Labs on this machine",
   "Nodes",
   "Networks",
   "Workloads on this node",
   "Keys and values",
   "Inspect and troubleshoot",
+  "Labs on this machine",
 ] as const
 export type Task = (typeof TASKS)[number]
 
@@ -28,7 +28,7 @@ export interface Command<O extends OptionTable = OptionTable, A extends Argument
   summary: string
   /** Longer description for the command's help page. */
   details?: string
-  /** At least two examples. A test parses each of them. */
+  /** At least two examples, the most common first. A test parses each of them. */
   examples: readonly Example[]
   /**
    * Whether standard output is a stream or another program's output, and so may be empty. With `--json`, every other
@@ -36,6 +36,8 @@ export interface Command<O extends OptionTable = OptionTable, A extends Argument
    */
   isStream?: boolean
   options: O
+  /** The options that few users need, by their heading in `--help`. `-h` leaves them out. */
+  headings?: Readonly<Record<string, readonly NoInfer<keyof O & string>[]>>
   arguments: A
   /** Resolves to the exit status, or to nothing if the command fails only by throwing. */
   run(context: Context<O, A>): Promise<number> | Promise<void>

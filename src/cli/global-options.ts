@@ -58,7 +58,7 @@ export const GLOBAL_OPTIONS = {
   },
   verbose: { kind: "flag", short: "v", config: "verbose", description: "Print more details" },
   "no-color": { kind: "flag", config: "no-color", description: "No colour (also NO_COLOR)" },
-  help: { kind: "flag", short: "h", commandLineOnly: true, description: "Show help" },
+  help: { kind: "flag", short: "h", commandLineOnly: true, description: "Show help; -h shows a short page" },
   version: { kind: "flag", commandLineOnly: true, description: "Show the version" },
 } as const satisfies OptionTable
 

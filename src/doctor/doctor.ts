@@ -52,7 +52,6 @@ const CHECKS: readonly Check[] = [
 export interface DoctorOptions extends DoctorContextOptions {
   /** Whether to remove what a dead daemon left behind, before the checks run. */
   fix: boolean
-  progress: (step: string) => void
 }
 
 /**
@@ -63,17 +62,13 @@ export async function runDoctor(options: DoctorOptions): Promise<DoctorView> {
   const removed = options.fix ? fix(options) : []
   using context = new DoctorContext(options)
   const checks: DoctorCheck[] = []
-  for (const check of CHECKS) {
-    options.progress(check.name)
-    checks.push(...(await runCheck(check, context)))
-  }
+  for (const check of CHECKS) checks.push(...(await runCheck(check, context)))
   const count = (level: DoctorCheck["level"]) => checks.filter((check) => check.level === level).length
   const sums = { passed: count("ok"), warnings: count("warning"), failed: count("failed"), skipped: count("skipped") }
   return { checks, ...sums, removed }
 }
 
 function fix(options: DoctorOptions): string[] {
-  options.progress("removing left-overs of a dead daemon")
   using context = new DoctorContext(options)
   return removeLeftOvers(context)
 }

@@ -76,9 +76,10 @@ function optionBlocks(help: string): OptionBlock[] {
   const blocks: OptionBlock[] = []
   let section = ""
   for (const line of help.split("\n")) {
-    if (/^\S/.test(line)) section = /^Options\b.*:$/.exec(line)?.[0] ?? ""
+    if (/^\S/.test(line)) section = /^(?!Arguments|Examples)[A-Z].*:$/.exec(line)?.[0] ?? ""
     else if (section === "" || line === "") continue
-    else if (/^( {2}-\w, | {6})--/.test(line)) blocks.push({ common: section !== "Options:", text: line.trim() })
+    else if (/^( {2}-\w, | {6})--/.test(line))
+      blocks.push({ common: section === "Options of every command:", text: line.trim() })
     // The text of a long option begins on the next line.
     else blocks.at(-1)!.text += `${blocks.at(-1)!.text.includes("  ") ? " " : "  "}${line.trim()}`
   }

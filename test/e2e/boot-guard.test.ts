@@ -59,11 +59,11 @@ describeUnless(NOT_ROOT, notInstalled("nft", "wireguard-go"))("an installed host
     const wants = "/etc/systemd/system/multi-user.target.wants"
     node.machine.sh(`mkdir -p ${wants}; ln -sf ../ovl.service ${wants}`)
     node.ovl("attach --network sealed --host")
-    expect(node.try("doctor").stdout).toMatch(/^warning +boot order +ovl-guard.service is missing/m)
+    expect(node.try("doctor -v").stdout).toMatch(/^warning +boot order +ovl-guard.service is missing/m)
     node.machine.run("/etc/systemd/system-generators/ovl-order /run/systemd/generator")
-    expect(node.try("doctor").stdout).toMatch(/^ok +boot order/m)
+    expect(node.try("doctor -v").stdout).toMatch(/^ok +boot order/m)
     node.machine.sh("echo ovl-guard.service > /run/failed-units")
-    expect(node.try("doctor").stdout).toMatch(/^warning +boot order +ovl-guard.service has failed/m)
+    expect(node.try("doctor -v").stdout).toMatch(/^warning +boot order +ovl-guard.service has failed/m)
   })
 
   test("warns in its status while the record cannot be written", async () => {

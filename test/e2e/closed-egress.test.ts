@@ -245,7 +245,7 @@ describeWithTools("a node whose only workload has closed egress", () => {
     await node.resume()
     await until(() => JSON.stringify(node.status()).includes("all workloads have closed egress"), "egress was probed")
     expect(node.status().problems.filter(({ code }) => code.includes("egress"))).toEqual([])
-    expect(node.try("doctor").stdout).toContain("a packet from app to the outside by IPv4 shows no fault")
+    expect(node.try("doctor -v").stdout).toContain("a packet from app to the outside by IPv4 shows no fault")
   })
 
   test("writes the filter again after a flush", async () => {

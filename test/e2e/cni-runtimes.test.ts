@@ -270,7 +270,7 @@ describeAsRoot("calls of CNI runtimes", () => {
     one.machine.sh(`mkdir /opt/bin; cd /opt/bin
       printf '#!/bin/sh\necho Nomad v1.10.0' >nomad; printf '#!/bin/sh\necho nerdctl version 1.7.7' >nerdctl; chmod +x *`)
     const doctor = () =>
-      one.try("doctor", { env: { PATH: `/opt/bin:${process.env.PATH}` } }).stdout.replace(/\s+/g, " ")
+      one.try("doctor -v", { env: { PATH: `/opt/bin:${process.env.PATH}` } }).stdout.replace(/\s+/g, " ")
     const before = doctor()
     expect(before).toContain("takes /etc/cni/net.d/99-ovl--1-default.conflist by default, a network of ovl")
     expect(before).toContain("install nerdctl 2.0.0 or later")

@@ -156,7 +156,7 @@ describeUnless(whyNoDocker())("the networks of Docker", () => {
       () => node.daemon!.stderr.includes("Podman answers on Docker's socket"),
       () => `Podman is recognised: ${readFileSync(log, "utf8")}`,
     )
-    expect(node.try("doctor").stdout).toContain(`${LINK} is a socket of Podman`)
+    expect(node.try("doctor -v").stdout).toContain(`${LINK} is a socket of Podman`)
     expect(problems()).toEqual([])
     node.machine.run(`ln -sf /run/docker.sock ${LINK}`)
     await host.hasNetwork("later")

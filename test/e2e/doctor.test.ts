@@ -111,7 +111,7 @@ describeAsRoot("doctor on a host without a daemon", () => {
   })
 
   test("the text output has a line for each check, hints, and totals", () => {
-    const done = node.try("doctor --advertise 192.168.9.9")
+    const done = node.try("doctor -v --advertise 192.168.9.9")
     expect(done.status).toBe(7)
     expect(done.stdout).toMatch(/^ok {7}rights {2,}root with the required capabilities/m)
     expect(done.stdout).toMatch(

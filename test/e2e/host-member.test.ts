@@ -109,7 +109,7 @@ describeAsRoot("the host as a member", () => {
       "net.ipv4.conf.ovlh-red.arp_ignore net.ipv4.conf.ovlh-red.arp_announce net.ipv6.conf.ovlh-red.accept_ra"
     expect(two.machine.run(`sysctl -n ${keys}`).trim().split("\n")).toEqual(["1", "2", "0"])
     expect(problems()).toEqual([])
-    expect(two.try("doctor").stdout).not.toContain("ovlh-red")
+    expect(two.try("doctor -v").stdout).not.toContain("ovlh-red")
     expect(JSON.stringify(two.nodes())).not.toMatch(/10\.65\.10\.9|fd00:65::9/)
   })
 

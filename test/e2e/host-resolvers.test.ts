@@ -133,7 +133,7 @@ describeUnless(NOT_ROOT, NO_RESOLVED)("a C library that asks the host by a socke
       2 * WAIT_TIMEOUT_MS,
     )
     expect(names()).toMatchObject({ state: "failing", detail: expect.stringContaining("programs in early") })
-    expect(node.try("doctor").stdout).toMatch(/names +fails .*programs in early/)
+    expect(node.try("doctor -v").stdout).toMatch(/names +fails .*programs in early/)
     const { hint } = node.status().problems.find(({ code }) => code === "names_not_served")!
     expect(hint).toContain("`hosts: files dns`")
     node.ovl(["exec", "early", "--", "sh", "-c", "echo 'hosts: files myhostname dns' > /etc/nsswitch.conf"])

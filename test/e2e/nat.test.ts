@@ -73,12 +73,12 @@ describeAsRoot("nodes behind NAT", () => {
     await bothUse("relay")
     expect(home.ovl("status")).toMatch(/behind NAT\n +hub: direct to 192.168.1.51:4794\n +laptop: relay through hub/)
     expect(home.ovl("node ls")).toMatch(/^laptop +10.0.0.2 \(NAT\) .* relay through hub$/m)
-    expect(home.try("doctor").stdout).toMatch(/tunnel home - laptop +relay through hub/)
+    expect(home.try("doctor -v").stdout).toMatch(/tunnel home - laptop +relay through hub/)
     expect(home.ovl("metrics")).toContain('ovl_tunnel_peers{path="relay"} 1')
   })
 
   test("are not mistaken for each other by doctor, although they have one address", () => {
-    const { stdout } = laptop.try("doctor")
+    const { stdout } = laptop.try("doctor -v")
     expect(stdout).toMatch(/ egress +a packet from laptop to 192.168.1.51 /)
     expect(stdout).toMatch(/^skipped +clock .*behind NAT/m)
   })

@@ -224,7 +224,7 @@ describeUnless(NOT_ROOT, notInstalled("podman", "busybox", "runc", "crun"))("con
       "mkdir /opt/bin; printf '#!/bin/sh\\necho podman version 4.9.3' >/opt/bin/podman; chmod +x /opt/bin/*",
     )
     const options = { env: { PATH: `/opt/bin:${process.env.PATH}` } }
-    expect(one.try("doctor", options).stdout).toContain("podman: version 4.9.3 uses no plugins of netavark")
+    expect(one.try("doctor -v", options).stdout).toContain("podman: version 4.9.3 uses no plugins of netavark")
     expect(one.ovl("install podman", options)).toContain("99-ovl-red.conflist")
   })
 

@@ -107,7 +107,7 @@ describeAsRoot("two hosts without WireGuard, with a firewall between them", () =
       ),
     })
     expect(one.status().health).toBe("ok")
-    expect(one.try("doctor").stdout).toMatch(/^warning +way n1 -> n2 .*their networks have an MTU of at most 1349$/m)
+    expect(one.try("doctor -v").stdout).toMatch(/^warning +way n1 -> n2 .*their networks have an MTU of at most 1349$/m)
     await until(() => one.daemon!.stderr.includes("event=path_mtu"), "the event is logged")
     undo.splice(0)[0]!()
     await until(() => found() === undefined, "the problem is gone", 50_000)

@@ -129,7 +129,7 @@ describeAsRoot("--publish-from", () => {
     const isProbed = () =>
       states().filter(({ state, detail }) => state === "working" && detail.includes("probe")).length === 4
     await until(isProbed, () => JSON.stringify(states()), 90_000)
-    expect(two.try("doctor").stdout).toContain("no rule found that closes one")
+    expect(two.try("doctor -v").stdout).toContain("no rule found that closes one")
   }, 120_000)
 
   test("the lists hold without the daemon, and its next start leaves the table as it is", async () => {

@@ -131,7 +131,7 @@ ip netns exec ovl-gw nft 'table ip out { chain nat { type nat hook postrouting p
   test("trace follows the route without a warning, and doctor does not take it for a fault", () => {
     const { ok, hops, warnings } = one.json<TraceView>(`trace app ${OUTSIDE}`)
     expect([ok, warnings, hops.some(({ detail }) => detail.startsWith("gw forwards"))]).toEqual([true, [], true])
-    expect(one.try("doctor").stdout).toMatch(/^ok +egress +a packet from .* is answered/m)
+    expect(one.try("doctor -v").stdout).toMatch(/^ok +egress +a packet from .* is answered/m)
   })
 
   test("a router that does not forward is named by route add, route ls and the status of its node", () => {

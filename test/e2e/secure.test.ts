@@ -373,7 +373,7 @@ describeAsRoot("a secure network", () => {
     await until(() => wgShow(one, "peers").join() === "", "the peer is gone")
     await until(() => problemOf(one, "tunnel_failed") !== undefined, "status reports it")
     expect(problemOf(one, "tunnel_failed")?.message).toBe("ovl-wg: UDP port 4797 is in use")
-    expect(one.try("doctor").stdout.match(/^warning +port .*/gm)).toEqual([expect.stringMatching(/4797.*python3/)])
+    expect(one.try("doctor -v").stdout.match(/^warning +port .*/gm)).toEqual([expect.stringMatching(/4797.*python3/)])
     holder.signal("SIGKILL")
   })
 

@@ -123,7 +123,7 @@ export const WORKLOAD_ROWS: Row<Hosts>[] = [
       return {
         printed: printedBy(s1, "ovl doctor --fix", this.text),
         follow: (command) => run(s1, command("ovl down")),
-        isCured: () => !s1.try("doctor").stdout.includes(this.text),
+        isCured: () => !s1.try("doctor -v").stdout.includes(this.text),
       }
     },
   },

@@ -125,7 +125,7 @@ describeAsRoot("beside other firewalls", () => {
     if (order === "after") await start(node)
     if (remedy) {
       expect(hasTraffic(node)).toBe(false)
-      const { stdout } = node.try("doctor", { timeoutMs: TIMEOUT_MS })
+      const { stdout } = node.try("doctor -v", { timeoutMs: TIMEOUT_MS })
       expect(stdout).toMatch(remedy)
       for (const command of new Set(stdout.match(remedy))) node.machine.sh(command)
     }
@@ -148,7 +148,7 @@ describeAsRoot("beside other firewalls", () => {
       const node = cluster.node("firewalld-before")
       const program = node.machine.sh("command -v nft").trim()
       node.machine.run(`mount --bind /bin/false ${program}`)
-      const { stdout } = node.try("doctor", { timeoutMs: TIMEOUT_MS })
+      const { stdout } = node.try("doctor -v", { timeoutMs: TIMEOUT_MS })
       node.machine.run(`umount ${program}`)
       expect(stdout).toMatch(/^warning +firewalld .*nft cannot list its rules/im)
       expect(stdout).toContain("VXLAN passes")
@@ -198,7 +198,7 @@ describeAsRoot("beside other firewalls", () => {
       for (const node of cluster.nodes.slice(1)) {
         const name = `safe-${node.name}`
         node.ovl(`run -d --network vault --name ${name}`)
-        const { stdout } = node.try("doctor", { timeoutMs: TIMEOUT_MS })
+        const { stdout } = node.try("doctor -v", { timeoutMs: TIMEOUT_MS })
         for (const command of new Set(stdout.match(/(firewall-cmd|ufw allow) .*/g))) node.machine.sh(command)
         await until(() => pings(node, name, "safe", { waitSeconds: 2 }), `${name} reaches its peer`)
       }

@@ -123,7 +123,7 @@ describeAsRoot("Kubernetes", () => {
       "app.shop",
     ])
     expect(two.ovl("status")).toContain("default network red; runtimes take /etc/cni/net.d/10-pods.conflist first")
-    expect(two.try("doctor").stdout).toContain("/etc/cni/net.d/10-pods.conflist")
+    expect(two.try("doctor -v").stdout).toContain("/etc/cni/net.d/10-pods.conflist")
   })
 
   test("a pod with a host port keeps the pod network's default route", async () => {

@@ -122,7 +122,7 @@ describeAsRoot("the passthrough", () => {
     await untilRelayed(a, b, "nested")
     hub.machine.run("nft add table inet wall { chain c { type filter hook forward priority 0; policy drop; }; }")
     expect(pings(a, "a", "b", { waitSeconds: 1 })).toBe(false)
-    const hint = () => /nft insert rule inet wall c .*ovl-wg.*/.exec(hub.try("doctor").stdout)?.[0]
+    const hint = () => /nft insert rule inet wall c .*ovl-wg.*/.exec(hub.try("doctor -v").stdout)?.[0]
     hub.machine.sh(hint() ?? "echo doctor has no hint >&2; false")
     await until(() => pings(a, "a", "b", { waitSeconds: 1 }), "the relay carries again", WAIT_MS)
     expect(hint()).toBeUndefined()

@@ -258,7 +258,7 @@ describeAsRoot("paths", () => {
     await until(() => errors(a).join().includes(blocked), "a reports the fault", 2 * WAIT_MS)
     expect([pings(a, "a", "b", { waitSeconds: 1 }), a.try("status").status]).toEqual([false, 7])
     expect(a.ovl("metrics")).toContain('ovl_paths{kind="none"} 1\n')
-    expect(a.try("doctor").stdout).not.toContain("frames use WireGuard instead")
+    expect(a.try("doctor -v").stdout).not.toContain("frames use WireGuard instead")
     b.machine.run(`iptables -D ${rule}`)
     await until(() => errors(a).length === 0, "the fault ends", WAIT_MS)
     expect(pings(a, "a", "b")).toBe(true)

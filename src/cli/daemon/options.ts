@@ -201,6 +201,20 @@ export const DAEMON_OPTIONS = {
   ...STORE_OPTIONS,
 } as const satisfies OptionTable
 
+/** The headings of these options in `--help`. */
+export const DAEMON_HEADINGS = {
+  "Paths between nodes": ["bind", "nat", "fallback", "prefer-tunnel", "secure-by-default"],
+  "This host": ["data-dir", "docker", "egress-subnet", "egress-probe", "route-probe"],
+  "API and DNS": ["http", "http-auth", "https", "dns", "kv-max-value", "session-ttl-min"],
+  Logs: ["log-format", "audit", "audit-log"],
+  Backups: [...namesOf(BACKUP_OPTIONS), "stale-backup"],
+  "Store in etcd": namesOf(STORE_OPTIONS),
+} as const
+
+function namesOf<O extends OptionTable>(table: O) {
+  return Object.keys(table) as (keyof O)[]
+}
+
 export type DaemonValues = OptionValues<typeof DAEMON_OPTIONS>
 
 export const KV_PREFIX_OPTION = {

@@ -1,40 +1,63 @@
 import { expect, test } from "bun:test"
 import { TASKS } from "../command.ts"
-import { summaryOf } from "./pages.ts"
+import { findCommand } from "../find-command.ts"
+import { shownOptions, summaryOf } from "./pages.ts"
 import { COMMANDS } from "../all-commands.ts"
 import { ovl } from "../testing.ts"
 
-test("the first page is one screen, grouped by task", async () => {
-  const { status, stdout, stderr } = await ovl([])
-  expect([status, stderr]).toEqual([0, ""])
-  const lines = stdout.trimEnd().split("\n")
-  expect(lines.length).toBeLessThanOrEqual(40)
-  for (const line of lines) expect(line.length, line).toBeLessThanOrEqual(80)
-  expect(lines.filter((line) => /^[A-Z][a-z ]+$/.test(line))).toEqual([...TASKS])
-  expect(
-    lines
-      .slice(0, 2)
-      .join("\n")
-      .replace(/^ovl \S+/, "ovl VERSION"),
-  ).toBe(
-    `ovl VERSION - overlay networks between Linux hosts
-Usage: ovl COMMAND [options]; \`ovl COMMAND --help\` has options and examples`,
-  )
-  expect(stdout).toContain(`
-Networks
-  network             create, ls, inspect, update, rm, prune, connect,
-                      disconnect
-  endpoint            ls, inspect, rm: workload interfaces on all nodes
-  service             create, ls, inspect, update, drain, rm
-`)
-  expect(stdout).toContain("  leave, down         Leave the cluster; remove ovl's state from this host\n")
-  expect(lines.at(-1)).toBe("New here? As root: ovl lab up, then ovl lab verify.")
+const linesOf = async (...words: string[]) => (await ovl(words)).stdout.trimEnd().split("\n")
+const WORDS = [...new Set(COMMANDS.map(({ path }) => path[0]!))].sort()
+
+test.each(["-h", "--help"])("ovl %s begins with its purpose and a dozen commands that exist", async (flag) => {
+  const [purpose, , common] = (await ovl([flag])).stdout.split("\n\n")
+  expect(purpose).toMatch(/Docker.*Compose or Kamal/s)
+  const calls = common!.match(/(?<=^ {2})\S.*?(?= {2})/gm)!
+  expect(calls).toHaveLength(12)
+  for (const call of calls) expect((await findCommand(call.split(" "))).type, call).toBe("command")
 })
 
-test("the first page has every command", async () => {
-  const { stdout } = await ovl([])
-  const rows = stdout.split("\n").flatMap((line) => /^ {2}(\S.*?) {2,}/.exec(line)?.[1]?.split(", ") ?? [])
-  expect([...rows].sort()).toEqual([...new Set(COMMANDS.map(({ path }) => path[0]!))].sort())
+test("the complete first page has a row for every command, grouped by task", async () => {
+  const lines = await linesOf("--help")
+  expect(lines.filter((line) => /^[A-Z][a-z ]+:$/.test(line)).slice(1)).toEqual(TASKS.map((task) => `${task}:`))
+  const rows = lines.slice(lines.indexOf(`${TASKS[0]}:`))
+  expect(rows.flatMap((line) => /^ {2}(\S.*?) {2,}/.exec(line)?.[1]?.split(", ") ?? []).sort()).toEqual(WORDS)
+  expect(rows).toContain("  endpoint            ls, inspect, rm: workload interfaces on all nodes")
+})
+
+test("the short first page names every command", async () => {
+  const words = (await ovl(["-h"])).stdout.split("All commands:")[1]!.split(/[\s,]+/)
+  expect(WORDS.filter((word) => !words.includes(word))).toEqual([])
+})
+
+test("-h of ovl, of every group and of every command fits 40 lines", async () => {
+  const paths = COMMANDS.flatMap(({ path }) => path.map((_, at) => path.slice(0, at + 1).join(" ")))
+  const tooLong: Record<string, number> = {}
+  for (const path of new Set(["", ...paths])) {
+    const lines = await linesOf(...`${path} -h`.trim().split(" "))
+    // A terminal of 80 columns wraps a long example.
+    const rows = lines.reduce((sum, line) => sum + Math.max(1, Math.ceil(line.length / 80)), 0)
+    if (rows > 40) tooLong[path] = rows
+  }
+  expect(tooLong).toEqual({})
+})
+
+test("-h of every command has its purpose, an example and a pointer to --help", async () => {
+  for (const { path, summary, examples } of COMMANDS) {
+    const { stdout } = await ovl([...path, "-h"])
+    expect(stdout.replaceAll("\n", " ")).toStartWith(summary)
+    expect(stdout).toContain(examples[0]!.line)
+    expect(stdout).toContain(`\`ovl ${path.join(" ")} --help\``)
+  }
+})
+
+test("--help of every command has all examples, and after them each option once", async () => {
+  for (const { path, examples, options } of COMMANDS) {
+    const { stdout } = await ovl([...path, "--help"])
+    const last = examples.at(-1)!.line
+    const rest = stdout.slice(stdout.lastIndexOf(`  ${last}\n`)).split("Options of every command:")[0]!
+    const listed = rest.match(/(?<=^ {2}(?:-\w, | {4})--)[\w-]+/gm) ?? []
+    expect(listed.toSorted(), path.join(" ")).toEqual(Object.keys(shownOptions(options)).sort())
+  }
 })
 
 test("every group has a description", () => {
@@ -44,14 +67,16 @@ test("every group has a description", () => {
 })
 
 test("all ways to get help", async () => {
-  const first = (await ovl([])).stdout
-  for (const words of [["--help"], ["-h"], ["help"]]) expect((await ovl(words)).stdout).toBe(first)
+  expect(await linesOf()).toEqual(await linesOf("-h"))
+  expect(await linesOf("help")).toEqual(await linesOf("--help"))
+  for (const line of ["-h run", "run -dh", "run --frob -h"])
+    expect(await linesOf(...line.split(" ")), line).toEqual(await linesOf("run", "-h"))
   const verb = (await ovl(["network", "create", "--help"])).stdout
   expect(verb).toStartWith(
     "Create a network for the whole cluster and print its id.\n\nUsage: ovl network create NAME [options]\n",
   )
   for (const line of [
-    "network create -h",
+    "network create -h --help",
     "help network create",
     "network --help create",
     "network create red --frob --help",
@@ -82,7 +107,7 @@ test("the page of a command", async () => {
 
 Usage: ovl token create [options]
 
-It joins nodes and opens the API; with --join-only it does only the first, with
+${examples}It joins nodes and opens the API; with --join-only it does only the first, with
 --access only the second. It cannot be shown again, since the cluster stores
 only its hash.
 
@@ -104,7 +129,7 @@ Options:
                         one or more (default: default) [repeatable;
                         OVL_TOKEN_CREATE_TENANT]
 
-${examples}`)
+`)
   expect(after).toContain("--socket PATH")
 })
 
@@ -128,7 +153,8 @@ test("--help after the command to run belongs to that command", async () => {
 test("no line is longer than 80 characters, except examples", async () => {
   for (const command of COMMANDS) {
     const { stdout } = await ovl([...command.path, "--help"])
-    for (const line of stdout.split("Examples:")[0]!.split("\n")) expect(line.length, line).toBeLessThanOrEqual(80)
+    const text = stdout.replace(/^ {2}# .*\n(.+\n)+/gm, "")
+    for (const line of text.split("\n")) expect(line.length, line).toBeLessThanOrEqual(80)
   }
 })
 

@@ -1,7 +1,10 @@
-/** The help pages: an overview on one screen, a page for each group such as `ovl network`, and one for each command. */
+/**
+ * The help pages: an overview, a page for each group such as `ovl network`, and one for each command. `-h` prints a
+ * short page that fits one screen, and `--help` the complete one.
+ */
 import { durationText } from "../../base/duration.ts"
 import { VERSION } from "../../base/version.ts"
-import { invocationOf, type Command, type Task, TASKS } from "../command.ts"
+import { invocationOf, type Command, type Example, type Task, TASKS } from "../command.ts"
 import { type Argument, type Option, type OptionTable, variableOf } from "../option.ts"
 import { GLOBAL_OPTIONS } from "../global-options.ts"
 import { COMMANDS, commandAt, commandsBelow } from "../all-commands.ts"
@@ -9,7 +12,29 @@ import { PAGE_COLUMNS, wrap } from "../render/text.ts"
 import type { Style } from "../render/style.ts"
 import { GROUPS } from "../command-table.ts"
 
-/** Commands that share a line of the first page, so that it fits on one screen. */
+const PURPOSE =
+  "ovl makes the networks of Docker span hosts, with encryption and access rules. You keep starting containers with Compose or Kamal."
+
+/** The commands with which the overview begins, in the order of a first day. */
+const COMMON_COMMANDS = {
+  "install serve": "Start ovl on the first host, as a systemd service",
+  "node add": "Install ovl on more hosts by SSH, and join them",
+  "network create": "Create a network that Docker can use on every host",
+  "network ls": "List the networks",
+  "endpoint ls": "List the containers on them, with address and host",
+  "service create": "Give several containers one address",
+  flows: "Show which containers connect to which",
+  "rule suggest": "Turn those connections into an allowlist",
+  status: "Show the health of this host and the cluster",
+  doctor: "Check this host for problems",
+  trace: "Find out where a connection is blocked",
+  ui: "Open the web page",
+}
+
+/** The number of examples on a command's short page. */
+const SHORT_PAGE_EXAMPLES = 3
+
+/** Commands that share a line of the complete overview. */
 const SHARED_LINES: readonly { words: readonly string[]; about: string }[] = [
   { words: ["serve", "join"], about: "Run a new cluster's first server; join a cluster" },
   { words: ["leave", "down"], about: "Leave the cluster; remove ovl's state from this host" },
@@ -35,8 +60,8 @@ const FIRST_PAGE_COLUMN = "install, uninstall".length
 const FIRST_PAGE_SUMMARY_WIDTH = PAGE_COLUMNS - FIRST_PAGE_COLUMN - 4
 
 /** The page of `ovl`, or of a group such as `ovl network`. */
-export function helpPage(path: readonly string[], style: Style): string {
-  return path.length === 0 ? firstPage(style) : groupPage(path, style)
+export function helpPage(path: readonly string[], style: Style, isShort: boolean): string {
+  return path.length === 0 ? firstPage(style, isShort) : groupPage(path, style)
 }
 
 /** One line about a command or a group; "" for an unknown path. */
@@ -44,18 +69,31 @@ export function summaryOf(path: readonly string[]): string {
   return commandAt(path)?.summary ?? GROUPS[path.join(" ")] ?? ""
 }
 
-function firstPage(style: Style): string {
-  const parts = [
-    `${style.bold("ovl")} ${VERSION} - overlay networks between Linux hosts\n`,
-    `${style.bold("Usage:")} ovl COMMAND [options]; \`ovl COMMAND --help\` has options and examples\n\n`,
-  ]
-  for (const task of TASKS) parts.push(`${style.bold(task)}\n`, ...taskRows(task))
-  parts.push(`New here? As root: ${style.bold("ovl lab up")}, then ${style.bold("ovl lab verify")}.\n`)
-  return parts.join("")
+function firstPage(style: Style, isShort: boolean): string {
+  const others = isShort
+    ? [section("All commands", rows(TASKS.map((task) => [task, wordsOf(task).join(", ")])), style)]
+    : TASKS.map((task) => section(task, taskRows(task).join(""), style))
+  return [
+    `${wrap(PURPOSE, PAGE_COLUMNS)}\n`,
+    `${style.bold("Usage:")} ovl COMMAND [options]\n`,
+    section("Common commands", rows(Object.entries(COMMON_COMMANDS)), style),
+    ...others,
+    "`ovl COMMAND -h` shows examples, and `ovl COMMAND --help` every option.\n" +
+      `To try ovl ${VERSION} on one machine: ${style.bold("ovl lab up")}, then ${style.bold("ovl lab verify")}.\n`,
+  ].join("\n")
+}
+
+function section(heading: string, body: string, style: Style): string {
+  return `${style.bold(`${heading}:`)}\n${body}`
+}
+
+/** Returns the first words of the task's commands. */
+function wordsOf(task: Task): string[] {
+  return [...new Set(COMMANDS.filter((command) => command.task === task).map((command) => command.path[0]!))]
 }
 
 function taskRows(task: Task): string[] {
-  const words = [...new Set(COMMANDS.filter((command) => command.task === task).map((command) => command.path[0]!))]
+  const words = wordsOf(task)
   const shared = (word: string) =>
     SHARED_LINES.find((row) => row.words.includes(word) && row.words.every((each) => words.includes(each)))
   const lines = new Map<string, string>()
@@ -93,17 +131,57 @@ function groupPage(path: readonly string[], style: Style): string {
 /** The maximum width of a left column. The description of a longer entry starts on the next line. */
 const LEFT_MAX = 28
 
-/** The page of a command: usage, arguments, options with defaults and variables, examples. */
+/** The page of `--help`: usage, examples, details, arguments, and all options with defaults and variables. */
 export function commandPage(command: Command, style: Style): string {
-  const parts = [`${wrap(`${command.summary}.`, PAGE_COLUMNS)}\n`, `${style.bold("Usage:")} ${usageLine(command)}\n`]
-  if (command.details) parts.push(`${wrap(command.details, PAGE_COLUMNS)}\n`)
-  const args = Object.values(command.arguments)
-  if (args.length > 0) parts.push(`${style.bold("Arguments:")}\n${rows(args.map((a) => [a.name, a.description]))}`)
-  const options = shownOptions(command.options)
-  if (Object.keys(options).length > 0) parts.push(`${style.bold("Options:")}\n${optionRows(options)}`)
-  if (command.examples.length > 0) parts.push(`${style.bold("Examples:")}\n${exampleLines(command, style)}`)
-  parts.push(`${style.bold("Options of every command:")}\n${optionRows(GLOBAL_OPTIONS)}`)
-  return parts.join("\n")
+  const options = Object.entries(shownOptions(command.options))
+  const groups = Object.entries(command.headings ?? {}).map(([heading, names]) =>
+    section(
+      heading,
+      optionRows(
+        options.filter(([name]) => names.includes(name)),
+        optionDescription,
+      ),
+      style,
+    ),
+  )
+  return [
+    ...pageHead(command, command.examples, style),
+    ...(command.details ? [`${wrap(command.details, PAGE_COLUMNS)}\n`] : []),
+    ...mainSections(command, optionDescription, style),
+    ...groups,
+    section("Options of every command", optionRows(Object.entries(GLOBAL_OPTIONS), optionDescription), style),
+  ].join("\n")
+}
+
+/** The page of `-h`: usage, the first examples, arguments, and the options that most users need. */
+export function shortCommandPage(command: Command, style: Style): string {
+  return [
+    ...pageHead(command, command.examples.slice(0, SHORT_PAGE_EXAMPLES), style),
+    ...mainSections(command, (_, option) => withNotes(option, optionNotes(option)), style),
+    `\`${invocationOf(command)} --help\` has the details and every option.\n`,
+  ].join("\n")
+}
+
+function pageHead(command: Command, examples: readonly Example[], style: Style): string[] {
+  const lines = examples.map(({ what, line }) => `  ${style.dim(`# ${what}`)}\n  ${line}\n`)
+  return [
+    `${wrap(`${command.summary}.`, PAGE_COLUMNS)}\n`,
+    `${style.bold("Usage:")} ${usageLine(command)}\n`,
+    section("Examples", lines.join("\n"), style),
+  ]
+}
+
+type Describe = (name: string, option: Option) => string
+
+/** Formats the arguments, and the options that have no heading of their own. */
+function mainSections(command: Command, describe: Describe, style: Style): string[] {
+  const args = Object.values(command.arguments).map(({ name, description }) => [name, description])
+  const rare = Object.values(command.headings ?? {}).flat()
+  const options = Object.entries(shownOptions(command.options)).filter(([name]) => !rare.includes(name))
+  return [
+    ...(args.length > 0 ? [section("Arguments", rows(args), style)] : []),
+    ...(options.length > 0 ? [section("Options", optionRows(options, describe), style)] : []),
+  ]
 }
 
 /** Formats the usage line, such as `ovl network create NAME [options]`. */
@@ -131,10 +209,8 @@ export function shownOptions(table: OptionTable): OptionTable {
   return Object.fromEntries(Object.entries(table).filter(([, option]) => !option.hidden))
 }
 
-function optionRows(table: OptionTable): string {
-  return rows(
-    Object.entries(table).map(([name, option]) => [optionText(name, option), optionDescription(name, option)]),
-  )
+function optionRows(options: readonly [string, Option][], describe: Describe): string {
+  return rows(options.map(([name, option]) => [optionText(name, option), describe(name, option)]))
 }
 
 /** Formats an option for help, such as `-d, --detach`, indented if it has no short form. */
@@ -144,7 +220,10 @@ export function optionText(name: string, option: Option): string {
 }
 
 function optionDescription(name: string, option: Option): string {
-  const notes = [...optionNotes(option), ...(option.commandLineOnly ? [] : [variableOf(name, option)])]
+  return withNotes(option, [...optionNotes(option), ...(option.commandLineOnly ? [] : [variableOf(name, option)])])
+}
+
+function withNotes(option: Option, notes: readonly string[]): string {
   return notes.length > 0 ? `${option.description} [${notes.join("; ")}]` : option.description
 }
 
@@ -173,10 +252,6 @@ function defaultText(option: Option): string {
 
 function manyText(option: Option): string {
   return option.kind === "list" || option.kind === "pair" ? "repeatable" : ""
-}
-
-function exampleLines(command: Command, style: Style): string {
-  return command.examples.map(({ what, line }) => `  ${style.dim(`# ${what}`)}\n  ${line}\n`).join("\n")
 }
 
 /**

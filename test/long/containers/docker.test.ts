@@ -64,7 +64,7 @@ describeAsRoot("Docker", () => {
     await one.hasNetwork("safe")
     for (const host of [one, two]) host.run(`on-${host.node.name}`, "--network safe")
     expect([one.node.network("safe").secure, two.pings("on-n2", "on-n1")]).toEqual([true, true])
-    expect(one.node.try("doctor").stdout).toContain("networks with ovl's driver")
+    expect(one.node.try("doctor -v").stdout).toContain("networks with ovl's driver")
   })
 
   test("--docker off takes the networks out of Docker", async () => {

@@ -97,7 +97,7 @@ describeAsRoot("Debian 13 with the deb", () => {
       systemctl daemon-reload; systemctl enable --now podman-restart unit; systemctl start quadlet`)
     await expectAllRunning()
     await expectAllReachable()
-    expect(node.ovl("doctor")).toMatch(/^ok +boot order/m)
+    expect(node.ovl("doctor -v")).toMatch(/^ok +boot order/m)
   })
 
   test("all return after a reboot, and have stopped before the daemon", async () => {

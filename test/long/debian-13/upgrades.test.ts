@@ -92,9 +92,9 @@ describeAsRoot(`this program over \`ovl install\` of ${WITHOUT_BOOT_ORDER}`, () 
     withHost(async (node) => {
       startService(node, requireRelease(WITHOUT_BOOT_ORDER))
       shell(node, `install ${ovlCommand()[0]} /usr/local/bin; systemctl restart ovl`)
-      expect(node.try("doctor").stdout).toMatch(/^warning +boot order.*\n.*ovl install/m)
+      expect(node.try("doctor -v").stdout).toMatch(/^warning +boot order.*\n.*ovl install/m)
       node.ovl("install")
-      expect(node.try("doctor").stdout).toMatch(/^ok +boot order/m)
+      expect(node.try("doctor -v").stdout).toMatch(/^ok +boot order/m)
       expect(unitsAfterDaemon(node)).toContain("podman-restart.service")
 
       const codes = () => node.status().problems.map(({ code }) => code)

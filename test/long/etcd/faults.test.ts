@@ -57,7 +57,7 @@ describeUnless(NOT_ROOT, NO_ETCD)("faults of etcd", () => {
     await bothReport("etcd_no_quorum")
     expect([c1.try("kv put a b").status, s1.try("status").status]).toEqual([6, 7])
     expect(s1.ovl("metrics")).toContain('ovl_problems{code="etcd_no_quorum"} 1')
-    expect(s1.try("doctor").stdout).toMatch(/^FAILED +daemon +etcd_no_quorum/m)
+    expect(s1.try("doctor -v").stdout).toMatch(/^FAILED +daemon +etcd_no_quorum/m)
     etcd.members[1]!.start()
   })
 

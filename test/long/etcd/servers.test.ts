@@ -98,7 +98,7 @@ describeUnless(
     for (const node of [s2, s3]) await node.launch(joinWords(node, s1, STORE))
     await healthy(s1, s2, s3)
     expect(s2.ovl("status")).toMatch(new RegExp(`^store +${URL}$`, "m"))
-    expect(s2.try("doctor").stdout).toContain(`store ${URL}`)
+    expect(s2.try("doctor -v").stdout).toContain(`store ${URL}`)
     expect(s2.ovl("metrics")).toContain('ovl_store_info{kind="etcd"} 1')
     const listed = s2.try("raft ls")
     expect(listed.stdout).toMatch(/^s1 .* leader +alive\ns2 .* follower +alive\ns3 .* follower +alive$/m)

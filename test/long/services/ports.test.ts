@@ -104,7 +104,7 @@ describeUnless(NOT_ROOT, notInstalled("python3", "conntrack", "nft"))("ports of 
   test("a network with IPv6 only is published in both families, and doctor has no complaint", async () => {
     const findings = () =>
       empty
-        .try("doctor")
+        .try("doctor -v")
         .stdout.split("\n")
         .filter((line) => /^(warn|fail)/i.test(line))
     const before = findings()
@@ -325,11 +325,11 @@ describeUnless(NOT_ROOT, notInstalled("python3", "conntrack", "nft"))("ports of 
     const chain = "chain forward { type filter hook forward priority 0; policy drop; ct state established accept; }"
     empty.machine.run("nft -f -", { input: `table inet own {\n${chain}\n}\n` })
     expect(ask(outside, empty.address, 8080, LOST)).toBe("timeout")
-    const { stdout } = empty.try("doctor")
+    const { stdout } = empty.try("doctor -v")
     expect(stdout).toContain("TCP port 0.0.0.0:8080 of service web is closed to other hosts")
     empty.machine.sh(/is closed to other hosts.*\n.*?(nft insert .*)/.exec(stdout)![1]!)
     expect(nameIn(ask(outside, empty.address, 8080))).toBe("a")
-    expect(empty.ovl("doctor")).toMatch(/^ok +published ports/m)
+    expect(empty.ovl("doctor -v")).toMatch(/^ok +published ports/m)
     empty.machine.run("nft delete table inet own")
   })
 

@@ -105,7 +105,7 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("a limited node", (
       expect(node.status().health).toBe("ok")
       expect(node.status().paths!.map(({ why }) => why)).toContain("laptop is limited")
       expect(node.try("node ls").stderr).toContain(": laptop is limited")
-      expect(node.try("doctor").stdout).toContain("WireGuard; laptop is limited")
+      expect(node.try("doctor -v").stdout).toContain("WireGuard; laptop is limited")
     }
     expect(peer.ovl("trace --tenant acme acme-peer acme-laptop")).toMatch(/ovl-wg .*laptop is limited/)
   })
@@ -177,7 +177,7 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("a limited node", (
       "ECONNREFUSED",
     ])
     expect(hub.machine.run("ip link show ovl_ingress_wg")).toContain("mtu 1390")
-    expect(laptop.try("doctor").stdout).toMatch(/published ports .*no rule found that closes one/)
+    expect(laptop.try("doctor -v").stdout).toMatch(/published ports .*no rule found that closes one/)
   })
 
   test("reaches no other tenant's port by the transit that they share", async () => {

@@ -319,7 +319,7 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("the observation of forwarding
       await untilObserved(two, "IPv4", /^node n1 has answered/)
       const capture = two.machine.start([...ovlCommand(), "capture", "far", "ip", "--count", "1"])
       await until(() => capture.stderr.includes("capturing on n2"), "the capture has begun")
-      expect(two.try("doctor").stdout).toMatch(/^ok +egress +a packet from far to 192.168.1.51 is answered/m)
+      expect(two.try("doctor -v").stdout).toMatch(/^ok +egress +a packet from far to 192.168.1.51 is answered/m)
       two.exec("far", `ping -c1 -W5 ${OUTSIDE}`)
       expect((await capture.ended).stdout).toMatch(/echo request/i)
       await until(() => one.machine.run("ss -Htn state syn-recv") === "", "the server has no half-open connection")

@@ -69,7 +69,7 @@ const dockerChecks = (host: Guest) => ({
     host.until("curl -fsS --unix-socket /run/docker.sock http://docker/networks/red"),
   "after systemctl stop docker, neither the daemon nor doctor starts it": async () => {
     await host.sh("systemctl stop docker; systemctl is-active docker.socket")
-    assert.match(await host.sh("command ovl doctor || true"), /ovl does not start it/)
+    assert.match(await host.sh("command ovl doctor -v || true"), /ovl does not start it/)
     assert.equal(await host.sh(DOCKER_STATE_LATER), "inactive")
   },
 })

@@ -39,7 +39,7 @@ export const clock: Scenario = {
     "the server jumps to an hour behind": () => withoutLoss(site, () => jump(site, server, "-2 hours")),
     "the client jumps an hour ahead": () => jump(site, client, "+1 hour"),
     "ovl doctor names the difference": async () => {
-      assert.match(await client.sh("ovl doctor || true"), /clock.*(ahead|behind|differ)/i)
+      assert.match(await client.sh("ovl doctor -v || true"), /clock.*(ahead|behind|differ)/i)
     },
     "the client jumps to an hour behind": () => jump(site, client, "-2 hours"),
     "it connects again after a restart": async () => {

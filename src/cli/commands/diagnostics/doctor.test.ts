@@ -18,8 +18,8 @@ const view: DoctorView = {
 }
 const plain = styleFor(false, true, {})
 
-test("removed objects, a line per check with its hint, totals", () => {
-  expect(doctorText(view, plain, null)).toBe(`removed  namespace /run/netns/1-249690033b
+test("with -v: removed objects, a line per check with its hint, totals", () => {
+  expect(doctorText(view, plain, true)).toBe(`removed  namespace /run/netns/1-249690033b
 ok       rights      root, with all that it takes
 FAILED   way a -> b  VXLAN from a to b is blocked
          hint: open
@@ -32,10 +32,22 @@ skipped  clock       nobody there
 `)
 })
 
-test("on a narrow terminal, only passed checks are truncated", () => {
-  const lines = doctorText(view, plain, 30).split("\n")
-  expect(lines.slice(1, 3)).toEqual([
-    "ok       rights      root, ...",
-    "FAILED   way a -> b  VXLAN from a to b is blocked",
-  ])
+test("without -v: the daemon, problems and advice, and the totals of all checks", () => {
+  const checks: DoctorView["checks"] = [
+    ...view.checks,
+    { name: "daemon", ok: true, level: "skipped", detail: "not running", hint: "" },
+    { name: "firewall", ok: true, level: "skipped", detail: "root is required", hint: "use sudo" },
+  ]
+  expect(doctorText({ ...view, checks, skipped: 3, removed: [] }, plain, false)).toBe(`\
+FAILED   way a -> b  VXLAN from a to b is blocked
+         hint: open
+               it
+warning  iptables    rules in both
+         hint: move them
+skipped  daemon      not running
+skipped  firewall    root is required
+         hint: use sudo
+
+1 passed, 1 warning, 1 failed, 3 skipped; \`ovl doctor -v\` lists every check
+`)
 })

@@ -9,6 +9,7 @@ import {
   checkDaemonOptions,
   checkJoin,
   checkKvPrefix,
+  DAEMON_HEADINGS,
   DAEMON_OPTIONS,
   JOIN_OPTIONS,
   KV_PREFIX_OPTION,
@@ -89,6 +90,11 @@ export const install = defineCommand({
     },
   },
   options: OPTIONS,
+  headings: {
+    Installation: ["prefix", "root", "no-start", "force", "default-network"],
+    ...DAEMON_HEADINGS,
+    "A new cluster": ["founder", "kv-prefix"],
+  },
   async run(context) {
     const [runtime, ...more] = context.arguments.words
     if (runtime !== "cni") context.warnIgnored(["default-network"], "it is an option of `ovl install cni`")

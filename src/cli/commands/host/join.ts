@@ -1,7 +1,7 @@
 import { defineCommand } from "../../command.ts"
 import { tokenSource } from "../../daemon/join-token.ts"
 import { runDaemon } from "../../daemon/start.ts"
-import { DAEMON_OPTIONS, JOIN_OPTIONS, KV_PREFIX_OPTION, splitServers } from "../../daemon/options.ts"
+import { DAEMON_HEADINGS, DAEMON_OPTIONS, JOIN_OPTIONS, KV_PREFIX_OPTION, splitServers } from "../../daemon/options.ts"
 
 export const join = defineCommand({
   path: ["join"],
@@ -39,6 +39,7 @@ export const join = defineCommand({
     ...JOIN_OPTIONS,
     ...DAEMON_OPTIONS,
   },
+  headings: { ...DAEMON_HEADINGS, "A new cluster": ["founder"] },
   async run(context) {
     const { options } = context
     const token = tokenSource(context.origins, options.token, options["token-file"])

@@ -4,7 +4,7 @@ import type { Io } from "../../io/io.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { usageError } from "../../usage-error.ts"
 import { runDaemon } from "../../daemon/start.ts"
-import { checkKvPrefix, DAEMON_OPTIONS, KV_PREFIX_OPTION } from "../../daemon/options.ts"
+import { checkKvPrefix, DAEMON_HEADINGS, DAEMON_OPTIONS, KV_PREFIX_OPTION } from "../../daemon/options.ts"
 
 export const serve = defineCommand({
   path: ["serve"],
@@ -49,6 +49,10 @@ export const serve = defineCommand({
       config: NO_CONFIG_KEY,
       description: "With --restore: remove this node of the backup, before it can connect",
     },
+  },
+  headings: {
+    ...DAEMON_HEADINGS,
+    "A new or restored cluster": ["kv-prefix", "restore", "passphrase-file", "revoke-tokens", "remove-node"],
   },
   async run(context) {
     const { options } = context

@@ -116,6 +116,12 @@ export const networkCreate = defineCommand({
     consul: { ...CONSUL_OPTION, variable: "OVL_NETWORK_CREATE_CONSUL" },
     "consul-prefix": { ...CONSUL_PREFIX_OPTION, variable: "OVL_NETWORK_CREATE_CONSUL_PREFIX" },
   },
+  headings: {
+    Addresses: ["gateway", "router", "ip-range", "no-dhcp"],
+    Frames: ["driver", "vni", "mtu", "multicast", "allow-spoof"],
+    Rules: ["egress-flows", "label-rules"],
+    "Consul's API": ["proxy-labels", "consul", "consul-prefix"],
+  },
   async run(context) {
     const { options } = context
     const spec: NetworkSpec = {

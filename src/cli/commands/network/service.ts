@@ -141,6 +141,11 @@ function requestOf(options: OptionValues<typeof SETTINGS & ReturnType<typeof lat
   }
 }
 
+const HEADINGS = {
+  "Health checks": ["interval", "check-host", "check-port", "check-timeout", "check-failures"],
+  "Address and balancing": ["vip", "affinity", "prefer"],
+} as const
+
 export const serviceCreate = defineCommand({
   path: ["service", "create"],
   task: "Networks",
@@ -165,6 +170,7 @@ export const serviceCreate = defineCommand({
     ...SETTINGS,
     ...laterSettings("CREATE"),
   },
+  headings: HEADINGS,
   async run(context) {
     const { name } = context.arguments
     const { network, port } = context.options
@@ -207,6 +213,7 @@ export const serviceUpdate = defineCommand({
         "Members that a new selector drops keep their open TCP connections, which are otherwise reset after 3s",
     },
   },
+  headings: HEADINGS,
   async run(context) {
     const { name } = context.arguments
     const request = requestOf(context.options)

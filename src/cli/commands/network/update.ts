@@ -51,6 +51,10 @@ export const networkUpdate = defineCommand({
     label: { kind: "pair", value: "KEY=VALUE", description: "Add or change a label", commandLineOnly: true },
     "label-rm": { kind: "list", value: "KEY", description: "Remove a label", commandLineOnly: true },
   },
+  headings: {
+    Labels: ["label", "label-rm", "label-rules"],
+    "Consul's API": ["proxy-labels", "consul", "consul-prefix"],
+  },
   async run(context) {
     const { name } = context.arguments
     const { options, origins } = context

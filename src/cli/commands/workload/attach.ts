@@ -160,6 +160,12 @@ export const attach = defineCommand({
     { what: "A guest's phone, for a day", line: "ovl attach --network red --wireguard guest --ttl 24h" },
   ],
   options: OPTIONS,
+  headings: {
+    "Other targets": ["pid", "tap", "user"],
+    "WireGuard clients": ["public-key", "public-address", "new-key", "ttl", "dns", "mtu"],
+    Interface: ["label", "ifname", "ip", "ip6", "mac", "egress"],
+    "Published ports": ["publish", "publish-from"],
+  },
   async run(context) {
     const { options } = context
     const { netns, pid, container, tap, network } = options

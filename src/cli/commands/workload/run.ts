@@ -201,6 +201,12 @@ export const run = defineCommand({
     },
   },
   options: OPTIONS,
+  headings: {
+    "Addresses and names": ["ip", "ip6", "mac", "hostname", "alias", "label", "add-host"],
+    Traffic: ["publish-from", "route", "sysctl"],
+    Process: ["env-file", "user", "workdir", "replace", "stop-signal", "stop-timeout"],
+    Limits: ["memory", "cpus", "pids-limit"],
+  },
   async run(context) {
     const { options, io } = context
     const { command } = context.arguments
