@@ -77,7 +77,7 @@ function refuseRepeated(pairs: [string, string][], last: object, schema: z.ZodOb
     const [first, ...others] = repeats.map(([, text]) => meaningOf(name, text))
     if (others.every((other) => Bun.deepEquals(other, first))) continue
     throw new OvlError("query_invalid", `query refused: ${name}: given several times with different values`, {
-      hint: "give it once",
+      hint: "give the parameter once",
     })
   }
 }

@@ -85,7 +85,7 @@ function withHintOfNode(error: unknown, existing: EndpointView | null): unknown 
   const { code, message } = asOvlError(error)
   if (code !== "name_taken" || !existing?.wireguard || existing.nodeFailed) return error
   const { name, node, network } = existing
-  const hint = `to change that client, run the command on ${node} with --network ${network}; \`ovl detach ${name}\` ends it from any node`
+  const hint = `to change that client, run the command on ${node} with --network ${network}; \`ovl detach ${name}\` removes it from any node`
   return new OvlError(code, message, { hint })
 }
 

@@ -24,10 +24,10 @@ test.each([
   ["node rm nonesuch", 3, "node nonesuch: not found"],
   ["raft rm nonesuch", 3, "node nonesuch: not found"],
   ["node rm aaaa", 3, "node aaaa: not found"],
-  ["node rm swarm-02 nonesuch", 3, "would end: node swarm-02"],
+  ["node rm swarm-02 nonesuch", 3, "would remove: node swarm-02"],
   ["node rm self", 4, "it is this node"],
   ["raft rm client", 4, "it is a client"],
-  [`raft rm ${"d".repeat(64)}`, 0, "would end: server ddd"],
+  [`raft rm ${"d".repeat(64)}`, 0, "would remove: server ddd"],
 ])("%s --dry-run exits %d, like the removal", async (words, status, text) => {
   const outcome = await ovl(line(`${words} --dry-run`), { client: READS })
   expect([outcome.status, outcome.stderr]).toEqual([status, expect.stringContaining(text)])
@@ -54,19 +54,21 @@ for (const [command, method] of [
       [method]: async (name: string) => calls.push(name),
     }
     const ended = "node swarm-01 (alive), endpoint namespace_01 on swarm-01"
+    const lost =
+      "node swarm-01 is still running: its containers and workloads lose their connections to other nodes, and it can join again only as a new node\n"
     const warning =
       "warning: server swarm-01: its disk has the private key of the cluster's authority, which can sign a certificate for any node\n" +
-      "hint: unless that disk is wiped or destroyed, run `ovl authority rotate`; that also ends all tokens\n"
+      "hint: unless that disk is wiped or destroyed, run `ovl authority rotate`; that also revokes all tokens\n"
     expect(await ovl(line(`${command} swarm-01 --dry-run`), { client })).toEqual({
       status: 0,
       stdout: "",
-      stderr: `${command} would end: ${ended}\n${warning}`,
+      stderr: `would remove: ${ended}\n${lost}${warning}`,
     })
     expect(calls).toEqual([])
     expect(await ovl(line(`${command} swarm-01`), { client })).toEqual({
       status: 0,
       stdout: "swarm-01\n",
-      stderr: `${command} ends: ${ended}\n${warning}`,
+      stderr: `removing: ${ended}\n${lost}${warning}`,
     })
     expect(calls).toEqual(["swarm-01"])
     expect((await ovl(line(`${command} swarm-01 --quiet`), { client })).stderr).toBe(warning)
@@ -85,7 +87,7 @@ test("down --dry-run names workloads and data, and changes nothing", async () =>
     const before = readdirSync(run, { recursive: true }).sort()
     const words = ["down", "--all", "--dry-run", "--run-dir", run, "--data-dir", "/srv/ovl"]
     const { stderr } = await ovl(words, { root: true })
-    expect(stderr).toMatch(/^down would end: workload (web|db), workload (web|db), data in \/srv\/ovl\n$/)
+    expect(stderr).toMatch(/^would remove: workload (web|db), workload (web|db), data in \/srv\/ovl\n$/)
     expect(readdirSync(run, { recursive: true }).sort()).toEqual(before)
   } finally {
     rmSync(run, { recursive: true })

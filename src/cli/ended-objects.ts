@@ -15,16 +15,20 @@ export const DRY_RUN_OPTION = {
 
 /**
  * Lists what the command stops or removes, and returns whether to proceed. `objects` are texts such as `workload web`;
- * `restarts` names workloads that restart at the next start of the node; `problems` are the warnings that the command
- * would give.
+ * `restarts` names workloads that restart at the next start of the node; `losses` are sentences on what else is lost;
+ * `problems` are the warnings that the command would give.
  */
 export function announceEnd(
   context: Pick<Context, "commandName" | "settings" | "writeJson" | "notice" | "warnOf">,
   dryRun: boolean,
   objects: readonly string[],
-  { restarts, problems = [] }: { restarts?: readonly string[]; problems?: readonly Problem[] } = {},
+  {
+    restarts,
+    losses = [],
+    problems = [],
+  }: { restarts?: readonly string[]; losses?: readonly string[]; problems?: readonly Problem[] } = {},
 ): boolean {
-  const text = `${context.commandName} ${dryRun ? "would end" : "ends"}: ${listOf(objects) || "nothing"}`
+  const text = `${dryRun ? "would remove" : "removing"}: ${listOf(objects) || "nothing"}`
   if (dryRun && context.settings.json)
     context.writeJson({
       dryRun,
@@ -34,6 +38,7 @@ export function announceEnd(
     })
   else {
     if (dryRun || objects.length > 0) context.notice(text)
+    for (const loss of losses) context.notice(loss)
     if (restarts?.length) context.notice(`${context.commandName}: the next start brings back: ${listOf(restarts)}`)
     context.warnOf(problems)
   }

@@ -48,7 +48,8 @@ export async function removeNodes(
     return [...(await accessOfNodes(client, nodes)), ...nodes.flatMap((node) => stillServed(node, clients))]
   }
   const remove = (name: string) => (kind === "node" ? client.remove("nodes", name) : client.removeServer(name))
-  if (announceEnd(context, dryRun, objects, { problems: dryRun ? await remaining(names) : [] }))
+  const losses = [...new Set(found.values())].filter(({ state }) => state === "alive").map(lossOfLiveNode)
+  if (announceEnd(context, dryRun, objects, { losses, problems: dryRun ? await remaining(names) : [] }))
     return forEachName(context, names, remove, 1, { remaining })
   for (const refusal of refusals) context.reportError(refusal)
   return refusals[0]?.exitStatus ?? 0
@@ -88,6 +89,10 @@ async function preview(client: Client, kind: Kind, names: readonly string[]): Pr
     }
   }
   return { objects, refusals, found, clients: endpoints.filter(({ wireguard }) => wireguard) }
+}
+
+function lossOfLiveNode({ name }: NodeView): string {
+  return `node ${name} is still running: its containers and workloads lose their connections to other nodes, and it can join again only as a new node`
 }
 
 /** Warns of the WireGuard clients of a removed node whose daemon does not answer, or is too old to end them. */

@@ -106,7 +106,7 @@ export async function cleanUpAfterLeave(
     removePortTranslations(stateFiles)
     const warning = await removeDockerNetworks(
       stateFiles,
-      "run `ovl down --all`, which ends any workloads and deletes the data that is left",
+      "run `ovl down --all`, which stops any workloads and deletes the data that is left",
     )
     if (warning) options.warn(warning)
     removeDnsRedirects(stateFiles, kernel)

@@ -50,7 +50,7 @@ async function checkServerMayLeave(node: LocalNode): Promise<void> {
   const view = await node.cluster.raft()
   if (!view.servers.some(({ id }) => id !== node.id))
     throw new OvlError("last_server", `cannot leave: ${node.name} is the cluster's only server`, {
-      hint: "let the other nodes leave first; `ovl down --all` on this node then ends its workloads and deletes the cluster with all its data; `ovl backup save FILE` keeps a copy",
+      hint: "let the other nodes leave first; `ovl down --all` on this node then stops its workloads and deletes the cluster with all its data; `ovl backup save FILE` keeps a copy",
     })
   checkQuorumWithout(view, node.id)
 }

@@ -79,7 +79,7 @@ export function warnAboutEgressSubnet({ egressSubnet, log }: DaemonOptions, kern
   if (current === undefined || hasSubnet(current, egressSubnet)) return
   log.warn("--egress-subnet has no effect while the egress bridge has another subnet", {
     current,
-    hint: "it applies after `ovl down` or a reboot; both end the workloads, and only those with a restart policy return",
+    hint: "it applies after `ovl down` or a reboot; both stop the workloads, and only those with a restart policy return",
   })
 }
 

@@ -22,6 +22,7 @@ export const DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/
 /** The program could not be executed. `status` is a shell's exit status: 127 not found, 126 not executable. */
 export class ExecError extends OvlError {
   readonly status: 126 | 127
+  readonly why: string
 
   constructor(program: string, status: 126 | 127, why: string, options: OvlErrorOptions = {}) {
     super(status === 127 ? "command_not_found" : "command_not_executable", `${program}: ${why}`, {
@@ -30,6 +31,7 @@ export class ExecError extends OvlError {
     })
     this.name = "ExecError"
     this.status = status
+    this.why = why
   }
 
   override get exitStatus(): number {

@@ -283,7 +283,7 @@ export function tooNarrowForIpv6(clusterState: ClusterState, network: NetworkRec
   const cause = network.mtu ? `its MTU is ${mtu}` : `node ${narrowest.name} leaves it an MTU of ${mtu}`
   const where = network.mtu ? "" : " there"
   const needed = IPV6_MTU_MIN_BYTES + vxlanOverhead(narrowest, isTunnelled)
-  const otherRemedy = network.mtu ? "without its fixed MTU" : `raise the underlay's MTU to ${needed}`
+  const otherRemedy = network.mtu ? "without its fixed MTU" : `raise the MTU of the hosts' network to ${needed}`
   return [
     {
       code: "network_too_narrow",
@@ -343,7 +343,7 @@ export function spoofWithoutMulticast({ name, allowSpoof, multicast }: NetworkRe
   return [
     {
       code: "spoof_without_multicast",
-      message: `network ${name}: floating addresses and further MACs reach other hosts only with --multicast`,
+      message: `network ${name}: addresses that move between workloads, and additional MACs, reach other hosts only with --multicast`,
       hint: "create the network again with --multicast if it needs them; routing itself works without",
       level: "warning",
     },

@@ -35,7 +35,7 @@ test("a dry run lists all that would go, and changes nothing", async () => {
     `service of red: ${SERVICE}`,
     `endpoint of red: ${ENDPOINT}`,
   ]
-  const stderr = `network rm would end:\n  ${ends.join("\n  ")}\n`
+  const stderr = `would remove:\n  ${ends.join("\n  ")}\n`
   expect(await run("network rm red --force --dry-run")).toEqual({ status: 0, stdout: "", stderr })
   expect(JSON.parse((await run("network rm red --force --dry-run --json")).stdout)).toEqual({ dryRun: true, ends })
   expect(api.store.revision).toBe(revision)

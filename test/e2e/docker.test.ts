@@ -118,6 +118,18 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
     expect(one.pings("web", OUTSIDE)).toBe(true)
   })
 
+  test("ovl logs and exec of a container name Docker's command, and the container's node", async () => {
+    one.docker("run -d --name talker --network red busybox sleep 600")
+    await until(() => two.node.try("logs talker").stderr.includes("container"), "the other node knows the container")
+    const error = "ovl: talker is a container of docker, not a workload of `ovl run`\n"
+    expect(one.node.try("exec talker true")).toMatchObject({ stderr: `${error}hint: use \`docker exec talker\`\n` })
+    expect(two.node.try("logs talker")).toMatchObject({
+      status: 3,
+      stderr: `${error}hint: use \`docker logs talker\` on ${one.node.name}\n`,
+    })
+    one.docker("rm -f talker")
+  })
+
   test("--internal, IPv6, --ip, --ip6 and --mac-address; connect and disconnect of a running container", async () => {
     one.node.ovl("network create dual --internal --subnet 10.66.0.0/24 --subnet fd00:66::/64 --mtu 1400")
     for (const host of [one, two]) await host.hasNetwork("dual")

@@ -143,7 +143,7 @@ describeAsRoot("beside other programs", () => {
     one.machine.run("ip route add 172.18.5.0/24 via 192.168.1.1")
     const clash = () => one.try("status --json").stdout.match(/egress_subnet_clash.*?"hint": ?"(.*?)"/s)?.[1]
     await until(() => clash() !== undefined, "the clash is reported", 60_000)
-    expect(clash()).toStartWith("keep the route; end all endpoints")
+    expect(clash()).toStartWith("keep the route; remove all endpoints")
     one.ovl("rm --force kept")
     one.ovl(run)
     expect(gatewayOf(one, "kept")).toBe("172.19.0.1")

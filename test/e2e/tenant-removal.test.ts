@@ -75,7 +75,7 @@ describeAsRoot("the end of a class", () => {
       (rest) => client.try(`tenant rm --dry-run ${rest}`).status,
     )
     expect(statuses).toEqual([4, 4, 3])
-    expect(Object.values(client.try("tenant rm --dry-run class")).join()).not.toContain("would end")
+    expect(Object.values(client.try("tenant rm --dry-run class")).join()).not.toContain("would remove")
     expect(client.try("tenant rm class", { env: { OVL_FORCE: "1", OVL_TENANT_RM_FORCE: "1" } }).status).toBe(4)
     expect(usage(server)).toEqual(before)
   })

@@ -139,6 +139,7 @@ describeAsRoot("workloads", () => {
     expect(missing.stderr).toStartWith(
       "ovl: cannot run missing: no-such-program: command not found (exit status 127)\n",
     )
+    for (const { stderr } of [missing, run("--name missing", ["nginx:alpine"])]) expect(stderr).toContain("not images")
     expect(run("-d --name missing", ["/etc/passwd"]).status).toBe(1)
     expect([row("missing"), endpoints()]).toEqual([undefined, ["home"]])
   })

@@ -60,7 +60,7 @@ export const NODE_ROWS: Row<Hosts>[] = [
     },
   },
   {
-    text: "end its workload",
+    text: "remove its workload",
     async situation(hosts) {
       const [s1, c1] = await hosts.start(["s1", "c1"])
       return {
@@ -71,7 +71,7 @@ export const NODE_ROWS: Row<Hosts>[] = [
     },
   },
   {
-    text: "ends the WireGuard client",
+    text: "removes the WireGuard client",
     sites: 0,
     async situation(hosts) {
       const [s1, c1] = await hosts.start(["s1", "c1"])

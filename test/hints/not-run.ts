@@ -56,7 +56,7 @@ export const NOT_RUN: Excused[] = [
     codes: ["cleanup_failed"],
     why: "the kernel must refuse the cleanup after a leave",
   },
-  { text: "remove ended ones with", codes: ["workloads_saved_full"], why: "a node must have 4,096 saved workloads" },
+  { text: "remove exited ones with", codes: ["workloads_saved_full"], why: "a node must have 4,096 saved workloads" },
   { text: "apply them in parts", why: "a file must drop more objects than one transaction holds" },
   { text: "lab down --name", source: "commands/lab/up.ts", why: "`lab up` must be interrupted at the right moment" },
 ]
@@ -67,7 +67,6 @@ export const ONLY_EXPLAINED = ["docker_ipv6_proxied", "store_replaced"]
 /** Texts that name a removal, and do not advise it for a problem. */
 export const NO_ADVICE: Excused[] = [
   { text: '"tenant rm --force")', sites: 3, why: "the name of a feature" },
-  { text: "network rm would end", why: "the title of a dry run" },
   { text: '"has removed" : "would remove"', why: "a message" },
   { text: "is not needed", why: "it advises against the removal" },
   { text: "is the switch: only", why: "a message" },

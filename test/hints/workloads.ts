@@ -40,7 +40,7 @@ export const WORKLOAD_ROWS: Row<Hosts>[] = [
     },
   },
   {
-    text: "` ends the workload",
+    text: "` stops the workload",
     source: "endpoint-manager.ts",
     codes: ["endpoint_of_workload"],
     async situation(hosts) {
@@ -80,7 +80,7 @@ export const WORKLOAD_ROWS: Row<Hosts>[] = [
     },
   },
   {
-    text: "keep the route; end all endpoints with egress",
+    text: "keep the route; remove all endpoints with egress",
     sites: 0,
     async situation(hosts) {
       const [s1] = await hosts.start(["s1"])
@@ -114,7 +114,7 @@ export const WORKLOAD_ROWS: Row<Hosts>[] = [
     },
   },
   {
-    text: "end them and remove everything with `ovl down`",
+    text: "stop them and remove everything with `ovl down`",
     sites: 2,
     codes: ["workloads_running"],
     async situation(hosts) {
@@ -142,7 +142,7 @@ export const WORKLOAD_ROWS: Row<Hosts>[] = [
     },
   },
   {
-    text: "ends this warning",
+    text: "clears this warning",
     async situation(hosts) {
       const [, c1] = await hosts.start(["s1", "c1"])
       await c1.stop()

@@ -232,7 +232,7 @@ describeAsRoot("a takeover", () => {
         await until(() => takeovers(one.node).length === 0)
         expect(two.inside("web", "ip -o address").stdout).not.toContain("10.1.0.7")
         expect(two.refusal("start db")).toContain("in use by db")
-        expect(two.node.ovl("status")).toContain("`ovl network disconnect red web` ends this warning")
+        expect(two.node.ovl("status")).toContain("`ovl network disconnect red web` clears this warning")
         two.node.ovl("network disconnect red web")
         expect(two.node.ovl("status")).not.toContain("web (10.1.0.7)")
         expect(one.node.ovl("reservation ls")).not.toContain("10.1.0.")

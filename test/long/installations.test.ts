@@ -32,7 +32,9 @@ describeAsRoot("installed outside the checkout", () => {
   /** A path of the manual leads to the installed sample. */
   function findsSamples(program: string): void {
     const [, sample] =
-      /hint: the sample of that name is (\S+)/.exec(sh(`! ${program} lab up labs/shop.yaml 2>&1`)) ?? []
+      /hint: to use the sample of that name, give its path: (\S+)/.exec(
+        sh(`! ${program} lab up labs/shop.yaml 2>&1`),
+      ) ?? []
     expect(sample).toEndWith("/labs/shop.yaml")
     sh(`ovl lab validate ${sample}`)
   }

@@ -393,7 +393,7 @@ describeAsRoot("no trace", () => {
     expect(await machine.inventory()).not.toEqual(before)
     const down = await machine.ovl("lab", "down")
     expect(done(down)).toBe("done")
-    expect(down.stderr).toMatch(/^lab down ends: .*, workload namespace_04, workload extra$/m)
+    expect(down.stderr).toMatch(/^removing: .*, workload namespace_04, workload extra$/m)
     expect(await machine.inventory()).toEqual(before)
   })
 

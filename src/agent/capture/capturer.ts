@@ -180,6 +180,6 @@ function nothingToCapture({ targets }: CaptureRequest, comments: readonly string
 
 function tooManyCaptures(running: number): OvlError {
   return new OvlError("capture_busy", `capture: ${running} captures are running on this node`, {
-    hint: "end one of them, or try again later",
+    hint: "stop one of them, or try again later",
   })
 }

@@ -9,7 +9,7 @@ import { egressIpv6Subnet } from "../../overlay/egress-ipv6.ts"
 
 /** The hint for a route that overlaps the egress subnet. The route has to stay, because another program needs it. */
 export const MOVE_EGRESS_HINT =
-  "keep the route; end all endpoints with egress on this node (`ovl stop`, `ovl detach`), then `ovl start` or attach them again: the next bridge takes a free subnet"
+  "keep the route; remove all endpoints with egress on this node (`ovl stop`, `ovl detach`), then `ovl start` or attach them again: the next bridge takes a free subnet"
 
 /** Reports other programs' routes and rules that divert the subnet of the bridge's `address`, such as `172.18.0.1/16`. */
 export function egressConflicts(facts: Pick<HostFacts, "routes" | "egressDivertedTo">, address: string): Problem[] {

@@ -112,7 +112,7 @@ export class EndpointManager extends EndpointCreator {
         "endpoint_of_workload",
         `cannot detach ${reference}: it belongs to a workload started by \`ovl run\``,
         {
-          hint: `\`ovl rm --force ${own[0]!.workload}\` ends the workload`,
+          hint: `\`ovl rm --force ${own[0]!.workload}\` stops the workload`,
         },
       )
     await this.allocator.records.remove(own)

@@ -170,7 +170,7 @@ function problemOfLoss(loss: Loss, successor: NetworkRecord | undefined): Proble
     code: "endpoint_network_removed",
     level: "warning",
     message: `${noun} ${endpoint.workload} is disconnected from network ${network.name}, which was removed${weaker}`,
-    hint: `${create}${remedy}; \`ovl network disconnect ${network.name} ${endpoint.workload}\` ends this warning`,
+    hint: `${create}${remedy}; \`ovl network disconnect ${network.name} ${endpoint.workload}\` clears this warning`,
   }
 }
 

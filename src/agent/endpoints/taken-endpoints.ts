@@ -149,7 +149,7 @@ export class TakenEndpoints {
       const disconnect = `\`ovl network disconnect ${network} ${workload}\``
       const hint = this.#deps.hasWorkload(workloadOf(loss))
         ? `remove it with \`ovl rm --force ${workload}\`, or keep it without the network: ${disconnect}`
-        : `stop it here if it still runs; ${disconnect} ends this warning`
+        : `stop it here if it still runs; ${disconnect} clears this warning`
       const message = `${takenText(loss)} is disconnected: ${why}`
       return problemOfTenant({ code: "endpoint_taken_over", level: "warning", message, hint }, loss.tenant)
     })

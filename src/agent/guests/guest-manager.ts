@@ -243,7 +243,7 @@ function problemsOf({ tap, listeners, failure }: Guest): Problem[] {
   if (!listeners?.wrongMac) return []
   const { wrongMac, state } = listeners
   const message = `the guest on tap device ${tap} sends from MAC ${wrongMac}, not ${state.mac}: these frames are dropped`
-  const hint = `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}; further MACs need a network with --allow-spoof`
+  const hint = `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}; additional MACs need a network with --allow-spoof`
   return [{ code: "guest_mac_wrong", message, hint, level: "warning" }]
 }
 

@@ -323,7 +323,7 @@ async function joinAgain(options: BootstrapOptions, identity: Identity): Promise
     log.warn("the token of another cluster is ignored: this node stays in its own", {
       code: "other_cluster",
       ...fields,
-      hint: "to join that cluster, first run `ovl leave`, or `ovl down --all`; both end the workloads here and delete this node's data; after `ovl authority rotate`, repeat this at a server that runs",
+      hint: "to join that cluster, first run `ovl leave`, or `ovl down --all`; both stop the workloads here and delete this node's data; after `ovl authority rotate`, repeat this at a server that runs",
     })
   }
 }

@@ -80,7 +80,7 @@ export class DamagedFiles {
       if (remains.length === 0) return []
       const state = remains.includes(path) ? "is damaged" : `was damaged, and is kept as ${remains.at(-1)}`
       const message = `${path} ${state}. May be lost: ${lost}; ${safeSide}`
-      const remove = `\`rm -rf ${remains.map(shellWord).join(" ")}\` ends this warning`
+      const remove = `\`rm -rf ${remains.map(shellWord).join(" ")}\` clears this warning`
       return [
         { code: "state_file_damaged", level: "warning", message, hint: remedy ? `${remedy}; then ${remove}` : remove },
       ]

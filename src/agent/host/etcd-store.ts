@@ -141,6 +141,6 @@ function membershipEnded(store: Store, { nodeId, name, recoveryEpoch }: Identity
   if (!cluster || (!isRestored && readRecord(store, "nodes", nodeId)?.voter)) return null
   const why = isRestored ? "the cluster was restored without it" : "the store does not list it as a node of the cluster"
   return new OvlError(isRestored ? "wrong_recovery_epoch" : "not_member", `server ${name}: ${why}`, {
-    hint: `\`ovl down --all\` ends the workloads here and deletes this node's data; then \`${joinCommand()} --server\` with a new token`,
+    hint: `\`ovl down --all\` stops the workloads here and deletes this node's data; then \`${joinCommand()} --server\` with a new token`,
   })
 }

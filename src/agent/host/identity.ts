@@ -109,7 +109,7 @@ export function loadIdentity(dataDir: string): Identity | null {
   const identity = parseJson(identitySchema, text)
   if (identity) return identity
   throw new OvlError("identity_corrupt", `cannot start: ${path} is not a valid identity file`, {
-    hint: "restore it from a copy of that file. The only server must keep its directory, which holds the cluster. For another node, `ovl node rm` on a server removes it with its endpoints; `ovl down --all` ends the workloads here and deletes this node's data; then join again",
+    hint: "restore it from a copy of that file. The only server must keep its directory, which holds the cluster. For another node, `ovl node rm` on a server removes it with its endpoints; `ovl down --all` stops the workloads here and deletes this node's data; then join again",
   })
 }
 

@@ -48,7 +48,7 @@ export function othersClearTextProblems(clusterState: ClusterState, nodeId: stri
     const pair = network.secure ? undefined : exposedPair(clusterState, network)
     if (!pair) continue
     const message = `traffic between ${pair.self.name} and ${pair.peer.name} takes a public path and is not encrypted`
-    const hint = `\`ovl status\` on ${pair.self.name} names the cause, and the step that ends it`
+    const hint = `\`ovl status\` on ${pair.self.name} names the cause, and the step that fixes it`
     return [{ code: "path_unencrypted", message, hint, level: "warning" }]
   }
   return []

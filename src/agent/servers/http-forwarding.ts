@@ -232,7 +232,9 @@ function timedOut(connection: PeerConnection, { method, target }: HttpRequestMes
 
 function accessChanged(name: string): OvlError {
   const message = `node ${name}: its access has changed during the request`
-  return new OvlError("outcome_unknown", message, { hint: "repeat it, if it only reads" })
+  return new OvlError("outcome_unknown", message, {
+    hint: "repeat a request that only reads; before you repeat a change, check whether it was made",
+  })
 }
 
 function callerGone(): OvlError {

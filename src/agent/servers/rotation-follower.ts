@@ -64,7 +64,7 @@ export class RotationFollower implements Component {
       {
         code: "rotation_unfinished",
         message: `the certificate authority is being replaced: no token or backup can be made${why}`,
-        hint: "`ovl authority rotate` waits for the end, and names the nodes that hold it up",
+        hint: "`ovl authority rotate` waits until the rotation is complete, and names the nodes that hold it up",
         level: "warning",
       },
     ]

@@ -83,7 +83,7 @@ export class ServerDialer {
       "peer_removed",
       `connecting to ${address}: server ${identity.name} was removed from the cluster`,
       {
-        hint: `if the cluster has another server, \`ovl down --all\` on ${identity.name} ends its workloads and deletes its data; otherwise see \`ovl explain peer_removed\``,
+        hint: `if the cluster has another server, \`ovl down --all\` on ${identity.name} stops its workloads and deletes its data; otherwise see \`ovl explain peer_removed\``,
       },
     )
   }

@@ -201,7 +201,7 @@ function countProblems(voters: readonly RaftServerView[], { servers }: RaftView,
  */
 export const EXCLUSION_CODES = new Set(["not_member", "wrong_recovery_epoch"])
 const joinAnewHint = () =>
-  `\`ovl down --all\` ends the workloads here and deletes this node's data; then \`${joinCommand()}\` with a new token`
+  `\`ovl down --all\` stops the workloads here and deletes this node's data; then \`${joinCommand()}\` with a new token`
 
 /**
  * Returns the hint on how a server that a recovery has left behind joins again with its workloads. `address` is the
@@ -226,7 +226,7 @@ function otherHistory({ code, message }: HistoryRefusal, isServer: boolean): Pro
 
 const WHY_NO_MEMBER = "; it was removed, or it joined after the backup or snapshot from which the servers continue"
 const IF_RESTORED =
-  "if the server was restored from a backup or snapshot from before `ovl authority rotate`, restore a later backup; without one, run `ovl down --all` here, which ends the workloads and deletes this node's data, and join again"
+  "if the server was restored from a backup or snapshot from before `ovl authority rotate`, restore a later backup; without one, run `ovl down --all` here, which stops the workloads and deletes this node's data, and join again"
 
 /** Says what happens to traffic without a leader. A TLS link needs the daemon of its server. */
 function trafficNote({ paths = [] }: ServerFacts): string {

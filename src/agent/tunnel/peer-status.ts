@@ -204,7 +204,7 @@ function problemsOf(topology: Topology, status: PeerStatus, isCutOff: boolean): 
   if (status.loss !== "full-size") return problems
   const remedy = narrowMtu === null ? "" : `; ${narrowRemedyText(narrowMtu)}`
   const message = `full-size frames (MTU ${mtu}) in the tunnel to node ${name} are lost, small ones pass${remedy}`
-  const hint = "set the MTU of the network between the hosts on their underlay devices, and ovl follows"
+  const hint = "set the MTU of the network between the hosts on their network interfaces, and ovl follows"
   return [...problems, { code: "tunnel_mtu", message, hint, level: "warning" }]
 }
 

@@ -35,7 +35,7 @@ export function jumboAdvice(facts: HostFacts, address: string, paths: readonly P
   if (device.mtu >= JUMBO_MTU_MIN_BYTES)
     return {
       message: `${name} has MTU ${device.mtu}, but a smaller one is used with ${listOf(narrow)}; ${gain}`,
-      hint: `raise the MTU of the underlay device there; \`ip route get ${narrow[0]!.address}\` shows whether a route here limits it`,
+      hint: `raise the MTU of that host's network interface; \`ip route get ${narrow[0]!.address}\` shows whether a route here limits it`,
     }
   return {
     message: `${name} has MTU ${device.mtu} and supports ${JUMBO_MTU_BYTES}; ${gain}`,

@@ -14,7 +14,7 @@ import { enterNetwork, sethostname } from "../../linux/namespaces.ts"
 import { enterProcess, newNamespaces } from "../../linux/process.ts"
 import { selfCommand } from "../../linux/self-command.ts"
 import { NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
-import { inheritedVariables } from "../../model/workloads/workload-options.ts"
+import { inheritedVariables, NO_IMAGES } from "../../model/workloads/workload-options.ts"
 import type { EnterSpec } from "../../model/workloads/workload.ts"
 import { joinCgroups, openCgroups } from "./cgroup.ts"
 import { attachEtcMounts, EMPTY_COVER, type EtcSources, openEtcMounts } from "./etc-mounts.ts"
@@ -75,6 +75,8 @@ export function runEnterTask(mode?: string): number {
     return enterAndExec(task)
   } catch (error) {
     if (task.reportFd !== undefined) writeSync(task.reportFd, JSON.stringify(startFailureOf(error)))
+    else if (error instanceof ExecError && error.status === 127)
+      throw new ExecError(task.command[0]!, 127, error.why, { hint: NO_IMAGES })
     throw error
   }
 }

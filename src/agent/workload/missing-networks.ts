@@ -119,7 +119,7 @@ export function missingNetworkProblems({ name: workload, status }: WorkloadRecor
   if (refusal) return [problemOf(refusal, "warning")]
   if (missing.obstacle === null) return []
   const { name } = missing.reference
-  const giveUp = `\`ovl network disconnect ${name} ${workload}\` ends the wait`
+  const giveUp = `\`ovl network disconnect ${name} ${workload}\` removes that network from the workload`
   const options = lostProtections(missing.reference).join(" and ")
   const joins = status === "running" ? "it joins by itself" : "it joins at its next start"
   const [why, remedy] =

@@ -113,7 +113,7 @@ export class SavedWorkloads {
         "workloads_saved_full",
         `cannot save workload ${record.name}: this node already has ${count} workloads with a restart policy`,
         {
-          hint: "`ovl ps` lists them; remove ended ones with `ovl rm`",
+          hint: "`ovl ps` lists them; remove exited ones with `ovl rm`",
         },
       )
     this.#readAhead.delete(fileNameOf(record))

@@ -126,5 +126,5 @@ function failed(thrown: unknown): TaskState {
 
 function tooManyTasks(): OvlError {
   const message = `the tenant has ${TASKS_PER_TENANT_MAX} such commands from other nodes under way here`
-  return new OvlError("workload_tasks_busy", message, { hint: "end one that follows a log, or try again later" })
+  return new OvlError("workload_tasks_busy", message, { hint: "stop a command that follows a log, or try again later" })
 }

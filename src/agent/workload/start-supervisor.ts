@@ -11,6 +11,7 @@ import { handOver } from "./handover.ts"
 import { deleteCommandFiles, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import type { SpareSupervisor } from "./spare-supervisor.ts"
 import { selfCommand } from "../../linux/self-command.ts"
+import { NO_IMAGES } from "../../model/workloads/workload-options.ts"
 import { inheritedUmask } from "../../linux/umask.ts"
 
 /** Input of the supervisor, `start.json` in the workload's folder. */
@@ -131,7 +132,7 @@ export function notStarted(workload: string, { message, status }: StartFailure):
     {
       kind: isMissing ? "not_found" : "failed",
       hint: isMissing
-        ? "use the full path of a program on this host, or set PATH with -e"
+        ? `use the full path of the program, or set PATH with -e; ${NO_IMAGES}`
         : "check the type and the permissions of the file",
     },
   )

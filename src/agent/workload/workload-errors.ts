@@ -49,13 +49,13 @@ export function workloadNotPaused({ name }: WorkloadRecord): OvlError {
 export function workloadWithoutProcess(verb: string, { name, command }: WorkloadRecord): OvlError {
   const why = command.length === 0 ? "it has no command" : "its command waits for its next start"
   const hint =
-    command.length === 0 ? `\`ovl stop ${name}\` ends it` : `try again later, or start it now: \`ovl restart ${name}\``
+    command.length === 0 ? `\`ovl stop ${name}\` stops it` : `try again later, or start it now: \`ovl restart ${name}\``
   return new OvlError("workload_without_process", `cannot ${verb} ${name}: ${why}`, { hint })
 }
 
 export function workloadInForeground(verb: string, { name }: WorkloadRecord): OvlError {
   return new OvlError("workload_in_foreground", `cannot ${verb} ${name}: it belongs to an \`ovl run\` without -d`, {
-    hint: `end it with \`ovl stop ${name}\`, and repeat its \`ovl run\``,
+    hint: `stop it with \`ovl stop ${name}\`, and repeat its \`ovl run\``,
   })
 }
 

@@ -483,7 +483,7 @@ export class WorkloadManager {
     throw new OvlError("workload_not_found", `no workload ${name} on this node`, {
       hint: suggestion
         ? `did you mean ${suggestion}? \`ovl ps\` lists this node's workloads`
-        : "`ovl ps` lists this node's workloads, `ovl endpoint ls` those of every node",
+        : "`ovl ps` lists this node's workloads, `ovl endpoint ls` those of every node; for a Docker container, use `docker` in place of `ovl`",
     })
   }
 }

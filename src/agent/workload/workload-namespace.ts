@@ -100,7 +100,9 @@ export class WorkloadNamespaces {
     const [first] = Object.values(sysctlFailures)
     if (first === undefined) return []
     const message = `workload ${name} has started without a setting: ${first}`
-    return [{ code: "workload_incomplete", level: "warning", message, hint: "remove it, and run it again" }]
+    return [
+      { code: "workload_incomplete", level: "warning", message, hint: "remove the workload, and repeat its `ovl run`" },
+    ]
   }
 
   delete({ netns }: WorkloadRecord): void {

@@ -208,7 +208,7 @@ export class WorkloadNetworks {
   #changedAddresses(record: WorkloadRecord, references: WorkloadRecord["networks"]): Problem[] {
     return references.flatMap(({ id, name, rejoined }) => {
       const endpoint = rejoined && this.#endpointsOf(record).find(({ networkId }) => networkId === id)
-      const hint = `reach it by its name; \`ovl network connect ${name} ${record.name}\` ends this warning`
+      const hint = `reach it by its name; \`ovl network connect ${name} ${record.name}\` clears this warning`
       return endpoint ? changedAddresses(endpoint, name, rejoined, hint) : []
     })
   }

@@ -18,7 +18,7 @@ export const authorityRoutes: ApiRoute[] = [
     method: "POST",
     path: "/api/v1/authority/rotate",
     operationId: "rotateAuthority",
-    summary: "Replace the certificate authority and end all tokens; answers when every node has its new certificate",
+    summary: "Replace the certificate authority and revoke all tokens; answers when every node has its new certificate",
     // The route needs the socket, because the rotation would revoke the caller's token.
     requirement: "socket",
     body: rotationRequestSchema,
@@ -59,7 +59,7 @@ async function awaitEnd({ cluster, clusterState }: LocalNode, from: string) {
   const why = failure?.message ?? `it waits for ${names.join(", ")}`
   const options = failure ? "" : names.map((name) => ` --without ${name}`).join("")
   const state = failure ? "may not be replaced yet" : "is not replaced yet"
-  throw new OvlError("rotation_unfinished", `the authority ${state}, and all tokens have ended: ${why}`, {
+  throw new OvlError("rotation_unfinished", `the authority ${state}, and all tokens are revoked: ${why}`, {
     hint: failure
       ? "it continues by itself when the cluster has a leader; `ovl status` warns until it has ended"
       : `it continues by itself when their daemons run; or leave them out: ovl authority rotate${options}`,

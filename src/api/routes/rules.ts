@@ -60,7 +60,7 @@ export const ruleRoutes: ApiRoute[] = [
       const rule = call.node.clusterState.get("rules", call.params.ref!)
       if (rule.fromLabels)
         throw new OvlError("rule_from_labels", `rule ${rule.id}: defined by the labels of its clients`, {
-          hint: "change the labels ovl.rule.*; the rule ends with its last client",
+          hint: "change the labels ovl.rule.*; the rule is removed with the last container that has them",
         })
       const { revision } = await call.node.cluster.removeRule({ id: rule.id, author: call.author() })
       const ifUnconfirmed = "the rule is removed, but may still hold for the workloads there; see `ovl status` there"

@@ -316,7 +316,7 @@ function userService({ node, params }: Call): ServiceRecord {
   const service = node.clusterState.get("services", params.ref!)
   if (!service.fromLabels) return service
   throw new OvlError("service_from_labels", `service ${service.name}: defined by the labels of its members`, {
-    hint: "change the labels ovl.service.*; the service ends with its last member",
+    hint: "change the labels ovl.service.*; the service is removed with its last member",
   })
 }
 

@@ -153,7 +153,7 @@ async function awaitWorkloadsEnd(
   const down = serving.filter(({ id, tenants }) => tenants && !clusterState.alive.has(id)).map(({ name }) => name)
   const downNodesMessage = `${what}: nodes that are down still have its workloads and records: ${down.join(", ")}`
   if (failures.length > 0) {
-    const message = `${what}: nodes have not confirmed the end of its workloads: ${failures.join(", ")}`
+    const message = `${what}: nodes have not confirmed that its workloads are stopped: ${failures.join(", ")}`
     throw new OvlError("records_not_erased", down.length > 0 ? `${message}; ${downNodesMessage}` : message, {
       hint: UNCONFIRMED_HINT,
     })

@@ -221,7 +221,7 @@ export const workloadRoutes: ApiRoute[] = [
     // The route needs an administrator, because the workload's environment may contain secrets.
     requirement: "full",
     answer: { status: 200, schema: enterSpecSchema },
-    handle: (call) => withNodeHint(call, false, () => call.workloads.enter(workloadIn(call.node, call.params))),
+    handle: (call) => withNodeHint(call, "exec", () => call.workloads.enter(workloadIn(call.node, call.params))),
   }),
   route({
     method: "GET",
@@ -258,7 +258,7 @@ async function perform(call: RouteCall<unknown, OnNode>, action: WorkloadAction)
   const task = { name: params.name!, tenant: node.clusterState.tenant, action, caller: identityOf(call) }
   const target = query.node === undefined ? null : node.clusterState.get("nodes", query.node)
   if (target && target.id !== node.id) return remoteWorkloads.perform(target, task, signal)
-  return withNodeHint(call, true, () => performHere(call, task, signal))
+  return withNodeHint(call, action.verb, () => performHere(call, task, signal))
 }
 
 async function performStart(call: RouteCall<unknown, OnNode>, action: WorkloadAction): Promise<StartAnswer> {
@@ -281,10 +281,13 @@ function identityOf({ caller: { grant }, user, query }: RouteCall<unknown, OnNod
   return { who: "socket", user: query.node === undefined ? undefined : user() }
 }
 
-/** Runs `work`. If the workload is not found here, the error names the other nodes that are known to have it. */
+/**
+ * Runs `work`. If the workload is not found here, the error names a container of that name, or the other nodes that are
+ * known to have the workload.
+ */
 async function withNodeHint<T>(
   call: RouteCall<unknown, unknown>,
-  takesNode: boolean,
+  verb: WorkloadAction["verb"] | "exec",
   work: () => Promise<T>,
 ): Promise<T> {
   try {
@@ -292,10 +295,14 @@ async function withNodeHint<T>(
   } catch (error) {
     if (!(error instanceof OvlError) || error.code !== "workload_not_found") throw error
     const { node, params } = call
-    const { state, names } = await otherNodesWith(call, params.name!)
+    const { state, names, engine } = await otherNodesWith(call, params.name!)
     const [first] = names
+    if (engine)
+      throw new OvlError(error.code, `${params.name} is a container of ${engine}, not a workload of \`ovl run\``, {
+        hint: `use \`${engine} ${verb} ${params.name}\`${first === undefined ? "" : ` on ${first}`}`,
+      })
     if (first === undefined) throw error
-    const mayGiveNode = takesNode && call.remoteWorkloads.canReach(node.clusterState.find("nodes", first))
+    const mayGiveNode = verb !== "exec" && call.remoteWorkloads.canReach(node.clusterState.find("nodes", first))
     throw new OvlError(error.code, `no workload ${params.name} on this node: it ${state} on ${names.join(", ")}`, {
       hint: mayGiveNode ? `give --node ${first}` : `run the same command on ${first}`,
     })
@@ -304,13 +311,14 @@ async function withNodeHint<T>(
 
 /**
  * Finds the other nodes that have a workload of this name. An exited workload has no endpoint in the cluster state, so
- * the nodes themselves are asked if no endpoint is found.
+ * the nodes themselves are asked if no endpoint is found. `engine` is set if the name is a container's.
  */
 async function otherNodesWith({ node, remoteWorkloads }: RouteCall<unknown, unknown>, name: string) {
   const clusterState = await node.completeClusterState(null).catch(() => node.clusterState)
   const [endpoint] = clusterState.endpointsOfWorkload(name)
   const owner = endpoint && clusterState.nodes.get(endpoint.nodeId)
-  if (owner) return { state: "runs", names: owner.id === node.id ? [] : [owner.name] }
+  const engine = ["docker", "podman"].find((program) => program === endpoint?.owner?.program)
+  if (owner) return { state: "runs", names: owner.id === node.id ? [] : [owner.name], engine }
   const list = await waitAtMost(systemClock, SEARCH_MAX_MS, remoteWorkloads.list(clusterState.tenant)).catch(() => null)
   const names = workloadsNamed(list?.workloads ?? [], name).map((each) => each.node)
   return { state: "is", names: names.filter((each) => each !== node.name) }

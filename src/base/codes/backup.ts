@@ -81,7 +81,7 @@ export const BACKUP_CODES = {
       "A backup has another certificate authority than its cluster. The nodes would not follow a server restored from it.",
     causes: "It was saved before `ovl authority rotate`.",
     remedy:
-      "Save a new backup. After a restore of the old one, each node needs `ovl down --all`, which ends its workloads and deletes its data, and a new join.",
+      "Save a new backup. After a restore of the old one, each node needs `ovl down --all`, which stops its workloads and deletes its data, and a new join.",
   },
   changes_lost: {
     kinds: [],
@@ -91,7 +91,7 @@ export const BACKUP_CODES = {
     causes:
       "The only server, or all servers, went back to a snapshot of their machines or a copy of their disks. Or a network was closed after a restored backup, or only on servers that `ovl raft recover` has left behind.",
     remedy:
-      "Repeat the changes that the warning names, and those of keys and tokens. Then run `ovl backup accept-loss`, which ends it.",
+      "Repeat the changes that the warning names, and those of keys and tokens. Then run `ovl backup accept-loss`, which clears the warning.",
   },
   cluster_running: {
     kinds: ["conflict"],

@@ -146,7 +146,7 @@ export const CLUSTER_CODES = {
     means: "The only server cannot leave while the cluster has other nodes.",
     causes: "The cluster would be lost with it.",
     remedy:
-      "Let the other nodes leave first. `ovl down --all` on this server ends its workloads and deletes the cluster's data permanently.",
+      "Let the other nodes leave first. `ovl down --all` on this server stops its workloads and deletes the cluster's data permanently.",
   },
   member_unknown: {
     kinds: ["not_found"],
@@ -159,7 +159,7 @@ export const CLUSTER_CODES = {
     means: "The server was removed, and its id cannot be used again.",
     causes: "It was started with its old data directory.",
     remedy:
-      "The other servers have the data: run `ovl down --all` on it, which also ends its workloads, then join again.",
+      "The other servers have the data: run `ovl down --all` on it, which also stops its workloads, then join again.",
   },
   member_change_busy: {
     kinds: ["conflict"],
@@ -178,7 +178,7 @@ export const CLUSTER_CODES = {
     means: "The cluster continues without this server, so it cannot be recovered from it.",
     causes: "The server was removed, or the cluster was recovered on another one.",
     remedy:
-      "The other servers have the data. After a recovery, start this one with `ovl join SERVER --server` and a new token. After a removal, first run `ovl down --all` here, which also ends the workloads.",
+      "The other servers have the data. After a recovery, start this one with `ovl join SERVER --server` and a new token. After a removal, first run `ovl down --all` here, which also stops the workloads.",
   },
   server_superseded: {
     kinds: ["unavailable"],
@@ -211,7 +211,7 @@ export const CLUSTER_CODES = {
     means: "Another machine runs as this node.",
     causes: "This machine has a copy of that machine's data, such as a cloned disk.",
     remedy:
-      "`ovl down --all` on the copy ends its workloads and deletes its data; then join with a new token. The other machine is not affected.",
+      "`ovl down --all` on the copy stops its workloads and deletes its data; then join with a new token. The other machine is not affected.",
   },
   record_not_found: {
     kinds: ["not_found"],
@@ -291,7 +291,7 @@ export const CLUSTER_CODES = {
     kinds: ["forbidden"],
     means: "The node is no longer in the cluster.",
     causes: "It was removed with `ovl node rm`, or it left.",
-    remedy: "Run `ovl down --all` on it, which ends its workloads and deletes its data, then join with a new token.",
+    remedy: "Run `ovl down --all` on it, which stops its workloads and deletes its data, then join with a new token.",
   },
   daemon_running: {
     kinds: ["conflict"],
@@ -310,7 +310,7 @@ export const CLUSTER_CODES = {
     kinds: ["failed"],
     means: "The node has left its cluster, but interfaces, rules or files of it remain on the host.",
     causes: "The data directory is read-only, a firewall program has failed, or the daemon was killed.",
-    remedy: "Remove the cause, then run `ovl down --all`, which ends any workloads and deletes the data that is left.",
+    remedy: "Remove the cause, then run `ovl down --all`, which stops any workloads and deletes the data that is left.",
   },
   daemon_unstoppable: {
     kinds: ["failed"],

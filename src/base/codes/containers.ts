@@ -28,7 +28,7 @@ export const CONTAINER_CODES = {
     causes:
       "Its network is older than `--proxy-labels`, it has no port or no network of its own, or a label is one that only Traefik's Docker provider can follow.",
     remedy:
-      "Follow the hint. `ovl network update NET --no-proxy-labels` ends the warnings of a network without such a proxy.",
+      "Follow the hint. `ovl network update NET --no-proxy-labels` clears the warnings of a network without such a proxy.",
   },
   proxy_route_conflict: {
     kinds: [],

@@ -80,7 +80,7 @@ export const ETCD_CODES = {
       "The cluster continues without changes that this node has seen. Nodes report their endpoints again. They also close the networks again that had opened.",
     causes: "etcd was restored from an older backup, and a server without the later changes became the leader.",
     remedy:
-      "If a server reports `etcd_rewound`, it has the changes: follow its hint. Otherwise repeat the changes to keys, rules, services, tokens and nodes since etcd's backup. Then run `ovl backup accept-loss`, which ends the warning.",
+      "If a server reports `etcd_rewound`, it has the changes: follow its hint. Otherwise repeat the changes to keys, rules, services, tokens and nodes since etcd's backup. Then run `ovl backup accept-loss`, which clears the warning.",
   },
   etcd_damaged: {
     kinds: ["unavailable"],

@@ -44,7 +44,7 @@ export const HEALTH_CODES = {
     problem: "warning",
     means: "A container, namespace, guest, WireGuard client or host is disconnected, because its network was removed.",
     causes: "`ovl network rm --force`, or a restored backup that lacks the network.",
-    remedy: "Attach it again as the hint says, or end the warning with `ovl network disconnect`.",
+    remedy: "Attach it again as the hint says, or clear the warning with `ovl network disconnect`.",
   },
   endpoints_unreported: {
     kinds: [],
@@ -182,7 +182,7 @@ export const HEALTH_CODES = {
     means: "A route of this host overlaps the egress subnet, or a routing rule diverts it.",
     causes: "A VPN, or a network that was added later.",
     remedy:
-      "Add the rule of the hint. For a route, end all endpoints with egress on this node: the next bridge takes a free subnet.",
+      "Add the rule of the hint. For a route, remove all endpoints with egress on this node: the next bridge takes a free subnet.",
   },
   bridge_blocked: {
     kinds: [],

@@ -28,7 +28,7 @@ export const JOINING_CODES = {
     causes:
       "`ovl join` on a host that ran `ovl serve` or joined another cluster before. Or the authority was replaced, and only servers that were left out answer.",
     remedy:
-      "Take the node out of its old cluster first: `ovl leave`, or `ovl down --all` if that cluster is not needed. Both end its workloads and delete its data.",
+      "Take the node out of its old cluster first: `ovl leave`, or `ovl down --all` if that cluster is not needed. Both stop its workloads and delete its data.",
   },
   address_family: {
     kinds: ["conflict"],
@@ -53,7 +53,7 @@ export const JOINING_CODES = {
     means: "The file with the node's identity is corrupt.",
     causes: "A disk error, or it was edited.",
     remedy:
-      "Restore it from a copy of that file. The only server must keep its directory, which holds the cluster. Remove another node and its endpoints with `ovl node rm`, end its workloads and delete its data with `ovl down --all`, and join again.",
+      "Restore it from a copy of that file. The only server must keep its directory, which holds the cluster. Remove another node and its endpoints with `ovl node rm`, stop its workloads and delete its data with `ovl down --all`, and join again.",
   },
   token_missing: {
     kinds: ["usage", "unauthorized"],

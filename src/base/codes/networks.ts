@@ -289,7 +289,7 @@ export const NETWORK_CODES = {
     problem: "warning",
     means: "The host has almost no memory left.",
     causes: "Workloads without --memory, or other programs.",
-    remedy: "Add memory, or end a program.",
+    remedy: "Add memory, or stop a program.",
   },
   trace_busy: {
     kinds: ["unavailable"],

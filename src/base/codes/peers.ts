@@ -111,7 +111,7 @@ export const PEER_CODES = {
     means: "The server at this address was removed from the cluster, and this node does not follow it.",
     causes: "Its daemon still runs, or `ovl raft recover` was run on it.",
     remedy:
-      "If no other server is left, save a backup on that one with `--stale`, and restore it. Otherwise run `ovl down --all` there, which ends its workloads and deletes its data.",
+      "If no other server is left, save a backup on that one with `--stale`, and restore it. Otherwise run `ovl down --all` there, which stops its workloads and deletes its data.",
   },
   certificate_required: {
     kinds: ["unauthorized"],

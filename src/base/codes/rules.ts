@@ -28,7 +28,7 @@ export const RULE_CODES = {
     kinds: ["conflict"],
     means: "The rule is defined by the labels of its clients, and cannot be removed by a command.",
     causes: "Containers or workloads with labels `ovl.rule.*`.",
-    remedy: "Start them again with other labels. `ovl network update NET --no-label-rules` ends all such rules.",
+    remedy: "Start them again with other labels. `ovl network update NET --no-label-rules` removes all such rules.",
   },
   rule_labels_ignored: {
     kinds: [],

@@ -159,7 +159,7 @@ export const STORE_CODES = {
     means: "The files of the store are no longer those that the daemon has opened, so it writes nothing.",
     causes: "The data directory was removed, moved, mounted over or replaced by a copy while the daemon ran.",
     remedy:
-      "On the only server, move the original back, and writes continue. Otherwise run `ovl backup save FILE` before you stop the daemon, and restore that with `ovl serve --restore FILE`: a copy lacks later writes. On one of several servers, move the original back and restart the daemon; or run `ovl node rm` for it on another server, `ovl down --all` here, which ends its workloads with their endpoints and deletes its data, and join again.",
+      "On the only server, move the original back, and writes continue. Otherwise run `ovl backup save FILE` before you stop the daemon, and restore that with `ovl serve --restore FILE`: a copy lacks later writes. On one of several servers, move the original back and restart the daemon; or run `ovl node rm` for it on another server, `ovl down --all` here, which stops its workloads with their endpoints and deletes its data, and join again.",
   },
   store_full: {
     kinds: ["failed"],
@@ -187,7 +187,7 @@ export const STORE_CODES = {
     means: "The data directory belongs to a server, but its store is missing.",
     causes: "A part of the directory was deleted.",
     remedy:
-      "With other servers: run `ovl node rm` for this one on another server, `ovl down --all` here, which ends its workloads with their endpoints and deletes its data, then join again. Otherwise restore the directory from a backup.",
+      "With other servers: run `ovl node rm` for this one on another server, `ovl down --all` here, which stops its workloads with their endpoints and deletes its data, then join again. Otherwise restore the directory from a backup.",
   },
   data_corrupt: {
     kinds: ["failed"],
@@ -219,7 +219,7 @@ export const STORE_CODES = {
     means: "This server has lost entries that it had acknowledged, so it must not continue.",
     causes: "An old copy of the data directory was restored, or the disk lost writes.",
     remedy:
-      "The other servers have the data: run `ovl node rm` for this server on one of them, `ovl down --all` here, which ends its workloads with their endpoints and deletes its data, then join again.",
+      "The other servers have the data: run `ovl node rm` for this server on one of them, `ovl down --all` here, which stops its workloads with their endpoints and deletes its data, then join again.",
   },
   data_read_only: {
     kinds: ["failed"],

@@ -47,7 +47,7 @@ export const TUNNEL_CODES = {
     problem: "warning",
     means: "Full-size frames are lost in the tunnel to another node, while small ones pass. ovl sends smaller ones.",
     causes: "The network between the hosts has a smaller MTU than their devices.",
-    remedy: "Lower the MTU of the underlay devices. The networks follow.",
+    remedy: "Lower the MTU of the hosts' network interfaces. The networks follow.",
   },
   tunnel_slow: {
     kinds: [],

@@ -5,7 +5,8 @@ export const WORKLOAD_CODES = {
   workload_not_found: {
     kinds: ["not_found"],
     means: "This node has no workload with this name.",
-    causes: "It runs on another node, was removed, or was attached with `ovl attach`.",
+    causes:
+      "It runs on another node, was removed, is a container of Docker or Podman, or was attached with `ovl attach`.",
     remedy:
       "`ovl ps --all-nodes` lists the workloads of `ovl run`, and `ovl endpoint ls` all endpoints. `logs`, `stop`, `start` and the like take --node.",
   },
@@ -51,7 +52,7 @@ export const WORKLOAD_CODES = {
     kinds: ["conflict"],
     means: "The workload has no process to signal or pause.",
     causes: "It has no command, or its restart policy waits before the next start.",
-    remedy: "`ovl restart NAME` starts a waiting command at once; `ovl stop NAME` ends the workload.",
+    remedy: "`ovl restart NAME` starts a waiting command at once; `ovl stop NAME` stops the workload.",
   },
   workload_in_foreground: {
     kinds: ["conflict"],

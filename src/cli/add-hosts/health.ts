@@ -42,7 +42,11 @@ export function assessNode(report: NodeReport, nodes: readonly NodeView[], versi
     const isPromotedAtOnce =
       nodes.filter(({ voter, state }) => voter && state !== "left").length < MEMBER_STABLE_FROM_VOTERS
     if (isPromotedAtOnce) fault("it does not keep up with the leader, and has no vote")
-    else warnings.push({ message: "it votes after ten seconds without lag", hint: "see `ovl raft ls`" })
+    else
+      warnings.push({
+        message: "the new server gets its vote once it has kept up with the leader for ten seconds",
+        hint: "see `ovl raft ls`",
+      })
   }
   return { faults, warnings }
 }

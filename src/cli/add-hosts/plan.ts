@@ -33,7 +33,7 @@ export interface Plan {
 }
 
 const LEAVE_HINT =
-  "`ovl leave` on that host ends its workloads and deletes its node's data; then repeat this command. Where that is refused, `ovl uninstall --purge` does the same"
+  "`ovl leave` on that host stops its workloads and deletes its node's data; then repeat this command. Where that is refused, `ovl uninstall --purge` does the same"
 
 export function isOlder(version: string, than: string): boolean {
   return Bun.semver.order(version, than) < 0
@@ -60,7 +60,7 @@ export function planHost(host: Inspection, goal: Goal): Plan {
   if (host.nodeId !== null)
     throw inUse(
       `the host has the data of node ${host.name}, which was removed from the cluster`,
-      "`ovl uninstall --purge` on that host ends its workloads and deletes that data; then repeat this command",
+      "`ovl uninstall --purge` on that host stops its workloads and deletes that data; then repeat this command",
     )
   if (host.isRunning) throw inUse("a daemon that has not joined yet runs on the host", "let it join, or stop it")
   const namesake = members.find(({ name }) => foldName(name) === foldName(host.name))

@@ -203,7 +203,10 @@ test("leave names this node's containers and guests, which it does not stop", as
 
 test("leave goes on if it cannot list the endpoints, and says so also with --quiet", async () => {
   const { status, stderr } = await ovl(["leave", "-q"], { client: { leave: () => undefined } })
-  expect({ status, stderr }).toEqual({ status: 0, stderr: expect.stringContaining("warning: cannot tell what") })
+  expect({ status, stderr }).toEqual({
+    status: 0,
+    stderr: expect.stringContaining("warning: cannot list the containers"),
+  })
 })
 
 test("leave without a daemon names the command for a node that was removed", async () => {
@@ -235,7 +238,7 @@ test("leave warns of the closed egress and the host's encryption that end with i
     "list networks": () => networks,
   }
   const { stderr } = await ovl(["leave", "-q"], { client })
-  expect(stderr).toContain("closed egress has ended for: on-sealed")
+  expect(stderr).toContain("egress is no longer closed for: on-sealed")
   expect(stderr).toContain("this host sends packets for 10.68.0.0/24 unencrypted")
 })
 

@@ -28,6 +28,6 @@ export async function awaitCleanUp(runDir: string, sleep: (ms: number) => Promis
 
 function cleanUpFailed(why: string): OvlError {
   return new OvlError("cleanup_failed", `this node has left its cluster, but the host is not cleaned up: ${why}`, {
-    hint: "remove the cause, then run `ovl down --all`, which ends any workloads and deletes the data that is left",
+    hint: "remove the cause, then run `ovl down --all`, which stops any workloads and deletes the data that is left",
   })
 }

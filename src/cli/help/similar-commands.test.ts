@@ -80,3 +80,15 @@ test("options of docker that ovl does not have", async () => {
   // The daemon's `--dns` has another meaning than Docker's option of that name, and that of `attach` is for WireGuard clients.
   expect(sameNames).toEqual(["serve --dns", "join --dns", "install --dns", "attach --dns"])
 })
+
+test.each([
+  ["-p 2222", "host-2:2222"],
+  ["-l admin", "admin@host-2"],
+  ["-i key", "~/.ssh/config"],
+])("node add %s says how to give that option of ssh", async (option, advice) => {
+  expect((await ovl(`node add ${option} host-2`.split(" "))).stderr).toContain(advice)
+})
+
+test("run with the arguments of docker run says that ovl runs no images", async () => {
+  expect((await ovl(["run", "-d", "nginx"])).stderr).toContain("not images: start a container with `docker run")
+})

@@ -104,6 +104,21 @@ export const SIMILAR_OPTIONS: Readonly<Record<string, string>> = {
   "--net": "--network",
 }
 
+const SSH_PORT = "write the port after the host, as in host-2:2222"
+const SSH_USER = "write the user before the host, as in admin@host-2"
+const SSH_CONFIG = "put the options of ssh into ~/.ssh/config, such as IdentityFile or ProxyJump"
+
+/** Advice for the options of ssh, which users try with `ovl node add`. */
+export const SSH_OPTIONS: Readonly<Record<string, string>> = {
+  "-p": SSH_PORT,
+  "--port": SSH_PORT,
+  "-l": SSH_USER,
+  "--user": SSH_USER,
+  "-i": SSH_CONFIG,
+  "-o": SSH_CONFIG,
+  "-J": SSH_CONFIG,
+}
+
 /** Maps a verb to related verbs that are not its synonyms. The first one that the command group has is suggested. */
 const VERBS: Readonly<Record<string, readonly string[]>> = {
   add: ["put"],

@@ -11,7 +11,7 @@ const SAMPLE_DIRECTORIES = ["../share/ovl/labs", "labs", "../labs"]
 
 /**
  * Adds the path of the installed sample lab of that name to a file_not_found error, because the manual names samples by
- * their path in a checkout.
+ * their path in a checkout. For a word that looks like a lab's name, it adds how a lab is named.
  */
 export function withSampleHint(error: unknown, file: string, io: Io): unknown {
   if (!(error instanceof OvlError) || error.code !== "file_not_found") return error
@@ -19,6 +19,11 @@ export function withSampleHint(error: unknown, file: string, io: Io): unknown {
   const directory = SAMPLE_DIRECTORIES.map((each) => join(dirname(process.execPath), each)).find((each) =>
     io.listDirectory(each).includes(name),
   )
-  if (directory === undefined) return error
-  return new OvlError(error.code, error.message, { hint: `the sample of that name is ${join(directory, name)}` })
+  const isName = /^[\w-]+$/.test(file)
+  if (isName && io.listDirectory(".").includes(name)) return error
+  const advice = [
+    ...(directory === undefined ? [] : [`to use the sample of that name, give its path: ${join(directory, name)}`]),
+    ...(isName ? [`the argument is a file: \`ovl lab up --name ${file}\` starts the default lab under that name`] : []),
+  ]
+  return advice.length === 0 ? error : new OvlError(error.code, error.message, { hint: advice.join("; ") })
 }

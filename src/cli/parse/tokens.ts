@@ -1,5 +1,5 @@
 /** The forms in which an option can be typed: `--name`, `--name=x`, `--no-flag`, `-it`, `-p80:80` and `-e=A`. */
-import { DOCKER_OPTIONS, SIMILAR_OPTIONS } from "../help/similar-commands.ts"
+import { DOCKER_OPTIONS, SIMILAR_OPTIONS, SSH_OPTIONS } from "../help/similar-commands.ts"
 import type { Option, OptionTable } from "../option.ts"
 import { nearest, usageError } from "../usage-error.ts"
 
@@ -93,7 +93,8 @@ export function unknownOption(spelling: string, word: string, tables: readonly O
   const meant = similar ?? (spelling.length > 2 ? nearest(spelling, names) : undefined)
   const dashAdvice = OPTION_SHAPE.test(word) ? "" : "put -- before an argument that begins with a dash; "
   const help = `${dashAdvice}\`${call} --help\` lists the options`
-  const alternative = Object.hasOwn(DOCKER_OPTIONS, spelling) ? DOCKER_OPTIONS[spelling] : undefined
+  const advice = call === "ovl node add" ? SSH_OPTIONS : DOCKER_OPTIONS
+  const alternative = Object.hasOwn(advice, spelling) ? advice[spelling] : undefined
   const hint = alternative ? `${alternative}; ${help}` : meant ? `did you mean ${meant}? ${help}` : help
   const where = call.replace(/^ovl ?/, "")
   return usageError("unknown_option", `${where === "" ? "" : `${where}: `}unknown option ${spelling}`, hint)

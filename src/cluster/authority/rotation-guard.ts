@@ -10,6 +10,6 @@ import { readRecord } from "../records.ts"
 export function refuseDuringRotation(store: Store, action: string): void {
   if (!readRecord(store, "rotations", ROTATION_ID)) return
   throw new OvlError("rotation_unfinished", `cannot ${action}: the certificate authority is being replaced`, {
-    hint: "`ovl authority rotate` waits for the end, and names the nodes that hold it up",
+    hint: "`ovl authority rotate` waits until the rotation is complete, and names the nodes that hold it up",
   })
 }

@@ -45,7 +45,7 @@ function checkDriver(spec: NetworkSpec): void {
 function checkMtu(mtu: number): void {
   if (Number.isInteger(mtu) && mtu >= MTU_MIN_BYTES && mtu <= MTU_MAX_BYTES) return
   throw new OvlError("mtu_invalid", `MTU ${mtu}: must be a whole number from ${MTU_MIN_BYTES} to ${MTU_MAX_BYTES}`, {
-    hint: "omit --mtu to use the largest MTU that the underlay supports",
+    hint: "omit --mtu to use the largest MTU that the hosts' network supports",
   })
 }
 

@@ -140,7 +140,7 @@ export class ConvergenceTracker {
 }
 
 function tooManyWaiting(): OvlError {
-  return new OvlError("cluster_busy", "wait for other nodes: too many calls are waiting", {
+  return new OvlError("cluster_busy", "cannot wait for the other nodes: too many calls are waiting", {
     hint: "the change was made; the other nodes apply it shortly",
   })
 }

@@ -6,7 +6,7 @@ import { OvlError } from "../../base/errors.ts"
  */
 export function notMember(name: string): OvlError {
   return new OvlError("not_member", `node ${name}: no longer in the cluster`, {
-    hint: `to join again: \`ovl down --all\` on ${name} ends its workloads and deletes its data; then \`ovl join\` there with a new token`,
+    hint: `to join again: \`ovl down --all\` on ${name} stops its workloads and deletes its data; then \`ovl join\` there with a new token`,
   })
 }
 
@@ -32,4 +32,4 @@ export function limitedNode(name: string, what: string): OvlError {
 
 /** The end of the hint for a server without its store. It is read on that server, or about it on another node. */
 export const IF_STORE_IS_LOST =
-  "If the store is lost, remove the node on another server with `ovl node rm`, with its endpoints; `ovl down --all` on its host ends the workloads and deletes the node's data; then join again"
+  "If the store is lost, remove the node on another server with `ovl node rm`, with its endpoints; `ovl down --all` on its host stops the workloads and deletes the node's data; then join again"

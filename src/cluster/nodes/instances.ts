@@ -150,6 +150,6 @@ export function runningElsewhere(
 ): OvlError {
   const why = `runs at ${other.address}; the machine at ${refused.address} has a copy of its data`
   return new OvlError("node_running_elsewhere", `node ${name}: ${why}`, {
-    hint: "on the copy, `ovl down --all` ends its workloads and deletes its data; then join with a token of `ovl token create`",
+    hint: "on the copy, `ovl down --all` stops its workloads and deletes its data; then join with a token of `ovl token create`",
   })
 }

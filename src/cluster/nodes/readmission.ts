@@ -28,7 +28,7 @@ export function readmitted(store: Store, request: JoinRequest, joining: NodeReco
     "not_member",
     `node ${request.name}: not one of the nodes that \`ovl authority rotate\` has left out`,
     {
-      hint: "`ovl down --all` ends the workloads here and deletes this node's data; then `ovl join` again",
+      hint: "`ovl down --all` stops the workloads here and deletes this node's data; then `ovl join` again",
     },
   )
 }

@@ -240,7 +240,7 @@ function tokenByProof(store: Store, { token: id, proof, binding }: JoinCredentia
 
 function unknownToken(): OvlError {
   const hint =
-    "it was removed, `ovl authority rotate` has ended it, or it belongs to another cluster; create one with ovl token create"
+    "it was removed, `ovl authority rotate` has revoked it, or it belongs to another cluster; create one with ovl token create"
   return new OvlError("token_unknown", "token: unknown to this cluster", { kind: "forbidden", hint })
 }
 

@@ -125,7 +125,7 @@ function signalChange(capture: BrokeredCapture<unknown>): void {
 
 function captureBusy(): OvlError {
   return new OvlError("capture_busy", `capture: ${BROKERED_CAPTURES_MAX} captures of several nodes are running`, {
-    hint: "end one of them, or try again later",
+    hint: "stop one of them, or try again later",
   })
 }
 

@@ -97,7 +97,7 @@ export class LeaderConnection implements LeaderLink {
 }
 
 function unreachable(nodeId: string, why: string, cause?: unknown): OvlError {
-  return new OvlError("leader_unreachable", `connect to the leader ${nodeId.slice(0, 12)}: ${why}`, {
+  return new OvlError("leader_unreachable", `cannot connect to the leader ${nodeId.slice(0, 12)}: ${why}`, {
     hint: "check that the servers reach each other's --bind port",
     cause,
   })

@@ -39,7 +39,7 @@ export async function revokeClient({ store, transactions, clock }: ClusterContex
 export function refuseRevokedClient(store: Records, id: string, spec: EndpointSpec): void {
   if (!isWireguardClient(spec) || !isOlderThanRevocation(clusterRecord(store), spec)) return
   if (readRecord(store, "endpoints", id) || readRecord(store, "takeovers", id)) return
-  const message = `WireGuard client ${spec.name}: a restore with --revoke-tokens has ended it`
+  const message = `WireGuard client ${spec.name}: a restore with --revoke-tokens has revoked it`
   if (spec.inUse) throw new OvlError("forbidden", message)
   // An older node does not set `inUse` outside tenants. Its report is a request with the client's address and MAC.
   const node = readRecord(store, "nodes", spec.nodeId)

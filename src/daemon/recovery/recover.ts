@@ -112,7 +112,7 @@ export function supersededError(refusal: OvlError): OvlError {
   return new OvlError("superseded", `cannot recover: the cluster continues without this server: ${refusal.message}`, {
     hint:
       refusal.code === "not_member"
-        ? `\`ovl down --all\` ends the workloads here and deletes this node's data; then \`${joinCommand()} --server\` with a new token`
+        ? `\`ovl down --all\` stops the workloads here and deletes this node's data; then \`${joinCommand()} --server\` with a new token`
         : rejoinHint({ tokenOn: "a server of that cluster", joinOn: "this host", address: "SERVER" }),
   })
 }

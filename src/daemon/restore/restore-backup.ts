@@ -205,7 +205,7 @@ async function requireNoServerRuns(
     "cluster_running",
     `cannot restore: server ${running.name} of this cluster answers at ${running.peerAddress}`,
     {
-      hint: `continue with it: \`ovl raft recover\` there, then join this host; or stop its daemon first`,
+      hint: `to keep that server's data, run \`ovl raft recover\` on it, then join this host; to restore the backup, stop that server's daemon first`,
     },
   )
 }

@@ -73,7 +73,7 @@ function exclusionError(refusal: OvlError, { supersededBy }: ExclusionCheckOptio
   return new OvlError(refusal.code, `cannot start this server: ${why} (${refusal.message})`, {
     kind: "forbidden",
     hint: isRemoved
-      ? `\`ovl down --all\` ends the workloads here and deletes this node's data; then \`${joinCommand()} --server\` with a new token`
+      ? `\`ovl down --all\` stops the workloads here and deletes this node's data; then \`${joinCommand()} --server\` with a new token`
       : `${rejoinHint({ tokenOn, joinOn: "this host", address })}, and \`ovl down --all\` is not needed`,
     cause: refusal,
   })

@@ -25,7 +25,7 @@ export const leftOvers: Check = {
       return [
         warning(
           `${text}; still running: ${running.join(", ")}`,
-          `${daemonAction("start")} to keep them, or end them and remove everything with \`ovl down\``,
+          `${daemonAction("start")} to keep them, or stop them and remove everything with \`ovl down\``,
         ),
       ]
     return [warning(text, `${daemonAction("start")} to reuse them, or remove them with \`ovl doctor --fix\``)]
@@ -75,6 +75,6 @@ export function removeLeftOvers(context: DoctorContext): string[] {
   const running = runningWorkloads()
   if (running.length === 0) return removeHostState(context.options, context.kernel)
   throw new OvlError("workloads_running", `cannot remove the left-overs: workloads still run: ${running.join(", ")}`, {
-    hint: `${daemonAction("start")} to keep them, or end them and remove everything with \`ovl down\``,
+    hint: `${daemonAction("start")} to keep them, or stop them and remove everything with \`ovl down\``,
   })
 }

@@ -17,7 +17,7 @@ export function operationError(operation: Operation, thrown: unknown): OvlError 
   if (setsIpv6 && isErrno(thrown, "EINVAL", "EACCES", "EOPNOTSUPP", "EAFNOSUPPORT")) {
     return new OvlError("kernel_unsupported", `${line}: the interface has no IPv6`, {
       cause: thrown,
-      hint: "IPv6 must be on in this host (no ipv6.disable=1), and needs an MTU of 1280: 1330 on the underlay",
+      hint: "IPv6 must be on in this host (no ipv6.disable=1), and needs an MTU of 1280: 1330 between the hosts",
     })
   }
   if (isErrno(thrown, "EPERM", "EACCES")) {

@@ -52,7 +52,7 @@ function descriptorShortage(): Shortage {
 function portShortage(): Shortage {
   const [first = 0, last = 0] = (readSysctl(PORT_RANGE) ?? "").split(/\s+/).map(Number)
   const widen = first > 1024 ? `widen the range: \`sysctl -w ${PORT_RANGE}="1024 65535"\`; or ` : ""
-  const hint = `${widen}end the program that holds them, which \`ss -tuanp\` shows`
+  const hint = `${widen}stop the program that holds them, which \`ss -tuanp\` shows`
   return { code: "local_ports_exhausted", text: `all local ports from ${first} to ${last} are in use`, hint }
 }
 
@@ -62,7 +62,7 @@ function lowMemory(): Shortage | null {
 }
 
 function memoryShortage(text: string): Shortage {
-  return { code: "memory_low", text, hint: "add memory, or end a large program, which `ps aux --sort=-rss` shows" }
+  return { code: "memory_low", text, hint: "add memory, or stop a large program, which `ps aux --sort=-rss` shows" }
 }
 
 function fullNeighbours(): Shortage | null {

@@ -75,7 +75,7 @@ export class Tracer {
   async #trace({ host, wanted }: Sender, request: TraceRequest): Promise<TraceHop> {
     requireAwakeDaemon(this.#paths, host.name)
     const view = await waitAtMost(systemClock, TRACE_TIMEOUT_MS, host.client.of(tenantOf(wanted)).trace(request))
-    if (!view) throw new OvlError("probe_failed", "it takes too long")
+    if (!view) throw new OvlError("probe_failed", "the trace has timed out")
     return view.hops.find(({ ok }) => !ok) ?? view.hops.at(-1)!
   }
 

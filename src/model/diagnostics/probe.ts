@@ -87,9 +87,9 @@ function directionFaults(self: string, view: ProbeView, direction: "there" | "ba
 
 function pathHint({ largest, address }: ProbeView): string {
   if (largest === null)
-    return "raise the MTU of the network between the hosts, or lower the MTU of their underlay devices"
+    return "raise the MTU of the network between the hosts, or lower the MTU of their network interfaces"
   const underlay = largest + (address.includes(":") ? 70 : 50)
-  return `the path carries packets of ${underlay} bytes: set this MTU on the underlay device of both hosts, and ovl follows`
+  return `the path carries packets of ${underlay} bytes: set this MTU on the network interface of both hosts, and ovl follows`
 }
 
 function unansweredFault({ node, address }: ProbeView): ProbeFault {

@@ -9,9 +9,9 @@ export function removalHint(endpoint: EndpointRecord, node: string): string {
   const { workload } = endpoint
   switch (kindOf(endpoint)) {
     case "workload":
-      return `on ${node}, end its workload: \`ovl rm --force ${workload}\``
+      return `on ${node}, remove its workload: \`ovl rm --force ${workload}\``
     case "wireguard":
-      return `\`ovl detach ${workload}\` ends the WireGuard client`
+      return `\`ovl detach ${workload}\` removes the WireGuard client`
     case "route":
       return ROUTER_REMOVAL_HINT
     case "container":

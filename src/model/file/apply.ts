@@ -79,7 +79,7 @@ export function checkNamed({ name, prune, adopt }: ApplyRequest): void {
   const why = adopt
     ? "it becomes the origin of what is adopted"
     : "only what a file of that name has created is removed"
-  throw new OvlError("origin_missing", `${adopt ? "--adopt" : "--prune"}: the input has no name`, {
+  throw new OvlError("origin_missing", `${adopt ? "--adopt" : "--prune"}: the file has no top-level name`, {
     hint: `add the top-level key \`name\`: ${why}`,
   })
 }

@@ -48,7 +48,7 @@ function checkMtu(clusterState: ClusterState, { id, name, mtu, subnets, tenant }
   const why = `${need}, and node ${narrowest.name} carries only ${overlayMtu(narrowest, true)} inside WireGuard`
   const otherwise = mtu > 0 ? ", or create a network with --secure and without --mtu" : ""
   throw new SubjectError("mtu_too_large", `network ${name}`, `cannot become secure: ${why}`, {
-    hint: `raise the underlay's MTU to ${needed + vxlanOverhead(narrowest, true)}${otherwise}`,
+    hint: `raise the MTU of the hosts' network to ${needed + vxlanOverhead(narrowest, true)}${otherwise}`,
   })
 }
 

@@ -112,7 +112,7 @@ export function authorityExposed({ name }: NodeView): Problem {
   return {
     code: "authority_key_remains",
     message: `server ${name}: its disk has the private key of the cluster's authority, which can sign a certificate for any node`,
-    hint: "unless that disk is wiped or destroyed, run `ovl authority rotate`; that also ends all tokens",
+    hint: "unless that disk is wiped or destroyed, run `ovl authority rotate`; that also revokes all tokens",
     level: "warning",
   }
 }

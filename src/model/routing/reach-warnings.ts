@@ -41,7 +41,8 @@ export function openLanWarning(clusterState: ClusterState, route: RouteRecord): 
   if (network.closed && !wideRule) return []
   const steps = [`\`ovl rule add ${network.name} --from ${shellWord(route.from)} --to ${OUTSIDE_SELECTOR}\``]
   if (wideRule) steps.push(`narrow rule ${wideRule.id} from ${wideRule.from} to ${wideRule.to}`)
-  if (!network.closed) steps.push(`\`ovl network update ${network.name} --closed\`, which ends all that no rule allows`)
+  if (!network.closed)
+    steps.push(`\`ovl network update ${network.name} --closed\`, which blocks all that no rule allows`)
   const remedy = network.allowSpoof
     ? `a rule to ${OUTSIDE_SELECTOR}, on a closed network without --allow-spoof`
     : steps.join(", then ")

@@ -49,7 +49,7 @@ function conflictBetween(own: NetworkRecord, other: NetworkRecord): { between: s
   if (own.secure !== other.secure) {
     const [secure, plain] = own.secure ? [own, other] : [other, own]
     const between = `the secure network ${secure.name} and the unencrypted network ${plain.name}`
-    return { between, hint: "the packets would cross the underlay unencrypted; use two secure networks" }
+    return { between, hint: "the packets would travel between hosts unencrypted; use two secure networks" }
   }
   const overlaps = ({ subnet }: { subnet: string }) =>
     other.subnets.some((each) => subnetsOverlap(parseSubnet(each.subnet), parseSubnet(subnet)))

@@ -198,7 +198,7 @@ export function lostChangesProblem({ time, reports }: LostChanges, usesEtcd: boo
   return {
     code: isEtcd ? "etcd_changes_lost" : "changes_lost",
     message: `${causeOf(reports, isEtcd)}, and the cluster lost changes${seenBy} (noticed at ${time})${details}`,
-    hint: `${ifKept}repeat the changes that you still want, also those of keys and each \`ovl token rm\`, which no node can name; then end this warning with \`ovl backup accept-loss\``,
+    hint: `${ifKept}repeat the changes that you still want, also those of keys and each \`ovl token rm\`, which no node can name; then clear this warning with \`ovl backup accept-loss\``,
     level: "warning",
   }
 }

@@ -125,3 +125,7 @@ export const INHERITED_VARIABLES = ["PATH", "HOME", "TERM", "LANG", "LC_ALL", "U
 export function inheritedVariables(env: Readonly<Record<string, string | undefined>>): Record<string, string> {
   return Object.fromEntries(INHERITED_VARIABLES.flatMap((name) => (env[name] === undefined ? [] : [[name, env[name]]])))
 }
+
+/** The advice for a user who gives `ovl run` an image, as `docker run` takes one. */
+export const NO_IMAGES =
+  "ovl runs programs of this host, not images: start a container with `docker run --network NET IMAGE`"

@@ -134,14 +134,14 @@ export class ProxyEntries {
     if (!entry) return flaws
     const chosen = own.find(({ id }) => this.#verdicts.get(id)?.isChosen)
     const name = clusterState.nameOf("networks", (chosen ?? own[0]!).networkId)
-    const hint = `to show its labels of Traefik to the hosts on the network, run \`ovl network update ${name} --proxy-labels\`; --no-proxy-labels ends this warning`
+    const hint = `to show its labels of Traefik to the hosts on the network, run \`ovl network update ${name} --proxy-labels\`; --no-proxy-labels clears this warning`
     const older = nodesWithout(clusterState.nodes.values(), "proxy_labels")[0]
     if (!chosen) {
       const why = `${NETWORK_LABEL} names ${network}, which is not a network of ovl with --proxy-labels`
       return [
         {
           why,
-          hint: `name ${name} in the label, or end this warning: \`ovl network update ${name} --no-proxy-labels\``,
+          hint: `name ${name} in the label, or clear this warning: \`ovl network update ${name} --no-proxy-labels\``,
         },
       ]
     }

@@ -18,7 +18,7 @@ export function splitNetworkName(clusterState: ClusterState, name: string): { na
   const tenant = tenantInName(clusterState, name)
   if (tenant === undefined) return { name }
   if (name.endsWith(`.${tenant}`)) return { name: name.slice(0, dot), tenant }
-  throw new OvlError("name_invalid", `network ${name}: its tenant is written ${tenant}`, {
+  throw new OvlError("name_invalid", `network ${name}: the tenant in this name must be spelt ${tenant}`, {
     hint: `name it ${name.slice(0, dot)}.${tenant}`,
   })
 }

@@ -145,7 +145,7 @@ export async function findRunning(
     })
   if (found.length > 0)
     throw new OvlError("container_not_running", `container ${name} of ${programsOf(found)}: not running`, {
-      hint: "start it, then attach it",
+      hint: "start the container, then attach it",
     })
   const why = asked.length > 0 ? `not found in ${programsOf(asked)}` : `no ${only ?? "container manager"} on this host`
   throw new OvlError("container_not_found", [`container ${name}: ${why}`, ...failures].join("; "), {

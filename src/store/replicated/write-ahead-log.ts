@@ -106,7 +106,7 @@ export class WriteAheadLog {
 
   #damaged(problem: string): OvlError {
     return new OvlError("data_corrupt", `cannot open the store: the write-ahead file ${this.#file.path} ${problem}`, {
-      hint: "do not delete the file: it holds acknowledged writes. Keep a copy of the data directory; then run `ovl node rm` for this server on another one, which removes its endpoints, and `ovl down --all` here, which ends its workloads and deletes its data, and join again; or, on the only server, restore a backup",
+      hint: "do not delete the file: it holds acknowledged writes. Keep a copy of the data directory; then run `ovl node rm` for this server on another one, which removes its endpoints, and `ovl down --all` here, which stops its workloads and deletes its data, and join again; or, on the only server, restore a backup",
     })
   }
 }

@@ -147,6 +147,6 @@ export function dataOutdated(lastIndex: number, acknowledged: number): OvlError 
       ? `the log ends at entry ${lastIndex}, but this server had acknowledged entry ${acknowledged}`
       : `entry ${acknowledged} of the log is not the one that this server had acknowledged`
   return new OvlError("data_outdated", `cannot use this server's data: ${why}; is it an old copy?`, {
-    hint: "the other servers have the current data: run `ovl node rm` for this server on one of them, then `ovl down --all` here, which ends its workloads with their endpoints, and join again",
+    hint: "the other servers have the current data: run `ovl node rm` for this server on one of them, then `ovl down --all` here, which stops its workloads with their endpoints, and join again",
   })
 }

@@ -82,7 +82,10 @@ export function peerBusy(why: string): OvlError {
 
 export function answerDropped(cause: unknown): OvlError {
   const message = `the request may have been carried out, but its answer was not sent: ${messageOf(cause)}`
-  return new OvlError("outcome_unknown", message, { hint: "repeat it, if it only reads", cause })
+  return new OvlError("outcome_unknown", message, {
+    hint: "repeat a request that only reads; before you repeat a change, check whether it was made",
+    cause,
+  })
 }
 
 export function protocolViolation(why: string): OvlError {

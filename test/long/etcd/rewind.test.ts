@@ -107,7 +107,7 @@ describeUnless(NOT_ROOT, NO_ETCD)("a restored etcd", () => {
   )
 
   test(
-    "the hint brings back the lost changes from the other server, and ends the warning",
+    "the hint brings back the lost changes from the other server, and clears the warning",
     async () => {
       const backup = join(site.cluster.scratch, "backup")
       const key = join(site.cluster.scratch, "key")

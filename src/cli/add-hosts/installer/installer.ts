@@ -75,5 +75,7 @@ async function lockHost(): Promise<Disposable> {
     if (tryLock(fd)) return { [Symbol.dispose]: () => closeSync(fd) }
   }
   closeSync(fd)
-  throw new OvlError("host_in_use", "another `ovl node add` is changing the host", { hint: "wait for its end" })
+  throw new OvlError("host_in_use", "another `ovl node add` is changing the host", {
+    hint: "wait until it has finished",
+  })
 }

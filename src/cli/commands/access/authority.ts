@@ -7,7 +7,7 @@ import { alignedFacts, plural } from "../../render/text.ts"
 export const authorityRotate = defineCommand({
   path: ["authority", "rotate"],
   task: "Nodes",
-  summary: "Replace the certificate authority, and end all tokens",
+  summary: "Replace the certificate authority, and revoke all tokens",
   details:
     "For an exposed backup, or a lost server. Every node gets a new key and certificate, while traffic and writes go on. Afterwards the old key, earlier backups and earlier tokens give no access. Every node stays in the cluster: remove those that you do not trust first. Refused while a node does not respond, unless --without names it. An interrupted rotation continues by itself, and the command waits for it again. It needs the socket of a node.",
   examples: [

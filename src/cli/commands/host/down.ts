@@ -44,7 +44,7 @@ export const down = defineCommand({
     if (all) ended.push(`data in ${dataDir}`)
     const restarts = all ? [] : await workloadsToRestore(dataDir)
     const unsaved = all ? [] : await unsavedWorkloads(runDir, dataDir)
-    const hint = "a running daemon saves it when the disk has room; otherwise run it again after the next start"
+    const hint = "free some disk space while the daemon runs, or repeat the workload's `ovl run` after the next start"
     context.warnOf(
       unsaved.map((name) => ({
         message: `workload ${name} is not saved in ${dataDir}, so it will not come back`,

@@ -114,7 +114,7 @@ export const install = defineCommand({
     for (const notice of [...done.notices, ...serviceNotices(done, start, dryRun)]) context.notice(notice)
     if (service !== "started" || start[0] !== "serve" || dryRun) return
     if (!wasNode && context.options.advertise === undefined) await noteFirstAddress(context, request)
-    context.notice("next: `ovl node add [--server] USER@HOST...` installs ovl on further hosts by SSH, and joins them")
+    context.notice("next: `ovl node add [--server] USER@HOST...` installs ovl on more hosts by SSH, and joins them")
   },
 })
 

@@ -46,7 +46,7 @@ export const leave = defineCommand({
 /** Replaces the usual hint of `no_daemon`, because the daemon of a node that was removed does not start again. */
 function withHintForRemovedNode(error: unknown): unknown {
   if (!(error instanceof OvlError) || error.code !== "no_daemon") return error
-  const hint = `${daemonAction("start")}, or name its socket with --socket; if the node was removed or its cluster is gone, \`ovl down --all\` ends the workloads here and deletes this node's data`
+  const hint = `${daemonAction("start")}, or name its socket with --socket; if the node was removed or its cluster is gone, \`ovl down --all\` stops the workloads here and deletes this node's data`
   return new OvlError("no_daemon", error.message, { hint, cause: error.cause })
 }
 
@@ -57,7 +57,7 @@ interface Consequences {
 }
 
 function unknownConsequences(error: unknown): Consequences {
-  const message = `cannot tell what has lost its networks or their protection: ${messageOf(error)}`
+  const message = `cannot list the containers, guests and routes that leaving affects: ${messageOf(error)}`
   return { warnings: [], opened: [{ message, hint: "check this host's containers, guests and routes" }] }
 }
 
@@ -80,7 +80,7 @@ async function consequences(client: Client): Promise<Consequences> {
   const closed = cutOff.filter((each) => networkOf(each)?.closedEgress)
   if (closed.length > 0)
     opened.push({
-      message: `closed egress has ended for: ${namesOf(closed)}`,
+      message: `egress is no longer closed for: ${namesOf(closed)}`,
       hint: "stop them if they have another way out, such as a bridge network of Docker",
     })
 

@@ -61,6 +61,7 @@ test("a misspelt file name has a suggestion", async () => {
   const hint = async (file: string) => (await ovl(["lab", "validate", file], { files })).stderr.split("\n")[1]
   expect(await hint("labs/mine.yml")).toBe("hint: did you mean labs/mine.yaml?")
   expect(await hint("labs/nothing.yaml")).toBe("hint: check the path")
+  expect(await hint("demo")).toContain("`ovl lab up --name demo`")
 })
 
 test("a lab's name cannot be a path", async () => {

@@ -70,7 +70,8 @@ export const networkCreate = defineCommand({
       value: "BYTES",
       min: MTU_MIN_BYTES,
       max: MTU_MAX_BYTES,
-      description: "MTU of the network (default: that of the underlay, less 50, or 70 over IPv6; 60 less if secure)",
+      description:
+        "MTU of the network (default: that of the hosts' network, less 50, or 70 over IPv6; 60 less if secure)",
     },
     internal: { kind: "flag", description: "No egress: endpoints reach only each other" },
     label: { kind: "pair", value: "KEY=VALUE", description: "Label" },

@@ -80,7 +80,7 @@ function checkRole(role: string, isLimited: boolean): void {
     throw usageError(
       "option_value_invalid",
       "--role client: a server cannot become a client",
-      "run `ovl leave` on the server, which ends its workloads, and join it again without --server",
+      "run `ovl leave` on the server, which stops its workloads, and join it again without --server",
     )
   if (role !== "server") throw usageError("option_value_invalid", `--role ${role}: not a role`, "give --role server")
   if (isLimited)

@@ -99,7 +99,7 @@ function noneIfRefused(thrown: unknown): WorkloadList {
 
 function brokenOff(name: string, node: string, cause: unknown): OvlError {
   return new OvlError("connection_lost", `the log of ${name} on node ${node} has broken off`, {
-    hint: "a daemon has stopped or cannot be reached, or the token has ended: see `ovl node ls`",
+    hint: "a daemon has stopped or cannot be reached, or the token is no longer valid: see `ovl node ls`",
     cause,
   })
 }

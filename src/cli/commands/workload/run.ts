@@ -11,6 +11,7 @@ import { tenantOf } from "../../../model/name-rule.ts"
 import { SIGNAL_NAMES } from "../../../model/workloads/signals.ts"
 import {
   inheritedVariables,
+  NO_IMAGES,
   PIDS_MAX,
   parseCpus,
   parseMemory,
@@ -172,9 +173,9 @@ const OPTIONS = {
 export const run = defineCommand({
   path: ["run"],
   task: "Workloads on this node",
-  summary: "Run a command in a network namespace of its own, on one or more networks",
+  summary: "Run a program of this host, not an image, on one or more networks",
   details:
-    "In the foreground, it exits with the command's exit status. With -d the workload keeps running when the caller or the daemon ends, and `ovl logs` shows its output. With -d and no command, the namespace stays until `ovl stop` or `ovl rm`.",
+    "The program gets a network namespace of its own. In the foreground, `ovl run` exits with the command's exit status. With -d the workload keeps running when the caller or the daemon ends, and `ovl logs` shows its output. With -d and no command, the namespace stays until `ovl stop` or `ovl rm`.",
   isStream: true,
   examples: [
     { what: "A shell on the network red", line: "ovl run --network red --name toolbox -it -- bash" },
@@ -258,7 +259,11 @@ type RunContext = Pick<Context, "io" | "origins" | "settings"> & {
 
 function checkCombination({ options, origins, io, arguments: { command } }: RunContext): void {
   if (options.network.length === 0)
-    throw optionMissing("run", "--network", "name a network: ovl run --network red ...; `ovl network ls` lists them")
+    throw optionMissing(
+      "run",
+      "--network",
+      `name a network with --network; \`ovl network ls\` lists them; ${NO_IMAGES}`,
+    )
   if (!options.detach && command.length === 0)
     throw usageError(
       "command_missing",

@@ -385,7 +385,7 @@ function refersTo({ NetworkSettings }: ListedContainer, network: string): boolea
 
 function stillUnmanaged(name: string): OvlError {
   return new OvlError("docker_network_unknown", `a container joined ${name} before ovl managed its addresses`, {
-    hint: "further containers of this host may be refused an address; stop those on the network once for 5 s",
+    hint: "other containers of this host may be refused an address; stop those on the network once for 5 s",
   })
 }
 
