@@ -119,15 +119,18 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
   })
 
   test("ovl logs and exec of a container name Docker's command, and the container's node", async () => {
-    one.docker("run -d --name talker --network red busybox sleep 600")
+    one.node.ovl("network create talk")
+    await one.hasNetwork("talk")
+    one.docker("run -d --name talker --network talk busybox sleep 600")
     await until(() => two.node.try("logs talker").stderr.includes("container"), "the other node knows the container")
     const error = "ovl: talker is a container of docker, not a workload of `ovl run`\n"
-    expect(one.node.try("exec talker true")).toMatchObject({ stderr: `${error}hint: use \`docker exec talker\`\n` })
+    expect(one.node.try("exec talker true")).toMatchObject({ stderr: `${error}hint: use \`docker exec talker CMD\`\n` })
     expect(two.node.try("logs talker")).toMatchObject({
       status: 3,
       stderr: `${error}hint: use \`docker logs talker\` on ${one.node.name}\n`,
     })
     one.docker("rm -f talker")
+    one.node.ovl("network rm --force talk")
   })
 
   test("--internal, IPv6, --ip, --ip6 and --mac-address; connect and disconnect of a running container", async () => {

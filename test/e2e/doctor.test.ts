@@ -158,6 +158,16 @@ describeAsRoot("doctor on two hosts with daemons", () => {
     undo.push(() => node.machine.run(`iptables -D INPUT ${text} -j DROP`))
   }
 
+  test("the text has only the daemon, its warning and the advice on jumbo frames, and with -v a line for every check", () => {
+    const marks = (line: string) => one.ovl(line).match(/^(ok|warning|FAILED|skipped) +\S+/gm)!
+    expect(marks("doctor").map((each) => each.split(/ +/))).toEqual([
+      ["ok", "daemon"],
+      ["warning", "daemon"],
+      ["ok", "jumbo"],
+    ])
+    expect(marks("doctor -v")).toHaveLength(examine(one).view.checks.length)
+  })
+
   test("no faults, and the daemons' own ports are recognised", () => {
     for (const node of cluster.nodes) {
       const { status, view } = examine(node)

@@ -435,9 +435,13 @@ function removalOf(change: Change): Change {
 }
 
 function replicaBehind(revision: number, present: number): OvlError {
-  return new OvlError("replica_behind", `cannot read revision ${revision}: this node is at revision ${present}`, {
-    hint: "the change was made; `ovl status` shows this node's connection to the servers",
-  })
+  return new OvlError(
+    "replica_behind",
+    `a recent change has not arrived yet: this node is at revision ${present} of ${revision}`,
+    {
+      hint: "the change was made; `ovl status` shows this node's connection to the servers",
+    },
+  )
 }
 
 function noServer(): OvlError {

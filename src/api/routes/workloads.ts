@@ -299,7 +299,7 @@ async function withNodeHint<T>(
     const [first] = names
     if (engine)
       throw new OvlError(error.code, `${params.name} is a container of ${engine}, not a workload of \`ovl run\``, {
-        hint: `use \`${engine} ${verb} ${params.name}\`${first === undefined ? "" : ` on ${first}`}`,
+        hint: `use \`${engine} ${verb} ${params.name}${verb === "exec" ? " CMD" : ""}\`${first === undefined ? "" : ` on ${first}`}`,
       })
     if (first === undefined) throw error
     const mayGiveNode = verb !== "exec" && call.remoteWorkloads.canReach(node.clusterState.find("nodes", first))

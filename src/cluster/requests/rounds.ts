@@ -29,7 +29,7 @@ export const PROBE_ROUNDS: RoundLimits = {
   roundsMax: 1_024,
   perRequesterMax: 1,
   perResponseMax: 1_024,
-  busy: () => new OvlError("probe_busy", "probe: another one is running", { hint }),
+  busy: () => new OvlError("probe_busy", "another check of the paths between nodes is running", { hint }),
 }
 
 export const PING_ROUNDS: RoundLimits = {

@@ -193,7 +193,8 @@ function createPair(host: NetlinkSocket, leftOver: Link | undefined): Pair {
   if (taken) throw nameTaken(taken)
   link.add(host, { kind: "veth", name: SPLIT_DEVICE, queues: 1, peer: { name: MERGE_DEVICE } })
   const [split, merge] = mergerLinks(host)
-  if (!split || !merge) throw new OvlError("tunnel_failed", `${SPLIT_DEVICE}: deleted while it was created`)
+  if (!split || !merge)
+    throw new OvlError("tunnel_failed", `${SPLIT_DEVICE}: the device was deleted right after ovl created it`)
   return { split, merge }
 }
 

@@ -40,7 +40,7 @@ export async function ensureDevice(name: string, mayMerge = false): Promise<Wire
   using host = NetlinkSocket.open()
   if (link.get(host, name) === null) await createLink(host, name, mayMerge)
   const found = link.get(host, name)
-  if (found === null) throw new OvlError("tunnel_failed", `${name}: deleted while it was created`)
+  if (found === null) throw new OvlError("tunnel_failed", `${name}: the device was deleted right after ovl created it`)
   if (!isOwn(found)) throw nameTaken(name)
   if (found.alias === null) link.set(host, found.index, { alias: TUNNEL_MARK })
   return deviceOf(found)
