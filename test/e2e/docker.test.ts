@@ -119,7 +119,7 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
   })
 
   test("ovl logs and exec of a container name Docker's command, and the container's node", async () => {
-    one.node.ovl("network create talk")
+    one.node.ovl("network create talk --subnet 10.69.0.0/24")
     await one.hasNetwork("talk")
     one.docker("run -d --name talker --network talk busybox sleep 600")
     await until(() => two.node.try("logs talker").stderr.includes("container"), "the other node knows the container")
