@@ -111,8 +111,8 @@ test("colour on a terminal, but no escape codes of foreign text", async () => {
   expect(stdout).toContain("\x1b[")
   expect(stdout).not.toContain(HOSTILE)
   const view = { checks: [], passed: 0, warnings: 0, failed: 1, skipped: 0, removed: [] }
-  expect(doctorText(view, styleFor(true, true, {}), null)).not.toContain("\x1b")
-  expect(doctorText(view, styleFor(true, false, {}), null)).toContain("\x1b")
+  expect(doctorText(view, styleFor(true, true, {}), true)).not.toContain("\x1b")
+  expect(doctorText(view, styleFor(true, false, {}), true)).toContain("\x1b")
 })
 
 test("a terminal gets no control character of a text that a command prints as it is", async () => {

@@ -40,7 +40,7 @@ function rotationText({ rotated, authority, nodes, without, tokens }: RotationVi
     [rotated ? "new authority" : "to replace", authority],
     [rotated ? "new certificates" : "to certify", nodes.join(", ")],
     [rotated ? "left out" : "to leave out", without.join(", ") || "no node"],
-    [rotated ? "ended" : "to end", plural(tokens, "token")],
+    [rotated ? "revoked" : "to revoke", plural(tokens, "token")],
   ])
 }
 
