@@ -5,7 +5,7 @@ import { OvlError } from "../../base/errors.ts"
 import { hasNarrowRemedy } from "../../base/matched-texts.ts"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import type { StatusView } from "../../model/nodes/node.ts"
-import { effectText, type Fault, faultsOf } from "../../model/nodes/problem-causes.ts"
+import { effectText, faultsOf } from "../../model/nodes/problem-causes.ts"
 import { etcdUrl } from "../../model/store/store-url.ts"
 import { pathText } from "../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
@@ -13,12 +13,8 @@ import { type Check, failed, type Finding, ok, skipped, warning, withoutDaemon }
 
 /** The codes of the status problems that the `tunnel` check reports. */
 const TUNNEL_PROBLEMS: readonly string[] = ["handshake_failed", "tunnel_mtu"]
-const PATH_PROBLEMS = new Set(["path_mtu", "path_blocked", ...TUNNEL_PROBLEMS])
-
-/** The `daemon` check leaves a path's fault to the checks of the paths and of the tunnel, unless its cause is known. */
-function isOfDaemonCheck({ head }: Fault): boolean {
-  return head.cause !== undefined || !PATH_PROBLEMS.has(head.code)
-}
+/** The codes of the status problems that the `daemon` check leaves to the checks of the paths, unless their cause is known. */
+const PATH_PROBLEMS: readonly string[] = ["path_mtu", "path_blocked"]
 
 /** Reports which WireGuard this node uses, and the path to each node that it talks to through the tunnel. */
 export const tunnel: Check = {
@@ -39,10 +35,7 @@ function tunnelFindings({ node, problems, paths: inUse = [] }: StatusView, view:
     if (peer.path === "connecting") return [skipped("the handshake is in progress", "", name)]
     return peer.path === "direct" || peer.path === "relay" ? [ok(pathText(peer), name)] : []
   })
-  const faults = faultsOf(problems)
-    .filter((fault) => !isOfDaemonCheck(fault))
-    .flatMap(({ head, effects }) => [head, ...effects])
-    .filter(({ code }) => TUNNEL_PROBLEMS.includes(code))
+  const faults = problems.filter(({ code }) => TUNNEL_PROBLEMS.includes(code))
   return [
     ok(`${view.device} (${view.implementation}) on UDP port ${view.port}${node.nat ? ", behind NAT" : ""}`),
     ...paths,
@@ -66,7 +59,8 @@ export const daemon: Check = {
     }
     const { node, cluster, health, problems } = answers.status
     const store = etcdUrl(cluster.store) === null ? "" : `, store ${cluster.store}`
-    const reported = faultsOf(problems).filter(isOfDaemonCheck)
+    const faults = faultsOf(problems.filter(({ code }) => !TUNNEL_PROBLEMS.includes(code)))
+    const reported = faults.filter(({ head }) => head.cause || !PATH_PROBLEMS.includes(head.code))
     const findings = reported.map(({ head, effects, hint, level }) => {
       const texts = [`${head.code}: ${head.message}`, ...effects.map(effectText)]
       return (level === "error" ? failed : warning)(texts.join("; effect: "), hint)
