@@ -1,7 +1,9 @@
-import { afterEach, beforeEach, expect, test } from "bun:test"
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
+import * as fs from "node:fs"
 import { mkdtempSync, readFileSync, renameSync, rmSync, statSync, truncateSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { freeSpaceOf } from "../../linux/free-space.ts"
 import { BoundedLog } from "./bounded-log.ts"
 
 let dir: string
@@ -46,6 +48,17 @@ test.each([
   for (const n of [19, 20, 21]) log.append(line(n))
   log.close()
   expect(readFileSync(path, "utf8")).toBe("line 0019\nline 0020\nline 0021\n")
+})
+
+test("lists the other logs only once while the budget is far off", () => {
+  // The sparse log keeps the result independent of other programs that free space.
+  fs.writeFileSync(join(dir, "other.log"), "")
+  truncateSync(join(dir, "other.log"), Math.floor(freeSpaceOf(dir).freeBytes / 8))
+  using listing = spyOn(fs, "readdirSync")
+  const log = new BoundedLog(join(dir, "w.log"), 200_000)
+  for (let n = 0; n < 10; n++) log.append(new Uint8Array(40_000))
+  log.close()
+  expect(listing).toHaveBeenCalledTimes(1)
 })
 
 test("continues an existing file", () => {

@@ -18,6 +18,7 @@ export class BoundedLog {
   #fd: number
   /** The first output causes a check too, because the logs of many short commands add up. */
   #uncheckedBytes = CHECK_AFTER_BYTES
+  #room = 0
 
   /** At `maxBytes`, the older half of the log is dropped. */
   constructor(path: string, maxBytes: number) {
@@ -33,7 +34,7 @@ export class BoundedLog {
     this.#uncheckedBytes += kept.length
     if (rest.length === 0 && this.#uncheckedBytes < CHECK_AFTER_BYTES) return
     this.#uncheckedBytes = 0
-    trimLogs(dirname(this.#path))
+    this.#room = trimLogs(dirname(this.#path), this.#room)
     if (rest.length > 0) tryOr(0, () => this.#write(rest))
   }
 
@@ -44,10 +45,11 @@ export class BoundedLog {
   /** Returns the number of bytes written. */
   #write(bytes: Uint8Array): number {
     if (this.reopens && statSync(this.#path, { throwIfNoEntry: false })?.ino !== fstatSync(this.#fd).ino) this.#reopen()
-    for (let waitedMs = 0; !tryLock(this.#fd) && waitedMs < LOCK_WAIT_MS; waitedMs++) Bun.sleepSync(1)
+    const isFull = fstatSync(this.#fd).size + bytes.length > this.#maxBytes
+    const lock = isFull ? "exclusive" : "shared"
+    for (let waitedMs = 0; !tryLock(this.#fd, lock) && waitedMs < LOCK_WAIT_MS; waitedMs++) Bun.sleepSync(1)
     try {
-      if (fstatSync(this.#fd).size + bytes.length > this.#maxBytes)
-        closeAfter(openSync(`/proc/self/fd/${this.#fd}`, "r+"), (fd) => keepTail(fd, this.#maxBytes / 2))
+      if (isFull) closeAfter(openSync(`/proc/self/fd/${this.#fd}`, "r+"), (fd) => keepTail(fd, this.#maxBytes / 2))
       return writeSync(this.#fd, bytes)
     } finally {
       unlock(this.#fd)

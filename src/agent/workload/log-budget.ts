@@ -26,14 +26,21 @@ export function fairShare(sizes: readonly number[], budget: number): number {
   return Infinity
 }
 
-/** If the logs in `dir` exceed their budget, cuts each log that is above the fair share to half of that share. */
-export function trimLogs(dir: string): void {
+/**
+ * If the logs in `dir` exceed their budget, cuts each log that is above the fair share to half of that share. Returns
+ * the space that other files leave. Given that result as `lastRoom`, a later call lists the logs only if the free
+ * space shows that the budget is used up or has grown, so its cost does not depend on the number of workloads.
+ */
+export function trimLogs(dir: string, lastRoom = 0): number {
   const space = tryOr(null, () => freeSpaceOf(dir))
-  if (!space?.diskBytes) return
+  if (!space?.diskBytes) return 0
+  if (space.freeBytes > lastRoom * (1 - BUDGET_FRACTION) && space.freeBytes <= lastRoom) return lastRoom
   const logs = tryOr([], () => listLogs(dir))
   const sizes = logs.map(({ size }) => size)
-  const share = fairShare(sizes, sizes.reduce((sum, size) => sum + size, space.freeBytes) * BUDGET_FRACTION)
+  const room = sizes.reduce((sum, size) => sum + size, space.freeBytes)
+  const share = fairShare(sizes, room * BUDGET_FRACTION)
   for (const { path, size } of logs) if (size > share) tryOr(null, () => trimUnlessLocked(path, share))
+  return room
 }
 
 /** Calls `trimLogs` only if space is short, and otherwise costs one system call. Call before writing beside the logs. */
@@ -49,7 +56,7 @@ function listLogs(dir: string): { path: string; size: number }[] {
   })
 }
 
-/** The process that holds a log's lock is trimming that log, or is its supervisor, which checks the budget itself. */
+/** A trim needs the exclusive lock; appends and reads take the shared lock. A locked log is left to the next check. */
 function trimUnlessLocked(path: string, share: number): void {
   closeAfter(openSync(path, "r+"), (fd) => {
     if (tryLock(fd) && fstatSync(fd).size > share) keepTail(fd, Math.floor(share / 2))

@@ -11,6 +11,7 @@ export class LogKeeper {
   readonly #dir: string
   readonly #writes: FileReplacements
   readonly #timer: Timer
+  #room = 0
 
   /** Checks at once, so that the daemon's start finds room for its files. */
   constructor(dir: string, clock: Clock) {
@@ -28,6 +29,6 @@ export class LogKeeper {
   #check(): void {
     const checkSoon = () => this.#timer.set(CHECK_DELAY_MS)
     if (!this.#writes.whenReplaced(checkSoon)) checkSoon()
-    trimLogs(this.#dir)
+    this.#room = trimLogs(this.#dir, this.#room)
   }
 }
