@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs"
+import { closeSync, mkdtempSync, openSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { tryLock } from "../linux/libc.ts"
 import { GAP_NOTICE, logStream } from "./log-stream.ts"
 
 let dir: string
@@ -36,6 +37,16 @@ test("continues without a notice if the trim cut into the last lines that were s
 test("reports lines that were trimmed before they were read, and cuts none", async () => {
   const text = await follow(`${lines(0, 10)}li`, (path) => writeFileSync(path, lines(500, 600)))
   expect(text).toBe(lines(0, 10) + GAP_NOTICE + lines(500, 600))
+})
+
+test("waits for a trim that has moved the last lines, and has not yet cut off the rest", async () => {
+  const text = follow(lines(8, 10) + lines(2, 10), () => {})
+  const trimmer = openSync(join(dir, "w.log"), "r")
+  tryLock(trimmer)
+  await Bun.sleep(1)
+  writeFileSync(join(dir, "w.log"), lines(8, 10))
+  closeSync(trimmer)
+  expect(await text).toBe(lines(8, 10))
 })
 
 test("continues with the new file after a rotation", async () => {

@@ -6,12 +6,15 @@
  */
 import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs"
 import { nullOnErrno } from "../linux/errno.ts"
+import { tryLock, unlock } from "../linux/libc.ts"
 
 /** Size of the pieces in which a log is read, and the polling interval while it is followed. */
 const LOG_CHUNK_BYTES = 65_536
 const LOG_POLL_MS = 200
 /** Bytes that a reader remembers to find its position after the log was trimmed. */
 const LOG_REMEMBERED_BYTES = 1_024
+/** The longest wait for a process that trims the log. That process may have been stopped. */
+const LOCK_WAIT_MS = 1_000
 export const GAP_NOTICE = "ovl: the log was trimmed or truncated here; lines may be missing\n"
 
 export interface LogStreamOptions {
@@ -28,9 +31,10 @@ export function logStream(path: string, { tail, more, signal }: LogStreamOptions
   return new ReadableStream<Uint8Array>({
     async pull(controller) {
       for (;;) {
+        for (let waitedMs = 0; !reader.tryLock() && waitedMs < LOCK_WAIT_MS; waitedMs++) await Bun.sleep(1)
         // `more` is called before the read, so that nothing written before the workload's end is missed.
         const mayGrow = more()
-        const chunk = reader.next(mayGrow)
+        const chunk = reader.nextAndUnlock(mayGrow)
         if (chunk) return controller.enqueue(chunk)
         if ((!mayGrow && !reader.isWaiting) || signal.aborted) break
         await Bun.sleep(LOG_POLL_MS)
@@ -47,6 +51,8 @@ class LogReader {
   isWaiting = false
   readonly #path: string
   #fd: number | null
+  /** The number of last lines to start with, until the first read. */
+  #tail: number | undefined
   #offset = 0
   /** The last bytes before the offset, by which the reader finds its position after the log was trimmed. */
   #last: Buffer = Buffer.alloc(0)
@@ -54,16 +60,27 @@ class LogReader {
   constructor(path: string, tail?: number) {
     this.#path = path
     this.#fd = openIfExists(path)
-    if (tail === undefined || this.#fd === null) return
-    this.#offset = startOfTail(this.#fd, tail)
-    const length = Math.min(this.#offset, LOG_REMEMBERED_BYTES)
-    this.#last = readAt(this.#fd, this.#offset - length, length)
+    if (this.#fd !== null) this.#tail = tail
+  }
+
+  /** Returns false while a trim moves the log's lines, which leaves some of them torn or doubled until it ends. */
+  tryLock(): boolean {
+    return this.#fd === null || tryLock(this.#fd, "shared")
+  }
+
+  nextAndUnlock(mayGrow: boolean): Uint8Array | null {
+    try {
+      return this.next(mayGrow)
+    } finally {
+      if (this.#fd !== null) unlock(this.#fd)
+    }
   }
 
   /** Returns the next piece of the log, or null if nothing can be read now. */
   next(mayGrow: boolean): Uint8Array | null {
     this.#fd ??= openIfExists(this.#path)
     if (this.#fd === null) return null
+    if (this.#tail !== undefined) this.#seekTail(this.#fd, this.#tail)
     const hasWaited = this.isWaiting
     this.isWaiting = false
     const current = statSync(this.#path, { throwIfNoEntry: false })
@@ -81,6 +98,13 @@ class LogReader {
   close(): void {
     if (this.#fd !== null) closeSync(this.#fd)
     this.#fd = null
+  }
+
+  #seekTail(fd: number, lines: number): void {
+    this.#tail = undefined
+    this.#offset = startOfTail(fd, lines)
+    const length = Math.min(this.#offset, LOG_REMEMBERED_BYTES)
+    this.#last = readAt(fd, this.#offset - length, length)
   }
 
   /**
