@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { closeSync, mkdtempSync, openSync, renameSync, rmSync, writeFileSync } from "node:fs"
+import { closeSync, mkdtempSync, openSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { tryLock } from "../linux/libc.ts"
@@ -56,6 +56,18 @@ test("continues with the new file after a rotation", async () => {
     writeFileSync(path, lines(12, 14))
   })
   expect(text).toBe(lines(0, 14))
+})
+
+test("leaves no descriptor open if the stream is cancelled just before more output", async () => {
+  const path = join(dir, "w.log")
+  writeFileSync(path, "")
+  const before = readdirSync("/proc/self/fd")
+  const stream = logStream(path, { more: () => true, signal: new AbortController().signal })
+  await Bun.sleep(1)
+  await stream.cancel()
+  writeFileSync(path, "one\n")
+  await Bun.sleep(300)
+  expect(readdirSync("/proc/self/fd").length).toBeLessThanOrEqual(before.length)
 })
 
 test("sends a last line without a newline", async () => {

@@ -28,10 +28,12 @@ export interface LogStreamOptions {
 /** Returns a log file as a stream that reads only as fast as it is consumed. A missing file counts as empty. */
 export function logStream(path: string, { tail, more, signal }: LogStreamOptions): ReadableStream<Uint8Array> {
   const reader = new LogReader(path, tail)
+  let isCancelled = false
   return new ReadableStream<Uint8Array>({
     async pull(controller) {
       for (;;) {
         for (let waitedMs = 0; !reader.tryLock() && waitedMs < LOCK_WAIT_MS; waitedMs++) await Bun.sleep(1)
+        if (isCancelled) return
         // `more` is called before the read, so that nothing written before the workload's end is missed.
         const mayGrow = more()
         const chunk = reader.nextAndUnlock(mayGrow)
@@ -42,7 +44,10 @@ export function logStream(path: string, { tail, more, signal }: LogStreamOptions
       reader.close()
       controller.close()
     },
-    cancel: () => reader.close(),
+    cancel() {
+      isCancelled = true
+      reader.close()
+    },
   })
 }
 
