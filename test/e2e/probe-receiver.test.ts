@@ -39,6 +39,18 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("the receiver of probes", () => {
     expect(isAnswered()).toBe(true)
   })
 
+  test("gets no probe that an IPsec policy drops", async () => {
+    node.ovl("run -d --network red --name behind-ipsec")
+    await until(() => node.machine.run("nft list tables").includes("ovl-probes"), "the table is back")
+    node.machine.run("ip xfrm policy add proto udp dport 4789 dir in action block")
+    const isAnsweredBehindPolicy = isAnswered()
+    node.machine.run("ip xfrm policy flush")
+    expect({ isAnsweredBehindPolicy, isAnswered: isAnswered() }).toEqual({
+      isAnsweredBehindPolicy: false,
+      isAnswered: true,
+    })
+  })
+
   test("answers on a host that refuses its table", async () => {
     node.ovl("run -d --network red --name on-node")
     await node.stop()

@@ -9,7 +9,7 @@ import { NetlinkSocket } from "../../netlink/socket.ts"
 import type { Passage } from "./passage.ts"
 import { contains } from "./route-walk.ts"
 
-const POLICY_DROPS = /^Xfrm(?:InTmplMismatch|InPolBlock|OutNoStates|OutPolBlock)\s+(\d+)/gm
+const POLICY_DROPS = /^Xfrm(?:InTmplMismatch|InNoPols|InPolBlock|OutNoStates|OutPolBlock)\s+(\d+)/gm
 const NETLINK_XFRM = 6
 const XFRM_MSG_NEWPOLICY = 19
 const XFRM_MSG_GETPOLICY = 21

@@ -2,6 +2,8 @@
  * The table `inet ovl-probes`, whose one rule logs the probes of VXLAN to the daemon. The rule runs behind the host's
  * firewall and changes no verdict, so a probe arrives exactly if a frame would. A raw socket gets the same packets, but
  * the kernel clones every frame for it. The table belongs to a socket (Linux 5.12), and ends with the daemon.
+ *
+ * The kernel applies IPsec policies only at a socket, after this rule. So the log ends once a policy has dropped a packet.
  */
 import { tryOr } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
@@ -12,6 +14,7 @@ import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { logToGroup } from "../../netlink/nft-rules.ts"
 import { uint32 } from "../../packets/fields.ts"
+import { ipsecDrops } from "../causes/ipsec-causes.ts"
 import type { ProbeLog, ProbeLogListener } from "../probes.ts"
 import { creationOf, deletionOf, hasTable, type Table } from "../tables/table.ts"
 import { LAST_PRIORITY } from "./forwarding-records.ts"
@@ -45,11 +48,11 @@ export class LinuxProbeLog implements ProbeLog {
   setWanted(isWanted: boolean): void {
     this.#isWanted = isWanted
     if (!isWanted) return this.#removeTable()
-    if (this.#owner || this.#isRefused || !this.#listener) return
+    if (this.#owner || this.#isRefused || !this.#listener || ipsecDrops() > 0) return
     const { bufferBytes, onPacket, onActive } = this.#listener
     try {
       this.#reader ??= NetfilterSocket.readLog(GROUP, bufferBytes, {
-        onDatagram: onPacket,
+        onDatagram: (packet) => (ipsecDrops() > 0 ? this.#stop() : onPacket(packet)),
         onFailed: () => this.#stop(),
       })
       this.#owner = NetfilterSocket.open(HOST_NAMESPACE)
