@@ -55,9 +55,11 @@ describeUnless("missing" in released ? released.missing : null)("a VXLAN device 
     })
   })
 
-  test("leaves all local ports to the health checks of a service", async () => {
+  test("leaves all local ports to the health checks of a service, until it is removed", async () => {
     node.ovl("service create api --network red --select web --port 80")
     await until(() => inNetwork("sysctl -n net.ipv4.ip_local_port_range").includes("60999"), "the range is wide")
+    node.ovl("service rm api")
+    await until(() => inNetwork("sysctl -n net.ipv4.ip_local_port_range").includes("49215"), "the range is narrow")
     expect(node.status().kernel?.repairs).toBe(0)
   })
 })
