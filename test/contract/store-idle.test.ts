@@ -63,6 +63,16 @@ test("a leader that is cut off steps down and is replaced", async () => {
   expect(followersOf(members.leader()!)).toHaveLength(2)
 })
 
+test("a read on a leader that is cut off fails after as many ticks as at the fast pace", async () => {
+  members.isolate(1)
+  let code = "pending"
+  leader.store.barrier().catch((error) => {
+    code = error.code
+  })
+  await members.ticks(61)
+  expect(code).toBe("no_leader")
+})
+
 test("a silent follower ends the slow pace until it answers again", async () => {
   members.isolate(3)
   await members.ticks(UNTIL_SLOW_TICKS)

@@ -157,9 +157,9 @@ export class RaftDriver {
     return (!this.role.isLeader || !this.isIdle || this.#hasUpkeep) && this.#batch === null
   }
 
-  /** The monotonic time before which `tick` need not be called; null if every tick is needed. */
+  /** The monotonic time before which `tick` need not be called; null if every tick is needed, as by a waiting read. */
   get restsUntil(): number | null {
-    return this.#pace.restsUntil(this.#raft)
+    return this.#reads.isEmpty ? this.#pace.restsUntil(this.#raft) : null
   }
 
   /** Whether this server sends or expects the slow heartbeats of an idle cluster. */
@@ -171,10 +171,10 @@ export class RaftDriver {
     return this.#state.hasUnflushed || this.#disk.hasStaleRows || this.waitsForSpace
   }
 
-  /** Whether anything waits for ticks. A leader's reads do not: an answer that is missing ends the slow pace. */
+  /** Whether the driver has anything to write, retry or release. */
   get #hasWork(): boolean {
     if (!this.isIdle || this.#hasUpkeep || !this.#acknowledged.isSaved || !this.#snapshotPins.isEmpty) return true
-    return this.#raft.role === "leader" ? this.disks.betterLeader(this.#raft) !== null : !this.#reads.isEmpty
+    return this.#raft.role === "leader" && this.disks.betterLeader(this.#raft) !== null
   }
 
   /** Whether a write has found no space, and is tried again at a later tick. */
