@@ -63,7 +63,7 @@ test("a leader that is cut off steps down and is replaced", async () => {
   expect(followersOf(members.leader()!)).toHaveLength(2)
 })
 
-test("a read on a leader that is cut off fails after as many ticks as at the fast pace", async () => {
+test("a read on a leader that is cut off fails as soon as at the fast pace", async () => {
   members.isolate(1)
   let code = "pending"
   leader.store.barrier().catch((error) => {

@@ -12,7 +12,7 @@ import { raftIdOf } from "../../model/nodes/node.ts"
 import type { Message } from "../../raft/messages.ts"
 import { Raft } from "../../raft/raft.ts"
 import { type EntryId, type NodeId, NONE } from "../../raft/types.ts"
-import { COMMIT_BATCH_MAX_COMMANDS, DISK_FULL_RETRY_TICKS } from "../limits.ts"
+import { COMMIT_BATCH_MAX_COMMANDS, DISK_FULL_RETRY_TICKS, RAFT_SLOW_TICK_MS, RAFT_TICK_MS } from "../limits.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
 import type { FileCheck, Stage } from "../tables/backend.ts"
@@ -157,9 +157,9 @@ export class RaftDriver {
     return (!this.role.isLeader || !this.isIdle || this.#hasUpkeep) && this.#batch === null
   }
 
-  /** The monotonic time before which `tick` need not be called; null if every tick is needed, as by a waiting read. */
+  /** The monotonic time before which `tick` need not be called; null if every tick is needed. */
   get restsUntil(): number | null {
-    return this.#reads.isEmpty ? this.#pace.restsUntil(this.#raft) : null
+    return this.#pace.restsUntil(this.#raft)
   }
 
   /** Whether this server sends or expects the slow heartbeats of an idle cluster. */
@@ -171,10 +171,10 @@ export class RaftDriver {
     return this.#state.hasUnflushed || this.#disk.hasStaleRows || this.waitsForSpace
   }
 
-  /** Whether the driver has anything to write, retry or release. */
+  /** Whether anything waits for ticks. A leader's reads do not: an answer that is missing ends the slow pace. */
   get #hasWork(): boolean {
     if (!this.isIdle || this.#hasUpkeep || !this.#acknowledged.isSaved || !this.#snapshotPins.isEmpty) return true
-    return this.#raft.role === "leader" && this.disks.betterLeader(this.#raft) !== null
+    return this.#raft.role === "leader" ? this.disks.betterLeader(this.#raft) !== null : !this.#reads.isEmpty
   }
 
   /** Whether a write has found no space, and is tried again at a later tick. */
@@ -200,7 +200,7 @@ export class RaftDriver {
     this.disks.tick(this.#raft)
     this.#handOver.ifDiskIsFull(this.#raft, this.#tick)
     this.#acknowledged.tick(this.#raft)
-    this.#reads.tick()
+    this.#reads.tick(role === "leader" && this.isSlow ? RAFT_SLOW_TICK_MS : RAFT_TICK_MS)
     if (!this.role.isLeader) this.#proposals.pending.expire(this.#tick - PROPOSAL_TIMEOUT_TICKS)
     this.#snapshotPins.follow(this.#raft, this.members.nodes.keys(), this.#tick)
     this.#pace.tick(this.#raft)

@@ -7,10 +7,10 @@ import type { OvlError } from "../../base/errors.ts"
 import { noLeader } from "../errors.ts"
 
 /**
- * A linearizable read fails if the leader has not confirmed it within this many ticks. An unanswered ReadIndex request
+ * A linearizable read fails if the leader has not confirmed it within this time. An unanswered ReadIndex request
  * is repeated after RAFT_READ_RETRY_TICKS.
  */
-const RAFT_READ_TIMEOUT_TICKS = 60
+const RAFT_READ_TIMEOUT_MS = 3_000
 const RAFT_READ_RETRY_TICKS = 6
 
 type Settle = (error: OvlError | null) => void
@@ -34,6 +34,8 @@ export class ReadIndexRequests {
   /** Reads that the leader has confirmed, and that wait until this server has applied the log up to `index`. */
   #confirmed: { index: number; readers: Reader[] }[] = []
   #tick = 0
+  /** The sum of the ticks' nominal lengths, which does not grow while this process is paused. */
+  #elapsedMs = 0
 
   /** `firstId` must be a request number that no earlier run of this server has reached. */
   constructor(firstId: number, send: (id: number) => boolean) {
@@ -46,7 +48,7 @@ export class ReadIndexRequests {
   }
 
   add(settle: Settle): void {
-    this.#new.push({ since: this.#tick, settle })
+    this.#new.push({ since: this.#elapsedMs, settle })
   }
 
   /** Sends one ReadIndex request for all new reads, unless the Raft core refuses it for now. */
@@ -72,14 +74,15 @@ export class ReadIndexRequests {
     for (const { readers } of ready) for (const { settle } of readers) settle(null)
   }
 
-  tick(): void {
+  tick(lengthMs: number): void {
     this.#tick++
+    this.#elapsedMs += lengthMs
     for (const [id, { at, readers }] of this.#requests) {
       if (this.#tick - at < RAFT_READ_RETRY_TICKS) break
       this.#requests.delete(id)
       this.#new.push(...readers)
     }
-    const isOver = ({ since }: Reader): boolean => this.#tick - since >= RAFT_READ_TIMEOUT_TICKS
+    const isOver = ({ since }: Reader): boolean => this.#elapsedMs - since >= RAFT_READ_TIMEOUT_MS
     timeOut(this.#new.filter(isOver))
     this.#new = this.#new.filter((reader) => !isOver(reader))
     for (const confirmed of this.#confirmed) {
