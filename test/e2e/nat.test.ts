@@ -92,7 +92,7 @@ describeAsRoot("nodes behind NAT", () => {
 
   test("have their packets passed through as they are, also without the server's daemon", async () => {
     await untilRelayed(home, laptop, "passthrough")
-    const stream = new PingStream(home, "home", "laptop")
+    const atKill = new PingStream(home, "home", "laptop")
     const table = () =>
       hub.machine
         .run("nft --handle list table ip ovl-relay")
@@ -100,12 +100,18 @@ describeAsRoot("nodes behind NAT", () => {
         .sort()
     const before = table()
     const carried = tunnelBytesOf(hub)
+    await atKill.flows()
     await hub.stop("SIGKILL")
+    const lostAtKill = await atKill.stop()
+    // No pings run beside the transfer, because its burst can overflow the socket of wireguard-go.
     expect(await carriesTcp(home, "home", laptop, "laptop")).toBe(true)
     expect(tunnelBytesOf(hub) - carried).toBeLessThan(500_000)
+    const atStart = new PingStream(home, "home", "laptop")
+    await atStart.flows()
     await hub.resume()
     await untilPath(hub, home, "direct")
-    expect([await stream.stop(), table()]).toEqual([[], before])
+    const lostAtStart = await atStart.stop()
+    expect({ lostAtKill, lostAtStart, table: table() }).toEqual({ lostAtKill: [], lostAtStart: [], table: before })
   })
 
   test("lose no packet of the passthrough while their keys and the relay's change", async () => {
