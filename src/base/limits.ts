@@ -14,8 +14,9 @@ export const VXLAN_PORT = 4789
 /**
  * The bounds of the outer source ports of VXLAN, among which the kernel chooses by a hash of the inner flow. A stateful
  * firewall tracks a connection for each port in use, and routers and network cards spread the traffic by them.
+ * Port 49152 is left out, because tcpdump decodes its packets as another protocol (BCM-LI-SHIM).
  */
-export const VXLAN_SOURCE_PORTS = [49_152, 49_215] as const
+export const VXLAN_SOURCE_PORTS = [49_153, 49_216] as const
 /** What VXLAN adds to a packet: Ethernet 14 + IP 20 + UDP 8 + VXLAN 8 bytes over IPv4, and 20 more over IPv6. */
 export const VXLAN_OVERHEAD_V4_BYTES = 50
 export const VXLAN_OVERHEAD_V6_BYTES = 70

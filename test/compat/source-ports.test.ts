@@ -59,7 +59,7 @@ describeUnless("missing" in released ? released.missing : null)("a VXLAN device 
     node.ovl("service create api --network red --select web --port 80")
     await until(() => inNetwork("sysctl -n net.ipv4.ip_local_port_range").includes("60999"), "the range is wide")
     node.ovl("service rm api")
-    await until(() => inNetwork("sysctl -n net.ipv4.ip_local_port_range").includes("49215"), "the range is narrow")
+    await until(() => inNetwork("sysctl -n net.ipv4.ip_local_port_range").includes("49216"), "the range is narrow")
     expect(node.status().kernel?.repairs).toBe(0)
   })
 })

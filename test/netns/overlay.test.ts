@@ -109,7 +109,7 @@ describeAsRoot("the overlay between two hosts", () => {
   test("devices have the documented properties", async () => {
     const vxlan = await lab.h1.shell(`ip -d -n ${RED_NS} link show vxlan1`)
     expect(vxlan).toContain(
-      `vxlan id 256 local 192.168.1.51 srcport 49152 49215 dstport ${VXLAN_PORT} nolearning proxy`,
+      `vxlan id 256 local 192.168.1.51 srcport 49153 49216 dstport ${VXLAN_PORT} nolearning proxy`,
     )
     expect(vxlan).toContain("mtu 1450")
     expect(await lab.h1.shell(`ip -br -4 -n ${RED_NS} addr show br0`)).toContain("10.65.10.1/24")
