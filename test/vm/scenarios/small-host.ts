@@ -1,7 +1,7 @@
 /** A web application on one host with 512 MB, Docker and no swap. `--minutes` says for how long. */
 import { strict as assert } from "node:assert"
 import type { Guest } from "../guest.ts"
-import { NGINX_DEB } from "../image.ts"
+import { NGINX_DEB, UBUNTU_DEBS } from "../image.ts"
 import type { Scenario } from "../scenario.ts"
 import { API, DAEMON_PID, installPackage, noFailedUnit } from "./steps.ts"
 
@@ -48,6 +48,8 @@ export const smallHost: Scenario = {
     let daemonsAtStart = ""
     return {
       "the host runs Docker, and /run has a tenth of the memory, as with Debian's initramfs": async () => {
+        // Debian's kernel enables AppArmor, and Docker then starts no container without the package.
+        await server.sh(`DEBIAN_FRONTEND=noninteractive dpkg -i ${UBUNTU_DEBS}/apparmor_*.deb`)
         await server.sh(`mount -o remount,size=10% /run; systemctl start docker; ${IMPORT_BUSYBOX}; ${IMPORT_NGINX}`)
         await installPackage(server)
       },
