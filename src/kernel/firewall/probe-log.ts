@@ -13,7 +13,7 @@ import { PROBE_WORDS } from "../../model/diagnostics/probe-packet.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { logToGroup } from "../../netlink/nft-rules.ts"
-import { uint32 } from "../../packets/fields.ts"
+import { UDP_HEADER_BYTES, uint32 } from "../../packets/fields.ts"
 import { ipsecDrops } from "../causes/ipsec-causes.ts"
 import type { ProbeLog, ProbeLogListener } from "../probes.ts"
 import { creationOf, deletionOf, hasTable, type Table } from "../tables/table.ts"
@@ -22,7 +22,6 @@ import { l4proto, payload } from "./matches.ts"
 import { rule } from "./rule.ts"
 
 const GROUP = VXLAN_PORT
-const UDP_HEADER_BYTES = 8
 const IS_PROBE = PROBE_WORDS.map(({ offset, value }) => payload("transport", UDP_HEADER_BYTES + offset, uint32(value)))
 const RULE = rule([l4proto("udp"), ...IS_PROBE], { text: `log group ${GROUP}`, netlink: () => logToGroup(GROUP) })
 const TABLE: Table = {
