@@ -3,7 +3,7 @@ import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 
-const HINT = "remove the cause in Docker; ovl tries again by itself. with `--docker off` ovl does not use Docker"
+const HINT = "remove the cause in Docker; ovl tries again by itself. With `--docker off`, ovl does not use Docker"
 
 export class ApiRefusal {
   #message: string | null = null
