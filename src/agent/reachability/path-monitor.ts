@@ -10,7 +10,7 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import { PROBE_SMALL_BYTES } from "../../model/diagnostics/probe-packet.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { type ProbeFault, probeFaults, type ProbeView } from "../../model/diagnostics/probe.ts"
-import { isForwardedTo, isSecureAmong, mayBePlain } from "../../model/tunnel/paths.ts"
+import { isForwardedTo, isSecureAmong, isTunnelled, mayBePlain, prefersTunnel } from "../../model/tunnel/paths.ts"
 import { sharedNetworks } from "../../model/services/ports.ts"
 import { lowestMtu, unhinderedMtu } from "../../model/views.ts"
 import type { AgentContext } from "../components.ts"
@@ -53,6 +53,7 @@ export interface PathMonitorOptions extends Pick<AgentContext, "nodeId" | "clust
 export interface SharedNetworks {
   hasSecure: boolean
   hasPlain: boolean
+  networkIds: string[]
   /**
    * Set only where plain VXLAN is possible. `full` is the largest frame of the shared networks, and `lowestMtu` the MTU
    * below which at least one of them cannot be lowered.
@@ -209,7 +210,8 @@ export class PathMonitor {
   async #checkAll(due: readonly DuePath[], isDoubtful: boolean): Promise<void> {
     const turn = due.slice(0, Math.max(0, PATHS_PER_TURN_MAX - this.#checking.size))
     const frames = new Map<string, number>()
-    for (const { node } of turn) this.#checking.set(node.id, this.#activityOf(node.id, frames))
+    for (const { node } of turn)
+      this.#checking.set(node.id, this.activityOf(this.shared().get(node.id)?.plain?.networkIds, frames))
     const checkFully = (paths: readonly DuePath[]) =>
       Promise.all(
         Array.from(
@@ -229,11 +231,10 @@ export class PathMonitor {
   }
 
   /**
-   * Returns a value that changes with the traffic of the path's networks, the cluster's nodes and networks, and the host.
+   * Returns a value that changes with the traffic of these networks, the cluster's nodes and networks, and the host.
    * Returns null if the traffic is unknown. `frames` keeps the counters that this turn has read, by network id.
    */
-  #activityOf(nodeId: string, frames: Map<string, number>): string | null {
-    const ids = this.shared().get(nodeId)?.plain?.networkIds
+  activityOf(ids: readonly string[] | undefined, frames: Map<string, number>): string | null {
     if (!ids || ids.length > COUNTED_NETWORKS_MAX) return null
     const counts = tryOr(null, () => ids.map((id) => frames.getOrInsertComputed(id, this.#deps.framesOf)))
     return counts && `${this.#sharedAt} ${this.#hostChanges} ${counts}`
@@ -244,21 +245,29 @@ export class PathMonitor {
     return known?.activity === this.#checking.get(node.id) && this.#deps.clock.monotonic() < (known?.idleUntil ?? 0)
   }
 
-  /** Sends small probes on idle paths. Returns the paths whose result has changed, which need a full check. */
+  /** Whether the pair's frames take a preferred tunnel. Plain VXLAN is then only a reserve. */
+  #isReserve(peer: NodeRecord): boolean {
+    const { clusterState, nodeId } = this.#deps
+    const self = clusterState.nodes.get(nodeId)
+    return !!self && prefersTunnel(clusterState, self, peer) && isTunnelled(clusterState, { secure: false }, self, peer)
+  }
+
+  /** Sends small probes on idle paths, except reserves. Returns the paths whose result has changed, for a full check. */
   async #checkIdle(paths: readonly DuePath[]): Promise<DuePath[]> {
     const { prober, clock } = this.#deps
-    const nodes = paths.map(({ node }) => node)
+    const nodes = paths.map(({ node }) => node).filter((node) => !this.#isReserve(node))
     const withoutRound = new Set(nodes.map(({ id }) => id))
     const views = new Map(paired(nodes, await prober.probe(nodes, { full: PROBE_SMALL_BYTES + 1, withoutRound })))
     const now = clock.monotonic()
     return paths.filter(({ node }) => {
       const known = this.#paths.get(node.id)
       const view = views.get(node)
-      if (!known || !view) return false
+      if (!known) return false
+      known.dueAt = now + PATH_CHECK_INTERVAL_MS - TIMER_SLACK_MS
+      if (!view) return false
       const isAnswered = view.there.small === true && view.back.small === true
       if (isAnswered !== (known.answeredAt !== null)) return true
       known.answeredAt = isAnswered ? now : null
-      known.dueAt = now + PATH_CHECK_INTERVAL_MS - TIMER_SLACK_MS
       return false
     })
   }
@@ -384,8 +393,9 @@ function sharedByNode(clusterState: ClusterState, nodeId: string): Map<string, S
     for (const id of nodeIds) {
       const node = clusterState.nodes.get(id)
       if (id === nodeId || node?.state !== "member") continue
-      const shared = peers.get(id) ?? { hasSecure: false, hasPlain: false }
+      const shared = peers.get(id) ?? { hasSecure: false, hasPlain: false, networkIds: [] }
       peers.set(id, shared)
+      shared.networkIds.push(network.id)
       const isSecure = isSecureAmong(clusterState, network, [self, node])
       shared[isSecure ? "hasSecure" : "hasPlain"] = true
       if (isSecure || !mayBePlain(clusterState, self, node)) continue

@@ -17,7 +17,7 @@ function pair(ofPeer: Partial<NodeRecord>, more: Partial<PairFacts> = {}): PairF
     clusterState,
     self,
     peer,
-    shared: { hasPlain: false, hasSecure: false },
+    shared: { hasPlain: false, hasSecure: false, networkIds: [] },
     faults: null,
     tunnel: null,
     isBlockedInTunnel: false,
@@ -35,6 +35,6 @@ test("a node with a forwarded address is across NAT without a shared network too
 test("a pair's secure networks can be relayed while its plain ones use VXLAN", () => {
   const view = { node: "h2", kind: "relay", via: "hub", endpoint: null, why: "blocked" } as const
   const tunnel = { view, isTranslated: null, warnings: [] }
-  const paths = networkPaths([pair({}, { shared: { hasPlain: true, hasSecure: true }, tunnel })])
+  const paths = networkPaths([pair({}, { shared: { hasPlain: true, hasSecure: true, networkIds: [] }, tunnel })])
   expect(paths.map(({ secure, kind }) => `${secure} ${kind}`)).toEqual(["true relay", "false vxlan"])
 })

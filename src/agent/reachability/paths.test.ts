@@ -45,6 +45,7 @@ let options: PathsOptions
 let hasWireguard: boolean
 let hasTraffic: boolean
 let tunnelAnswers: boolean
+let fullHelloAt: number
 /** Whether full-size frames pass the tunnel. */
 let passes: boolean | null
 
@@ -97,11 +98,12 @@ beforeEach(() => {
   }
   hasWireguard = true
   tunnelAnswers = true
+  fullHelloAt = 0
   passes = true
   const tunnel = {
     hasWireguard: () => hasWireguard,
     fullSize: () => ({ mtu: 1390, passes }),
-    pairs: () => new Map([[NODE_2, { view: { kind: "wireguard" } } as TunnelPair]]),
+    pairs: () => new Map([[NODE_2, { view: { kind: "wireguard" }, isTranslated: false, fullHelloAt } as TunnelPair]]),
     problems: () => [],
   }
   const updateNode: PathsOptions["cluster"]["updateNode"] = async ({ id, facts }) => {
@@ -156,6 +158,35 @@ test.each([
   await pass(6 * PATH_CHECK_INTERVAL_MS)
   wake()
   expect(await checksIn(PATH_CHECK_INTERVAL_MS)).toEqual({ small: 0, full: 1 })
+})
+
+async function shareIdlyInTunnel(): Promise<void> {
+  const tunnel = { address: "247.110.0.1", publicKey: "key", nextKey: null, instance: "", rotating: false }
+  for (const id of [NODE_1, NODE_2]) changeNode(id, { version: "0.6.0", preferTunnel: true, tunnel })
+  options.prober.passesInTunnel = async () => {
+    probed.push("in tunnel")
+    return new Map([[NODE_2, tunnelAnswers]])
+  }
+  await shareIdly()
+  await pass(PATH_CHECK_INTERVAL_MS)
+}
+
+test.each([
+  ["traffic", () => (hasTraffic = true)],
+  ["a change of the host", () => watch.hostChanged()],
+  ["a full-size hello", () => fullHelloAt++],
+])("VXLAN in and beside an idle preferred tunnel is not probed until %s", async (_, wake) => {
+  await shareIdlyInTunnel()
+  const idle = await pass(6 * PATH_CHECK_INTERVAL_MS)
+  wake()
+  const woken = await pass(PATH_CHECK_INTERVAL_MS)
+  expect({ idle, woken }).toEqual({ idle: [], woken: expect.arrayContaining(["in tunnel"]) })
+})
+
+test("an idle tunnel whose probe got no answer is probed again", async () => {
+  tunnelAnswers = false
+  await shareIdlyInTunnel()
+  expect(await pass(PATH_TURN_MS)).toEqual(["in tunnel"])
 })
 
 test("a block of an idle path is found at the next check", async () => {

@@ -34,7 +34,7 @@ import type { ProbeWay } from "./probe-attempt.ts"
 import type { Prober } from "./prober.ts"
 import { trafficObservations } from "./traffic-observations.ts"
 import { TunnelFailures } from "./tunnel-failures.ts"
-import { TunnelledVxlan } from "./tunnelled-vxlan.ts"
+import { type TunnelledPeer, TunnelledVxlan } from "./tunnelled-vxlan.ts"
 
 /** An attach waits this long for a verdict on plain VXLAN, and for the tunnel of both ends. */
 const SETTLE_WAIT_MS = 6_000
@@ -91,14 +91,22 @@ export class Paths {
     this.checkTunnels()
     const paths = pairs.flatMap((facts) => probedWays(facts).map((way) => ({ facts, peer: facts.peer, way })))
     const retried = pairs.filter(isRetryingTunnel).map((facts) => ({ facts, peer: facts.peer, way: "tunnel" }))
+    const frames = new Map<string, number>()
     const taking = (way: ProbeWay) =>
-      [...paths, ...retried].flatMap((each) =>
-        each.way === way ? { peer: each.peer, helloAt: each.facts.tunnel?.helloAt ?? null } : [],
-      )
+      [...paths, ...retried].flatMap((each) => (each.way === way ? this.#tunnelledPeer(each.facts, frames) : []))
     // The lost full-size probes of a narrow path would start a measurement of loss in every turn.
     const wide = paths.filter(({ peer, way }) => way !== "plain" || !this.#monitor.finding(peer.id)?.largest)
     const { tunnel, secure } = this.#tunnelled
     await Promise.all([tunnel.check(taking("tunnel")), secure.check(taking("secure")), this.#loss.check(wide)])
+  }
+
+  /** Full-size hellos are rare while a tunnel is idle, so each one counts as activity. */
+  #tunnelledPeer({ peer, shared, tunnel }: PairFacts, frames: Map<string, number>): TunnelledPeer {
+    const activity = () => {
+      const ofNetworks = this.#monitor.activityOf(shared.networkIds, frames)
+      return ofNetworks && `${ofNetworks} ${tunnel?.fullHelloAt}`
+    }
+    return { peer, helloAt: tunnel?.helloAt ?? null, activity }
   }
 
   #listPaths(pairs: readonly PairFacts[]): void {
@@ -252,7 +260,7 @@ export class Paths {
     return nodeIds.flatMap((id) => {
       const peer = clusterState.nodes.get(id)
       if (!self || !peer) return []
-      const shared = this.#monitor.shared().get(id) ?? { hasSecure: false, hasPlain: false }
+      const shared = this.#monitor.shared().get(id) ?? { hasSecure: false, hasPlain: false, networkIds: [] }
       const isBlockedInTunnel = this.#tunnelled.tunnel.isBlocked(id)
       const isSecureBlocked = this.#tunnelled.secure.isBlocked(id)
       const found = {

@@ -13,7 +13,7 @@ async function verdicts(results: (boolean | null)[], hasHellos = true): Promise<
   const passesInTunnel = async () => new Map(result === null ? [] : [[PEER.id, result]])
   const vxlan = new TunnelledVxlan({ passesInTunnel }, clock, "tunnel")
   for (result of results) {
-    await vxlan.check([{ peer: PEER, helloAt: hasHellos ? clock.monotonic() : 0 }])
+    await vxlan.check([{ peer: PEER, helloAt: hasHellos ? clock.monotonic() : 0, activity: () => null }])
     found.push(vxlan.isBlocked(PEER.id))
     clock.advance(60_000)
   }

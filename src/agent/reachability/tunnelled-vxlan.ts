@@ -1,6 +1,6 @@
 /**
  * Checks that VXLAN passes inside the tunnel. A host's rule that drops the UDP port of VXLAN on every interface drops it
- * there too, while the tunnel's own probes and hellos pass.
+ * there too, while the tunnel's own probes and hellos pass. A pair that passes is checked again only after some activity.
  */
 import type { Clock } from "../../base/clock.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
@@ -15,6 +15,8 @@ export interface TunnelledPeer {
   peer: NodeRecord
   /** When the peer last answered a hello in the tunnel. Like all times here, it is on the monotonic clock. */
   helloAt: number | null
+  /** Returns a value that changes when the pair needs another check, or null if that is unknown. */
+  activity: () => string | null
 }
 
 interface PairState {
@@ -25,6 +27,8 @@ interface PairState {
   isBlocked: boolean
   /** When the next check is due. It is infinite during a check. */
   dueAt: number
+  /** The activity before the last probe. */
+  activity?: string | null
 }
 
 export class TunnelledVxlan {
@@ -55,9 +59,17 @@ export class TunnelledVxlan {
     const pairs = peers.map((each) => ({ ...each, state: this.#pairs.get(each.peer.id) ?? fresh() }))
     this.#pairs = new Map(pairs.map(({ peer, state }) => [peer.id, state]))
     const due = pairs.filter(({ state }) => state.dueAt <= now).sort((a, b) => a.state.dueAt - b.state.dueAt)
-    const turn = due.slice(0, PATHS_PER_TURN_MAX)
+    const turn: typeof due = []
+    for (const pair of due) {
+      if (turn.length === PATHS_PER_TURN_MAX) break
+      const { state } = pair
+      const activity = pair.activity()
+      const isIdle = state.answeredAt !== null && activity !== null && activity === state.activity
+      state.activity = activity
+      state.dueAt = isIdle ? now + TUNNEL_CHECK_INTERVAL_MS : Number.POSITIVE_INFINITY
+      if (!isIdle) turn.push(pair)
+    }
     if (turn.length === 0) return
-    for (const { state } of turn) state.dueAt = Number.POSITIVE_INFINITY
     // Known faults are not confirmed through the leader again: they last until a probe is answered.
     const withoutRound = new Set(turn.flatMap(({ peer, state }) => (state.isBlocked ? peer.id : [])))
     const nodes = turn.map(({ peer }) => peer)

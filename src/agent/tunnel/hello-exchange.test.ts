@@ -156,6 +156,23 @@ test("an idle pair exchanges full-size hellos rarely, and at the usual interval 
   expect({ idle, busy: await fullSizeIn(3) }).toEqual({ idle: 1, busy: 3 })
 })
 
+test("a lost hello of an idle pair is followed by a full-size one", async () => {
+  const [one, two] = newPair()
+  const turn = async ({ isLost }: { isLost: boolean }) => {
+    one.clock.advance(10_000)
+    one.pass()
+    const hasFullSize = one.sent.some(({ length }) => length > 1_000)
+    if (isLost) one.sent.length = 0
+    await two.receiveFrom(one)
+    await one.receiveFrom(two)
+    return hasFullSize
+  }
+  for (const isLost of [false, false, false]) await turn({ isLost })
+  const sent = []
+  for (const isLost of [false, true, false, false, false]) sent.push(await turn({ isLost }))
+  expect(sent).toEqual([false, false, false, true, false])
+})
+
 test("a peer with a new device must confirm again", async () => {
   const [first, second] = newPair()
   await second.receiveFrom(first)

@@ -49,7 +49,7 @@ interface Exchange {
   onMain?: boolean
   small: Series
   full: Series
-  /** The peer's endpoint when the last full-size hello was sent. */
+  /** The peer's endpoint when the last full-size hello was sent. A lost hello clears it, which ends the idle state. */
   fullSentTo?: string | null
   /** Whether any hello has arrived from the peer. `isConfirmed` says whether an answer has arrived. */
   hasReceived: boolean
@@ -106,6 +106,11 @@ export class HelloExchange {
     return this.#exchanges.get(nodeId)?.answeredAt
   }
 
+  /** Returns when this node last sent a full-size hello to the peer, on the monotonic clock. */
+  fullSentAt(nodeId: string): number | undefined {
+    return this.#exchanges.get(nodeId)?.full.sentAt
+  }
+
   /** True if a hello was repeated, so that the next tick should come soon. */
   get isRetrying(): boolean {
     return this.#exchanges.values().some(({ small, full }) => small.lost > 1 || full.lost > 1)
@@ -145,6 +150,7 @@ export class HelloExchange {
       this.#send(peer, { kind: "ask", full: true, onMain }, peer.mtu + FRAME_HEADER_BYTES)
     }
     if (this.#takeTurn(small, isUrgent || full.lost > 1)) this.#send(peer, { kind: "ask", full: false, onMain })
+    if (small.lost > 1) exchange.fullSentTo = undefined
   }
 
   #takeTurn(series: Series, isUrgent: boolean): boolean {

@@ -31,6 +31,8 @@ export interface PeerStatus {
   isConfirmed: boolean
   /** When the peer last answered a hello, on the monotonic clock. */
   helloAt?: number
+  /** When this node last sent a full-size hello, on the monotonic clock. */
+  fullHelloAt?: number
   loss: "all" | "full-size" | null
   passesFullSize: boolean
   /** The path chosen for the peer, or null if no path answers probes. */
@@ -93,14 +95,12 @@ export function peerView(topology: Topology, status: PeerStatus): TunnelPeerView
 }
 
 /** The state of the tunnel to a node with which this node shares a network. */
-export interface TunnelPair {
+export interface TunnelPair extends Pick<PeerStatus, "helloAt" | "fullHelloAt"> {
   view: PathView
   /** Whether the direct path passes through NAT. Null if there is no direct path. */
   isTranslated: boolean | null
   /** The faults that the tunnel works around. */
   warnings: Problem[]
-  /** When the peer last answered a hello, on the monotonic clock. */
-  helloAt?: number
 }
 
 export function tunnelPair(topology: Topology, status: PeerStatus): TunnelPair {
@@ -117,13 +117,14 @@ export function tunnelPair(topology: Topology, status: PeerStatus): TunnelPair {
     endpoint: path === "direct" ? endpoint : null,
     why,
   } as const
-  const { chosen, peer, helloAt } = status
+  const { chosen, peer, helloAt, fullHelloAt } = status
   const warnings = kind === "none" ? [] : problemsOf(topology, status, false)
-  if (!chosen?.seen || rankOf(peer, chosen) !== RANK.direct) return { view, warnings, helloAt, isTranslated: null }
+  const pair = { view, warnings, helloAt, fullHelloAt }
+  if (!chosen?.seen || rankOf(peer, chosen) !== RANK.direct) return { ...pair, isTranslated: null }
   const isOwn = (text: string, own: readonly string[]) => own.includes(splitEndpoint(text).address)
   const { address, addresses } = topology.self
   const isUntranslated = isOwn(chosen.endpoint, peer.interfaces) && isOwn(chosen.seen, [address, ...(addresses ?? [])])
-  return { view, warnings, helloAt, isTranslated: !isUntranslated }
+  return { ...pair, isTranslated: !isUntranslated }
 }
 
 /** Explains why a peer is reached through a server. `isFault` is true if an open port would give a better path. */

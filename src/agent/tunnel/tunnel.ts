@@ -256,9 +256,9 @@ export class Tunnel {
       const probed = { chosen: this.#finder.chosen(peer.id), linkFailure: this.#deps.links.failure(peer.id) }
       const hellos = { loss: this.#hellos.loss(peer.id), passesFullSize: this.#hellos.passesFullSize(peer.id) }
       const isConfirmed = this.#hellos.isConfirmed(peer.id)
-      const helloAt = this.#hellos.answeredAt(peer.id)
+      const times = { helloAt: this.#hellos.answeredAt(peer.id), fullHelloAt: this.#hellos.fullSentAt(peer.id) }
       const pairedRelays = this.#finder.pairedRelays(peer.id)
-      return { peer, observed, waitedMs, isConfirmed, helloAt, handshakes, pairedRelays, ...probed, ...hellos }
+      return { peer, observed, waitedMs, isConfirmed, handshakes, pairedRelays, ...probed, ...hellos, ...times }
     })
   }
 
