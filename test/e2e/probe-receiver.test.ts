@@ -51,6 +51,18 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("the receiver of probes", () => {
     })
   })
 
+  test("returns to its table when IPsec policies drop nothing any more", async () => {
+    const hasTable = () => node.machine.run("nft list tables").includes("ovl-probes")
+    node.ovl("run -d --network red --name after-ipsec")
+    node.machine.run("ip xfrm policy add proto udp dport 4789 dir in action block")
+    await until(() => !isAnswered() && !hasTable(), "the table is gone")
+    node.machine.run("ip xfrm policy flush")
+    // Each published port changes the firewall, which otherwise is checked only now and then.
+    for (const port of [8081, 8082]) node.ovl(`run -d --network red --name port-${port} -p ${port}:80`)
+    await until(hasTable, "the table is back")
+    expect(isAnswered()).toBe(true)
+  })
+
   test("answers on a host that refuses its table", async () => {
     node.ovl("run -d --network red --name on-node")
     await node.stop()

@@ -3,7 +3,9 @@
  * firewall and changes no verdict, so a probe arrives exactly if a frame would. A raw socket gets the same packets, but
  * the kernel clones every frame for it. The table belongs to a socket (Linux 5.12), and ends with the daemon.
  *
- * The kernel applies IPsec policies only at a socket, after this rule. So the log ends once a policy has dropped a packet.
+ * The kernel applies IPsec policies only at a socket, after this rule. So the log ends when a policy drops a packet, and
+ * begins again when none was dropped between two calls of `setWanted`. Each probe needs a reading of its own, since only
+ * the counters show that a policy has dropped it.
  */
 import { tryOr } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
@@ -35,6 +37,8 @@ export class LinuxProbeLog implements ProbeLog {
   #isWanted = false
   /** A table that the kernel has refused is not sent again, because a refused transaction is slow. */
   #isRefused = false
+  /** The count of `ipsecDrops` before the last attempt to begin the log. */
+  #drops = ipsecDrops()
   #reader: DatagramReader | null = null
   #owner: NetfilterSocket | null = null
 
@@ -47,11 +51,14 @@ export class LinuxProbeLog implements ProbeLog {
   setWanted(isWanted: boolean): void {
     this.#isWanted = isWanted
     if (!isWanted) return this.#removeTable()
-    if (this.#owner || this.#isRefused || !this.#listener || ipsecDrops() > 0) return
+    if (this.#owner || this.#isRefused || !this.#listener) return
+    const dropsBefore = this.#drops
+    this.#drops = ipsecDrops()
+    if (this.#drops !== dropsBefore) return
     const { bufferBytes, onPacket, onActive } = this.#listener
     try {
       this.#reader ??= NetfilterSocket.readLog(GROUP, bufferBytes, {
-        onDatagram: (packet) => (ipsecDrops() > 0 ? this.#stop() : onPacket(packet)),
+        onDatagram: (packet) => (ipsecDrops() === this.#drops ? onPacket(packet) : this.#stop()),
         onFailed: () => this.#stop(),
       })
       this.#owner = NetfilterSocket.open(HOST_NAMESPACE)
