@@ -5,6 +5,7 @@
  * continues with the new file.
  */
 import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs"
+import { pausesUntilLocked } from "../agent/workload/log-budget.ts"
 import { nullOnErrno } from "../linux/errno.ts"
 import { tryLock, unlock } from "../linux/libc.ts"
 
@@ -13,8 +14,6 @@ const LOG_CHUNK_BYTES = 65_536
 const LOG_POLL_MS = 200
 /** Bytes that a reader remembers to find its position after the log was trimmed. */
 const LOG_REMEMBERED_BYTES = 1_024
-/** The longest wait for a process that trims the log. That process may have been stopped. */
-const LOCK_WAIT_MS = 1_000
 export const GAP_NOTICE = "ovl: the log was trimmed or truncated here; lines may be missing\n"
 
 export interface LogStreamOptions {
@@ -32,7 +31,7 @@ export function logStream(path: string, { tail, more, signal }: LogStreamOptions
   return new ReadableStream<Uint8Array>({
     async pull(controller) {
       for (;;) {
-        for (let waitedMs = 0; !reader.tryLock() && waitedMs < LOCK_WAIT_MS; waitedMs++) await Bun.sleep(1)
+        for (const ms of pausesUntilLocked(() => reader.tryLock())) await Bun.sleep(ms)
         if (isCancelled) return
         // `more` is called before the read, so that nothing written before the workload's end is missed.
         const mayGrow = more()

@@ -3,12 +3,10 @@ import { closeSync, fstatSync, openSync, statSync, writeSync } from "node:fs"
 import { dirname } from "node:path"
 import { tryOr } from "../../base/errors.ts"
 import { closeAfter, tryLock, unlock } from "../../linux/libc.ts"
-import { keepTail, trimLogs } from "./log-budget.ts"
+import { keepTail, pausesUntilLocked, trimLogs } from "./log-budget.ts"
 
 /** The budget of all logs is checked after this much output, by which each log can exceed it. */
 const CHECK_AFTER_BYTES = 32_768
-/** The longest wait for a process that trims the log. That process may have been stopped. */
-const LOCK_WAIT_MS = 1_000
 
 export class BoundedLog {
   /** If this is false, the log is not created again after its file was renamed or deleted. */
@@ -47,7 +45,7 @@ export class BoundedLog {
     if (this.reopens && statSync(this.#path, { throwIfNoEntry: false })?.ino !== fstatSync(this.#fd).ino) this.#reopen()
     const isFull = fstatSync(this.#fd).size + bytes.length > this.#maxBytes
     const lock = isFull ? "exclusive" : "shared"
-    for (let waitedMs = 0; !tryLock(this.#fd, lock) && waitedMs < LOCK_WAIT_MS; waitedMs++) Bun.sleepSync(1)
+    for (const ms of pausesUntilLocked(() => tryLock(this.#fd, lock))) Bun.sleepSync(ms)
     try {
       if (isFull) closeAfter(openSync(`/proc/self/fd/${this.#fd}`, "r+"), (fd) => keepTail(fd, this.#maxBytes / 2))
       return writeSync(this.#fd, bytes)

@@ -14,6 +14,8 @@ const BUDGET_FRACTION = 1 / 4
 const SHARE_MIN_BYTES = 8_192
 /** Below this much free space, `makeRoom` checks the logs. */
 const SHORT_BYTES = 16_777_216
+/** The longest wait for a process that trims a log. That process may have been stopped. */
+const LOCK_WAIT_MS = 1_000
 
 /** Returns the size to which the largest logs must shrink so that all fit into the budget, or Infinity if they fit. */
 export function fairShare(sizes: readonly number[], budget: number): number {
@@ -54,6 +56,11 @@ function listLogs(dir: string): { path: string; size: number }[] {
     const stats = lstatSync(path, { throwIfNoEntry: false })
     return stats?.isFile() ? { path, size: stats.size } : []
   })
+}
+
+/** Calls `lock` until it succeeds or the wait is over. The caller sleeps for the milliseconds that are yielded. */
+export function* pausesUntilLocked(lock: () => boolean): Generator<number> {
+  for (let waitedMs = 0; !lock() && waitedMs < LOCK_WAIT_MS; waitedMs++) yield 1
 }
 
 /** A trim needs the exclusive lock; appends and reads take the shared lock. A locked log is left to the next check. */
