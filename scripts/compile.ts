@@ -188,4 +188,6 @@ async function bundle(
     },
   })
   requireSuccess(result)
+  // An unusable `BYTECODE_ORDER` is only a warning, and the executable then needs more memory.
+  for (const { level, message } of result.logs) console.warn(`build: ${level}: ${message}`)
 }
