@@ -7,7 +7,8 @@ import type { LabFacts } from "../lab-facts.ts"
 import { causesOf, type Findings, type Report } from "./causes.ts"
 import { servicesOf } from "./service-model.ts"
 
-const NOTHING = { tenant: "default", reports: [], nodes: [], services: [], workloads: [], endpoints: [], lab: null }
+const EMPTY_LISTS = { reports: [], nodes: [], services: [], workloads: [], endpoints: [] }
+const NOTHING = { ...EMPTY_LISTS, tenant: "default", flows: new Map(), lab: null }
 
 const titlesOf = (findings: Partial<Findings>) =>
   causesOf({ ...NOTHING, ...findings }).map(({ level, title }) => `${level} ${title}`)
@@ -31,6 +32,18 @@ test("the reports of paths that share a node are one cause, and equal reports of
     ...["b", "a"].map((host) => report(host, "kernel_not_in_sync", "no nft")),
   ]
   expect(titlesOf({ reports })).toEqual(["error x: x to a", "error y: y to z", "error a, b: no nft"])
+})
+
+test("a blocked path whose cause is not found yet joins the cause that one of its ends has found", () => {
+  const reports = [
+    report("x", "path_blocked", "a rule drops", { peer: "a", cause: { id: "rule", text: "a rule drops" } }),
+    report("b", "path_blocked", "b to x", { peer: "x" }),
+    report("a", "path_blocked", "a to c", { peer: "c" }),
+  ]
+  expect(causesOf({ ...NOTHING, reports })).toMatchObject([
+    { title: "x: a rule drops", lines: [{ text: "Also on b: b to x" }] },
+    { title: "a: a to c" },
+  ])
 })
 
 test("a failed node stands for its members and its reports, but not for those of another node or of 0.5.0", () => {

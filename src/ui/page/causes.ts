@@ -4,12 +4,14 @@
 import { listOf } from "../../base/name-list.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
+import { flowPortText } from "../../model/flows/text.ts"
 import { tenantOf } from "../../model/name-rule.ts"
 import type { NodeView, Problem } from "../../model/nodes/node.ts"
 import { ADVICE_CODES, concerns, faultOf, withPeerCause } from "../../model/nodes/problem-causes.ts"
 import type { WorkloadView } from "../../model/workloads/workload.ts"
 import { hasCrashed, workloadStatus } from "../../model/workloads/workload-status.ts"
 import type { LabFacts } from "../lab-facts.ts"
+import type { ShownFlow } from "./flow-states.ts"
 import { compareNames } from "./map-model.ts"
 import type { Selection } from "./selection.ts"
 import { isFailing, type Member, type Service } from "./service-model.ts"
@@ -41,6 +43,8 @@ export interface Findings {
   services: readonly Service[]
   workloads: readonly WorkloadView[]
   endpoints: readonly EndpointView[]
+  /** The recorded flows, by the name of their network. */
+  flows: ReadonlyMap<string, readonly ShownFlow[]>
   /** The faults and expectations of the lab, or null outside of a lab. */
   lab: LabFacts | null
 }
@@ -50,7 +54,7 @@ const OF_FAILED_NODE: readonly string[] = ["node_failed", "voter_lost", "route_d
 const NAMES_MAX = 4
 
 /** Returns what is wrong, with one entry for each cause, errors first. */
-export function causesOf({ tenant, reports, nodes, services, workloads, endpoints, lab }: Findings): Cause[] {
+export function causesOf({ tenant, reports, nodes, services, workloads, endpoints, flows, lab }: Findings): Cause[] {
   const failed = nodes.filter(({ state }) => state === "failed").map(({ name }) => name)
   const troubled = services.filter(({ state }) => state !== "passing")
   const failingMembers = troubled.flatMap(({ members }) => members.filter(isFailing))
@@ -73,21 +77,28 @@ export function causesOf({ tenant, reports, nodes, services, workloads, endpoint
   const { explained = [], rest = [] } = Object.groupBy(byNode.get(undefined) ?? [], ({ problem }) =>
     problem.cause ? "explained" : "rest",
   )
-  const pathProblems = rest.filter(({ problem }) => problem.peer !== undefined)
+  // A node searches the cause of each path separately, so for a while only some paths of one firewall have a cause.
+  const pathsByCause = Map.groupBy(
+    rest.filter(({ problem }) => problem.peer !== undefined),
+    (path) => explained.filter((each) => isFoundAtEnd(each, path)).map(causeKey)[0],
+  )
+  const pathProblems = pathsByCause.get(undefined) ?? []
+  const crashedOnes = workloads.filter(hasCrashed)
   const hostProblems = rest.filter(({ problem }) => problem.peer === undefined)
   const isOnFailedNode = ({ node }: Member) => failed.includes(node)
   const isEffect = ({ members }: Service) => members.some(isFailing) && members.filter(isFailing).every(isOnFailedNode)
   const failing = new Set(failingMembers.map(({ name }) => name))
   const ownFaults = troubled.filter((service) => !isEffect(service))
   return [
-    ...[...Map.groupBy(explained, causeKey).values()].map(withCommonCause),
+    ...[...Map.groupBy(explained, causeKey)].map(([key, same]) => withCommonCause(same, pathsByCause.get(key))),
     ...failed.map((name) => failedNode(name, byNode.get(name) ?? [], troubled)),
     ...[...Map.groupBy(ownFaults, failureKey).values()].map(failingServices),
     ...[...Map.groupBy(pathProblems, ({ problem }) => problem.code).values()].flatMap(connectedGroups).map(reported),
     ...[...Map.groupBy(hostProblems, ({ problem }) => problem.message).values()].map(reported),
-    ...workloads.filter((each) => hasCrashed(each) && !failing.has(each.name)).map(crashed),
+    ...crashedOnes.filter(({ name }) => !failing.has(name)).map(crashed),
     ...pausedOnes.filter(({ name }) => !failing.has(name)).map(paused),
     ...endpoints.filter((each) => isBroken(each) && !failing.has(each.name)).map(broken),
+    ...[...flows].flatMap(([network, ofNetwork]) => missingServers(network, ofNetwork, crashedOnes)),
     ...(lab ? labFaults(lab) : []),
   ].sort((a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level))
 }
@@ -160,13 +171,23 @@ function withPeerCauses(reports: readonly Report[]): Report[] {
   })
 }
 
-function withCommonCause(reports: Report[]): Cause {
+/** Whether `found` is a problem of the same kind as `path`, with a cause on a node at which that path ends. */
+function isFoundAtEnd(found: Report, path: Report): boolean {
+  const { code, cause } = found.problem
+  return code === path.problem.code && [path.host, path.problem.peer].includes(cause?.node ?? found.host)
+}
+
+/** `similar` are reports that may have the same cause. */
+function withCommonCause(reports: Report[], similar: Report[] = []): Cause {
   const { head, effects, level, hint } = faultOf(reports.map(({ problem }) => problem))
   const hostOf = (problem: Problem) => reports.find((each) => each.problem === problem)?.host
   return {
-    level,
+    level: similar.some(({ problem }) => problem.level === "error") ? "error" : level,
     title: `${hostOf(head)}: ${head.message}`,
-    lines: effects.map((each) => ({ text: `Effect on ${hostOf(each)}: ${each.symptom ?? each.message}` })),
+    lines: [
+      ...effects.map((each) => ({ text: `Effect on ${hostOf(each)}: ${each.symptom ?? each.message}` })),
+      ...similar.map(({ host, problem }) => ({ text: `Also on ${host}: ${problem.message}` })),
+    ],
     hint: isCommandLine(hint) ? `On ${hostOf(head)}: \`${hint}\`` : hint,
     command: `ovl explain ${head.code}`,
   }
@@ -212,6 +233,22 @@ function paused({ name, node }: WorkloadView): Cause {
     hint: "",
     command: `ovl unpause --node ${shellWord(node)} ${shellWord(name)}`,
   }
+}
+
+/**
+ * Returns a cause for a network's flows that fail because their server is missing. A crashed or paused server, a failed
+ * node and a service that is down are causes of their own.
+ */
+function missingServers(network: string, flows: readonly ShownFlow[], crashedOnes: WorkloadView[]): Cause[] {
+  const texts = flows
+    .filter(({ fault, gone, toKind }) => fault && (gone || toKind === "address"))
+    .filter(({ to }) => !crashedOnes.some(({ name }) => name === to))
+    .map((flow) => `${flow.from} to ${flow.to} on ${flowPortText(flow)}: ${flow.fault}`)
+  if (texts.length === 0) return []
+  const title = `Connections fail on network ${network}`
+  const hint = "Start the missing workload. Remove a stopped one that is no longer needed."
+  const lines = [...new Set(texts)].map((text) => ({ text }))
+  return [{ level: "warning", title, lines, hint, command: `ovl flows ${shellWord(network)}` }]
 }
 
 /** Returns a cause for the faults that commands have set. Faults from the lab's file are part of its design. */

@@ -1,5 +1,6 @@
 /** The page's copy of the cluster, and its updates. A hidden tab asks for nothing. */
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
+import type { FlowReport } from "../../model/flows/flow.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
 import type { NodeView, StatusView } from "../../model/nodes/node.ts"
 import type { ServiceView } from "../../model/services/service.ts"
@@ -187,6 +188,7 @@ export interface View {
   workloads: Polled<WorkloadList>
   workloadOf(endpoint: EndpointView): WorkloadView | undefined
   registry: Polled<Registry>
+  flowReports: Polled<FlowReport[]>
   /** ovl's services and the services registered through Consul's API, the least healthy first. */
   services: Service[]
   memberships: Memberships

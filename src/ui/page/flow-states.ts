@@ -36,6 +36,20 @@ export function hasLine(flow: ShownFlow): boolean {
   )
 }
 
+/** Returns the flows of each network that has a report, by the network's name. */
+export function flowsByNetwork(
+  reports: readonly FlowReport[],
+  networks: readonly NetworkView[],
+  view: Pick<View, "services" | "workloadOf">,
+): Map<string, ShownFlow[]> {
+  return new Map(
+    reports.flatMap((report) => {
+      const network = networks.find(({ name }) => name === report.network)
+      return network ? [[network.name, shownFlows(report, network, view)] as const] : []
+    }),
+  )
+}
+
 /** Returns the flows within a network. A former workload's address gets its name back. */
 export function shownFlows(
   { flows, absent = [] }: FlowReport,
@@ -48,7 +62,8 @@ export function shownFlows(
   const own = services.filter((service) => service.own?.network === network.name)
   const addresses = network.endpoints.flatMap(({ ip, ip6 }) => [ip, ip6].flatMap((each) => (each ? bareIp(each) : [])))
   const taken = new Set([...addresses, ...own.flatMap((service) => service.addresses)])
-  const byName = new Map(absent.map((each) => [each.name, each]))
+  // The report can be older than the list of endpoints, and name a workload that has returned.
+  const byName = new Map(absent.filter(({ name }) => !endpoints.has(name)).map((each) => [each.name, each]))
   const byAddress = new Map(absent.flatMap((each) => each.addresses.map((address) => [address, each])))
   const isForWorkloads = (address: string) =>
     !network.allowSpoof &&

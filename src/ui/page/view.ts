@@ -8,7 +8,10 @@ import { ApiError, request } from "./api.ts"
 import { causesOf, type Report } from "./causes.ts"
 import type { Cluster, View } from "./cluster.ts"
 import { workloadFinder } from "./endpoint-rows.ts"
+import { flowsInTurn } from "./flow-reports.ts"
+import { flowsByNetwork } from "./flow-states.ts"
 import { networkHues } from "./map-model.ts"
+import { recordsFlows } from "./network-access.tsx"
 import { usePolled } from "./polled.ts"
 import { RegistryReader } from "./registry.ts"
 import { linkToDetails, parseSelection } from "./selection.ts"
@@ -19,6 +22,8 @@ import { membershipsOf, servicesOf } from "./service-model.ts"
  */
 const WORKLOADS_PAUSE_MIN_MS = 2_000
 const WORKLOADS_PAUSE_PER_NODE_MS = 50
+/** The pause between two loads of flows is this many times longer, because each node reads its kernel for them. */
+const FLOWS_PAUSE_FACTOR = 3
 
 export function useView({
   cluster,
@@ -35,6 +40,14 @@ export function useView({
   const services = useMemo(() => servicesOf(cluster.services, registry.value), [cluster.services, registry.value])
   const endpoints = useMemo(() => networks.flatMap((network) => network.endpoints), [networks])
   const listed = workloads.value?.workloads ?? []
+  const workloadOf = useMemo(() => workloadFinder(listed), [workloads.value])
+  const recording = networks.filter(recordsFlows)
+  const recordingIds = recording.map(({ id }) => id).join()
+  const [flowReports, failure] = usePolled(flowsInTurn(recording), [recordingIds], pauseMs * FLOWS_PAUSE_FACTOR)
+  const flows = useMemo(
+    () => flowsByNetwork(flowReports ?? [], recording, { services, workloadOf }),
+    [flowReports, networks, services, workloadOf],
+  )
   const reports = reportsOf(cluster, activity)
   return {
     cluster,
@@ -45,9 +58,10 @@ export function useView({
     workloads,
     registry,
     services,
-    workloadOf: useMemo(() => workloadFinder(listed), [workloads.value]),
+    flowReports: { value: flowReports, failure },
+    workloadOf,
     memberships: useMemo(() => membershipsOf(services), [services]),
-    causes: causesOf({ tenant, reports, nodes, services, endpoints, lab, workloads: listed }),
+    causes: causesOf({ tenant, reports, nodes, services, endpoints, flows, lab, workloads: listed }),
     hues: useMemo(() => networkHues(networks), [networks]),
     selection: parseSelection(param("open")),
     select: (chosen) => navigate(linkToDetails(chosen)),

@@ -2,7 +2,6 @@
 /** The view by workloads and links, on which a trace plays. */
 import { useLayoutEffect, useMemo, useRef } from "hono/jsx/dom"
 import type { Inside } from "../../../model/diagnostics/trace.ts"
-import type { FlowReport } from "../../../model/flows/flow.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
@@ -11,7 +10,8 @@ import { linkTo, linkWith, useParam } from "../address.ts"
 import { request } from "../api.ts"
 import type { View } from "../cluster.ts"
 import { statusOfWorkload } from "../endpoint-rows.ts"
-import { shownFlows } from "../flow-states.ts"
+import { FLOW_NETWORKS_MAX, loadFlows } from "../flow-reports.ts"
+import { flowsByNetwork } from "../flow-states.ts"
 import { Search } from "../form.tsx"
 import { useState } from "../hooks.ts"
 import { recordsFlows } from "../network-access.tsx"
@@ -26,8 +26,6 @@ import { Part } from "./part.tsx"
 import { type Step, stepsOf, stepText } from "./trace-steps.ts"
 import { choose, type Workload, workloadsOf } from "./workloads.ts"
 
-/** The most networks whose flows are loaded. Each load sends a request to all nodes of the network. */
-const FLOW_NETWORKS_MAX = 8
 const ENDED_MAX = 12
 
 export function Topology({ view, tracer }: { view: View; tracer: Tracer }) {
@@ -42,11 +40,8 @@ export function Topology({ view, tracer }: { view: View; tracer: Tracer }) {
   const [live, failure] = usePolled(() => loadLive(drawn, networks, recording.slice(0, FLOW_NETWORKS_MAX)), [drawn])
   const steps = useMemo(() => (tracer.traced ? stepsOf(tracer.traced) : []), [tracer.traced])
   const graph = useMemo(() => {
-    const flows = recording.flatMap((each) => {
-      const report = live?.reports.find(({ network }) => network === each.name)
-      return report ? [[each.name, shownFlows(report, each, view)] as const] : []
-    })
-    return graphOf(drawn, { networks, services, routes: live?.routes ?? [] }, new Map(flows), steps)
+    const flows = flowsByNetwork(live?.reports ?? [], recording, view)
+    return graphOf(drawn, { networks, services, routes: live?.routes ?? [] }, flows, steps)
   }, [drawn, live, steps])
   const [at, setAt] = useState(0)
   const ways = graph.ways.slice(0, at + 1).filter(({ direction }) => direction === steps[at]?.direction)
@@ -133,7 +128,7 @@ async function loadLive(
   const [routes, interfaces, reports] = await Promise.all([
     request<RouteView[]>("GET", "/api/v1/routes"),
     request<{ insides: Inside[]; silence: string | null }>("POST", "/ui/interfaces", { endpointIds }),
-    Promise.all(recording.map(({ id }) => request<FlowReport>("GET", `/api/v1/networks/${id}/flows`))),
+    Promise.all(recording.map(loadFlows)),
   ])
   const { insides, silence } = interfaces
   const silent: Problem = {
