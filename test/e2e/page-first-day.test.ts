@@ -87,12 +87,13 @@ describeUnless(
     await picture.locator(".part", { hasText: "store" }).getByRole("link", { name: "db stopped" }).waitFor()
     await user.page.goto("http://127.0.0.1:8500/ui/#flows?network=store")
     await user.row(/app.*db.*failing: db is stopped/).waitFor()
-    await user.page.locator(".connection", { hasText: "1 warning" }).click()
-    await user.see("app to db on 5432/tcp: db is stopped")
-    await user.page.goBack()
+    await user.go("Overview")
+    const warning = user.page.locator(".cause.warning", { hasText: "app to db on 5432/tcp: db is stopped" })
+    await warning.waitFor()
     n2.ovl("start db")
+    await warning.waitFor({ state: "detached" })
+    await user.page.goBack()
     await user.row(/app.*db.*passed, no rule/).waitFor()
-    await user.page.locator(".connection", { hasText: "All is well" }).waitFor()
   })
 
   test("with one host off, a service that still serves is counted as serving", async () => {

@@ -13,17 +13,17 @@ export interface ShownFlow extends FlowView {
   /** Why the connections fail, such as `db is stopped`. */
   fault?: string | undefined
   /** True if an end has left the network, and nothing misses it. */
-  isPast?: boolean
+  hasEnded?: boolean
   /** The ends that have left the network, with `stopped` or `removed`. */
   gone?: Record<string, string>
 }
 
 /** The looks of a flow's line, the most important first. */
-export const LOOKS = ["refused", "failing", "allowed", "past"] as const
+export const LOOKS = ["refused", "failing", "allowed", "ended"] as const
 export type Look = (typeof LOOKS)[number]
 
 export function lookOf(flow: ShownFlow): Look {
-  return flow.fault ? "failing" : isStillRefused(flow) ? "refused" : flow.isPast ? "past" : "allowed"
+  return flow.fault ? "failing" : isStillRefused(flow) ? "refused" : flow.hasEnded ? "ended" : "allowed"
 }
 
 /** Whether pictures have a line for the flow. */
@@ -32,7 +32,7 @@ export function hasLine(flow: ShownFlow): boolean {
   return (
     look === "refused" ||
     look === "failing" ||
-    (flow.verdict === "allowed" && !(flow.isPast && flow.toKind === "address"))
+    (flow.verdict === "allowed" && !(flow.hasEnded && flow.toKind === "address"))
   )
 }
 
@@ -78,7 +78,7 @@ export function shownFlows(
       const isDown = own.some((service) => service.own!.name === to && service.state === "down")
       return isDown ? { ...flow, fault: `no member of ${to} serves` } : flow
     }
-    if (toKind === "address" && taken.has(to)) return { ...flow, isPast: true }
+    if (toKind === "address" && taken.has(to)) return { ...flow, hasEnded: true }
     // A flow to an address was recorded after the workload had gone.
     const isTrying = toKind === "address" && now - Date.parse(flow.last) < TRYING_MS
     const server = (toKind === "address" ? byAddress : byName).get(to)
@@ -87,7 +87,7 @@ export function shownFlows(
       const state = stopped ? "stopped" : "removed"
       // A deploy leaves the former container stopped, and a replica or a successor takes its connections.
       const isMissed = isTrying || (stopped && !running.has(stemOf({ workload: name, ip: null })))
-      const outcome = isMissed ? { fault: `${name} is ${state}` } : { isPast: true }
+      const outcome = isMissed ? { fault: `${name} is ${state}` } : { hasEnded: true }
       return {
         ...flow,
         to: name,
@@ -98,7 +98,7 @@ export function shownFlows(
       }
     }
     if (toKind === "address" && isForWorkloads(to))
-      return isTrying ? { ...flow, fault: `no workload has ${to}` } : { ...flow, isPast: true }
+      return isTrying ? { ...flow, fault: `no workload has ${to}` } : { ...flow, hasEnded: true }
     const endpoint = endpoints.get(to)
     if (endpoint?.nodeFailed) return { ...flow, fault: `node ${endpoint.node} has failed` }
     return endpoint && workloadOf(endpoint)?.paused ? { ...flow, fault: `${to} is paused` } : flow
@@ -108,6 +108,6 @@ export function shownFlows(
     const client = byName.get(flow.from)
     if (!client) return flow
     const gone = { ...flow.gone, [client.name]: client.stopped ? "stopped" : "removed" }
-    return { ...flow, gone, fault: undefined, isPast: true }
+    return { ...flow, gone, fault: undefined, hasEnded: true }
   })
 }

@@ -148,7 +148,7 @@ function verdictOf(flow: ShownFlow): { level: Level; text: string } {
   if (flow.fault) return { level: "bad", text: `failing: ${flow.fault}` }
   if (isStillRefused(flow)) return { level: "bad", text: "refused" }
   if (flow.verdict === "refused") return { level: "idle", text: "refused, now allowed" }
-  if (flow.isPast) return { level: "idle", text: "ended" }
+  if (flow.hasEnded) return { level: "idle", text: "ended" }
   return flow.allowedBy ? { level: "ok", text: "allowed" } : { level: "warning", text: "passed, no rule" }
 }
 

@@ -175,7 +175,7 @@ function flowLines(flows: ReadonlyMap<string, readonly ShownFlow[]>): Line[] {
     const failing = new Set(ofNetwork.flatMap(({ fault, from, to }) => (fault ? `${from} ${to}` : [])))
     return ofNetwork
       .filter(hasLine)
-      .filter((flow) => !flow.isPast || !failing.has(`${flow.from} ${flow.to}`))
+      .filter((flow) => !flow.hasEnded || !failing.has(`${flow.from} ${flow.to}`))
       .map((flow) => ({ flow, from: idOf(flow.fromKind, flow.from), to: idOf(flow.toKind, flow.to) }))
   })
   const groups = Map.groupBy(all, ({ flow, from, to }) => `flow ${LOOKS.indexOf(lookOf(flow))} ${from} ${to}`)
