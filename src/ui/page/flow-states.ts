@@ -1,13 +1,21 @@
 /** Judges recorded flows by the present state of their ends. The kernel records attempts, and not their success. */
 import { bareIp, parseIp, parseSubnet, whyNotAssignable } from "../../model/addresses/ip.ts"
+import type { EndpointView } from "../../model/endpoints/endpoint.ts"
 import type { FlowReport, FlowView } from "../../model/flows/flow.ts"
 import { isStillRefused } from "../../model/flows/text.ts"
 import { stemOf } from "../../model/flows/workload-names.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
-import type { View } from "./cluster.ts"
+import type { WorkloadView } from "../../model/workloads/workload.ts"
+import type { Service } from "./service-model.ts"
 
 /** A client counts as still trying for this time after its last packet. */
 const TRYING_MS = 120_000
+
+/** The present state of the services and workloads at which flows end. */
+interface Servers {
+  services: readonly Service[]
+  workloadOf(endpoint: EndpointView): WorkloadView | undefined
+}
 
 export interface ShownFlow extends FlowView {
   /** Why the connections fail, such as `db is stopped`. */
@@ -40,7 +48,7 @@ export function hasLine(flow: ShownFlow): boolean {
 export function flowsByNetwork(
   reports: readonly FlowReport[],
   networks: readonly NetworkView[],
-  view: Pick<View, "services" | "workloadOf">,
+  view: Servers,
 ): Map<string, ShownFlow[]> {
   return new Map(
     reports.flatMap((report) => {
@@ -54,7 +62,7 @@ export function flowsByNetwork(
 export function shownFlows(
   { flows, absent = [] }: FlowReport,
   network: NetworkView,
-  { services, workloadOf }: Pick<View, "services" | "workloadOf">,
+  { services, workloadOf }: Servers,
   now = Date.now(),
 ): ShownFlow[] {
   const endpoints = new Map(network.endpoints.map((each) => [each.workload ?? each.name, each]))
