@@ -102,7 +102,7 @@ function stillServed({ name, version }: NodeView, clients: readonly EndpointView
   const isOld = !knowsFeature(version, "wireguard_revocation")
   if (own.length === 0 || (hasAnswered && !isOld)) return []
   const when = isOld ? `with version ${version}` : "until its daemon reaches a server"
-  const message = `node ${name}: ${when}, its WireGuard clients may reach its own workloads and routes: ${listOf(own.map(localName))}`
+  const message = `node ${name}: ${when}, these WireGuard clients may still reach that node's workloads and routes: ${listOf(own.map(localName))}`
   const hint = `switch ${name} off, or block the clients' UDP port in front of it`
   return [{ code: "wireguard_still_served", message, hint, level: "warning" }]
 }

@@ -264,9 +264,13 @@ function errorOf(json: string): Error | null {
 }
 
 function notSaved(path: string): OvlError {
-  return new OvlError("disk_not_responding", `the change is made, but not saved yet: a write to ${path} does not end`, {
-    hint: "see `ovl status`; the change is saved when the disk responds again",
-  })
+  return new OvlError(
+    "disk_not_responding",
+    `the change is made, but not saved yet: a write to ${path} does not complete`,
+    {
+      hint: "see `ovl status`; the change is saved when the disk responds again",
+    },
+  )
 }
 
 function saveFailed({ write, error }: FailedWrite): OvlError {

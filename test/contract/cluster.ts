@@ -114,7 +114,7 @@ function networksContract(harness: () => Harness): void {
       "VNI taken": "conflict vni_taken: VNI 300: in use by network Red",
       "MTU 0": "usage mtu_invalid: MTU 0: must be a whole number from 68 to 65535",
       "MTU too large": expect.stringMatching(
-        /^invalid mtu_too_large: MTU 1451: node swarm-0\d has an underlay MTU of 1500, less 50 for VXLAN$/,
+        /^invalid mtu_too_large: MTU 1451: node swarm-0\d reaches other hosts with an MTU of 1500, less 50 for VXLAN$/,
       ),
       driver: 'usage driver_unknown: driver "bridge": unknown',
       tenant: "not_found tenant_not_found: tenant blue: not found",

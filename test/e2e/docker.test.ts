@@ -123,7 +123,7 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
     await one.hasNetwork("talk")
     one.docker("run -d --name talker --network talk busybox sleep 600")
     await until(() => two.node.try("logs talker").stderr.includes("container"), "the other node knows the container")
-    const error = "ovl: talker is a container of docker, not a workload of `ovl run`\n"
+    const error = "ovl: talker is a docker container, not a workload of `ovl run`\n"
     expect(one.node.try("exec talker true")).toMatchObject({ stderr: `${error}hint: use \`docker exec talker CMD\`\n` })
     expect(two.node.try("logs talker")).toMatchObject({
       status: 3,
@@ -131,6 +131,20 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
     })
     one.docker("rm -f talker")
     one.node.ovl("network rm --force talk")
+  })
+
+  test("ovl network disconnect of a container names Docker's command, after which it can connect again", async () => {
+    one.node.ovl("network create part")
+    await one.hasNetwork("part")
+    one.run("parter", "--network part")
+    await one.endpoint("parter")
+    expect(one.node.try("network disconnect part parter").stderr).toContain("`docker network disconnect part parter`")
+    expect(one.docker("inspect -f {{.NetworkSettings.Networks}} parter")).toContain("part:")
+    one.docker("network disconnect part parter")
+    one.docker("network connect part parter")
+    expect(one.resolves("parter", "parter")).toHaveLength(1)
+    one.docker("rm -f parter")
+    one.node.ovl("network rm --force part")
   })
 
   test("--internal, IPv6, --ip, --ip6 and --mac-address; connect and disconnect of a running container", async () => {

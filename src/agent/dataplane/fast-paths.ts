@@ -119,7 +119,7 @@ export class FastPaths implements Part {
   /** Returns, for each network with services, rules or flows, why it has no fast path, or null if it has one. */
   obstacles(): Map<string, string | null> {
     const ids = [...this.deps.programmed.networks.keys()].filter((id) => needsBridgeFilter(this.deps.clusterState, id))
-    const reasonOf = (id: string) => this.#obstacles.get(id) ?? "it is not written yet"
+    const reasonOf = (id: string) => this.#obstacles.get(id) ?? "its kernel rules are not installed yet"
     return new Map(ids.map((id) => [id, this.#networks.get(id)?.isWritten ? null : reasonOf(id)]))
   }
 

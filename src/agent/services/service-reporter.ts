@@ -162,7 +162,7 @@ export class ServiceReporter implements Component {
       const message = `service ${service.name} on ${network}: ${whyUnavailable(members)}`
       return {
         code: "service_unavailable",
-        message: others > 0 ? `${message}; the same holds for ${others} more` : message,
+        message: others > 0 ? `${message}; the same applies to ${others} more` : message,
         hint: `ovl service inspect ${service.name}.${network}`,
         level: "warning",
         // A problem that counts further services gets no tenant, because the count includes all tenants' services.

@@ -170,7 +170,7 @@ function stallOf(path: string): Fault {
   while (!existsSync(existing)) existing = dirname(existing)
   return {
     kind: "stalled",
-    text: `a disk does not respond: a write to ${path} does not end`,
+    text: `a disk does not respond: a write to ${path} does not complete`,
     hint: `thaw the file system that \`findmnt -T ${shellWord(existing)}\` shows with \`fsfreeze -u\`, or repair its disk, whose errors are in the kernel's log; no restart is needed`,
   }
 }

@@ -261,7 +261,10 @@ function mtuProblems({ clusterState }: StatusFacts): Problem[] {
     if (mtu <= fits) return []
     const [cause, remedy] =
       mtu > overlayMtu(narrowest, secure)
-        ? [`node ${narrowest.name} only supports`, "full-size frames are lost: raise that node's underlay MTU, or"]
+        ? [
+            `node ${narrowest.name} only supports`,
+            "full-size frames are lost: raise the MTU of that host's network interface, or",
+          ]
         : ["between some of its nodes it uses WireGuard, which carries", "larger packets are fragmented or refused:"]
     const message = `network ${name} has an MTU of ${mtu}, but ${cause} ${fits}`
     return [

@@ -95,7 +95,7 @@ export function refusalOf(workload: string, missing: MissingNetwork, isRunning: 
   if (missing.obstacle === "not internal") return networkNotInternal(workload, name, accept)
   if (missing.obstacle === "egress open") return egressOpen(workload, name, accept)
   if (missing.obstacle !== "not closed") return null
-  const why = closed ? "is no longer closed" : "is open and may have been closed"
+  const why = closed ? "is no longer closed" : "is open now, and may have been a closed network before"
   const message = `workload ${workload} stays disconnected from network ${name}, which ${why}`
   const hint = `add its rules and run \`ovl network update ${name} --closed\`, or accept the open network with \`${accept}\``
   return new OvlError("network_not_closed", message, { hint })

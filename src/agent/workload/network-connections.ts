@@ -191,7 +191,7 @@ export class NetworkConnections {
       })
     }
     return new OvlError("workload_not_found", `no workload ${workload} on this node`, {
-      hint: "`ovl ps` lists workloads of `ovl run`, `ovl endpoint ls` attached ones too",
+      hint: "`ovl ps` lists workloads of `ovl run`, `ovl endpoint ls` attached ones too; for a Docker container, use `docker` in place of `ovl`",
     })
   }
 }

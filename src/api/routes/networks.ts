@@ -24,6 +24,7 @@ import { validateSubnets, withDefaultSubnet } from "../../model/addresses/networ
 import { becomesSecure, featureOfNetwork, networkSettings } from "../../model/networks/network-settings.ts"
 import { featureOfConsul, sharedPrefixWarnings } from "../../model/networks/consul-access.ts"
 import { featureOfEgress } from "../../model/networks/egress-settings.ts"
+import { isOfDockerDriver } from "../../model/endpoints/endpoint-kind.ts"
 import { egressGapWarnings, openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 import { openLanWarnings } from "../../model/routing/reach-warnings.ts"
 import { featureOfProxyLabels } from "../../model/networks/proxy-labels.ts"
@@ -166,7 +167,7 @@ export const networkRoutes: ApiRoute[] = [
       const warnings = openedEgressWarning(openedByLoss(node.clusterState, lost))
       await publishedPorts.closingPorts(() => connections.disconnect(network, body.workload))
       if (lost.length > 0) endpoints.requireDetachSaved(body.workload)
-      return warnings
+      return lost.some(isOfDockerDriver) ? [...warnings, dockerNotUpdated(network.name, body.workload)] : warnings
     },
   }),
 ]
@@ -188,6 +189,12 @@ function show(
   return networkView(clusterState, network, localNetworks.devicesOf(network.id))
 }
 
+function dockerNotUpdated(network: string, container: string): Problem {
+  const message = `container ${container} is disconnected, but Docker still lists it on network ${network}`
+  const hint = `run \`docker network disconnect ${network} ${container}\` too`
+  return { code: "docker_not_updated", message, hint, level: "warning" }
+}
+
 function labelAbsent(network: string, key: string): Problem {
   const hint = `\`ovl network inspect ${network}\` shows its labels`
   return { code: "label_absent", message: `network ${network} had no label ${key}`, hint, level: "warning" }
@@ -197,9 +204,9 @@ function labelAbsent(network: string, key: string): Problem {
 function hintIfUnconfirmed({ secure, closed, closedEgress, labelRules }: NetworkUpdate): string | undefined {
   const action = "see `ovl status` there, then repeat the command"
   if (secure) return `the change is stored, but its traffic may still leave those nodes unencrypted; ${action}`
-  if (closedEgress) return `its egress may still be open there; ${action}`
-  if (labelRules === false) return `the rules from labels may still hold there; ${action}`
-  return closed ? `it may still be open between workloads there; ${action}` : undefined
+  if (closedEgress) return `the network's egress may still be open on those nodes; ${action}`
+  if (labelRules === false) return `the rules from labels may still apply on those nodes; ${action}`
+  return closed ? `the network may still be open between workloads on those nodes; ${action}` : undefined
 }
 
 /** Returns the words by which the audit names the changes of access in an update. */

@@ -63,7 +63,7 @@ export const ruleRoutes: ApiRoute[] = [
           hint: "change the labels ovl.rule.*; the rule is removed with the last container that has them",
         })
       const { revision } = await call.node.cluster.removeRule({ id: rule.id, author: call.author() })
-      const ifUnconfirmed = "the rule is removed, but may still hold for the workloads there; see `ovl status` there"
+      const ifUnconfirmed = "the rule is removed, but may still apply to the workloads there; see `ovl status` there"
       return settle(call, { what: `rule ${rule.id}`, revision, networkIds: [rule.networkId], ifUnconfirmed })
     },
   }),

@@ -298,7 +298,7 @@ async function withNodeHint<T>(
     const { state, names, engine } = await otherNodesWith(call, params.name!)
     const [first] = names
     if (engine)
-      throw new OvlError(error.code, `${params.name} is a container of ${engine}, not a workload of \`ovl run\``, {
+      throw new OvlError(error.code, `${params.name} is a ${engine} container, not a workload of \`ovl run\``, {
         hint: `use \`${engine} ${verb} ${params.name}${verb === "exec" ? " CMD" : ""}\`${first === undefined ? "" : ` on ${first}`}`,
       })
     if (first === undefined) throw error

@@ -25,7 +25,7 @@ export const BACKUP_CODES = {
     kinds: [],
     problem: "warning",
     means: "The cluster is older than a day, and has recorded no backup. Three servers do not undo a mistake.",
-    causes: "None was saved, or only by a version before 0.5.0, which recorded none.",
+    causes: "No backup was saved, or only before version 0.5.0, which did not record backups.",
     remedy: "Run `ovl backup save FILE`, or schedule backups with `--backup-every`.",
   },
   backup_outdated: {

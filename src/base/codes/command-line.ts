@@ -35,7 +35,7 @@ export const COMMAND_LINE_CODES = {
   option_missing: {
     kinds: ["usage"],
     means: "A required option is missing.",
-    causes: "The command needs it, or another given option does.",
+    causes: "The command requires the option, or another option that you gave does.",
     remedy: "Add the option in the message.",
   },
   argument_missing: {
@@ -70,7 +70,7 @@ export const COMMAND_LINE_CODES = {
   },
   not_available: {
     kinds: ["failed"],
-    means: "This program or daemon does not have what was asked for.",
+    means: "This version of ovl does not have the requested feature.",
     causes: "A part of Consul's API that ovl lacks, or a feature of a later version.",
     remedy: "Nothing was changed. `ovl version` shows the versions in the cluster.",
   },

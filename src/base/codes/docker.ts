@@ -61,7 +61,7 @@ export const DOCKER_CODES = {
       "ovl cannot open the network namespace of a Docker container. A container with closed egress does not start; one that runs has none of ovl's names, and closed egress covers only its address on docker_gwbridge, and not its lookups.",
     causes: "dockerd has a mount namespace of its own, and ovl does not see its process, as from inside a container.",
     remedy:
-      "Run ovl and dockerd in the host's pid namespace, or let Docker's mounts reach the host. The problem ends with the next start that works, or after ten minutes.",
+      "Run ovl and dockerd in the host's pid namespace, or let Docker's mounts reach the host. The problem clears with the next start that works, or after ten minutes.",
   },
   runtime_netns_unreachable: {
     kinds: ["failed"],
@@ -69,7 +69,7 @@ export const DOCKER_CODES = {
     means: "A container of Podman or of a CNI runtime did not start, because ovl cannot open its network namespace.",
     causes: "The runtime has a mount namespace of its own, as by PrivateMounts= or MountFlags= in its unit.",
     remedy:
-      "Run the runtime in the host's mount namespace. The problem ends with the next start that works, or after ten minutes.",
+      "Run the runtime in the host's mount namespace. The problem clears with the next start that works, or after ten minutes.",
   },
   docker_network_differs: {
     kinds: [],
@@ -138,6 +138,13 @@ export const DOCKER_CODES = {
     remedy:
       "Create the containers again with `docker compose up -d --force-recreate --no-deps SERVICE`. The hint has the whole command.",
   },
+  docker_not_updated: {
+    kinds: [],
+    problem: "warning",
+    means: "A container has lost its interface on a network, but Docker still lists it there.",
+    causes: "The container was disconnected with ovl, not with Docker.",
+    remedy: "Run `docker network disconnect NETWORK CONTAINER` too.",
+  },
   container_not_found: {
     kinds: ["not_found"],
     means: "No container manager of this host has the container of `attach --container`.",
@@ -147,7 +154,7 @@ export const DOCKER_CODES = {
   container_not_running: {
     kinds: ["conflict"],
     means: "The container of `attach --container` is stopped.",
-    causes: "It was created but not started, or it has ended.",
+    causes: "The container was created but not started, or has exited.",
     remedy: "Start it, then attach it.",
   },
   container_ambiguous: {

@@ -67,7 +67,7 @@ export const FILE_CODES = {
   access_cut: {
     kinds: [],
     problem: "warning",
-    means: "An undo ends access that the undone change had allowed.",
+    means: "An undo revokes access that the undone change had allowed.",
     causes: "That change added a rule or a published port, or opened a network.",
     remedy: "If programs need that access, undo the undo.",
   },

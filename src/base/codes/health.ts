@@ -13,7 +13,7 @@ export const HEALTH_CODES = {
     kinds: [],
     problem: "warning",
     means: "A network has an IPv6 subnet, but an MTU below the 1280 that IPv6 needs. Its workloads do not start.",
-    causes: "A node's underlay has a small MTU, as a VPN has, or the network was created with a small one.",
+    causes: "The network between the hosts has a small MTU, as a VPN has, or the network was created with a small one.",
     remedy: "Create the network again without IPv6, or raise the MTU as the hint says.",
   },
   network_too_wide: {
@@ -21,7 +21,7 @@ export const HEALTH_CODES = {
     problem: "warning",
     means: "The MTU of a network is larger than a node supports now.",
     causes:
-      "The MTU of a node's underlay was lowered, a node with a smaller one joined, or a node older than 0.6.0 keeps it above that of a preferred tunnel.",
+      "The MTU of a host's network interface was lowered, a node with a smaller one joined, or a node older than 0.6.0 keeps it above that of a preferred tunnel.",
     remedy: "Raise that node's MTU, upgrade the older node, or create the network again without --mtu.",
   },
   path_too_narrow: {
@@ -174,7 +174,7 @@ export const HEALTH_CODES = {
     means: "This host drops ovl's probe of egress or of a published port, and no user is known to be answered.",
     causes: "A firewall that blocks the traffic, or that is meant to admit only certain addresses.",
     remedy:
-      "If the rule is meant, nothing: the warning ends when a connection with the outside is answered. Otherwise follow the hint.",
+      "If the rule is intended, do nothing: the warning clears when a connection with the outside is answered. Otherwise follow the hint.",
   },
   egress_subnet_clash: {
     kinds: [],
@@ -189,7 +189,7 @@ export const HEALTH_CODES = {
     problem: "error",
     means: "The bridge of a network on this node loses frames of workloads.",
     causes: "A rule, tc filter or qdisc of another program in the network's namespace, or a setting of the bridge.",
-    remedy: "Remove the cause that the message names. The error then ends by itself.",
+    remedy: "Remove the cause that the message names. The error then clears by itself.",
   },
   interface_unusable: {
     kinds: [],
@@ -272,7 +272,7 @@ export const HEALTH_CODES = {
     kinds: [],
     problem: "warning",
     means:
-      "By this host's clock, a certificate has not begun yet, or that of a backup has ended. Nodes cannot connect to servers.",
+      "By this host's clock, a certificate is not valid yet, or a backup's certificate has expired. Nodes cannot connect to servers.",
     causes: "This host's clock is wrong, or a version before 0.5.0 has signed the certificate under a wrong clock.",
     remedy:
       "Correct the clock. If it is right, run `ovl authority rotate` on the leader, with `--without` for each node that cannot connect, and join these again.",
@@ -281,9 +281,9 @@ export const HEALTH_CODES = {
     kinds: [],
     problem: "warning",
     means:
-      "The cluster's certificates end within a year, or have ended. Afterwards traffic continues, but nodes cannot connect to servers.",
+      "The cluster's certificates expire within a year, or have expired. Afterwards traffic continues, but nodes cannot connect to servers.",
     causes: "This host's clock is wrong, or the cluster is 19 years old.",
-    remedy: "Correct the clock. If it is right, run `ovl authority rotate` before the certificates end.",
+    remedy: "Correct the clock. If it is right, run `ovl authority rotate` before the certificates expire.",
   },
   versions_differ: {
     kinds: [],

@@ -83,14 +83,15 @@ export const JOINING_CODES = {
   token_unknown: {
     kinds: ["not_found", "forbidden"],
     means: "The cluster has no such token.",
-    causes: "It was revoked, was ended by `ovl authority rotate`, expired long ago, or belongs to another cluster.",
+    causes:
+      "The token was removed, was revoked by `ovl authority rotate`, expired long ago, or belongs to another cluster.",
     remedy: "`ovl token ls` lists the valid tokens; create a new one with `ovl token create`.",
   },
   tokens_remain: {
     kinds: [],
     problem: "warning",
     means: "Tokens stay valid that a removed or narrowed node has created, or that were created with a revoked token.",
-    causes: "A token does not end with its creator.",
+    causes: "A token stays valid after its creator is removed.",
     remedy: "If the node or the token was in the wrong hands, revoke them with `ovl token rm`.",
   },
   nodes_remain: {
@@ -177,7 +178,7 @@ export const JOINING_CODES = {
   forbidden: {
     kinds: ["forbidden"],
     means: "A node requested something that only another node may request.",
-    causes: "The daemon of a client that claims to be another node, or a host that is not in the cluster.",
+    causes: "A client node's daemon has claimed to be another node, or the host is not in the cluster.",
     remedy: "Ask that node's own daemon, or join the cluster first.",
   },
 } as const satisfies CodeTable

@@ -158,7 +158,7 @@ export const LAB_CODES = {
   },
   lab_workload_not_ready: {
     kinds: ["failed"],
-    means: "The `ready` of a workload has not held in time, or the workload has ended before.",
+    means: "A workload's `ready` check did not pass in time, or the workload exited first.",
     causes: "A program that fails, starts slowly or listens elsewhere, or a fault that separates it from its peers.",
     remedy: "Read its output with `ovl lab logs WORKLOAD`. Give a slow program a longer `ready-timeout`.",
   },
@@ -170,7 +170,7 @@ export const LAB_CODES = {
   },
   lab_run_inside: {
     kinds: ["conflict"],
-    means: "The action would also end or suspend the command of `ovl lab run`.",
+    means: "The action would also stop or suspend the command of `ovl lab run`.",
     causes: "The workload of --in is killed or paused, or its host is powered off.",
     remedy: "Give --in a workload without a command, on a node that stays on.",
   },

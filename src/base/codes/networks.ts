@@ -322,7 +322,7 @@ export const NETWORK_CODES = {
     kinds: [],
     problem: "warning",
     means:
-      "Failed nodes lack the change. If such a host still runs, its former rules, services, nodes and tokens hold there.",
+      "Failed nodes lack the change. If such a host still runs, its former rules, services, nodes and tokens still apply there.",
     causes: "A host or its daemon is down.",
     remedy: "Start its daemon, or remove the node and its endpoints with `ovl node rm`.",
   },

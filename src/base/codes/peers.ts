@@ -59,7 +59,7 @@ export const PEER_CODES = {
     causes:
       "This host was their server, and has founded a new cluster without its data disk. Or it has got that server's address.",
     remedy:
-      "Stop this daemon, mount the disk or restore a backup, and start it again. If their cluster has ended, stop their daemons.",
+      "Stop this daemon, mount the disk or restore a backup, and start it again. If their cluster no longer exists, stop their daemons.",
   },
   peer_wrong_node: {
     kinds: ["forbidden"],

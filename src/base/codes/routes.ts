@@ -66,7 +66,8 @@ export const ROUTE_CODES = {
   route_opens_lan: {
     kinds: [],
     problem: "warning",
-    means: "A default route by a node leads to the internet, and also to the private networks that this node reaches.",
+    means:
+      "A default route through a node leads to the internet, and also to the private networks that this node reaches.",
     causes: "The network is open, or one of its rules allows every address.",
     remedy: "Close the network, and allow the internet by a rule with `--to net:outside`.",
   },

@@ -51,7 +51,7 @@ export const SERVICE_CODES = {
     kinds: ["conflict"],
     means: "The service is defined by the labels of its members, and cannot be changed or removed by a command.",
     causes: "Containers or workloads with labels `ovl.service.*`.",
-    remedy: "Start them again with other labels. The service ends with its last member.",
+    remedy: "Start them again with other labels. The service is removed with its last member.",
   },
   service_projects_mixed: {
     kinds: [],

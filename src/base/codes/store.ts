@@ -174,7 +174,7 @@ export const STORE_CODES = {
     problem: "error",
     means: "The cluster has a leader, but three test writes of this node in a row have failed.",
     causes: "A disk that hangs or fails on the leader or on most servers, or a refusal by etcd.",
-    remedy: "Read `ovl status` and the daemon's log on the leader. The problem ends with the next write that works.",
+    remedy: "Read `ovl status` and the daemon's log on the leader. The problem clears with the next write that works.",
   },
   store_invalid: {
     kinds: ["invalid"],
@@ -231,9 +231,10 @@ export const STORE_CODES = {
   disk_not_responding: {
     kinds: ["unavailable"],
     problem: "error",
-    means: "A write to a disk of this node has not ended for 5 s. Changes wait for it; reads, names and traffic go on.",
+    means:
+      "A write to a disk of this node has not completed for 5 s. Changes wait for it; reads, names and traffic go on.",
     causes: "A frozen file system, a failing or overloaded disk, or lost network storage.",
-    remedy: "Thaw the file system or repair the disk. The writes then end; no restart is needed.",
+    remedy: "Thaw the file system or repair the disk. The writes then complete; no restart is needed.",
   },
   data_unusable: {
     kinds: ["failed"],

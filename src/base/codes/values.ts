@@ -132,7 +132,7 @@ export const VALUE_CODES = {
   servers_invalid: {
     kinds: ["usage"],
     means: "The number of servers to join is out of range.",
-    causes: "An empty list, or one that a script created.",
+    causes: "The list of servers is empty, or too long.",
     remedy: "Name one server; it knows the others.",
   },
   servers_too_many: {

@@ -68,7 +68,8 @@ export const WIREGUARD_CODES = {
   wireguard_still_served: {
     kinds: ["unavailable"],
     problem: "warning",
-    means: "A WireGuard client has ended in the cluster, but may still reach the workloads and routes of its own node.",
+    means:
+      "A WireGuard client was removed from the cluster, but may still reach the workloads and routes of its own node.",
     causes: "The daemon of that node is stopped or reaches no server, or the node was removed.",
     remedy: "Start that daemon, switch the host off, or block the clients' UDP port in front of it.",
   },

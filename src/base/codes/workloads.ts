@@ -19,9 +19,9 @@ export const WORKLOAD_CODES = {
   },
   workload_tasks_busy: {
     kinds: ["unavailable"],
-    means: "A node carries out too many commands of this tenant for other nodes.",
+    means: "Too many of this tenant's commands from other nodes are running on one node.",
     causes: "Many `ovl logs -f` or `ovl stop` with --node run at the same time.",
-    remedy: "End some of them, or try again later.",
+    remedy: "Stop some of these commands, or try again later.",
   },
   workload_elsewhere: {
     kinds: ["conflict"],
@@ -151,7 +151,7 @@ export const WORKLOAD_CODES = {
   network_not_internal: {
     kinds: ["conflict"],
     problem: "warning",
-    means: "A workload stays disconnected: its network was internal, and the one of that name has egress.",
+    means: "A workload stays disconnected: its network was internal, and the new network of that name has egress.",
     causes: "The network was created again without --internal.",
     remedy: "Accept the egress with `ovl network connect`, or create the network with --internal.",
   },
@@ -205,7 +205,7 @@ export const WORKLOAD_CODES = {
   },
   port_not_closed: {
     kinds: ["failed"],
-    means: "The workload or endpoint has ended, but its published port is still in the kernel.",
+    means: "The workload or endpoint is gone, but its published port is still in the kernel.",
     causes: "The firewall rules could not be written; the message says why.",
     remedy: "The daemon retries. `ovl status` shows the problem until it succeeds.",
   },
@@ -305,7 +305,7 @@ export const WORKLOAD_CODES = {
   netns_not_found: {
     kinds: ["not_found"],
     means: "There is no such network namespace.",
-    causes: "A misspelt name or path, or its last process ended.",
+    causes: "A misspelt name or path, or the namespace's last process has exited.",
     remedy: "`ip netns ls` lists named namespaces; use --pid for that of a process.",
   },
   netns_invalid: {
@@ -364,7 +364,7 @@ export const WORKLOAD_CODES = {
   pid_not_found: {
     kinds: ["not_found"],
     means: "There is no such process.",
-    causes: "It ended, or the pid is from another pid namespace, such as a container's.",
+    causes: "The process has exited, or the pid is from another pid namespace, such as a container's.",
     remedy: "Use the pid that `ps` on this host shows.",
   },
   ifname_taken: {

@@ -20,7 +20,7 @@ export async function awaitCleanUp(runDir: string, sleep: (ms: number) => Promis
     const failure = readTextIfExists(cleanUpFailureFile(runDir))
     if (failure) throw cleanUpFailed(failure)
     if (!isRunning && !existsSync(pidFile(runDir))) return
-    if (!isRunning && pid !== null) throw cleanUpFailed("the daemon has ended before")
+    if (!isRunning && pid !== null) throw cleanUpFailed("the daemon exited before the clean-up was complete")
     await sleep(POLL_MS)
   }
   throw cleanUpFailed(`the daemon has not finished within ${CLEANUP_TIMEOUT_MS / 1_000} s`)

@@ -91,7 +91,7 @@ test("the page of a command", async () => {
   const [before, after] = stdout.split("Options of every command:")
   const examples = `Examples:
   # Join a second host
-  ovl join 192.168.1.51 --token "$(ssh swarm-01 ovl token create --join-only)"
+  ovl join 192.168.1.51 --token "$(ssh host-1 ovl token create --join-only)"
 
   # For one node, within ten minutes
   ovl token create --join-only --ttl 10m --uses 1

@@ -124,7 +124,7 @@ function groupPage(path: readonly string[], style: Style): string {
     `${style.bold(`ovl ${path.join(" ")}`)}${description ? ` - ${description}` : ""}\n`,
     `${style.bold("Usage:")} ovl ${path.join(" ")} COMMAND [options]\n`,
     rows(verbs.map((command) => [command.path.slice(path.length).join(" "), command.summary])),
-    `"ovl ${path.join(" ")} COMMAND --help" explains a command.\n`,
+    `\`ovl ${path.join(" ")} COMMAND -h\` shows examples, and --help every option.\n`,
   ].join("\n")
 }
 

@@ -11,17 +11,25 @@ async function hint(line: string): Promise<string> {
 }
 
 test("commands of docker, consul, k3s, containerlab and ip have suggestions", async () => {
-  expect(await hint("containers")).toBe("did you mean `ovl ps`?")
-  expect(await hint("container ls")).toBe("did you mean `ovl ps`?")
+  expect(await hint("node promote host-2")).toBe("did you mean `ovl node update host-2 --role server`?")
   expect(await hint("inspect red")).toBe(
     "did you mean `ovl network inspect red` or `ovl endpoint inspect red` or `ovl node inspect red`?",
   )
-  expect(await hint("swarm init")).toBe("did you mean `ovl serve`?")
+  expect(await hint("swarm init")).toBe("did you mean `ovl install serve`?")
   expect(await hint("members")).toBe("did you mean `ovl node ls`?")
   expect(await hint("peers")).toBe("did you mean `ovl node ls` or `ovl raft ls`?")
   expect(await hint("raft list-peers")).toBe("did you mean `ovl raft ls`?")
   expect(await hint("deploy lab.yaml")).toBe("did you mean `ovl lab up`?")
   expect(await hint("ls -a")).toBe("did you mean `ovl network ls` or `ovl ps` or `ovl endpoint ls`?")
+})
+
+test.each([
+  ["container ls", "use `docker`"],
+  ["top web", "use `docker`"],
+  ["service scale web=3", "Compose"],
+  ["node demote host-2", "cannot become a client"],
+])("%s, which ovl lacks, gets advice and no similarly spelt command", async (line, advice) => {
+  expect(await hint(line)).toContain(advice)
 })
 
 test("names of JavaScript's Object.prototype are unknown commands", async () => {
@@ -58,7 +66,7 @@ test("all suggestions exist, and none of the words is a command", () => {
     expect(commandAt(words.split(" ")), words).toBeUndefined()
     expect(commandsBelow(words.split(" ")), words).toEqual([])
     for (const call of calls) {
-      const path = call.replace(/ NAME.*| -.*/, "").split(" ")
+      const path = call.replace(/ NAME.*| -.*|(?<=^install) .*/, "").split(" ")
       expect(
         COMMANDS.some((command) => command.path.join(" ") === path.join(" ")),
         call,
@@ -83,6 +91,7 @@ test("options of docker that ovl does not have", async () => {
 
 test.each([
   ["-p 2222", "host-2:2222"],
+  ["-p2222", "host-2:2222; `ovl node add --help`"],
   ["-l admin", "admin@host-2"],
   ["-i key", "~/.ssh/config"],
 ])("node add %s says how to give that option of ssh", async (option, advice) => {

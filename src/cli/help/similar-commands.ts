@@ -9,17 +9,15 @@
  */
 export const SIMILAR_COMMANDS: Readonly<Record<string, readonly string[]>> = {
   // Commands of docker.
-  container: ["ps"],
-  containers: ["ps"],
   create: ["network create", "run -d"],
   info: ["status"],
   inspect: ["network inspect NAME", "endpoint inspect NAME", "node inspect NAME"],
   networks: ["network ls"],
-  port: ["ps"],
+  "node promote": ["node update NAME --role server"],
   stats: ["metrics"],
-  swarm: ["serve", "join"],
-  "swarm init": ["serve"],
-  "swarm join": ["join"],
+  swarm: ["install serve", "node add"],
+  "swarm init": ["install serve"],
+  "swarm join": ["node add", "install join"],
   "swarm join-token": ["token create"],
   "swarm leave": ["leave"],
   workload: ["ps"],
@@ -46,7 +44,6 @@ export const SIMILAR_COMMANDS: Readonly<Record<string, readonly string[]>> = {
   destroy: ["lab down"],
   server: ["serve", "raft ls"],
   topology: ["graph", "lab up"],
-  up: ["lab up", "serve"],
   validate: ["lab validate"],
   verify: ["lab verify"],
   // Commands of ip and bridge.
@@ -85,11 +82,36 @@ export const SIMILAR_COMMANDS: Readonly<Record<string, readonly string[]>> = {
   traceroute: ["trace", "ping"],
 }
 
+const USE_DOCKER =
+  "ovl manages only the networks: use `docker` for containers, images and volumes; `ovl endpoint ls` lists the containers on ovl's networks"
+const NO_SCHEDULER =
+  "a service of ovl is one address for containers that you start with Docker or Compose; `ovl service inspect NAME` lists them"
+
+/** Advice for commands of docker that have no equivalent. Without it, `top` would be taken for a misspelt `stop`. */
+export const DOCKER_COMMANDS: Readonly<Record<string, string>> = {
+  ...Object.fromEntries(
+    "build compose container containers cp image images login port pull push stack system top volume"
+      .split(" ")
+      .map((word) => [word, USE_DOCKER]),
+  ),
+  "node demote": "a server cannot become a client: run `ovl leave` on it, and join it again without --server",
+  "node ps": "`ovl endpoint ls` lists the containers of all nodes",
+  "service logs": NO_SCHEDULER,
+  "service ps": NO_SCHEDULER,
+  "service scale": NO_SCHEDULER,
+  up: "`docker compose up` starts containers, `ovl install serve` starts ovl, and `ovl lab up` starts a lab",
+}
+
 /** Options of docker that ovl does not have, and the alternative. */
 export const DOCKER_OPTIONS: Readonly<Record<string, string>> = {
+  "--attachable": "leave it out: containers can join every network of ovl",
+  "--availability": "`ovl node drain NAME` stops new connections to the node's service members",
   "--dns":
     "each network's gateway answers for workloads, and asks the host's resolvers for other names; `ovl name add` forwards a zone",
+  "--filter": "`--json` prints JSON, which jq can filter",
+  "--opt": "each setting has an option of its own, such as --secure for encryption",
   "--privileged": "a workload has the capabilities of the user who runs it",
+  "--replicas": NO_SCHEDULER,
   "--rm": "`ovl rm NAME` removes an exited workload",
   "--time": "`--grace 10s` sets the time between SIGTERM and SIGKILL",
   "--volume": "a workload uses the host's file system",
@@ -99,6 +121,7 @@ export const DOCKER_OPTIONS: Readonly<Record<string, string>> = {
 export const SIMILAR_OPTIONS: Readonly<Record<string, string>> = {
   "--encrypt": "--secure",
   "--encrypted": "--secure",
+  "--format": "--json",
   "--host": "--node",
   "--lab": "--name",
   "--net": "--network",
@@ -114,7 +137,10 @@ export const SSH_OPTIONS: Readonly<Record<string, string>> = {
   "--port": SSH_PORT,
   "-l": SSH_USER,
   "--user": SSH_USER,
+  "--identity": SSH_CONFIG,
   "-i": SSH_CONFIG,
+  "-A": SSH_CONFIG,
+  "-F": SSH_CONFIG,
   "-o": SSH_CONFIG,
   "-J": SSH_CONFIG,
 }

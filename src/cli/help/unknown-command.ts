@@ -3,17 +3,20 @@ import { commandAt, commandsBelow } from "../all-commands.ts"
 import { pathsOf } from "../command.ts"
 import { isOption } from "../parse/tokens.ts"
 import { nearest, usageError } from "../usage-error.ts"
-import { similarCommands } from "./similar-commands.ts"
+import { DOCKER_COMMANDS, similarCommands } from "./similar-commands.ts"
 
 /** Returns the error for an unknown command. `path` ends with the unknown word; `rest` has the words after it. */
 export function unknownCommand(path: readonly string[], rest: readonly string[]): Error {
+  const words = path.join(" ")
+  const message = `${words}: unknown command`
+  if (Object.hasOwn(DOCKER_COMMANDS, words)) return usageError("unknown_command", message, DOCKER_COMMANDS[words]!)
   const next = rest.find((word) => !isOption(word)) ?? ""
   const calls = similarCommands(path, next, (each) => commandAt(each) !== undefined)
   const suggestions = calls.length > 0 ? calls : nearestCall(path, next)
   const help = `\`${["ovl", ...path.slice(0, -1), "--help"].join(" ")}\` lists the commands`
   const hint =
     suggestions.length > 0 ? `did you mean ${suggestions.map((call) => `\`ovl ${call}\``).join(" or ")}?` : help
-  return usageError("unknown_command", `${path.join(" ")}: unknown command`, hint)
+  return usageError("unknown_command", message, hint)
 }
 
 /** Corrects the misspelt word; if that gives a group, also the word after it. */

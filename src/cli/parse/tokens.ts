@@ -91,10 +91,10 @@ export function unknownOption(spelling: string, word: string, tables: readonly O
   const names = tables.flatMap((table) => Object.keys(table)).map((name) => `--${name}`)
   const similar = names.find((name) => name === SIMILAR_OPTIONS[spelling])
   const meant = similar ?? (spelling.length > 2 ? nearest(spelling, names) : undefined)
-  const dashAdvice = OPTION_SHAPE.test(word) ? "" : "put -- before an argument that begins with a dash; "
-  const help = `${dashAdvice}\`${call} --help\` lists the options`
   const advice = call === "ovl node add" ? SSH_OPTIONS : DOCKER_OPTIONS
   const alternative = Object.hasOwn(advice, spelling) ? advice[spelling] : undefined
+  const dashAdvice = alternative || OPTION_SHAPE.test(word) ? "" : "put -- before an argument that begins with a dash; "
+  const help = `${dashAdvice}\`${call} --help\` lists the options`
   const hint = alternative ? `${alternative}; ${help}` : meant ? `did you mean ${meant}? ${help}` : help
   const where = call.replace(/^ovl ?/, "")
   return usageError("unknown_option", `${where === "" ? "" : `${where}: `}unknown option ${spelling}`, hint)

@@ -67,7 +67,7 @@ export function refuseIfUsed(
     const named = users.slice(0, NAMED_MAX).map((each) => `${each.name} on ${nameOfNode(each.nodeId)}`)
     const others = users.length > NAMED_MAX || more ? ", ..." : ""
     throw new OvlError("network_in_use", `network ${name}: has endpoints: ${named.join(", ")}${others}`, {
-      hint: `stop or detach them first; ${byForce}`,
+      hint: `first stop or disconnect these containers and workloads; ${byForce}`,
     })
   }
   // A service that is defined by labels does not count, because it ends with its members anyway.

@@ -134,7 +134,8 @@ export const jumboFrames: Check = {
     if (answers instanceof OvlError) return [withoutDaemon(answers)]
     if (answers.paths instanceof OvlError) return [NOT_PROBED]
     const advice = jumboAdvice(context.facts, answers.status.node.address, answers.paths)
-    if (advice === null) return [skipped("no advice: the probes and the underlay device suggest no larger MTU")]
+    if (advice === null)
+      return [skipped("no advice: the probes and the host's network interface suggest no larger MTU")]
     return [{ ...ok(advice.message), hint: advice.hint ?? "" }]
   },
 }

@@ -46,7 +46,9 @@ export function refusedRoute(passage: Passage): FoundCause | null {
   }
   const isOwn = holderOf(stack, to) !== null || route.table === LOCAL_TABLE
   if (isOwn === (route.type === "local") || route.table === LOCAL_TABLE) return null
-  const effect = isOwn ? `sends packets to the local address ${to} away` : `keeps packets to ${to} on this host`
+  const effect = isOwn
+    ? `sends packets for this host's own address ${to} out of the host`
+    : `keeps packets to ${to} on this host`
   return {
     text: `the route \`${routeText(stack, route)}\`${chosenBy(passage)} ${effect}`,
     hint: `${ip} rule show`,

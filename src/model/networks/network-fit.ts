@@ -15,7 +15,7 @@ export function checkMtuFits(mtu: number | undefined, nodes: Iterable<NodeRecord
   if (mtu === undefined || !narrowest || mtu <= overlayMtu(narrowest, secure)) return
   const { name, underlayMtu } = narrowest
   const headers = secure ? "VXLAN and WireGuard" : "VXLAN"
-  const why = `node ${name} has an underlay MTU of ${underlayMtu}, less ${vxlanOverhead(narrowest, secure)} for ${headers}`
+  const why = `node ${name} reaches other hosts with an MTU of ${underlayMtu}, less ${vxlanOverhead(narrowest, secure)} for ${headers}`
   throw new OvlError("mtu_too_large", `MTU ${mtu}: ${why}`, {
     hint: `the largest that every node can carry is ${overlayMtu(narrowest, secure)}`,
   })

@@ -182,7 +182,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     await one.resume()
     await two.stop()
     expect(one.try("node rm n2").stderr).toContain(
-      "its WireGuard clients may reach its own workloads and routes: phone",
+      "these WireGuard clients may still reach that node's workloads and routes: phone",
     )
     await two.resume()
     await hasNoPeer(two)

@@ -12,7 +12,7 @@ export const authorityRotate = defineCommand({
     "For an exposed backup, or a lost server. Every node gets a new key and certificate, while traffic and writes go on. Afterwards the old key, earlier backups and earlier tokens give no access. Every node stays in the cluster: remove those that you do not trust first. Refused while a node does not respond, unless --without names it. An interrupted rotation continues by itself, and the command waits for it again. It needs the socket of a node.",
   examples: [
     { what: "Check that all nodes respond, and list them", line: "ovl authority rotate --dry-run" },
-    { what: "While one host is switched off", line: "ovl authority rotate --without swarm-02" },
+    { what: "While one host is switched off", line: "ovl authority rotate --without host-2" },
   ],
   options: {
     without: {

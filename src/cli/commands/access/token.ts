@@ -25,7 +25,7 @@ export const tokenCreate = defineCommand({
   examples: [
     {
       what: "Join a second host",
-      line: 'ovl join 192.168.1.51 --token "$(ssh swarm-01 ovl token create --join-only)"',
+      line: 'ovl join 192.168.1.51 --token "$(ssh host-1 ovl token create --join-only)"',
     },
     { what: "For one node, within ten minutes", line: "ovl token create --join-only --ttl 10m --uses 1" },
     {

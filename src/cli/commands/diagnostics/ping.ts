@@ -158,9 +158,9 @@ async function pingNetwork(context: PingContext, network: string): Promise<numbe
   const { count = PAIR_COUNT, interval: intervalMs } = context.options
   const hint = "leave it out, or ping single pairs: ovl ping FROM TO"
   if (count > PING_PAIR_COUNT_MAX)
-    throw usageError("ping_too_long", `ping: with --all-pairs at most ${PING_PAIR_COUNT_MAX} packets each`, hint)
+    throw usageError("ping_too_long", `ping: --all-pairs allows a --count of at most ${PING_PAIR_COUNT_MAX}`, hint)
   if (intervalMs > PING_PAIR_INTERVAL_MAX_MS)
-    throw usageError("ping_too_long", "ping: with --all-pairs at most 1s between two packets", hint)
+    throw usageError("ping_too_long", "ping: --all-pairs allows an --interval of at most 1s", hint)
   const client = await context.client()
   const request = client.pingNetwork(network, { count, intervalMs, family: familyOf(context) })
   const view = await withProgress(context, request, `pinging all pairs of ${network}`)

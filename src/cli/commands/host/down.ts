@@ -11,7 +11,7 @@ export const down = defineCommand({
   task: "Nodes",
   summary: "Stop this node and remove all that ovl created in the kernel",
   details:
-    "Stops the daemon, if it runs, and the workloads of `ovl run`, after listing them: each with its stop signal, and with SIGKILL after its stop timeout. The node stays in its cluster: its next start restarts workloads with a restart policy, withdraws the endpoints of the others, and reconnects attached namespaces that still exist.",
+    "Stops the daemon, if it runs, and the workloads of `ovl run`, after listing them: each with its stop signal, and with SIGKILL after its stop timeout. Docker's containers keep running, but lose ovl's networks. The node stays in its cluster: its next start restarts workloads with a restart policy, withdraws the endpoints of the others, and reconnects attached namespaces that still exist.",
   examples: [
     { what: "Keep the data, so that the node can start again", line: "ovl down" },
     { what: "Remove the data too", line: "ovl down --all" },

@@ -21,7 +21,7 @@ export const join = defineCommand({
     },
     {
       what: "Without the token in the process list",
-      line: "ssh swarm-01 ovl token create --join-only | ovl join 192.168.1.51 --token -",
+      line: "ssh host-1 ovl token create --join-only | ovl join 192.168.1.51 --token -",
     },
     {
       what: "The same command on all hosts of a new cluster, with a token of `ovl token generate`",

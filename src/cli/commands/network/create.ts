@@ -15,6 +15,8 @@ export const networkCreate = defineCommand({
   summary: "Create a network for the whole cluster and print its id",
   details: "Defaults: a free subnet, the subnet's first address as gateway, and the next free VNI from 256 up.",
   examples: [
+    { what: "A network for `docker run --network shop` on every host", line: "ovl network create shop" },
+    { what: "A secure network, encrypted between nodes", line: "ovl network create payments --secure" },
     {
       what: "Two isolated networks with the same subnet",
       line: "ovl network create red --subnet 10.65.10.0/24\n  ovl network create green --subnet 10.65.10.0/24",
@@ -23,7 +25,6 @@ export const networkCreate = defineCommand({
       what: "Without egress, and with addresses from the upper half of the subnet",
       line: "ovl network create vault --subnet 10.9.0.0/24 --ip-range 10.9.0.128/25 --internal",
     },
-    { what: "A secure network, encrypted between nodes", line: "ovl network create payments --secure" },
     {
       what: "IPv4 and IPv6",
       line: "ovl network create both --subnet 10.65.11.0/24 --subnet fd00:65:11::/64",

@@ -12,9 +12,10 @@ export const nodeAdd = defineCommand({
   details:
     "Logs in with the system's ssh and your configuration, as root or as a user with sudo. First runs doctor on every host that it would change, and changes none if one fails. Then it installs this executable as a service on one host after another, and waits until the node is alive and its paths work. A node with an older version is upgraded, unless a package has installed it. With --server, a host gets its vote only when its paths work, and otherwise stays a client. Repeating the command changes nothing. A host takes further settings from its own /etc/ovl/config.yaml.",
   examples: [
+    { what: "One more host", line: "ovl node add root@host-2" },
     { what: "Two more servers", line: "ovl node add --server root@192.168.1.52 root@192.168.1.53" },
-    { what: "A client node with another processor", line: "ovl node add pi@garage --binary arm64/ovl" },
     { what: "Show which nodes this executable would upgrade", line: "ovl node add --dry-run host-1 host-2 host-3" },
+    { what: "A client node with another processor", line: "ovl node add pi@garage --binary arm64/ovl" },
   ],
   arguments: {
     hosts: {

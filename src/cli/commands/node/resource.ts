@@ -71,8 +71,8 @@ export const nodeLs = listCommand(NODES, {
 export const nodeInspect = inspectCommand(NODES, {
   summary: "Show a node as JSON",
   examples: [
-    { what: "By name", line: "ovl node inspect swarm-02" },
-    { what: "Only its address", line: "ovl node inspect swarm-02 | jq -r .address" },
+    { what: "By name", line: "ovl node inspect host-2" },
+    { what: "Only its address", line: "ovl node inspect host-2 | jq -r .address" },
   ],
 })
 
@@ -83,9 +83,9 @@ export const nodeRm = defineCommand({
   details:
     "Withdraws the node's endpoints, rejects its certificate from then on, and frees its name. A server also loses its vote; refused if the remaining servers would lose quorum, which --dry-run does not check. Waits for the live nodes, and names those that lack the removal. Lists the tokens that the node has created, which stay valid. To remove a running node, use `ovl leave` on it.",
   examples: [
-    { what: "A host that has failed permanently", line: "ovl node rm swarm-02" },
-    { what: "Two of them", line: "ovl node rm swarm-02 swarm-03" },
-    { what: "Show the endpoints that would be lost", line: "ovl node rm swarm-02 --dry-run" },
+    { what: "A host that has failed permanently", line: "ovl node rm host-2" },
+    { what: "Two of them", line: "ovl node rm host-2 host-3" },
+    { what: "Show the endpoints that would be lost", line: "ovl node rm host-2 --dry-run" },
   ],
   arguments: { names: referenceTo(NODES, "many") },
   options: { "dry-run": DRY_RUN_OPTION },

@@ -12,7 +12,7 @@ export const nodeRotateKey = defineCommand({
     "Prints the node's name and its new public key when the old key is out of use. Meanwhile traffic uses a second device on UDP port 4795.",
   examples: [
     { what: "This node", line: "ovl node rotate-key" },
-    { what: "Another node", line: "ovl node rotate-key swarm-02" },
+    { what: "Another node", line: "ovl node rotate-key host-2" },
     { what: "Every node, one after another", line: "ovl node rotate-key --all" },
   ],
   arguments: {

@@ -15,9 +15,9 @@ export const nodeUpdate = defineCommand({
   details:
     "With --role server, the node's daemon starts again and loads the store, while its workloads keep running; the command returns when the node votes. The leader must be able to connect to its --bind port. A server cannot become a client. A limited node runs workloads of its tenants and nothing else. Its endpoints and reservations of other tenants are removed at once, and its daemon removes their workloads and erases their records. A node that does not cooperate keeps what it has read, and the tokens that it has created stay valid; the command lists them. A server cannot be limited.",
   examples: [
-    { what: "A further server", line: "ovl node update swarm-03 --role server" },
-    { what: "Only for one tenant", line: "ovl node update swarm-02 --access limited --tenant acme" },
-    { what: "An administrator again", line: "ovl node update swarm-02 --access admin" },
+    { what: "A further server", line: "ovl node update host-3 --role server" },
+    { what: "Only for one tenant", line: "ovl node update host-2 --access limited --tenant acme" },
+    { what: "An administrator again", line: "ovl node update host-2 --access admin" },
   ],
   arguments: { name: { name: "NAME", description: "The node's name or id", format: "node" } },
   options: {
@@ -98,8 +98,8 @@ export const nodeDrain = defineCommand({
   details:
     "Returns when no node sends them new connections; open ones stay, and the workloads keep running. Members that start there later are drained too, until --undo. Warns of each service that has no other passing member.",
   examples: [
-    { what: "Before a host is rebooted", line: "ovl node drain swarm-02" },
-    { what: "Send connections to it again", line: "ovl node drain swarm-02 --undo" },
+    { what: "Before a host is rebooted", line: "ovl node drain host-2" },
+    { what: "Send connections to it again", line: "ovl node drain host-2 --undo" },
   ],
   arguments: { name: { name: "NAME", description: "The node's name or id", format: "node" } },
   options: { undo: { kind: "flag", description: "End the drain" } },

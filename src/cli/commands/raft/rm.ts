@@ -9,8 +9,8 @@ export const raftRm = defineCommand({
   details:
     "Same as `ovl node rm`, for servers only: the server loses its vote and is removed from the cluster, its endpoints are withdrawn, its certificate is rejected, and its name is free. It can return only as a new node with an empty data directory: `ovl join --server`. Refused if the remaining servers would lose quorum, which --dry-run does not check; with a store in etcd, one running server is enough. To remove a running server, use `ovl leave` on it.",
   examples: [
-    { what: "A host that has failed permanently", line: "ovl raft rm swarm-03" },
-    { what: "Two of them", line: "ovl raft rm swarm-04 swarm-05" },
+    { what: "A host that has failed permanently", line: "ovl raft rm host-3" },
+    { what: "Two of them", line: "ovl raft rm host-4 host-5" },
   ],
   arguments: {
     names: { name: "NODE", description: "A server's name or id", takes: "many", format: "node" },

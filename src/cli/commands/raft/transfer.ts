@@ -9,7 +9,7 @@ export const raftTransfer = defineCommand({
     "Without NODE, to the server with the most complete log. Prints the new leader's name. Writes pause briefly and none is lost. Use it before you restart the leader's host.",
   examples: [
     { what: "To the most up-to-date server", line: "ovl raft transfer" },
-    { what: "To a chosen server", line: "ovl raft transfer swarm-02" },
+    { what: "To a chosen server", line: "ovl raft transfer host-2" },
   ],
   arguments: {
     name: { name: "NODE", description: "A server's name or id", optional: true, format: "node" },

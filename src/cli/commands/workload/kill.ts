@@ -24,7 +24,7 @@ export const kill = defineCommand({
     "With KILL, it returns when the workload has ended; with another signal, at once. After KILL and the workload's stop signal, by default TERM, the restart policy does not start the command again.",
   examples: [
     { what: "End a workload at once", line: "ovl kill web" },
-    { what: "Have one on another node reload its configuration", line: "ovl kill -s HUP --node swarm-02 web" },
+    { what: "Have one on another node reload its configuration", line: "ovl kill -s HUP --node host-2 web" },
   ],
   arguments: WORKLOAD_NAMES,
   options: {

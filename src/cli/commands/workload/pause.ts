@@ -10,7 +10,7 @@ export const pause = defineCommand({
     "The processes get SIGSTOP. The kernel still answers pings and accepts connections. Services prefer their other members.",
   examples: [
     { what: "One", line: "ovl pause db" },
-    { what: "On another node", line: "ovl pause --node swarm-02 db" },
+    { what: "On another node", line: "ovl pause --node host-2 db" },
   ],
   arguments: WORKLOAD_NAMES,
   options: nodeOption("pause"),
@@ -27,7 +27,7 @@ export const unpause = defineCommand({
   summary: "Continue the processes of paused workloads",
   examples: [
     { what: "One", line: "ovl unpause db" },
-    { what: "On another node", line: "ovl unpause --node swarm-02 db" },
+    { what: "On another node", line: "ovl unpause --node host-2 db" },
   ],
   arguments: WORKLOAD_NAMES,
   options: nodeOption("unpause"),

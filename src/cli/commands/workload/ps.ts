@@ -44,6 +44,8 @@ export const ps = defineCommand({
       if (context.settings.quiet) return workloads.map((workload) => `${workload.name}\n`).join("")
       return workloadTable(workloads, context.now(), context.options)
     })
+    if (workloads.length === 0 && context.io.stdoutIsTerminal && !context.settings.json)
+      context.notice("`ovl ps` lists only workloads of `ovl run`; `ovl endpoint ls` also lists containers.")
     context.warnOf(problems, { evenIfQuiet: true })
     return problems.length === 0 ? 0 : DEGRADED
   },

@@ -11,7 +11,7 @@ export const start = defineCommand({
     "A workload keeps its settings and its log, and gets its former addresses unless another has taken them. One that runs stays as it is.",
   examples: [
     { what: "One", line: "ovl start web" },
-    { what: "On another node", line: "ovl start --node swarm-02 web" },
+    { what: "On another node", line: "ovl start --node host-2 web" },
   ],
   arguments: WORKLOAD_NAMES,
   options: nodeOption("start"),
@@ -30,7 +30,7 @@ export const restart = defineCommand({
   details: "A workload gets a new network namespace, and keeps its settings, addresses and log.",
   examples: [
     { what: "One", line: "ovl restart web" },
-    { what: "On another node, without a grace period", line: "ovl restart --grace 0s --node swarm-02 web" },
+    { what: "On another node, without a grace period", line: "ovl restart --grace 0s --node host-2 web" },
   ],
   arguments: WORKLOAD_NAMES,
   options: { grace: GRACE_OPTION, ...nodeOption("restart") },

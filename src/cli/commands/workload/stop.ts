@@ -26,7 +26,7 @@ export const stop = defineCommand({
   examples: [
     { what: "One", line: "ovl stop web" },
     { what: "Two, with a grace period of a minute", line: "ovl stop --grace 1m web db" },
-    { what: "On another node", line: "ovl stop --node swarm-02 web" },
+    { what: "On another node", line: "ovl stop --node host-2 web" },
   ],
   arguments: WORKLOAD_NAMES,
   options: { grace: GRACE_OPTION, ...nodeOption("stop") },

@@ -43,7 +43,8 @@ async function checkNetwork(context: VerifyContext, network: string, findings: F
       .filter(({ protocol, port }) => mayLeave(siteOf(topology, from.host.name), onePort(protocol, port)))
       .map((port) => ({ ...port, from, isAllowed: allowingEgressRule(rules, port) !== undefined })),
   )
-  if (probes.length === 0) return findings.unknown("not tried: no workload can be tested")
+  if (probes.length === 0)
+    return findings.unknown("not tried: the lab has no workload and port with which to test closed egress")
   using _listeners = await openTestListeners(ports.map((port) => ({ ...outside, ...port })))
   await runLimited(probes, PARALLEL_REQUESTS_MAX, async (probe) => {
     const { from, address, protocol, port, isAllowed } = probe
