@@ -22,6 +22,7 @@ const NOT_FOLLOWED = ["test/suites.ts", "test/software.ts", "test/features.ts", 
 const TOO_COMMON = ["test", "src", "scripts", "bench", "docs"]
 const TYPESCRIPT = /\.tsx?$/
 const TEST_OR_PAGE = /\.test\.tsx?$|\.md$/
+const TESTED_PAGE = /^(docs\/|README\.md$)/
 /** A path, or the constant end of a path in a template. */
 const PATH_WORD = /[\w.@-]+(?:\/[\w.@-]+)*/g
 const STRING_LITERAL = /"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`(?:[^`\\]|\\.)*`/gs
@@ -98,7 +99,7 @@ export class ProjectSnapshot {
     const named = this.#filesNamedIn(literals, folder)
     const below = this.#filesInFoldersNamedIn(literals, folder)
     // Only tests run pages. Other code copies pages into packages, or writes figures into them.
-    const isRead = (each: string) => !each.endsWith(".md") || (path.startsWith("test/") && each.startsWith("docs/"))
+    const isRead = (each: string) => !each.endsWith(".md") || (path.startsWith("test/") && TESTED_PAGE.test(each))
     // The test runner names the folders of tests only to order them.
     const isUsed = (each: string) => !path.startsWith("scripts/") || each.startsWith("scripts/")
     return [...named.filter(isRead), ...below.filter(isUsed)]

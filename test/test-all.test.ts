@@ -198,8 +198,8 @@ describe("the steps of this project", () => {
       expect(stepsWith(path), path).toHaveLength(STEPS.length)
   })
 
-  test("only the check depends on the README, the changelog, the figures and the table of suites", () => {
-    for (const path of ["README.md", "CHANGELOG.md", "docs/benchmarks.md", "test/suites.ts"])
+  test("only the check depends on the changelog, the figures and the table of suites", () => {
+    for (const path of ["CHANGELOG.md", "docs/benchmarks.md", "test/suites.ts"])
       expect(stepsWith(path), path).toEqual(["check"])
   })
 
@@ -210,12 +210,14 @@ describe("the steps of this project", () => {
       soak: stepsWith("test/soak/main.ts"),
       data: stepsWith("test/compat/testdata/0.4.0/surface.txt"),
       page: stepsWith("docs/topics/rules.md"),
+      readme: stepsWith("README.md"),
     }).toEqual({
       secure: ["check", "secure"],
       docker: ["check", "rare", "old-docker"],
       soak: ["check", "soak"],
       data: ["check", "quick", "ci", "releases", "tenants"],
       page: ["check", "manual"],
+      readme: ["check", "secure", "applications"],
     })
   })
 
