@@ -23,8 +23,9 @@ services:
     image: busybox
     init: true
     depends_on: [db]
-    ports: ["8080:80"]
-    command: httpd -f -h /www
+    ports: ["8080:3000"]
+    container_name: my-web
+    command: httpd -f -p 3000 -h /www
     configs: [{source: page, target: /www/cgi-bin/index.cgi, mode: 0755}]
   db:
     image: busybox
@@ -102,6 +103,8 @@ describeUnless(
     for (const engine of engines) await engine.hasNetwork("shop")
     follow(2)
     expect(onSecond("docker compose ps --services")).toBe("web\n")
+    sh(`echo updated >notes; ${pageCommand("README.md", "tar -c")}`)
+    expect(onSecond("cat notes")).toBe("updated\n")
 
     follow(3)
     const hostname = "docker compose exec web hostname"
@@ -111,7 +114,7 @@ describeUnless(
 
     const reaches = (site: string) => `docker compose exec web ping -c1 -W5 ${site} >/dev/null && echo yes || echo no`
     sh(pageCommand("README.md", "ovl network update shop --egress-flows"))
-    sh("docker compose restart; docker restart shop-proxy")
+    sh("docker compose restart")
     onSecond("docker compose restart")
     expect(sh(reaches("api.example.test"))).toBe("yes\n")
     await becomes(() => sh("ovl flows shop --egress").includes("dns:api.example.test"), true)
@@ -122,5 +125,9 @@ describeUnless(
       other: sh(reaches("other.example.test")),
       page: sh("curl -sSf localhost:8000"),
     }).toEqual({ used: "yes\n", usedByReplica: "yes\n", other: "no\n", page: expect.stringContaining("stored") })
+
+    cluster.node("host-2").machine.run("ip link set eth0 down")
+    const statuses = sh("curl -sS -Z --parallel-immediate -o /dev/null -w '%{http_code}\\n' 'localhost:8000/?[1-20]'")
+    expect(statuses, "the proxy's answers while host-2 is unreachable").toBe("200\n".repeat(20))
   })
 })
