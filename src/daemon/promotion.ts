@@ -16,7 +16,7 @@ import { Job } from "../base/job.ts"
 import { daemonAction } from "../linux/installed-service.ts"
 import type { ChangeBatch } from "../model/cluster-state.ts"
 import { unmapped } from "../model/nodes/node-addresses.ts"
-import type { Problem } from "../model/nodes/node.ts"
+import type { NodeUpdate, Problem } from "../model/nodes/node.ts"
 import { etcdUrl } from "../model/store/store-url.ts"
 import { formatAddress } from "../transport/address.ts"
 import { requestForKey } from "../transport/tls/certificates.ts"
@@ -25,6 +25,8 @@ import type { Opened } from "./opened.ts"
 const RETRY_MS = 2_000
 /** The daemon runs this long after it has saved the role, to answer the request that asked for the role. */
 const RESTART_DELAY_MS = 500
+
+type Asked = Pick<NodeUpdate, "allowUnreachable">
 
 export interface PromotionOptions
   extends Pick<AgentContext, "cluster" | "clusterState" | "clock" | "random" | "log">,
@@ -36,7 +38,8 @@ export class Promotion implements Component {
   readonly #deps: PromotionOptions
   readonly #job: Job
   readonly #restart: Timer
-  #isAsked = false
+  /** The request for the role that the next run answers. */
+  #asked: Asked | null = null
   #failure: OvlError | null = null
 
   constructor(options: PromotionOptions) {
@@ -45,8 +48,8 @@ export class Promotion implements Component {
     this.#job = new Job(() => this.#run(), { retry: { clock, ms: RETRY_MS } })
     this.#restart = new Timer(clock, options.restart)
     const isServing = identity.role === "server"
-    requests.handle("becomeServer", async () => {
-      this.#isAsked = true
+    requests.handle("becomeServer", async (asked) => {
+      this.#asked = asked
       await this.#job.run()
       const failure = this.#failure
       return { isServing, refusal: failure && { status: failure.httpStatus, ...failure.toJSON() } }
@@ -77,23 +80,24 @@ export class Promotion implements Component {
 
   async #run(): Promise<"done" | "again"> {
     const { identity, log } = this.#deps
-    const isDue = this.#isUnfinished() || (this.#isAsked && identity.role === "client")
-    this.#isAsked = false
-    const failure = isDue ? await this.#becomeServer().then(() => null, asOvlError) : null
+    const asked = this.#asked
+    const isDue = this.#isUnfinished() || (asked !== null && identity.role === "client")
+    this.#asked = null
+    const failure = isDue ? await this.#becomeServer(asked).then(() => null, asOvlError) : null
     if (failure && failure.code !== this.#failure?.code)
       log.warn("cannot become a server", { code: failure.code, why: failure.message, hint: failure.hint })
     this.#failure = failure
     return this.#isUnfinished() ? "again" : "done"
   }
 
-  async #becomeServer(): Promise<void> {
+  async #becomeServer(asked: Asked | null): Promise<void> {
     const { options, identity, cluster, bind, log } = this.#deps
     const { dataDir, store: choice } = options
     this.#checkOptions()
     await options.prepareServer()
     const url = etcdUrl(choice?.url ?? (await cluster.raft()).store)
     const etcd = url === null ? null : await (await import("../agent/host/etcd-store.ts")).findCluster(url, choice)
-    const request = { id: identity.nodeId, csrPem: requestForKey(identity), peerPort: bind.port, etcd }
+    const request = { id: identity.nodeId, csrPem: requestForKey(identity), peerPort: bind.port, etcd, ...asked }
     const promote = async () => cluster.promoteNode({ ...request, addresses: await this.#addresses() })
     const { certPem } = await (url === null ? this.#withNewStore(promote) : promote())
     // A daemon that stops may have removed `node.json`.

@@ -10,7 +10,7 @@ const SLOW = { timeoutMs: 180_000 }
 
 describeUnless(NOT_ROOT, NO_OPENSSH)("ovl node add", () => {
   test(
-    "makes a host a server only when the leader reaches it, and changes nothing when it is repeated",
+    "makes an empty host a server, with a warning if its port is closed, and changes nothing when it is repeated",
     () =>
       withCluster({ nodes: ["n1", "n2"], start: false }, async (cluster) => {
         const first = cluster.node("n1")
@@ -23,10 +23,11 @@ describeUnless(NOT_ROOT, NO_OPENSSH)("ovl node add", () => {
           host.machine.sh("cat /run/systemctl.log /run/unit.pid; ls -Ai /usr/local/bin /var/lib")
 
         host.machine.run("iptables -A INPUT -p tcp --dport 8300 -j REJECT")
-        expect(add).toThrow(/status 4: .*cannot make n2 a server.*allow TCP port 8300/s)
-        expect(first.nodes()[1]).toMatchObject({ name: "n2", state: "alive", role: "client" })
-        host.machine.run("iptables -D INPUT -p tcp --dport 8300 -j REJECT")
-        expect(add()).toMatch(/^root@192.168.1.52 +n2 +server +\S+ +became a server$/m)
+        expect(first.try(`node add --server root@${host.address}`, SLOW)).toMatchObject({
+          status: 0,
+          stdout: expect.stringMatching(/^root@192.168.1.52 +n2 +server +\S+ +joined$/m),
+          stderr: expect.stringContaining("the leader cannot connect to this server"),
+        })
         expect(first.nodes()[1]).toMatchObject({ name: "n2", state: "alive", voter: true })
         const before = installation()
         expect(add()).toEndWith("unchanged")

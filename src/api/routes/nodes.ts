@@ -96,7 +96,7 @@ const updateRoute: ApiRoute = route({
     const tenants = body.access === "limited" ? (body.tenants ?? [named ?? DEFAULT_TENANT]) : null
     if (body.role) checkPromotion(call, body.access ? { ...target, tenants: undefined } : target)
     const { removedEndpoints = 0, problems = [] } = body.access ? await changeAccess(call, target, tenants) : {}
-    if (body.role) problems.push(...(await promote(call, target)))
+    if (body.role) problems.push(...(await promote(call, target, body.allowUnreachable)))
     const [view] = await nodeViews(call, [node.clusterState.get("nodes", target.id)])
     return withProblems({ ...view!, removedEndpoints }, problems)
   },

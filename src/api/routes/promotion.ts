@@ -29,10 +29,12 @@ export function checkPromotion({ node: { clusterState } }: Call, target: NodeRec
  * Asks the node to become a server, and waits until it votes and serves. Returns a warning if it does not yet. Errors:
  * node_down, and the refusal of the node or of the leader.
  */
-export async function promote(call: Call, { id, name, role, voter }: NodeRecord): Promise<Problem[]> {
+export async function promote(call: Call, target: NodeRecord, allowUnreachable?: boolean): Promise<Problem[]> {
+  const { id, name, role, voter } = target
   if (voter) return []
   const { node, requests } = call
-  const ask = async (timeoutMs?: number) => (await requests.call([id], "becomeServer", null, { timeoutMs })).get(id)!
+  const ask = async (timeoutMs?: number) =>
+    (await requests.call([id], "becomeServer", { allowUnreachable }, { timeoutMs })).get(id)!
   const result = await ask(ANSWER_WAIT_MS)
   const refusal = "answer" in result && result.answer.refusal
   await node.catchUp()

@@ -114,7 +114,9 @@ export async function changeHost(rollout: Rollout, { action, node, name, isDown 
   let healthy = await awaitHealthy(rollout, action === "upgrade" ? installer.version : null)
   if (rollout.role === "server" && healthy.node.role === "client" && (action === "join" || action === "promote")) {
     progress("making it a server")
-    await promoteNode({ ...rollout, timeoutMs: Math.max(rollout.timeoutMs, STORE_LOAD_MS) }, healthy.node.id)
+    const wait = { ...rollout, timeoutMs: Math.max(rollout.timeoutMs, STORE_LOAD_MS) }
+    // A new host is accepted on the terms of `ovl join --server`. It has no workloads yet that the step could harm.
+    await promoteNode(wait, healthy.node.id, { allowUnreachable: action === "join" })
     healthy = await awaitHealthy(rollout, null)
   }
   for (const warning of healthy.warnings) rollout.warn(warning)

@@ -59,8 +59,8 @@ export const NODE_METHODS = {
   }),
   /**
    * Records the calling client as a server, and signs a server's certificate for its key, if the leader can connect to
-   * it at one of `addresses`. It requires what the creation of a server's token does. Needs the feature `promotion`.
-   * Errors: see `nodes/promotion.ts`.
+   * it at one of `addresses` or `allowUnreachable` is set. It requires what the creation of a server's token does. Needs
+   * the feature `promotion`. Errors: see `nodes/promotion.ts`.
    */
   promoteNode: method({
     requires: "admin",
@@ -70,6 +70,7 @@ export const NODE_METHODS = {
       peerPort: z.int().min(1).max(65_535),
       addresses: z.array(text.refine(isHostPort)).min(1).max(PROBED_ADDRESSES_MAX),
       etcd: joinRequestSchema.shape.etcd,
+      allowUnreachable: z.boolean().optional(),
     }),
     answer: z.object({ certPem: z.string(), revision }),
     decidedBy: "leader",

@@ -34,7 +34,10 @@ export async function promoteNode(context: ClusterContext, request: Request): Pr
   await store.barrier()
   const { node } = checkedNode(context, request)
   checkSameStore(context, request)
-  if (!(await context.reachesClient?.(node.id, request.addresses))) throw unreachable(context, node, request)
+  // A node that is recorded as a server repeats a call that was accepted.
+  const mustReach = node.role === "client" && !request.allowUnreachable
+  if (mustReach && !(await context.reachesClient?.(node.id, request.addresses)))
+    throw unreachable(context, node, request)
   const subject = { nodeId: node.id, name: node.name, role: "server", days: NODE_CERTIFICATE_DAYS } as const
   // The request is signed first, so that a malformed one changes nothing.
   const certPem = await signRequest(clusterAuthority(store), request.csrPem, subject)

@@ -345,7 +345,7 @@ export const REQUESTS = {
     since: "promotion",
     atOnceMax: 32,
     awaitsElection: true,
-    params: z.null(),
+    params: z.object({ allowUnreachable: z.boolean().optional() }),
     answer: z.object({
       isServing: z.boolean(),
       refusal: z

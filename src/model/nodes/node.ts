@@ -298,6 +298,8 @@ export const nodeUpdateSchema = z
     tenants: z.array(z.string().max(NAME_MAX_CHARS)).min(1).max(NODE_TENANTS_MAX).optional(),
     /** Makes a client a server. A server cannot become a client. */
     role: z.literal("server").optional(),
+    /** With `role`, accepts a node that the leader cannot connect to, as `ovl join --server` does. */
+    allowUnreachable: z.boolean().optional(),
   })
   .refine(({ access, role }) => access || role, { error: "access or role is required" })
   .refine(({ access, role }) => access !== "limited" || !role, { error: "a server is never limited" })
