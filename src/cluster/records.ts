@@ -14,6 +14,7 @@ export interface NewFields {
   id: string
   created: string
   origin?: string
+  otherFiles?: string[]
 }
 
 const encoder = new TextEncoder()

@@ -173,6 +173,52 @@ export function applyContract(harness: () => Harness): void {
     return all
   }
 
+  test("an object of two files passes to the second when the first prunes it, and goes with the last", async () => {
+    const { cluster, apply, exported } = await upgraded(harness(), "0.5.0")
+    const red = { ...RED, routes: [{ to: "10.9.0.0/24", via: "gw" }], names: { "db.test": { to: "10.1.0.9" } } }
+    await apply({ red })
+    expect(await apply({ red }, { name: "other" })).toEqual([])
+    const before = exported()
+    const { changes, problems = [] } = await cluster.applyFile({ name: "shop", prune: true })
+    expect(changes.map(({ action, kind, details }) => `${action} ${kind} ${details}`).sort()).toEqual(
+      ["name", "network", "route", "rule", "service"].map((kind) => `update ${kind} origin: shop -> other`),
+    )
+    expect(problems.map(({ code }) => code)).toEqual(["apply_not_pruned"])
+    expect(exported()).toEqual(before)
+    await apply({}, { name: "other", prune: true })
+    expect(exported()).toEqual({})
+  })
+
+  test("a second file keeps a rule only while it lists that rule, and not against --adopt", async () => {
+    const { store, apply } = await upgraded(harness(), "0.5.0")
+    const rules = [WEB_TO_DB]
+    const pruning = (more?: ApplyRequest) => apply({ red: {} }, { prune: true, dryRun: true, ...more })
+    const removal = ["- rule web to db on 5432/tcp in red"]
+    await apply({ red: { rules } })
+    await apply({ red: { rules } }, { name: "tried", dryRun: true })
+    await apply({ red: { rules } }, { name: undefined })
+    expect(await pruning()).toEqual(removal)
+    await apply({ red: { rules } }, { name: "other" })
+    const { revision } = store
+    await apply({ red: { rules } }, { name: "other" })
+    expect(store.revision).toBe(revision)
+    expect(await pruning()).toEqual(["~ rule web to db on 5432/tcp in red (origin: shop -> other)"])
+    expect(await pruning({ adopt: true })).toEqual(removal)
+    await apply({}, { name: "other" })
+    expect(await pruning()).toEqual(removal)
+  })
+
+  test("a second file's rule outlasts the replacement of its network, and prevents the network's removal", async () => {
+    const { apply, refusal } = await upgraded(harness())
+    const rules = [WEB_TO_DB]
+    await apply({ red: { rules } })
+    await apply({ red: { rules } }, { name: "other" })
+    await apply({ red: { rules, mtu: 1300 } })
+    expect(await refusal({}, { prune: true })).toContain(
+      "network red cannot be removed: rule web to db on 5432/tcp in red belongs to the file other",
+    )
+  })
+
   test("what is in force on a file's networks and not in the file is named, and --prune leaves it", async () => {
     const { cluster, store } = await madeByOthers()
     const { revision } = store

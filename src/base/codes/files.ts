@@ -89,7 +89,8 @@ export const FILE_CODES = {
     kinds: [],
     problem: "warning",
     means: "Something that the file has created and no longer has is still in force. Such a rule still allows traffic.",
-    causes: "An entry was deleted, or a rule was edited, and `ovl apply` ran without --prune.",
+    causes:
+      "An entry was deleted, or a rule was edited, and `ovl apply` ran without --prune. Or another file has it too.",
     remedy: "Put it back as `ovl export` shows it. If it is meant to go, `ovl apply FILE --prune`.",
   },
   apply_emptied: {

@@ -23,6 +23,7 @@ import {
   concernedBy,
   droppedWarnings,
   expectedLosses,
+  sharedWarning,
   unlistedOf,
   unlistedWarning,
   warningsOf,
@@ -76,7 +77,7 @@ export async function applyFile(
     ...result.problems,
     ...(request.undo
       ? changedByUndo(steps)
-      : [...openedByFile(request, steps), ...droppedWarnings(request, steps, undo)]),
+      : [...openedByFile(request, steps), ...droppedWarnings(request, steps, undo), ...sharedWarning(request, steps)]),
     ...unlistedWarning(request, steps, sorted),
     ...(await warningsOf(request.dryRun ? await predictedState(current(), operations) : current(), steps)),
     ...(request.dryRun ? await expectedLosses(current(), request, steps) : []),

@@ -36,12 +36,12 @@ const SELECTOR_WARNINGS_MAX = 10
  * that the file adopts (becomes the origin of) and then keeps gives two.
  */
 export function changesOf(file: ClusterFile, step: Step): FileChange[] {
-  const { action, kind, network, name, found, differences, isAdopted } = step
+  const { action, kind, network, name, found, differences, newOrigin } = step
   const change = (action: FileChange["action"], details: string[]) => ({ action, kind, network, name, details })
   const details =
     action === "create" ? settingTexts(settingsOfNew(step, file.networks![network]!)) : differences.map(differenceText)
-  if (isAdopted) {
-    const adoption = change("update", [...details, `origin: ${found!.origin ?? "none"} -> ${file.name}`])
+  if (newOrigin !== undefined) {
+    const adoption = change("update", [...details, `origin: ${found!.origin ?? "none"} -> ${newOrigin}`])
     return action === "keep" ? [adoption, change("keep", [])] : [adoption]
   }
   return action === "none" || action === "foreign" || action === "unlisted" ? [] : [change(action, details)]
@@ -99,6 +99,15 @@ export function droppedWarnings(request: ApplyRequest, steps: readonly Step[], u
     warnings.push({ code: "apply_not_pruned", message, hint, level: "warning" })
   }
   return [...warnings, ...emptiedWarning(request, steps, dropped, undo)]
+}
+
+/** Warns of objects that --prune leaves in force, because another file lists them. */
+export function sharedWarning({ name }: ApplyRequest, steps: readonly Step[]): Problem[] {
+  const shared = steps.filter(({ newOrigin }) => newOrigin !== undefined && newOrigin !== name)
+  if (shared.length === 0) return []
+  const message = `still in force, because another file has it too: ${firstOf(shared)}`
+  const hint = "to remove it, take it out of the file that is its new origin, and apply that file with --prune"
+  return [{ code: "apply_not_pruned", message, hint, level: "warning" }]
 }
 
 /** True if only rules were dropped and the file creates at least as many, as happens when rules are edited. */

@@ -21,7 +21,7 @@ import { decideNetwork } from "../networks/creation.ts"
 import { decideRemoval } from "../networks/removal.ts"
 import { decideNetworkUpdate } from "../networks/update.ts"
 import { checkNetworkSpec } from "../networks/validate.ts"
-import { put, read, versionedRecord, writeRecord } from "../records.ts"
+import { type NewFields, put, read, versionedRecord, writeRecord } from "../records.ts"
 import { decideRoute, newRoute, routeRemoval, routerChange } from "../routing/routes.ts"
 import { decideRule, newRule, ruleRemoval } from "../rules/rules.ts"
 import { decideService, decideServiceUpdate, newService, serviceRemoval } from "../services/services.ts"
@@ -49,7 +49,11 @@ export function* stagesOf(
   const now = timestamp(context.clock)
   // An undo leaves an object its origin, and gives a removed object its former one.
   const originOf = (step: Step) => (undo ? (undo.restored[titleOf(step)] ?? step.found)?.origin : origin)
-  const fields = (step: Step) => ({ id: randomHex(context.random, 64), created: now, origin: originOf(step) })
+  const filesOf = (step: Step) => ({
+    origin: originOf(step),
+    otherFiles: nonEmpty(step.found?.otherFiles?.filter((each) => each !== origin)),
+  })
+  const fields = (step: Step) => ({ id: randomHex(context.random, 64), created: now, ...filesOf(step) })
   const idOf = (network: string) => read<string>(draft, keys.networkNameKey(tenant, network))!
   const each = <Kind extends Step["kind"]>(
     kind: Kind,
@@ -106,24 +110,32 @@ export function* stagesOf(
   yield* each("rule", ["create", "replace"], (step) =>
     decideRule(draft, context.clusterState(), {
       ...newRule(idOf(step.network), step.wanted!, now),
-      origin: originOf(step),
+      ...filesOf(step),
     }),
   )
   yield* each("route", ["create", "replace", "update"], (step) => {
     const { action, network, found, wanted } = step
     const clusterState = context.clusterState()
-    const route = { ...newRoute(clusterState, idOf(network), wanted!, now), origin: originOf(step) }
+    const route = { ...newRoute(clusterState, idOf(network), wanted!, now), ...filesOf(step) }
     if (action !== "update") return decideRoute(draft, clusterState, route)
     return routerChange(draft, clusterState, found!, route)
   })
   yield* each("name", ["create", "replace", "update"], (step) => {
     const { action, network, found, wanted } = step
-    const record = { ...newName(idOf(network), wanted!, now), origin: originOf(step) }
+    const record = { ...newName(idOf(network), wanted!, now), ...filesOf(step) }
     if (action !== "update") return decideName(draft, context.clusterState(), record)
     return nameChange(draft, { ...record, created: found!.created, updated: now })
   })
-  for (const { kind, found, isAdopted } of steps)
-    if (isAdopted) yield () => draft.add(adoption(draft, `${kind}s`, found!.id, { origin, updated: now }))
+  for (const { kind, found, newOrigin, otherFiles } of steps) {
+    if (!otherFiles) continue
+    // A change of the other files alone is no change for the history, so it leaves `updated` as it is.
+    const files = { otherFiles: nonEmpty(otherFiles), ...(newOrigin && { origin: newOrigin, updated: now }) }
+    yield () => draft.add(changeOfFiles(draft, `${kind}s`, found!.id, files))
+  }
+}
+
+function nonEmpty(names: string[] | undefined): string[] | undefined {
+  return names?.length ? names : undefined
 }
 
 /**
@@ -139,11 +151,11 @@ function* serviceRemovals(draft: Draft, steps: Step[]): Generator<() => void> {
     yield () => draft.add(serviceRemoval(draft, removed.slice(at, at + REMOVALS_PER_STAGE)))
 }
 
-function adoption(
+function changeOfFiles(
   draft: Draft,
   plural: `${Step["kind"]}s`,
   id: string,
-  fields: { origin: string | undefined; updated: string },
+  fields: Pick<NewFields, "origin" | "otherFiles">,
 ): Transaction {
   const { value, modRevision } = versionedRecord(draft, plural, id)
   const key = recordKey(plural, id)

@@ -108,7 +108,8 @@ export function routerChange(
   present: RouteRecord,
   wanted: RouteRecord,
 ): Decision<RouteRecord> {
-  const route = { ...wanted, origin: present.origin, created: present.created, updated: wanted.created }
+  const { origin, otherFiles, created } = present
+  const route = { ...wanted, origin, otherFiles, created, updated: wanted.created }
   checkRoute(clusterState, readRecord(store, "networks", route.networkId)!, route)
   const count = changeCount(store, "routes", 0)
   return { compare: [count.compare], operations: [...writeRecord("routes", route), count.operation], result: route }

@@ -45,10 +45,13 @@ export type Step = AnyMatch & {
    * file neither owns nor lists it.
    */
   action: FileChange["action"] | "none" | "foreign" | "unlisted"
-  /** Whether the existing object stays and gets this file as its origin. */
-  isAdopted?: boolean
+  /** The file that becomes the origin of an existing object: this file adopts it, or prunes what another file lists. */
+  newOrigin?: string
+  /** The object's list of other files. It is set only if that list or the origin changes. */
+  otherFiles?: string[]
 }
 
+type Outcome = Pick<Step, "action" | "newOrigin" | "otherFiles">
 type Stored = NetworkRecord | StoredPart<PartKind>
 
 /**
@@ -69,6 +72,8 @@ const IN_PLACE = [
   "consul-prefix",
   "labels",
 ]
+/** An object records only its latest other files, so that files with ever new names cannot inflate its record. */
+const OTHER_FILES_MAX = 16
 /** Labels that container runtimes, Compose and ovl itself put on a network. */
 const RUNTIME_LABEL = /^(ovl|com\.docker\.compose)\./
 /** A network with one of these labels was created by a container runtime. */
@@ -105,11 +110,36 @@ export class FilePlan {
       if (step.action === "replace") this.#requireOwnParts(step)
       else if (step.found) yield* this.#unlisted(step.found)
     }
-    for (const match of this.#dropped()) {
+    for (const match of this.#stored((record) => this.#isOwn(record) && !this.#matched.has(record.id))) {
       const step = this.#step(match)
       if (step.kind === "network" && step.action === "remove") this.#requireOwnParts(step)
       yield step
     }
+    // The file no longer keeps the objects of other files that it has ceased to list.
+    const isReleased = (record: Stored) =>
+      this.#isOtherFileOf(record) && !this.#matched.has(record.id) && !this.#isOwn(record)
+    for (const match of this.#stored(isReleased))
+      yield { ...match, action: "none", otherFiles: otherFilesWithout(match.found!, this.#request.name) }
+  }
+
+  #isOtherFileOf({ otherFiles = [] }: Stored): boolean {
+    return otherFiles.includes(this.#request.name!)
+  }
+
+  /** Returns the file that takes over a record which this file prunes. With `adopt`, this file alone decides. */
+  #heirOf(record: Stored): string | undefined {
+    const { name, adopt, undo } = this.#request
+    return adopt || undo ? undefined : otherFilesWithout(record, name)[0]
+  }
+
+  /**
+   * Whether the file's entry keeps an object of another file from being pruned. An entry that only names a network does
+   * not, because the file would reset the settings once it is the network's origin.
+   */
+  #keeps(match: AnyMatch): boolean {
+    const { name, networks, isByTenant } = this.#request
+    if (name === undefined || match.found!.origin === undefined || (isByTenant && isByNode(match))) return false
+    return match.kind !== "network" || Object.keys(withoutParts(networks![match.name]!)).length > 0
   }
 
   #hasOrigin({ id, origin }: Stored): boolean {
@@ -128,16 +158,31 @@ export class FilePlan {
     return this.#networkIds.has(record.id) && !this.#onlyNamed.has(record.id)
   }
 
-  #step<M extends AnyMatch>(match: M, isNetworkReplaced = false): M & Pick<Step, "action" | "isAdopted"> {
+  #step<M extends AnyMatch>(match: M, isNetworkReplaced = false): M & Outcome {
     const isBarred = this.#request.isByTenant && isByNode(match)
     // A tenant's file that names a replaced node stays valid, but only an administrator binds the route to that node.
     if (isBarred && this.#onlyRebinds(match)) return this.#step({ ...match, differences: [] }, isNetworkReplaced)
     if (isBarred && match.differences.length > 0) throw forAdministrators(match)
     const action = this.#actionFor(match, isNetworkReplaced)
     if (isBarred && ["create", "replace", "remove"].includes(action)) throw forAdministrators(match)
-    const isAdopted =
-      ["none", "update", "keep"].includes(action) && this.#isOwn(match.found!) && !this.#hasOrigin(match.found!)
-    return { ...match, action, isAdopted }
+    return { ...match, ...this.#outcome(match, action) }
+  }
+
+  /** Adds to an action how the object's files change. A pruned object that another file lists passes to that file. */
+  #outcome(match: AnyMatch, action: Step["action"]): Outcome {
+    const { found } = match
+    const { name } = this.#request
+    if (!found || action === "replace") return { action }
+    const passTo = (newOrigin: string) => ({ newOrigin, otherFiles: otherFilesWithout(found, newOrigin) })
+    if (action === "remove") {
+      const heir = this.#heirOf(found)
+      return heir === undefined ? { action } : { action: "none", ...passTo(heir) }
+    }
+    if (this.#isOwn(found)) return this.#hasOrigin(found) ? { action } : { action, ...passTo(name!) }
+    const keeps = this.#keeps(match)
+    if (keeps === this.#isOtherFileOf(found)) return { action }
+    const others = otherFilesWithout(found, name)
+    return { action, otherFiles: keeps ? [...others, name!].slice(-OTHER_FILES_MAX) : others }
   }
 
   /** Whether a route differs only in nodes that have joined again. Its text stays the same, so any file may bind it. */
@@ -201,14 +246,13 @@ export class FilePlan {
       yield { kind, network, ...match }
   }
 
-  /** Yields the stored objects that belong to the applied file, which may remove them, and that it no longer lists. */
-  *#dropped(): Generator<AnyMatch> {
+  /** Yields the chosen objects of all networks, the networks first. */
+  *#stored(isChosen: (record: Stored) => boolean): Generator<AnyMatch> {
     const { networks } = this.#clusterState
-    const isDropped = (record: Stored) => this.#isOwn(record) && !this.#matched.has(record.id)
-    for (const found of networks.values().filter(isDropped))
+    for (const found of networks.values().filter(isChosen))
       yield { kind: "network", network: found.name, name: found.name, found, differences: [] }
     for (const kind of PART_KINDS)
-      for (const network of networks.values()) yield* this.#storedParts(kind, network, isDropped)
+      for (const network of networks.values()) yield* this.#storedParts(kind, network, isChosen)
   }
 
   /** Yields the network's rules, routes and services that the applied file neither has nor may remove. */
@@ -233,20 +277,27 @@ export class FilePlan {
    * network. Services and rules defined by labels are exempt.
    */
   #requireOwnParts(step: Step & { kind: "network" }): void {
+    const isPruned = (record: Stored) => this.#request.prune && this.#heirOf(record) === undefined
     const isLost = (record: Stored) =>
-      !isFromLabels(record) && !(this.#isOwn(record) && (this.#request.prune || this.#matched.has(record.id)))
+      !isFromLabels(record) && !(this.#isOwn(record) && (isPruned(record) || this.#matched.has(record.id)))
     for (const kind of PART_KINDS)
       for (const part of this.#storedParts(kind, step.found!, isLost)) {
         const lost = part.found!
         if (this.#request.isByTenant && isByNode(part)) throw forAdministrators(part)
-        if (this.#isOwn(lost)) throw networkStays(step, `the file no longer has ${titleOf(part)}`, PRUNE_HINT)
+        const origin = this.#isOwn(lost) ? this.#heirOf(lost) : lost.origin
+        if (this.#isOwn(lost) && origin === undefined)
+          throw networkStays(step, `the file no longer has ${titleOf(part)}`, PRUNE_HINT)
         const removal = kind === "name" ? nameRemovalCommand(part.network, part.name) : `ovl ${kind} rm ${lost.id}`
-        throw networkStays(step, `${titleOf(part)} ${originText(lost)}`, `remove it first: ${removal}`)
+        throw networkStays(step, `${titleOf(part)} ${originText({ origin })}`, `remove it first: ${removal}`)
       }
   }
 }
 
 const PRUNE_HINT = "add --prune, which removes all that the file no longer has; with --dry-run too it only lists that"
+
+function otherFilesWithout({ otherFiles = [] }: Stored, name: string | undefined): string[] {
+  return otherFiles.filter((each) => each !== name)
+}
 
 function changesInPlace({ key, wanted }: Difference): boolean {
   return IN_PLACE.includes(key) || (key === "secure" && wanted === true)

@@ -120,6 +120,8 @@ export const networkRecordSchema = z.object({
   formerClosings: z.array(formerClosingSchema).optional(),
   /** The `name` of the file of `ovl apply` that created the network. */
   origin: z.string().optional(),
+  /** The other files that listed the network when they were last applied. Version 0.5.0 ignores the field. */
+  otherFiles: z.array(z.string()).optional(),
   created: z.string(),
   updated: z.string().optional(),
 })

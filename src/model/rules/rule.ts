@@ -19,7 +19,7 @@ export type RuleSpec = z.infer<typeof ruleSpecSchema>
 
 /**
  * A stored rule, with its texts as `ruleSettings` normalises them. Its id is derived from these texts and the network.
- * Only its origin can change.
+ * Only its files can change.
  */
 export const ruleRecordSchema = z.object({
   id: z.string().length(RULE_ID_CHARS),
@@ -31,6 +31,8 @@ export const ruleRecordSchema = z.object({
   fromLabels: z.literal(true).optional(),
   /** The `name` of the `ovl apply` file that created or adopted the rule. */
   origin: z.string().optional(),
+  /** The other files that listed the rule when they were last applied. Version 0.5.0 ignores the field. */
+  otherFiles: z.array(z.string()).optional(),
   created: z.string(),
   /** The time at which an `ovl apply` file last adopted the rule. */
   updated: z.string().optional(),
