@@ -8,7 +8,16 @@ import { assert } from "../base/assert.ts"
 import { LinuxError, nullOnErrno } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
 import { type DatagramHandlers, type DatagramReader, readDatagrams } from "../linux/readable.ts"
-import { forceSendBuffer, MSG_DONTWAIT, recv, send, setsockopt, SO_RCVBUF, SOL_SOCKET } from "../linux/sockets.ts"
+import {
+  forceReceiveBuffer,
+  forceSendBuffer,
+  MSG_DONTWAIT,
+  recv,
+  send,
+  setsockopt,
+  SO_RCVBUF,
+  SOL_SOCKET,
+} from "../linux/sockets.ts"
 import { slowCall, type Steps } from "../base/steps.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
@@ -291,7 +300,8 @@ export class NetfilterSocket {
   }
 
   /** Joins an NFNLGRP_* group. Afterwards the socket serves only `notifications`. */
-  subscribe(group: number): void {
+  subscribe(group: number, bufferBytes: number): void {
+    forceReceiveBuffer(this.#fd, bufferBytes)
     setsockopt(this.#fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
   }
 

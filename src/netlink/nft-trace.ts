@@ -15,6 +15,11 @@ const VERDICTS: Record<number, RuleVerdict["verdict"]> = { 0: "drop", 1: "accept
 const FAMILIES: Record<number, string> = { 1: "inet", 2: "ip", 5: "netdev", 7: "bridge", 10: "ip6" }
 /** The maximum number of datagrams in one read. Other programs may trace at the same time, at any rate. */
 const DATAGRAMS_MAX = 2_048
+/**
+ * The socket is read only after the probes, and the kernel's default buffer holds the messages of about a dozen packets.
+ * A rule that drops only some packets would often be missed.
+ */
+const BUFFER_BYTES = DATAGRAMS_MAX * 1_024
 
 export interface RuleVerdict {
   /** The number that the verdicts about one packet share. */
@@ -49,7 +54,7 @@ export class NftTrace {
     try {
       this.#socket.commit(changes, FAMILY_INET)
       for (const table of optional) tryOr(undefined, () => this.#socket.commit(table.changes, table.family))
-      this.#socket.subscribe(NFNLGRP_NFTRACE)
+      this.#socket.subscribe(NFNLGRP_NFTRACE, BUFFER_BYTES)
     } catch (error) {
       this.close()
       throw error

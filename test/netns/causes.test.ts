@@ -293,6 +293,16 @@ describeAsRoot("the search for a cause", () => {
     }
   })
 
+  test("a rule that drops only the last of 50 probes is named", async () => {
+    const { change, undo } = chain("input", "udp dport 7000 numgen inc mod 50 49 drop")
+    const packet = { ...PACKETS.arriving[1], netns: `/proc/self/fd/${hosts.host.fd}` }
+    const send = async () => hosts.peer.sh("for n in {1..50}; do echo probe > /dev/udp/10.1.0.1/7000; done")
+    hosts.host.sh(change)
+    const cause = await linuxDiagnostics.findCause([packet], send)
+    hosts.host.sh(undo)
+    expect(cause?.text).toContain("in table inet other drops")
+  })
+
   test("traces only packets with the sought VNI, and at a limited rate", async () => {
     const { host, peer } = hosts
     const { change, undo } = chain("ingress device uplink", "udp dport 7000 drop", "netdev")
