@@ -120,7 +120,7 @@ export interface Endpoints {
   /** Attaches a namespace, a container or a guest. The workload belongs to the network's tenant. */
   attach(spec: AttachSpec): Promise<EndpointRecord>
   /** Detaches an endpoint of this node. `reference` is the endpoint's name or id, or its workload's name. */
-  detach(reference: string, tenant: string): Promise<void>
+  detach(reference: string, tenant: string): Promise<EndpointRecord[]>
   /** Waits briefly for the nodes of the endpoints' networks, and names those that lag in an event. Never rejects. */
   awaitOtherNodes(endpoints: EndpointRecord[], revision: number): Promise<unknown>
   /** Call it after a detach or a disconnect. Throws an error of the data directory if a boot would undo the change. */

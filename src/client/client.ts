@@ -100,8 +100,8 @@ export class Client {
     return this.#post("/api/v1/endpoints", spec)
   }
 
-  detach(reference: string): Promise<void> {
-    return this.#delete(`/api/v1/endpoints/${encode(reference)}`)
+  detach(reference: string): Promise<Problem[] | undefined> {
+    return this.#deleteWithWarnings(`/api/v1/endpoints/${encode(reference)}`)
   }
 
   /** Frees an endpoint of a failed node by taking it away from that node. */

@@ -176,6 +176,22 @@ export function servicesContract(harness: () => Harness): void {
     expect(stored("members")).toMatchObject([{ endpointId: db.id }])
   })
 
+  test("a service from labels stays without members while a reservation names it", async () => {
+    const { cluster, clock, node, red, create, stored } = await withNetwork(harness())
+    await cluster.heartbeat({ nodeId: node })
+    const reservation = { id: "a".repeat(32), networkId: red, container: "web-1", addresses: [], fixed: false }
+    const reserve = (service?: string) =>
+      cluster.reserveAddresses({ nodeId: node, add: [{ ...reservation, service }], remove: [], list: false })
+    await reserve("web")
+    for (const name of ["web", "db"]) await create(name, { fromLabels: true })
+    await clock.pass(1_100)
+    await eventually(() => stored("services").length < 2)
+    expect(stored("services")).toMatchObject([{ name: "web" }])
+    await reserve()
+    await clock.pass(1_100)
+    await eventually(() => stored("services").length === 0)
+  })
+
   test("the leader marks the passing results of a failed node as stale, until the node reports again", async () => {
     const { cluster, clock, store, node, create, attach, stored } = await withNetwork(harness())
     await cluster.heartbeat({ nodeId: node })

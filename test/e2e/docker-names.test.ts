@@ -1,11 +1,12 @@
 /** Names in Docker's containers on two hosts: the order of networks, replicas, aliases, links and restarts. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
+import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
 import { addressesIn, ask, type AskOptions, probeServers, startResolver } from "../support/dns.ts"
 import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { describeUnless } from "../support/needs.ts"
-import { healthBecomes } from "../support/service-health.ts"
-import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { healthBecomes, serviceOf } from "../support/service-health.ts"
+import { eventually, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 
@@ -79,6 +80,65 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
     expect(two.node.endpoint("labelled").labels).toEqual({ "ovl.service.port": "53/udp", "ovl.service": "labelled" })
     one.docker("rm -f labelled")
     await healthBecomes(two.node, "labelled", undefined)
+  })
+
+  test("a service from labels outlasts a slow restart of its only container", async () => {
+    one.run("single", "--network shared --stop-signal KILL --label ovl.service.port=53/udp")
+    await healthBecomes(two.node, "single", "single passing")
+    const { id } = serviceOf(two.node, "single")!
+    one.docker("stop single")
+    // The leader sweeps a second after the endpoint's removal.
+    await Bun.sleep(1_500)
+    one.docker("start single")
+    await healthBecomes(two.node, "single", "single passing")
+    const restarted = serviceOf(two.node, "single")!
+    one.docker("rm -f single")
+    expect(restarted.id).toBe(id)
+  })
+
+  test("a service from labels waits for the successor that Compose has created, until that runs", async () => {
+    const options = "--network shared --stop-signal KILL --label ovl.service.port=53/udp"
+    one.run("replaced", options)
+    await healthBecomes(two.node, "replaced", "replaced passing")
+    const temporary = `${one.docker("ps -q -f name=replaced")}_replaced`
+    one.docker(`create --name ${temporary} ${options} --label ovl.service.name=renamed busybox sleep 3600`)
+    one.docker("rm -f replaced")
+    one.docker(`rename ${temporary} replaced`)
+    await Bun.sleep(1_500)
+    expect(serviceOf(two.node, "replaced")).toMatchObject({ members: [] })
+    one.docker("start replaced")
+    await healthBecomes(two.node, "replaced", undefined)
+    one.docker("rm -f replaced")
+  })
+
+  test("two containers with one name keep their workload names when they start in the other order", async () => {
+    const names = ["twin", `twin.${two.node.name}`]
+    const hosts = [one, two]
+    for (const [at, host] of hosts.entries()) {
+      host.run("twin", "--network shared --stop-signal KILL")
+      await host.endpoint(names[at]!)
+    }
+    const secondName = () =>
+      two.node
+        .get<EndpointView[]>("endpoints")
+        .find(({ node, name, owner }) => node === two.node.name && names.includes(name) && owner?.id)?.name
+    for (const host of hosts) host.docker("stop twin")
+    two.docker("start twin")
+    await until(() => secondName() !== undefined)
+    const name = secondName()
+    for (const host of hosts) host.docker("rm -f twin")
+    expect(name).toBe(names[1]!)
+  })
+
+  test("`ovl detach` warns that Docker still lists the container", async () => {
+    one.run("detached", "--network shared")
+    await one.endpoint("detached")
+    const { status, stderr } = one.node.try("detach detached")
+    one.docker("rm -f detached")
+    expect({ status, stderr }).toEqual({
+      status: 0,
+      stderr: expect.stringContaining("docker network disconnect shared detached"),
+    })
   })
 
   test("the first network by name answers alone, whatever its driver", async () => {

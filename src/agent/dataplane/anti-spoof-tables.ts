@@ -72,6 +72,14 @@ export class AntiSpoofTables {
     return this.#writeIfDifferent(ns, { ...bridge.state, ports: [...bridge.ports.values()] })
   }
 
+  /** Whether the kernel's rules are those of `state`, apart from the ports whose rules are about to be deleted. */
+  matches(ns: NamespacePath, state: AntiSpoofState): boolean {
+    const bridge = this.#bridges.get(ns)
+    const written = bridge ? [...bridge.removed.values(), ...bridge.ports.values()] : []
+    const ports = new Map([...written, ...state.ports].map((port) => [port.device, port]))
+    return this.deps.kernel.antiSpoofMatches(ns, { ...state, ports: [...ports.values()] })
+  }
+
   #writeIfDifferent(ns: NamespacePath, state: AntiSpoofState): boolean {
     const { kernel } = this.deps
     const isMissing = state.ports.length > SMALL_TABLE_PORTS_MAX && !kernel.hasAntiSpoof(ns)

@@ -23,6 +23,20 @@ test("a port is allowed, beside the others, although another program has just re
   expect(kernel.antiSpoofMatches(HOST_NAMESPACE, { ...state, ports: [port(1), port(2)] })).toBe(true)
 })
 
+test("a trace's comparison ignores the rules of a port that was just removed, but finds missing rules", () => {
+  const port = (n: number) => ({ device: `port${n}`, mac: `02:00:00:00:00:0${n}`, addresses: [`10.0.0.${n}`] })
+  const state: AntiSpoofState = { place: "overlay", gateways: [], allowSpoof: false, ports: [port(1)] }
+  const kernel = new FakeKernel({})
+  const rules = new AntiSpoofTables({ kernel, clock: new ManualClock() })
+  rules.install(HOST_NAMESPACE, { ...state, ports: [port(1), port(2)] })
+  rules.removePort(HOST_NAMESPACE, "port2")
+  const isExact = kernel.antiSpoofMatches(HOST_NAMESPACE, state)
+  const afterRemoval = rules.matches(HOST_NAMESPACE, state)
+  kernel.changeAntiSpoofPorts(HOST_NAMESPACE, [port(1)], [])
+  const afterDamage = rules.matches(HOST_NAMESPACE, state)
+  expect({ isExact, afterRemoval, afterDamage }).toEqual({ isExact: false, afterRemoval: true, afterDamage: false })
+})
+
 test("a failed removal of anti-spoofing rules is reported and retried, and does not stop the reconcile", () => {
   const value = { ...endpoint(1), egress: { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" } }
   const { kernel, clusterState, dataplane, clock } = new FakeNode(new FakeKernel(), [networkRecord(RED, 256)], [value])

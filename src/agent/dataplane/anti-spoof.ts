@@ -145,6 +145,11 @@ export class AntiSpoofing implements Part {
     return this.#tables.hasPort(ns, antiSpoofPort(port))
   }
 
+  /** Compares the kernel's table with `state`. The rules of ports that were just removed are no difference. */
+  matches(ns: NamespacePath, state: AntiSpoofState): boolean {
+    return this.#tables.matches(ns, state)
+  }
+
   #updatePort(endpoint: EndpointRecord): void {
     const { clusterState, scheduler } = this.deps
     const { nodeId, networkId, name } = endpoint

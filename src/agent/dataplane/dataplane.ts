@@ -43,6 +43,7 @@ export class DataPlane {
   readonly networks: LocalNetworks
   readonly publishedPorts: PublishedPorts
   readonly presence: EndpointPresence
+  readonly antiSpoofing: Pick<Parts["antiSpoofing"], "matches">
   /** Reconciles for the owners of endpoints, after a change of their records or namespaces. */
   readonly reconciler: Pick<
     Reconciler,
@@ -119,6 +120,7 @@ export class DataPlane {
     this.removals = removals
     this.egress = parts.egress
     this.edge = parts.edge
+    this.antiSpoofing = parts.antiSpoofing
     this.firewall = parts.firewall
     this.containerPorts = parts.containerPorts
     this.gatewayBridge = parts.gatewayBridge

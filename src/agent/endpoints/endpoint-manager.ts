@@ -87,10 +87,10 @@ export class EndpointManager extends EndpointCreator {
   }
 
   /**
-   * Removes attached endpoints of this node. `reference` is an endpoint's name or id, or a workload's name for all its
-   * endpoints. An id needs no `tenant`. Errors: endpoint_not_found, endpoint_elsewhere.
+   * Removes attached endpoints of this node, and returns them. `reference` is an endpoint's name or id, or a workload's
+   * name for all its endpoints. An id needs no `tenant`. Errors: endpoint_not_found, endpoint_elsewhere.
    */
-  async detach(reference: string, tenant: string = ALL_TENANTS): Promise<void> {
+  async detach(reference: string, tenant: string = ALL_TENANTS): Promise<EndpointRecord[]> {
     const clusterState = this.clusterState.of(tenant)
     const named = clusterState.findEndpoint(reference)
     const workloadEndpoints = [...clusterState.endpointsOfWorkload(reference)]
@@ -116,6 +116,7 @@ export class EndpointManager extends EndpointCreator {
         },
       )
     await this.allocator.records.remove(own)
+    return own
   }
 
   /**

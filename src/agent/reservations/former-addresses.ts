@@ -23,6 +23,12 @@ const entrySchema = z.object({
   name: z.string(),
   /** The name that a Docker container had before a rename. It is dropped at the container's next start. */
   formerName: z.string().optional(),
+  /** The container's workload name `NAME.NODE`, if its own name was taken in the cluster. */
+  workload: z.string().optional(),
+  /** The service from labels that the container is a member of, or that waits for it. See `AwaitedMembers`. */
+  service: z.string().optional(),
+  /** Set if Docker is going to start the container again by its restart policy, or Compose has created its successor. */
+  awaits: z.enum(["restart", "successor"]).optional(),
   /** The program that can be asked whether the container exists. Null if there is none, or the container was removed. */
   manager: z.enum(["docker", "podman"]).nullable(),
   /** The container's addresses in canonical notation, IPv4 first. Empty for a container that has never run. */
@@ -122,16 +128,17 @@ export class FormerAddresses {
     }
     const isOfUse = ({ manager, addresses, mac }: FormerAddress) =>
       manager !== null || addresses.length > 0 || (mac !== undefined && mac !== given.mac)
-    const entry = { ...given, reservation }
+    const entry = { service: own?.service, workload: own?.workload, ...given, reservation }
     this.#entries = [...this.#entries.filter((each) => each !== own && isOfUse(each)), entry]
     this.#changed()
     return entry
   }
 
-  /** Records when a container stopped. Call when the endpoint with these addresses is removed. */
-  stopped({ networkId, addresses }: Pick<FormerAddress, "networkId" | "addresses">): void {
+  /** Records when a container stopped, and returns its entry. Call when the endpoint with these addresses is removed. */
+  stopped({ networkId, addresses }: Pick<FormerAddress, "networkId" | "addresses">): FormerAddress | undefined {
     const entry = this.#entries.find((each) => each.networkId === networkId && each.addresses[0] === addresses[0])
     if (entry) this.update(entry, { stoppedAt: this.#deps.clock.now() })
+    return entry
   }
 
   update(entry: FormerAddress, fields: Partial<FormerAddress>): void {

@@ -12,9 +12,11 @@ import { dataDisk } from "../../linux/disk-thread.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { RequestParams } from "../../model/diagnostics/requests.ts"
 import { containerNameOf, RESERVATIONS_PER_CALL_MAX } from "../../model/endpoints/reservation.ts"
+import { hasServiceLabels } from "../../model/services/from-labels.ts"
 import { TAKEN_RETRIED_MS } from "../cluster-state/unreported-endpoints.ts"
 import type { AgentContext } from "../components.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
+import { AwaitedMembers } from "./awaited-members.ts"
 import type { FormerAddress, FormerAddresses } from "./former-addresses.ts"
 import { usesReservations } from "./reclaim.ts"
 
@@ -33,6 +35,7 @@ export interface ReservationsOptions
 export class Reservations {
   readonly #deps: ReservationsOptions
   readonly #syncing: Job
+  readonly #members: AwaitedMembers
   /** The error of the last sync, or null. */
   #failure: OvlError | null = null
   /**
@@ -55,6 +58,7 @@ export class Reservations {
 
   constructor(options: ReservationsOptions) {
     this.#deps = options
+    this.#members = new AwaitedMembers(options)
     this.#syncing = new Job(() => this.#sync().catch((error) => this.#failed(asOvlError(error))), {
       retry: { clock: options.clock, ms: SYNC_RETRY_MS },
     })
@@ -83,7 +87,7 @@ export class Reservations {
   }
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
-    const { former } = this.#deps
+    const { former, nodeId } = this.#deps
     const wasEnabled = this.#isEnabled
     if (snapshot || changes.some(({ type }) => type === "node")) this.#isEnabled = usesReservations(this.#deps)
     this.#isUnsure ||= snapshot || this.#isEnabled !== wasEnabled
@@ -91,11 +95,15 @@ export class Reservations {
     if (!this.#isEnabled && (snapshot || wasEnabled))
       for (const entry of former.all) if (entry.reservation) former.update(entry, { reservation: null })
     const hasRemoved = (kind: string) => changes.some(({ type, value }) => type === kind && value === null)
-    const endsWithEndpoint = ({ manager, reservation }: FormerAddress) => manager === null && reservation !== null
+    const endsWithEndpoint = ({ manager, reservation, service }: FormerAddress) =>
+      (manager === null && reservation !== null) || service !== undefined
     const mayEnd = hasRemoved("network")
       ? former.all.length > 0
       : hasRemoved("endpoint") && former.all.some(endsWithEndpoint)
-    if (snapshot || this.#isEnabled !== wasEnabled || mayEnd) this.#syncing.request(SYNC_DELAY_MS)
+    const hasMember = changes.some(
+      ({ type, value }) => type === "endpoint" && value?.nodeId === nodeId && hasServiceLabels(value.labels),
+    )
+    if (snapshot || this.#isEnabled !== wasEnabled || mayEnd || hasMember) this.#syncing.request(SYNC_DELAY_MS)
   }
 
   measures(): Measure[] {
@@ -142,7 +150,7 @@ export class Reservations {
     }
     for (const id of this.#refusedSince.keys()) this.#sent.set(id, null)
     while (!this.#syncing.isClosed && (await this.#sendChanges()));
-    return this.#refusedSince.size > 0 || this.#sparesUnknown ? "again" : "done"
+    return this.#refusedSince.size > 0 || this.#sparesUnknown || this.#members.isWaiting ? "again" : "done"
   }
 
   #failed(error: OvlError): JobResult {
@@ -199,16 +207,18 @@ export class Reservations {
   #claims(): Map<string, Claim> {
     const { clusterState, former } = this.#deps
     former.forget(({ networkId }) => !clusterState.networks.has(networkId))
+    this.#members.update()
     const isInUse = former.usage()
     const claims = new Map<string, Claim>()
     for (const entry of former.all) {
-      const isWanted = this.#isEnabled && (entry.manager !== null || isInUse(entry))
+      const isWanted = this.#isEnabled && (entry.manager !== null || entry.service !== undefined || isInUse(entry))
       if (!isWanted && entry.reservation) former.saveSoon()
       entry.reservation = isWanted ? (entry.reservation ?? this.#newReservation(false)) : null
       if (!entry.reservation) continue
-      const { networkId, name, fixed, reservation } = entry
+      const { networkId, name, fixed, service, reservation } = entry
       const addresses = reservation.isAddressless ? [] : entry.addresses
-      claims.set(reservation.id, { id: reservation.id, networkId, container: containerNameOf(name), addresses, fixed })
+      const { id } = reservation
+      claims.set(id, { id, networkId, container: containerNameOf(name), addresses, fixed, ...(service && { service }) })
     }
     return claims
   }

@@ -44,7 +44,7 @@ function networkFaults({ clusterState, kernel, dataplane }: TraceHost, end: Loca
   const plan = planNetwork(desired, end.observed, ends)
   const isGuarded =
     end.observed === null ||
-    kernel.antiSpoofMatches(desired.netns, networkAntiSpoof(clusterState, end.endpoint.nodeId, desired))
+    dataplane.antiSpoofing.matches(desired.netns, networkAntiSpoof(clusterState, end.endpoint.nodeId, desired))
   const withheld = withheldOperations(desired.ports, end.observed?.ports ?? [], ends)
   const observed = { network: end.observed, workloadInterfaces }
   return [...keptFaults(withheld, observed, end), ...faultsOf(plan, observed, end), ...(isGuarded ? [] : [ANTI_SPOOF])]
@@ -56,7 +56,7 @@ function egressFaults({ kernel, dataplane }: TraceHost, end: LocalEnd): TraceFau
   const { ends, workloadInterfaces } = observeWorkload(kernel, desired.ports.get(end.endpoint.id))
   const egress = kernel.observeEgress()
   const plan = planEgress(desired, egress, kernel.hostFacts(), ends)
-  const isGuarded = kernel.antiSpoofMatches(HOST_NAMESPACE, egressAntiSpoof(desired))
+  const isGuarded = dataplane.antiSpoofing.matches(HOST_NAMESPACE, egressAntiSpoof(desired))
   const withheld = withheldOperations(desired.ports, egress?.ports ?? [], ends)
   const observed = { egress, workloadInterfaces }
   return [...keptFaults(withheld, observed, end), ...faultsOf(plan, observed, end), ...(isGuarded ? [] : [ANTI_SPOOF])]

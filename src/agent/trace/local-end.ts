@@ -36,7 +36,7 @@ import { namespaceSource } from "../../model/wireguard/client-namespace.ts"
 const GUEST_EXITS_MAX = 64
 
 export interface TraceHost extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel" | "clock"> {
-  dataplane: Pick<DataPlane, "edge" | "egress" | "firewall" | "presence">
+  dataplane: Pick<DataPlane, "antiSpoofing" | "edge" | "egress" | "firewall" | "presence">
   tunnel: Pick<TunnelManager, "view"> | null
   paths: Pick<Paths, "pairs" | "pairsWith">
   /** Whether this host has the installed service. */

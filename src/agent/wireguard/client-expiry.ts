@@ -16,7 +16,7 @@ export function expiryOf({ owner }: Pick<EndpointRecord, "owner">): number {
 export interface ClientExpiryOptions extends Pick<AgentContext, "clock" | "log"> {
   events: Pick<AgentContext["events"], "emit">
   clientNamespaces: { allClients(): EndpointRecord[]; applyBatch(): void }
-  detach(endpointId: string): Promise<void>
+  detach(endpointId: string): Promise<unknown>
 }
 
 export class ClientExpiry implements Component {

@@ -127,11 +127,12 @@ export class ClientNamespaces {
   }
 
   /** Runs `remove` for any endpoint. If the endpoint is a WireGuard client, it also waits until its peer is removed. */
-  async removing(reference: string, remove: () => Promise<void>): Promise<void> {
+  async removing<T>(reference: string, remove: () => Promise<T>): Promise<T> {
     const isMeant = (client: EndpointRecord) => client.id === reference || isOfWorkload(client, reference)
     const networkIds = [...this.#clients.keys()].filter((networkId) => this.clientsOn(networkId).some(isMeant))
-    await remove()
+    const removed = await remove()
     await this.#settled(networkIds)
+    return removed
   }
 
   /** Removes the namespaces that a former daemon left without a client. Call when the cluster state has caught up. */

@@ -12,6 +12,7 @@ import type { LocalNode } from "../../agent/node-api.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { isSilent, NO_FINDINGS } from "../../model/services/findings.ts"
 import { type ApiRoute, route } from "../route.ts"
+import { dockerNotUpdated } from "./docker-warnings.ts"
 import { standardRoutes } from "./resource.ts"
 import { withProblems } from "./settle.ts"
 import { detachRemoteClient, endedDuringAttach, withClients } from "./wireguard-clients.ts"
@@ -91,18 +92,21 @@ export const endpointRoutes: ApiRoute[] = [
     operationId: "detachEndpoint",
     summary: "Detach an endpoint of this node, or a WireGuard client of any node",
     requirement: "write",
+    answer: { status: 204, mayWarn: "on request" },
     change: "detach",
     async handle(call) {
       const { node, publishedPorts, endpoints, params, tenant } = call
       try {
-        await publishedPorts.closingPorts(() => endpoints.detach(params.ref!, tenant))
+        const removed = await publishedPorts.closingPorts(() => endpoints.detach(params.ref!, tenant))
         endpoints.requireDetachSaved(params.ref!)
+        return dockerNotUpdated(node.clusterState, removed)
       } catch (error) {
         if (asOvlError(error).code !== "endpoint_elsewhere") throw error
         const known = node.clusterState.findEndpoint(params.ref!)
         const remote = known ?? (await node.completeClusterState(null)).findEndpoint(params.ref!)
         if (!remote || !isWireguardClient(remote)) throw error
         await detachRemoteClient(call, remote)
+        return []
       }
     },
   }),

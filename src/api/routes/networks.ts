@@ -24,7 +24,7 @@ import { validateSubnets, withDefaultSubnet } from "../../model/addresses/networ
 import { becomesSecure, featureOfNetwork, networkSettings } from "../../model/networks/network-settings.ts"
 import { featureOfConsul, sharedPrefixWarnings } from "../../model/networks/consul-access.ts"
 import { featureOfEgress } from "../../model/networks/egress-settings.ts"
-import { isOfDockerDriver } from "../../model/endpoints/endpoint-kind.ts"
+import { dockerNotUpdated } from "./docker-warnings.ts"
 import { egressGapWarnings, openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 import { openLanWarnings } from "../../model/routing/reach-warnings.ts"
 import { featureOfProxyLabels } from "../../model/networks/proxy-labels.ts"
@@ -167,7 +167,7 @@ export const networkRoutes: ApiRoute[] = [
       const warnings = openedEgressWarning(openedByLoss(node.clusterState, lost))
       await publishedPorts.closingPorts(() => connections.disconnect(network, body.workload))
       if (lost.length > 0) endpoints.requireDetachSaved(body.workload)
-      return lost.some(isOfDockerDriver) ? [...warnings, dockerNotUpdated(network.name, body.workload)] : warnings
+      return [...warnings, ...dockerNotUpdated(node.clusterState, lost)]
     },
   }),
 ]
@@ -187,12 +187,6 @@ function show(
   network: NetworkRecord,
 ): NetworkView {
   return networkView(clusterState, network, localNetworks.devicesOf(network.id))
-}
-
-function dockerNotUpdated(network: string, container: string): Problem {
-  const message = `container ${container} is disconnected, but Docker still lists it on network ${network}`
-  const hint = `run \`docker network disconnect ${network} ${container}\` too`
-  return { code: "docker_not_updated", message, hint, level: "warning" }
 }
 
 function labelAbsent(network: string, key: string): Problem {

@@ -142,7 +142,7 @@ export const DOCKER_CODES = {
     kinds: [],
     problem: "warning",
     means: "A container has lost its interface on a network, but Docker still lists it there.",
-    causes: "The container was disconnected with ovl, not with Docker.",
+    causes: "The container was disconnected or detached with ovl, not with Docker.",
     remedy: "Run `docker network disconnect NETWORK CONTAINER` too.",
   },
   container_not_found: {

@@ -9,12 +9,14 @@ import { messageOf } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { ClusterState, ChangeBatch } from "../../model/cluster-state.ts"
+import { foldName } from "../../model/name-rule.ts"
 import { type Identified, recordKey } from "../../model/resources.ts"
 import { formerMembersOf, resolveKept, selectedEndpoints, selectorOf, selects } from "../../model/services/members.ts"
 import type { MemberRecord, ServiceRecord } from "../../model/services/service.ts"
 import { STAGES } from "../../model/services/stages.ts"
 import type { ClusterContext } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
+import { reservationsOn } from "../endpoints/reservations.ts"
 import { remove, versionedRecord, writeRecord } from "../records.ts"
 import { NO_CHANGE, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import { decideChanges } from "./members.ts"
@@ -116,6 +118,8 @@ export class ServiceSweeper {
     const members = () => this.#clusterState().records("members")
     const rules = this.#clusterState().records("rules")
     this.#hasRecords = members().size + services().size > 0 || rules.values().some(({ fromLabels }) => fromLabels)
+    const hasEnded = (clusterState: ClusterState, service: ServiceRecord) =>
+      hasLostMembers(clusterState, service) && !this.#awaitsMember(clusterState, service)
     const found = [
       await this.#sweepRules(),
       await this.#changeEach(services, hasEnded, (ended) => serviceRemoval(store, ended)),
@@ -127,6 +131,17 @@ export class ServiceSweeper {
       await this.#changeEach(members, isUnwatched, (unwatched) => decideChanges(store, unwatched.map(markedStale))),
     ]
     return found.includes(true)
+  }
+
+  /**
+   * Whether a live node expects a member of the service to start again. The sweep is then repeated, because the end of a
+   * reservation is no change of the cluster state.
+   */
+  #awaitsMember({ alive }: ClusterState, { name, networkId }: ServiceRecord): boolean {
+    const reservations = reservationsOn(this.#context.store, networkId)
+    const isAwaited = reservations.some(({ service, nodeId }) => service === foldName(name) && alive.has(nodeId))
+    if (isAwaited) this.#schedule()
+    return isAwaited
   }
 
   #dropUnusedKept(services: readonly ServiceRecord[]): Changes {
@@ -170,7 +185,7 @@ export class ServiceSweeper {
   }
 }
 
-function hasEnded(clusterState: ClusterState, service: ServiceRecord): boolean {
+function hasLostMembers(clusterState: ClusterState, service: ServiceRecord): boolean {
   return (
     service.fromLabels === true && STAGES.every((stage) => selectedEndpoints(clusterState, service, stage).length === 0)
   )

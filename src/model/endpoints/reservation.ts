@@ -3,6 +3,7 @@
  * addresses, so its node can start it without a server, and `network prune` does not remove the network.
  */
 import * as z from "zod"
+import { LABEL_MAX_CHARS } from "../../base/limits.ts"
 
 export const RESERVATIONS_PER_CALL_MAX = 128
 const CONTAINER_NAME_MAX_CHARS = 256
@@ -20,6 +21,8 @@ export const reservationRecordSchema = z.object({
   addresses: z.array(z.string()).max(2),
   /** Whether the user chose the address. Such an address is reclaimed last. */
   fixed: z.boolean(),
+  /** The service from labels that waits for this container while it restarts. Servers before 0.6.0 drop this field. */
+  service: z.string().max(LABEL_MAX_CHARS).optional(),
 })
 export type ReservationRecord = z.infer<typeof reservationRecordSchema>
 

@@ -258,7 +258,9 @@ export class DockerDriver {
   #withdrawPredecessor(name: string): void {
     const shortId = TEMPORARY_NAME.exec(name)?.[1]
     const predecessor = shortId && this.#endpoints.resolvers.containers.find(shortId)
-    if (predecessor) this.#c.memberWithdrawals.containerStopping(predecessor.Id)
+    if (!predecessor) return
+    this.#c.memberWithdrawals.containerStopping(predecessor.Id)
+    this.#endpoints.leases.replaced(predecessor.Id)
   }
 
   #created(id: string, name: string): void {

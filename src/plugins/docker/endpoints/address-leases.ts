@@ -112,6 +112,12 @@ export class AddressLeases {
     return this.#created.has(id)
   }
 
+  /** Records that Compose has created the container's successor, for which its services from labels then wait. */
+  replaced(id: string): void {
+    for (const entry of this.entries())
+      if (entry.containerId === id) this.#c.former.update(entry, { awaits: "successor" })
+  }
+
   /** Ends the reservations of a container that was removed. */
   removed(id: string): void {
     this.#created.delete(id)
@@ -181,12 +187,15 @@ export class AddressLeases {
   async ended(endpoint: EndpointRecord): Promise<void> {
     const { api, state, former } = this.#c
     const { networkId, owner } = endpoint
-    former.stopped({ networkId, addresses: addressesOf(endpoint).map(bareIp) })
-    const container = owner?.id ? await api.container(owner.id).catch(() => null) : null
+    const stopped = former.stopped({ networkId, addresses: addressesOf(endpoint).map(bareIp) })
+    // A container that fails at once ends before its endpoint has an owner.
+    const id = owner?.id || (stopped?.service && stopped.containerId)
+    const container = id ? await api.container(id).catch(() => null) : null
     if (!container?.State.Running) return
+    const entry = this.#entryOf(container.Id, networkId)
+    if (entry && container.State.Restarting) former.update(entry, { awaits: entry.awaits ?? "restart" })
     const attachments = Object.values(container.NetworkSettings.Networks)
     if (attachments.some(({ NetworkID }) => state.networks.get(NetworkID) === networkId)) return
-    const entry = this.#entryOf(container.Id, networkId)
     if (entry) former.update(entry, { manager: null, addresses: [], reservation: null })
   }
 
@@ -243,7 +252,9 @@ export class AddressLeases {
     const successor = { containerId, name: name.replace(TEMPORARY_NAME, ""), manager: PROGRAM } as const
     // A container that has lost its addresses still requests its own MAC.
     const mac = this.#entryOf(containerId, former.networkId)?.mac ?? former.mac
-    return { former: this.#c.former.remember({ ...former, ...successor, mac, formerName: undefined }) }
+    return {
+      former: this.#c.former.remember({ ...former, ...successor, mac, formerName: undefined, workload: undefined }),
+    }
   }
 
   /**

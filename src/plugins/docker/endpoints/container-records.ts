@@ -119,18 +119,23 @@ export class ContainerRecords {
 
   /**
    * Names the endpoint after its container. Workload names are unique in the cluster, so if the container's name is
-   * taken, it becomes an alias of the workload `<name>.<node>`.
+   * taken, it becomes an alias of the workload `<name>.<node>`. The container keeps that workload name when it
+   * restarts, because the other container may only be stopped.
    */
   async #rename(binding: Binding, wanted: ContainerNames): Promise<void> {
     const { name, owner } = wanted
-    const { node, endpoints } = this.#c
+    const { node, endpoints, former } = this.#c
     const isValid = (each: string) => NAME_PATTERN.test(each)
     const byId = owner ? [`${PROGRAM}-${owner.id.slice(0, SHORT_ID_CHARS)}`] : []
-    for (const workload of [name, `${name}.${node.name}`, ...byId].filter(isValid)) {
+    const qualified = `${name}.${node.name}`
+    const entries = () => this.#leases.entries().filter((each) => each.name === name)
+    const plain = entries().some(({ workload }) => workload === qualified) ? [] : [name]
+    for (const workload of [...plain, qualified, ...byId].filter(isValid)) {
       if (this.#isTaken(workload, binding)) continue
       const { names, recorded } = this.#fit(binding.id, workload, wanted)
       try {
         await endpoints.rename(owner ? { ...names, owner } : names)
+        if (owner && workload === qualified) for (const entry of entries()) former.update(entry, { workload })
         return recorded(binding.id)
       } catch (error) {
         if (asOvlError(error).code !== "name_taken") throw error
