@@ -98,8 +98,6 @@ const containerSchema = z.object({
   Name: z.string().transform((name) => name.replace(/^\//, "")),
   State: z.object({
     Running: z.boolean(),
-    /** True, like `Running`, while the restart policy waits for the next start. */
-    Restarting: z.boolean().optional(),
     Pid: z.number(),
     Error: z.string(),
     Health: z.object({ Status: z.string() }).nullish(),

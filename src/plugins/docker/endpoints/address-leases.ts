@@ -90,6 +90,8 @@ export class AddressLeases {
       mac: endpoint.mac === macOfAddress(addresses[0]!) ? (copiedMac ?? endpoint.mac) : undefined,
       fixed: hasChosen(container, addresses),
       restarts: hasRestartPolicy(container),
+      // A container that keeps failing may end again before its endpoint has its labels.
+      awaits: container.RestartCount > 0 ? "restart" : undefined,
     })
   }
 
@@ -191,9 +193,11 @@ export class AddressLeases {
     // A container that fails at once ends before its endpoint has an owner.
     const id = owner?.id || (stopped?.service && stopped.containerId)
     const container = id ? await api.container(id).catch(() => null) : null
-    if (!container?.State.Running) return
+    if (!container) return
     const entry = this.#entryOf(container.Id, networkId)
-    if (entry && container.State.Restarting) former.update(entry, { awaits: entry.awaits ?? "restart" })
+    // Docker shows a container as running while its restart policy waits.
+    if (entry && entry.awaits !== "successor") entry.awaits = container.State.Running ? "restart" : undefined
+    if (!container.State.Running) return
     const attachments = Object.values(container.NetworkSettings.Networks)
     if (attachments.some(({ NetworkID }) => state.networks.get(NetworkID) === networkId)) return
     if (entry) former.update(entry, { manager: null, addresses: [], reservation: null })
