@@ -390,6 +390,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
         const found = clusterState.of(tenant).findEndpoint(reference)
         if (!found) throw new OvlError("endpoint_not_found", `endpoint ${reference}: not found`)
         await waitFor((await cluster.removeEndpoints([found.id])).revision)
+        return [found]
       },
     },
     connections: {
