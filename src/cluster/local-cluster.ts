@@ -17,7 +17,7 @@ import { rotationDriver } from "./authority/rotation-driver.ts"
 import { renewCertificate, rotationProgress } from "./authority/rotation.ts"
 import type { ClusterStateSubscription, Cluster, ClusterInfo, Interest } from "./cluster.ts"
 import { type ClusterContext, type ClusterRecord, clusterRecord } from "./context.ts"
-import { createEndpoints, removeEndpoints, updateEndpoints } from "./endpoints/endpoints.ts"
+import { checkReplacement, createEndpoints, removeEndpoints, updateEndpoints } from "./endpoints/endpoints.ts"
 import { renameEndpoint } from "./endpoints/rename.ts"
 import { listReservations, reserveAddresses } from "./endpoints/reservations.ts"
 import { acknowledgeTakeovers, freeEndpoints } from "./endpoints/takeover.ts"
@@ -292,6 +292,7 @@ function storedCalls(context: ClusterContext) {
   const recoveries = new SharedTasks<void>()
   return {
     createEndpoints: (specs) => createEndpoints(context, specs),
+    checkReplacement: (specs) => checkReplacement(context, specs),
     updateEndpoints: (updates) => updateEndpoints(context, updates),
     removeEndpoints: (ids) => removeEndpoints(context, ids),
     renameEndpoint: (names) => renameEndpoint(context, names),

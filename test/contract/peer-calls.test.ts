@@ -64,6 +64,10 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
       limited: NO_NETWORK,
     },
   ],
+  checkReplacement: {
+    params: ({ networkId, nodeId }) => [endpointSpec(networkId, nodeId, "new")],
+    limited: NO_NETWORK,
+  },
   updateEndpoints: { params: ({ endpointId: id }) => [{ id, state: "failed" }], limited: NO_ENDPOINT },
   renameEndpoint: { params: ({ endpointId: id }) => ({ id, workload: "new", aliases: [] }), limited: NO_ENDPOINT },
   removeEndpoints: { params: ({ endpointId }) => [endpointId], limited: OK },

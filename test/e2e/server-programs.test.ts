@@ -118,11 +118,28 @@ describeAsRoot("a server program", () => {
     expect(journal()).toBe("up")
   })
 
-  test("runs again if the cluster refuses its replacement", async () => {
-    await run("--stop-signal INT --restart always")
+  test("is not stopped by a --replace whose address or port is refused", async () => {
+    await run("--stop-signal INT --ip 10.65.10.80 -p 5432:5432")
+    two.ovl("run -d --network red --name other --ip 10.65.10.81 -p 5433:5432")
+    const refusals = ["--ip 10.65.10.1", "--ip 10.65.10.81", "--ip 10.99.0.1", "-p 5433:5432"].map(
+      (option) => two.try(`${RUN} --replace ${option}`).stderr,
+    )
+    two.ovl("rm --force other")
+    for (const refusal of refusals) expect(refusal).toContain("the former db stays as it is")
+    expect(journal()).toBe("up")
+    two.ovl(`${RUN} --replace --ip 10.65.10.80 -p 5432:5432`)
+  })
+
+  test("runs again if its replacement's address is taken during the stop", async () => {
+    await run("--stop-timeout 1h --restart always")
     const { id } = db()
-    expect(two.try(`${RUN} --replace --ip 10.65.10.1`).stderr).toContain("the former db runs again")
-    await journalBecomes("up int up")
+    const replacement = two.machine.start([...two.program, ...words(`${RUN} --replace --ip 10.65.10.82`)])
+    await journalBecomes("up term")
+    one.ovl("run -d --network red --name faster --ip 10.65.10.82")
+    two.ovl("kill -s INT db")
+    expect((await replacement.ended).stderr).toContain("the former db runs again")
+    one.ovl("rm --force faster")
+    await journalBecomes("up term int up")
     expect(db()).toMatchObject({ id, restart: "always" })
     expect(two.ovl("logs db")).toBe("logged\nlogged")
   })

@@ -3,7 +3,7 @@
  * kernel is programmed, then the call waits until every live node of the network has the endpoint's rows. When a step
  * fails, the earlier ones are undone.
  */
-import { asOvlError, OvlError } from "../../base/errors.ts"
+import { asOvlError, nullIfCode, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { randomHex } from "../../base/random.ts"
 import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
@@ -85,18 +85,36 @@ export class EndpointAllocator {
     { workload, networks, ports }: { workload: string; networks: NetworkRecord[]; ports: PortMapping[] },
     ipv6: boolean,
     areBound = false,
+    replaced: readonly EndpointRecord[] = [],
   ) {
     if (!ipv6 && ports.some(isIpv6Only)) throw portsWithoutIpv6(workload, networks)
     const long = ports.find(({ count }) => count > SHORT_RANGE_MAX_PORTS)
     if (long) requireFeature(this.#deps.replica.clusterState, "long_port_ranges", `port range ${formatHostPorts(long)}`)
     const use = featureOfPorts(ports)
     if (use) requireFeature(this.#deps.replica.clusterState, use.feature, use.what)
-    return this.ports.reserve({ name: workload, tenant: networks[0]?.tenant }, ports, areBound)
+    return this.ports.reserve({ name: workload, tenant: networks[0]?.tenant }, ports, areBound, replaced)
   }
 
   /** Creates the endpoints. If addresses that are reserved for stopped containers are in the way, it reclaims them. */
-  async create(specs: EndpointSpec[], egress: EgressRequest): Promise<EndpointRecord[]> {
-    const create = () => this.#createInCluster(specs, egress)
+  create(specs: EndpointSpec[], egress: EgressRequest): Promise<EndpointRecord[]> {
+    return this.#withReclaims(specs, () => this.#createInCluster(specs, egress))
+  }
+
+  /**
+   * Fails if the cluster would refuse `create` after the removal of the workload's present endpoints. It reclaims
+   * addresses like `create`. A leader of an older version checks nothing.
+   */
+  async checkReplacement(specs: EndpointSpec[]): Promise<void> {
+    const { cluster, contact, pendingRemovals, tunnel } = this.#deps
+    await this.#withReclaims(specs, async () => {
+      await tunnel?.prepare(specs.map((spec) => spec.networkId))
+      if (pendingRemovals.size > 0) await pendingRemovals.send()
+      const known = this.#withKnownFields(specs)
+      return contact.call(() => cluster.checkReplacement(known).catch(nullIfCode("method_unknown")))
+    })
+  }
+
+  async #withReclaims<T>(specs: EndpointSpec[], create: () => Promise<T>): Promise<T> {
     const hadRemovals = this.#deps.pendingRemovals.size > 0
     const firstTry = create().catch((error) => {
       // Try once more: a removed endpoint may still hold the name or address, because the report of its removal can

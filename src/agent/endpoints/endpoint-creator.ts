@@ -175,6 +175,25 @@ export class EndpointCreator {
     const own = this.#ownOf(workload, request).filter((each) => each.netns === netns)
     const interfaces = request.interfaces.filter(({ network }) => !own.some((each) => each.networkId === network.id))
     if (interfaces.length === 0) return
+    const { specs, egress, published } = this.#plan({ ...request, interfaces }, own, netnsId)
+    const reserved = this.allocator.reservePorts(published, egress?.ipv6 ?? false)
+    await this.allocator.create(specs, egress).finally(reserved.release)
+  }
+
+  /**
+   * Fails as `createForWorkload` would after the removal of this node's workload of that name, and creates nothing.
+   */
+  async checkReplacement(request: WorkloadEndpoints): Promise<void> {
+    if (request.interfaces.length === 0) return
+    const { specs, egress, published } = this.#plan(request, [], null)
+    const replaced = this.#ownOf(request.workload, request)
+    this.allocator.reservePorts(published, egress?.ipv6 ?? false, false, replaced).release()
+    await this.allocator.checkReplacement(specs)
+  }
+
+  /** Describes the new endpoints of a workload that has the endpoints `own`, with their egress interface and ports. */
+  #plan(request: WorkloadEndpoints, own: readonly EndpointRecord[], netnsId: string | null) {
+    const { workload, netns, interfaces } = request
     const networks = interfaces.map(({ network }) => network)
     const { egress, routes } = planRoutes(interfaces, own, request.routes ?? [])
     const ports = own.length === 0 ? request.ports : []
@@ -208,10 +227,11 @@ export class EndpointCreator {
       }),
     )
     const ipv6 = egress >= 0 && this.allocator.egress.getsIpv6(networks, workload)
-    const reserved = this.allocator.reservePorts({ workload, networks, ports }, ipv6)
-    await this.allocator
-      .create(specs, egress < 0 ? null : { index: egress, ifname: claim(request.egressIfname), ipv6 })
-      .finally(reserved.release)
+    return {
+      specs,
+      egress: egress < 0 ? null : { index: egress, ifname: claim(request.egressIfname), ipv6 },
+      published: { workload, networks, ports },
+    }
   }
 
   /**

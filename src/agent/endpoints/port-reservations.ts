@@ -36,14 +36,20 @@ export class PortReservations {
 
   /**
    * Reserves the ports for this workload until `release`. If `areBound` is true, the caller itself listens on the
-   * ports. Errors: port_taken (conflict), address_not_here.
+   * ports. The ports of the endpoints in `replaced` count as free.
+   * Errors: port_taken (conflict), address_not_here.
    */
-  reserve(workload: WorkloadName, mappings: readonly PortMapping[], areBound = false): { release: () => void } {
+  reserve(
+    workload: WorkloadName,
+    mappings: readonly PortMapping[],
+    areBound = false,
+    replaced: readonly EndpointRecord[] = [],
+  ): { release: () => void } {
     const release = () => {
       for (const mapping of mappings) this.#reserved.delete(mapping)
     }
     if (mappings.length === 0) return { release }
-    const taken = this.#taken(tenantOf(workload), areBound ? [] : this.#deps.listeners())
+    const taken = this.#taken(tenantOf(workload), areBound ? [] : this.#deps.listeners(), replaced)
     const addresses = mappings.some(({ address }) => address !== null) ? this.#deps.addresses() : []
     try {
       for (const mapping of mappings) {
@@ -60,14 +66,24 @@ export class PortReservations {
     return { release }
   }
 
-  #taken(tenant: string, listeners: readonly ListeningPort[]): { ports: HostPorts; owner: string }[] {
+  #taken(
+    tenant: string,
+    listeners: readonly ListeningPort[],
+    replaced: readonly EndpointRecord[],
+  ): { ports: HostPorts; owner: string }[] {
     const taken: { ports: HostPorts; owner: string }[] = []
     const ownerOf = (other: WorkloadName) => (tenantOf(other) === tenant ? `workload ${other.name}` : "another tenant")
     for (const endpoint of this.#deps.endpoints())
-      for (const mapping of hostPortsOf(endpoint)) taken.push({ ports: mapping, owner: ownerOf(workloadOf(endpoint)) })
+      if (!replaced.includes(endpoint))
+        for (const mapping of hostPortsOf(endpoint))
+          taken.push({ ports: mapping, owner: ownerOf(workloadOf(endpoint)) })
     for (const [mapping, workload] of this.#reserved) taken.push({ ports: mapping, owner: ownerOf(workload) })
-    for (const { protocol, address, port } of listeners)
-      taken.push({ ports: { protocol, address, hostPort: port, count: 1 }, owner: "a program of this host" })
+    const freed = replaced.flatMap(hostPortsOf)
+    for (const { protocol, address, port } of listeners) {
+      const ports = { protocol, address, hostPort: port, count: 1 }
+      // The daemon itself may listen on a published port, until the port's endpoint is removed.
+      if (!freed.some((each) => mappingsOverlap(each, ports))) taken.push({ ports, owner: "a program of this host" })
+    }
     return taken
   }
 }

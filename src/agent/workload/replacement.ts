@@ -23,8 +23,8 @@ interface Parts extends Pick<WorkloadOptions, "catchUp" | "clusterState" | "endp
 }
 
 /**
- * Stops and removes `former`, and creates `next`. If that creation fails, `former` is put back. Resolves with the
- * warnings of the stop, and of the access that `next` opens.
+ * Checks `next`, stops and removes `former`, and creates `next`. If that creation fails, `former` is put back. Resolves
+ * with the warnings of the stop, and of the access that `next` opens.
  * Errors: workload_in_foreground, no_server, and those of creating a workload.
  */
 export async function replaceWorkload(parts: Parts, former: WorkloadRecord, next: WorkloadRecord): Promise<Problem[]> {
@@ -36,6 +36,9 @@ export async function replaceWorkload(parts: Parts, former: WorkloadRecord, next
       hint: "check `ovl status`",
     })
   await lifecycle.whenStarted(former)
+  await lifecycle.networks.checkReplacement(next).catch((error) => {
+    throw withOutcome(error, former, "stays as it is")
+  })
   const wasRunning = former.status === "running"
   const supervisor = supervisorOf(former)
   const warnings = await lifecycle.stop(former, {})
@@ -51,13 +54,17 @@ export async function replaceWorkload(parts: Parts, former: WorkloadRecord, next
       throw new OvlError("workload_in_foreground", `cannot run ${next.name}: its caller has ended`)
     await lifecycle.create(next)
   } catch (error) {
-    const { code, message, kind, hint } = asOvlError(error)
     const outcome = await putBack(parts, former, { wasRunning, log }).catch(
       (why) => `does not start: ${messageOf(why)}`,
     )
-    throw new OvlError(code, `${message}; the former ${former.name} ${outcome}`, { kind, hint, cause: error })
+    throw withOutcome(error, former, outcome)
   }
   return [...warnings, ...openedBy(parts.clusterState, former, next)]
+}
+
+function withOutcome(error: unknown, former: WorkloadRecord, outcome: string): OvlError {
+  const { code, message, kind, hint } = asOvlError(error)
+  return new OvlError(code, `${message}; the former ${former.name} ${outcome}`, { kind, hint, cause: error })
 }
 
 /** Warns of the limits that the former workload had, on its own ports, on those of its labels, and by its networks. */

@@ -130,6 +130,24 @@ export class WorkloadNetworks {
     this.#follow(record)
   }
 
+  /** Fails if the cluster or this node would refuse the endpoints of a new workload that replaces one of its name. */
+  checkReplacement(record: WorkloadRecord): Promise<void> {
+    const interfaces = record.networks.map((reference) => ({
+      network: this.#deps.clusterState.get("networks", reference.id),
+      ifname: reference.ifname,
+      egress: reference.egress,
+      ...requestedOn(record, reference),
+    }))
+    const ifnames = interfaces.map(({ ifname }) => ifname)
+    return this.#deps.endpoints.checkReplacement({
+      ...record,
+      workload: record.name,
+      interfaces,
+      ifnames,
+      mayTakeOver: true,
+    })
+  }
+
   /** Runs the connects, disconnects and repairs of one workload one after another. */
   inTurn<T>(workload: WorkloadName, change: () => Promise<T>): Promise<T> {
     return this.#changes.run(workloadKey(workload), change)

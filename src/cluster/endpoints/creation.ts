@@ -358,11 +358,12 @@ export class EndpointCreation {
     if (use) requireOfAllNodes(this.#store, use.feature, use.what)
     checkFreeOnNode(this.#store, ports, nodeId)
     const prefix = keys.portsPrefix(nodeId)
-    const taken: { mapping: PortMapping; endpointId: string }[] = [...entriesWithPrefix(this.#store, prefix)].map(
-      (entry) => {
-        return { mapping: decode<PortMapping>(entry), endpointId: entry.key.slice(entry.key.lastIndexOf("/") + 1) }
-      },
-    )
+    const taken: { mapping: PortMapping; endpointId: string }[] = [...entriesWithPrefix(this.#store, prefix)]
+      .filter(({ key }) => !this.#written.has(key))
+      .map((entry) => ({
+        mapping: decode<PortMapping>(entry),
+        endpointId: entry.key.slice(entry.key.lastIndexOf("/") + 1),
+      }))
     for (const mapping of ports) {
       const other = taken.find((each) => mappingsOverlap(each.mapping, mapping))
       // The WireGuard clients of a network share one port, so an overlap is no conflict for them.

@@ -23,6 +23,7 @@ import {
   type Decision,
   endpointLock,
   networkLock,
+  NO_CHANGE,
   NODES_LOCK,
   tenantLock,
 } from "../transactions.ts"
@@ -70,14 +71,29 @@ export async function createEndpoints(
   return { endpoints: decided.result, revision: decided.revision }
 }
 
+/** Decides a creation as if the workloads' present endpoints were gone, and discards it. Errors: as `createEndpoints`. */
+export async function checkReplacement(context: ClusterContext, specs: EndpointSpec[]): Promise<{ revision: number }> {
+  checkCount(specs.length)
+  const requests = specs.map((spec) => checkSpec(spec, randomHex(context.random, 64)))
+  return context.transactions.change([...new Set(specs.map((spec) => networkLock(spec.networkId)))], () => {
+    const clusterState = context.clusterState()
+    const replaced = specs.flatMap(({ nodeId, workload, networkId }) =>
+      clusterState.endpointsOfWorkloadOn(nodeId, workload, clusterState.networks.get(networkId)?.tenant),
+    )
+    decideCreation(context, requests, timestamp(context.clock), [...new Set(replaced)])
+    return NO_CHANGE
+  })
+}
+
 /**
- * Decides the creation of endpoints. A takeover from a failed node is part of the same transaction, so a request that
- * is refused takes nothing over.
+ * Decides the creation of endpoints, after the removal of `replaced`. A takeover from a failed node is part of the same
+ * transaction, so a request that is refused takes nothing over.
  */
 function decideCreation(
   context: ClusterContext,
   requests: EndpointRequest[],
   created: string,
+  replaced: EndpointRecord[] = [],
 ): Decision<EndpointRecord[]> {
   const { store } = context
   // Access to the network is checked first, because the other errors would reveal what is on the network.
@@ -86,13 +102,16 @@ function decideCreation(
   for (const { id, spec } of requests) refuseRevokedClient(store, id, spec)
   const taken = takenByRequests(store, requests)
   const completed = requests.map((each) => withPredecessor(store, taken, each))
-  const creation = new EndpointCreation(store, created, taken ? takeover(store, taken, created) : undefined)
-  const decision = creation.decide(completed)
+  const earlier = [removal(store, replaced), ...(taken ? [takeover(store, taken, created)] : [])]
+  const decision = new EndpointCreation(store, created, {
+    compare: earlier.flatMap(({ compare }) => compare),
+    operations: earlier.flatMap(({ operations }) => operations),
+  }).decide(completed)
   // Endpoints that are already in use skip the router check, because a refusal would not remove their interfaces. Their
   // node reports the conflict as `isUnsafeRouter` instead.
-  if (!requests.every(({ spec }) => spec.inUse)) checkNewEndpoints(context.clusterState(), decision.result)
+  if (!requests.every(({ spec }) => spec.inUse)) checkNewEndpoints(context.clusterState(), decision.result, replaced)
   const areInUse = requests.every(({ spec }) => spec.inUse && !tenantsOfNode(store, spec.nodeId))
-  return admitEndpoints(context, decision, areInUse ? decision.result : (taken?.endpoints ?? []))
+  return admitEndpoints(context, decision, areInUse ? decision.result : [...replaced, ...(taken?.endpoints ?? [])])
 }
 
 function checkCount(count: number): void {

@@ -33,6 +33,18 @@ export const ENDPOINT_METHODS = {
     nodes: (specs) => specs.map(({ nodeId }) => nodeId),
   }),
   /**
+   * Fails as `createEndpoints` would after the removal of the endpoints that these workloads have on their nodes. It
+   * changes nothing. Servers before 0.6.0 lack the call.
+   */
+  checkReplacement: method({
+    requires: "node",
+    params: z.array(endpointSpecSchema),
+    answer: revisionAnswer,
+    decidedBy: "leader",
+    repeatable: true,
+    nodes: (specs) => specs.map(({ nodeId }) => nodeId),
+  }),
+  /**
    * Updates endpoints; omitted fields keep their values. Errors: endpoint_not_found, mac_invalid, mac_taken,
    * too_many_endpoints.
    */

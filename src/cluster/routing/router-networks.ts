@@ -20,11 +20,15 @@ export function checkRouters(clusterState: ClusterState, networkId: string, via:
  * Checks that new endpoints, which the cluster state does not have yet, make no router unsafe. Errors: router_unsafe
  * (conflict).
  */
-export function checkNewEndpoints(clusterState: ClusterState, created: readonly EndpointRecord[]): void {
+export function checkNewEndpoints(
+  clusterState: ClusterState,
+  created: readonly EndpointRecord[],
+  replaced: readonly EndpointRecord[] = [],
+): void {
   if (clusterState.records("routes").size === 0) return
   for (const endpoint of created) {
     const beside = [
-      ...endpointsBeside(clusterState, endpoint),
+      ...endpointsBeside(clusterState, endpoint).filter((each) => !replaced.includes(each)),
       ...created.filter((each) => areTogether(endpoint, each)),
     ]
     for (const router of beside.filter((each) => isNamedRouter(clusterState, each))) {
