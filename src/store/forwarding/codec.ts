@@ -20,6 +20,8 @@ import { decodeCommand, encodeCommand } from "../state/command-codec.ts"
 export const STORE_METHODS = {
   transact: "store/transact",
   kv: "store/kv",
+  kvInPieces: "store/kv/begin",
+  resultPiece: "store/kv/piece",
   grantLease: "store/grantLease",
   renewLease: "store/renewLease",
   revokeLease: "store/revokeLease",

@@ -4,7 +4,7 @@
  * Callers cannot tell which server is the leader.
  */
 import type { Clock } from "../../base/clock.ts"
-import { OvlError } from "../../base/errors.ts"
+import { nullIfCode, OvlError } from "../../base/errors.ts"
 import { FORWARD_READ_BACK_MS } from "../../base/limits.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { grantCommand, kvCommand, openCommand, transactionCommand } from "../state/commands.ts"
@@ -17,6 +17,7 @@ import {
   STORE_METHODS,
 } from "./codec.ts"
 import { perhapsWritten, storeBusy, WRITE } from "../errors.ts"
+import { fetchResult } from "./large-results.ts"
 import { type LeaderLink, LeaderRoute } from "./leader-route.ts"
 import { sendSnapshot } from "./restore.ts"
 import type {
@@ -137,7 +138,8 @@ class ForwardedWrites {
       local: () => this.#writable().kv(verbs, options),
       remote: async (connection) => {
         bytes ??= encode()
-        return decodeKvResult(await call(connection, STORE_METHODS.kv, bytes))
+        const inPieces = verbs.some(onlyReads) ? await callInPieces(connection, bytes) : null
+        return decodeKvResult(inPieces ?? (await call(connection, STORE_METHODS.kv, bytes)))
       },
     })
     return result.revision > this.revision ? this.#readBack({ value: result, revision: result.revision }) : result
@@ -243,6 +245,12 @@ class ForwardedWrites {
     if (revision > this.revision) await this.#local.reached(revision, FORWARD_READ_BACK_MS)
     return value
   }
+}
+
+/** Runs verbs whose result may exceed a frame. Resolves with null, and runs nothing, if the leader is older than 0.6.0. */
+async function callInPieces(connection: PeerConnection, verbs: Uint8Array): Promise<unknown> {
+  const beginning = await call(connection, STORE_METHODS.kvInPieces, verbs).catch(nullIfCode("method_unknown"))
+  return beginning && fetchResult(beginning, (method, params) => call(connection, method, params))
 }
 
 async function call(connection: PeerConnection, method: string, params: unknown): Promise<unknown> {

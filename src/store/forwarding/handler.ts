@@ -15,6 +15,7 @@ import {
   STORE_METHODS,
 } from "./codec.ts"
 import { notLeader } from "../errors.ts"
+import { LargeResults } from "./large-results.ts"
 import { Restores } from "./restore.ts"
 import type { Store } from "../store.ts"
 
@@ -39,12 +40,13 @@ export interface StoreHandler {
 type Handle = (params: unknown, peerId: string) => Promise<unknown>
 
 export function storeHandler({ local, isInCluster, clock }: StoreHandlerOptions): StoreHandler {
-  const handlers = handlersOf(local, new Restores(local, clock))
+  const handlers = handlersOf(local, new Restores(local, clock), new LargeResults(clock))
   return {
     has: (method) => handlers.has(method),
     call: async (method, params, { peer }) => {
       if (peer?.role !== "server" || !isInCluster(peer.nodeId)) throw forbidden(peer?.name ?? "without a certificate")
-      if (!local.status().leader) throw notLeader()
+      // A server that has lost the leadership still has the results of its writes.
+      if (!local.status().leader && method !== STORE_METHODS.resultPiece) throw notLeader()
       const handle = handlers.get(method)
       if (!handle) throw malformed(`unknown method ${method}`)
       return handle(params, peer.nodeId)
@@ -72,27 +74,25 @@ const restoreStart = z.strictObject({
 })
 const restorePiece = byId.extend({ bytes: z.instanceof(Uint8Array) })
 
-function handlersOf(local: Store, restores: Restores): Map<string, Handle> {
+function handlersOf(local: Store, restores: Restores, results: LargeResults): Map<string, Handle> {
   const small = <T>(method: string, schema: z.ZodType<T>, act: (params: T, peerId: string) => unknown) => {
     const handle: Handle = async (params, peerId) => {
-      const parsed = schema.safeParse(params)
-      if (!parsed.success) throw malformed(parsed.error.issues[0]?.message ?? "invalid parameters")
-      const value = (await act(parsed.data, peerId)) ?? null
+      const value = (await act(parse(schema, params), peerId)) ?? null
       return { value, revision: local.revision }
     }
     return [method, handle] as const
   }
   const key = (peerId: string, id: string) => `${peerId}/${id}`
+  const kv = async (bytes: unknown) => {
+    const { verbs, options } = decodeKv(bytes)
+    return encodeKvResult(await local.kv(verbs, options))
+  }
   const m = STORE_METHODS
   return new Map<string, Handle>([
     [m.transact, async (bytes) => encodeTransactionResult(await local.transact(decodeTransaction(bytes)))],
-    [
-      m.kv,
-      async (bytes) => {
-        const { verbs, options } = decodeKv(bytes)
-        return encodeKvResult(await local.kv(verbs, options))
-      },
-    ],
+    [m.kv, kv],
+    [m.kvInPieces, async (bytes) => results.begin(await kv(bytes))],
+    [m.resultPiece, async (params) => results.nextPiece(parse(byId, params).id)],
     small(m.grantLease, byId.extend({ ttlMs: z.number() }), ({ id, ttlMs }) => local.grantLease(id, ttlMs)),
     small(m.renewLease, byId, ({ id }) => local.renewLease(id)),
     small(m.revokeLease, byId, ({ id }) => local.revokeLease(id)),
@@ -105,6 +105,12 @@ function handlersOf(local: Store, restores: Restores): Map<string, Handle> {
     small(m.restoreEnd, byId, ({ id }, peerId) => restores.end(key(peerId, id))),
     small(m.restoreAbort, byId, ({ id }, peerId) => restores.abort(key(peerId, id))),
   ])
+}
+
+function parse<T>(schema: z.ZodType<T>, params: unknown): T {
+  const parsed = schema.safeParse(params)
+  if (!parsed.success) throw malformed(parsed.error.issues[0]?.message ?? "invalid parameters")
+  return parsed.data
 }
 
 function forbidden(name: string): OvlError {

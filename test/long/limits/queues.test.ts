@@ -87,11 +87,11 @@ describeAsRoot("forwarded transactions that write, and read large values", () =>
       expect(answers.filter(({ status }) => status !== 200).map(({ body }) => body)).toEqual([])
     }))
 
-  test("a follower does not report one as refused whose answer exceeds a frame", () =>
+  test("a follower answers one whose result exceeds a frame", () =>
     withFollower(async (follower) => {
       const { status, body } = await writeAndRead(follower, "written", 33)
       expect((await ask(follower, "GET", "/v1/kv/written?consistent")).status).toBe(200)
-      expect([status, body]).toEqual([500, expect.stringContaining("it may have been done")])
+      expect({ status, results: JSON.parse(body).Results.length }).toEqual({ status: 200, results: 34 })
     }))
 
   test("a client node of the leader gets such an answer", () =>
