@@ -43,7 +43,7 @@ import { promoteNode } from "./nodes/promotion.ts"
 import { removeNode } from "./nodes/removal.ts"
 import { SessionInvalidator } from "./nodes/session-invalidator.ts"
 import { TokenAges } from "./nodes/token-ages.ts"
-import { TokenUses } from "./nodes/token-uses.ts"
+import { type OpenUsesFile, TokenUses } from "./nodes/token-uses.ts"
 import { checkApiToken, createToken, listTokens, proveToken, removeToken } from "./nodes/tokens.ts"
 import { requestKeyRotation, setSecureByDefault, updateTunnel } from "./nodes/tunnels.ts"
 import { acceptLoss, reportLoss } from "./losses/lost-changes.ts"
@@ -82,6 +82,7 @@ export interface OpenClusterOptions {
   reachOf?: ClusterContext["reachOf"]
   reachesClient?: ClusterContext["reachesClient"]
   etcd?: ClusterContext["etcd"]
+  openUsesFile?: OpenUsesFile
   /**
    * The number of clients above which the cluster counts as big. Only tests set it. Default: BIG_CLUSTER_ABOVE_CLIENTS.
    */
@@ -191,7 +192,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const sweeper = new ServiceSweeper(context, clusterState)
   const stager = new ServiceStager(context, convergence)
   const rotation = rotationDriver(context)
-  const tokenUses = new TokenUses(context)
+  const tokenUses = new TokenUses(context, options.openUsesFile)
   const tokenAges = new TokenAges(clock)
   const grace = new LeaseGrace(context, stream.size)
   const subscription = stream.subscribe(

@@ -1,6 +1,9 @@
 /** How often, and when, the use of a token is written to the store. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { TOKEN_USE_INTERVAL_MS } from "../../src/cluster/nodes/token-uses.ts"
+import { silentLog } from "../../src/base/log.ts"
+import { openCluster } from "../../src/cluster/local-cluster.ts"
+import { systemRandom } from "../../src/base/random.ts"
 import { readRecord } from "../../src/cluster/records.ts"
 import type { TokenCreated } from "../../src/model/nodes/node.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
@@ -58,4 +61,46 @@ test("the write does not bring back a token that another server revokes meanwhil
   await use()
   await h.clock.pass(0)
   expect(stored()).toBeUndefined()
+})
+
+/** Uses the token on a server without a leader, and stops that server. Returns a function that starts it again. */
+async function useAndStop(...pausesMs: number[]) {
+  let saved: Record<string, string> | null = null
+  const start = () =>
+    openCluster({
+      ...h,
+      random: systemRandom,
+      log: silentLog,
+      self: SERVER_ID,
+      openUsesFile: (content) => ({ load: () => saved, saveSoon: () => void (saved = content()), close() {} }),
+    })
+  h.replication.leader = null
+  const server = start()
+  for (const pauseMs of pausesMs) {
+    await h.clock.pass(pauseMs)
+    await server.checkToken({ token: created.token })
+  }
+  server.close()
+  h.replication.leader = SERVER_ID
+  return async () => {
+    const restarted = start()
+    await h.clock.pass(60_000)
+    restarted.close()
+    return { lastUsed: stored()?.lastUsed, saved }
+  }
+}
+
+test("the last use without a leader outlasts a restart of the server", async () => {
+  const restart = await useAndStop(0, TOKEN_USE_INTERVAL_MS)
+  const lastUsed = now()
+  expect(await restart()).toEqual({ lastUsed, saved: null })
+})
+
+test("a use from before a restart does not replace a later one", async () => {
+  const restart = await useAndStop(0)
+  await h.clock.pass(2 * TOKEN_USE_INTERVAL_MS)
+  const lastUsed = now()
+  await use()
+  await h.clock.pass(0)
+  expect(await restart()).toEqual({ lastUsed, saved: null })
 })

@@ -153,6 +153,13 @@ export const STATE_FILES = {
     safeSide: "the node watches the present ones",
     remedy: "check that the chain has all your rules",
   },
+  tokenUses: {
+    path: "token-uses.json",
+    lifetime: "host",
+    lost: "the uses of tokens while this server had no leader",
+    safeSide: "`ovl token ls` may show an earlier last use",
+    remedy: "search this server's log for the ids of the tokens",
+  },
   silentHosts: {
     path: "silent-hosts.json",
     lifetime: "host",

@@ -1,6 +1,6 @@
 /**
  * Records when tokens are used for the API. No request waits for the write. A server without a leader keeps the uses in
- * memory, and stores them when it has a leader again.
+ * a file, and stores them when it has a leader again.
  */
 import { Job, type JobResult } from "../../base/job.ts"
 import type { TokenRecord } from "../../model/nodes/node.ts"
@@ -12,25 +12,42 @@ import { type Decision, NO_CHANGE, TOKENS_LOCK } from "../transactions.ts"
 /** The minimum time between two writes of the same token's last use. */
 export const TOKEN_USE_INTERVAL_MS = 3_600_000
 const RETRY_MS = 5_000
+/** A use that the store has taken within this time is never written to the file. */
+const SAVE_DELAY_MS = 1_000
+
+/** Times of use, by token id. */
+type Uses = Record<string, string>
+
+/** Opens the file of the uses that are not stored yet. `content` returns what to write, or null to remove the file. */
+export type OpenUsesFile = (content: () => Uses | null) => {
+  load(): Uses | null
+  saveSoon(delayMs: number): void
+  close(): void
+}
 
 export class TokenUses {
   readonly #context: ClusterContext
   /** The times of use that are not stored yet, by token id. */
-  readonly #pending = new Map<string, string>()
+  readonly #pending: Map<string, string>
+  readonly #file: ReturnType<OpenUsesFile> | undefined
   /** The ids of the tokens that were accepted, and logged with a warning, since the leader was lost. */
   readonly #warned = new Set<string>()
   readonly #job: Job
 
-  constructor(context: ClusterContext) {
+  constructor(context: ClusterContext, openFile?: OpenUsesFile) {
     this.#context = context
     this.#job = new Job(() => this.#store().catch(() => "again"), { retry: { clock: context.clock, ms: RETRY_MS } })
+    this.#file = openFile?.(() => (this.#pending.size > 0 ? Object.fromEntries(this.#pending) : null))
+    this.#pending = new Map(Object.entries(this.#file?.load() ?? {}))
+    if (this.#pending.size > 0) this.#job.request()
   }
 
   record(token: TokenRecord): void {
     const { clock } = this.#context
     this.#warnWithoutLeader(token.id)
-    if (this.#pending.has(token.id) || !isDue(token, clock.now())) return
+    if (!isDue(this.current(token), clock.now())) return
     this.#pending.set(token.id, timestamp(clock))
+    this.#file?.saveSoon(SAVE_DELAY_MS)
     this.#job.request()
   }
 
@@ -42,6 +59,7 @@ export class TokenUses {
 
   close(): void {
     this.#job.close()
+    this.#file?.close()
   }
 
   #warnWithoutLeader(id: string): void {
@@ -58,7 +76,8 @@ export class TokenUses {
     for (const [id, lastUsed] of this.#pending) {
       if (this.#job.isClosed || replication.status().leader === null) return "again"
       await transactions.run([TOKENS_LOCK], () => this.#decide(id, lastUsed))
-      this.#pending.delete(id)
+      if (this.#pending.get(id) === lastUsed) this.#pending.delete(id)
+      this.#file?.saveSoon(SAVE_DELAY_MS)
     }
     return "done"
   }
@@ -70,6 +89,9 @@ export class TokenUses {
   #decide(id: string, lastUsed: string): Decision<null> {
     const { value: token, modRevision } = versionedRecord(this.#context.store, "tokens", id)
     if (!token || !isDue(token, Date.parse(lastUsed))) return NO_CHANGE
+    // Another server may have stored a later use while this one was down.
+    const storedMs = Date.parse(token.lastUsed ?? "")
+    if (storedMs > Date.parse(lastUsed) && storedMs <= this.#context.clock.now()) return NO_CHANGE
     const compare = [{ key: recordKey("tokens", id), modRevision }]
     return { compare, operations: writeRecord("tokens", { ...token, lastUsed }), result: null }
   }

@@ -2,6 +2,10 @@
  * The server part of a node: replicates the store with the other servers, accepts connections of other nodes, and
  * handles changes of the cluster, forwarding them to the leader.
  */
+import * as z from "zod"
+import { STATE_FILES } from "../../agent/host/data-files.ts"
+import { StateFiles } from "../../agent/host/state-file.ts"
+import type { OpenUsesFile } from "../../cluster/nodes/token-uses.ts"
 import type { AnswerForwardedRequest } from "../../agent/servers/http-forwarding.ts"
 import type { ServerDialer } from "../../agent/servers/server-dialer.ts"
 import type { AttachedStore } from "../../agent/host/etcd-store.ts"
@@ -258,7 +262,20 @@ function openLeaderAccess(options: ServerOptions, mesh: ServerMesh, components: 
   const reachOf = (id: string) => mesh.reachOf(id)
   const reachesClient = (id: string, addresses: readonly string[]) => isClientAt(id, addresses, CLIENT_PROBE_MS)
   const self = identity.nodeId
-  const local = openCluster({ ...common, store, random, self, reachOf, reachesClient, etcd, bigAboveClients })
+  const files = new StateFiles(options.dataDir, clock, log)
+  const openUsesFile: OpenUsesFile = (content) =>
+    files.open(STATE_FILES.tokenUses, z.record(z.string(), z.iso.datetime()), { content })
+  const local = openCluster({
+    ...common,
+    store,
+    random,
+    self,
+    reachOf,
+    reachesClient,
+    etcd,
+    bigAboveClients,
+    openUsesFile,
+  })
   const cluster = leaderCluster({ local, store, replication, leader, clock })
   components.add({ cluster })
   if (etcd) return { store, local, cluster, leader }
