@@ -423,7 +423,7 @@ describeAsRoot("a tunnel session that the peer does not confirm", () => {
     expect(two.ovl("events --type nodes_lagging")).toContain("endpoint b has no tunnel yet to n1")
   })
 
-  test("keeps the traffic on the standby device at the end of a key rotation", async () => {
+  test("keeps the traffic on the standby device at the end of a key rotation, and its path up", async () => {
     two.ovl("run -d --network vault --name e")
     const [oldKey] = wgShow(two, "public-key")
     const usesStandby = ({ machine }: TestNode) => machine.run("ip route").includes("ovl-wg-next")
@@ -434,7 +434,11 @@ describeAsRoot("a tunnel session that the peer does not confirm", () => {
       wgShow(one, "latest-handshakes").some((line) => !line.startsWith(oldKey!) && !line.endsWith("\t0"))
     await until(hasNewSession, "the main devices have a session with the new key")
     const stream = new PingStream(one, "a", "e")
+    const lostHellos = () => Number(/^\s*(\d+) .*DROP/m.exec(one.machine.run("iptables -t raw -nvxL PREROUTING"))![1])
     await stream.flows(100)
+    // The other node's hellos and answers are dropped. After this many, each node has lost more than it tolerates.
+    await until(() => lostHellos() >= 14, "the hellos on the main devices are lost")
+    for (const node of [one, two]) expect(node.ovl("metrics")).toContain('ovl_tunnel_peers{path="down"} 0')
     expect({ one: usesStandby(one), two: usesStandby(two) }).toEqual({ one: true, two: true })
     one.machine.run("iptables -t raw -D PREROUTING -i ovl-wg -j DROP")
     const { status } = await rotation.ended

@@ -91,7 +91,7 @@ export class TunnelFailures {
   /** Resolves to true if the probe has just confirmed the failure. */
   async #probe({ self, peer, tunnel }: PairFacts): Promise<boolean> {
     const { prober, clock } = this.#deps
-    // A session may work although the probes of its direct endpoint get no answer, or it counts as down in a key rotation.
+    // A session may work although the probes of its direct endpoint get no answer.
     // It may also work while this daemon cannot read the device.
     const mayWork = tunnel === null || tunnel.view.kind === "wireguard" || tunnel.view.kind === "none"
     const [passesPlain, passesTunnel] = await Promise.all([

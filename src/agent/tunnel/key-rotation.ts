@@ -90,6 +90,11 @@ export class KeyRotation {
     this.#routed = new Set(routed().map(({ id }) => id))
   }
 
+  /** Whether packets to the node leave by the standby device. */
+  isOnStandby(nodeId: string): boolean {
+    return this.#routed?.has(nodeId) ?? false
+  }
+
   #hasStandbySession({ tunnel }: TunnelPeer): boolean {
     return this.#deps.standby.hasSession(tunnel.nextKey ?? tunnel.publicKey)
   }

@@ -234,7 +234,8 @@ export class Tunnel {
     this.#history = new Map()
     for (const { id, active, tunnel } of peers) {
       const history = before.get(id) ?? newHistory(now)
-      const { lastHandshake = 0, receivedBytes = 0 } = this.#main.peers.get(tunnel.publicKey) ?? {}
+      const { lastHandshake = 0, receivedBytes: onMain = 0 } = this.#main.peers.get(tunnel.publicKey) ?? {}
+      const receivedBytes = onMain + (this.#standby.peers.get(tunnel.nextKey ?? tunnel.publicKey)?.receivedBytes ?? 0)
       // Keepalives and handshake initiations also arrive on a path that works in one direction only.
       if (receivedBytes - history.receivedBytes > HANDSHAKE_BYTES.initiation) history.inUseUntil = now + IN_USE_MS
       history.receivedBytes = receivedBytes
@@ -250,11 +251,16 @@ export class Tunnel {
   statuses({ peers }: Topology): PeerStatus[] {
     const now = this.#deps.clock.monotonic()
     return peers.map((peer) => {
-      const { waitingSince = now, handshakes = 0 } = this.#history.get(peer.id) ?? {}
+      const { waitingSince = now, handshakes = 0, inUseUntil = 0 } = this.#history.get(peer.id) ?? {}
       const observed = this.#main.peers.get(peer.tunnel.publicKey) ?? newObservedPeer(peer.tunnel.publicKey)
-      const waitedMs = waitingSince === null ? null : now - waitingSince
+      // While the standby device carries the traffic, the main device's session and hellos say nothing of the path.
+      const isCarried = this.#rotation.isOnStandby(peer.id) && now < inUseUntil
+      const waitedMs = waitingSince === null || isCarried ? null : now - waitingSince
       const probed = { chosen: this.#finder.chosen(peer.id), linkFailure: this.#deps.links.failure(peer.id) }
-      const hellos = { loss: this.#hellos.loss(peer.id), passesFullSize: this.#hellos.passesFullSize(peer.id) }
+      const hellos = {
+        loss: isCarried ? null : this.#hellos.loss(peer.id),
+        passesFullSize: this.#hellos.passesFullSize(peer.id),
+      }
       const isConfirmed = this.#hellos.isConfirmed(peer.id)
       const times = { helloAt: this.#hellos.answeredAt(peer.id), fullHelloAt: this.#hellos.fullSentAt(peer.id) }
       const pairedRelays = this.#finder.pairedRelays(peer.id)
