@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { roomOf } from "./disk-room.ts"
+import { isRoomy, roomOf } from "./disk-room.ts"
 
 const MIB = 1_048_576
 
@@ -33,6 +33,22 @@ test.each([
   { file: 200, free: 64, isCrowded: false },
 ])("other files are the cause unless the store is large and has left the margin: %j", ({ isCrowded, ...use }) => {
   expect(room({ ...use, reusable: 0, tail: 16 })).toMatchObject({ keys: 0, isCrowded })
+})
+
+test.each([
+  { cause: "other files", before: { free: 500, file: 200 }, isCrowded: true },
+  { cause: "slowly growing files", before: { free: 80, file: 200 }, isCrowded: true },
+  { cause: "keys", before: { free: 80, file: 182 }, isCrowded: false },
+])("a large store with most of the margin left knows that $cause took its room", ({ before, isCrowded }) => {
+  const use = ({ free, file }: typeof before) => ({
+    diskBytes: 1_024 * MIB,
+    freeBytes: free * MIB,
+    fileBytes: file * MIB,
+    reusableBytes: 0,
+    tailBytes: 16 * MIB,
+  })
+  expect(isRoomy(use(before))).toBe(true)
+  expect(roomOf(use({ free: 60, file: 200 }), use(before))).toMatchObject({ keyBytes: 0, isCrowded })
 })
 
 test("the room on a file system of 8 EiB fits into a message", () => {

@@ -40,7 +40,14 @@ export function marginOf(diskBytes: number): number {
   return shareOf(diskBytes, MIB, 64 * MIB)
 }
 
-export function roomOf({ diskBytes, freeBytes, fileBytes, reusableBytes, tailBytes }: DiskUse): DiskRoom {
+/** Whether keys have as much room as the reserve has. */
+export function isRoomy(use: DiskUse): boolean {
+  return roomOf(use).keyBytes >= reserveOf(use.diskBytes)
+}
+
+/** `lastRoomy` is the last use of the disk for which `isRoomy` held. It shows what has taken the room since. */
+export function roomOf(use: DiskUse, lastRoomy = use): DiskRoom {
+  const { diskBytes, freeBytes, fileBytes, reusableBytes, tailBytes } = use
   const reserve = reserveOf(diskBytes)
   const margin = marginOf(diskBytes)
   const forKeys = reusableBytes + tailBytes + Math.max(0, freeBytes - margin) - reserve
@@ -49,13 +56,18 @@ export function roomOf({ diskBytes, freeBytes, fileBytes, reusableBytes, tailByt
   const newBytes = tailBytes + Math.max(0, freeBytes - margin / 2) - reserve / 4
   const adjacent = 2 * reusableBytes > fileBytes ? Math.max(newBytes, 2 * KEY_ROOM_MIN_BYTES) : newBytes
   // Below this free space, other programs have crowded the disk: keys never take the margin, and a store that is
-  // smaller than the margin cannot have filled the disk.
-  const crowdedBelow = fileBytes < margin ? margin + reserve : (3 * margin) / 4
+  // smaller than the margin cannot have filled the disk. Neither has a store whose last room other files have taken.
+  const haveOthersGrown = otherBytesOf(use) - otherBytesOf(lastRoomy) >= reserve / 2
+  const crowdedBelow = fileBytes < margin || haveOthersGrown ? margin + reserve : (3 * margin) / 4
   return {
     keyBytes: Math.max(0, Math.min(forKeys, adjacent, ROOM_MAX_BYTES)),
     recordBytes: Math.max(0, Math.min(reusableBytes + tailBytes + freeBytes - reserve / 4, ROOM_MAX_BYTES)),
     isCrowded: freeBytes < crowdedBelow && 2 * (fileBytes + tailBytes) < diskBytes,
   }
+}
+
+function otherBytesOf({ diskBytes, freeBytes, fileBytes, tailBytes }: DiskUse): number {
+  return diskBytes - freeBytes - fileBytes - tailBytes
 }
 
 function shareOf(diskBytes: number, min: number, max: number): number {

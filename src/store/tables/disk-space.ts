@@ -15,7 +15,7 @@ import { isErrno } from "../../linux/errno.ts"
 import { freeSpaceOf } from "../../linux/free-space.ts"
 import { closeAfter, O_RDWR, open, preallocate } from "../../linux/libc.ts"
 import type { DiskRoom } from "../../raft/messages.ts"
-import { type DiskUse, marginOf, reserveOf, roomOf, UNLIMITED_ROOM } from "./disk-room.ts"
+import { type DiskUse, isRoomy, marginOf, reserveOf, roomOf, UNLIMITED_ROOM } from "./disk-room.ts"
 import { storeFull, writeZeros } from "./store-directory.ts"
 
 /** A commit that fails with less free space than this failed for lack of space. */
@@ -49,6 +49,7 @@ export class DiskSpace {
   readonly #reserve: string
   readonly #log: Log
   #full = false
+  #lastRoomy: DiskUse | undefined
   #hasCommittedSinceFailure = false
   /**
    * The number of commits for which the file `reserve` stays empty: from now on, and in `#nextReleasedCommits` after
@@ -84,7 +85,9 @@ export class DiskSpace {
     if (use === null || use.diskBytes === 0) return UNLIMITED_ROOM
     // The space that emptying the file `reserve` has freed does not count as free: it is for deletions.
     const freeBytes = Math.max(0, use.freeBytes - (this.hasReserve ? 0 : STORE_RESERVE_BYTES))
-    const room = roomOf({ ...use, freeBytes })
+    const present = { ...use, freeBytes }
+    if (isRoomy(present)) this.#lastRoomy = present
+    const room = roomOf(present, this.#lastRoomy)
     // The store can recover without more free blocks: deletions free pages in the data file, unseen by the file system.
     if (this.#hasCommittedSinceFailure && room.recordBytes >= reserveOf(use.diskBytes) / 4) this.#setAvailable()
     return this.fullDiskError() ? { ...room, keyBytes: 0, recordBytes: 0 } : room
