@@ -1,6 +1,8 @@
 /** Results of writes through a follower if the leader changes before, during or after their execution. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
+import { unknownMethod } from "../../src/cluster/rpc/peer-handler.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
+import { STORE_METHODS } from "../../src/store/forwarding/codec.ts"
 import type { SessionSpec } from "../../src/store/store.ts"
 import type { ScriptedMember } from "./scripted-consensus.ts"
 import { type ScriptedServer, ScriptedServers } from "./scripted-servers.ts"
@@ -207,4 +209,27 @@ test("only servers may forward writes, and only to the leader", async () => {
   expect(await codeOf(server.call("store/destroySession", { id: "x" }))).toBe("ok")
   client.close()
   server.close()
+})
+
+describe("verbs that write and read through a follower", () => {
+  const value = Uint8Array.from({ length: 524_288 }, (_, at) => at % 251)
+  const writeAndRead = (reads: number) =>
+    b.store.kv([
+      { verb: "set", key: "large", value, flags: 0n },
+      ...Array.from({ length: reads }, () => ({ verb: "get" as const, key: "large" })),
+    ])
+
+  test("get a result that exceeds a frame", async () => {
+    const result = await writeAndRead(33)
+    const intact = result.ok && result.results.filter(({ entry }) => Buffer.compare(entry.value, value) === 0)
+    expect(intact).toHaveLength(33)
+  })
+
+  test("run once on a leader that sends no results in pieces", async () => {
+    const connection = await b.link.connection()
+    const call = connection.call.bind(connection)
+    connection.call = (method, ...rest) =>
+      method === STORE_METHODS.kvInPieces ? Promise.reject(unknownMethod(method)) : call(method, ...rest)
+    expect(await writeAndRead(1)).toMatchObject({ ok: true, revision: 1 })
+  })
 })
