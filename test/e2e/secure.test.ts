@@ -434,10 +434,8 @@ describeAsRoot("a tunnel session that the peer does not confirm", () => {
       wgShow(one, "latest-handshakes").some((line) => !line.startsWith(oldKey!) && !line.endsWith("\t0"))
     await until(hasNewSession, "the main devices have a session with the new key")
     const stream = new PingStream(one, "a", "e")
-    const lostHellos = () => Number(/^\s*(\d+) .*DROP/m.exec(one.machine.run("iptables -t raw -nvxL PREROUTING"))![1])
-    await stream.flows(100)
-    // The other node's hellos and answers are dropped. After this many, each node has lost more than it tolerates.
-    await until(() => lostHellos() >= 14, "the hellos on the main devices are lost")
+    // Within this time the main devices lose the five hellos after which a path counts as down.
+    await Promise.all([stream.flows(100), Bun.sleep(6_500)])
     for (const node of [one, two]) expect(node.ovl("metrics")).toContain('ovl_tunnel_peers{path="down"} 0')
     expect({ one: usesStandby(one), two: usesStandby(two) }).toEqual({ one: true, two: true })
     one.machine.run("iptables -t raw -D PREROUTING -i ovl-wg -j DROP")

@@ -46,6 +46,8 @@ testAsRoot("a server that is cut off is named, warns, and audits or refuses a st
     expect(s3.daemon!.stderr).toMatch(new RegExp(`who=token/${leaked.id} .*what="backup save" object=--stale`))
     expect(s3.daemon!.stderr).toContain(`accepted a token without a leader; it may have been revoked id=${leaked.id}`)
 
+    for (const { daemon } of nodes) expect(daemon!.stderr).not.toContain(leaked.token.slice(-32))
+    await s3.resume()
     cut("-D")
     await until(() => typeof tokenAt(s1, kept.id)?.lastUsed === "string", "the use on s3 is stored", 60_000)
     expect([tokenAt(s1, leaked.id), statusOf(s3, leaked)]).toEqual([undefined, 403])
