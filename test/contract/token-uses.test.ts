@@ -72,7 +72,13 @@ async function useAndStop(...pausesMs: number[]) {
       random: systemRandom,
       log: silentLog,
       self: SERVER_ID,
-      openUsesFile: (content) => ({ load: () => saved, saveSoon: () => void (saved = content()), close() {} }),
+      openUsesFile: (content) => ({
+        load: () => saved,
+        saveSoon() {
+          saved = content()
+        },
+        close() {},
+      }),
     })
   h.replication.leader = null
   const server = start()
