@@ -40,7 +40,7 @@ test.each([
   { cause: "slowly growing files", before: { free: 80, file: 200 }, isCrowded: true },
   { cause: "keys", before: { free: 80, file: 182 }, isCrowded: false },
 ])("a large store with most of the margin left knows that $cause took its room", ({ before, isCrowded }) => {
-  const use = ({ free, file }: typeof before) => ({
+  const use = ({ free, file }: { free: number; file: number }) => ({
     diskBytes: 1_024 * MIB,
     freeBytes: free * MIB,
     fileBytes: file * MIB,
