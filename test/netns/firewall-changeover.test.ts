@@ -1,6 +1,8 @@
 /** Tests what the kernel layer reports between noticing that ovl's rules must change their back end and moving them. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { runBlocking } from "../../src/base/steps.ts"
+import { PLACES } from "../../src/kernel/firewall/backends.ts"
+import { heldInFormer } from "../../src/kernel/firewall/user-chains.ts"
 import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
 import type { FirewallState } from "../../src/model/kernel/firewall.ts"
 import { TestHost } from "../support/host.ts"
@@ -26,6 +28,16 @@ describeUnless(NOT_ROOT, notInstalled("nft", "iptables"))("a change from native 
   const apply = () => host.enter(() => runBlocking(kernel.applyFirewall(STATE)))
   const difference = () => host.enter(() => runBlocking(kernel.firewallDifference(STATE)))
   const conflicts = () => kernel.firewallConflicts().map(({ code }) => code)
+
+  test.skipIf(!Bun.which("iptables-legacy"))("the command that moves OVL-USER copies only the missing rules", () => {
+    const inBoth = '-A OVL-USER -d 192.0.2.1/32 -p tcp -m tcp --dport 80 -m comment --comment "in both" -j DROP'
+    const onlyFormer = "-A OVL-USER -d 192.0.2.2/32 -j DROP"
+    for (const program of ["iptables", "iptables-legacy"]) host.sh(`${program} -N OVL-USER && ${program} ${inBoth}`)
+    host.sh(`iptables-legacy ${onlyFormer}`)
+    const legacy = PLACES.find(({ name }) => name.includes("legacy"))!
+    host.sh(heldInFormer(4, legacy).hint.split("then: ")[1]!)
+    expect(host.run("iptables -S OVL-USER").trim().split("\n")).toEqual(["-N OVL-USER", inBoth, onlyFormer])
+  })
 
   test("a policy of DROP stays a problem until the rules that outweigh it are written", () => {
     host.run(["nft", "add table ip ovl-filter; add chain ip ovl-filter OVL-USER"])

@@ -91,9 +91,9 @@ export function heldInFormer(family: Family, former: RulesPlace): Problem {
   const program = variantOf(family, former)
   const message = `${programOf(family)} was switched, but ovl's rules stay in ${program}, where your rules in ${USER_CHAIN} are still in effect`
   // iptables-restore adds all rules or none, and the chain is renamed only if it has added them.
-  // The table is read before the pipe, which would hide a failure of iptables-save.
-  const read = `table=$(${program}-save -t filter)`
-  const rules = `${read} && printf '%s\\n' "$table" | grep -E '^([*]|-A ${USER_CHAIN} |COMMIT)'`
+  // Both back ends are read before the pipe, which would hide a failure to read them.
+  const read = `table=$(${program}-save -t filter) && present=$(${programOf(family)} -S ${USER_CHAIN})`
+  const rules = `${read} && printf '%s\\n' "$table" | grep -E '^([*]|-A ${USER_CHAIN} |COMMIT)' | grep -vxF -e "$present"`
   const copy = `${programOf(family)} -N ${USER_CHAIN}; ${rules} | ${programOf(family)}-restore -n`
   const hint = `copy the chains that your rules jump to, then: ${copy} && ${program} -E ${USER_CHAIN} ${FORMER_USER_CHAIN}`
   return { code: "firewall_backend_mismatch", level: "error", message, hint }
