@@ -56,6 +56,19 @@ describeAsRoot("workloads come back", () => {
     two.ovl("rm fails")
   })
 
+  test("status warns of a command that keeps failing, also during its runs, until it has run for 10 s", async () => {
+    const warnings = () => two.status().problems.filter(({ code }) => code === "workload_failing")
+    run("--name done --restart always", "exit 0")
+    run("--name loop --restart always", "test -e /run/mended && exec sleep 1000; exit 3")
+    await until(() => warnings().length > 0, "the warning")
+    expect(two.try("status").status).toBe(0)
+    two.machine.run("touch /run/mended")
+    await until(() => two.machine.try(`grep -x sleep /proc/${find("loop")?.pid}/comm`).status === 0, "a lasting run")
+    expect(warnings()).toMatchObject([{ level: "warning", message: "workload loop keeps failing: exit status 3" }])
+    await until(() => warnings().length === 0, "the warning ends", 20_000)
+    two.ovl("rm --force loop done")
+  }, 60_000)
+
   test("an exited workload has the count of its restarts, also if nothing asked for it in between", async () => {
     run("--name unseen --restart on-failure:2", "sleep 0.2; exit 3")
     // Not by `ovl ps`, which updates the count.

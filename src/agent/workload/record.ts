@@ -149,7 +149,13 @@ export type CommandExit = z.infer<typeof exitSchema>
 export type FinalExit = CommandExit | { exitCode: null; reason: string }
 
 /** `process` is null between the end of the command and its next start; `last` is how it ended before. */
-const commandStateSchema = z.object({ process: processSchema, restartCount: z.int(), last: exitSchema.nullable() })
+const commandStateSchema = z.object({
+  process: processSchema,
+  restartCount: z.int(),
+  last: exitSchema.nullable(),
+  /** The last failure of a command that keeps failing, also during its next run. Supervisors before 0.6.0 leave it out. */
+  failing: exitSchema.nullable().optional(),
+})
 export type CommandState = z.infer<typeof commandStateSchema>
 
 /**

@@ -17,6 +17,7 @@ import {
   inheritedVariables,
   nextRestart,
   parseRestartPolicy,
+  RESTART_RESET_MS,
   type RestartPolicy,
   type Restarts,
 } from "../../model/workloads/workload-options.ts"
@@ -38,6 +39,8 @@ const WORKLOAD_LOG_MAX_BYTES = 10_485_760
 const REPORT_FD = 3
 /** Time to read the last output of a command whose background processes keep its pipes open. */
 const LAST_OUTPUT_MS = 1_000
+/** A command keeps failing after this many failures in a row, until a run succeeds or lasts `RESTART_RESET_MS`. */
+const FAILURES_REPORTED_MIN = 3
 
 /** Resolves to the supervisor's own exit status. */
 export async function supervise(argument: string): Promise<number> {
@@ -74,7 +77,7 @@ async function superviseCommand(
     clock: systemClock,
     run: (restartCount) => command.run(restartCount),
     onPause: (last, { count }) => {
-      writeCommandState(dir, { process: null, restartCount: count, last })
+      command.reportPause(last, count)
       // Background processes end with the command, as they do in a container.
       for (const pid of processesIn(task.enter.netns)) kill(pid, SIGKILL)
     },
@@ -127,6 +130,8 @@ class SupervisedCommand {
   #child: Bun.Subprocess | null = null
   #output: Promise<unknown> = Promise.resolve()
   #hasReported = false
+  #failuresInRow = 0
+  #failing: CommandExit | null = null
 
   constructor(dir: string, task: SupervisorTask, waiting: CommandProcess<"pipe"> | null) {
     this.#dir = dir
@@ -161,13 +166,29 @@ class SupervisedCommand {
       this.#stop.abort()
       return { exitCode: failure.status, reason: failure.message }
     }
-    if (failure === null) writeCommandState(this.#dir, { process: running, restartCount, last: null })
+    const reportRun = () =>
+      writeCommandState(this.#dir, { process: running, restartCount, last: null, failing: this.#failing })
+    if (failure === null) reportRun()
     this.#report(running)
+    const cancelRecovery = systemClock.after(RESTART_RESET_MS, () => {
+      const wasFailing = this.#failing !== null
+      this.#failuresInRow = 0
+      this.#failing = null
+      if (wasFailing) reportRun()
+    })
     await child.exited
+    cancelRecovery()
     this.#child = null
     if (failure !== null) return { exitCode: failure.status, reason: failure.message }
     const exitCode = exitStatusOf(child)
     return { exitCode, reason: exitCode !== 0 && countOomKills(enter.cgroups ?? []) > oomKills ? "oom" : null }
+  }
+
+  /** Reports how the command has ended, before the pause that precedes its restart. */
+  reportPause(last: CommandExit, restartCount: number): void {
+    this.#failuresInRow = last.exitCode === 0 ? 0 : this.#failuresInRow + 1
+    this.#failing = this.#failuresInRow >= FAILURES_REPORTED_MIN ? last : null
+    writeCommandState(this.#dir, { process: null, restartCount, last, failing: this.#failing })
   }
 
   #start(isRestart: boolean): CommandProcess<"pipe" | "ignore"> {

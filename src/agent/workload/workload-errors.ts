@@ -2,7 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { signalName } from "../../model/workloads/signals.ts"
-import type { WorkloadRecord } from "./record.ts"
+import type { CommandState, WorkloadRecord } from "./record.ts"
 
 export function workloadExited(verb: string, { name }: WorkloadRecord): OvlError {
   return new OvlError("workload_exited", `cannot ${verb} ${name}: it has exited`, {
@@ -22,6 +22,16 @@ export function pausedProblem({ name }: WorkloadRecord): Problem {
 export function notRestoredProblem({ name, reason }: WorkloadRecord): Problem {
   const message = `workload ${name} has not started again: ${reason}`
   return { code: "workload_incomplete", level: "warning", message, hint: "remove the cause; the daemon keeps trying" }
+}
+
+/** Warns of a command that keeps failing. An older supervisor reports a failure only until the next start. */
+export function failingProblems({ name }: WorkloadRecord, state: CommandState | null): Problem[] {
+  const exit = state?.failing === undefined && (state?.restartCount ?? 0) > 1 ? state?.last : state?.failing
+  if (!exit?.exitCode) return []
+  const why = exit.reason === "oom" ? "out of memory" : (exit.reason ?? `exit status ${exit.exitCode}`)
+  const message = `workload ${name} keeps failing: ${why}`
+  const hint = `its restart policy keeps trying; \`ovl logs ${name}\` shows its output`
+  return [{ code: "workload_failing", level: "warning", message, hint, about: { workload: name } }]
 }
 
 export function unsavedProblem({ name }: WorkloadRecord, why: OvlError): Problem {

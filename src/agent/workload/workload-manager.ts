@@ -21,9 +21,10 @@ import { createRecord, identifyProcess } from "./create-record.ts"
 import { EtcFiles } from "./etc-files.ts"
 import { changedAddresses } from "./network-addresses.ts"
 import { hasLostTenant, isNamed, unforwardedRoutes } from "./network-references.ts"
-import { readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
+import { readCommandState, readExit, saveRecord, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import { replaceWorkload } from "./replacement.ts"
 import {
+  failingProblems,
   notRestoredProblem,
   pausedProblem,
   unsavedProblem,
@@ -399,7 +400,9 @@ export class WorkloadManager {
     return this.#table.all().flatMap((record) => {
       const problemsWhileExited = () => (record.restart === "no" ? [] : this.lifecycle.networks.problems(record))
       const whyUnsaved = this.#table.saved.whyUnsaved(record)
+      const isRestarted = record.restart !== "no" && this.#table.stateOf(record).is("up")
       const problems = [
+        ...(isRestarted ? failingProblems(record, readCommandState(this.#options.runDir, record)) : []),
         ...(record.status === "running" ? this.#problemsOf(record) : problemsWhileExited()),
         ...(whyUnsaved ? [unsavedProblem(record, whyUnsaved)] : []),
       ]

@@ -35,6 +35,13 @@ export const WORKLOAD_CODES = {
     causes: "Its command ended, or it was stopped.",
     remedy: "`ovl logs NAME` shows its output, `ovl start NAME` starts it again, and `ovl rm NAME` removes it.",
   },
+  workload_failing: {
+    kinds: [],
+    problem: "warning",
+    means: "The command of a workload with a restart policy has failed three times in a row.",
+    causes: "The program exits with an error, runs out of memory, or cannot start, as when its --workdir is gone.",
+    remedy: "Read `ovl logs NAME`, and remove the cause. The warning ends when a run succeeds or has lasted 10 s.",
+  },
   workload_paused: {
     kinds: ["conflict"],
     problem: "warning",

@@ -74,7 +74,7 @@ export interface RestartPolicy {
 const RESTART_DELAY_MIN_MS = 100
 const RESTART_DELAY_MAX_MS = 60_000
 /** A command that ran for at least this long is restarted after the shortest delay again. */
-const RESTART_RESET_MS = 10_000
+export const RESTART_RESET_MS = 10_000
 
 const PATTERN = /^(no|always|unless-stopped|on-failure(?::(\d{1,9}))?)$/
 
