@@ -171,7 +171,7 @@ export function answerOwnName(
   const claim = exact ? "elsewhere" : claimOfWorkloads(context, client, query, found)
   if (typeof claim === "object") return answer(RCODE.ok, recordsOf(names, client, claim.known, query, transport))
   if (claim !== "elsewhere") return answer(RCODE.nameError)
-  if (found.to === undefined) return client.isHost ? null : { zone: found }
+  if (found.to === undefined) return { zone: found }
   const addresses = addressesOfRecord(names, client, found, query.type)
   const records = addresses.flatMap((each) => addressRecord(each, query.type))
   if (records.length === 0) search.noteEmptyAnswer(client.workload, name, query.type)

@@ -57,4 +57,17 @@ describeAsRoot("the records and zones of an internal network", () => {
     expect(answering(inWorkload(node, "job"), ["www.corp:80"], ["edge.cdn.test:80"])).toEqual(["www.corp:80"])
     expect(node.exec("job", "getent hosts www.corp")).toStartWith(API)
   })
+
+  test("an attached host resolves a zone, and gets an alias that leaves the zone as it is", async () => {
+    await startResolver(cluster.outside, cluster.scratch, API, { "www.office": "edge.cdn.test" })
+    node.ovl("network create hosts --subnet 10.65.11.0/24")
+    node.ovl(`name add hosts lan --forward ${RESOLVER}`)
+    node.ovl(`name add hosts office --forward ${API}`)
+    node.ovl("attach --network hosts --host")
+    const asHost = (name: string, way: "udp" | "tcp" = "udp") =>
+      ask(`/proc/self/fd/${node.machine.fd}`, "10.65.11.1", name, "A", { way, timeoutMs: WAIT_TIMEOUT_MS })
+    for (const way of ["udp", "tcp"] as const) expect(addressesIn(await asHost("nas.lan", way))).toEqual([NAS])
+    expect(await asHost("www.office")).toStartWith("NOERROR")
+    expect(await asHost("edge.cdn.test")).toStartWith("REFUSED")
+  })
 })

@@ -1,6 +1,7 @@
 /**
  * Forwards the queries of zones. Each query is sent from the namespace and address of the workload that has asked, so
- * the kernel applies that workload's routes, rules and egress to it. Nothing is sent from the host's namespace.
+ * the kernel applies that workload's routes, rules and egress to it. Only an attached host's own
+ * queries are sent from the host's namespace.
  */
 import { type DnsTransport, replyTo } from "../../dns/answer.ts"
 import { Forwarder, type Upstreams } from "../../dns/forwarder.ts"
@@ -11,7 +12,7 @@ import { bareIp } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { NameRecord } from "../../model/dns/name.ts"
 import { GUEST_QUERY_PORTS } from "../../model/dns/queries.ts"
-import { isGuest } from "../../model/endpoints/endpoint-kind.ts"
+import { isGuest, isHost } from "../../model/endpoints/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { selectedEndpoints } from "../../model/services/members.ts"
@@ -121,7 +122,7 @@ export class ForwardedZones implements Component {
       .find(({ networkId }) => networkId === zone.networkId)
     if (!endpoint) return null
     if (netns !== undefined) return { endpoint, netns }
-    return endpoint.netns && hasNamespace(endpoint) ? { endpoint, netns: endpoint.netns } : null
+    return endpoint.netns !== null && hasNamespace(endpoint) ? { endpoint, netns: endpoint.netns } : null
   }
 
   #endpointsBeside({ nodeId, workload, tenant }: EndpointRecord): EndpointRecord[] {
@@ -166,7 +167,7 @@ export class ForwardedZones implements Component {
       query: (server, message, transport, onMessage) => {
         const port = transport === "tcp" && isGuest(endpoint) ? this.#nextGuestPort() : 0
         const source = { address: namespaceSource(endpoint, server), port }
-        return this.#deps.ask({ netns, source, server, message, transport }, onMessage)
+        return this.#deps.ask({ netns, source, server, message, transport, isOfHost: isHost(endpoint) }, onMessage)
       },
     }
   }

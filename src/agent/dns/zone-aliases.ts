@@ -2,6 +2,7 @@
 import { ALIAS_QUERIES_MAX, joinAnswers, queryForTarget } from "../../dns/aliases.ts"
 import { type Resolution, replyTo } from "../../dns/answer.ts"
 import { type Query, RCODE } from "../../dns/message.ts"
+import { rcodeOf } from "../../dns/response.ts"
 import type { ForwardedZones, ZoneQuery } from "./forwarded-zones.ts"
 
 type Reply = (response: Uint8Array) => void
@@ -24,7 +25,8 @@ export function askZone(sources: NameSources, asked: ZoneQuery, reply: Reply, qu
       reply(joinAnswers({ query, response }, { query: target, response: further }, transport))
     const source = sources.resolve(target)
     if ("forward" in source) return sources.askResolvers(target, join)
-    if ("reply" in source) return join(source.reply!)
+    // An attached host is refused outside names, so its own resolver has to follow the alias.
+    if ("reply" in source) return rcodeOf(source.reply!) === RCODE.refused ? reply(response) : join(source.reply!)
     if ("message" in source.own) return join(source.own.message)
     const { zone } = source.own
     // The zone's server has already followed the aliases within its zone.

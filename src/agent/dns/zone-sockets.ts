@@ -33,6 +33,8 @@ export interface ZoneRequest {
   server: string
   message: Uint8Array
   transport: DnsTransport
+  /** The query of an attached host gets no mark, because the host's own rules and routes may give its bits a meaning. */
+  isOfHost?: boolean
 }
 
 /** Sends one message, under the contract of `Upstreams.query`. */
@@ -41,7 +43,8 @@ export function askZoneServer(request: ZoneRequest, onAnswer: OnAnswer): () => v
 }
 
 function askByUdp(request: ZoneRequest, answer: OnAnswer): () => void {
-  const { netns: namespace, server, message } = request
+  const { server, message } = request
+  const namespace = namespaceOf(request)
   const family = familyOf(server) === 4 ? AF_INET : AF_INET6
   return openSocket({ family, type: SOCK_DGRAM | SOCK_NONBLOCK, protocol: 0, namespace }, (fd) => {
     markAndBind(fd, request)
@@ -53,7 +56,7 @@ function askByUdp(request: ZoneRequest, answer: OnAnswer): () => void {
 }
 
 function askByTcp(request: ZoneRequest, answer: OnAnswer): () => void {
-  const client = new TcpClient(ipBytes(request.server), DNS_PORT, request.netns, (fd) => {
+  const client = new TcpClient(ipBytes(request.server), DNS_PORT, namespaceOf(request), (fd) => {
     markAndBind(fd, request)
     setsockopt(fd, SOL_SOCKET, SO_LINGER, RESET_AT_CLOSE)
   })
@@ -77,8 +80,12 @@ async function exchange(client: TcpClient, message: Uint8Array, signal: AbortSig
   }
 }
 
-function markAndBind(fd: number, { source, server }: ZoneRequest): void {
-  setsockopt(fd, SOL_SOCKET, SO_MARK, ZONE_QUERY_MARK)
+function namespaceOf({ netns, isOfHost }: ZoneRequest): string | undefined {
+  return isOfHost ? undefined : netns
+}
+
+function markAndBind(fd: number, { source, server, isOfHost }: ZoneRequest): void {
+  if (!isOfHost) setsockopt(fd, SOL_SOCKET, SO_MARK, ZONE_QUERY_MARK)
   const address = source.address ?? (familyOf(server) === 4 ? "0.0.0.0" : "::")
   bind(fd, socketAddress(ipBytes(address), source.port))
 }
