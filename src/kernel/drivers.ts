@@ -149,7 +149,7 @@ export interface RouterNamespaceDriver {
   hasCarrier(device: string): boolean | null
   /** Returns the addresses of an interface of the host, without prefix lengths. */
   addressesOf(device: string): string[]
-  /** Returns the servers that have answered through a router namespace. Throws the kernel's errors. */
+  /** Returns the servers that have answered through a router namespace, and evicts old ones. Throws the kernel's errors. */
   contacts(ns: NamespacePath, family: 4 | 6): Contact[]
 }
 

@@ -1,10 +1,11 @@
 /** Records in a router namespace which servers have answered the network's workloads, and which were asked since. */
+import { nullOnErrno } from "../../linux/errno.ts"
 import { type Family, ipText } from "../../model/addresses/ip.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { Contact } from "../../model/routing/route-probe.ts"
 import { OVERLAY_DEVICE } from "../../model/routing/router-namespace.ts"
-import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
-import { dumpElements, timedElements } from "../../netlink/nft-elements.ts"
+import { DELETE_ELEMENT, NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { changeMapElements, dumpElements, timedElements } from "../../netlink/nft-elements.ts"
 import type { Field } from "../../netlink/nft-rules.ts"
 import type { ExpiringSet } from "../../netlink/nft-sets.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
@@ -17,6 +18,8 @@ const FAMILIES = [4, 6] as const
 const TIMEOUTS_MS = { answered: 86_400_000, asked: 30_000 } as const
 /** The most servers that a router remembers in each family. */
 export const CONTACTS_MAX = 256
+/** A router with more than `above` servers forgets all but the `kept` that have answered most recently. */
+const EVICTION = { above: 192, kept: 128 }
 const GC_INTERVAL_MS = 30_000
 
 export const CONTACT_SETS: Record<string, ExpiringSet> = Object.fromEntries(
@@ -51,6 +54,7 @@ interface ContactElement {
   agoMs: number
 }
 
+/** Reads the servers of a router, and makes room for further ones, since the kernel evicts nothing from a full set. */
 export function readContacts(ns: NamespacePath, family: Family): Contact[] {
   return NetfilterSocket.use(ns, (socket) => {
     const read = (name: keyof typeof TIMEOUTS_MS) =>
@@ -59,8 +63,21 @@ export function readContacts(ns: NamespacePath, family: Family): Contact[] {
         ({ key, expiresInMs }) => ({ key, agoMs: TIMEOUTS_MS[name] - expiresInMs }),
       )
     const asked = read("asked")
-    return contactsOf(read("answered"), asked)
+    const answered = read("answered")
+    if (answered.length > EVICTION.above) {
+      const deletions = changeMapElements(DELETE_ELEMENT, ROUTER_TABLE, `answered${family}`, evicted(answered, asked))
+      // An element may have expired since it was read. The next reading tries again.
+      nullOnErrno(["ENOENT"], () => socket.commit(deletions, FAMILY_NUMBERS.inet))
+    }
+    return contactsOf(answered, asked)
   })
+}
+
+/** Returns the elements to delete. A server that workloads are asking stays, because its silence is what counts. */
+function evicted(answers: readonly ContactElement[], attempts: readonly ContactElement[]): [string, string][] {
+  const asked = new Set(attempts.map(({ key }) => key.toHex()))
+  const oldest = answers.toSorted((a, b) => a.agoMs - b.agoMs).slice(EVICTION.kept)
+  return oldest.flatMap(({ key }): [string, string][] => (asked.has(key.toHex()) ? [] : [[key.toHex(), ""]]))
 }
 
 /** Joins the elements of the two sets. A full set misses the answers of further servers, so no attempt counts then. */
