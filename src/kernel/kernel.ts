@@ -139,7 +139,10 @@ export interface Kernel {
    * exist.
    */
   observeNetwork(netns: NamespacePath, scope?: BridgeScope): ObservedNetwork | null
-  /** The egress bridge and its ports; null if it does not exist. */
+  /**
+   * Reads the egress bridge and its ports, or the ports that a deleted bridge has left. Returns null if there is neither.
+   * Errors: `egress_bridge_taken` if another program's link has the bridge's name.
+   */
   observeEgress(scope?: BridgeScope): ObservedEgress | null
   /**
    * Reads one port of a bridge without listing the others, and of the port's static FDB entries only the entry for

@@ -1,5 +1,5 @@
 /** Implements `Kernel` for the real kernel, by netlink, namespaces, /proc/sys and iptables. */
-import { OvlError, tryOr } from "../base/errors.ts"
+import { tryOr } from "../base/errors.ts"
 import { VXLAN_PORT } from "../base/limits.ts"
 import type {
   FirewallState,
@@ -54,13 +54,7 @@ import { readVpn } from "./routing/vpns.ts"
 import { operationError } from "./apply/errors.ts"
 import { InheritedForwarding } from "./inherited-forwarding.ts"
 import type { Steps } from "../base/steps.ts"
-import {
-  EGRESS_BRIDGE_NAME,
-  EGRESS_MARK,
-  HOST_NAMESPACE,
-  type LinkName,
-  type NamespacePath,
-} from "../model/kernel/dataplane.ts"
+import { HOST_NAMESPACE, type LinkName, type NamespacePath } from "../model/kernel/dataplane.ts"
 import type { Operation } from "../model/kernel/operation.ts"
 import type { ServicePortState, TransitLinks } from "../model/services/ports.ts"
 import { link, NetlinkSocket } from "../netlink/index.ts"
@@ -235,13 +229,8 @@ export class LinuxKernel implements Kernel {
     return this.namespaces.with(netns, ({ socket }) => readNetwork(socket, netns, scope))
   }
 
-  /** Errors: `egress_bridge_taken` if another program's bridge has the name. */
   observeEgress(scope: BridgeScope = "whole"): ObservedEgress | null {
-    const observed = readEgress(this.namespaces.host, scope)
-    if (observed === null || observed.bridge.alias === EGRESS_MARK) return observed
-    throw new OvlError("egress_bridge_taken", `${EGRESS_BRIDGE_NAME}: another program's bridge has this name`, {
-      hint: `rename or remove it: ip link del ${EGRESS_BRIDGE_NAME}`,
-    })
+    return readEgress(this.namespaces.host, scope)
   }
 
   observePort(ns: NamespacePath, bridge: string, name: string, mac: string): ObservedPort | null {

@@ -60,6 +60,22 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     expect(filter()).toBe(before)
   })
 
+  test("admits the packets of a tunnel that its saved cluster state lacks", async () => {
+    await restart()
+    node.machine.sh(`cp ${node.dataDir}/catalog.json /run/earlier.json`)
+    node.ovl("network create late --secure")
+    node.ovl("run -d --network late --name job")
+    const admitted = () => node.machine.sh("iptables -S OVL-INPUT | grep -E 'ovl-wg|4794' || true")
+    const before = admitted()
+    expect(before).toContain("ovl-wg")
+    await node.stop("SIGKILL")
+    await cluster.node("n1").stop()
+    node.machine.sh(`cp /run/earlier.json ${node.dataDir}/catalog.json`)
+    await node.resume()
+    await until(() => node.status().kernel.lastReconcile !== null, "the daemon has compared the kernel")
+    expect(admitted()).toBe(before)
+  })
+
   test.each([
     ["rm --force job", `${RUN_JOB} -- sleep 1000`],
     ["stop job", "start job"],

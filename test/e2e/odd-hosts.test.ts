@@ -43,6 +43,34 @@ describeAsRoot("unusual hosts", () => {
     one.ovl("network rm same")
   })
 
+  test("another program's link with the egress bridge's name stays as it is, and is named", async () => {
+    const foreignLink = () => one.machine.run("ip address show ovl_gwbridge")
+    const named = () => one.status().problems.find(({ message }) => message.includes("ovl_gwbridge: another program"))
+    const addLink = "ip link add ovl_gwbridge type veth peer name other"
+    one.ovl("network create open")
+    one.ovl("network create inner --internal")
+    one.machine.run(addLink)
+    let before = foreignLink()
+    expect(one.try("run -d --network open --name a").stderr).toContain("ovl_gwbridge: another program")
+    one.ovl("run -d --network inner --name b")
+    await until(() => named() !== undefined, "the status names the link")
+    expect({ link: foreignLink(), health: one.status().health }).toEqual({ link: before, health: "ok" })
+    one.machine.run("ip link del ovl_gwbridge")
+    await until(() => named() === undefined, "the warning ends")
+
+    one.ovl("run -d --network open --name a")
+    await one.stop()
+    one.machine.sh(`ip link del ovl_gwbridge; ${addLink}`)
+    before = foreignLink()
+    await one.resume()
+    await until(() => named()?.level === "error", "the status names the lost egress")
+    expect(foreignLink()).toBe(before)
+    one.machine.sh(named()!.hint.split(": ").at(-1)!.split(";")[0]!)
+    await until(() => reaches(one, "a", OUTSIDE), "egress is back")
+    one.ovl("rm --force a b")
+    one.ovl("network rm open inner")
+  })
+
   test("a new route that overlaps the egress subnet is reported, and running workloads keep working (pain 40)", async () => {
     one.ovl("network create red --subnet 10.65.10.0/24")
     one.ovl("run -d --network red --name a")

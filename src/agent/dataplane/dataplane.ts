@@ -161,7 +161,7 @@ export class DataPlane {
     return this.#parts.rules.isCurrent && this.#parts.edge.isCurrent && this.#parts.containerPorts.isCurrent
   }
 
-  /** Stops all work and leaves the kernel as it is. Returns a promise if writes have to end first. */
+  /** Stops all work, and leaves the kernel forwarding. Returns a promise if writes have to end first. */
   close(): Promise<void> | undefined {
     this.removals.finish()
     this.#timer.close()

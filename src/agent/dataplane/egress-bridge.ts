@@ -1,6 +1,9 @@
 /** Chooses the addresses of this node's egress bridge, and computes its desired state. */
+import { OvlError } from "../../base/errors.ts"
+import type { BridgeScope } from "../../kernel/kernel.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import type { EgressState, NamespacePath, PortState } from "../../model/kernel/dataplane.ts"
+import type { ObservedEgress } from "../../model/kernel/observed.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { isOnLoopback } from "../../model/ports/port-mapping.ts"
@@ -44,13 +47,34 @@ export class EgressBridge {
    */
   readonly ipv6Only = new Map<string, NamespacePath>()
 
+  /** The error about another program's link with the bridge's name, if `observe` has last found such a link. */
+  #nameTaken: OvlError | null = null
+
   constructor(private readonly deps: EgressBridgeOptions) {}
+
+  /** Reads ovl's bridge. Another program's link with its name counts as no bridge, so call `requireName` before a write. */
+  observe(scope?: BridgeScope): ObservedEgress | null {
+    this.#nameTaken = null
+    try {
+      return this.deps.kernel.observeEgress(scope)
+    } catch (error) {
+      if (!(error instanceof OvlError) || error.code !== "egress_bridge_taken") throw error
+      this.#nameTaken = error
+      return null
+    }
+  }
+
+  /** Throws `egress_bridge_taken` if the link that `observe` has found still has the bridge's name. */
+  requireName(): void {
+    if (this.#nameTaken) this.observe("without-ports")
+    if (this.#nameTaken) throw this.#nameTaken
+  }
 
   /** Fills `ipv6Only` from the ports that the former process has left. Call this before the first full reconcile. */
   recoverIpv6Only(): void {
-    const { kernel, clusterState } = this.deps
+    const { clusterState } = this.deps
     if (this.#own().every(({ egress }) => egress !== null)) return
-    for (const { endpointId, staticMacs } of kernel.observeEgress()?.ports ?? []) {
+    for (const { endpointId, staticMacs } of this.observe()?.ports ?? []) {
       const { id, netns } = clusterState.endpoints.get(endpointId ?? "") ?? {}
       if (id && netns && staticMacs.includes(ipv6OnlyMac(id))) this.ipv6Only.set(id, netns)
     }
@@ -156,8 +180,16 @@ export class EgressBridge {
     return address === null ? null : egressIpv6(address, kernel.ipv6Facts(), kernel.hostFacts())
   }
 
-  /** Reports other programs' routes in the egress subnet, and endpoints that lack IPv6 egress. */
-  conflicts(state: EgressState): Problem[] {
+  /**
+   * Reports other programs' routes in the egress subnet, and endpoints that lack IPv6 egress. While no bridge is wanted,
+   * it reports a link that would keep ovl from creating one.
+   */
+  conflicts(state: EgressState | null): Problem[] {
+    if (state === null) {
+      if (this.#nameTaken === null) return []
+      const { message, hint } = this.#nameTaken
+      return [{ code: "egress_bridge_taken", message, hint, level: "warning" }]
+    }
     const { kernel, clusterState } = this.deps
     const candidates = this.#hasIpv6Network() ? this.#own() : []
     const lackingIpv6 = candidates.filter(

@@ -31,6 +31,8 @@ export interface FirewallNeeds {
   ipv6Egress?: boolean
   /** The VNIs of the networks that are in the kernel but not in the saved cluster state, until a server has answered. */
   unknownVnis?: readonly number[]
+  /** True if the kernel has a tunnel, which the saved cluster state may lack, until a server has answered. */
+  tunnel?: boolean
 }
 
 export interface FirewallInputsOptions extends Pick<AgentContext, "nodeId" | "clusterState" | "kernel"> {
@@ -102,10 +104,11 @@ export class FirewallInputs {
     const networks = servicePorts !== null || all.some((needs) => needs.networks)
     const egress = servicePorts !== null || ipv6Egress || all.some((needs) => needs.egress)
     const unknownVnis = all.flatMap((needs) => needs.unknownVnis ?? [])
-    const needs = { networks, egress, ipv6Egress, unknownVnis }
     const { generation, usesTunnel, vnis } = this.#clusterInputs()
+    const tunnel = usesTunnel || all.some((needs) => needs.tunnel)
+    const needs = { networks, egress, ipv6Egress, unknownVnis, tunnel }
     const bridge = this.bridgeOf(needs)
-    const cluster = networks ? [generation, unknownVnis] : usesTunnel
+    const cluster = networks ? [generation, unknownVnis, tunnel] : tunnel
     const key = JSON.stringify([networks, cluster, bridge, this.#foreignDevices, this.#featureRules(needs), version])
     const coversNetwork = (id: string) => networks && (vnis.has(id) || (servicePorts !== null && transitIds.has(id)))
     const ports = egress ? this.publishedPorts() : NO_PORTS
@@ -148,7 +151,7 @@ export class FirewallInputs {
       ? { address: egress.address(), forwarding: forwardingDevices(facts), sources: egressSources(facts, nodeAddress) }
       : null
     const base = desiredFirewall(clusterState, needs.networks, bridge, facts, ports, ipv6, familyOf(nodeAddress))
-    if (this.#clusterInputs().usesTunnel) base.tunnel = true
+    if (needs.tunnel) base.tunnel = true
     if (base.vxlan?.vnis && needs.unknownVnis?.length)
       base.vxlan.vnis = [...new Set([...base.vxlan.vnis, ...needs.unknownVnis])].sort((a, b) => a - b)
     const features = this.#featureRules(needs)

@@ -12,6 +12,7 @@ import {
   type EgressState,
   hiddenNamespace,
   HOST_NAMESPACE,
+  LOCAL_PORTS,
   mark,
   type NamespacePath,
   type NetworkState,
@@ -21,8 +22,9 @@ import {
 import type { ObservedEgress, ObservedInterface, ObservedPort } from "../../model/kernel/observed.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
 import type { Problem } from "../../model/nodes/node.ts"
+import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { desiredNetwork, localNetworkIds, type NodeView, overlayPort } from "../../overlay/desired-network.ts"
-import { addEgressPort, addPort } from "../../overlay/operations.ts"
+import { addEgressPort, addPort, setSysctl } from "../../overlay/operations.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { yieldDefaultRoutes } from "../../overlay/plan-interface.ts"
 import { isPairOutdated, type ObservedInterfaces, type PortBridge, planPorts } from "../../overlay/plan-links.ts"
@@ -68,8 +70,11 @@ export class LinkRepair implements Part {
    */
   #wanted = { networks: false, egress: false }
   #unknownVnis: number[] = []
+  #keepsTunnel = false
   /** True from the beginning of a full reconcile until its links are written, also while the reconcile is deferred. */
   #isUnfinished = false
+  /** The namespaces whose VXLAN device is from 0.5.0 or earlier, and whose local ports may therefore be narrowed. */
+  readonly #narrowed = new Set<NamespacePath>()
 
   constructor(private readonly deps: LinkRepairOptions) {}
 
@@ -86,6 +91,7 @@ export class LinkRepair implements Part {
       networks: removals.includes("netns-del") || programmed.hasNetworks || (networks && this.mayHoldMore),
       egress: removals.includes("sysctl-restore") || programmed.egressAddress !== null || (egress && this.mayHoldMore),
       unknownVnis: this.#unknownVnis,
+      tunnel: this.#keepsTunnel,
     }
   }
 
@@ -94,18 +100,19 @@ export class LinkRepair implements Part {
    * the networks that it does not need.
    */
   beginFullPass(view: NodeView, mayDefer: boolean): Bridges & { existing: Set<string> } {
-    const { clusterState, kernel, scheduler, ports } = this.deps
+    const { clusterState, kernel, scheduler, ports, egress } = this.deps
     const networkIds = localNetworkIds(clusterState, view)
     const wanted = networkIds.union(ports.transitIds)
     const bridges = this.#desired(view, networkIds, true)
     const namespaces = scheduler.attempt({ part: "namespaces" }, () => kernel.listHiddenNamespaces()) ?? []
-    const keepsEgress = () => !scheduler.mayRemove && scheduler.attempt(EGRESS, () => kernel.observeEgress()) != null
+    const keepsEgress = () => !scheduler.mayRemove && scheduler.attempt(EGRESS, () => egress.observe()) != null
     this.#wanted = {
       networks: wanted.size > 0 || (!scheduler.mayRemove && namespaces.length > 0),
       egress: bridges.egress === undefined ? this.firewallNeeds.egress : bridges.egress !== null || keepsEgress(),
     }
     this.#isUnfinished = true
     this.#unknownVnis = []
+    this.#keepsTunnel = !scheduler.mayRemove && tryOr(false, () => kernel.tunnel.findDevice(TUNNEL_DEVICE) !== null)
     for (const { netns, networkId } of namespaces) {
       if (networkId !== null && wanted.has(networkId)) continue
       scheduler.attempt({ part: "namespaces", step: netns }, () => {
@@ -166,11 +173,18 @@ export class LinkRepair implements Part {
     const { egress } = pass
     if (egress !== undefined) {
       this.deps.scheduler.attempt(EGRESS, () => this.#repairEgress(egress, pass))
-      this.#findConflicts(egress)
+      this.conflicts = this.deps.egress.conflicts(egress)
     }
     if (pass.kind !== "full") return
     this.deps.programmed.recordNodes()
     this.#isUnfinished = false
+  }
+
+  /** Widens the local ports again, since the next daemon may be of a release that does not know of the narrow range. */
+  close(): void {
+    const widen = [...this.#narrowed].map((netns) => setSysctl(netns, LOCAL_PORTS.key, LOCAL_PORTS.kernelDefault))
+    // The namespace of a network that this node has left is gone.
+    if (widen.length > 0) tryOr(null, () => this.deps.kernel.apply(widen, "best-effort"))
   }
 
   /** Compares the ports and interfaces of one endpoint, at a cost that does not grow with its network. */
@@ -192,8 +206,9 @@ export class LinkRepair implements Part {
   egressBridgeMatches(): boolean {
     const { kernel, egress } = this.deps
     const desired = egress.desiredWithoutPorts()
-    this.#findConflicts(desired)
-    return planEgress(desired, kernel.observeEgress("without-ports"), kernel.hostFacts()).length === 0
+    const observed = egress.observe("without-ports")
+    this.conflicts = egress.conflicts(desired)
+    return planEgress(desired, observed, kernel.hostFacts()).length === 0
   }
 
   /** If the desired egress bridge cannot be computed, the result leaves it out, and the kernel keeps what it has. */
@@ -211,10 +226,6 @@ export class LinkRepair implements Part {
   #isLargeEgressBridgeIntact(): boolean {
     if (this.deps.programmed.egressPorts.size <= ALWAYS_READ_PORTS_MAX || this.mayHoldMore) return false
     return tryOr(false, () => this.egressBridgeMatches())
-  }
-
-  #findConflicts(desired: EgressState | null): void {
-    this.conflicts = desired === null ? [] : this.deps.egress.conflicts(desired)
   }
 
   #portMatches(bridge: PortBridge, port: PortState): boolean {
@@ -237,6 +248,8 @@ export class LinkRepair implements Part {
     if (isFiltered && !scheduler.mayRemove) keepBridgeFlags(desired, network.ports)
     const interfaces = this.#observeInterfaces(ports, network?.ports, inspected)
     const operations = planNetwork(desired, network, interfaces)
+    if (network?.vxlan?.usesLocalPorts) this.#narrowed.add(netns)
+    else this.#narrowed.delete(netns)
     // The chains of the fast path are attached to the links.
     if (operations.some(({ op }) => op === "veth-add" || op === "vxlan-add")) fastPaths.remove(networkId)
     scheduler.apply(operations, { network, workloadInterfaces: describe(ports, interfaces) })
@@ -248,6 +261,7 @@ export class LinkRepair implements Part {
     const { kernel, scheduler, programmed } = this.deps
     const ports = desired?.ports ?? new Map<string, PortState>()
     const egress = this.#observeEgress(ports)
+    if (desired !== null) this.deps.egress.requireName()
     const interfaces = this.#observeInterfaces(ports, egress?.ports, inspected)
     const observed = { egress, workloadInterfaces: describe(ports, interfaces) }
     const operations = planEgress(desired, egress, kernel.hostFacts(), interfaces)
@@ -264,7 +278,7 @@ export class LinkRepair implements Part {
    */
   #observeEgress(wanted: ReadonlyMap<string, PortState>): ObservedEgress | null {
     const { kernel } = this.deps
-    const egress = kernel.observeEgress()
+    const egress = this.deps.egress.observe()
     if (egress === null) return null
     const listed = new Set(egress.ports.map(({ name }) => name))
     const released = [...wanted.values()]

@@ -31,7 +31,7 @@ export interface AttachTask extends Pick<AgentContext, "nodeId" | "clusterState"
    * Returns the ids of this node's other endpoints that do not belong in the kernel now. Only a new bridge needs them.
    */
   absent: () => ReadonlySet<string>
-  egress: Pick<EgressBridge, "address" | "wantedIpv6" | "ipv6Only" | "hasPort" | "portOf">
+  egress: Pick<EgressBridge, "address" | "wantedIpv6" | "ipv6Only" | "hasPort" | "portOf" | "requireName">
 }
 
 export interface AttachPlan {
@@ -53,8 +53,10 @@ export function planAttach(task: AttachTask): AttachPlan {
   for (const networkId of new Set(task.endpoints.map((endpoint) => endpoint.networkId)))
     if (!task.programmed.networks.has(networkId)) planNewNetwork(task, networkId, plan)
   const egressMtu = task.clusterState.nodes.get(task.nodeId)?.underlayMtu ?? 0
+  const needsEgress = task.endpoints.some((endpoint) => task.egress.hasPort(endpoint))
+  if (needsEgress) task.egress.requireName()
   if (task.programmed.egressAddress !== null) planEgressChanges(task, egressMtu, plan)
-  else if (task.endpoints.some((endpoint) => task.egress.hasPort(endpoint))) planNewEgressBridge(task, egressMtu, plan)
+  else if (needsEgress) planNewEgressBridge(task, egressMtu, plan)
   for (const endpoint of task.endpoints) planPorts(task, endpoint, plan)
   const { operations, newBridges, ports, portOperations, records } = plan
   operations.push(

@@ -34,6 +34,7 @@ export const KERNEL_CODES = {
   },
   egress_bridge_taken: {
     kinds: ["conflict"],
+    problem: "warning",
     means: "The host has an interface ovl_gwbridge that ovl did not create.",
     causes: "It was created by hand or by another program.",
     remedy: "If it is not needed, remove it: `ip link del ovl_gwbridge`. Otherwise rename it.",

@@ -1,6 +1,7 @@
 /**
  * Reads the namespace of a network's bridge, and the egress bridge with its ports: one dump for each kind of object.
  */
+import { OvlError } from "../../base/errors.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
 import {
   BRIDGE_NAME,
@@ -134,11 +135,14 @@ export const MISSING_BRIDGE: ObservedBridge = {
   ipv6: false,
 }
 
-/** The egress bridge in the host's namespace, or its remaining ports; null if there is neither. */
+/** Implements `Kernel.observeEgress`. */
 export function readEgress(socket: NetlinkSocket, scope: BridgeScope): ObservedEgress | null {
   const bridge = link.get(socket, EGRESS_BRIDGE_NAME)
   if (bridge === null) return scope === "whole" ? readStrayPorts(socket) : null
-  if (bridge.kind !== "bridge") return null
+  if (bridge.kind !== "bridge" || bridge.alias !== EGRESS_MARK)
+    throw new OvlError("egress_bridge_taken", `${EGRESS_BRIDGE_NAME}: another program's link has this name`, {
+      hint: `egress needs the name; rename that link, or remove it: ip link del ${EGRESS_BRIDGE_NAME}`,
+    })
   const ports = scope === "whole" ? link.list(socket, { master: bridge.index }) : []
   const nameOf = namesOf([bridge, ...ports])
   const rows = ports.length > 0 ? fdb.list(socket, { bridge: bridge.index }) : []
