@@ -81,10 +81,10 @@ test("a wildcard in a search domain gives a workload's name no further address",
   expect(world.ask(APP, "db.corp.example", "AAAA")).toContain("NXDOMAIN")
 })
 
-test("an attached host gets records, and no query is sent for it", () => {
+test("an attached host gets records and zones", () => {
   const world = worldWith({ name: "nas.lan", to: ["192.0.2.4"] }, { name: "lan", forward: FORWARD })
   expect(world.ask(HOST, "nas.lan")).toContain("192.0.2.4")
-  expect(world.ask(HOST, "tv.lan")).toContain("REFUSED")
+  expect(world.ask(HOST, "tv.lan")).toBe("zone lan")
 })
 
 test("a wildcard in a search domain leaves a workload its name, for the clients that have that domain", () => {

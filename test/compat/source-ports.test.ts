@@ -56,7 +56,8 @@ describeUnless("missing" in released ? released.missing : null)("a VXLAN device 
   })
 
   test("has all local ports while the daemon is stopped, so that a downgrade finds them as they were", async () => {
-    const range = () => inNetwork("sysctl -n net.ipv4.ip_local_port_range")
+    const netns = node.hidden("red")
+    const range = () => node.machine.run(`ip netns exec ${netns} sysctl -n net.ipv4.ip_local_port_range`)
     await node.stop()
     const whileStopped = range()
     await node.resume()
