@@ -71,6 +71,23 @@ describeAsRoot("unusual hosts", () => {
     one.ovl("network rm open inner")
   })
 
+  test("another program's link with the name of the services' interface stays as it is, and is named", async () => {
+    const foreignLink = () => one.machine.sh("ip address show ovl_ingress; sysctl net.ipv4.conf.ovl_ingress")
+    const isNamed = () => one.status().problems.some(({ message }) => message.includes("ovl_ingress: another program"))
+    one.machine.run("ip link add ovl_ingress type veth peer name other")
+    const before = foreignLink()
+    one.ovl("network create open")
+    one.try("service create api --network open --select web --port 80 --publish 8080:80")
+    await until(() => one.status().health !== "ok", "the node lacks its interface")
+    expect({ link: foreignLink(), isNamed: isNamed() }).toEqual({ link: before, isNamed: true })
+    one.machine.run("ip link del ovl_ingress")
+    await until(() => one.status().health === "ok", "the node has its interface")
+    one.ovl("service rm api")
+    one.ovl("network rm open")
+    for (const { machine } of cluster.nodes)
+      await until(() => machine.try("ip link show ovl_gwbridge").status !== 0, "the egress bridge is gone")
+  })
+
   test("a new route that overlaps the egress subnet is reported, and running workloads keep working (pain 40)", async () => {
     one.ovl("network create red --subnet 10.65.10.0/24")
     one.ovl("run -d --network red --name a")

@@ -2,6 +2,7 @@
 import type { KindOf } from "../../base/codes/codes.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
+import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { type Operation, renderOperation } from "../../model/kernel/operation.ts"
 
 /** The maximum number of failed operations that one error message names. */
@@ -59,6 +60,11 @@ export function interfaceTaken(
   options: { cause?: unknown } = {},
 ): OvlError {
   const { peer, name } = operation
+  if (peer.ns === HOST_NAMESPACE && operation.ns !== HOST_NAMESPACE)
+    return new OvlError("ifname_taken", `${peer.name}: another program's link has this name`, {
+      ...options,
+      hint: "ovl needs the name; give that link another one",
+    })
   return new OvlError(
     "ifname_taken",
     `interface ${peer.name} in ${peer.ns}: the name is taken, or ${name} exists already`,

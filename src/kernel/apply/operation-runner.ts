@@ -13,7 +13,7 @@ import {
   type SpareNamespace,
   withNamespace,
 } from "../../linux/namespaces.ts"
-import { isHiddenPath, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
+import { HOST_NAMESPACE, isHiddenPath, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import { type Operation, undoOperation } from "../../model/kernel/operation.ts"
 import { link, type NetlinkSocket } from "../../netlink/index.ts"
 import { isDeletion, type NetlinkOperation } from "./operation-requests.ts"
@@ -45,6 +45,8 @@ export class OperationRunner {
   /** The operations that changed something, in order. `undo` reverts them. */
   private readonly done: Operation[] = []
   private readonly failures: Failure[] = []
+  /** The names on the host that a new veth pair could not get. Their links belong to other programs. */
+  private readonly foreignLinks = new Set<string>()
 
   constructor(
     private readonly sockets: NamespaceSockets,
@@ -60,6 +62,10 @@ export class OperationRunner {
   run(operations: readonly Operation[]): void {
     let next = 0
     while (next < operations.length && !this.mustStop()) {
+      if (this.changesForeignLink(operations[next]!)) {
+        next++
+        continue
+      }
       const deletions = deletionsOfSeveral(operations, next)
       if (deletions.length > 0) {
         this.deleteOfSeveral(deletions)
@@ -69,7 +75,9 @@ export class OperationRunner {
       const end = endOfRun(operations, next)
       if (end === next) this.runSingle(operations[next++]!)
       else {
-        this.runBatch(operations.slice(next, end) as NetlinkOperation[])
+        this.runBatch(
+          operations.slice(next, end).filter((each) => !this.changesForeignLink(each)) as NetlinkOperation[],
+        )
         next = end
       }
     }
@@ -96,7 +104,17 @@ export class OperationRunner {
   }
 
   private fail(operation: Operation, thrown: unknown): void {
-    this.failures.push({ operation, error: operationError(operation, thrown) })
+    const error = operationError(operation, thrown)
+    this.failures.push({ operation, error })
+    if (error.code === "ifname_taken" && operation.op === "veth-add" && operation.peer.ns === HOST_NAMESPACE)
+      this.foreignLinks.add(operation.peer.name)
+  }
+
+  private changesForeignLink(operation: Operation): boolean {
+    if (operation.ns !== HOST_NAMESPACE) return false
+    if (operation.op !== "sysctl") return "name" in operation && this.foreignLinks.has(operation.name)
+    // A key has slashes for the dots of a device's name; see `deviceSysctl`.
+    return operation.key.split(".").some((part) => this.foreignLinks.has(part.replaceAll("/", ".")))
   }
 
   /** Reverts the finished operations in reverse order. An object that is already gone counts as reverted. */

@@ -109,6 +109,12 @@ test("a paused workload is one cause, whether it is listed or only its node repo
   expect(titlesOf({ reports, workloads })).toEqual(["error n1: db: paused", "warning Workload web is paused"])
 })
 
+test("a listed workload that keeps failing is one cause", () => {
+  const reports = [report("n1", "workload_failing", "web: failing", { about: { workload: "web" } })]
+  const workloads = [{ name: "web", node: "n1", status: "running", restarting: true, exitCode: 3 }] as WorkloadView[]
+  expect(titlesOf({ reports, workloads })).toEqual(["warning Workload web keeps ending"])
+})
+
 test("the faults that commands have set in a lab are one cause, also one that a node reports for its duration", () => {
   const labWith = (source: string) => ({ name: "x", faults: [{ source, text: "a and b: down" }] }) as LabFacts
   const reports = [report("n1", "lab_fault", "the lab has a fault: a and b: down, 5s left")]

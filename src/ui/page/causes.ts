@@ -65,13 +65,14 @@ export function causesOf({ tenant, reports, nodes, services, workloads, endpoint
       (troubled.length > 0 || !problem.cause)) ||
     (problem.code === "service_host_silent" && failingMembers.some(({ node }) => concerns(problem, node)))
   const pausedOnes = workloads.filter((each) => each.paused)
-  // Problems about paused workloads and lab faults are left out too, where those are listed themselves.
-  const isOfPaused = ({ host, problem }: Report) =>
-    problem.code === "workload_paused" &&
+  const crashedOnes = workloads.filter(hasCrashed)
+  // Problems about paused or failing workloads and lab faults are left out too, where those are listed themselves.
+  const listed: Record<string, WorkloadView[]> = { workload_paused: pausedOnes, workload_failing: crashedOnes }
+  const isOfListed = ({ host, problem }: Report) =>
     tenantOf(problem) === tenant &&
-    pausedOnes.some(({ name, node }) => node === host && problem.about?.workload === name)
+    listed[problem.code]?.some(({ name, node }) => node === host && problem.about?.workload === name)
   const isOfLab = ({ code }: Problem) => code === "lab_fault" && lab !== null
-  const others = reports.filter((each) => !isOfServices(each.problem) && !isOfPaused(each) && !isOfLab(each.problem))
+  const others = reports.filter((each) => !isOfServices(each.problem) && !isOfListed(each) && !isOfLab(each.problem))
   const causeKey = ({ host, problem: { cause } }: Report) => `${cause?.node ?? host} ${cause?.id}`
   const byNode = Map.groupBy(withPeerCauses(others), ({ problem }) => failed.find((name) => isAbout(problem, name)))
   const { explained = [], rest = [] } = Object.groupBy(byNode.get(undefined) ?? [], ({ problem }) =>
@@ -83,7 +84,6 @@ export function causesOf({ tenant, reports, nodes, services, workloads, endpoint
     (path) => explained.filter((each) => isFoundAtEnd(each, path)).map(causeKey)[0],
   )
   const pathProblems = pathsByCause.get(undefined) ?? []
-  const crashedOnes = workloads.filter(hasCrashed)
   const hostProblems = rest.filter(({ problem }) => problem.peer === undefined)
   const isOnFailedNode = ({ node }: Member) => failed.includes(node)
   const isEffect = ({ members }: Service) => members.some(isFailing) && members.filter(isFailing).every(isOnFailedNode)
