@@ -91,7 +91,7 @@ export const SUITES: readonly Suite[] = [
         "test/netns",
         `anti-spoof attach-anything crash-reboot delete-links dns-listener dns-resolvers egress firewall host lab-routers
         lab-test-listeners linux mounts netlink network-ipv6 network-multicast overlay owned-table port-map
-        fast-path-sweep firewall-changeover source-filter tracking-rules tunnel-filter`,
+        fast-path-sweep firewall-changeover router-contacts source-filter tracking-rules tunnel-filter`,
       ),
       ...named(
         "test/e2e",
