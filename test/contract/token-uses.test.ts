@@ -72,13 +72,12 @@ async function useAndStop(...pausesMs: number[]) {
       random: systemRandom,
       log: silentLog,
       self: SERVER_ID,
-      openUsesFile: (content) => ({
-        load: () => saved,
-        saveSoon() {
+      openUsesFile: (content) => {
+        const save = () => {
           saved = content()
-        },
-        close() {},
-      }),
+        }
+        return { load: () => saved, trySave: save, saveSoon: save, close() {} }
+      },
     })
   h.replication.leader = null
   const server = start()

@@ -1,5 +1,5 @@
 /**
- * Records when tokens are used for the API. No request waits for the write. A server without a leader keeps the uses in
+ * Records when tokens are used for the API. No request waits for the store. A server without a leader keeps the uses in
  * a file, and stores them when it has a leader again.
  */
 import { Job, type JobResult } from "../../base/job.ts"
@@ -12,7 +12,7 @@ import { type Decision, NO_CHANGE, TOKENS_LOCK } from "../transactions.ts"
 /** The minimum time between two writes of the same token's last use. */
 export const TOKEN_USE_INTERVAL_MS = 3_600_000
 const RETRY_MS = 5_000
-/** A use that the store has taken within this time is never written to the file. */
+/** While there is a leader, a use is written to the file only if the store has not taken it within this time. */
 const SAVE_DELAY_MS = 1_000
 
 /** Times of use, by token id. */
@@ -21,6 +21,7 @@ type Uses = Record<string, string>
 /** Opens the file of the uses that are not stored yet. `content` returns what to write, or null to remove the file. */
 export type OpenUsesFile = (content: () => Uses | null) => {
   load(): Uses | null
+  trySave(): void
   saveSoon(delayMs: number): void
   close(): void
 }
@@ -43,11 +44,12 @@ export class TokenUses {
   }
 
   record(token: TokenRecord): void {
-    const { clock } = this.#context
+    const { clock, replication } = this.#context
     this.#warnWithoutLeader(token.id)
     if (!isDue(this.current(token), clock.now())) return
     this.#pending.set(token.id, timestamp(clock))
-    this.#file?.saveSoon(SAVE_DELAY_MS)
+    if (replication.status().leader === null) this.#file?.trySave()
+    else this.#file?.saveSoon(SAVE_DELAY_MS)
     this.#job.request()
   }
 
