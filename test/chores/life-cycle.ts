@@ -1,7 +1,6 @@
 /** Changes of the model that several steps share: docs/reference/workloads.md, and "Take a host out of the cluster" of docs/operate/servers.md. */
 import {
   endpointsOf,
-  hasOldServer,
   type Host,
   hostOf,
   isContainer,
@@ -28,7 +27,6 @@ export function newLink(network: Network, chosen: Partial<Link> = {}): Link {
     isAwaited: false,
     lostAs: null,
     hadClosedEgress: false,
-    wasLostOnOld: false,
     isOptional: false,
     hasRejoined: false,
     wasRemoved: false,
@@ -151,31 +149,21 @@ export function noteLostNetworks(model: Model, closed: readonly string[]): void 
     for (const link of workload.links) {
       const { name, createdAt } = link.network
       if (link.lostAs || named(model.networks, name)?.createdAt === createdAt) continue
-      link.wasLostOnOld = hostOf(model, workload).isOld
-      link.lostAs = closed.includes(name) && !link.wasLostOnOld ? "closed" : "open"
+      link.lostAs = closed.includes(name) ? "closed" : "open"
       link.hadClosedEgress = model.closedEgress.includes(name)
     }
-}
-
-/** Call at an upgrade. A network that a running command has lost before may have been closed: docs/reference/older-versions.md. */
-export function assumeLostNetworksClosed(model: Model, host: Host): void {
-  const running = workloadsOn(model, host).filter(({ state }) => state === "running")
-  for (const link of running.flatMap(({ links }) => links)) {
-    const isRestored = named(model.networks, link.network.name)?.createdAt === link.network.createdAt
-    if (link.lostAs && !link.isAwaited && !isRestored) link.lostAs = "closed"
-  }
 }
 
 type Obstacle = "gone" | "not secure" | "not closed" | "open to the outside" | "not internal"
 
 /** The reason why a command does not join the network of its link by itself, or null if it does. */
-export function obstacleTo(model: Model, { network, lostAs, hadClosedEgress, wasLostOnOld }: Link): Obstacle | null {
+export function obstacleTo(model: Model, { network, lostAs, hadClosedEgress }: Link): Obstacle | null {
   const current = named(model.networks, network.name)
   if (!current) return "gone"
   if (network.secure && !current.secure) return "not secure"
   if (lostAs === "closed" && !model.closed.includes(network.name)) return "not closed"
   if (lostAs && hadClosedEgress && !model.closedEgress.includes(network.name)) return "open to the outside"
-  return lostAs && !wasLostOnOld && network.internal && !current.internal ? "not internal" : null
+  return lostAs && network.internal && !current.internal ? "not internal" : null
 }
 
 /** Whether a command has lost a network with closed egress, and none of the links `joined` closes its egress. */
@@ -188,7 +176,6 @@ function lacksClosure(model: Model, { links, takenFrom }: Workload, joined: read
 /** A command gets its address back in a network that is new, unless another one may ask for it or need a new one. */
 function keepsAddress(model: Model, link: Link, network: Network): boolean {
   const links = model.workloads.flatMap((each) => linkTo(each, network.name) ?? [])
-  if (links.some(({ wasLostOnOld }) => wasLostOnOld)) return false
   const hasOwn = (each: Link) =>
     each.ip !== null && !each.ip.endsWith(".1") && links.every((other) => other === each || other.ip !== each.ip)
   return network.createdAt === model.now && network.subnet === link.network.subnet && links.every(hasOwn)
@@ -199,7 +186,7 @@ export function startWaiting(model: Model): void {
   for (const workload of model.workloads.filter((each) => isRunning(hostOf(model, each)))) {
     if (workload.isEgressWithheld !== lacksClosure(model, workload, endpointsOf(workload))) noteChange(model, workload)
     const current = (link: Link) => named(model.networks, link.network.name)
-    const rejoins = workload.kind === "command" && workload.state === "running" && !hostOf(model, workload).isOld
+    const rejoins = workload.kind === "command" && workload.state === "running"
     const isWanted = (link: Link) => link.isAwaited || (rejoins && !link.hasEndpoint)
     const joinable = workload.links.filter((link) => isWanted(link) && obstacleTo(model, link) === null)
     const isHeldBack = lacksClosure(model, workload, [...endpointsOf(workload), ...joinable])
@@ -229,8 +216,7 @@ export function startWaiting(model: Model): void {
 
 /** The host is no longer a member. Containers and namespaces of `ip netns` stay, without interfaces. */
 export function endMembership(model: Model, host: Host): void {
-  for (const { node } of routesBy(model, host))
-    Object.assign(node!, { isRemoved: true, mayLackName: hasOldServer(model) })
+  for (const { node } of routesBy(model, host)) node!.isRemoved = true
   host.role = null
   model.drainedHosts = model.drainedHosts.filter((name) => name !== host.name)
   host.tenants = null

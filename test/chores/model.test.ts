@@ -74,29 +74,24 @@ describe("the old release", () => {
   const install = `h3: install-${OLD_RELEASE}`
   const old = [install, "h3: ovl join", RED]
 
-  test.each(["h1: ovl name add red nas.lan --to=198.18.9.1", "h1: set-egress red --closed-egress"])(
-    "and `%s` exclude each other, whichever comes first",
-    (line) => {
-      const change = statusOf(after(...old), new Step(line))
-      const join = statusOf(after(install, RED, line), new Step("h3: ovl join"))
-      expect({ change, join }).toEqual({ change: 4, join: 4 })
-    },
-  )
-
-  test("joins a cluster with tenants, rules and routes", () => {
-    const known = ["ovl tenant create acme", "ovl network update red --closed", "route-by-node red --node=h2"]
-    expect(statusOf(after(install, RED, ...known.map((line) => `h1: ${line}`)), new Step("h3: ovl join"))).toBe(0)
+  test.each(["h1: make-secure red", "h1: make-server h3"])("makes `%s` wait for its upgrade", (line) => {
+    const statusAfter = (...lines: string[]) => statusOf(after(...old, ...lines), new Step(line))
+    expect({ before: statusAfter(), upgraded: statusAfter("h3: upgrade") }).toEqual({ before: 4, upgraded: 0 })
   })
 
-  test("leaves a running command off a lost network, which must be closed after the upgrade", () => {
-    const lost = [...old, run("h3", "w1", "--network=red"), "h1: ovl network rm red --force", RED]
-    const close = "h1: ovl network update red --closed"
-    const isBack = (...lines: string[]) => endpointsOf(workload(after(...lost, ...lines), "w1")).length > 0
-    expect({ closed: isBack(close), upgraded: isBack("h3: upgrade"), both: isBack("h3: upgrade", close) }).toEqual({
-      closed: false,
-      upgraded: false,
-      both: true,
-    })
+  test("joins a cluster with tenants, records, closed egress and a network that was made secure", () => {
+    const known = [
+      "h1: ovl tenant create acme",
+      "h1: ovl name add red nas.lan --to=198.18.9.1",
+      "h1: set-egress red --closed-egress",
+      "h1: make-secure red",
+    ]
+    expect(named(after(install, RED, ...known, "h3: ovl join").hosts, "h3")!.role).toBe("client")
+  })
+
+  test("returns a running command to a lost network", () => {
+    const model = after(...old, run("h3", "w1", "--network=red"), "h1: ovl network rm red --force", RED)
+    expect(endpointsOf(workload(model, "w1"))).toHaveLength(1)
   })
 })
 

@@ -6,7 +6,7 @@ import { PROFILES, type ProfileName } from "../support/profiles.ts"
 
 export const HOSTS = ["h1", "h2", "h3", "h4"] as const
 /** The release from which nodes are upgraded. docs/development/chores.md lists what it lacks. */
-export const OLD_RELEASE = "0.4.0"
+export const OLD_RELEASE = "0.5.0"
 
 export interface Host {
   name: string
@@ -67,8 +67,6 @@ export interface Link {
   lostAs: "open" | "closed" | null
   /** The lost network had closed egress. */
   hadClosedEgress: boolean
-  /** The network was lost under `OLD_RELEASE`, which notes neither its address nor that it was closed or internal. */
-  wasLostOnOld: boolean
   /** The command was connected or disconnected while this network was lost, so it starts without the network. */
   isOptional: boolean
   /** The command has got the network back by itself. */
@@ -160,8 +158,6 @@ export interface EndpointRoute {
     name: string
     /** The host has lost its membership since the last `route add`. */
     isRemoved: boolean
-    /** A server of `OLD_RELEASE` may have removed the node, and the route then has only the node's id. */
-    mayLackName?: boolean
   }
 }
 
@@ -192,9 +188,6 @@ export interface Client {
   ip: string
   /** The step that made its key and its file. */
   keyedAt: number
-  hasTtl: boolean
-  /** The client's file is useless, because its node was restored from a backup that lacks the node's key. */
-  hasLostNodeKey: boolean
 }
 
 /** The underlay drops VXLAN, all UDP, or UDP packets larger than `mtu`. */
@@ -259,8 +252,7 @@ export interface Model {
   /** The last steps that replaced the authority, and that restored a backup. */
   rotatedAt: number
   restoredAt: number
-  /** `isRecorded`: no older member took part, so the cluster has recorded it. */
-  backup: ({ savedAt: number; isRecorded: boolean } & Pick<Model, Saved>) | null
+  backup: ({ savedAt: number } & Pick<Model, Saved>) | null
   snapshot: Record<string, string> | null
   /** About the last step only. */
   last: {
@@ -342,17 +334,6 @@ export const hasOldMember = (model: Model) => members(model).some((host) => host
 export const hasOldServer = (model: Model) => servers(model).some((host) => host.isOld)
 /** The model has no containers on a network with a router or without a gateway. */
 export const takesContainers = (network: Network) => network.router === null && network.hasGateway
-
-/** Whether the cluster certainly has a record that `OLD_RELEASE` does not know. */
-export function keepsOldOut({ ownNames, closedEgress, rules, services, clients }: Model): boolean {
-  return (
-    ownNames.length > 0 ||
-    closedEgress.length > 0 ||
-    rules.some(({ to }) => to.startsWith("dns:")) ||
-    services.some(({ sources }) => sources !== null) ||
-    clients.some(({ hasTtl }) => hasTtl)
-  )
-}
 
 export const linkTo = (workload: Workload, network: string | undefined) =>
   workload.links.find((link) => link.network.name === network)

@@ -20,7 +20,7 @@ const REFUSAL_PROBABILITY = { withQuorum: 0.1, without: 0.5 }
 
 /**
  * Every walk begins with a service for the clients to call, and with a route, a WireGuard client, a record and a zone
- * that must last. A cluster with the old release has neither the record nor the zone.
+ * that must last.
  */
 export const APPLICATION = parseSteps(`
   h1: ovl network create red --subnet=10.65.1.0/24
@@ -94,7 +94,7 @@ function opening(random: SeededRandom, chores: readonly Chore[]): Step[] {
   const installs = chores.some(({ command }) => command === install) ? old.map((host) => `${host}: ${install}`) : []
   const hasTenants = chores.some(({ command }) => command === "join-limited")
   const tenants = [...TENANTS.map((name) => `h1: ovl tenant create ${name}`), `h4: join-limited --tenant=${TENANTS[0]}`]
-  const isUnattended = installs.length === 0 && chores.some(({ command }) => command === "found-unattended")
+  const isUnattended = random.happens(0.5) && chores.some(({ command }) => command === "found-unattended")
   const [found, join] = isUnattended ? ["found-unattended", "join-unattended"] : ["ovl serve", "ovl join"]
   return [...installs, `h1: ${found}`, `h2: ${join}${role}`, `h3: ovl join${role}`, ...(hasTenants ? tenants : [])].map(
     (line) => new Step(line),

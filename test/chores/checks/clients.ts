@@ -45,8 +45,7 @@ export const clients: Check = async (site, model) => {
   if (model.clients.length === 0 || !isSettled(model)) return problems
   await site.cluster.withVisitor(async (machine, address) => {
     const device = new WireguardDevice(machine, address)
-    for (const client of model.clients.filter(({ hasLostNodeKey }) => !hasLostNodeKey))
-      problems.push(...(await connection(site, model, device, client)))
+    for (const client of model.clients) problems.push(...(await connection(site, model, device, client)))
   })
   return problems
 }

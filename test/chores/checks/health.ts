@@ -29,10 +29,7 @@ export const warnings: Check = (site, model) =>
 const OBSTACLES = [
   ["gone", /(?<!stopped )workload (\S+) waits for network (\S+), which no longer exists/],
   ["not secure", /workload (\S+) stays disconnected from network (\S+), which is no longer secure/],
-  [
-    "not closed",
-    /workload (\S+) stays disconnected from network (\S+), which is (?:no longer|open and may have been) closed/,
-  ],
+  ["not closed", /workload (\S+) stays disconnected from network (\S+), which is no longer closed/],
   ["open to the outside", /workload (\S+) stays disconnected from network (\S+), whose egress is no longer closed/],
   ["not internal", /workload (\S+) stays disconnected from network (\S+), which is no longer internal/],
 ] as const
@@ -40,7 +37,7 @@ const OBSTACLES = [
 /** A node names each command that has not ended and lacks a network, with the reason. */
 export const lostNetworks: Check = (site, model) =>
   model.hosts.flatMap((host) => {
-    if (!isRunning(host) || host.isOld) return []
+    if (!isRunning(host)) return []
     const commands = workloadsOn(model, host).filter(({ kind, state }) => kind === "command" && state !== "exited")
     const expected = commands.flatMap(({ name, links }) =>
       links.flatMap((link) => {

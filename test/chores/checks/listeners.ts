@@ -11,20 +11,18 @@ function statusOf({ machine }: TestNode, url: string, token: string | null = nul
 }
 
 export const listeners: Check = (site, model) =>
-  model.hosts
-    .filter((host) => isRunning(host) && !host.isOld)
-    .flatMap((host) => {
-      const node = site.node(host.name)
-      const local = "http://127.0.0.1:8500"
-      const remote = `https://${node.address}:${HTTPS_PORT}`
-      const wanted = ["loopback 200", "remote 401"]
-      const found = [
-        `loopback ${statusOf(node, `${local}/openapi.json`)}`,
-        `remote ${statusOf(node, `${remote}/api/v1/nodes`)}`,
-      ]
-      if (site.joinOnlyToken !== null && hasQuorum(model)) {
-        wanted.push("join-only token 403")
-        found.push(`join-only token ${statusOf(node, `${remote}/api/v1/nodes`, site.joinOnlyToken)}`)
-      }
-      return differences("listeners", host.name, wanted, found)
-    })
+  model.hosts.filter(isRunning).flatMap((host) => {
+    const node = site.node(host.name)
+    const local = "http://127.0.0.1:8500"
+    const remote = `https://${node.address}:${HTTPS_PORT}`
+    const wanted = ["loopback 200", "remote 401"]
+    const found = [
+      `loopback ${statusOf(node, `${local}/openapi.json`)}`,
+      `remote ${statusOf(node, `${remote}/api/v1/nodes`)}`,
+    ]
+    if (site.joinOnlyToken !== null && hasQuorum(model)) {
+      wanted.push("join-only token 403")
+      found.push(`join-only token ${statusOf(node, `${remote}/api/v1/nodes`, site.joinOnlyToken)}`)
+    }
+    return differences("listeners", host.name, wanted, found)
+  })

@@ -106,7 +106,7 @@ function reachesZoneServers(model: Model, from: Workload): boolean {
 
 /** Returns the services whose SRV records a workload gets, as far as the model is certain of their members. */
 function settledServicesOf(model: Model, from: Workload): Service[] {
-  if (!isSettled(model) || hostOf(model, from).isOld) return []
+  if (!isSettled(model)) return []
   const live = liveWorkloads(model)
   return model.services
     .filter(({ network }) => isOn(from, network) && named(model.networks, network)?.hasGateway)
@@ -117,7 +117,7 @@ function listedNames(site: Site, model: Model): Problem[] {
   const expected = model.ownNames.map(({ network, name, address }) => `${network} ${name} ${address}`)
   const lineOf = ({ network, name, to, forward }: NameView) => `${network} ${name} ${to ?? forward}`
   return model.hosts
-    .filter((host) => hasQuorum(model) && isRunning(host) && !host.isOld && host.tenants === null)
+    .filter((host) => hasQuorum(model) && isRunning(host) && host.tenants === null)
     .flatMap(({ name }) =>
       differences("records and zones", name, expected, site.node(name).get<NameView[]>("names").map(lineOf)),
     )

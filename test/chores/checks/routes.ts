@@ -44,22 +44,19 @@ export const routes: Check = (site, model) => {
 
 /** A route is up on its node, and down from that node's removal until it is added again. No other router is left. */
 function routerNodes(site: Site, model: Model): Problem[] {
-  const host = servers(model).find(({ isOld }) => !isOld) ?? servers(model)[0]
+  const [host] = servers(model)
   if (!host) return []
   const byNodes = model.routes.filter(({ node }) => node)
-  const nameless = byNodes.filter(({ node }) => node!.isRemoved && (node!.mayLackName || host.isOld))
-  const routeOn = (network: string, node: string) =>
-    `${network} by ${nameless.some((each) => each.network === network) ? "a removed node" : node}`
   const expected = byNodes.flatMap(({ network, node }) =>
     node!.isRemoved
-      ? `${routeOn(network, node!.name)} is down`
-      : [`${routeOn(network, node!.name)} is up`, `${network} has a router on ${node!.name}`],
+      ? `${network} by ${node!.name} is down`
+      : [`${network} by ${node!.name} is up`, `${network} has a router on ${node!.name}`],
   )
   const server = site.node(host.name)
   const listed = server.get<RouteView[]>("routes").filter(({ nodes }) => nodes)
   const routers = server.get<EndpointView[]>("endpoints").filter(({ owner }) => owner?.program === "route")
   return differences("routes by nodes", host.name, expected, [
-    ...listed.map(({ network, nodes, state }) => `${routeOn(network, nodes!.join())} is ${state}`),
+    ...listed.map(({ network, nodes, state }) => `${network} by ${nodes!.join()} is ${state}`),
     ...routers.map(({ network, node }) => `${network} has a router on ${node}`),
   ])
 }

@@ -7,7 +7,7 @@ import { healthOf, warningsOf } from "../../support/service-health.ts"
 import { until } from "../../support/wait.ts"
 import { isSettled } from "../checks/services.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
-import { hasOldMember, isReady, isRunning, members, named } from "../model.ts"
+import { isReady, isRunning, members, named } from "../model.ts"
 
 const NETWORK = "avoidance"
 /** No other step uses these subnets. */
@@ -21,7 +21,7 @@ export const onTwoNodes = {
   draw: (random, model) => [anyName(random, members(model))],
   possible({ model, host, operands: [name] }: Situation) {
     const other = named(members(model), name)
-    const isCalm = isSettled(model) && model.fault === null && members(model).every(isRunning) && !hasOldMember(model)
+    const isCalm = isSettled(model) && model.fault === null && members(model).every(isRunning)
     const mayServe = [host, other].every((each) => each?.tenants === null && !model.drainedHosts.includes(each.name))
     return isCalm && isReady(model, host) && other !== host && mayServe
   },

@@ -6,9 +6,7 @@ import { isLinkTo, removeDocker } from "../container-life.ts"
 import { endDaemon, forget, noteLostNetworks, startDaemon } from "../life-cycle.ts"
 import {
   allRun,
-  hasOldMember,
   type Host,
-  hostOf,
   isContainer,
   isReady,
   type Model,
@@ -36,12 +34,12 @@ const saveBackup: Chore = {
       closed,
       closedEgress,
       hostMembers,
-      clients: model.clients.map((each) => (hostOf(model, each).isOld ? { ...each, hasLostNodeKey: true } : each)),
+      clients: [...model.clients],
       keys,
       registrations,
       tokens,
     }
-    model.backup = { savedAt: model.now, isRecorded: !hasOldMember(model), networks: [...model.networks], ...saved }
+    model.backup = { savedAt: model.now, networks: [...model.networks], ...saved }
   },
   // With a key, since a passphrase takes a second of processor time.
   async perform(site, { step }) {
@@ -103,8 +101,7 @@ const restoreBackup: Chore = {
     model.restoredAt = model.now
     forget(model, workloadsOn(model, host))
     const isOwn = (each: { host: string }) => each.host === host.name
-    const restoredClients = host.isOld ? [] : model.backup!.clients.filter(isOwn)
-    model.clients = [...model.clients.filter((each) => !isOwn(each)), ...restoredClients]
+    model.clients = [...model.clients.filter((each) => !isOwn(each)), ...model.backup!.clients.filter(isOwn)]
     model.hostMembers = [...model.hostMembers.filter((each) => !isOwn(each)), ...hostMembers.filter(isOwn)]
     model.registrations = [...model.registrations.filter((each) => !isOwn(each)), ...registrations.filter(isOwn)]
     removeDocker(model, host)

@@ -1,6 +1,6 @@
 /** WireGuard clients that last through later steps: docs/reference/wireguard.md. Each host has at most one. */
-import { anyName, type Chore, EXIT } from "../chore.ts"
-import { HOSTS, hasOldMember, hostOf, isReady, isRunning, named } from "../model.ts"
+import { anyName, type Chore } from "../chore.ts"
+import { HOSTS, hostOf, isReady, isRunning, named } from "../model.ts"
 import { DEFAULT, tenantOf } from "../tenancy.ts"
 
 /** The last byte of the first host's client, which is above the addresses of attached hosts. */
@@ -30,24 +30,18 @@ const attach: Chore = {
   possible({ model, host, operands: [network = ""] }) {
     const isUsable = !!named(model.networks, network)?.subnet && tenantOf(network) === DEFAULT
     const present = named(model.clients, clientOf(host.name))
-    const canRepeat = present?.network === network && !host.isOld
-    return isReady(model, host) && host.tenants === null && isUsable && (!present || canRepeat)
+    return isReady(model, host) && host.tenants === null && isUsable && (!present || present.network === network)
   },
   apply({ model, host, operands: [network = ""] }) {
     const name = clientOf(host.name)
     const ip = addressOn(named(model.networks, network)!.subnet!, host.name)
     const others = model.clients.filter((each) => each.name !== name)
-    const hasTtl = named(model.clients, name)?.hasTtl ?? !hasOldMember(model)
-    model.clients = [
-      ...others,
-      { name, host: host.name, network, ip, keyedAt: model.now, hasTtl, hasLostNodeKey: false },
-    ]
+    model.clients = [...others, { name, host: host.name, network, ip, keyedAt: model.now }]
   },
   async perform(site, { model, host, operands: [network] }) {
     const name = clientOf(host.name)
     const ip = addressOn(named(model.networks, network)!.subnet!, host.name)
-    const ttl = hasOldMember(model) ? "" : " --ttl 24h"
-    const options = named(model.clients, name) ? "--new-key" : `--ip ${ip}${ttl} --public-address ${PUBLIC_NAME}`
+    const options = named(model.clients, name) ? "--new-key" : `--ip ${ip} --ttl 24h --public-address ${PUBLIC_NAME}`
     const result = site.node(host.name).try(`attach --network ${network} --wireguard ${name} ${options} --json`)
     if (result.status !== 0) return result
     const { file, owner } = JSON.parse(result.stdout) as { file: string; owner: { id: string } }
@@ -63,11 +57,9 @@ const detach: Chore = {
   draw: (random, model) => [anyName(random, model.clients)],
   possible({ model, host, operands: [name] }) {
     const client = named(model.clients, name)
-    if (!client || (host.isOld && client.host !== host.name)) return false
+    if (!client) return false
     return isReady(model, host) && host.tenants === null && isRunning(hostOf(model, client))
   },
-  status: ({ model, host, operands: [name] }) =>
-    hasOldMember(model) && name !== clientOf(host.name) ? EXIT.conflict : EXIT.done,
   apply({ model, operands: [name] }) {
     model.clients = model.clients.filter((each) => each.name !== name)
   },

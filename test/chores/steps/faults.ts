@@ -4,17 +4,7 @@ import { untilRelayed } from "../../support/tunnel.ts"
 import { until } from "../../support/wait.ts"
 import { UNTIL_IDLE_MS } from "../../chaos/lull.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
-import {
-  allRun,
-  type Fault,
-  hasOldMember,
-  hasOldServer,
-  isReady,
-  members,
-  named,
-  networksUsedBy,
-  servers,
-} from "../model.ts"
+import { allRun, type Fault, isReady, members, named, networksUsedBy, servers } from "../model.ts"
 import { relayedPeer } from "../paths.ts"
 import type { Site } from "../site.ts"
 import type { Step } from "../step.ts"
@@ -74,9 +64,9 @@ const narrow = faultChore("narrow-path", "narrow", (random, model) => [
 /** Closes the relays' ports for the passthrough, or opens them again. The relayed pair must follow. */
 const switchRelay: Chore = {
   command: "switch-relay-path",
-  follows: ["upgrade", "block-udp"],
+  follows: ["block-udp"],
   weight: 40,
-  possible: ({ model, host }) => !host.isOld && !hasOldServer(model) && relayedPeer(model, host)?.isOld === false,
+  possible: ({ model, host }) => relayedPeer(model, host) !== undefined,
   apply({ model }) {
     model.fault!.closesRelayPorts = !model.fault!.closesRelayPorts
   },
@@ -152,7 +142,7 @@ const changeHost: Chore = {
   command: "change-host",
   weight: 3,
   draw: (random) => [random.pick(Object.keys(HOST_CHANGES))],
-  possible: ({ model, host }) => model.fault === null && isReady(model, host) && allRun(model) && !hasOldMember(model),
+  possible: ({ model, host }) => model.fault === null && isReady(model, host) && allRun(model),
   isAsynchronous: true,
   async perform(site, { host, operands: [name] }) {
     const { change, undo } = HOST_CHANGES[name!]!

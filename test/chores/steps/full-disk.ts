@@ -4,7 +4,7 @@ import { FILL_PREFIX, fillKeys } from "../../support/fill-keys.ts"
 import { fillDisk, freeDisk, moveFromSmallDisk, moveToSmallDisk } from "../../support/small-disk.ts"
 import { until } from "../../support/wait.ts"
 import type { Chore } from "../chore.ts"
-import { allRun, hasOldServer, isReady, STORE } from "../model.ts"
+import { allRun, isReady, STORE } from "../model.ts"
 import { restart } from "./hosts.ts"
 
 const FREE_MEGABYTES = 24
@@ -19,12 +19,7 @@ const fill: Chore = {
   weight: 3,
   draw: (random) => [random.happens(0.5) && "--keys"],
   possible: ({ model, host }) =>
-    isReady(model, host) &&
-    host.role === "server" &&
-    allRun(model) &&
-    !hasOldServer(model) &&
-    model.fault === null &&
-    !STORE.isEtcd,
+    isReady(model, host) && host.role === "server" && allRun(model) && model.fault === null && !STORE.isEtcd,
   apply: restart.apply,
   isAsynchronous: true,
   async perform(site, { host, step }) {

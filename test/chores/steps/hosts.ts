@@ -4,7 +4,7 @@
  */
 import type { Chore, Situation } from "../chore.ts"
 import { canRestartDockerd, removeDocker, restartDockerd } from "../container-life.ts"
-import { assumeLostNetworksClosed, endDaemon, startDaemon, terminateCommands } from "../life-cycle.ts"
+import { endDaemon, startDaemon, terminateCommands } from "../life-cycle.ts"
 import {
   containersOn,
   endpointsOf,
@@ -12,7 +12,6 @@ import {
   hasQuorum,
   isReady,
   isRunning,
-  keepsOldOut,
   OLD_RELEASE,
   servers,
 } from "../model.ts"
@@ -125,7 +124,6 @@ const reboot: Chore = {
 const installOld: Chore = {
   command: `install-${OLD_RELEASE}`,
   weight: 1.5,
-  isFavoured: keepsOldOut,
   possible: ({ host }) =>
     !host.hasData && !host.isOld && host.role === null && !(host.hasDocker && hasDockerSnap(host)),
   apply({ host }) {
@@ -139,7 +137,6 @@ const installNew: Chore = {
   command: "install-new",
   follows: ["ovl leave", installOld.command],
   weight: 2,
-  isFavoured: (model) => keepsOldOut(model) && model.hosts.some((host) => !host.hasData && host.isOld),
   possible: ({ host }) => !host.hasData && host.isOld,
   apply({ host }) {
     host.isOld = false
@@ -154,7 +151,6 @@ const upgrade: Chore = {
   possible: ({ model, host }) => host.isOld && isReady(model, host) && servers(model).every(isRunning),
   apply(situation) {
     situation.host.isOld = false
-    assumeLostNetworksClosed(situation.model, situation.host)
     restart.apply!(situation)
   },
   isAsynchronous: true,

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict"
 import { until } from "../../support/wait.ts"
 import type { Chore } from "../chore.ts"
-import { allRun, hasOldMember } from "../model.ts"
+import { allRun } from "../model.ts"
 import { hasReadyDocker, RUN_WORDS } from "./containers.ts"
 
 const NETWORK = "labelled"
@@ -19,7 +19,7 @@ const TARGET = "10.65.96.201"
 const useLabel: Chore = {
   command: "docker-label-rule",
   weight: 1.5,
-  possible: (situation) => hasReadyDocker(situation) && allRun(situation.model) && !hasOldMember(situation.model),
+  possible: (situation) => hasReadyDocker(situation) && allRun(situation.model),
   isAsynchronous: true,
   async perform(site, { host }) {
     const node = site.node(host.name)
@@ -28,7 +28,8 @@ const useLabel: Chore = {
     node.ovl(`run -d --network ${NETWORK} --name target --ip ${TARGET}`)
     await until(works(`docker network inspect ${NETWORK}`), "Docker has the network")
     const job = `--rm --network ${NETWORK} --label ovl.rule.api.to=net:consul`
-    node.machine.run(`docker run ${job} busybox busybox wget -qO- ${LEADER_URL}`)
+    // The older release may refuse a container's first request.
+    if (!host.isOld) node.machine.run(`docker run ${job} busybox busybox wget -qO- ${LEADER_URL}`)
     const options = `--name caller --network ${NETWORK} --ip ${CALLER} --label ovl.rule.call.to=target`
     node.machine.run(`docker run -d ${options} ${RUN_WORDS.join(" ")}`)
     await until(works(`docker exec caller ping -c1 -W1 ${TARGET}`), "the label's rule allows the call")

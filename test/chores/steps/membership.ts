@@ -4,12 +4,10 @@ import { endDaemon, endMembership, terminateCommands } from "../life-cycle.ts"
 import {
   allRun,
   type Host,
-  hasOldMember,
   hasQuorum,
   isReady,
   isRemoved,
   isRunning,
-  keepsOldOut,
   type Model,
   members,
   named,
@@ -49,28 +47,18 @@ export const join: Chore = {
   possible: ({ model, host, step }) =>
     isBlank(host) &&
     hasQuorum(model) &&
-    // A workload with --publish-from keeps the old release out only while it has its port, which the model cannot tell.
-    (!host.isOld || keepsOldOut(model) || model.workloads.every(({ sources }) => sources === null)) &&
     (!step.has("server") || (servers(model).length < SERVERS_MAX && servers(model).every(isRunning))),
-  status: ({ model, host }) => (host.isOld && keepsOldOut(model) ? EXIT.conflict : EXIT.done),
   apply: ({ model, host, step }) => admit(model, host, step.has("server") ? "server" : "client"),
   isAsynchronous: true,
   async perform(site, { model, host, step }) {
     const server = site.node(servers(model).find(isRunning)!.name)
     const role = step.has("server") ? ["--server"] : []
     const limits = step.value("tenant") === null ? [] : ["--limited", ...step.words.slice(1)]
-    const isJoinOnly = !hasOldMember(model)
-    const kind = ["--role", role.length > 0 ? "server" : "client", ...(isJoinOnly ? ["--join-only"] : [])]
+    const kind = ["--role", role.length > 0 ? "server" : "client", "--join-only"]
     const token = server.ovl(["token", "create", ...kind, ...limits])
-    if (isJoinOnly) site.joinOnlyToken = token
+    site.joinOnlyToken = token
     const node = site.node(host.name)
-    const words = ["join", ...role, server.address, "--token", token, "--advertise", node.address]
-    try {
-      await node.launch(words)
-    } catch (error) {
-      if (node.daemon?.running) throw error
-    }
-    return node.daemon?.running ? undefined : node.daemon?.ended
+    await node.launch(["join", ...role, server.address, "--token", token, "--advertise", node.address])
   },
 }
 

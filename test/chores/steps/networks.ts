@@ -177,10 +177,10 @@ const remove: Chore = {
     }
   },
   // A dry run comes first. It must foretell the exit status, and leave the network for the removal.
-  async perform(site, { host, step }) {
-    const preview = host.isOld ? null : site.run(step, ["--dry-run"])
+  async perform(site, { step }) {
+    const preview = site.run(step, ["--dry-run"])
     const result = site.run(step)
-    if (preview === null || preview.status === result.status) return result
+    if (preview.status === result.status) return result
     throw new Error(`the dry run exited ${preview.status}, the removal ${result.status}: ${preview.stderr}`)
   },
 }
@@ -195,11 +195,11 @@ function operandsOf({ model, host, operands }: Situation): { network: Network; w
   return workload.kind === "namespace" && endpointsOf(workload).length === 0 ? null : { network, workload }
 }
 
-/** Drops the link to the network. A command keeps those to removed networks; with the old release only secure ones. */
+/** Drops the link to the network. A command keeps its links to removed networks, and others keep the secure ones. */
 export function dropLinks(model: Model, workload: Workload, { name }: Pick<Network, "name">): void {
   const isLostSecure = (network: Network) =>
     network.secure && named(model.networks, network.name)?.createdAt !== network.createdAt
-  const keepsAll = workload.kind === "command" && !hostOf(model, workload).isOld
+  const keepsAll = workload.kind === "command"
   workload.links = workload.links.filter(
     ({ network, hasEndpoint }) => network.name !== name && (hasEndpoint || keepsAll || isLostSecure(network)),
   )
@@ -260,7 +260,7 @@ const connect: Chore = {
     const former = workload.kind === "command" ? linkTo(workload, network.name) : undefined
     const later = former ? workload.links.slice(workload.links.indexOf(former)) : []
     // A connect without options accepts a lost network, and changes nothing about the others.
-    const isAccepted = former && !hostOf(model, workload).isOld && !step.value("ip") && !step.value("ifname")
+    const isAccepted = former && !step.value("ip") && !step.value("ifname")
     if (isAccepted) workload.links = workload.links.filter((each) => each !== former)
     else dropLinks(model, workload, network)
     const link = newLink(network, { ip: step.value("ip"), ifname: step.value("ifname"), isConnected: true })
@@ -277,9 +277,7 @@ const connect: Chore = {
 /** The lost networks of the host's running commands that have another network, or no other at all. */
 const lostLinksOn = (model: Model, host: Host) =>
   workloadsOn(model, host)
-    .filter(
-      (each) => !host.isOld && each.state === "running" && (endpointsOf(each).length > 0 || each.links.length === 1),
-    )
+    .filter((each) => each.state === "running" && (endpointsOf(each).length > 0 || each.links.length === 1))
     .flatMap((workload) => workload.links.flatMap((link) => (link.lostAs ? { workload, link } : [])))
 
 const lostLinkOf = ({ model, host, operands: [network, name] }: Situation) =>

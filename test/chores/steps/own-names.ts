@@ -1,6 +1,6 @@
 /** Adds and removes the records and zones of networks: docs/reference/own-names.md. */
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
-import { hasOldMember, isReady, named, type OwnName } from "../model.ts"
+import { isReady, named, type OwnName } from "../model.ts"
 
 export const RECORD_NAMES = ["nas.lan", "*.apps.lan"]
 /** No other step uses these addresses. */
@@ -19,7 +19,7 @@ function storedName({ model, operands: [network, name] }: Situation): OwnName | 
 /** The model has no name that keeps Docker from removing its network. */
 function canChange({ model, host, operands: [name] }: Situation): boolean {
   const network = named(model.networks, name)
-  return isReady(model, host) && !host.isOld && !!network?.hasGateway && !network.isOfDocker
+  return isReady(model, host) && !!network?.hasGateway && !network.isOfDocker
 }
 
 const add: Chore = {
@@ -36,9 +36,7 @@ const add: Chore = {
   possible: canChange,
   status(situation) {
     const stored = storedName(situation)
-    return hasOldMember(situation.model) || (stored && stored.address !== addressOf(situation))
-      ? EXIT.conflict
-      : EXIT.done
+    return stored && stored.address !== addressOf(situation) ? EXIT.conflict : EXIT.done
   },
   apply(situation) {
     const [network = "", name = ""] = situation.operands

@@ -1,7 +1,7 @@
 /** Closes egress, allows destinations and limits the clients of services: docs/reference/egress.md and docs/reference/ports.md. */
 import { anyName, type Chore, EXIT } from "../chore.ts"
 import { startWaiting } from "../life-cycle.ts"
-import { allRun, hasOldMember, isOn, isReady, type Model, named } from "../model.ts"
+import { allRun, isOn, isReady, type Model, named } from "../model.ts"
 import { OPENED_BY, SOURCES } from "../perimeter.ts"
 import { SERVICE_PORT } from "../service.ts"
 import { Step } from "../step.ts"
@@ -23,11 +23,10 @@ const setEgress: Chore = {
     anyName(random, usedNetworks(model)),
     random.pick(["--closed-egress", "--closed-egress", "--closed-egress", "--open-egress"]),
   ],
-  possible: (situation) => canChange(situation) && !situation.host.isOld,
+  possible: canChange,
   status(situation) {
     const { model, step, operands } = situation
     const isRefused = step.has("closed-egress") && named(model.networks, operands[0])!.allowsSpoof
-    if (hasOldMember(model)) return EXIT.conflict
     return isRefused ? EXIT.invalid : EXIT.done
   },
   apply({ model, step, operands: [name = ""] }) {
@@ -56,7 +55,7 @@ const allowEgress: Chore = {
       random.happens(0.4) && `--port=${SERVICE_PORT}/${random.pick(["tcp", "udp"])}`,
     ]
   },
-  possible: (situation) => canChange(situation) && !hasOldMember(situation.model),
+  possible: canChange,
   perform: performAs("ovl rule add"),
 }
 
@@ -71,7 +70,7 @@ const limitSources: Chore = {
     ]
   },
   possible: ({ model, host, operands: [name] }) =>
-    isReady(model, host) && allRun(model) && !hasOldMember(model) && !!named(model.services, name),
+    isReady(model, host) && allRun(model) && !!named(model.services, name),
   apply({ model, step, operands: [name] }) {
     const sources = step.value("publish-from")
     named(model.services, name)!.sources = sources === "any" ? null : sources

@@ -4,13 +4,13 @@ import { cutOff, problemOf, reconnect, recoverAlone } from "../../support/recove
 import { allVote, joinServer } from "../../support/servers.ts"
 import { until } from "../../support/wait.ts"
 import type { Chore, Situation } from "../chore.ts"
-import { allRun, hasOldServer, members, routesBy, STORE, servers } from "../model.ts"
+import { allRun, members, routesBy, STORE, servers } from "../model.ts"
 import { powerOff, powerOn, restart } from "./hosts.ts"
 
 const othersOf = ({ model, host }: Situation) => servers(model).filter((each) => each !== host)
 
 function isCalm({ model, host }: Situation): boolean {
-  return host.role === "server" && allRun(model) && !hasOldServer(model) && model.fault === null && !STORE.isEtcd
+  return host.role === "server" && allRun(model) && model.fault === null && !STORE.isEtcd
 }
 
 /**
@@ -22,8 +22,10 @@ const recover: Chore = {
   weight: 3,
   draw: (random) => [random.happens(0.3) && "--power-off"],
   optional: ["power-off"],
+  // The older release sometimes reports a recovery as failed.
   possible: (situation) =>
     isCalm(situation) &&
+    !situation.host.isOld &&
     othersOf(situation).length > 0 &&
     othersOf(situation).every(({ hasDocker, hasTakeover }) => !hasDocker && !hasTakeover),
   apply(situation) {
@@ -66,7 +68,7 @@ const bootWithoutDisk: Chore = {
   weight: 3,
   possible: (situation) =>
     isCalm(situation) &&
-    members(situation.model).filter(({ isOld }) => !isOld).length > 1 &&
+    members(situation.model).length > 1 &&
     !situation.host.hasDocker &&
     powerOff.possible(situation),
   apply(situation) {

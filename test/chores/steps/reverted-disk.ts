@@ -11,8 +11,7 @@ const NETWORK = "reverted"
 const WORKLOAD = "after-the-copy"
 
 /** Returns a client that may close networks, and that notices a revert. */
-const witnessOf = ({ hosts }: Model) =>
-  hosts.find(({ role, tenants, isOld }) => role === "client" && tenants === null && !isOld)
+const witnessOf = ({ hosts }: Model) => hosts.find(({ role, tenants }) => role === "client" && tenants === null)
 
 /** After the copy, a client closes a network and runs a workload on it. Both must outlast the revert. */
 const revert: Chore = {
@@ -24,7 +23,6 @@ const revert: Chore = {
     servers(model).length === 1 &&
     witnessOf(model) !== undefined &&
     allRun(model) &&
-    !host.isOld &&
     model.fault === null &&
     !STORE.isEtcd,
   apply: restart.apply,

@@ -4,7 +4,7 @@
  */
 import type { RouteView } from "../../../src/model/routing/route.ts"
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
-import { allRun, type EndpointRoute, hasOldServer, isOn, isReady, members, named } from "../model.ts"
+import { allRun, type EndpointRoute, isOn, isReady, members, named } from "../model.ts"
 import { DEFAULT, tenantOf } from "../tenancy.ts"
 
 /** No other step uses them. */
@@ -66,9 +66,6 @@ const addByNode: Chore = {
   },
   possible(situation) {
     const { model, host, step, operands } = situation
-    const former = storedAs(situation)?.node
-    if (former?.isRemoved && hasOldServer(model)) return false
-    if (former?.mayLackName && former.name !== step.value("node")) return false
     const mayForward = [host, named(members(model), step.value("node"))].every((each) => each?.tenants === null)
     return canChange(situation) && mayForward && tenantOf(operands[0]!) === DEFAULT && allRun(model)
   },

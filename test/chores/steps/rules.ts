@@ -4,7 +4,7 @@ import type { RuleView } from "../../../src/model/rules/rule.ts"
 import type { SeededRandom } from "../../support/seeded-random.ts"
 import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.ts"
 import { startWaiting } from "../life-cycle.ts"
-import { allRun, hasOldMember, isOn, isReady, members, type Model, named, type Rule } from "../model.ts"
+import { allRun, isOn, isReady, members, type Model, named, type Rule } from "../model.ts"
 import { VIP_PORT } from "../rules.ts"
 import { SERVICE_PORT } from "../service.ts"
 
@@ -88,7 +88,6 @@ const applyExport: Chore = {
   optional: ["adopt"],
   possible: ({ model, host }) =>
     isReady(model, host) &&
-    !model.routes.some(({ node }) => node?.isRemoved && (node.mayLackName || hasOldMember(model))) &&
     model.networks.length > 0 &&
     rejoinedNodes(model).every(
       ({ name }) => allRun(model) && (host.tenants ?? named(model.hosts, name)!.tenants) === null,

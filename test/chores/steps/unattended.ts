@@ -18,7 +18,6 @@ function joinWords(site: Site, host: Host, listed: readonly Host[]): string[] {
 const found: Chore = {
   ...serve,
   command: "found-unattended",
-  possible: (situation) => !situation.host.isOld && serve.possible(situation),
   apply(situation) {
     serve.apply!(situation)
     situation.model.presharedToken = "valid"
@@ -36,11 +35,7 @@ const found: Chore = {
 const joinUnattended: Chore = {
   ...join,
   command: "join-unattended",
-  possible(situation) {
-    const { model, host } = situation
-    const hasOld = [host, ...servers(model)].some(({ isOld }) => isOld)
-    return model.presharedToken !== null && !hasOld && join.possible(situation)
-  },
+  possible: (situation) => situation.model.presharedToken !== null && join.possible(situation),
   status: ({ model }) => (model.presharedToken === "valid" ? EXIT.done : EXIT.unavailable),
   async perform(site, { model, host, step }) {
     const node = site.node(host.name)

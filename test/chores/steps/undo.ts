@@ -3,7 +3,7 @@ import { dirname } from "node:path"
 import type { HistoryEntry } from "../../../src/model/history/change.ts"
 import { runAsPrinted } from "../../support/undo.ts"
 import type { Chore } from "../chore.ts"
-import { hasOldServer, isReady } from "../model.ts"
+import { isReady } from "../model.ts"
 
 const NETWORK = "mistake"
 const FILE = `networks:
@@ -25,8 +25,7 @@ const undo: Chore = {
   command: "undo-mistake",
   weight: 1,
   draw: (random) => [random.pick(Object.keys(MISTAKES))],
-  possible: ({ model, host, operands: [name = ""] }) =>
-    name in MISTAKES && isReady(model, host) && !host.isOld && !hasOldServer(model),
+  possible: ({ model, host, operands: [name = ""] }) => name in MISTAKES && isReady(model, host),
   async perform(site, { host, operands: [name] }) {
     const node = site.node(host.name)
     node.ovl("apply -", { input: FILE })

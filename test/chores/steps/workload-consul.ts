@@ -4,7 +4,7 @@
 import { until } from "../../support/wait.ts"
 import { isSettled } from "../checks/services.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
-import { hasOldMember, isReady, isRunning, members, named } from "../model.ts"
+import { isReady, isRunning, members, named } from "../model.ts"
 import type { Site } from "../site.ts"
 import { DEFAULT, tenantOf } from "../tenancy.ts"
 
@@ -38,7 +38,7 @@ const useConsul: Chore = {
   possible({ model, host, operands: [name = ""] }) {
     const network = named(model.networks, name)
     const isSuitable = !!network?.subnet && network.hasGateway && tenantOf(name) === DEFAULT
-    const areCurrent = isSettled(model) && members(model).every(isRunning) && !hasOldMember(model)
+    const areCurrent = isSettled(model) && members(model).every(isRunning)
     return isReady(model, host) && host.tenants === null && isSuitable && areCurrent
   },
   perform: use,

@@ -4,8 +4,6 @@ import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.
 import { countStart, exit, forget, newLink, newWorkload } from "../life-cycle.ts"
 import {
   endpointsOf,
-  hasOldMember,
-  hasOldServer,
   isContainer,
   isReady,
   liveWorkloads,
@@ -25,7 +23,7 @@ import { nameIn, serves, tenantOf } from "../tenancy.ts"
 export const WORKLOAD_NAMES = ["w1", "w2", "w3", "w4", "w5", "w6", "w7"]
 /** The workloads of these names are run with a stop signal of their own, and with `--replace`. */
 const DATABASES = ["w2", "w4", "w6"]
-/** The workloads of these names publish their ports with `--publish-from`, unless their host has the old release. */
+/** The workloads of these names publish their ports with `--publish-from`. */
 const RESTRICTED: Record<string, string> = { w3: SOURCES.near, w4: SOURCES.far, w7: SOURCES.far }
 export const ALIASES = ["db", "web"]
 export const HOST_PORTS = [8001, 8002, 8003]
@@ -84,9 +82,8 @@ function workloadOf(situation: Situation): Workload {
 /** The exit status of each reason to refuse a run. With several, the documentation does not say which counts. */
 function refusalsOf(situation: Situation): number[] {
   const workload = workloadOf(situation)
-  const isTooNew = situation.step.value("publish-from") !== null && hasOldMember(situation.model)
   return [
-    ...(requestOf(situation).rivals.some((each) => each !== replacedBy(situation)) || isTooNew ? [EXIT.conflict] : []),
+    ...(requestOf(situation).rivals.some((each) => each !== replacedBy(situation)) ? [EXIT.conflict] : []),
     // A port does not move the default route of a new workload.
     ...(workload.port !== null && !hasEgress({ ...workload, port: null }) ? [EXIT.invalid] : []),
   ]
@@ -111,8 +108,8 @@ const run: Chore = {
     const name = nameIn(tenant, bare)
     const networks = drawn.filter((each) => tenantOf(each.name) === tenant)
     const ports = `${random.pick(HOST_PORTS)}:${SERVICE_PORT}`
-    const hasOwnSignal = !host.isOld && DATABASES.includes(bare)
-    const sources = bare in RESTRICTED && !host.isOld && `--publish-from=${RESTRICTED[bare]}`
+    const hasOwnSignal = DATABASES.includes(bare)
+    const sources = bare in RESTRICTED && `--publish-from=${RESTRICTED[bare]}`
     return [
       `--name=${name}`,
       hasOwnSignal && "--replace",
@@ -140,7 +137,6 @@ const run: Chore = {
       !overlap(networks) &&
       mayRequest(model, networks[0]!, step.value("ip"), routes) &&
       Object.values(routes).every((via) => networks.some((each) => contains(each, via))) &&
-      !(host.isOld && (step.has("replace") || step.value("stop-signal") || step.value("publish-from"))) &&
       !(replacedBy(situation) && refusalsOf(situation).length > 0) &&
       !(step.value("publish-from") && !step.value("publish")) &&
       refusalsOf(situation).length < 2 &&
@@ -152,7 +148,7 @@ const run: Chore = {
     const workload = workloadOf(situation)
     const former = replacedBy(situation)
     if (former) {
-      if (!hasOldServer(situation.model)) inheritAddresses(workload, former)
+      inheritAddresses(workload, former)
       forget(situation.model, [former])
     }
     situation.model.workloads.push(workload)

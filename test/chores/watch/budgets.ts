@@ -34,8 +34,7 @@ export const OUTAGE_MS = 5_000
 /** They change the addresses of hosts, or go back in time. */
 const UNWATCHED = ["move-hosts", "restore-backup", "recover-alone"]
 const ENDS_ALL_WORKLOADS = ["reboot", "boot-without-disk", "power-off", "ovl down", "ovl down --all", "ovl leave"]
-const WITHDRAWS_ON_OLD = ["ovl down", "ovl down --all", "ovl leave"]
-const WITHDRAWS = [...WITHDRAWS_ON_OLD, "ovl stop", "ovl rm"]
+const WITHDRAWS = ["ovl down", "ovl down --all", "ovl leave", "ovl stop", "ovl rm"]
 const ENDS_DAEMON = ["restart-daemon", "upgrade", "damage-file", "fill-disk", "revert-disk", "switch-preference"]
 const FLUSHES = ["nft flush ruleset", "flush-and-restart-dockerd"]
 const DOCKERD_RESTARTS = ["restart-dockerd", "flush-and-restart-dockerd"]
@@ -187,8 +186,7 @@ function ofService(change: Change, service: Service, lasting: Workload[]): Clien
   if (hasNewcomer || isOpen || !serving(selected, service, before) || !serving(staying, later, after)) return []
 
   const receivers = [...new Set([...selected, ...staying])]
-  const withdrawing = hostOf(before, change.step).isOld ? WITHDRAWS_ON_OLD : WITHDRAWS
-  const isAnnounced = ended.every(({ host }) => isCommandOn(change, host, withdrawing))
+  const isAnnounced = ended.every(({ host }) => isCommandOn(change, host, WITHDRAWS))
   const common = { receivers, lasting: staying, budgetMs: isAnnounced ? 0 : OUTAGE_MS, isOfService: true } as const
   // A kernel without a daemon follows no change.
   const follows = (workload: Workload) => isRunning(hostOf(before, workload))
