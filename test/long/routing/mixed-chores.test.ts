@@ -30,14 +30,15 @@ const STEPS = parseSteps(`
   h2: ovl backup save
   h2: detach-client phone-h1
   h1: restore-backup
+  h1: upgrade
+  h1: restore-backup
   h3: ovl run -d --name=w4 --replace --stop-signal=ALRM --stop-timeout=20s --network=gold --restart=always -- chores-service w4 ALRM
   h3: ovl network rm gold --force
   h2: ovl network create gold --subnet=10.65.3.0/24 --secure
-  h1: upgrade
-  h1: restore-backup
   h1: try-new-features red
   h3: undo-mistake open
   h3: upgrade
+  h1: set-egress gold --closed-egress
   h3: make-secure red
   h1: revert-disk
 `)
