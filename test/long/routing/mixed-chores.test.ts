@@ -11,7 +11,7 @@ const STEPS = parseSteps(`
   h1: found-unattended
   h2: join-unattended
   h1: ovl network create red --subnet=10.65.1.0/24
-  h1: ovl network create gold --subnet=10.65.3.0/24 --secure
+  h1: ovl network create gold --subnet=10.65.3.0/24
   h1: ovl run -d --name=w1 --network=red --alias=web --restart=always -- chores-service w1
   h2: ovl run -d --name=w2 --network=red --alias=web --restart=always -- chores-service w2
   h1: ovl service create s1 --network=red --select=web --check=none --port=70:7,70:7/udp --vip=10.65.1.191 --publish=9001:70,9001:70/udp
@@ -34,12 +34,12 @@ const STEPS = parseSteps(`
   h1: restore-backup
   h3: ovl run -d --name=w4 --replace --stop-signal=ALRM --stop-timeout=20s --network=gold --restart=always -- chores-service w4 ALRM
   h3: ovl network rm gold --force
-  h2: ovl network create gold --subnet=10.65.3.0/24 --secure
+  h2: ovl network create gold --subnet=10.65.3.0/24
   h1: try-new-features red
   h3: undo-mistake open
   h3: upgrade
   h1: set-egress gold --closed-egress
-  h3: make-secure red
+  h3: make-secure gold
   h1: revert-disk
 `)
 
