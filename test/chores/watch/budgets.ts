@@ -26,6 +26,7 @@ import type { Step } from "../step.ts"
 import { MAKE_SECURE } from "../steps/encryption.ts"
 import { isHarmfulChange } from "../steps/faults.ts"
 import { selectedBy } from "../steps/services.ts"
+import { useVpn } from "../steps/vpn.ts"
 import { bareName, serves } from "../tenancy.ts"
 import { admitsOutside } from "../perimeter.ts"
 
@@ -79,6 +80,7 @@ export function clientsOf(change: Change): Client[] {
   if (isHarmfulChange(step))
     return clients.map((each) => ({ ...each, lasting: [], budgetMs: Number.POSITIVE_INFINITY }))
   if (choreOf(step).command === MAKE_SECURE) return clients.map((each) => whileMadeSecure(change, each))
+  if (choreOf(step) === useVpn) return clients.map((each) => whileVpnStarts(change, each))
   return clients.map((each) => (awaitsTunnel(change, each) ? { ...each, budgetMs: OUTAGE_MS } : each))
 }
 
@@ -88,6 +90,14 @@ function whileMadeSecure({ before }: Change, client: Client): Client {
   return client.isOfService && client.from === null && hasOtherPorts
     ? { ...client, lasting: [], budgetMs: OUTAGE_MS }
     : client
+}
+
+/**
+ * Replies take a new VPN until the daemon has noticed it. Those of an earlier connection take it until the client sends
+ * again: docs/reference/known-defects.md.
+ */
+function whileVpnStarts({ step }: Change, client: Client): Client {
+  return client.from === null && client.to === step.host ? { ...client, lasting: [], budgetMs: OUTAGE_MS } : client
 }
 
 /** Whether the step may break a host's own forwarding or names for a while. */
