@@ -5,9 +5,10 @@ import { daemonAction } from "../../linux/installed-service.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { aligned, waitAtMost } from "../../base/clock.ts"
 import { StateFiles } from "../../agent/host/state-file.ts"
-import { messageOf, tryOr } from "../../base/errors.ts"
+import { messageOf, nullIfNotFound, tryOr } from "../../base/errors.ts"
 import { FileReplacements } from "../../linux/file-replacements.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
+import { isOfDockerDriver } from "../../model/endpoints/endpoint-kind.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import { ApiRefusal } from "./api-refusal.ts"
@@ -47,7 +48,7 @@ export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
   if (socket === null) {
     removePortTranslations(stateFiles)
     const removed = removeDockerNetworks(stateFiles, daemonAction("restart")).then(
-      (warning) => (warning === null ? undefined : log.warn(warning)),
+      (warning) => (warning === null ? void freeEndpoints(options) : log.warn(warning)),
       (error) => log.warn("cannot remove the networks from Docker", { why: messageOf(error) }),
     )
     return { problems: () => [], close: () => removed }
@@ -56,6 +57,16 @@ export function startDockerPlugin(options: DockerPluginOptions): DockerPlugin {
   state.socket = socket
   const api = new DockerApi(socket)
   return new EngineConnection({ ...options, api, state, engineProcess: new EngineProcess() }, socket)
+}
+
+/** Frees the endpoints of the containers that Docker has disconnected. Otherwise ovl would repair their interfaces. */
+async function freeEndpoints({ node, endpoints, usable, log }: PluginHost): Promise<void> {
+  await usable
+  for (const { id, name } of node.clusterState.endpointsOfNode(node.id).filter(isOfDockerDriver))
+    await endpoints
+      .detach(id)
+      .catch(nullIfNotFound)
+      .catch((error) => log.warn("cannot free a container's endpoint", { endpoint: name, why: messageOf(error) }))
 }
 
 /** Serves the driver and keeps the event stream open, unless the socket is Podman's. */

@@ -67,9 +67,13 @@ describeAsRoot("Docker", () => {
     expect(one.node.try("doctor -v").stdout).toContain("networks with ovl's driver")
   })
 
-  test("--docker off takes the networks out of Docker", async () => {
-    await lab.one.node.resume({ extra: ["--docker", "off"] })
-    await until(() => lab.one.networks().length === 0, "Docker has no network of ovl")
-    expect(lab.one.node.network("safe").name).toBe("safe")
+  test("--docker off takes the networks out of Docker, and out of its running containers", async () => {
+    const { one } = lab
+    one.docker("network create -d ovl --ipam-driver ovl last")
+    one.run("stays", "--network last")
+    await one.node.resume({ extra: ["--docker", "off"] })
+    await until(() => one.networks().length === 0, "Docker has no network of ovl")
+    await until(() => one.node.network("last").endpoints.length === 0, "the container's endpoint is freed")
+    expect(one.docker("exec stays busybox ls /sys/class/net")).not.toContain("eth")
   })
 })
