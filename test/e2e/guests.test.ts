@@ -84,6 +84,12 @@ describeAsRoot("guests on tap devices", () => {
     expect(two.exec("peer", "ping -c2 -i0.05 -W5 db")).toContain("2 received, 0% packet loss")
   })
 
+  test("a packet whose hop limit ends at the guest's router is answered, as traceroute needs", () => {
+    const answer = (address: string) => guest.sh(`ping -n -c1 -t1 -W5 ${address} 2>&1 || true`)
+    expect(answer(OUTSIDE)).toMatch(/From 192\.0\.0\.8 .*Time to live exceeded/)
+    expect(answer(OUTSIDE6)).toMatch(/From fe80::.*Time exceeded/)
+  })
+
   test("a published port leads to the guest, which sees the client's address", async () => {
     const server = guest.start("busybox httpd -f -vv -h /proc/sys/kernel")
     await until(() => guest.sh("ss -Hlnt") !== "", "the server listens")

@@ -18,7 +18,7 @@ import { RT_TABLE_LOCAL } from "../../netlink/constants.ts"
 import { IP_PRIORITY, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { routerAddress } from "../../packets/dhcp/frames.ts"
 import { IP_HEADER_BYTES, TCP_HEADER_BYTES } from "../../packets/fields.ts"
-import { ctMark, iif, IS_REPLY, l4proto, metaMark, network, not, oif, TCP_SYN } from "../firewall/matches.ts"
+import { ctMark, iif, IS_REPLY, l4proto, metaMark, network, not, oif, payload, TCP_SYN } from "../firewall/matches.ts"
 import type { Chain, Table } from "../tables/table.ts"
 import {
   ACCEPT,
@@ -29,12 +29,18 @@ import {
   type FirewallRule,
   rule,
   setConnectionMark,
+  setMark,
 } from "../firewall/rule.ts"
 import { type NamespaceObject, sysctlObject, tableObject } from "../namespaces/objects.ts"
 import { ZONE_QUERY_MARK } from "../../model/dns/queries.ts"
 
 const NFT_TABLE = "ovl"
 const GUEST_TABLE = 100
+/** The mark of a guest's packets whose hop limit ends in the tap namespace, and of the ICMP errors about them. */
+const EXPIRED_MARK = 4_799
+const HOP_LIMIT_AT = { 4: 8, 6: 7 } as const
+/** The source of ICMP errors of a router that has no IPv4 address of its own (RFC 7600, 4.8). */
+const DUMMY_ADDRESS = "192.0.0.8"
 /**
  * The sysctls that accept packets from the guest's address. That address is also local in the tap namespace, so IPv4
  * would drop the packets as martians (`fib_validate_source`).
@@ -58,11 +64,29 @@ export function routingObjects(socket: NetlinkSocket, state: GuestState, index: 
     ...(state.ipv6 ? routerInterface(socket, state, index) : []),
     ...forwarded.map(({ address }) => sysctl(state, FORWARDING_KEYS[familyOf(address)], "1")),
     ...sourceChecks.map(([key, value]) => sysctl(state, `net.ipv4.conf.${key}`, value)),
-    ...routed.flatMap((address) => [
-      routingRules(socket, familyOf(address), state.egressDevice!),
-      guestRoute(socket, { index, ip: address, mac: state.mac }),
-    ]),
+    ...(forwarded.length > 0 ? [tableObject(tapNamespace(state.tap), expiryTable())] : []),
+    ...forwarded.flatMap(({ address, hasEgress }) => {
+      const family = familyOf(address)
+      return [
+        sysctl(state, `net.ipv${family}.fwmark_reflect`, "1"),
+        // An ICMP error needs a source on the guest's link. Otherwise the kernel takes the guest's own address.
+        family === 4
+          ? ownAddress(socket, index, `${DUMMY_ADDRESS}/32`)
+          : sysctl(state, `net.ipv6.conf.${GUEST_DEVICE}.use_oif_addrs_only`, "1"),
+        routingRules(socket, family, hasEgress ? state.egressDevice : null),
+        guestRoute(socket, { index, ip: address, mac: state.mac }),
+      ]
+    }),
   ]
+}
+
+/** Marks packets that expire here. "Time exceeded" inherits the mark, and so goes to the guest instead of loopback. */
+function expiryTable(): Table {
+  const rules = ([4, 6] as const).map((family) =>
+    rule([iif(GUEST_DEVICE), network(family), payload("network", HOP_LIMIT_AT[family], [1])], setMark(EXPIRED_MARK)),
+  )
+  const chain: Chain = { name: "expiry", hook: "prerouting", priority: IP_PRIORITY.filter, rules }
+  return { family: "inet", name: "ovl_expiry", chains: [chain] }
 }
 
 function sysctl({ tap }: GuestState, key: string, value: string): NamespaceObject {
@@ -74,30 +98,36 @@ function sysctl({ tap }: GuestState, key: string, value: string): NamespaceObjec
  * even while the daemon is down.
  */
 function routerInterface(socket: NetlinkSocket, state: GuestState, index: number): NamespaceObject[] {
-  const router = routerAddress(state)
-  const address: NamespaceObject = {
-    name: `address ${router}`,
-    isCorrect: () => addr.list(socket, { index, family: 6 }).some((each) => each.address === router),
-    write: () => addr.replace(socket, { index, address: `${router}/64`, nodad: true }),
-  }
+  const address = ownAddress(socket, index, `${routerAddress(state)}/64`)
   return [sysctl(state, `net.ipv6.conf.${GUEST_DEVICE}.disable_ipv6`, "0"), address]
+}
+
+function ownAddress(socket: NetlinkSocket, index: number, address: string): NamespaceObject {
+  const ip = bareIp(address)
+  return {
+    name: `address ${ip}`,
+    isCorrect: () => addr.list(socket, { index }).some((each) => each.address === ip),
+    write: () => addr.replace(socket, { index, address, nodad: familyOf(ip) === 6 }),
+  }
 }
 
 /**
  * Puts the guest's routing table before the local table, because the guest's address is also local in the tap
  * namespace.
  */
-function routingRules(socket: NetlinkSocket, family: Family, device: string): NamespaceObject {
+function routingRules(socket: NetlinkSocket, family: Family, egress: string | null): NamespaceObject {
   const wanted = [
-    { family, priority: 1, table: GUEST_TABLE, device },
-    { family, priority: 2, table: RT_TABLE_LOCAL },
+    ...(egress ? [{ family, priority: 1, table: GUEST_TABLE, device: egress, mark: 0, mask: 0 }] : []),
+    { family, priority: 1, table: GUEST_TABLE, mark: EXPIRED_MARK, mask: 0xffff_ffff },
+    { family, priority: 2, table: RT_TABLE_LOCAL, mark: 0, mask: 0 },
   ]
-  const has = (priority: number) => ipRule.list(socket, family).some((each) => each.priority === priority)
+  const has = (priority: number, mark = 0) =>
+    ipRule.list(socket, family).some((each) => each.priority === priority && each.mark === mark)
   return {
     name: `IPv${family} routing rules`,
-    isCorrect: () => !has(0) && wanted.every(({ priority }) => has(priority)),
+    isCorrect: () => !has(0) && wanted.every(({ priority, mark }) => has(priority, mark)),
     write: () => {
-      for (const each of wanted) if (!has(each.priority)) ipRule.add(socket, each)
+      for (const each of wanted) if (!has(each.priority, each.mark)) ipRule.add(socket, each)
       if (has(0)) ipRule.del(socket, { family, priority: 0, table: RT_TABLE_LOCAL })
     },
   }
