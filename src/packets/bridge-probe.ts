@@ -22,6 +22,8 @@ import { PROBE_PORTS, probeFrame } from "./forwarding-probe.ts"
 const MAC_PREFIX = "06:6f:76:70:72"
 /** The ports of the TCP and UDP probes. Port 9 is that of the discard service (RFC 863). */
 export const BRIDGE_PROBE_PORTS = { sourcePort: PROBE_PORTS[0], port: 9 } as const
+/** The port of valid probes on a network that records flows. No program can listen there, so it is not reported. */
+export const UNRECORDED_PORT = 0
 /** The offsets of TCP's data offset and of the low byte of UDP's length. */
 const LENGTH_AT = { tcp: 12, udp: 5 } as const
 const ARP_REPLY = [0, 1, 8, 0, 6, 4, 0, 2]
@@ -35,6 +37,7 @@ export interface BridgeProbe {
   kind: "neighbour" | "tcp" | "udp"
   /** Unless this is set, the TCP or UDP header has a wrong length, so that conntrack makes no entry and no flow of it. */
   isValid?: true
+  port: number
   macs: { from: string; to: string }
   from: string
   to: string
@@ -49,9 +52,9 @@ export function isBridgeProbeMac(mac: string): boolean {
   return mac.startsWith(MAC_PREFIX)
 }
 
-export function bridgeProbeFrame({ kind, isValid, macs, from, to }: BridgeProbe): Uint8Array {
+export function bridgeProbeFrame({ kind, isValid, port, macs, from, to }: BridgeProbe): Uint8Array {
   if (kind !== "neighbour") {
-    const frame = probeFrame(macs, { ...BRIDGE_PROBE_PORTS, protocol: kind, mark: 0, nonce: 0, from, to })
+    const frame = probeFrame(macs, { ...BRIDGE_PROBE_PORTS, port, protocol: kind, mark: 0, nonce: 0, from, to })
     return isValid ? frame : frame.with(ETHERNET_BYTES + IP_HEADER_BYTES[familyOf(to)] + LENGTH_AT[kind], 0)
   }
   const sender = macBytes(macs.from)

@@ -11,7 +11,13 @@ import { hiddenNamespace, VXLAN_NAME } from "../../model/kernel/dataplane.ts"
 import { hasNoSubnet, type NetworkRecord, recordsFlows } from "../../model/networks/network.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
 import { portName } from "../../overlay/port-name.ts"
-import { BRIDGE_PROBE_PORTS, type BridgeProbe, bridgeProbeFrame, bridgeProbeMac } from "../../packets/bridge-probe.ts"
+import {
+  BRIDGE_PROBE_PORTS,
+  type BridgeProbe,
+  bridgeProbeFrame,
+  bridgeProbeMac,
+  UNRECORDED_PORT,
+} from "../../packets/bridge-probe.ts"
 import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { CauseSearch } from "../observations/cause-search.ts"
@@ -66,9 +72,10 @@ export class BridgeCheck {
     let outcomes = crossings.length > 0 ? this.#cross(crossings) : []
     if (outcomes.includes("lost") && (dataplane.settled() !== null || !dataplane.hasCurrentRules))
       return inconclusive("ovl was changing the kernel during the last probe")
-    // A rule against invalid packets does no harm, so valid packets decide, unless they would be recorded as flows.
-    if (outcomes.includes("lost") && !recordsFlows(network)) {
-      crossings = crossings.map((each) => ({ ...each, probe: { ...each.probe, isValid: true } }))
+    // A rule against invalid packets does no harm, so valid packets decide.
+    if (outcomes.includes("lost")) {
+      const port = recordsFlows(network) ? UNRECORDED_PORT : BRIDGE_PROBE_PORTS.port
+      crossings = crossings.map((each) => ({ ...each, probe: { ...each.probe, isValid: true, port } }))
       outcomes = this.#cross(crossings)
     }
     // A workload may have set its interface down during the probe.
@@ -140,13 +147,14 @@ export class BridgeCheck {
 /** Returns the probes from each end to the next, in each address family that both have. */
 function crossingsOf(network: NetworkRecord, ends: readonly End[]): Crossing[] {
   const kinds: BridgeProbe["kind"][] = network.closed ? ["neighbour"] : ["neighbour", "tcp", "udp"]
+  const { port } = BRIDGE_PROBE_PORTS
   return ends.flatMap((entry, at) => {
     const exit = ends[(at + 1) % ends.length]
     if (!exit || exit === entry) return []
     const macs = { from: entry.mac, to: bridgeProbeMac(at) }
     return entry.addresses.flatMap((from) => {
       const to = exit.addresses.find((each) => familyOf(each) === familyOf(from))
-      return to ? kinds.map((kind) => ({ entry, exit, probe: { kind, macs, from, to } })) : []
+      return to ? kinds.map((kind) => ({ entry, exit, probe: { kind, macs, from, to, port } })) : []
     })
   })
 }
@@ -163,8 +171,8 @@ function symptomOf({ entry, exit }: Crossing, lost: readonly Crossing[]): string
   return `its bridge on this node loses frames from ${entry.name} to ${exit.name} (${protocols.join(", ")})${others}`
 }
 
-function packetOf({ entry, exit, probe: { kind, macs, from, to } }: Crossing): SoughtPacket {
+function packetOf({ entry, exit, probe: { kind, macs, from, to, port } }: Crossing): SoughtPacket {
   const frame = { from, to, arrivesAt: entry.port, leavesBy: exit.port, bridgedTo: macs.to }
   if (kind === "neighbour") return { ...frame, protocol: familyOf(to) === 4 ? "arp" : "icmp" }
-  return { ...frame, ...BRIDGE_PROBE_PORTS, protocol: kind }
+  return { ...frame, ...BRIDGE_PROBE_PORTS, port, protocol: kind }
 }

@@ -98,12 +98,15 @@ test.each([
   expect(seen()).toEqual({ states: ["not_observed"], problems: [] })
 })
 
-test("a rule against invalid packets is no failure", async () => {
-  const { host, pass, seen } = start()
-  host.outcome = ({ probe }) => (probe.isValid ? "passed" : "lost")
-  await pass(30_000)
-  expect(seen()).toEqual({ states: ["working"], problems: [] })
-})
+test.each([{}, { flows: true }] as const)(
+  "a rule against invalid packets is no failure on a network with %j",
+  async (fields) => {
+    const { host, pass, seen } = start({ fields })
+    host.outcome = ({ probe }) => (probe.isValid ? "passed" : "lost")
+    await pass(30_000)
+    expect(seen()).toEqual({ states: ["working"], problems: [] })
+  },
+)
 
 test("a closed network gets only the probes that its rules pass, and is not called working", async () => {
   const { probes, pass, seen } = start({ fields: { closed: true } })

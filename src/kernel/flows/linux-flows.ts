@@ -4,6 +4,7 @@ import { FLOW_RETENTION_MS, type KernelFlow, fastPathOf, VERDICTS, type Verdict 
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { FAMILY_INET, FAMILY_NETDEV, type NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { dumpElements, type MapElements, markPart, timedElements } from "../../netlink/nft-elements.ts"
+import { UNRECORDED_PORT } from "../../packets/bridge-probe.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
 import { EDGE_BASE } from "../edge/table.ts"
 import { ruleComments } from "../tables/table.ts"
@@ -106,6 +107,8 @@ function* flowsOf({ verdict, family, fastPath, opened, seen }: Dump): Generator<
     if (number === IGMP || done.has(hex)) continue
     done.add(hex)
     const protocol = NAMES.get(number) ?? String(number)
+    const port = protocol === "tcp" || protocol === "udp" ? key.readUInt16BE(2 * bytes + 4) : null
+    if (port === UNRECORDED_PORT && verdict === "allowed") continue
     yield {
       key: fastPath ? `${verdict} ${hex} ${fastPath}` : `${verdict} ${hex}`,
       verdict,
@@ -113,7 +116,7 @@ function* flowsOf({ verdict, family, fastPath, opened, seen }: Dump): Generator<
       protocol,
       source: ipText(key.subarray(0, bytes)),
       destination: ipText(key.subarray(bytes, 2 * bytes)),
-      port: protocol === "tcp" || protocol === "udp" ? key.readUInt16BE(2 * bytes + 4) : null,
+      port,
       connections: counters.get(hex) ?? 0,
       ageMs: FLOW_RETENTION_MS - expiresInMs,
     }

@@ -99,9 +99,11 @@ describeAsRoot("the bridges of networks", () => {
     async () => {
       const counting = table("inet", "prerouting", "th dport 9 counter")
       one.machine.sh(`ip netns exec ovl-b ${counting}`)
-      inside("bridged", table("inet", "forward", "ct state invalid drop"))
+      const strict = ["bridged", "legacy"]
+      for (const name of strict) inside(name, table("inet", "forward", "ct state invalid drop"))
       await untilProbed()
-      inside("bridged", "nft delete table inet other")
+      for (const name of strict) inside(name, "nft delete table inet other")
+      expect(one.ovl("flows --network legacy")).not.toMatch(/tcp|udp/)
       expect({
         details: [observed("bridged")?.detail, observed("incoming")?.detail, observed("closed")?.detail],
         counted: one.machine.run("ip netns exec ovl-b nft list ruleset").match(/packets \d+/)?.[0],
