@@ -1,6 +1,7 @@
-/** Tenants in a cluster of the last release and this build. */
+/** Tenants in a cluster of this build and a release that has their quotas. */
 import { isRoot, NOT_ROOT } from "../support/needs.ts"
 import { describeMixedTenants } from "./mixed-tenants.ts"
-import { LAST_RELEASE, releasedProgram } from "./released.ts"
+import { releasedProgram, releasesWith } from "./released.ts"
 
-describeMixedTenants(LAST_RELEASE, isRoot ? releasedProgram(LAST_RELEASE) : { missing: NOT_ROOT })
+for (const release of releasesWith("tenant_limits"))
+  describeMixedTenants(release, isRoot ? releasedProgram(release) : { missing: NOT_ROOT })
