@@ -215,8 +215,19 @@ export function applyContract(harness: () => Harness): void {
     await apply({ red: { rules } }, { name: "other" })
     await apply({ red: { rules, mtu: 1300 } })
     expect(await refusal({}, { prune: true })).toContain(
-      "network red cannot be removed: rule web to db on 5432/tcp in red belongs to the file other",
+      "network red cannot be removed: rule web to db on 5432/tcp in red is also in the file other",
     )
+  })
+
+  test("a prune that leaves a second file's rule names that file, and does not claim to have removed the rule", async () => {
+    const { cluster, apply } = await upgraded(harness(), "0.5.0")
+    await apply({ red: { rules: [WEB_TO_DB, { ...WEB_TO_DB, port: 80 }] } })
+    await apply({ red: { rules: [WEB_TO_DB] } }, { name: "other" })
+    const { problems } = await cluster.applyFile({ name: "shop", networks: { red: {} }, prune: true })
+    expect(problems).toMatchObject([
+      { message: "--prune has removed every rule, route and service of the file shop that no other file has" },
+      { code: "apply_not_pruned", hint: expect.stringMatching(/the file other .* `ovl rule rm`/) },
+    ])
   })
 
   test("what is in force on a file's networks and not in the file is named, and --prune leaves it", async () => {

@@ -103,11 +103,17 @@ export function droppedWarnings(request: ApplyRequest, steps: readonly Step[], u
 
 /** Warns of objects that --prune leaves in force, because another file lists them. */
 export function sharedWarning({ name }: ApplyRequest, steps: readonly Step[]): Problem[] {
-  const shared = steps.filter(({ newOrigin }) => newOrigin !== undefined && newOrigin !== name)
+  const shared = passedOn(name, steps)
   if (shared.length === 0) return []
   const message = `still in force, because another file has it too: ${firstOf(shared)}`
-  const hint = "to remove it, take it out of the file that is its new origin, and apply that file with --prune"
+  const { newOrigin, kind } = shared[0]!
+  const hint = `take it out of the file ${newOrigin} and apply that with --prune; if that file is gone, use \`ovl ${kind} rm\``
   return [{ code: "apply_not_pruned", message, hint, level: "warning" }]
+}
+
+/** Returns the steps whose objects pass from the file `name` to another file. */
+function passedOn(name: string | undefined, steps: readonly Step[]): Step[] {
+  return steps.filter(({ newOrigin }) => newOrigin !== undefined && newOrigin !== name)
 }
 
 /** True if only rules were dropped and the file creates at least as many, as happens when rules are edited. */
@@ -131,7 +137,8 @@ function emptiedWarning(
   if (left.some(isPart) || (left.length > 0 && !dropped.some(isPart))) return []
   const what = left.length === 0 ? "everything" : "every rule, route and service"
   const isDone = prune && !dryRun
-  const message = `--prune ${isDone ? "has removed" : "would remove"} ${what} of the file ${name}`
+  const exception = passedOn(name, steps).length > 0 ? " that no other file has" : ""
+  const message = `--prune ${isDone ? "has removed" : "would remove"} ${what} of the file ${name}${exception}`
   const remedy = `apply a whole copy of it${undo === undefined ? "" : `, or undo this: \`${undo}\``}`
   const hint = `if the file was cut off, ${isDone ? remedy : "restore it before you prune"}`
   return [{ code: "apply_emptied", message, hint, level: "warning" }]

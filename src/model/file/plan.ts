@@ -284,11 +284,12 @@ export class FilePlan {
       for (const part of this.#storedParts(kind, step.found!, isLost)) {
         const lost = part.found!
         if (this.#request.isByTenant && isByNode(part)) throw forAdministrators(part)
-        const origin = this.#isOwn(lost) ? this.#heirOf(lost) : lost.origin
-        if (this.#isOwn(lost) && origin === undefined)
+        const heir = this.#isOwn(lost) ? this.#heirOf(lost) : undefined
+        if (this.#isOwn(lost) && heir === undefined)
           throw networkStays(step, `the file no longer has ${titleOf(part)}`, PRUNE_HINT)
         const removal = kind === "name" ? nameRemovalCommand(part.network, part.name) : `ovl ${kind} rm ${lost.id}`
-        throw networkStays(step, `${titleOf(part)} ${originText({ origin })}`, `remove it first: ${removal}`)
+        const why = heir === undefined ? originText(lost) : `is also in the file ${heir}`
+        throw networkStays(step, `${titleOf(part)} ${why}`, `remove it first: ${removal}`)
       }
   }
 }
