@@ -192,6 +192,23 @@ export function servicesContract(harness: () => Harness): void {
     await eventually(() => stored("services").length === 0)
   })
 
+  test("a service that waits for a member ends when another's labels ask for its port or address", async () => {
+    const { cluster, clock, node, red, create, attach, stored } = await withNetwork(harness())
+    await cluster.heartbeat({ nodeId: node })
+    const add = ["a", "b", "c"].map((service) => {
+      return { id: service.repeat(32), networkId: red, container: service, addresses: [], fixed: false, service }
+    })
+    await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
+    await create("a", { fromLabels: true, publish: ["8000:80"] })
+    await create("b", { fromLabels: true, vip: "fd00:1::b" })
+    await create("c", { fromLabels: true, publish: ["8000:80/udp"], ports: ["80/udp"] })
+    const labels = { "ovl.service": "green", "ovl.service.publish": "8000:80", "ovl.service.vip": "FD00:1::B" }
+    await attach("green", { labels })
+    await clock.pass(1_100)
+    await eventually(() => stored("services").length < 3)
+    expect(stored("services")).toMatchObject([{ name: "c" }])
+  })
+
   test("the leader marks the passing results of a failed node as stale, until the node reports again", async () => {
     const { cluster, clock, store, node, create, attach, stored } = await withNetwork(harness())
     await cluster.heartbeat({ nodeId: node })

@@ -11,6 +11,7 @@ import { forEachInSlices } from "../../linux/slices.ts"
 import type { ClusterState, ChangeBatch } from "../../model/cluster-state.ts"
 import { foldName } from "../../model/name-rule.ts"
 import { type Identified, recordKey } from "../../model/resources.ts"
+import { isWantedByLabels } from "../../model/services/from-labels.ts"
 import { formerMembersOf, resolveKept, selectedEndpoints, selectorOf, selects } from "../../model/services/members.ts"
 import type { MemberRecord, ServiceRecord } from "../../model/services/service.ts"
 import { STAGES } from "../../model/services/stages.ts"
@@ -135,13 +136,17 @@ export class ServiceSweeper {
 
   /**
    * Whether a live node expects a member of the service to start again. The sweep is then repeated, because the end of a
-   * reservation is no change of the cluster state.
+   * reservation is no change of the cluster state. A service does not wait while another needs its port or address,
+   * as when a deployment stops the old container for a new one.
    */
-  #awaitsMember({ alive }: ClusterState, { name, networkId }: ServiceRecord): boolean {
+  #awaitsMember(clusterState: ClusterState, waiting: ServiceRecord): boolean {
+    const { alive } = clusterState
+    const { name, networkId } = waiting
     const reservations = reservationsOn(this.#context.store, networkId)
     const isAwaited = reservations.some(({ service, nodeId }) => service === foldName(name) && alive.has(nodeId))
-    if (isAwaited) this.#schedule()
-    return isAwaited
+    if (!isAwaited || isWantedByLabels(clusterState, waiting)) return false
+    this.#schedule()
+    return true
   }
 
   #dropUnusedKept(services: readonly ServiceRecord[]): Changes {
