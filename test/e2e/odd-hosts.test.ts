@@ -55,6 +55,7 @@ describeAsRoot("unusual hosts", () => {
     one.ovl("run -d --network inner --name b")
     await until(() => named() !== undefined, "the status names the link")
     expect({ link: foreignLink(), health: one.status().health }).toEqual({ link: before, health: "ok" })
+    expect(one.try("doctor").stdout).not.toContain("the check failed")
     one.machine.run("ip link del ovl_gwbridge")
     await until(() => named() === undefined, "the warning ends")
 
