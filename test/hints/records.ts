@@ -202,6 +202,19 @@ const APPLY_ROWS: Row<Records>[] = [
     },
   },
   {
+    text: "if that file is gone",
+    async situation(world) {
+      const other = SHOP.replace(/^/, "name: other\n")
+      await edit(world, (text) => text.replace(/ +rules.*\n/, ""))
+      world.files["other.yaml"] = other
+      await world.run("ovl apply other.yaml")
+      const printed = await world.printed(`${APPLY} --prune`, this.text)
+      world.files["other.yaml"] = other.replace(/ +rules.*\n/, "")
+      const isCured = async () => !(await world.run("ovl rule ls shop")).includes("5432")
+      return { printed, follow: () => world.run("ovl apply other.yaml --prune"), isCured }
+    },
+  },
+  {
     text: "--dry-run --prune --adopt shows",
     codes: ["apply_unlisted"],
     async situation(world) {
