@@ -223,11 +223,15 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     createToken: (spec) => createToken(context, tokenAges, spec),
     listTokens: async () => listTokens(context, tokenUses),
     checkToken: async (params) => checkApiToken(context, tokenUses, params),
+    createEndpoints: (specs) => sweeper.overWaiting(() => createEndpoints(context, specs)),
+    checkReplacement: (specs) => sweeper.overWaiting(() => checkReplacement(context, specs)),
+    createService: (params) => sweeper.overWaiting(() => recorded.createService(params)),
+    updateService: (params) => sweeper.overWaiting(() => recorded.updateService(params)),
     removeService: (params) => recorded.removeService(params).finally(() => sweeper.sweepAfterLast()),
     updateNetwork: (params) => recorded.updateNetwork(params).then((answer) => sweeper.withRulesSwept(answer)),
     applyFile: (params) => {
-      const applied = recorded.applyFile(params)
-      if (params.dryRun) return applied
+      if (params.dryRun) return recorded.applyFile(params)
+      const applied = sweeper.overWaiting(() => recorded.applyFile(params))
       return applied.then((answer) => sweeper.withRulesSwept(answer)).finally(() => sweeper.sweepAfterLast())
     },
     awaitChange: (params) => awaitChange(context, { clusterState, convergence }, params),
@@ -292,8 +296,6 @@ function storedCalls(context: ClusterContext) {
   // The command and the election that it causes both complete a recovery, and would remove the same nodes at once.
   const recoveries = new SharedTasks<void>()
   return {
-    createEndpoints: (specs) => createEndpoints(context, specs),
-    checkReplacement: (specs) => checkReplacement(context, specs),
     updateEndpoints: (updates) => updateEndpoints(context, updates),
     removeEndpoints: (ids) => removeEndpoints(context, ids),
     renameEndpoint: (names) => renameEndpoint(context, names),

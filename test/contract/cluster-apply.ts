@@ -145,6 +145,7 @@ export function applyContract(harness: () => Harness): void {
     await cluster.createNetwork(networkSpec("red", RED.subnet, { closed: true, labels }))
     await cluster.addRule({ networkId: idOf("red"), from: "web", to: "db", ports: [5432] })
     await cluster.createService({ networkId: idOf("red"), name: "web", ports: [80], fromLabels: true })
+    await cluster.createEndpoints([endpointSpec(idOf("red"), harness().node, "web")])
     const { revision } = store
     expect(await cluster.applyFile({ name: "shop", networks: { red: RED } })).toMatchObject({ changes: [], foreign: 3 })
     expect([await apply({}, { prune: true }), store.revision]).toEqual([[], revision])
@@ -317,7 +318,8 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("--adopt does not reset a network that the file only names, nor change a service of labels", async () => {
-    const { apply, refusal, exported } = await madeByOthers()
+    const { cluster, apply, refusal, exported, idOf } = await madeByOthers()
+    await cluster.createEndpoints([endpointSpec(idOf("red"), harness().node, "shop")])
     expect(await refusal({ red: { services: { shop: { port: 81 } } } }, { adopt: true })).toContain("origin_conflict")
     expect(await refusal({ red: RED }, { adopt: true, name: undefined })).toContain("origin_missing: --adopt")
     for (const _ of [1, 2]) await apply({ red: { rules: [WEB_TO_DB] } }, { adopt: true, prune: true })

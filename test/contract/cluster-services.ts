@@ -3,6 +3,7 @@ import { expect, test } from "bun:test"
 import { NODE_LEASE_TTL_MS } from "../../src/cluster/limits.ts"
 import { allRecords } from "../../src/cluster/records.ts"
 import type { Params } from "../../src/cluster/rpc/methods.ts"
+import type { NetworkEntry } from "../../src/model/file/schema.ts"
 import { aliveKey } from "../../src/model/store/keys.ts"
 import { parsePortMapping } from "../../src/model/ports/port-mapping.ts"
 import { endpointSpec, eventually, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
@@ -20,6 +21,24 @@ async function withNetwork(harness: Harness, version = "0.3.0") {
     (await cluster.createEndpoints([endpointSpec(red, node, name, given)])).endpoints[0]!
   const stored = (plural: "services" | "members") => [...allRecords(store, plural)]
   return { ...harness, red, create, attach, stored }
+}
+
+/** Adds the services `blue` and `other`, which wait for their stopped containers. */
+async function withWaiting(harness: Harness) {
+  const world = await withNetwork(harness, "0.5.0")
+  const { cluster, store, node, red, create } = world
+  await cluster.heartbeat({ nodeId: node })
+  const add = ["blue", "other"].map((service, at) => {
+    return { id: `${at}`.repeat(32), networkId: red, container: service, addresses: [], fixed: false, service }
+  })
+  await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
+  const own = (name: string) => ({ fromLabels: true as const, select: `label:ovl.service=${name}` })
+  await create("blue", { ...own("blue"), vip: "10.1.0.2", publish: ["8000:80"] })
+  await create("other", own("other"))
+  const apply = (services: NetworkEntry["services"], dryRun = false) =>
+    cluster.applyFile({ name: "shop", networks: { red: { services } }, dryRun })
+  const waiting = () => [...allRecords(store, "services")].flatMap((each) => (each.fromLabels ? each.name : [])).sort()
+  return { ...world, apply, waiting }
 }
 
 export function servicesContract(harness: () => Harness): void {
@@ -192,22 +211,51 @@ export function servicesContract(harness: () => Harness): void {
     await eventually(() => stored("services").length === 0)
   })
 
-  test("a service that waits for a member ends when another's labels ask for its port or address", async () => {
-    const { cluster, clock, node, red, create, attach, stored } = await withNetwork(harness())
-    await cluster.heartbeat({ nodeId: node })
-    const add = ["a", "b", "c"].map((service) => {
-      return { id: service.repeat(32), networkId: red, container: service, addresses: [], fixed: false, service }
+  const vip = "10.1.0.2"
+  const publish = ["8000:80"]
+  const requests: Record<string, (world: Awaited<ReturnType<typeof withWaiting>>) => Promise<unknown>> = {
+    "an endpoint asks for its port": ({ attach }) => attach("w", { ports: publish.map(parsePortMapping) }),
+    "an endpoint asks for its address": ({ attach }) => attach("w", { ip: vip }),
+    "a new service asks for its name": ({ create }) => create("blue"),
+    "a new service asks for its port": ({ create }) => create("green", { publish }),
+    "a new service asks for its address": ({ create }) => create("green", { vip }),
+    "an update asks for its port": async ({ cluster, create }) =>
+      cluster.updateService({ id: (await create("green")).id, publish }),
+    "a file asks for its name": ({ apply }) => apply({ blue: { port: ["81"] } }),
+    "a file asks for its port": ({ apply }) => apply({ green: { port: ["80"], publish } }),
+  }
+  for (const [what, request] of Object.entries(requests))
+    test(`a service that waits for a member ends when ${what}`, async () => {
+      const world = await withWaiting(harness())
+      await world.clock.pass(1_100)
+      await request(world)
+      expect(world.waiting()).toEqual(["other"])
     })
-    await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
-    await create("a", { fromLabels: true, publish: ["8000:80"] })
-    await create("b", { fromLabels: true, vip: "fd00:1::b" })
-    await create("c", { fromLabels: true, publish: ["8000:80/udp"], ports: ["80/udp"] })
-    const labels = { "ovl.service": "green", "ovl.service.publish": "8000:80", "ovl.service.vip": "FD00:1::B" }
-    await attach("green", { labels })
+
+  test("a service that waits for a member outlasts a dry run and the choice of a free address", async () => {
+    const { clock, apply, attach, waiting } = await withWaiting(harness())
     await clock.pass(1_100)
-    await eventually(() => stored("services").length < 3)
-    expect(stored("services")).toMatchObject([{ name: "c" }])
+    const { changes } = await apply({ other: { port: ["81"] }, green: { port: ["80"], publish, vip } }, true)
+    expect(changes.map(({ action, name }) => `${action} ${name}`).sort()).toEqual(["create green", "replace other"])
+    expect((await attach("w")).ip).toBe("10.1.0.3/29")
+    expect(waiting()).toEqual(["blue", "other"])
   })
+
+  test.each([
+    ["gets it", false, "ok"],
+    ["is refused if the member returns", true, "taken by service blue"],
+  ])(
+    "a request for the port of a service that just lost its member waits a second, and %s",
+    async (_, returns, end) => {
+      const { clock, create, attach, waiting } = await withWaiting(harness())
+      const answer = outcome(create("green", { publish }))
+      await clock.pass(900)
+      expect(waiting()).toEqual(["blue", "other"])
+      if (returns) await attach("blue-1", { labels: { "ovl.service": "blue" } })
+      await clock.pass(1_100)
+      expect(await answer).toContain(end)
+    },
+  )
 
   test("the leader marks the passing results of a failed node as stale, until the node reports again", async () => {
     const { cluster, clock, store, node, create, attach, stored } = await withNetwork(harness())

@@ -75,6 +75,7 @@ export class EndpointAllocator {
     this.unconfirmed = new UnconfirmedAttaches(options)
     this.ports = new PortReservations({
       endpoints: () => clusterState.endpointsOfNode(options.nodeId),
+      servicePorts: () => [...clusterState.publishedServices.values()].flatMap(({ publish }) => publish),
       listeners: () => options.kernel.diagnostics.listeningPorts(HOST_NAMESPACE),
       addresses: () => options.kernel.hostFacts().addresses,
     })

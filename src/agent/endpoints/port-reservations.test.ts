@@ -7,12 +7,15 @@ import { PortReservations } from "./port-reservations.ts"
 const LISTENERS: ListeningPort[] = [
   { protocol: "tcp", address: "127.0.0.1", port: 8500 },
   { protocol: "tcp", address: null, port: 22 },
+  { protocol: "tcp", address: "::1", port: 7000 },
+  { protocol: "tcp", address: "::1", port: 7001 },
 ]
 const WEB = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { ports: [parsePortMapping("8080:80")] })
 
 function ports() {
   return new PortReservations({
     endpoints: () => [WEB],
+    servicePorts: () => [parsePortMapping("7000:80")],
     listeners: () => LISTENERS,
     addresses: () => [{ device: "eth0", address: "192.168.1.51/24" }],
   })
@@ -21,6 +24,7 @@ function ports() {
 test.each([
   ["8080:80", "workload w1"],
   ["192.168.1.51:8000-8100:1000-1100", "workload w1"],
+  ["7001:80", "a program of this host"],
   ["8500:80", "a program of this host"],
   ["127.0.0.1:8500:80", "a program of this host"],
   ["192.168.1.51:22:22", "a program of this host"],
@@ -30,6 +34,10 @@ test.each([
 
 test.each(["8080:80/udp", "8081:80", "192.168.1.51:8500:8500", "127.0.0.9:8500:80"])("%s is free", (text) => {
   expect(() => ports().reserve({ name: "db" }, [parsePortMapping(text)])).not.toThrow()
+})
+
+test("the daemon's listener on ::1 for a service's port is no program of this host", () => {
+  expect(() => ports().reserve({ name: "db" }, [parsePortMapping("7000:80")])).not.toThrow()
 })
 
 test("the workload of another tenant is not named", () => {

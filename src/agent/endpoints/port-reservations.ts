@@ -7,6 +7,7 @@ import type { ListeningPort } from "../../linux/listening-sockets.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import {
+  IPV6_LOOPBACK,
   isOnHost,
   type HostPorts,
   mappingsOverlap,
@@ -21,6 +22,8 @@ import { type WorkloadName, workloadOf } from "../../model/workloads/workload-na
 export interface PortReservationsOptions {
   /** This node's endpoints. */
   endpoints: () => Iterable<EndpointRecord>
+  /** The ports that services publish. */
+  servicePorts: () => readonly PortMapping[]
   listeners: () => readonly ListeningPort[]
   addresses: () => HostFacts["addresses"]
 }
@@ -81,6 +84,8 @@ export class PortReservations {
     const freed = replaced.flatMap(hostPortsOf)
     for (const { protocol, address, port } of listeners) {
       const ports = { protocol, address, hostPort: port, count: 1 }
+      // The daemon listens on ::1 for the ports of services, and the leader decides who gets those.
+      if (address === IPV6_LOOPBACK && this.#deps.servicePorts().some((each) => mappingsOverlap(each, ports))) continue
       // The daemon itself may listen on a published port, until the port's endpoint is removed.
       if (!freed.some((each) => mappingsOverlap(each, ports))) taken.push({ ports, owner: "a program of this host" })
     }

@@ -17,6 +17,7 @@ import {
 import { parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { ANY_SOURCE, parseSources } from "../../model/ports/sources.ts"
 import { hostPortKey } from "../../model/services/ports.ts"
+import { hasLostMembers } from "../../model/services/members.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { type ApiRoute, type RouteCall, route } from "../route.ts"
 import { admitVni } from "./networks.ts"
@@ -142,7 +143,10 @@ function checkOwnHost(call: Omit<RouteCall<unknown, unknown>, "body">, file: App
   const ports = networks.flatMap(([, { services = {} }]) =>
     Object.values(services).flatMap(({ publish = [] }) => publish),
   )
-  const present = [...clusterState.publishedServices.values()].flatMap(({ publish }) => publish)
+  // The file may take the ports of a service that waits for a member, which needs the right to publish.
+  const present = [...clusterState.publishedServices.values()].flatMap((each) =>
+    hasLostMembers(clusterState, each) ? [] : each.publish,
+  )
   checkNewPorts(call, ports.map(String), present)
   checkSourcesOfFile(call, file)
 }

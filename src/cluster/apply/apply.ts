@@ -7,6 +7,8 @@ import { checkNamed, checkSize, requireFeatures, type Unlisted } from "../../mod
 import type { Problem } from "../../model/nodes/node.ts"
 import { PART_PLURALS } from "../../model/resources.ts"
 import { FilePlan, type Step } from "../../model/file/plan.ts"
+import { hasLostMembers } from "../../model/services/members.ts"
+import type { ServiceRecord } from "../../model/services/service.ts"
 import * as keys from "../../model/store/keys.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { transactionCommand } from "../../store/state/commands.ts"
@@ -17,6 +19,7 @@ import { removeReservations } from "../endpoints/reservations.ts"
 import { changeCount } from "../record-limits.ts"
 import { readVersioned } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
+import { serviceRemoval } from "../services/services.ts"
 import { type Decision, networkLock, NETWORKS_LOCK, NODES_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import {
   changesOf,
@@ -107,6 +110,7 @@ async function decide(
   const operations: Operation[] = []
   const problems: Problem[] = []
   await forEachInSlices(new FilePlan(clusterState, request).steps(), (step) => steps.push(step))
+  if (request.dryRun) draft.add(serviceRemoval(draft, waitingServices(context.clusterState(), steps)))
   // The time slice may end after each function that adds some of the file's changes to the transaction, because one
   // such function may build an index or read all networks.
   await forEachInSlices(
@@ -124,6 +128,15 @@ async function decide(
   const transaction = { compare: draft.compare, operations }
   checkFits(transaction)
   return { ...transaction, ...(request.dryRun && { operations: [] }), result: { steps, operations, problems } }
+}
+
+/**
+ * Returns the services that wait for a member, except those that the file replaces. A real run would end each one whose
+ * address or port it needs, so a dry run counts these as free.
+ */
+function waitingServices(clusterState: ClusterState, steps: readonly Step[]): ServiceRecord[] {
+  const waiting = [...clusterState.records("services").values()].filter((each) => hasLostMembers(clusterState, each))
+  return waiting.filter(({ id }) => !steps.some(({ action, found }) => action === "replace" && found?.id === id))
 }
 
 /**

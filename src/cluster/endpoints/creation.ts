@@ -28,6 +28,7 @@ import { hostPortsOf } from "../../model/wireguard/client-namespace.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { decode, entriesWithPrefix, put, readRecord, readVersioned, recordByIndex, writeRecord } from "../records.ts"
 import { checkRouterClaim } from "../routing/router-claims.ts"
+import { heldBy } from "../services/holders.ts"
 import { checkFreeOnNode } from "../services/published-ports.ts"
 import type { Decision } from "../transactions.ts"
 import {
@@ -174,7 +175,7 @@ export class EndpointCreation {
       throw addressTaken(address, network, this.#nameOf(owner), held && takeoverHint(this.#store, [held], network.id))
     }
     const service = recordByIndex(this.#store, "services", keys.vipKey(network.id, address))
-    if (service) throw addressTaken(address, network, `service ${service.name}`)
+    if (service) throw heldBy(service, addressTaken(address, network, `service ${service.name}`))
     const reservation = this.#reservationAt(network.id, address)
     if (reservation && reservation.nodeId !== request.spec.nodeId)
       throw addressTaken(address, network, stoppedContainer(this.#store, reservation))

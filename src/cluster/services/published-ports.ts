@@ -16,6 +16,7 @@ import { nodeName } from "../nodes/nodes.ts"
 import { readRecord } from "../records.ts"
 import type { Records } from "../draft.ts"
 import { indexOf } from "../indexes.ts"
+import { heldBy } from "./holders.ts"
 import { EndpointPorts, ServicePorts } from "./port-indexes.ts"
 
 /** The limit on the published ports of all services together. Every node has rules for each of these ports. */
@@ -58,7 +59,7 @@ function checkNotOfServices(
   counts: (service: ServiceRecord) => boolean,
 ) {
   for (const { mapping, owner } of indexOf(store, ServicePorts).overlapping(mappings))
-    if (counts(owner)) throw portTaken(mapping, `service ${owner.name}`)
+    if (counts(owner)) throw heldBy(owner, portTaken(mapping, `service ${owner.name}`))
 }
 
 /**

@@ -30,6 +30,7 @@ import {
   put,
   readRecord,
   readVersioned,
+  recordByIndex,
   recordsByIndex,
   versionedRecord,
   writeRecord,
@@ -37,6 +38,7 @@ import {
 import type { Answer, Params } from "../rpc/methods.ts"
 import { admitRecord, hasRoom } from "../tenants/quotas.ts"
 import { type Decision, networkLock, NODES_LOCK, SERVICES_LOCK } from "../transactions.ts"
+import { heldBy } from "./holders.ts"
 import { ServiceRanges } from "./port-indexes.ts"
 import { checkPublishable, chooseTransit } from "./published-ports.ts"
 import { chooseVips, rememberVips } from "./vips.ts"
@@ -78,7 +80,8 @@ export function decideService(
   requireOfAllNodes(store, "services", "service create")
   const key = keys.serviceNameKey(service.networkId, service.name)
   const network = networkOf(store, service)
-  if (store.get(key)) throw nameTaken(service.name, network)
+  const holder = recordByIndex(store, "services", key)
+  if (holder) throw heldBy(holder, nameTaken(service.name, network))
   const added = { store, clusterState, tenant: network.tenant }
   const admitted = admitRecord(added, "services")
   const count = changeCount(store, "services", 1)

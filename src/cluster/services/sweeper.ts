@@ -4,15 +4,14 @@
  * member records, so they cannot be part of the endpoint's removal. The sweeper also marks the passing results of
  * failed nodes as stale, and drops kept selectors that have no former member left. Only the leader sweeps.
  */
-import { Timer } from "../../base/clock.ts"
-import { messageOf } from "../../base/errors.ts"
+import { sleep, Timer } from "../../base/clock.ts"
+import { asOvlError, messageOf } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { ClusterState, ChangeBatch } from "../../model/cluster-state.ts"
 import { foldName } from "../../model/name-rule.ts"
 import { type Identified, recordKey } from "../../model/resources.ts"
-import { isWantedByLabels } from "../../model/services/from-labels.ts"
-import { formerMembersOf, resolveKept, selectedEndpoints, selectorOf, selects } from "../../model/services/members.ts"
+import { formerMembersOf, hasLostMembers, resolveKept, selectorOf, selects } from "../../model/services/members.ts"
 import type { MemberRecord, ServiceRecord } from "../../model/services/service.ts"
 import { STAGES } from "../../model/services/stages.ts"
 import type { ClusterContext } from "../context.ts"
@@ -20,6 +19,7 @@ import type { Changes } from "../endpoints/removal.ts"
 import { reservationsOn } from "../endpoints/reservations.ts"
 import { remove, versionedRecord, writeRecord } from "../records.ts"
 import { NO_CHANGE, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
+import { serviceBehind } from "./holders.ts"
 import { decideChanges } from "./members.ts"
 import { serviceRemoval } from "./services.ts"
 import { hasRuleEnded } from "../../model/rules/from-labels.ts"
@@ -38,6 +38,8 @@ export class ServiceSweeper {
   readonly #clusterState: () => ClusterState
   readonly #timer: Timer
   readonly #unsubscribe: () => void
+  /** The ids of the services without members that the last sweep has left, because they wait for a member. */
+  readonly #spared = new Set<string>()
   #hasRecords = false
 
   /** `clusterState` returns all records, as the store has them. */
@@ -95,6 +97,28 @@ export class ServiceSweeper {
     return hasRemoved ? { ...answer, revision: this.#context.store.revision } : answer
   }
 
+  /**
+   * Runs a request. If a service from labels without members holds the name, address or port that the request asks for,
+   * ends that service and repeats the request. The service ends no earlier than a sweep would end it without a wait, so
+   * a request cannot take it from a member that restarts at once.
+   */
+  async overWaiting<T>(request: () => Promise<T>): Promise<T> {
+    const { clock, store } = this.#context
+    try {
+      return await request()
+    } catch (error) {
+      const holder = serviceBehind(asOvlError(error))
+      if (!holder || !hasLostMembers(this.#clusterState(), holder)) throw error
+      if (!this.#spared.has(holder.id)) await sleep(clock, SWEEP_DELAY_MS)
+      const services = () => this.#clusterState().records("services")
+      const isDue = (clusterState: ClusterState, each: ServiceRecord) =>
+        each.id === holder.id && hasLostMembers(clusterState, each)
+      await this.#changeEach(services, isDue, (ended) => serviceRemoval(store, ended))
+      if (services().has(holder.id)) throw error
+      return this.overWaiting(request)
+    }
+  }
+
   #sweepRules(): Promise<boolean> {
     const rules = () => this.#clusterState().records("rules")
     return this.#changeEach(rules, hasRuleEnded, (ended) => ruleRemoval(this.#context.store, ended))
@@ -119,6 +143,7 @@ export class ServiceSweeper {
     const members = () => this.#clusterState().records("members")
     const rules = this.#clusterState().records("rules")
     this.#hasRecords = members().size + services().size > 0 || rules.values().some(({ fromLabels }) => fromLabels)
+    this.#spared.clear()
     const hasEnded = (clusterState: ClusterState, service: ServiceRecord) =>
       hasLostMembers(clusterState, service) && !this.#awaitsMember(clusterState, service)
     const found = [
@@ -136,15 +161,12 @@ export class ServiceSweeper {
 
   /**
    * Whether a live node expects a member of the service to start again. The sweep is then repeated, because the end of a
-   * reservation is no change of the cluster state. A service does not wait while another needs its port or address,
-   * as when a deployment stops the old container for a new one.
+   * reservation is no change of the cluster state.
    */
-  #awaitsMember(clusterState: ClusterState, waiting: ServiceRecord): boolean {
-    const { alive } = clusterState
-    const { name, networkId } = waiting
+  #awaitsMember({ alive }: ClusterState, { id, name, networkId }: ServiceRecord): boolean {
     const reservations = reservationsOn(this.#context.store, networkId)
-    const isAwaited = reservations.some(({ service, nodeId }) => service === foldName(name) && alive.has(nodeId))
-    if (!isAwaited || isWantedByLabels(clusterState, waiting)) return false
+    if (!reservations.some(({ service, nodeId }) => service === foldName(name) && alive.has(nodeId))) return false
+    this.#spared.add(id)
     this.#schedule()
     return true
   }
@@ -188,12 +210,6 @@ export class ServiceSweeper {
     }
     return hasChanged
   }
-}
-
-function hasLostMembers(clusterState: ClusterState, service: ServiceRecord): boolean {
-  return (
-    service.fromLabels === true && STAGES.every((stage) => selectedEndpoints(clusterState, service, stage).length === 0)
-  )
 }
 
 function hasUnusedKept(clusterState: ClusterState, service: ServiceRecord): boolean {

@@ -16,6 +16,7 @@ import { reservationAt } from "../endpoints/reservations.ts"
 import { put, readVersioned, recordByIndex } from "../records.ts"
 import type { Records } from "../draft.ts"
 import { indexOf } from "../indexes.ts"
+import { heldBy } from "./holders.ts"
 import { type FormerVips, VipCursors } from "./vip-cursors.ts"
 
 /** The limit on removed services whose addresses one network remembers. */
@@ -55,7 +56,9 @@ export function chooseVips(
     // `reserve` is called only because it refuses the gateway and the subnet's own addresses; its result is not needed.
     reserve(pool, NEW_CURSOR, address)
     const holder = holderOf(store, network, address)
-    if (holder) throw addressTaken(address, network, holder, "leave --vip out to get a free one")
+    if (!holder) continue
+    const refusal = addressTaken(address, network, holder, "leave --vip out to get a free one")
+    throw heldBy(recordByIndex(store, "services", keys.vipKey(network.id, address)), refusal)
   }
   const known = [...requested, ...service.vips]
   const free = (family: Family, own: AddressPool[]) => freeVip(store, network, service.name, family, own)

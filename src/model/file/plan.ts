@@ -24,6 +24,7 @@ import {
 import type { NetworkEntry } from "./schema.ts"
 import { nameRemovalCommand } from "../dns/settings.ts"
 import { namesSameNodes } from "../routing/route-nodes.ts"
+import { hasLostMembers } from "../services/members.ts"
 import { networkStaysSecure } from "../networks/network-settings.ts"
 import { nodesWithout } from "../versions/features.ts"
 
@@ -199,6 +200,7 @@ export class FilePlan {
     this.#matched.add(found.id)
     if (!this.#isOwn(found)) {
       if (this.#onlyRebinds(match)) return "update"
+      if (match.kind === "service" && hasLostMembers(this.#clusterState, match.found!)) return "replace"
       if (differences.length > 0) throw conflict(match)
       return "foreign"
     }

@@ -6,7 +6,7 @@ import { durationMs } from "../../base/duration.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { Access } from "../access.ts"
 import type { Problem } from "../nodes/node.ts"
-import { mappingsOverlap, parsePortMapping, type PortMapping } from "../ports/port-mapping.ts"
+import { parsePortMapping } from "../ports/port-mapping.ts"
 import { parseSources } from "../ports/sources.ts"
 import { problemOfTenant } from "../tenants/tenant.ts"
 import { canonicalIp } from "../addresses/ip.ts"
@@ -188,17 +188,6 @@ export function accessOfLabels(labels: Labels = {}): Access {
     publish: listOf(labels, "publish").map(parsePortMapping),
     publishFrom: PUBLISH_FROM_LABEL in labels ? parseSources(listOf(labels, "publish-from")) : undefined,
   }))
-}
-
-/** Whether the labels of a live endpoint ask for a published port or an address of this service, which has no members. */
-export function isWantedByLabels({ endpoints, alive }: ClusterState, service: ServiceRecord): boolean {
-  const isPort = (wanted: PortMapping) => service.publish.some((own) => mappingsOverlap(own, wanted))
-  const isAddress = (wanted: string) => service.vips.includes(canonicalIp(wanted) ?? wanted)
-  return endpoints.values().some(({ nodeId, networkId, labels }) => {
-    if (!labels?.[MEMBERSHIP_LABEL] || !alive.has(nodeId)) return false
-    if (networkId === service.networkId && listOf(labels, "vip").some(isAddress)) return true
-    return accessOfLabels(labels).publish?.some(isPort)
-  })
 }
 
 /** Warns that a workload's label `publish-from` does not apply to `ports`. */

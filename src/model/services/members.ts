@@ -15,7 +15,7 @@ import {
   type ServiceView,
 } from "./service.ts"
 import { checkOf, checkText } from "./settings.ts"
-import { IN_FORCE, LEAVING, REQUESTED } from "./stages.ts"
+import { IN_FORCE, LEAVING, REQUESTED, STAGES } from "./stages.ts"
 
 export interface Member {
   endpoint: EndpointRecord
@@ -337,4 +337,11 @@ function memberView(clusterState: ClusterState, member: Member, findings: Findin
 
 function firstAndIpv6(addresses: readonly string[]): [string, string | null] {
   return [addresses[0]!, addresses.find((each) => familyOf(each) === 6) ?? null]
+}
+
+/** Whether a service from labels has no member. It then ends, unless it waits for a container that restarts. */
+export function hasLostMembers(clusterState: ClusterState, service: ServiceRecord): boolean {
+  return (
+    service.fromLabels === true && STAGES.every((stage) => selectedEndpoints(clusterState, service, stage).length === 0)
+  )
 }
