@@ -3,7 +3,7 @@
  * store, one line each.
  */
 import { writeSync } from "node:fs"
-import { rmSync, statfsSync, statSync, truncateSync, unlinkSync, writeFileSync } from "node:fs"
+import { appendFileSync, rmSync, statfsSync, statSync, truncateSync, unlinkSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { OvlError } from "../../src/base/errors.ts"
 import { silentLog } from "../../src/base/log.ts"
@@ -136,6 +136,38 @@ const commitsUntilRefill = (): number => {
 }
 print("commits that may use the reserve after each failure", Array.from({ length: 6 }, commitsUntilRefill))
 unlinkSync(junk)
+
+// On a disk of 64 MiB the margin and the reserve have 4 MiB each. Of the store's file, only the size matters here.
+run("mount", "-o", "remount,size=64m", disk)
+const MIB = 1_048_576
+const start = () => new DiskSpace(join(dir, "store"), silentLog)
+const leaveFree = (path: string, mib: number) => {
+  const { bavail, bsize } = statfsSync(disk)
+  appendFileSync(path, new Uint8Array(bavail * bsize - mib * MIB))
+}
+const blamed = (space: DiskSpace): string => {
+  const { keyBytes, isCrowded } = space.measure({ fileBytes: statSync(dataFile).size, unusedBytes: 0 })
+  if (keyBytes > 0) return "nothing"
+  return isCrowded ? "other files" : "keys"
+}
+appendFileSync(dataFile, new Uint8Array(8 * MIB))
+blamed(start())
+leaveFree(junk, 3.5)
+print("after other files grew without a daemon, two starts blame", [blamed(start()), blamed(start())])
+unlinkSync(junk)
+leaveFree(junk, 9)
+let running = start()
+blamed(running)
+leaveFree(junk, 7.5)
+blamed(running)
+leaveFree(junk, 3.5)
+print("after they took the room before and after a stop, a start blames", blamed(start()))
+unlinkSync(junk)
+leaveFree(junk, 9)
+running = start()
+blamed(running)
+appendFileSync(dataFile, new Uint8Array(9.5 * MIB))
+print("after the store grew, the daemon and the next one blame", [blamed(running), blamed(start())])
 
 print("remounted", run("mount", "-o", "remount,ro", disk))
 print("read-only", await outcome(open()))

@@ -38,6 +38,9 @@ testUnless(NOT_ROOT)("a full disk is reported, reads and deletions continue, and
       "a new store on a full disk: store_full",
       "and with room: ok",
       "commits that may use the reserve after each failure: 1,2,4,8,16,16",
+      "after other files grew without a daemon, two starts blame: other files,other files",
+      "after they took the room before and after a stop, a start blames: other files",
+      "after the store grew, the daemon and the next one blame: keys,keys",
       "remounted: 0",
       "read-only: data_read_only",
     ])

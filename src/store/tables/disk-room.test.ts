@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import { isRoomy, roomOf } from "./disk-room.ts"
+import { isRoomy, otherBytesOf, roomOf } from "./disk-room.ts"
 
 const MIB = 1_048_576
 
@@ -48,7 +48,12 @@ test.each([
     tailBytes: 16 * MIB,
   })
   expect(isRoomy(use(before))).toBe(true)
-  expect(roomOf(use({ free: 60, file: 200 }), use(before))).toMatchObject({ keyBytes: 0, isCrowded })
+  expect(roomOf(use({ free: 60, file: 200 }), otherBytesOf(use(before)))).toMatchObject({ keyBytes: 0, isCrowded })
+})
+
+test("free pages do not hide that other files have taken the file system's room", () => {
+  const use = { diskBytes: 1_024 * MIB, freeBytes: 60 * MIB, fileBytes: 200 * MIB, tailBytes: 16 * MIB }
+  expect(isRoomy({ ...use, reusableBytes: 150 * MIB })).toBe(false)
 })
 
 test("the room on a file system of 8 EiB fits into a message", () => {

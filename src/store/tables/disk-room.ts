@@ -40,13 +40,16 @@ export function marginOf(diskBytes: number): number {
   return shareOf(diskBytes, MIB, 64 * MIB)
 }
 
-/** Whether keys have as much room as the reserve has. */
+/** Whether keys have as much room as the reserve has, without the free pages, which other files cannot take. */
 export function isRoomy(use: DiskUse): boolean {
-  return roomOf(use).keyBytes >= reserveOf(use.diskBytes)
+  return roomOf({ ...use, reusableBytes: 0 }).keyBytes >= reserveOf(use.diskBytes)
 }
 
-/** `lastRoomy` is the last use of the disk for which `isRoomy` held. It shows what has taken the room since. */
-export function roomOf(use: DiskUse, lastRoomy = use): DiskRoom {
+/**
+ * `formerOtherBytes` is the size of the disk's other files when `isRoomy` last held. It shows what has taken the room
+ * since.
+ */
+export function roomOf(use: DiskUse, formerOtherBytes = otherBytesOf(use)): DiskRoom {
   const { diskBytes, freeBytes, fileBytes, reusableBytes, tailBytes } = use
   const reserve = reserveOf(diskBytes)
   const margin = marginOf(diskBytes)
@@ -57,7 +60,7 @@ export function roomOf(use: DiskUse, lastRoomy = use): DiskRoom {
   const adjacent = 2 * reusableBytes > fileBytes ? Math.max(newBytes, 2 * KEY_ROOM_MIN_BYTES) : newBytes
   // Below this free space, other programs have crowded the disk: keys never take the margin, and a store that is
   // smaller than the margin cannot have filled the disk. Neither has a store whose last room other files have taken.
-  const haveOthersGrown = otherBytesOf(use) - otherBytesOf(lastRoomy) >= reserve / 2
+  const haveOthersGrown = otherBytesOf(use) - formerOtherBytes >= reserve / 2
   const crowdedBelow = fileBytes < margin || haveOthersGrown ? margin + reserve : (3 * margin) / 4
   return {
     keyBytes: Math.max(0, Math.min(forKeys, adjacent, ROOM_MAX_BYTES)),
@@ -66,7 +69,7 @@ export function roomOf(use: DiskUse, lastRoomy = use): DiskRoom {
   }
 }
 
-function otherBytesOf({ diskBytes, freeBytes, fileBytes, tailBytes }: DiskUse): number {
+export function otherBytesOf({ diskBytes, freeBytes, fileBytes, tailBytes }: DiskUse): number {
   return diskBytes - freeBytes - fileBytes - tailBytes
 }
 

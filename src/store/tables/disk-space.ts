@@ -15,7 +15,8 @@ import { isErrno } from "../../linux/errno.ts"
 import { freeSpaceOf } from "../../linux/free-space.ts"
 import { closeAfter, O_RDWR, open, preallocate } from "../../linux/libc.ts"
 import type { DiskRoom } from "../../raft/messages.ts"
-import { type DiskUse, isRoomy, marginOf, reserveOf, roomOf, UNLIMITED_ROOM } from "./disk-room.ts"
+import { type DiskUse, marginOf, reserveOf, roomOf, UNLIMITED_ROOM } from "./disk-room.ts"
+import { OtherFiles } from "./other-files.ts"
 import { storeFull, writeZeros } from "./store-directory.ts"
 
 /** A commit that fails with less free space than this failed for lack of space. */
@@ -48,8 +49,8 @@ export class DiskSpace {
   readonly #dataFile: string
   readonly #reserve: string
   readonly #log: Log
+  readonly #otherFiles: OtherFiles
   #full = false
-  #lastRoomy: DiskUse | undefined
   #hasCommittedSinceFailure = false
   /**
    * The number of commits for which the file `reserve` stays empty: from now on, and in `#nextReleasedCommits` after
@@ -65,6 +66,7 @@ export class DiskSpace {
     this.#dataFile = join(directory, "data.mdb")
     this.#reserve = join(directory, "reserve")
     this.#log = log
+    this.#otherFiles = new OtherFiles(directory)
     if (!this.#fillReserve()) this.#setFull()
   }
 
@@ -86,8 +88,8 @@ export class DiskSpace {
     // The space that emptying the file `reserve` has freed does not count as free: it is for deletions.
     const freeBytes = Math.max(0, use.freeBytes - (this.hasReserve ? 0 : STORE_RESERVE_BYTES))
     const present = { ...use, freeBytes }
-    if (isRoomy(present)) this.#lastRoomy = present
-    const room = roomOf(present, this.#lastRoomy)
+    this.#otherFiles.follow(present)
+    const room = roomOf(present, this.#otherFiles.formerBytes)
     // The store can recover without more free blocks: deletions free pages in the data file, unseen by the file system.
     if (this.#hasCommittedSinceFailure && room.recordBytes >= reserveOf(use.diskBytes) / 4) this.#setAvailable()
     return this.fullDiskError() ? { ...room, keyBytes: 0, recordBytes: 0 } : room

@@ -26,7 +26,7 @@ import { close, O_CREAT, O_RDWR, open, tryLock } from "../../linux/libc.ts"
 const LOCK_FILE_BYTES = 16_384
 
 export interface StoreDirectory {
-  /** The directory that contains data.mdb, lock.mdb, wal, owner and reserve. */
+  /** The directory that contains data.mdb, lock.mdb, wal, owner, reserve and other-bytes. */
   path: string
   dataFile: string
   writeAheadFile: string
