@@ -428,17 +428,22 @@ describeAsRoot("a tunnel session that the peer does not confirm", () => {
     const [oldKey] = wgShow(two, "public-key")
     const usesStandby = ({ machine }: TestNode) => machine.run("ip route").includes("ovl-wg-next")
     // The main devices complete their handshakes, but data passes them in one direction only.
-    one.machine.run("iptables -t raw -I PREROUTING -i ovl-wg -j DROP")
+    two.machine.run("iptables -t raw -I OUTPUT -o ovl-wg -j DROP")
+    // Only hellos pass the standby device at first, as between the rare probes of a path that has long been idle.
+    const allButHellos = "OUTPUT -t raw -o ovl-wg-next -p udp ! --dport 4797 -j DROP"
+    two.machine.run(`iptables -I ${allButHellos}`)
     const rotation = two.machine.start([...two.program, "node", "rotate-key"])
     const hasNewSession = () =>
       wgShow(one, "latest-handshakes").some((line) => !line.startsWith(oldKey!) && !line.endsWith("\t0"))
     await until(hasNewSession, "the main devices have a session with the new key")
-    const stream = new PingStream(one, "a", "e")
-    // Within this time the main devices lose the five hellos after which a path counts as down.
-    await Promise.all([stream.flows(100), Bun.sleep(6_500)])
+    // Within this time the main devices lose five hellos, and the last data of the idle path becomes too old to count.
+    await Bun.sleep(11_000)
     for (const node of [one, two]) expect(node.ovl("metrics")).toContain('ovl_tunnel_peers{path="down"} 0')
+    two.machine.run(`iptables -D ${allButHellos}`)
+    const stream = new PingStream(one, "a", "e")
+    await stream.flows(100)
     expect({ one: usesStandby(one), two: usesStandby(two) }).toEqual({ one: true, two: true })
-    one.machine.run("iptables -t raw -D PREROUTING -i ovl-wg -j DROP")
+    two.machine.run("iptables -t raw -D OUTPUT -o ovl-wg -j DROP")
     const { status } = await rotation.ended
     await until(() => !usesStandby(one) && !usesStandby(two), "the routes have returned")
     expect({ status, lost: await stream.stop() }).toEqual({ status: 0, lost: [] })

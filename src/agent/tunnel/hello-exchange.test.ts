@@ -3,6 +3,7 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { newObservedPeer } from "../../model/tunnel/wireguard.ts"
 import { NODE_1, NODE_2, topologyAt, tunnelClusterState } from "../../overlay/fixture.ts"
+import { HANDSHAKE_BYTES } from "./handshake-turns.ts"
 import { HelloExchange } from "./hello-exchange.ts"
 import { decodeHello, encodeHello } from "./messages.ts"
 import { isSettling, type PeerStatus } from "./peer-status.ts"
@@ -13,6 +14,7 @@ const FINDER = { needsHellos: () => false, makeOffer: () => undefined, takeHello
 class End {
   handshake = 1
   hasTraffic = false
+  isOnStandby = false
   readonly clock = new ManualClock()
   /** Whether the device's last handshake was made with the node's present WireGuard key. */
   hasSameKey = true
@@ -34,6 +36,7 @@ class End {
       main: { peers, hasSession: () => this.hasSameKey && this.#observed.lastHandshake > 0 },
       finder: { ...FINDER, hasTrafficSince: () => this.hasTraffic },
       clock: this.clock,
+      isOnStandby: () => this.isOnStandby,
       send: (_address, payload, device) => {
         this.sent.push(payload)
         this.devices.push(device)
@@ -203,6 +206,22 @@ test("a late answer through the standby device does not confirm the session of t
     return !first.isSettling
   }
   expect({ standby: confirms(false), main: confirms(true) }).toEqual({ standby: false, main: true })
+})
+
+test.each([true, false])("hellos pass an idle standby device, and confirm nothing (session: %p)", async (session) => {
+  const [first, second] = newPair()
+  second.pass()
+  Object.assign(first, { isOnStandby: true, hasSameKey: session })
+  first.peerRotates({ publicKey: "new", nextKey: "new" })
+  first.clock.advance(2_000)
+  first.sent.length = second.sent.length = 0
+  first.pass()
+  const overStandby = first.sent.splice(0).filter((each) => decodeHello(each)?.onMain === false)
+  first.sent.push(...overStandby)
+  await second.receiveFrom(first)
+  expect(second.sent.map(({ length }) => length)).toEqual([HANDSHAKE_BYTES.initiation])
+  await first.receiveFrom(second)
+  expect(first.isSettling).toBe(true)
 })
 
 test("a node whose key has just changed still answers", async () => {

@@ -7,12 +7,14 @@
  * answer, until it has seen a session. Only an answer confirms a session, which can work in one direction alone.
  *
  * At the end of a key rotation the routes still lead to the standby device, so hellos are bound to the main device.
+ * If that lasts, further hellos follow the routes, so that data arrives on a working path also while it is idle.
  */
 import type { Clock } from "../../base/clock.ts"
 import { IDLE_FULL_CHECK_MS } from "../../base/limits.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import type { Topology, TunnelPeer } from "../../overlay/tunnel/topology.ts"
 import type { DeviceSync } from "./device-sync.ts"
+import { HANDSHAKE_BYTES } from "./handshake-turns.ts"
 import { hasFinalKeys } from "./key-rotation.ts"
 import { decodeHello, encodeHello, type Hello, isCandidate } from "./messages.ts"
 import type { PathFinder } from "./path-finder.ts"
@@ -25,10 +27,13 @@ const HELLO_RETRY_MS = 900
 const HELLOS_LOST_MAX = 4
 /** The size of the VXLAN and Ethernet headers. A full-size hello is this much larger than the network's MTU. */
 const FRAME_HEADER_BYTES = 22
+/** The time between hellos over the standby device. It is shorter than the time in which a path turns broken. */
+const STANDBY_INTERVAL_MS = 2_000
 
 export interface HelloExchangeOptions {
   main: Pick<DeviceSync, "peers" | "hasSession">
   finder: Pick<PathFinder, "needsHellos" | "makeOffer" | "takeHello" | "countOwnPacket" | "hasTrafficSince">
+  isOnStandby: (nodeId: string) => boolean
   /** Requests a reconcile of the tunnel, and resolves after a reconcile that began after the call. */
   wake: () => Promise<void>
   /** Sends to a tunnel address, through `device` if it is given. Never throws. */
@@ -63,6 +68,8 @@ export class HelloExchange {
   #byAddress = new Map<string, TunnelPeer>()
   /** The state of the exchange with each peer to which this node sends hellos, by node id. */
   #exchanges = new Map<string, Exchange>()
+  /** When the next hello over the standby device is due, by node id. */
+  #standbyDue = new Map<string, number>()
 
   constructor(options: HelloExchangeOptions) {
     this.#deps = options
@@ -132,6 +139,21 @@ export class HelloExchange {
       exchange.onMain = isRotating ? hasFinalKeys(topology, peer) : undefined
       this.#exchanges.set(peer.id, exchange)
       this.#ask(peer, exchange, finder.needsHellos(peer.id))
+    }
+    this.#askOnStandby(topology.peers)
+  }
+
+  /** Sends hellos to the peers that are routed over the standby device, unless their usual hellos take that way. */
+  #askOnStandby(peers: readonly TunnelPeer[]): void {
+    const now = this.#deps.clock.monotonic()
+    const before = this.#standbyDue
+    this.#standbyDue = new Map()
+    for (const peer of peers) {
+      if (!this.#deps.isOnStandby(peer.id) || !peer.alive || this.#exchanges.get(peer.id)?.onMain === false) continue
+      const due = before.get(peer.id) ?? now + STANDBY_INTERVAL_MS
+      this.#standbyDue.set(peer.id, now < due ? due : now + STANDBY_INTERVAL_MS)
+      // Only more bytes than a handshake's count as data, and only the answer to a `full` hello is as large as that hello.
+      if (now >= due) this.#send(peer, { kind: "ask", full: true, onMain: false }, HANDSHAKE_BYTES.initiation)
     }
   }
 

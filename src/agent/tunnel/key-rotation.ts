@@ -40,6 +40,7 @@ export function hasFinalKeys({ self }: Topology, { tunnel }: TunnelPeer): boolea
 interface Step {
   name: string
   since: number
+  timeoutMs: number
   /** When the step was first found waiting for no peer, on the monotonic clock. Null while it waits for a peer. */
   readyAt: number | null
   isDone: boolean
@@ -135,11 +136,13 @@ export class KeyRotation {
 
   #isOver(name: string, late: readonly TunnelPeer[], timeoutMs = STEP_TIMEOUT_MS): boolean {
     const now = this.#deps.clock.monotonic()
-    if (this.#step?.name !== name) this.#step = { name, since: now, readyAt: null, isDone: false }
+    if (this.#step?.name !== name) this.#step = { name, since: now, timeoutMs, readyAt: null, isDone: false }
     const step = this.#step
     if (step.isDone) return true
+    // A step that has outlasted the shorter limit keeps the longer one, so that a late return is drained too.
+    if (now - step.since < STEP_TIMEOUT_MS) step.timeoutMs = timeoutMs
     step.readyAt = late.length > 0 ? null : (step.readyAt ?? now)
-    step.isDone = now - (step.readyAt ?? now) >= DRAIN_MS || now - step.since >= timeoutMs
+    step.isDone = now - (step.readyAt ?? now) >= DRAIN_MS || now - step.since >= step.timeoutMs
     if (step.isDone && late.length > 0)
       this.#deps.log.warn("key rotation continues without a handshake", { nodes: late.map((peer) => peer.name).join() })
     return step.isDone

@@ -106,7 +106,8 @@ export class Tunnel {
       send: sockets.sendProbe.bind(sockets),
       onChange: () => void options.wake(),
     })
-    const hellos = new HelloExchange({ ...options, main, finder, send: sockets.sendHello.bind(sockets) })
+    const isOnStandby = (nodeId: string): boolean => this.#rotation.isOnStandby(nodeId)
+    const hellos = new HelloExchange({ ...options, main, finder, isOnStandby, send: sockets.sendHello.bind(sockets) })
     const standbyEndpoint = finder.standbyEndpoint.bind(finder)
     this.#rotation = new KeyRotation({ ...options, keys: this.#keys, main, standby, standbyEndpoint, hellos })
     this.#hellos = hellos
