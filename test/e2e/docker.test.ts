@@ -134,7 +134,7 @@ describeUnless(whyNoDocker())("Docker on two hosts", () => {
   })
 
   test("ovl network disconnect of a container names Docker's command, after which it can connect again", async () => {
-    one.node.ovl("network create part")
+    one.node.ovl("network create part --subnet 10.70.0.0/24")
     await one.hasNetwork("part")
     one.run("parter", "--network part")
     await one.endpoint("parter")
