@@ -13,6 +13,24 @@ const FAR6 = "2001:db8:9::1"
 /** An address that only the VPN's server has, and answers only in the VPN. */
 const BEHIND_VPN = "203.0.113.77"
 
+/** Accepts clients, and sends them a word when its input ends. */
+const ANNOUNCER = `
+import socket, sys, threading
+server = socket.create_server(("::", 80), family=socket.AF_INET6, dualstack_ipv6=True)
+clients = []
+def accept():
+  while True: clients.append(server.accept()[0]); print("accepted")
+threading.Thread(target=accept, daemon=True).start()
+print("listening")
+sys.stdin.read()
+for client in clients: client.sendall(b"news")
+`
+const LISTENER = `
+import socket, sys
+source, host, port = sys.argv[1:]
+print(socket.create_connection((host, port), source_address=(source, 0)).recv(4).decode())
+`
+
 const inBothFamilies = (script: string) => `for ip in "ip -4" "ip -6"; do ${script}; done`
 const HALVES = ["0.0.0.0/1", "128.0.0.0/1", "::/3", "2000::/4", "3000::/4"]
 
@@ -88,6 +106,8 @@ describeUnless(NOT_ROOT, notInstalled("python3", "curl"))("beside a VPN with the
     one.ovl("network create red --subnet 10.65.10.0/24 --subnet fd00:65:10::/64")
     await runMember(one, "web", "--network red -p 8080:80,8080:80/udp")
     one.ovl("service create site --network red --port 81:80 --select web --check none -p 8081:81")
+    one.ovl("run -d --name news --network red -p 8082:80")
+    one.ovl("service create feed --network red --port 81:80 --select news --check none -p 8083:81")
     await until(() => unanswered().length === 0, "the ports answer")
     before = routing()
   }, TIMEOUT_MS)
@@ -122,6 +142,32 @@ describeUnless(NOT_ROOT, notInstalled("python3", "curl"))("beside a VPN with the
           egress: true,
           faults: [],
         })
+      })
+    },
+    TIMEOUT_MS,
+  )
+
+  test.each(Object.keys(VPNS) as (keyof typeof VPNS)[])(
+    "connections whose clients only listen outlast the start of %s",
+    async (name) => {
+      const inWorkload = ["nsenter", "--net=/run/netns/ovl-news"]
+      const server = one.machine.start([...inWorkload, "python3", "-uSc", ANNOUNCER])
+      await server.waitForOutput("listening")
+      const ways = [
+        [OUTSIDE, one.address, "8082"],
+        [FAR6, "2001:db8:1::51", "8082"],
+        [OUTSIDE, one.address, "8083"],
+      ]
+      const clients = ways.map((way) => cluster.outside.start(["python3", "-uSc", LISTENER, ...way]))
+      await server.waitForOutput(new RegExp(`(accepted\n){${ways.length}}`))
+      await withVpn(name, async () => {
+        await untilAnswered()
+        server.closeInput()
+        const heard = () => clients.map(({ stdout }) => stdout.trim())
+        await until(
+          () => heard().every((text) => text === "news"),
+          () => `each client hears the news: ${JSON.stringify(heard())}`,
+        )
       })
     },
     TIMEOUT_MS,

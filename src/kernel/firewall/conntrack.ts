@@ -1,5 +1,5 @@
 /**
- * Lists, deletes and rewrites the connections that the host's kernel tracks, as conntrack(8) does
+ * Lists, deletes, marks and rewrites the connections that the host's kernel tracks, as conntrack(8) does
  * (include/uapi/linux/netfilter/nfnetlink_conntrack.h). After a deletion the connection's next packet passes the NAT
  * rules again.
  */
@@ -26,7 +26,7 @@ import {
 
 /** After a change of more published ports than this, all connections are listed once instead of once for each port. */
 const FILTERED_LISTS_MAX = 8
-const DELETIONS_PER_TURN_MAX = 100
+const CHANGES_PER_TURN_MAX = 100
 const FORMER_TUPLE_KEPT_SECONDS = 10
 
 const NEW = SUBSYSTEM_CONNTRACK << 8
@@ -47,6 +47,7 @@ const MARK = 8
 const ID = 12
 const NAT_DESTINATION = 13
 const ZONE = 18
+const MARK_MASK = 21
 const FILTER = 25
 const FILTER_ORIGINAL_FLAGS = 1
 const FILTER_REPLY_FLAGS = 2
@@ -87,6 +88,8 @@ const FILTER_BY_DESTINATION_PORT = 1 << 5
 export interface ConnectionFilter {
   family: 4 | 6
   only: { protocol: "tcp" | "udp"; port: number } | null
+  /** The bits of the connection's mark that must all be clear. */
+  clearBits?: number
 }
 
 /** Returns the filters that list all connections of these families. */
@@ -106,24 +109,47 @@ export function connectionFilters(ports: readonly Omit<PublishedPort, "address" 
  * CONFIG_NF_CT_NETLINK). Each dump takes ten milliseconds or more, because even with a filter the kernel walks a hash
  * table that all namespaces share.
  */
-export function* deleteConnections(
+export function deleteConnections(
   filters: readonly ConnectionFilter[],
   isStale: (connection: TrackedConnection) => boolean,
   namespace = HOST_NAMESPACE,
 ): Steps<number> {
+  return changeConnections(namespace, filters, isStale, (socket, { family, key }) =>
+    socket.request(DELETE, family, key),
+  )
+}
+
+/** Sets the bits `mask` of the mark to `mark`, for the host's chosen connections that have none of these bits yet. */
+export function markConnections(
+  family: 4 | 6,
+  isChosen: (connection: TrackedConnection) => boolean,
+  { mark, mask }: { mark: number; mask: number },
+): Steps<number> {
+  return changeConnections(HOST_NAMESPACE, [{ family, only: null, clearBits: mask }], isChosen, (socket, entry) =>
+    socket.request(NEW, entry.family, [...entry.key, number(MARK, mark), number(MARK_MASK, mask)]),
+  )
+}
+
+/** Calls `change` for each chosen connection, and returns how often it succeeded. */
+function* changeConnections(
+  namespace: string,
+  filters: readonly ConnectionFilter[],
+  isChosen: (connection: TrackedConnection) => boolean,
+  change: (socket: NetfilterSocket, entry: Entry) => boolean,
+): Steps<number> {
   const socket = nullOnErrno(UNSUPPORTED, () => NetfilterSocket.open(namespace))
   if (socket === null) return 0
-  let deleted = 0
+  let changed = 0
   try {
     for (const filter of filters) {
       // The dump is read to its end first, because a deletion during a dump may make the kernel skip entries.
-      for (const { family, key } of yield* list(socket, filter, isStale))
-        if (socket.request(DELETE, family, key) && ++deleted % DELETIONS_PER_TURN_MAX === 0) yield* nextTurn()
+      for (const entry of yield* list(socket, filter, isChosen))
+        if (change(socket, entry) && ++changed % CHANGES_PER_TURN_MAX === 0) yield* nextTurn()
     }
   } finally {
     socket.release()
   }
-  return deleted
+  return changed
 }
 
 export type ConnectionAddresses = Pick<
@@ -265,7 +291,7 @@ interface Entry {
 function* list(
   socket: NetfilterSocket,
   filter: ConnectionFilter,
-  isStale: (connection: TrackedConnection) => boolean,
+  isChosen: (connection: TrackedConnection) => boolean,
 ): Steps<Entry[]> {
   const found: Entry[] = []
   yield* socket.listInSteps(
@@ -275,7 +301,7 @@ function* list(
     (object) => {
       const attributes = attributesOf(object.attributes)
       const connection = decode(attributes)
-      if (connection === null || !isStale(connection)) return
+      if (connection === null || !isChosen(connection)) return
       found.push({ family: object.family, key: keyOf(attributes) })
     },
   )
@@ -289,8 +315,9 @@ function keyOf(attributes: Map<number, Buffer>): Entry["key"] {
   })
 }
 
-function filterAttributes({ only }: ConnectionFilter): Attribute[] {
-  if (only === null) return []
+function filterAttributes({ only, clearBits }: ConnectionFilter): Attribute[] {
+  const byMark = clearBits === undefined ? [] : [number(MARK, 0), number(MARK_MASK, clearBits)]
+  if (only === null) return byMark
   const protocol = Buffer.from([only.protocol === "tcp" ? 6 : 17])
   const port = Buffer.from([only.port >> 8, only.port & 0xff])
   const tuple = nested(TUPLE_PROTOCOL, [bytes(PROTOCOL_NUMBER, protocol), bytes(DESTINATION_PORT, port)])
@@ -298,6 +325,7 @@ function filterAttributes({ only }: ConnectionFilter): Attribute[] {
   const flags = Buffer.alloc(4)
   flags.writeUInt32LE(FILTER_BY_PROTOCOL | FILTER_BY_DESTINATION_PORT)
   return [
+    ...byMark,
     nested(TUPLE_ORIGINAL, [tuple]),
     nested(FILTER, [bytes(FILTER_ORIGINAL_FLAGS, flags), number(FILTER_REPLY_FLAGS, 0)]),
   ]

@@ -22,6 +22,7 @@ import {
   untranslatedConnections,
 } from "./conntrack.ts"
 import { applyDockerExceptions, DOCKER_EXCEPTION, dockerExceptionsMatch } from "./docker-exceptions.ts"
+import { markEarlierConnections } from "./earlier-connections.ts"
 import { HostRules } from "./host-rules.ts"
 import { HostTable } from "./host-table.ts"
 import type { InstalledJump } from "./installed-rules.ts"
@@ -93,6 +94,7 @@ export class LinuxFirewall {
     if (fellBack) yield* this.rules.apply(state, false)
     const routingRules = compareReplyRoutes(this.host, state)
     addReplyRoutes(this.host, routingRules)
+    for (const vpn of state.vpns ?? []) yield* markEarlierConnections(this.host, vpn, routingRules.missing)
     const changedServicePorts = yield* this.applyServicePorts(state.servicePorts)
     // A routing rule must stay as long as the table sets its mark.
     deleteSurplusRules(this.host, routingRules)

@@ -92,12 +92,9 @@ function whileMadeSecure({ before }: Change, client: Client): Client {
     : client
 }
 
-/**
- * Replies take a new VPN until the daemon has noticed it. Those of an earlier connection take it until the client sends
- * again: docs/reference/known-defects.md.
- */
+/** Replies take a new VPN until the daemon has noticed it. Open connections must outlast that. */
 function whileVpnStarts({ step }: Change, client: Client): Client {
-  return client.from === null && client.to === step.host ? { ...client, lasting: [], budgetMs: OUTAGE_MS } : client
+  return client.from === null && client.to === step.host ? { ...client, budgetMs: OUTAGE_MS } : client
 }
 
 /** Whether the step may break a host's own forwarding or names for a while. */
