@@ -142,6 +142,15 @@ export function tryOr<T, Fallback>(fallback: Fallback, run: () => T): T | Fallba
   }
 }
 
+/** The result of `run`, or null if it throws an error with this code. */
+export function nullOnCode<T>(code: ErrorCode, run: () => T): T | null {
+  try {
+    return run()
+  } catch (error) {
+    return nullIfCode(code)(error)
+  }
+}
+
 /** Turns a `not_found` error into null, and rethrows all other errors. It is meant for `Promise.catch`. */
 export function nullIfNotFound(error: unknown): null {
   if (asOvlError(error).kind !== "not_found") throw error

@@ -13,7 +13,7 @@ import {
 import { LogKeeper } from "../agent/workload/log-keeper.ts"
 import { parseHttpAddress } from "../api/http-address.ts"
 import { AssertionError } from "../base/assert.ts"
-import { asOvlError, OvlError, tryOr } from "../base/errors.ts"
+import { asOvlError, nullOnCode, OvlError } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { LinuxKernel } from "../kernel/linux-kernel.ts"
 import { HOST_MARKER_FILE } from "../linux/installed-service.ts"
@@ -75,7 +75,8 @@ export function warnAboutHost({ dataDir, log }: DaemonOptions, { openFiles }: Ho
 /** Warns if `--egress-subnet` has no effect: an egress bridge keeps its subnet for as long as the bridge exists. */
 export function warnAboutEgressSubnet({ egressSubnet, log }: DaemonOptions, kernel: Host["kernel"]): void {
   if (egressSubnet === null) return
-  const current = tryOr(null, () => kernel.observeEgress())?.bridge.addresses.find((each) => !each.includes(":"))
+  const own = nullOnCode("egress_bridge_taken", () => kernel.observeEgress())
+  const current = own?.bridge.addresses.find((each) => !each.includes(":"))
   if (current === undefined || hasSubnet(current, egressSubnet)) return
   log.warn("--egress-subnet has no effect while the egress bridge has another subnet", {
     current,

@@ -1,7 +1,7 @@
 /** Checks the host's addresses and routes. */
 import { MOVE_EGRESS_HINT } from "../../agent/dataplane/egress-problems.ts"
 import { chooseVtep, deviceWithAddress } from "../../agent/underlay/choose-vtep.ts"
-import { OvlError, tryOr } from "../../base/errors.ts"
+import { nullOnCode, OvlError } from "../../base/errors.ts"
 import { ADDRESS_BITS, formatSubnet, parseIp, type Subnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
@@ -41,7 +41,7 @@ export const routes: Check = {
     const answers = await context.daemonAnswers()
     const networks = answers instanceof OvlError ? [] : answers.networks
     // Another program's link with the bridge's name is reported by the daemon, and must not end this check.
-    const own = tryOr(null, () => kernel.observeEgress())
+    const own = nullOnCode("egress_bridge_taken", () => kernel.observeEgress())
     const bridge = own?.bridge.addresses.find((each) => !each.includes(":")) ?? null
     const found = [...networkClashes(facts, networks), ...egressClashes(facts, bridge)]
     if (bridge === null) found.push(...noEgressSubnet(facts))
