@@ -1,6 +1,6 @@
 /** Tests that a router's set of servers makes room for new ones. */
 import { expect, test } from "bun:test"
-import { CONTACTS_MAX, readContacts } from "../../src/kernel/routing/router-contacts.ts"
+import { CONTACTS_MAX, pollContacts } from "../../src/kernel/routing/router-contacts.ts"
 import { TestHost } from "../support/host.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 
@@ -15,7 +15,7 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a router whose set of servers is 
           size ${CONTACTS_MAX}; elements = { ${elements} }; }`
       const sets = [set("answered4", "1d", answers.join()), set("asked4", "30s", server(0))]
       host.run(["nft", ["add table inet ovl", ...sets].join("\n")])
-      const read = () => new Map(readContacts(`/proc/self/fd/${host.fd}`, 4).map((each) => [each.to, each.askedAgoMs]))
+      const read = () => new Map(pollContacts(`/proc/self/fd/${host.fd}`, 4).map((each) => [each.to, each.askedAgoMs]))
       read()
       const contacts = read()
       expect({

@@ -4,12 +4,12 @@ import { PUBLIC_ADDRESSES } from "../../model/routing/route-probe.ts"
 import type { HostRoute } from "../../model/routing/router-namespace.ts"
 import { addr, link, NetlinkSocket, route } from "../../netlink/index.ts"
 import type { RouterNamespaceDriver } from "../kernel.ts"
-import { readContacts } from "./router-contacts.ts"
+import { pollContacts } from "./router-contacts.ts"
 import { ensureRouterNamespace } from "./router-namespace.ts"
 
 export const linuxRouterNamespaces: RouterNamespaceDriver = {
   ensure: ensureRouterNamespace,
-  contacts: readContacts,
+  contacts: pollContacts,
 
   hostRoute(prefix): HostRoute | null {
     using host = NetlinkSocket.open()

@@ -55,7 +55,7 @@ interface ContactElement {
 }
 
 /** Reads the servers of a router, and makes room for further ones, since the kernel evicts nothing from a full set. */
-export function readContacts(ns: NamespacePath, family: Family): Contact[] {
+export function pollContacts(ns: NamespacePath, family: Family): Contact[] {
   return NetfilterSocket.use(ns, (socket) => {
     const read = (name: keyof typeof TIMEOUTS_MS) =>
       Array.from(
