@@ -209,15 +209,38 @@ export function applyContract(harness: () => Harness): void {
     expect(await pruning()).toEqual(removal)
   })
 
-  test("a second file's rule outlasts the replacement of its network, and prevents the network's removal", async () => {
-    const { apply, refusal } = await upgraded(harness())
+  test("a prune keeps a network, with its settings, for as long as a second file lists one of its rules", async () => {
+    const { cluster, apply, exported } = await upgraded(harness())
+    const rules = [WEB_TO_DB]
+    await apply({ red: RED })
+    await apply({ red: { rules } }, { name: "other" })
+    const { problems } = await cluster.applyFile({ name: "shop", prune: true })
+    expect(problems).toMatchObject([
+      { message: "--prune has removed everything of the file shop that no other file has" },
+      { code: "apply_not_pruned", hint: expect.stringMatching(/the file other .* repeat this .* `ovl rule rm`/) },
+    ])
+    expect(await apply({ red: { rules } }, { name: "other" })).toEqual([])
+    expect(await apply({}, { prune: true })).toEqual([
+      "! network red (no longer in the file, but still in force)",
+      "! rule web to db on 5432/tcp in red (no longer in the file, but still in force)",
+    ])
+    expect(exported()).toMatchObject({ red: { subnet: RED.subnet, closed: true, rules: [{ to: "db" }] } })
+    expect(exported().red!.services).toBeUndefined()
+    await apply({}, { name: "other" })
+    await apply({}, { prune: true })
+    expect(exported()).toEqual({})
+  })
+
+  test("a replaced network loses a second file's rule only if its own file prunes that rule, and says so", async () => {
+    const { apply } = await upgraded(harness())
     const rules = [WEB_TO_DB]
     await apply({ red: { rules } })
     await apply({ red: { rules } }, { name: "other" })
     await apply({ red: { rules, mtu: 1300 } })
-    expect(await refusal({}, { prune: true })).toContain(
-      "network red cannot be removed: rule web to db on 5432/tcp in red is also in the file other",
-    )
+    expect(await apply({ red: { mtu: 1200 } }, { prune: true })).toEqual([
+      "-+ network red (mtu: 1300 -> 1200)",
+      "- rule web to db on 5432/tcp in red (the file other has it too: apply that file again)",
+    ])
   })
 
   test("a prune that leaves a second file's rule names that file, and does not claim to have removed the rule", async () => {

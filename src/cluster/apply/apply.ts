@@ -80,7 +80,7 @@ export async function applyFile(
     ...result.problems,
     ...(request.undo
       ? changedByUndo(steps)
-      : [...openedByFile(request, steps), ...droppedWarnings(request, steps, undo), ...sharedWarning(request, steps)]),
+      : [...openedByFile(request, steps), ...droppedWarnings(request, steps, undo), ...sharedWarning(steps)]),
     ...unlistedWarning(request, steps, sorted),
     ...(await warningsOf(request.dryRun ? await predictedState(current(), operations) : current(), steps)),
     ...(request.dryRun ? await expectedLosses(current(), request, steps) : []),

@@ -4,7 +4,14 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import type { ApplyRequest, FileChange, Unlisted } from "../../model/file/apply.ts"
 import type { ClusterFile, NetworkEntry } from "../../model/file/schema.ts"
 import { differenceText, settingTexts } from "../../model/file/differences.ts"
-import { type PartKind, PARTS, type RequestedPart, titleOf, withoutParts } from "../../model/file/parts.ts"
+import {
+  type ObjectName,
+  type PartKind,
+  PARTS,
+  type RequestedPart,
+  titleOf,
+  withoutParts,
+} from "../../model/file/parts.ts"
 import type { Step } from "../../model/file/plan.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/nodes/node.ts"
@@ -36,10 +43,11 @@ const SELECTOR_WARNINGS_MAX = 10
  * that the file adopts (becomes the origin of) and then keeps gives two.
  */
 export function changesOf(file: ClusterFile, step: Step): FileChange[] {
-  const { action, kind, network, name, found, differences, newOrigin } = step
+  const { action, kind, network, name, found, differences, newOrigin, listedBy } = step
   const change = (action: FileChange["action"], details: string[]) => ({ action, kind, network, name, details })
   const details =
     action === "create" ? settingTexts(settingsOfNew(step, file.networks![network]!)) : differences.map(differenceText)
+  if (action === "remove" && listedBy) details.push(`the file ${listedBy} has it too: apply that file again`)
   if (newOrigin !== undefined) {
     const adoption = change("update", [...details, `origin: ${found!.origin ?? "none"} -> ${newOrigin}`])
     return action === "keep" ? [adoption, change("keep", [])] : [adoption]
@@ -58,10 +66,14 @@ export function unlistedOf(step: Step): Unlisted {
   return { kind, network, name, origin: step.found!.origin, fromLabels }
 }
 
-/** Names the first object, preferring a rule, and says how many others there are. */
-function firstOf(objects: readonly Pick<FileChange, "kind" | "name" | "network">[]): string {
-  const first = objects.find(({ kind }) => kind === "rule") ?? objects[0]!
-  return `${titleOf(first)}${objects.length > 1 ? `, and ${objects.length - 1} more` : ""}`
+/** Returns the object that a warning names: the first rule, or else the first part, or else the first network. */
+function firstObject<T extends ObjectName>(objects: readonly T[]): T {
+  return objects.find(({ kind }) => kind === "rule") ?? objects.find(({ kind }) => kind !== "network") ?? objects[0]!
+}
+
+/** Names one of the objects, and says how many others there are. */
+function firstOf(objects: readonly ObjectName[]): string {
+  return `${titleOf(firstObject(objects))}${objects.length > 1 ? `, and ${objects.length - 1} more` : ""}`
 }
 
 /**
@@ -88,7 +100,7 @@ export function unlistedWarning(file: ClusterFile, steps: readonly Step[], unlis
  * rules were replaced.
  */
 export function droppedWarnings(request: ApplyRequest, steps: readonly Step[], undo?: string): Problem[] {
-  const dropped = steps.filter(({ action }) => action === "keep" || action === "remove")
+  const dropped = steps.filter(({ action }) => action === (request.prune ? "remove" : "keep"))
   if (dropped.length === 0) return []
   const warnings: Problem[] = []
   if (!request.prune) {
@@ -102,18 +114,18 @@ export function droppedWarnings(request: ApplyRequest, steps: readonly Step[], u
 }
 
 /** Warns of objects that --prune leaves in force, because another file lists them. */
-export function sharedWarning({ name }: ApplyRequest, steps: readonly Step[]): Problem[] {
-  const shared = passedOn(name, steps)
+export function sharedWarning(steps: readonly Step[]): Problem[] {
+  const shared = steps.filter(isLeftForOtherFile)
   if (shared.length === 0) return []
   const message = `still in force, because another file has it too: ${firstOf(shared)}`
-  const { newOrigin, kind } = shared[0]!
-  const hint = `take it out of the file ${newOrigin} and apply that with --prune; if that file is gone, use \`ovl ${kind} rm\``
+  const { listedBy, kind, action } = firstObject(shared)
+  const again = action === "keep" ? ", then repeat this command" : ""
+  const hint = `take it out of the file ${listedBy} and apply that with --prune${again}; if that file is gone, use \`ovl ${kind} rm\``
   return [{ code: "apply_not_pruned", message, hint, level: "warning" }]
 }
 
-/** Returns the steps whose objects pass from the file `name` to another file. */
-function passedOn(name: string | undefined, steps: readonly Step[]): Step[] {
-  return steps.filter(({ newOrigin }) => newOrigin !== undefined && newOrigin !== name)
+function isLeftForOtherFile({ action, listedBy }: Step): boolean {
+  return listedBy !== undefined && action !== "remove"
 }
 
 /** True if only rules were dropped and the file creates at least as many, as happens when rules are edited. */
@@ -137,7 +149,7 @@ function emptiedWarning(
   if (left.some(isPart) || (left.length > 0 && !dropped.some(isPart))) return []
   const what = left.length === 0 ? "everything" : "every rule, route and service"
   const isDone = prune && !dryRun
-  const exception = passedOn(name, steps).length > 0 ? " that no other file has" : ""
+  const exception = steps.some(isLeftForOtherFile) ? " that no other file has" : ""
   const message = `--prune ${isDone ? "has removed" : "would remove"} ${what} of the file ${name}${exception}`
   const remedy = `apply a whole copy of it${undo === undefined ? "" : `, or undo this: \`${undo}\``}`
   const hint = `if the file was cut off, ${isDone ? remedy : "restore it before you prune"}`

@@ -50,9 +50,11 @@ export type Step = AnyMatch & {
   newOrigin?: string
   /** The object's list of other files. It is set only if that list or the origin changes. */
   otherFiles?: string[]
+  /** Another file that lists the object which this file prunes, or a part of that network. */
+  listedBy?: string
 }
 
-type Outcome = Pick<Step, "action" | "newOrigin" | "otherFiles">
+type Outcome = Pick<Step, "action" | "newOrigin" | "otherFiles" | "listedBy">
 type Stored = NetworkRecord | StoredPart<PartKind>
 
 /**
@@ -89,6 +91,8 @@ export class FilePlan {
   readonly #networkIds = new Set<string>()
   /** Ids of the networks that the file only names, without settings, and that stay as they are even with `adopt`. */
   readonly #onlyNamed = new Set<string>()
+  /** The action for the pruned parts that another file lists, by the id of a network that is kept for them or replaced. */
+  readonly #sharedActions = new Map<string, "keep" | "remove">()
   readonly #undone: ReadonlySet<string>
 
   constructor(clusterState: ClusterState, request: PlanRequest) {
@@ -105,6 +109,7 @@ export class FilePlan {
     for (const [name, entry] of Object.entries(this.#request.networks ?? {})) {
       const step = this.#step(this.#matchNetwork(name, entry))
       yield step
+      if (step.action === "replace") this.#sharedActions.set(step.found!.id, "remove")
       for (const kind of PART_KINDS)
         for (const match of this.#matchParts(kind, name, entry, step.found))
           yield this.#step(match, step.action === "replace")
@@ -169,21 +174,35 @@ export class FilePlan {
     return { ...match, ...this.#outcome(match, action) }
   }
 
-  /** Adds to an action how the object's files change. A pruned object that another file lists passes to that file. */
+  /** Adds to an action how the object's files change. */
   #outcome(match: AnyMatch, action: Step["action"]): Outcome {
     const { found } = match
     const { name } = this.#request
     if (!found || action === "replace") return { action }
-    const passTo = (newOrigin: string) => ({ newOrigin, otherFiles: otherFilesWithout(found, newOrigin) })
-    if (action === "remove") {
-      const heir = this.#heirOf(found)
-      return heir === undefined ? { action } : { action: "none", ...passTo(heir) }
-    }
-    if (this.#isOwn(found)) return this.#hasOrigin(found) ? { action } : { action, ...passTo(name!) }
+    if (action === "remove") return this.#pruning(found)
+    if (this.#isOwn(found)) return this.#hasOrigin(found) ? { action } : { action, ...passedTo(found, name!) }
     const keeps = this.#keeps(match)
     if (keeps === this.#isOtherFileOf(found)) return { action }
     const others = otherFilesWithout(found, name)
     return { action, otherFiles: keeps ? [...others, name!].slice(-OTHER_FILES_MAX) : others }
+  }
+
+  /**
+   * Decides on a pruned object; call it for a network before its parts. An object that another file lists passes to that
+   * file. If that file lists only parts of a pruned network, both stay with this file, so that a later prune removes them.
+   */
+  #pruning(found: Stored): Outcome {
+    const heir = this.#heirOf(found)
+    if (heir !== undefined) {
+      const action = "networkId" in found && this.#sharedActions.get(found.networkId)
+      return action ? { action, listedBy: heir } : { action: "none", listedBy: heir, ...passedTo(found, heir) }
+    }
+    if ("networkId" in found) return { action: "remove" }
+    const parts = PART_KINDS.flatMap((kind) => [...PARTS[kind].stored(this.#clusterState, found.id)])
+    const listedBy = parts.flatMap((part) => (this.#isOwn(part) && this.#heirOf(part)) || [])[0]
+    if (listedBy === undefined) return { action: "remove" }
+    this.#sharedActions.set(found.id, "keep")
+    return { action: "keep", listedBy }
   }
 
   /** Whether a route differs only in nodes that have joined again. Its text stays the same, so any file may bind it. */
@@ -279,19 +298,15 @@ export class FilePlan {
    * network. Services and rules defined by labels are exempt.
    */
   #requireOwnParts(step: Step & { kind: "network" }): void {
-    const isPruned = (record: Stored) => this.#request.prune && this.#heirOf(record) === undefined
     const isLost = (record: Stored) =>
-      !isFromLabels(record) && !(this.#isOwn(record) && (isPruned(record) || this.#matched.has(record.id)))
+      !isFromLabels(record) && !(this.#isOwn(record) && (this.#request.prune || this.#matched.has(record.id)))
     for (const kind of PART_KINDS)
       for (const part of this.#storedParts(kind, step.found!, isLost)) {
         const lost = part.found!
         if (this.#request.isByTenant && isByNode(part)) throw forAdministrators(part)
-        const heir = this.#isOwn(lost) ? this.#heirOf(lost) : undefined
-        if (this.#isOwn(lost) && heir === undefined)
-          throw networkStays(step, `the file no longer has ${titleOf(part)}`, PRUNE_HINT)
+        if (this.#isOwn(lost)) throw networkStays(step, `the file no longer has ${titleOf(part)}`, PRUNE_HINT)
         const removal = kind === "name" ? nameRemovalCommand(part.network, part.name) : `ovl ${kind} rm ${lost.id}`
-        const why = heir === undefined ? originText(lost) : `is also in the file ${heir}`
-        throw networkStays(step, `${titleOf(part)} ${why}`, `remove it first: ${removal}`)
+        throw networkStays(step, `${titleOf(part)} ${originText(lost)}`, `remove it first: ${removal}`)
       }
   }
 }
@@ -300,6 +315,10 @@ const PRUNE_HINT = "add --prune, which removes all that the file no longer has; 
 
 function otherFilesWithout({ otherFiles = [] }: Stored, name: string | undefined): string[] {
   return otherFiles.filter((each) => each !== name)
+}
+
+function passedTo(record: Stored, newOrigin: string) {
+  return { newOrigin, otherFiles: otherFilesWithout(record, newOrigin) }
 }
 
 function changesInPlace({ key, wanted }: Difference): boolean {
