@@ -224,6 +224,13 @@ test.each([true, false])("hellos pass an idle standby device, and confirm nothin
   expect(first.isSettling).toBe(true)
 })
 
+test("a node before 0.5 does not confirm the main device's session by its answer to a hello over the standby device", () => {
+  const [first] = newPair()
+  first.peerRotates({ publicKey: "new", nextKey: "new" })
+  first.hellos.receive(encodeHello({ kind: "answer", full: true }, HANDSHAKE_BYTES.initiation), first.peerAddress)
+  expect(first.isSettling).toBe(true)
+})
+
 test("a node whose key has just changed still answers", async () => {
   const [first, second] = newPair()
   second.hasSameKey = false

@@ -29,6 +29,8 @@ const HELLOS_LOST_MAX = 4
 const FRAME_HEADER_BYTES = 22
 /** The time between hellos over the standby device. It is shorter than the time in which a path turns broken. */
 const STANDBY_INTERVAL_MS = 2_000
+/** The size of a hello over the standby device, and of its answer. Only more bytes than a handshake's count as data. */
+const STANDBY_HELLO_BYTES = HANDSHAKE_BYTES.initiation
 
 export interface HelloExchangeOptions {
   main: Pick<DeviceSync, "peers" | "hasSession">
@@ -152,8 +154,8 @@ export class HelloExchange {
       if (!this.#deps.isOnStandby(peer.id) || !peer.alive || this.#exchanges.get(peer.id)?.onMain === false) continue
       const due = before.get(peer.id) ?? now + STANDBY_INTERVAL_MS
       this.#standbyDue.set(peer.id, now < due ? due : now + STANDBY_INTERVAL_MS)
-      // Only more bytes than a handshake's count as data, and only the answer to a `full` hello is as large as that hello.
-      if (now >= due) this.#send(peer, { kind: "ask", full: true, onMain: false }, HANDSHAKE_BYTES.initiation)
+      // Only the answer to a `full` hello is as large as that hello.
+      if (now >= due) this.#send(peer, { kind: "ask", full: true, onMain: false }, STANDBY_HELLO_BYTES)
     }
   }
 
@@ -188,6 +190,8 @@ export class HelloExchange {
     const hello = peer && decodeHello(bytes)
     if (!peer || !hello) return
     this.#deps.finder.takeHello(peer.id, hello, bytes.length)
+    // A node before 0.5 does not repeat `onMain`, so only the size shows that it answers a hello of the standby device.
+    if (hello.kind === "answer" && hello.full && bytes.length === STANDBY_HELLO_BYTES) return
     const exchange = this.#exchangeOf(peer, hello)
     if (exchange) exchange.hasReceived = true
     if (hello.kind === "ask") void this.#answer(peer, hello, bytes.length)
