@@ -423,30 +423,48 @@ describeAsRoot("a tunnel session that the peer does not confirm", () => {
     expect(two.ovl("events --type nodes_lagging")).toContain("endpoint b has no tunnel yet to n1")
   })
 
-  test("keeps the traffic on the standby device at the end of a key rotation, and its path up", async () => {
-    two.ovl("run -d --network vault --name e")
+  const usesStandby = ({ machine }: TestNode) => machine.run("ip route").includes("ovl-wg-next")
+  const ON_MAIN = "OUTPUT -t raw -o ovl-wg -j DROP"
+
+  /** Brings a rotation to its last step, where the main devices have a session that passes data in one direction only. */
+  async function stalledRotation(workload: string) {
+    two.ovl(`run -d --network vault --name ${workload}`)
     const [oldKey] = wgShow(two, "public-key")
-    const usesStandby = ({ machine }: TestNode) => machine.run("ip route").includes("ovl-wg-next")
-    // The main devices complete their handshakes, but data passes them in one direction only.
-    two.machine.run("iptables -t raw -I OUTPUT -o ovl-wg -j DROP")
-    // Only hellos pass the standby device at first, as between the rare probes of a path that has long been idle.
-    const allButHellos = "OUTPUT -t raw -o ovl-wg-next -p udp ! --dport 4797 -j DROP"
-    two.machine.run(`iptables -I ${allButHellos}`)
+    two.machine.run(`iptables -I ${ON_MAIN}`)
     const rotation = two.machine.start([...two.program, "node", "rotate-key"])
     const hasNewSession = () =>
       wgShow(one, "latest-handshakes").some((line) => !line.startsWith(oldKey!) && !line.endsWith("\t0"))
     await until(hasNewSession, "the main devices have a session with the new key")
-    // Within this time the main devices lose five hellos, and the last data of the idle path becomes too old to count.
-    await Bun.sleep(11_000)
-    for (const node of [one, two]) expect(node.ovl("metrics")).toContain('ovl_tunnel_peers{path="down"} 0')
-    two.machine.run(`iptables -D ${allButHellos}`)
+    return rotation
+  }
+
+  test("keeps the traffic on the standby device at the end of a key rotation", async () => {
+    const rotation = await stalledRotation("e")
     const stream = new PingStream(one, "a", "e")
     await stream.flows(100)
     expect({ one: usesStandby(one), two: usesStandby(two) }).toEqual({ one: true, two: true })
-    two.machine.run("iptables -t raw -D OUTPUT -o ovl-wg -j DROP")
+    two.machine.run(`iptables -D ${ON_MAIN}`)
     const { status } = await rotation.ended
     await until(() => !usesStandby(one) && !usesStandby(two), "the routes have returned")
     expect({ status, lost: await stream.stop() }).toEqual({ status: 0, lost: [] })
     expect(two.daemon!.stderr).not.toContain("key rotation continues without")
+  })
+
+  test("leaves an idle path up for as long as a key rotation routes it over the standby device", async () => {
+    // Only hellos pass the standby device, as between the rare probes of a path that has long been idle.
+    const allButHellos = "OUTPUT -t raw -o ovl-wg-next -p udp ! --dport 4797 -j DROP"
+    two.machine.run(`iptables -I ${allButHellos}`)
+    const rotation = await stalledRotation("f")
+    const isDown = (node: TestNode) => !node.ovl("metrics").includes('ovl_tunnel_peers{path="down"} 0')
+    const down = new Set<string>()
+    const hasGivenUp = () => {
+      for (const node of [one, two]) if (isDown(node) && usesStandby(node)) down.add(node.name)
+      return two.daemon!.stderr.includes("key rotation continues without")
+    }
+    // The step ends after 20 s, which is twice the time for which received data keeps a path up.
+    await until(hasGivenUp, "the rotation has given up waiting for the main devices", 60_000)
+    for (const rule of [ON_MAIN, allButHellos]) two.machine.run(`iptables -D ${rule}`)
+    await rotation.ended
+    expect([...down]).toEqual([])
   })
 })

@@ -29,3 +29,29 @@ test("a daemon that was delayed still gives its peers time to move their routes 
   const atHandshake = await isPromotedAfter(2 * DRAIN_MS)
   expect({ atHandshake, afterDrain: await isPromotedAfter(DRAIN_MS) }).toEqual({ atHandshake: false, afterDrain: true })
 })
+
+test("routes that return late to the main device get their time to drain", async () => {
+  const clock = new ManualClock()
+  const topology = structuredClone(topologyAt(NODE_1, tunnelClusterState(true)))
+  Object.assign(topology.self.tunnel!, { rotating: true, publicKey: "next", nextKey: "next" })
+  for (const peer of topology.peers) peer.alive = true
+  let isConfirmed = false
+  const rotation = new KeyRotation({
+    clock,
+    log: silentLog,
+    keys: { current: { publicKey: "next" } },
+    main: { hasSession: () => true },
+    standby: { syncLink() {}, read() {}, syncPeers() {}, hasSession: () => true, peers: new Map() },
+    standbyEndpoint: () => null,
+    hellos: { isConfirmedFor: () => isConfirmed },
+  } as unknown as KeyRotationOptions)
+  const isOverAfter = async (ms: number) => {
+    clock.advance(ms)
+    await rotation.syncStandby(topology)
+    return rotation.advance(topology) === null
+  }
+  await isOverAfter(0)
+  isConfirmed = true
+  const atReturn = await isOverAfter(15_000)
+  expect({ atReturn, afterDrain: await isOverAfter(DRAIN_MS) }).toEqual({ atReturn: false, afterDrain: true })
+})
