@@ -230,8 +230,9 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     removeService: (params) => recorded.removeService(params).finally(() => sweeper.sweepAfterLast()),
     updateNetwork: (params) => recorded.updateNetwork(params).then((answer) => sweeper.withRulesSwept(answer)),
     applyFile: (params) => {
-      if (params.dryRun) return recorded.applyFile(params)
-      const applied = sweeper.overWaiting(() => recorded.applyFile(params))
+      const dryRun = () => recorded.applyFile({ ...params, dryRun: true })
+      if (params.dryRun) return dryRun()
+      const applied = sweeper.overWaiting(() => recorded.applyFile(params), dryRun)
       return applied.then((answer) => sweeper.withRulesSwept(answer)).finally(() => sweeper.sweepAfterLast())
     },
     awaitChange: (params) => awaitChange(context, { clusterState, convergence }, params),

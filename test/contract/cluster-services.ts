@@ -241,6 +241,29 @@ export function servicesContract(harness: () => Harness): void {
     expect(waiting()).toEqual(["blue", "other"])
   })
 
+  test("a service that waits for a member outlasts a file that is refused for another reason", async () => {
+    const { clock, apply, waiting } = await withWaiting(harness())
+    await clock.pass(1_100)
+    const services = { green: { port: ["80"], publish, vip }, wrong: { port: ["80"], vip: "10.2.0.2" } }
+    expect(await outcome(apply(services))).toContain("address_invalid")
+    expect(waiting()).toEqual(["blue", "other"])
+  })
+
+  test("a tenant's quota ends its own service that waits for a member, and no other tenant's counts", async () => {
+    const { cluster, clock, node, create, waiting } = await withWaiting(harness())
+    await cluster.createTenant({ name: "acme", maxServices: 1 })
+    const networkId = (await cluster.createNetwork({ ...networkSpec("own", "10.2.0.0/24"), tenant: "acme" })).network.id
+    const add = [{ id: "a".repeat(32), networkId, container: "old", addresses: [], fixed: false, service: "old" }]
+    await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
+    await create("old", { networkId, fromLabels: true })
+    await clock.pass(1_100)
+    const networks = { own: { services: { a: { port: 80 }, b: { port: 80 } } } }
+    expect(await outcome(cluster.applyFile({ tenant: "acme", networks, dryRun: true }))).toContain("quota_exceeded")
+    expect(await outcome(create("new", { networkId }))).toBe("ok")
+    expect(await outcome(create("more", { networkId }))).toContain("quota_exceeded")
+    expect(waiting()).toEqual(["blue", "other"])
+  })
+
   test.each([
     ["gets it", false, "ok"],
     ["is refused if the member returns", true, "taken by service blue"],

@@ -7,8 +7,7 @@ import { checkNamed, checkSize, requireFeatures, type Unlisted } from "../../mod
 import type { Problem } from "../../model/nodes/node.ts"
 import { PART_PLURALS } from "../../model/resources.ts"
 import { FilePlan, type Step } from "../../model/file/plan.ts"
-import { hasLostMembers } from "../../model/services/members.ts"
-import type { ServiceRecord } from "../../model/services/service.ts"
+import { waitingServices } from "../../model/services/members.ts"
 import * as keys from "../../model/store/keys.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { transactionCommand } from "../../store/state/commands.ts"
@@ -17,7 +16,7 @@ import type { ClusterContext } from "../context.ts"
 import { Draft } from "../draft.ts"
 import { removeReservations } from "../endpoints/reservations.ts"
 import { changeCount } from "../record-limits.ts"
-import { readVersioned } from "../records.ts"
+import { deleteRecord, readVersioned } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { serviceRemoval } from "../services/services.ts"
 import { type Decision, networkLock, NETWORKS_LOCK, NODES_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
@@ -110,7 +109,7 @@ async function decide(
   const operations: Operation[] = []
   const problems: Problem[] = []
   await forEachInSlices(new FilePlan(clusterState, request).steps(), (step) => steps.push(step))
-  if (request.dryRun) draft.add(serviceRemoval(draft, waitingServices(context.clusterState(), steps)))
+  if (request.dryRun) freeWaitingServices(draft, context.clusterState(), clusterState.tenant, steps)
   // The time slice may end after each function that adds some of the file's changes to the transaction, because one
   // such function may build an index or read all networks.
   await forEachInSlices(
@@ -131,12 +130,15 @@ async function decide(
 }
 
 /**
- * Returns the services that wait for a member, except those that the file replaces. A real run would end each one whose
- * address or port it needs, so a dry run counts these as free.
+ * Takes the services that wait for a member out of a dry run's draft, because a real run would end each one that is in
+ * its way. The services of other tenants stay counted, because they free none of this tenant's quota.
  */
-function waitingServices(clusterState: ClusterState, steps: readonly Step[]): ServiceRecord[] {
-  const waiting = [...clusterState.records("services").values()].filter((each) => hasLostMembers(clusterState, each))
-  return waiting.filter(({ id }) => !steps.some(({ action, found }) => action === "replace" && found?.id === id))
+function freeWaitingServices(draft: Draft, all: ClusterState, tenant: string, steps: readonly Step[]): void {
+  for (const service of waitingServices(all)) {
+    if (steps.some(({ action, found }) => action === "replace" && found?.id === service.id)) continue
+    const isOwn = all.of(tenant).networks.has(service.networkId)
+    draft.add(isOwn ? serviceRemoval(draft, [service]) : { operations: deleteRecord("services", service) })
+  }
 }
 
 /**

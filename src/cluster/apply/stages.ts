@@ -24,7 +24,7 @@ import { checkNetworkSpec } from "../networks/validate.ts"
 import { type NewFields, put, read, versionedRecord, writeRecord } from "../records.ts"
 import { decideRoute, newRoute, routeRemoval, routerChange } from "../routing/routes.ts"
 import { decideRule, newRule, ruleRemoval } from "../rules/rules.ts"
-import { heldBy, serviceBehind } from "../services/holders.ts"
+import { HeldByService } from "../services/holders.ts"
 import { decideService, decideServiceUpdate, newService, serviceRemoval } from "../services/services.ts"
 import { defaultConsulPrefix } from "../../model/networks/consul-access.ts"
 import { egressChanges } from "../../model/networks/egress-settings.ts"
@@ -205,6 +205,7 @@ function naming<T>(step: Step, decide: () => T): T {
     const { code, kind, hint } = error
     const isAboutStep = error instanceof SubjectError && error.subject === `${step.kind} ${step.name}`
     const why = isAboutStep ? error.why : error.message
-    throw heldBy(serviceBehind(error), OvlError.received({ code, kind, hint, message: `${titleOf(step)}: ${why}` }))
+    const named = OvlError.received({ code, kind, hint, message: `${titleOf(step)}: ${why}` })
+    throw error instanceof HeldByService ? new HeldByService(error.service, named) : named
   }
 }

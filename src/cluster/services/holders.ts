@@ -1,16 +1,18 @@
-/** Links a refusal to the service that holds the requested name, address or port. See `ServiceSweeper.overWaiting`. */
-import type { OvlError } from "../../base/errors.ts"
+/** Links a refusal to the service from labels that holds what the request needs. See `ServiceSweeper.overWaiting`. */
+import { OvlError } from "../../base/errors.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 
-const holders = new WeakMap<object, ServiceRecord>()
-
-/** Returns `refusal`, and remembers the service that caused it, if a service did. */
-export function heldBy(service: ServiceRecord | undefined, refusal: OvlError): OvlError {
-  if (service) holders.set(refusal, service)
-  return refusal
+/** A refusal that the end of `service` would remove. Other processes receive it as a plain error. */
+export class HeldByService extends OvlError {
+  constructor(
+    readonly service: ServiceRecord,
+    { code, message, kind, hint }: OvlError,
+  ) {
+    super(code, message, { kind, hint })
+  }
 }
 
-/** Returns the service that caused an error of this process. */
-export function serviceBehind(error: OvlError): ServiceRecord | undefined {
-  return holders.get(error)
+/** Returns `refusal`, as a `HeldByService` if a service from labels has caused it. */
+export function heldBy(service: ServiceRecord | undefined, refusal: OvlError): OvlError {
+  return service?.fromLabels ? new HeldByService(service, refusal) : refusal
 }

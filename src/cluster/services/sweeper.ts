@@ -5,7 +5,7 @@
  * failed nodes as stale, and drops kept selectors that have no former member left. Only the leader sweeps.
  */
 import { sleep, Timer } from "../../base/clock.ts"
-import { asOvlError, messageOf } from "../../base/errors.ts"
+import { messageOf } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { ClusterState, ChangeBatch } from "../../model/cluster-state.ts"
@@ -19,7 +19,7 @@ import type { Changes } from "../endpoints/removal.ts"
 import { reservationsOn } from "../endpoints/reservations.ts"
 import { remove, versionedRecord, writeRecord } from "../records.ts"
 import { NO_CHANGE, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
-import { serviceBehind } from "./holders.ts"
+import { HeldByService } from "./holders.ts"
 import { decideChanges } from "./members.ts"
 import { serviceRemoval } from "./services.ts"
 import { hasRuleEnded } from "../../model/rules/from-labels.ts"
@@ -98,17 +98,18 @@ export class ServiceSweeper {
   }
 
   /**
-   * Runs a request. If a service from labels without members holds the name, address or port that the request asks for,
-   * ends that service and repeats the request. The service ends no earlier than a sweep would end it without a wait, so
-   * a request cannot take it from a member that restarts at once.
+   * Runs a request. If a service from labels without members holds the name, address, port or quota that the request
+   * needs, ends that service and repeats the request. The service ends no earlier than a sweep would end it without a
+   * wait, so a request cannot take it from a member that restarts at once. If `dryRun` rejects, no service ends.
    */
-  async overWaiting<T>(request: () => Promise<T>): Promise<T> {
+  async overWaiting<T>(request: () => Promise<T>, dryRun?: () => Promise<unknown>): Promise<T> {
     const { clock, store } = this.#context
     try {
       return await request()
     } catch (error) {
-      const holder = serviceBehind(asOvlError(error))
-      if (!holder || !hasLostMembers(this.#clusterState(), holder)) throw error
+      if (!(error instanceof HeldByService && hasLostMembers(this.#clusterState(), error.service))) throw error
+      const holder = error.service
+      await dryRun?.()
       if (!this.#spared.has(holder.id)) await sleep(clock, SWEEP_DELAY_MS)
       const services = () => this.#clusterState().records("services")
       const isDue = (clusterState: ClusterState, each: ServiceRecord) =>

@@ -7,11 +7,13 @@ import * as keys from "../../model/store/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { DEFAULT_TENANT, tenantOf } from "../../model/tenants/tenant.ts"
 import type { PartPlural } from "../../model/resources.ts"
+import { waitingServices } from "../../model/services/members.ts"
 import type { Compare } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import { Draft, type Records } from "../draft.ts"
 import { changeCount } from "../record-limits.ts"
 import { put, read, readVersioned } from "../records.ts"
+import { heldBy } from "../services/holders.ts"
 import type { Decision } from "../transactions.ts"
 import { storedTenant } from "./tenants.ts"
 
@@ -38,8 +40,9 @@ export function admitRecord(added: NewRecord, plural: "networks" | "services"): 
   const { tenant, compare } = storedTenant(store, name)
   if (tenant.name !== name) throw notFound("tenant", name)
   const max = (plural === "networks" ? tenant.maxNetworks : tenant.maxServices) ?? null
-  if (max !== null && ownCount(added, plural) > max) throw quotaExceeded(name, max, plural)
-  return [compare]
+  if (max === null || ownCount(added, plural) <= max) return [compare]
+  const [waiting] = plural === "services" ? waitingServices(added.clusterState.of(name)) : []
+  throw heldBy(waiting, quotaExceeded(name, max, plural))
 }
 
 /** Whether a new record is within the cluster's limit, or else within its tenant's equal part of that limit. */

@@ -345,3 +345,7 @@ export function hasLostMembers(clusterState: ClusterState, service: ServiceRecor
     service.fromLabels === true && STAGES.every((stage) => selectedEndpoints(clusterState, service, stage).length === 0)
   )
 }
+
+export function waitingServices(clusterState: ClusterState): ServiceRecord[] {
+  return [...clusterState.records("services").values()].filter((each) => hasLostMembers(clusterState, each))
+}
