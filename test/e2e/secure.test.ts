@@ -434,7 +434,7 @@ describeAsRoot("a tunnel session that the peer does not confirm", () => {
     const rotation = two.machine.start([...two.program, "node", "rotate-key"])
     const hasNewSession = () =>
       wgShow(one, "latest-handshakes").some((line) => !line.startsWith(oldKey!) && !line.endsWith("\t0"))
-    await until(hasNewSession, "the main devices have a session with the new key")
+    await until(hasNewSession, () => `the main devices have a session with the new key: ${two.daemon!.stderr}`)
     return rotation
   }
 
