@@ -45,6 +45,14 @@ test("a published port that leads to another port of the workload opens that por
   })
 })
 
+test("only a wider address lifts the limit of a published port, whatever its target", () => {
+  const lifts = (before: string, after: string) =>
+    accessChanges(publishing(before), publishing(after)).opened.map(({ liftsLimit }) => liftsLimit)
+  expect(lifts("127.0.0.1:81:80", "81:22")).toEqual([true])
+  expect(lifts("81:80", "127.0.0.1:81:22")).toEqual([false])
+  expect(lifts("81:80", "127.0.0.1:81-82:80-81")).toEqual([false])
+})
+
 test.each<[string, Access, Access]>([
   ["a range is split among rules", closedWith(["80-90"]), closedWith(["80-85"], ["86-90"])],
   ["an open network gets a rule", {}, { rules: closedWith(["80"]).rules }],

@@ -5,7 +5,7 @@
 import { listOf } from "../base/name-list.ts"
 import type { NetworkSpec } from "./networks/network.ts"
 import type { Problem } from "./nodes/node.ts"
-import { coversMapping, mappingsOverlap } from "./ports/port-mapping.ts"
+import { coversAddress, coversMapping, mappingsOverlap } from "./ports/port-mapping.ts"
 import { formatPortMapping, type PortMapping } from "./ports/port-mapping-text.ts"
 import { coversSources } from "./ports/sources.ts"
 import { describeRoute, type RouteSettings } from "./routing/settings.ts"
@@ -108,7 +108,9 @@ function portsOnlyIn({ publish = [], publishFrom }: Access, other: Access): Acce
   const changes = publish
     .filter((mapping) => !known.some((each) => coversMapping(each, mapping) && offsetOf(each) === offsetOf(mapping)))
     .map((mapping): AccessChange => {
-      const liftsLimit = known.some((each) => mappingsOverlap(each, mapping) && each.address !== mapping.address)
+      const liftsLimit = known.some(
+        (each) => mappingsOverlap(each, mapping) && !coversAddress(each.address, mapping.address),
+      )
       return { key: "publish", code: "port_opened", what: `the port ${formatPortMapping(mapping)}`, liftsLimit }
     })
   if (coversSources(other.publishFrom, publishFrom)) return changes

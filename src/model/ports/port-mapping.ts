@@ -64,7 +64,8 @@ export function isOnHost({ address }: Pick<PortMapping, "address">, own: readonl
   return own.some((each) => bareIp(each.address) === address)
 }
 
-function covers(address: string | null, other: string | null): boolean {
+/** Whether a port that is published on `address` is also reached at `other`. Null stands for all addresses. */
+export function coversAddress(address: string | null, other: string | null): boolean {
   return address === null || address === other || (address === ANY_IPV6 && (other?.includes(":") ?? false))
 }
 
@@ -72,14 +73,14 @@ function covers(address: string | null, other: string | null): boolean {
 export function coversMapping(outer: HostPorts, inner: HostPorts): boolean {
   const { protocol, hostPort, count, address } = inner
   return (
-    covers(outer.address, address) &&
+    coversAddress(outer.address, address) &&
     [hostPort, hostPort + count - 1].every((port) => hasHostPort(outer, protocol, port))
   )
 }
 
 /** Whether a packet could match both mappings. */
 export function mappingsOverlap(a: HostPorts, b: HostPorts): boolean {
-  const sameAddress = covers(a.address, b.address) || covers(b.address, a.address)
+  const sameAddress = coversAddress(a.address, b.address) || coversAddress(b.address, a.address)
   return (
     a.protocol === b.protocol && sameAddress && a.hostPort < b.hostPort + b.count && b.hostPort < a.hostPort + a.count
   )
