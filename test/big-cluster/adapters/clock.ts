@@ -19,3 +19,9 @@ export const systemClock: Clock = {
 export const systemRandom: Random = {
   bytes: (length) => new Uint8Array(length).map(() => random.below(256)),
 }
+
+export function withTimeout<T>(answer: Promise<T>, ms: number, late: () => Error): Promise<T> {
+  const { promise, reject } = Promise.withResolvers<never>()
+  const cancel = systemClock.after(ms, () => reject(late()))
+  return Promise.race([answer, promise]).finally(cancel)
+}
