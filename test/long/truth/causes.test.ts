@@ -133,9 +133,10 @@ describeAsRoot("faults between two hosts", () => {
   test(
     "status names a daemon that is at its limit of open files, and its hint cures it",
     async () => {
-      two.machine.sh("prlimit --pid $(cat /run/ovl/ovl.pid) --nofile=8:")
+      // Only the descriptors 0 to 2 are always taken.
+      two.machine.sh("prlimit --pid $(cat /run/ovl/ovl.pid) --nofile=3:")
       const { error } = JSON.parse(two.try("status --json", { timeoutMs: WAIT_MS }).stderr)
-      expect(error.message).toEndWith("open files, and its limit is 8")
+      expect(error.message).toEndWith("open files, and its limit is 3")
       two.machine.sh(error.hint.split("`")[1])
       await untilWell()
     },
