@@ -141,7 +141,7 @@ describeAsRoot("--publish-from", () => {
     ])
     writeFileSync(host.file("/var/lib/lab.yaml"), LAB.replaceAll(", publish-from: SOURCE", ""))
     expect((await machine.ovl("lab", "up", "/var/lib/lab.yaml", "--dry-run")).stderr).toContain(
-      "site had --publish-from",
+      "service site: the file allows clients of published ports outside --publish-from",
     )
     expect(await failuresWith("any")).toEqual([])
   })
