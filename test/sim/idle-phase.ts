@@ -16,8 +16,12 @@ export function checkIdlePhase(cluster: SimCluster, members: SimServer[]): void 
     for (const end = events.now + ms; events.now < end && !isDone() && events.runNext(); );
     return isDone()
   }
-  // The daemons refuse the connections of a server that is no member.
-  for (const server of cluster.servers) if (!members.includes(server)) cluster.crash(server)
+  const ids = members.map(({ id }) => id)
+  // The daemons refuse the connections of a server that is no member, also after a restart that is still due.
+  for (const server of cluster.servers.filter((each) => !members.includes(each))) {
+    cluster.crash(server)
+    network.isolate(ids, server.id)
+  }
   const leader = members.find((server) => server.isLeader)!
   const { term, configuration } = leader.raft!
   const followers = members.filter((server) => server !== leader)
@@ -38,10 +42,7 @@ export function checkIdlePhase(cluster: SimCluster, members: SimServer[]): void 
   if (hasOlder && followers.length > 0) situations.add("idle beside an older server")
   if (!maySlow) return
 
-  network.isolate(
-    members.map(({ id }) => id),
-    leader.id,
-  )
+  network.isolate(ids, leader.id)
   if (!runUntil(() => members.every(({ raft }) => raft!.leader !== leader.id), NOTICED_WITHIN_MS))
     violated("I25", `a server still names a leader that was cut off ${NOTICED_WITHIN_MS} ms ago`)
   situations.add("idle leader cut off")

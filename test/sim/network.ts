@@ -30,6 +30,8 @@ interface RecordedMessage {
 interface Path {
   inFlight: number
   cut: boolean
+  /** The path is cut for good, so the end of an earlier partition does not restore it. */
+  isolated: boolean
   clogged: boolean
   filtered: Message["type"] | null
 }
@@ -66,7 +68,7 @@ export class Network {
     this.record({ message, incarnation: incarnation(message.from) })
     this.replayReadAnswer(message)
     const path = this.path(message.from, message.to)
-    if (path.cut) return
+    if (path.cut || path.isolated) return
     if (path.filtered === message.type) {
       situations.add("message filtered by type")
       return
@@ -100,7 +102,7 @@ export class Network {
     }
     path.inFlight--
     // A cut made meanwhile drops it too, as a reset connection does.
-    if (!path.cut) this.options.deliver(message)
+    if (!path.cut && !path.isolated) this.options.deliver(message)
   }
 
   private record(entry: RecordedMessage): void {
@@ -152,7 +154,7 @@ export class Network {
 
   /** Cuts one server off for good. */
   isolate(ids: readonly NodeId[], victim: NodeId): void {
-    for (const id of ids) for (const path of [this.path(id, victim), this.path(victim, id)]) path.cut = true
+    for (const id of ids) for (const path of [this.path(id, victim), this.path(victim, id)]) path.isolated = true
   }
 
   get isCut(): boolean {
@@ -203,7 +205,7 @@ export class Network {
   private path(from: NodeId, to: NodeId): Path {
     const row = this.paths.get(from) ?? new Map<NodeId, Path>()
     this.paths.set(from, row)
-    const path = row.get(to) ?? { inFlight: 0, cut: false, clogged: false, filtered: null }
+    const path = row.get(to) ?? { inFlight: 0, cut: false, isolated: false, clogged: false, filtered: null }
     row.set(to, path)
     return path
   }
