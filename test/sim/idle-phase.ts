@@ -29,7 +29,8 @@ export function checkIdlePhase(cluster: SimCluster, members: SimServer[]): void 
   // A voter whose disk was lost may still be in the configuration.
   const isComplete = members.length === configuration.voters.length
   const maySlow = followers.length > 0 && isComplete && configuration.learners.length === 0 && !hasOlder
-  if (maySlow && !runUntil(() => members.every((server) => server.driver!.isSlow), SLOW_WITHIN_MS))
+  // A follower is slow but does not rest while it waits for a read, which costs a round of heartbeats.
+  if (maySlow && !runUntil(() => members.every((server) => server.driver!.restsUntil !== null), SLOW_WITHIN_MS))
     violated("I24", `an idle cluster is not slow after ${SLOW_WITHIN_MS} ms`)
 
   const before = cluster.heartbeats
