@@ -4,6 +4,7 @@ import { OUTSIDE, OUTSIDE_UNDERLAY, switchPortOf } from "../support/cluster.ts"
 import { DockerGateway } from "../support/docker-gateway.ts"
 import { whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../support/docker-lab.ts"
+import { ListeningClients } from "../support/listening-clients.ts"
 import { describeUnless, notInstalled } from "../support/needs.ts"
 import { until } from "../support/wait.ts"
 
@@ -36,13 +37,19 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("the interface on 
     expect(lab.call(lab.outside, 8081)).toBe("answered")
   })
 
-  test("a published port answers beside a VPN whose routing table takes everything", async () => {
+  test("a published port answers beside a VPN whose routing table takes everything, also on an open connection", async () => {
+    lab.docker.run("news", "--network shop -p 8085:80")
+    const netns = `/proc/${lab.docker.pidOf("news")}/ns/net`
+    using earlier = await ListeningClients.connect(lab.node.machine, netns, lab.outside, [
+      [OUTSIDE, lab.node.address, 8085],
+    ])
     using vpn = new DisposableStack()
     vpn.defer(() => lab.node.machine.sh("ip rule del pref 5270; ip link del vpn0"))
     lab.node.machine.sh(`set -e; ip link add vpn0 up type veth peer name vpn1; ip link set vpn1 up
       ip route add default dev vpn0 table 52; ip rule add pref 5270 lookup 52`)
     await until(() => lab.node.machine.run("ip rule").includes("4795"), "the daemon has seen the VPN")
     expect(lab.call(lab.outside, 8080)).toBe("answered")
+    await earlier.announce()
   })
 
   test("an unpublished port on the network's address stays closed to the host", () => {

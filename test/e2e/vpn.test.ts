@@ -1,6 +1,7 @@
 /** Egress and published ports beside a VPN that takes the host's default route. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { ListeningClients } from "../support/listening-clients.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 import { faultsOf, statusOf, untilObserved, untilProblem, untilStatus } from "../support/observed.ts"
 import { ask, runMember } from "../support/service-ports.ts"
@@ -12,24 +13,7 @@ const CURL_REFUSED = 7
 const FAR6 = "2001:db8:9::1"
 /** An address that only the VPN's server has, and answers only in the VPN. */
 const BEHIND_VPN = "203.0.113.77"
-
-/** Accepts clients, and sends them a word when its input ends. */
-const ANNOUNCER = `
-import socket, sys, threading
-server = socket.create_server(("::", 80), family=socket.AF_INET6, dualstack_ipv6=True)
-clients = []
-def accept():
-  while True: clients.append(server.accept()[0]); print("accepted")
-threading.Thread(target=accept, daemon=True).start()
-print("listening")
-sys.stdin.read()
-for client in clients: client.sendall(b"news")
-`
-const LISTENER = `
-import socket, sys
-source, host, port = sys.argv[1:]
-print(socket.create_connection((host, port), source_address=(source, 0)).recv(4).decode())
-`
+const NEWS = "/run/netns/ovl-news"
 
 const inBothFamilies = (script: string) => `for ip in "ip -4" "ip -6"; do ${script}; done`
 const HALVES = ["0.0.0.0/1", "128.0.0.0/1", "::/3", "2000::/4", "3000::/4"]
@@ -95,11 +79,11 @@ describeUnless(NOT_ROOT, notInstalled("python3", "curl"))("beside a VPN with the
     cluster = await TestCluster.start({ nodes: ["n1"], start: false })
     one = cluster.node("n1")
     one.machine.connect("vpn0", cluster.outside, "vpn0")
-    // Like a VPN's server, the far end accepts only the client's address.
+    // Like a VPN's server, the far end accepts only the client's address, except for the address behind it.
     cluster.outside.sh(`set -e; ip addr add 2001:db8:1::1/64 dev eth0 nodad; ip addr add ${FAR6}/128 dev lo
       ip addr add 198.18.0.1/30 dev vpn0; ip link set vpn0 up; ip addr add ${BEHIND_VPN}/32 dev lo
       nft 'table inet vpn { chain in { type filter hook prerouting priority 0; iifname vpn0 ip saddr 198.18.0.2 accept
-        iifname vpn0 drop; ip daddr ${BEHIND_VPN} drop; }; }'`)
+        iifname vpn0 ip daddr ${BEHIND_VPN} accept; iifname vpn0 drop; ip daddr ${BEHIND_VPN} drop; }; }'`)
     one.machine.sh(`set -e; ip addr add 2001:db8:1::51/64 dev eth0 nodad; ip -6 route add default via 2001:db8:1::1
       ip addr add 198.18.0.2/30 dev vpn0; ip link set vpn0 up`)
     await one.serve()
@@ -150,24 +134,37 @@ describeUnless(NOT_ROOT, notInstalled("python3", "curl"))("beside a VPN with the
   test.each(Object.keys(VPNS) as (keyof typeof VPNS)[])(
     "connections whose clients only listen outlast the start of %s",
     async (name) => {
-      const inWorkload = ["nsenter", "--net=/run/netns/ovl-news"]
-      const server = one.machine.start([...inWorkload, "python3", "-uSc", ANNOUNCER])
-      await server.waitForOutput("listening")
-      const ways = [
-        [OUTSIDE, one.address, "8082"],
-        [FAR6, "2001:db8:1::51", "8082"],
-        [OUTSIDE, one.address, "8083"],
-      ]
-      const clients = ways.map((way) => cluster.outside.start(["python3", "-uSc", LISTENER, ...way]))
-      await server.waitForOutput(new RegExp(`(accepted\n){${ways.length}}`))
+      using listeners = await ListeningClients.connect(one.machine, NEWS, cluster.outside, [
+        [OUTSIDE, one.address, 8082],
+        [FAR6, "2001:db8:1::51", 8082],
+        [OUTSIDE, one.address, 8083],
+      ])
       await withVpn(name, async () => {
         await untilAnswered()
-        server.closeInput()
-        const heard = () => clients.map(({ stdout }) => stdout.trim())
-        await until(
-          () => heard().every((text) => text === "news"),
-          () => `each client hears the news: ${JSON.stringify(heard())}`,
-        )
+        await listeners.announce()
+      })
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "connections that came by the VPN to the uplink's address stay in it when its kill switch is lifted",
+    async () => {
+      const isBypassed = () => one.machine.run("ip rule").includes("4795")
+      const connect = (port: number) =>
+        ListeningClients.connect(one.machine, NEWS, cluster.outside, [[BEHIND_VPN, one.address, port]])
+      cluster.outside.sh(`set -e; ip addr replace 198.18.0.1/30 dev vpn0
+        ip route add default via 198.18.0.2 table 7; ip rule add from ${BEHIND_VPN} to ${one.address} lookup 7`)
+      await withVpn("wg-quick", async () => {
+        for (const port of [8082, 8083]) {
+          await until(isBypassed, routing)
+          one.machine.run("ip route add blackhole default metric 9 table 51820")
+          await until(() => !isBypassed(), routing)
+          using listeners = await connect(port)
+          one.machine.run("ip route del blackhole default metric 9 table 51820")
+          await untilAnswered()
+          await listeners.announce()
+        }
       })
     },
     TIMEOUT_MS,

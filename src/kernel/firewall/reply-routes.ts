@@ -190,6 +190,11 @@ const REPLY_MARK_UNIT = 0x10000000
 const REPLY_TABLES_MAX = 15
 /** The mark of connections that have come by the uplink beside a VPN. Only a fifteenth table has the same mark. */
 export const VPN_BYPASS_MARK = REPLY_TABLES_MAX * REPLY_MARK_UNIT
+/**
+ * The mark of connections that have come by a VPN. The mark selects no route, and only keeps `markEarlierConnections`
+ * off these connections. A fourteenth table has the same mark, so a host with that many tables must not set it.
+ */
+export const IN_VPN_MARK = VPN_BYPASS_MARK - REPLY_MARK_UNIT
 
 /** Assigns a mark to each address. Addresses with the same routing table get the same mark. */
 export function replyMarks(replies: readonly ReplyTable[]): { address: string; table: number; mark: number }[] {

@@ -43,7 +43,7 @@ import { memberInputRules } from "./member-guard.ts"
 import { FROM_TRANSIT, TO_TRANSIT } from "../services/ports/rules.ts"
 import { PORTS_CHAIN, portChains } from "./port-chains.ts"
 import { isMappable } from "./port-map.ts"
-import { REPLY_MARK_MASK, replyDevices, replyMarks, VPN_BYPASS_MARK, vpnOf } from "./reply-routes.ts"
+import { IN_VPN_MARK, REPLY_MARK_MASK, replyDevices, replyMarks, VPN_BYPASS_MARK, vpnOf } from "./reply-routes.ts"
 import {
   ACCEPT,
   DROP,
@@ -207,12 +207,19 @@ function mangleTable(state: FirewallState, egress: EgressRules | null, family: F
   const devices: Devices[] = replyDevices(state, family).filter((device) => !isTransitDevice(device))
   if (egress?.hasTransit) devices.push({ prefix: TRANSIT_DEVICE_PREFIX })
   const isUnmarked = ctMark(0, REPLY_MARK_MASK)
-  const uplink = bypassDevice(vpnOf(state, family))
-  const besideVpn = devices.flatMap((device) => {
-    const action = setConnectionMark(VPN_BYPASS_MARK, REPLY_MARK_MASK)
-    return uplink ? rule([iif(uplink), oif(device), ctState("DNAT"), isUnmarked], action, "ports beside a VPN") : []
-  })
-  const marks = replyMarks(egress?.replies ?? []).map(({ address, mark }) => {
+  const markFrom = (input: string | undefined, mark: number, comment: string) =>
+    devices.flatMap((device) => {
+      const action = setConnectionMark(mark, REPLY_MARK_MASK)
+      return input ? rule([iif(input), oif(device), ctState("DNAT"), isUnmarked], action, comment) : []
+    })
+  const vpn = vpnOf(state, family)
+  const ofTables = replyMarks(egress?.replies ?? [])
+  const isMarkFree = ofTables.every(({ mark }) => mark !== IN_VPN_MARK)
+  const besideVpn = [
+    ...markFrom(bypassDevice(vpn), VPN_BYPASS_MARK, "ports beside a VPN"),
+    ...(isMarkFree ? markFrom(vpn?.device, IN_VPN_MARK, "ports in a VPN") : []),
+  ]
+  const marks = ofTables.map(({ address, mark }) => {
     const matches = [daddr(`${address}/32`), not(FROM_BRIDGE), ctState("NEW")]
     return rule(matches, setConnectionMark(mark, REPLY_MARK_MASK), "connections by this uplink")
   })
