@@ -10,6 +10,8 @@ const SETTLE_MS = 60_000
 /** No other test uses this subnet beside a starved node. */
 const PREFIX = "10.65.97"
 const ROLES = ["near", "far"] as const
+/** Each workload is called directly and by its service. */
+export const FLOWS = ROLES.length * 2
 
 export interface TrafficNode {
   machine: TestHost
@@ -31,7 +33,7 @@ export class StarvedTraffic {
     const traffic = new StarvedTraffic([near, far])
     await ovl(near, `network create ${STARVED_NETWORK} --subnet ${PREFIX}.0/24`)
     for (const [at, name] of ROLES.entries()) await traffic.#serve(at, name)
-    await eventually("all traffic passes", async () => (await passing(traffic.#flows)).length === 4, SETTLE_MS)
+    await eventually("all traffic passes", async () => (await passing(traffic.#flows)).length === FLOWS, SETTLE_MS)
     return traffic
   }
 
