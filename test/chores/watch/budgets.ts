@@ -2,6 +2,7 @@
  * The clients that keep calling during a step, and what each may lose. Written from what an operator expects: nothing,
  * unless the step takes away what the client uses. docs/development/chores.md has the table.
  */
+import { PROFILES } from "../../support/profiles.ts"
 import { choreOf } from "../chore-table.ts"
 import {
   endpointsOf,
@@ -77,11 +78,32 @@ export function clientsOf(change: Change): Client[] {
       ...ofName(change, each),
     ]),
   ]
-  if (isHarmfulChange(step))
-    return clients.map((each) => ({ ...each, lasting: [], budgetMs: Number.POSITIVE_INFINITY }))
+  if (isHarmfulChange(step)) return clients.map(withoutLimit)
+  if (reloadsFirewalld(change)) return clients.map((each) => (crosses(each, step.host) ? withoutLimit(each) : each))
   if (choreOf(step).command === MAKE_SECURE) return clients.map((each) => whileMadeSecure(change, each))
   if (choreOf(step) === useVpn) return clients.map((each) => whileVpnStarts(change, each))
   return clients.map((each) => (awaitsTunnel(change, each) ? { ...each, budgetMs: OUTAGE_MS } : each))
+}
+
+const withoutLimit = (client: Client): Client => ({ ...client, lasting: [], budgetMs: Number.POSITIVE_INFINITY })
+
+/**
+ * At its first start, dockerd adds its zone to firewalld and has it reloaded. Until that has ended, firewalld drops each
+ * packet that belongs to no established connection, and so all VXLAN.
+ */
+function reloadsFirewalld({ before, step }: Change): boolean {
+  if (choreOf(step).command !== "start-dockerd") return false
+  const { profile } = named(before.hosts, step.host)!
+  return profile !== null && PROFILES[profile].firewall.unit === "firewalld"
+}
+
+/** The hosts of the client, or of the port that it calls, and of those that may answer. */
+const hostsOf = ({ from, to, receivers }: Client) => new Set([from?.host ?? to, ...receivers.map(({ host }) => host)])
+
+/** Whether packets of the client may enter or leave this host. */
+function crosses(client: Client, host: string): boolean {
+  const hosts = hostsOf(client)
+  return hosts.has(host) && (client.from === null || hosts.size > 1)
 }
 
 /** Nodes move a service's port to the other transit one by one, and may refuse a client in between if that transit exists. */
@@ -98,15 +120,17 @@ function whileVpnStarts({ step }: Change, client: Client): Client {
 }
 
 /** Whether the step may break a host's own forwarding or names for a while. */
-export function harmsHost({ step }: Change): boolean {
-  return isHarmfulChange(step) || step.words[0] === "starve" || FLUSHES.includes(choreOf(step).command)
+export function harmsHost(change: Change): boolean {
+  const { step } = change
+  const changesFirewall = FLUSHES.includes(choreOf(step).command) || reloadsFirewalld(change)
+  return isHarmfulChange(step) || step.words[0] === "starve" || changesFirewall
 }
 
 /** Narrowing ends a node's plain frames at once, and a cluster without a limited node may have no tunnel yet. */
-function awaitsTunnel({ before, after, step }: Change, { from, to, receivers }: Client): boolean {
+function awaitsTunnel({ before, after, step }: Change, client: Client): boolean {
   const limited = (model: Model) => members(model).find(({ tenants }) => tenants !== null)
   if (choreOf(step).command !== "ovl node update" || limited(before) || !limited(after)) return false
-  const hosts = new Set([from?.host ?? to, ...receivers.map(({ host }) => host)])
+  const hosts = hostsOf(client)
   return hosts.size > 1 && hosts.has(limited(after)!.name)
 }
 
