@@ -298,7 +298,10 @@ describeUnless(whyNoDocker())("containers that are created again", () => {
     } finally {
       await one.node.resume()
     }
-    await until(() => two.node.status().health === "ok", "the server is back")
+    await until(
+      () => two.node.status().health === "ok",
+      () => `all is well with the server back: ${JSON.stringify(two.node.status().problems)}`,
+    )
   })
 
   test("status names a container whose address another host has taken, until the hint is followed", async () => {

@@ -12,7 +12,7 @@ for n in $(ls /run/netns); do ip netns pids $n | xargs -r kill -9 2>/dev/null; d
 for n in $(ls /run/netns); do ip -n $n link | grep -o '^[0-9]*: [^:@]*' | cut -d' ' -f2 | grep -v '^lo$' | while read -r l; do ip -n $n link del $l 2>/dev/null; done; ip netns del $n; done
 ip link del ovl_gwbridge 2>/dev/null || true
 iptables -F; iptables -t nat -F; iptables -X; iptables -t nat -X
-sysctl -qw net.ipv4.conf.eth0.forwarding=0
+sysctl -qw net.ipv4.ip_forward=0 net.ipv4.conf.eth0.forwarding=0
 umount -l /run/netns 2>/dev/null || true
 rm -rf /run/ovl
 ${NEW_BOOT_ID}
