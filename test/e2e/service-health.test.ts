@@ -94,6 +94,16 @@ describeAsRoot("the health of members", () => {
     for (const node of [near, server]) node.ovl(`rm -f late-${node.name}`)
   })
 
+  test("a daemon that returns after its node has failed does not take its own members out", async () => {
+    await far.stop("SIGKILL")
+    await until(() => serviceOf(near, "web")!.members[1]!.unverified === true, "far counts as failed")
+    await far.resume()
+    await until(() => !serviceOf(server, "web")!.members[1]!.unverified, "far has reported its checks")
+    await healthBecomes(far, "web", "a passing, b passing")
+    expect(far.daemon!.stderr).toContain("node far is alive")
+    expect(far.daemon!.stderr).not.toContain("member b of service web is critical")
+  })
+
   test("down returns when no node sends new connections to its members", async () => {
     far.ovl("down")
     expect([await membersAt(WEB), published(server)]).toEqual(["aaaa", "aa"])

@@ -18,7 +18,7 @@ export type Reach = "daemon" | "kernel" | "outdated" | "nothing" | "lost"
 export interface Findings {
   /** Returns the result of a member's check, by `memberId`, if the store does not have that result. */
   verdictOf(id: string): Verdict | undefined
-  /** Returns what answers at the endpoint's host; undefined for this node's own endpoints and for unwatched hosts. */
+  /** Returns what answers at the endpoint's host; undefined if this node does not watch that host. */
   reachOf(endpoint: EndpointRecord): Reach | undefined
   /** Returns the families in which the endpoint's host does not forward connections of published ports to it. */
   blockedFamiliesOf(endpoint: EndpointRecord): readonly Family[]
