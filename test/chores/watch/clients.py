@@ -11,9 +11,6 @@ PAUSE = 0.1
 WORK = 0.05
 PATIENCE = 4
 STATUS_PAUSE = 1
-# The event loop of a server of ovl has this nice value. With the usual one, requests wait for seconds in the accept queue
-# of a busy machine, and seem lost.
-NICE = -15
 
 plan = json.loads(sys.argv[1])
 stopping = threading.Event()
@@ -145,7 +142,6 @@ def ask_nodes(samples):
         })
 
 
-os.setpriority(os.PRIO_PROCESS, 0, NICE)
 for name, path in plan["servers"].items():
     enter(path)
     start(accept, socket.create_server(("", plan["port"])), name)
