@@ -26,6 +26,7 @@ import { SERVICE_PORT } from "../service.ts"
 import type { Step } from "../step.ts"
 import { MAKE_SECURE } from "../steps/encryption.ts"
 import { isHarmfulChange } from "../steps/faults.ts"
+import { restart } from "../steps/hosts.ts"
 import { selectedBy } from "../steps/services.ts"
 import { useVpn } from "../steps/vpn.ts"
 import { bareName, serves } from "../tenancy.ts"
@@ -37,7 +38,8 @@ export const OUTAGE_MS = 5_000
 const UNWATCHED = ["move-hosts", "restore-backup", "recover-alone"]
 const ENDS_ALL_WORKLOADS = ["reboot", "boot-without-disk", "power-off", "ovl down", "ovl down --all", "ovl leave"]
 const WITHDRAWS = ["ovl down", "ovl down --all", "ovl leave", "ovl stop", "ovl rm"]
-const ENDS_DAEMON = ["restart-daemon", "upgrade", "damage-file", "fill-disk", "revert-disk", "switch-preference"]
+/** These restart the daemon of their host, as does each chore that has the `apply` of `restart-daemon`. */
+const ENDS_DAEMON = ["upgrade", "switch-preference"]
 const FLUSHES = ["nft flush ruleset", "flush-and-restart-dockerd"]
 const DOCKERD_RESTARTS = ["restart-dockerd", "flush-and-restart-dockerd"]
 
@@ -152,6 +154,7 @@ const promotes = ({ before, step }: Change, host: string) =>
   choreOf(step).command === "make-server" && step.words[1] === host && named(before.hosts, host)!.role === "client"
 const endsDaemon = (change: Change, host: string) =>
   isCommandOn(change, host, ENDS_DAEMON) ||
+  (change.step.host === host && choreOf(change.step).apply === restart.apply) ||
   promotes(change, host) ||
   (change.step.has("kill-leader") && change.step.host === host)
 const endsWorkloads = (change: Change, host: string) =>
