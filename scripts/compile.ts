@@ -181,6 +181,8 @@ async function bundle(
       execArgv: [`--max-http-header-size=${HTTP_HEAD_MAX_BYTES}`],
       bytecodeOrder: BYTECODE_ORDER,
       jitPolicy: JIT_THRESHOLD_FACTOR,
+      // This removes only Bun's command line, with its package manager, test runner and type checker: 70 MB.
+      trim: true,
       autoloadDotenv: false,
       autoloadBunfig: false,
       autoloadTsconfig: false,

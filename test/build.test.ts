@@ -37,7 +37,7 @@ function build(): string {
 }
 
 interface Outcome {
-  status: number
+  status: number | null
   out: string
   err: string
 }

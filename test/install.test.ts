@@ -59,7 +59,7 @@ function install(
   group: string,
   id: number,
   during = "",
-): { status: number; out: string; err: string; asked: string[] } {
+): { status: number | null; out: string; err: string; asked: string[] } {
   const log = join(bin, "asked")
   command("id", `echo ${id}`)
   command("apt-get", `echo "$*" >>${log}\n${during}`)

@@ -233,7 +233,7 @@ describeAsRoot("on a processor without x86-64-v2", () => {
   const REFUSAL =
     /x86-64-v2 is required, and \/proc\/cpuinfo lacks: ssse3 sse4_1 sse4_2 popcnt\n.*hint: .*-cpu host.*Proxmox/
 
-  function withCpu(cpuinfo: string, words: string[]): { status: number; output: string } {
+  function withCpu(cpuinfo: string, words: string[]): { status: number | null; output: string } {
     writeFileSync(join(scratch, "cpuinfo"), cpuinfo)
     const script = 'mount --bind cpuinfo /proc/cpuinfo && exec "$@" 2>&1'
     const { exitCode, stdout } = Bun.spawnSync(["unshare", "--mount", "sh", "-c", script, "sh", ...words], {

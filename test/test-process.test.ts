@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { ROOT, SANDBOX_VARIABLE } from "./support/environment.ts"
 import { runTestProcess, totalsLine } from "../scripts/test-process.ts"
 import { NOT_ROOT, testUnless } from "./support/needs.ts"
@@ -146,8 +146,8 @@ testUnless(NOT_ROOT)("a plain `bun test` is refused as root", () => {
   expect([exitCode, stderr.toString()]).toEqual([1, expect.stringContaining("outside the sandbox")])
 })
 
-test("a property that names no seed gets the fixed one", () => {
-  expect(fc.check(fc.property(fc.nat(), () => true)).seed).toBe(SEED)
+test("a property that names no seed gets the fixed one", async () => {
+  await expect(fc.assert(fc.property(fc.nat(), () => false))).rejects.toThrow(`seed: ${SEED},`)
 })
 
 test("tests get the caller's variables for tests, but neither its other variables nor its umask", async () => {

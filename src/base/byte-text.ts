@@ -12,7 +12,7 @@ export function textFromBytes(bytes: Uint8Array): string {
   if (!text.includes("\ufffd")) return text
   let result = ""
   let start = 0
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const length = characterLength(bytes, at)
     if (length > 0) at += length
     else {

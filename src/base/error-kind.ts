@@ -1,14 +1,6 @@
 /** What an error means to the caller. The kind alone decides the HTTP status and the exit status. */
 export type ErrorKind =
-  | "failed"
-  | "usage"
-  | "unauthorized"
-  | "forbidden"
-  | "not_found"
-  | "conflict"
-  | "too_large"
-  | "invalid"
-  | "unavailable"
+  "failed" | "usage" | "unauthorized" | "forbidden" | "not_found" | "conflict" | "too_large" | "invalid" | "unavailable"
 
 interface Statuses {
   /** Status of the HTTP answer. */

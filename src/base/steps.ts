@@ -33,7 +33,7 @@ export function* atOnce<T>(run: () => T): Steps<T> {
 }
 
 export function runBlocking<T>(steps: Steps<T>): T {
-  for (let step = steps.next(); ; ) {
+  for (let step = steps.next(); ;) {
     if (step.done) return step.value
     let result: unknown
     try {

@@ -81,7 +81,7 @@ class FrameReader {
 
   async #read(length: number): Promise<Uint8Array> {
     const bytes = new Uint8Array(length)
-    for (let filled = 0; filled < length; ) {
+    for (let filled = 0; filled < length;) {
       if (this.#unread.length === 0) {
         const { done, value } = await this.#reader.read()
         if (done) throw new Error("the response is incomplete")

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { question, readable, typeNumber } from "./test-messages.ts"
 import {
   responseCode,
@@ -24,7 +24,7 @@ const name = fc.array(label, { minLength: 1, maxLength: 8 }).map((labels) => lab
 const shortName = name.filter((text) => text.length <= 253)
 
 describe("random bytes", () => {
-  test("are parsed in bounded time, and answers to them are valid", () => {
+  test("are parsed in bounded time, and answers to them are valid", async () => {
     const answerable = (bytes: Uint8Array) => {
       const result = parseQuery(bytes)
       if ("query" in result) {
@@ -37,7 +37,7 @@ describe("random bytes", () => {
       } else if (result.malformed.rcode !== null) readable(writeError(result.malformed, result.malformed.rcode))
     }
     const bytes = fc.uint8Array({ maxLength: 600 })
-    fc.assert(fc.property(bytes, answerable), { numRuns: 2_000 })
+    await fc.assert(fc.property(bytes, answerable), { numRuns: 2_000 })
     const damaged = fc
       .tuple(shortName, fc.array(fc.tuple(fc.nat(300), fc.nat(255)), { maxLength: 6 }), fc.nat(300))
       .map(([text, changes, cut]) => {
@@ -45,12 +45,12 @@ describe("random bytes", () => {
         for (const [at, value] of changes) if (at < whole.length) whole[at] = value
         return whole.slice(0, whole.length - (cut % whole.length))
       })
-    fc.assert(fc.property(damaged, answerable), { numRuns: 2_000 })
+    await fc.assert(fc.property(damaged, answerable), { numRuns: 2_000 })
   })
 
-  test("as an answer of a resolver never throw", () => {
+  test("as an answer of a resolver never throw", async () => {
     const query = parsed(question("www.example.com"))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         responseCode(query, 7, bytes)
         expect(forwardedAnswer(query, bytes.length < 12 ? new Uint8Array(12) : bytes, 100).length).toBeLessThanOrEqual(
@@ -62,8 +62,8 @@ describe("random bytes", () => {
   })
 })
 
-test("parses an encoded query", () => {
-  fc.assert(
+test("parses an encoded query", async () => {
+  await fc.assert(
     fc.property(shortName, fc.constantFrom("A", "AAAA", "PTR", "TXT"), fc.nat(65_535), (text, type, id) => {
       const query = parsed(question(text.toUpperCase(), type, { id }))
       expect(query).toMatchObject({ name: text, type: typeNumber(type), id, labels: text.split(".").length })

@@ -17,9 +17,7 @@ export interface ResolverEvidence {
 
 /** `suspect` means that queries fail, but their names may be at fault. */
 export type ResolverVerdict =
-  | { state: "unused" }
-  | { state: "working" }
-  | { state: "suspect" | "failing"; outcome: BadOutcome }
+  { state: "unused" } | { state: "working" } | { state: "suspect" | "failing"; outcome: BadOutcome }
 
 /** The number of failed queries, and of independent domains among them, from which the resolver is at fault. */
 const WITNESSES_MIN = 3

@@ -75,7 +75,7 @@ export function tryWrite(fd: number, bytes: Uint8Array): number {
  * write.
  */
 export function writeAt(fd: number, bytes: Uint8Array, offset: number): void {
-  for (let done = 0; done < bytes.length; ) {
+  for (let done = 0; done < bytes.length;) {
     const rest = done === 0 ? bytes : bytes.subarray(done)
     done += check(libc().calls.pwrite(fd, rest, rest.length, offset + done), `write descriptor ${fd}`)
   }

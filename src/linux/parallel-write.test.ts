@@ -58,7 +58,7 @@ test("the event loop goes on during a write in the background", async () => {
   // The data is more than a pipe holds, so the write ends only if this thread reads.
   const bytes = new Uint8Array(2_000_000)
   const written = writeInBackground([{ fd: writer, bytes }])
-  for (let left = bytes.length; left > 0; ) left -= tryRead(reader, new Uint8Array(65_536))
+  for (let left = bytes.length; left > 0;) left -= tryRead(reader, new Uint8Array(65_536))
   await written
   close(writer)
   expect(tryRead(reader, bytes)).toBe(0)

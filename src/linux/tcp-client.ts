@@ -56,7 +56,7 @@ export class TcpClient {
 
   /** Writes all bytes, waiting for room in the socket's buffer as needed. */
   async writeAll(bytes: Uint8Array, signal: AbortSignal): Promise<void> {
-    for (let rest = bytes; rest.length > 0; ) {
+    for (let rest = bytes; rest.length > 0;) {
       const count = Number(libc().calls.send(this.#fd, rest, rest.length, MSG_NOSIGNAL))
       const errno = count < 0 ? lastErrno() : 0
       if (count >= 0) rest = rest.subarray(count)

@@ -102,7 +102,7 @@ export function dumpNamespace(namespace: number): Uint8Array | null {
 
 /** Appends an answer at `start` and clears what differs between sockets. Returns its end, or null on failure. */
 function receiveDump(fd: number, { parts, partsView, bytes, view }: Buffers, start: number): number | null {
-  for (let end = start; ; ) {
+  for (let end = start; ;) {
     const received = recvmmsg(fd, parts, MSG_DONTWAIT)
     for (let part = 0; part < received; part++) {
       const from = part * PART_BYTES
@@ -110,7 +110,7 @@ function receiveDump(fd: number, { parts, partsView, bytes, view }: Buffers, sta
       if (parts.truncated(part) || end + length > DUMP_BYTES) return null
       if (partsView.getUint16(from + 4, true) === NLMSG_DONE) return end
       bytes.set(parts.arena.subarray(from, from + length), end)
-      for (const limit = end + length; end < limit; ) {
+      for (const limit = end + length; end < limit;) {
         const size = view.getUint32(end, true)
         if (size < NLMSG_HEADER_BYTES || end + size > limit) return null
         const type = view.getUint16(end + 4, true)

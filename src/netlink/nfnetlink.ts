@@ -110,8 +110,7 @@ const ATTRIBUTE_MAX_BYTES = 0xffff
  * hundreds of thousands of attributes, and a buffer for each would take most of the time of a write.
  */
 export type Attribute =
-  | Uint8Array
-  | { type: number; value: number | string | Uint8Array | readonly Attribute[]; valueBytes: number }
+  Uint8Array | { type: number; value: number | string | Uint8Array | readonly Attribute[]; valueBytes: number }
 
 export function bytes(type: number, value: Uint8Array): Attribute {
   return { type, value, valueBytes: value.length }
@@ -170,7 +169,7 @@ function writeAttributes(buffer: Buffer, start: number, attributes: readonly Att
 
 /** The first attribute of this type. For thousands of objects it is several times faster than `attributesOf`. */
 export function attributeOf(payload: Buffer, type: number): Buffer | undefined {
-  for (let at = 0; at + ATTRIBUTE_HEADER_BYTES <= payload.length; ) {
+  for (let at = 0; at + ATTRIBUTE_HEADER_BYTES <= payload.length;) {
     const length = payload.readUInt16LE(at)
     if (length < ATTRIBUTE_HEADER_BYTES) break
     if ((payload.readUInt16LE(at + 2) & NLA_TYPE_MASK) === type)
@@ -194,7 +193,7 @@ export function wideNumber(type: number, value: number): Attribute {
 
 export function attributeList(payload: Buffer): [number, Buffer][] {
   const found: [number, Buffer][] = []
-  for (let at = 0; at + 4 <= payload.length; ) {
+  for (let at = 0; at + 4 <= payload.length;) {
     const length = payload.readUInt16LE(at)
     if (length < 4) break
     found.push([payload.readUInt16LE(at + 2) & NLA_TYPE_MASK, payload.subarray(at + 4, at + length)])

@@ -171,7 +171,7 @@ export class NotificationSocket {
   read(visit: (notice: Notification) => void): boolean {
     if (!this.open) return false
     let lost = false
-    for (let seen = 0; seen < NOTICES_READ_MAX; ) {
+    for (let seen = 0; seen < NOTICES_READ_MAX;) {
       this.headers.rearm()
       const received = recvmmsg(this.fd, this.headers, MSG_DONTWAIT)
       if (received === -ENOBUFS) {

@@ -233,7 +233,7 @@ const RTNEXTHOP_BYTES = 8
 
 function decodePaths({ bytes, view }: ReceivedMessage, start: number, end: number): KernelRoute["paths"] {
   const paths: KernelRoute["paths"] = []
-  for (let at = start; at + RTNEXTHOP_BYTES <= end; ) {
+  for (let at = start; at + RTNEXTHOP_BYTES <= end;) {
     const length = view.getUint16(at, true)
     if (length < RTNEXTHOP_BYTES) break
     const attributes = new AttributeReader(bytes, view).setRange(at + RTNEXTHOP_BYTES, at + length)

@@ -142,7 +142,7 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
    */
   transact(writer: MessageWriter): NetlinkError[] {
     const failures: NetlinkError[] = []
-    for (let position = WRITER_START; ; ) {
+    for (let position = WRITER_START; ;) {
       const piece = this.nextChunk(writer, position)
       if (piece === null) return failures
       send(this.fd, piece.requests, piece.requests.length)
@@ -182,7 +182,7 @@ export class NetlinkSocket implements RequestTarget, QuerySocket, BatchSocket {
       answers = { slots, view: new DataView(slots.arena.buffer) }
     }
     const { slots, view } = answers
-    for (let lastAcked = false; !lastAcked; ) {
+    for (let lastAcked = false; !lastAcked;) {
       const received = recvmmsg(this.fd, slots, MSG_DONTWAIT)
       if (received < 0) throw new LinuxError("netlink: missing acknowledgement", -received)
       for (let slot = 0; slot < received; slot++) {

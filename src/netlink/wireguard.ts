@@ -148,7 +148,7 @@ function decodeDevice(message: ReceivedMessage): ObservedDevice {
 
 function decodeList<T>(attribute: AttributeReader, decode: (attributes: AttributeReader) => T): T[] {
   const items: T[] = []
-  for (const list = attribute.nested(); list.next(); ) items.push(decode(list.nested()))
+  for (const list = attribute.nested(); list.next();) items.push(decode(list.nested()))
   return items
 }
 

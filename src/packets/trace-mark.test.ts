@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { encodeDatagramMark, encodeEchoMark, encodeSynMark, readDatagramMark, readMark } from "./trace-mark.ts"
 
 const TOKEN = Buffer.from("ffffffff04050607", "hex")
@@ -34,7 +34,7 @@ test("tells a datagram from its echo and its refusal, and ignores the refusal of
   expect(kinds(OTHER)).toBe("- - - - - -")
 })
 
-test("a cut or damaged frame is no error", () => {
+test("a cut or damaged frame is no error", async () => {
   const damage = fc.array(fc.tuple(fc.nat(70), fc.nat(255)))
   const property = fc.property(
     fc.constantFrom(...FRAMES, frame(refusal(ECHOED))),
@@ -46,5 +46,5 @@ test("a cut or damaged frame is no error", () => {
       expect(() => [readMark(bytes, TOKEN), readDatagramMark(bytes, TOKEN)]).not.toThrow()
     },
   )
-  fc.assert(property, { numRuns: 2_000 })
+  await fc.assert(property, { numRuns: 2_000 })
 })

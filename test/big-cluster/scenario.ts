@@ -78,7 +78,7 @@ export class Scenario {
   /** Starts attaches at a fixed rate, however long they take. Returns their times. */
   async #attachFor(ms: number): Promise<number[]> {
     const attaches: Promise<number>[] = []
-    for (const end = Host.operator.now + ms; Host.operator.now < end; ) {
+    for (const end = Host.operator.now + ms; Host.operator.now < end;) {
       attaches.push(this.#attach(this.#attaches++))
       await sleep(1_000 / this.#size.attachesPerSecond)
     }

@@ -90,7 +90,7 @@ export function planFaults(
 ): Round[] {
   const weights = Object.fromEntries(kinds.map((kind) => [kind, WEIGHTS[kind]])) as Partial<Record<FaultKind, number>>
   const rounds: Round[] = []
-  for (let planned = 0; planned < totalMs && kinds.length > 0; ) {
+  for (let planned = 0; planned < totalMs && kinds.length > 0;) {
     const first = planFault(random, random.weighted(weights), members)
     const round = {
       faults: [first, ...planSecond(random, first, weights, members)],

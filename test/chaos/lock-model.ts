@@ -9,8 +9,7 @@ import type { Model } from "../linearize/model.ts"
 
 /** `destroy` ends the session and releases its lock; `read` returns the holder. */
 export type LockCall =
-  | { op: "acquire" | "release" | "destroy"; key: string; session: string }
-  | { op: "read"; key: string }
+  { op: "acquire" | "release" | "destroy"; key: string; session: string } | { op: "read"; key: string }
 
 /** acquire, release: whether it succeeded. read: the holder, or null. destroy always succeeds. */
 export type LockAnswer = { done: boolean } | { holder: string | null }

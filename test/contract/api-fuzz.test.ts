@@ -89,7 +89,7 @@ const query = fc.constantFrom(
 
 test("paths and queries over TCP", async () => {
   await fc.assert(
-    fc.asyncProperty(method, prefix, piece, query, piece, async (verb, start, path, parameter, value) => {
+    fc.property(method, prefix, piece, query, piece, async (verb, start, path, parameter, value) => {
       const target = line(`${start}${path}${parameter}${value}`)
       // A blocking query may be slow without having failed.
       if (/index=0*[1-9]/.test(target) && !/wait=[12]0ms/.test(target)) return
@@ -131,7 +131,7 @@ test("request bodies of ovl's own routes", async () => {
     .dictionary(fc.constantFrom(...names), fc.jsonValue({ maxDepth: 3 }), { maxKeys: 5 })
     .map((value) => JSON.stringify(value))
   await fc.assert(
-    fc.asyncProperty(fc.constantFrom(...bodies), fc.oneof(json, fc.json(), fc.string()), async ({ path }, body) => {
+    fc.property(fc.constantFrom(...bodies), fc.oneof(json, fc.json(), fc.string()), async ({ path }, body) => {
       const at = `http://localhost${path.replace(/:\w+/g, "x")}`
       const answer = await fetch(at, { method: "POST", body, unix: fixture.socket })
       const text = await answer.text()
@@ -156,7 +156,7 @@ test("headers", async () => {
     "Cookie",
   )
   await fc.assert(
-    fc.asyncProperty(name, piece, async (header, value) => {
+    fc.property(name, piece, async (header, value) => {
       const lines = ["GET /api/v1/status HTTP/1.1", `${header}: ${line(value)}`]
       if (header !== "Host") lines.push("Host: localhost")
       const { status } = await rawRequest(fixture.url, lines, "0\r\n\r\n")
@@ -212,7 +212,7 @@ test("request bodies of Consul's transactions and sessions", async () => {
   const body = fc.oneof(fc.array(operation, { maxLength: 4 }), object).map((value) => JSON.stringify(value))
   const path = fc.constantFrom("/v1/txn", "/v1/session/create")
   await fc.assert(
-    fc.asyncProperty(path, fc.oneof(body, fc.string()), async (at, text) => {
+    fc.property(path, fc.oneof(body, fc.string()), async (at, text) => {
       const answer = await fetch(fixture.url + at, { method: "PUT", body: text })
       const got = await answer.text()
       if (answer.status >= 500) expect(got).toMatch(CONSULS_OWN)
@@ -247,7 +247,7 @@ test("chunked requests that are interrupted at any byte", async () => {
     head("GET", "/v1/kv/absent?index=999999999999") + head("DELETE", "/v1/kv/cut"),
   ]
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.constantFrom(...whole),
       fc.double({ min: 0, max: 1, noNaN: true }),
       fc.constantFrom("reset", "end"),

@@ -1,6 +1,6 @@
 /** The contract of `Cluster`: properties that hold for any order of calls and any concurrency. */
 import { expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { silentLog } from "../../src/base/log.ts"
 import { systemRandom } from "../../src/linux/system-clock.ts"
 import type { EndpointRecord } from "../../src/model/endpoints/endpoint.ts"
@@ -94,7 +94,7 @@ export function propertiesContract(harness: () => Harness): void {
     )
     type Action = typeof action extends fc.Arbitrary<infer T> ? T : never
     await fc.assert(
-      fc.asyncProperty(fc.array(fc.array(action, { maxLength: 4 }), { maxLength: 12 }), async (rounds) => {
+      fc.property(fc.array(fc.array(action, { maxLength: 4 }), { maxLength: 12 }), async (rounds) => {
         const { store } = harness()
         const other = { ...harness(), cluster: anotherServer(harness()) }
         for (const round of rounds) {

@@ -1,6 +1,6 @@
 /** `kv import` restores whatever `kv export` prints, through the real API. */
 import { expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { textFromBytes } from "../../src/base/byte-text.ts"
 import { ovl } from "../../src/cli/testing.ts"
 import type { KvWrite } from "../../src/client/kv.ts"
@@ -49,7 +49,7 @@ async function roundTrip({ client: daemon, store }: Fixture, writes: KvWrite[]):
 test("keys, values and flags of any kind come back", async () => {
   const fixture = await openFixture()
   let keys = 0
-  const property = fc.asyncProperty(fc.array(write, { maxLength: 6 }), async (writes) => {
+  const property = fc.property(fc.array(write, { maxLength: 6 }), async (writes) => {
     keys += await roundTrip(fixture, writes)
   })
   await fc.assert(property, { numRuns: 60 }).finally(() => fixture.close())

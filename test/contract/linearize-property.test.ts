@@ -3,7 +3,7 @@
  * histories as a search through all orders.
  */
 import { expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { check } from "../linearize/checker.ts"
 import type { Operation } from "../linearize/history.ts"
 import { judgeStore } from "../linearize/judge.ts"
@@ -59,8 +59,8 @@ function agrees<C, A, S>(model: Model<C, A, S>, operations: Operation<C, A>[]): 
   expect(check(model, operations, limits).verdict).toBe(expected)
 }
 
-test("concurrent histories of a correct register are linearizable", () => {
-  fc.assert(
+test("concurrent histories of a correct register are linearizable", async () => {
+  await fc.assert(
     fc.property(turnsOf(registerCall, 5, 300), (turns) => {
       expect(check(registerModel, simulateRegister(turns), limits).verdict).toBe("linearizable")
     }),
@@ -68,8 +68,8 @@ test("concurrent histories of a correct register are linearizable", () => {
   )
 })
 
-test("a read that was falsified is noticed, unless another order explains it", () => {
-  fc.assert(
+test("a read that was falsified is noticed, unless another order explains it", async () => {
+  await fc.assert(
     fc.property(turnsOf(registerCall, 3, 28), fc.nat(), value, (turns, which, lie) => {
       const operations = simulateRegister(turns).slice(0, 8)
       const reads = operations.filter(({ call, answer }) => call.op === "read" && answer !== null)
@@ -81,8 +81,8 @@ test("a read that was falsified is noticed, unless another order explains it", (
   )
 })
 
-test("a read of a value that was never written is always detected", () => {
-  fc.assert(
+test("a read of a value that was never written is always detected", async () => {
+  await fc.assert(
     fc.property(turnsOf(registerCall, 5, 200), fc.nat(), (turns, which) => {
       const operations = simulateRegister(turns)
       const reads = operations.filter(({ call, answer }) => call.op === "read" && answer !== null)
@@ -94,7 +94,7 @@ test("a read of a value that was never written is always detected", () => {
   )
 })
 
-test("on any operations of a register the checker agrees with trying every order", () => {
+test("on any operations of a register the checker agrees with trying every order", async () => {
   const pair = registerCall.chain((call) => {
     const answer: fc.Arbitrary<RegisterAnswer> =
       call.op === "read"
@@ -104,7 +104,7 @@ test("on any operations of a register the checker agrees with trying every order
           : fc.constant({ written: true as const })
     return fc.record({ call: fc.constant(call), answer: fc.option(answer, { freq: 2 }) })
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(pair, { maxLength: OPERATIONS_MAX }), positions, (pairs, at) => {
       agrees(registerModel, placed(pairs, at))
     }),
@@ -121,7 +121,7 @@ const kvCall = (key: fc.Arbitrary<string>, maxRevision: number): fc.Arbitrary<Kv
     fc.record({ op: fc.constant("cas" as const), key, expected: fc.nat(maxRevision), value }),
   )
 
-test("on any operations of a key of the store the checker agrees with trying every order", () => {
+test("on any operations of a key of the store the checker agrees with trying every order", async () => {
   const pair = kvCall(fc.constant("k"), 5).chain((call) => {
     const answer: fc.Arbitrary<KvAnswer> =
       call.op === "get"
@@ -131,7 +131,7 @@ test("on any operations of a key of the store the checker agrees with trying eve
           : fc.record({ revision })
     return fc.record({ call: fc.constant(call), answer: fc.option(answer, { freq: 2 }) })
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(pair, { maxLength: OPERATIONS_MAX }), positions, (pairs, at) => {
       agrees(kvModel, placed(pairs, at))
     }),
@@ -160,9 +160,9 @@ function simulateStore(turns: Turn<KvCall>[], tells: boolean): Operation<KvCall,
   })
 }
 
-test("concurrent histories of a correct store are linearizable, with revisions in order", () => {
+test("concurrent histories of a correct store are linearizable, with revisions in order", async () => {
   const call = kvCall(fc.constantFrom("a", "b"), 30)
-  fc.assert(
+  await fc.assert(
     fc.property(turnsOf(call, 4, 200), fc.boolean(), (turns, tells) => {
       const operations = simulateStore(turns, tells)
       fc.pre(operations.length > 0)

@@ -183,7 +183,7 @@ export function dataContract(at: StoreFixture): void {
       )
       const keys: string[] = []
       let after: string | undefined
-      for (let more = true; more; ) {
+      for (let more = true; more;) {
         const page = at.store.range("k/", { after, limit: 7 })
         keys.push(...page.entries.map((entry) => entry.key))
         ;({ more } = page)

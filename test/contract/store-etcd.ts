@@ -3,7 +3,7 @@ import { expect } from "bun:test"
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { silentLog } from "../../src/base/log.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
 import { type EtcdStore, type EtcdStoreOptions, openEtcdStore } from "../../src/store/etcd/open.ts"
@@ -111,10 +111,10 @@ export async function checkProperties(makeHarness: () => StoreHarness, numRuns: 
     const { open, cleanUp } = makeHarness()
     return use(open).finally(cleanUp)
   }
-  const commands = fc.asyncProperty(steps, (sequence) =>
+  const commands = fc.property(steps, (sequence) =>
     withStore((open) => play(sequence, { open, reopens: true }, exactLastChanges)),
   )
-  const verbs = fc.asyncProperty(verbSteps, (sequence) => withStore((open) => new Play(open, true).run(sequence)))
+  const verbs = fc.property(verbSteps, (sequence) => withStore((open) => new Play(open, true).run(sequence)))
   await fc.assert(commands, { numRuns })
   await fc.assert(verbs, { numRuns })
 }

@@ -132,7 +132,7 @@ export class Members {
 
   /** Delivers everything that is pending. */
   async settle(): Promise<void> {
-    for (let quiet = 0; quiet < 8; ) {
+    for (let quiet = 0; quiet < 8;) {
       const messages = this.#queue.splice(0)
       quiet = messages.length > 0 ? 0 : quiet + 1
       for (const message of messages) if (this.#passes(message)) this.up.get(message.to)?.exchange.receive(message)

@@ -1,5 +1,5 @@
 /** A simple model of the store, to compare real ones with: a list of all changes, searched for each query. */
-import fc from "fast-check"
+import * as fc from "fast-check"
 import type { Compare, Operation, TransactionResult } from "../../src/store/store.ts"
 import { show } from "./store-fixture.ts"
 

@@ -5,7 +5,7 @@ import { test } from "bun:test"
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { silentLog } from "../../src/base/log.ts"
 import { openStandaloneStore } from "../../src/store/open.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
@@ -25,13 +25,13 @@ async function onDisk<T>(use: (dir: string) => Promise<T>): Promise<T> {
 test("in memory, behaves like the model", async () => {
   const opened = { open: async (clock: ManualClock) => openMemoryStore({ clock }), reopens: false }
   await fc.assert(
-    fc.asyncProperty(steps, (sequence) => play(sequence, opened, exactLastChanges)),
+    fc.property(steps, (sequence) => play(sequence, opened, exactLastChanges)),
     { numRuns: 60 },
   )
 })
 
 test("on disk, behaves like the model, also when it is reopened", async () => {
-  const property = fc.asyncProperty(steps, (sequence) =>
+  const property = fc.property(steps, (sequence) =>
     onDisk((dir) => {
       const open = (clock: ManualClock) => openStandaloneStore({ dir, clock, log: silentLog })
       return play(sequence, { open, reopens: true }, exactLastChanges)
@@ -42,6 +42,6 @@ test("on disk, behaves like the model, also when it is reopened", async () => {
 
 test("with few tombstones, last changes are never too low and never go back", async () => {
   const opened = { open: async (clock: ManualClock) => openMemoryStore({ clock, tombstonesMax: 3 }), reopens: false }
-  const property = fc.asyncProperty(steps, (sequence) => play(sequence, opened, safeLastChanges()))
+  const property = fc.property(steps, (sequence) => play(sequence, opened, safeLastChanges()))
   await fc.assert(property, { numRuns: 60 })
 })

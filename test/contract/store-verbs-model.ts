@@ -2,7 +2,7 @@
  * A simple model of Consul's verbs, sessions and lock-delays: each transaction works on a copy of the whole state,
  * which is discarded on failure, and every change is kept in a list.
  */
-import fc from "fast-check"
+import * as fc from "fast-check"
 import type { Entry, KvProblemCode, KvVerb } from "../../src/store/store.ts"
 import { show } from "./store-fixture.ts"
 

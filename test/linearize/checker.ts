@@ -26,9 +26,7 @@ export interface SearchLimits {
 export type Verdict = "linearizable" | "not" | "unknown"
 
 export type Finding<Call, Answer, State> =
-  | { verdict: "linearizable" }
-  | { verdict: "unknown" }
-  | { verdict: "not"; blocked: Blocked<Call, Answer, State> }
+  { verdict: "linearizable" } | { verdict: "unknown" } | { verdict: "not"; blocked: Blocked<Call, Answer, State> }
 
 export interface Blocked<Call, Answer, State> {
   /** A valid order of everything that was answered before `operation`. */

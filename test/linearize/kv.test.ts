@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { type KeyState, type KvAnswer, type KvCall, kvModel } from "./kv.ts"
 
 type Step = [KvCall, KvAnswer | null]
@@ -120,7 +120,7 @@ function possible(state: Concrete, call: KvCall, answer: KvAnswer): Concrete[] {
   return write(call.op === "put" ? call.value : null)
 }
 
-test("revision ranges are equivalent to trying every revision", () => {
+test("revision ranges are equivalent to trying every revision", async () => {
   const value = fc.constantFrom("a", "b")
   const revision = fc.option(fc.integer({ min: 1, max: TOLD_MAX }), { nil: undefined })
   const arbitrary = fc.oneof(
@@ -132,7 +132,7 @@ test("revision ranges are equivalent to trying every revision", () => {
       .tuple(fc.nat(TOLD_MAX), value, fc.boolean(), revision)
       .map(([expected, text, swapped, number]) => cas(expected, text, swapped, swapped ? number : undefined)),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(arbitrary, { minLength: 1, maxLength: 6 }), (steps) => {
       let state: KeyState | undefined = kvModel.initial
       let concrete: Concrete[] = [{ value: null, revision: 0, store: 0 }]

@@ -90,7 +90,7 @@ function operationsIn({ bytes, position }: Pick<MessageWriter, "bytes" | "positi
   const view = new DataView(bytes.buffer)
   const ends: number[] = []
   let last = 0
-  for (let at = 0; at < position; ) {
+  for (let at = 0; at < position;) {
     last = view.getUint16(at + 4, true)
     const completes = last === RTM_NEWLINK && (view.getUint16(at + 6, true) & NLM_F_CREATE) === 0
     at += (view.getUint32(at, true) + 3) & ~3

@@ -74,7 +74,7 @@ export function readNodeJournal(journal: Uint8Array): NodeEvent[] {
   const view = new DataView(journal.buffer, journal.byteOffset, journal.byteLength)
   const events: NodeEvent[] = []
   const open: OpenCalls = new Map()
-  for (let at = 0; at < journal.length; ) {
+  for (let at = 0; at < journal.length;) {
     if (at + HEAD_BYTES > journal.length) throw new InvalidRecording("the journal is cut off")
     const head = readHead(view, at)
     const end = at + HEAD_BYTES + head.length

@@ -164,7 +164,7 @@ function applyPartly(file: FileBytes, change: Change, { kept, torn }: LossRates,
 /** Splits a write at sector boundaries. */
 export function sectorsOf({ offset, bytes }: { offset: number; bytes: Uint8Array }) {
   const sectors: { offset: number; bytes: Uint8Array }[] = []
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = Math.min(bytes.length, at + SECTOR_BYTES - ((offset + at) % SECTOR_BYTES))
     sectors.push({ offset: offset + at, bytes: bytes.subarray(at, end) })
     at = end

@@ -76,7 +76,7 @@ export function digestOfState(tables: ReadTables): string {
 }
 
 function* piecesOf(tables: ReadTables): Generator<Uint8Array> {
-  for (let cursor: string | null = ""; cursor !== null; ) {
+  for (let cursor: string | null = ""; cursor !== null;) {
     const { bytes, next } = exportStateChunk(tables, cursor)
     yield bytes
     cursor = next

@@ -13,7 +13,7 @@ const NOTICED_WITHIN_MS = 1_050 + 12 * 75
 export function checkIdlePhase(cluster: SimCluster, members: SimServer[]): void {
   const { events, network, situations } = cluster
   const runUntil = (isDone: () => boolean, ms: number) => {
-    for (const end = events.now + ms; events.now < end && !isDone() && events.runNext(); );
+    for (const end = events.now + ms; events.now < end && !isDone() && events.runNext(););
     return isDone()
   }
   const ids = members.map(({ id }) => id)

@@ -110,7 +110,7 @@ async function shrink(
   }
   const { events } = first.failure!
   for (const fault of FAULTS) if (!off.includes(fault)) await attempt(events, [...off, fault])
-  for (let low = 0, high = end.failure!.events; high - low > 1; ) {
+  for (let low = 0, high = end.failure!.events; high - low > 1;) {
     const middle = (low + high) >> 1
     if (await attempt(middle, off)) high = Math.min(middle, end.failure!.events)
     else low = middle

@@ -16,7 +16,7 @@ export async function fillKeys(node: TestNode, valueBytes: number, count: number
   const refusals = new Set<string>()
   let written = 0
   try {
-    for (let refused = 0; written < count && refused < REFUSALS_IN_A_ROW; ) {
+    for (let refused = 0; written < count && refused < REFUSALS_IN_A_ROW;) {
       const target = `/v1/kv/${FILL_PREFIX}${valueBytes}-${written}`
       const answer = await connection.request({ method: "PUT", target, body }, TIMEOUT_MS)
       if (answer.status === 200) {

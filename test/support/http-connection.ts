@@ -174,7 +174,7 @@ function readLength(rest: Buffer, headers: Map<string, string>): Buffer | null {
 
 function readChunks(rest: Buffer): Buffer | null {
   const chunks: Buffer[] = []
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     const lineEnd = rest.indexOf("\r\n", at)
     if (lineEnd < 0) return null
     const length = Number.parseInt(rest.toString("latin1", at, lineEnd), 16)

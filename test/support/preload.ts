@@ -1,5 +1,5 @@
 /** Runs before the test files in every process of `bun test` (bunfig.toml). */
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { SANDBOX_VARIABLE } from "./environment.ts"
 import { isRoot } from "./needs.ts"
 import { SEED } from "./seed.ts"

@@ -65,7 +65,7 @@ export class Publisher {
     const script = [process.execPath, join(ROOT, "scripts/release.ts"), "--from", from, "--to", to]
     const env = { ...process.env, ...this.#env, RELEASE_URL, ...variables }
     const { exitCode, stdout, stderr } = Bun.spawnSync(["sh", "-c", 'umask 077; exec "$@"', "sh", ...script], { env })
-    return { status: exitCode, stdout: stdout.toString(), stderr: stderr.toString() }
+    return { status: exitCode ?? 255, stdout: stdout.toString(), stderr: stderr.toString() }
   }
 
   /** Returns the release folder. */

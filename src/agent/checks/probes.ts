@@ -114,7 +114,7 @@ function overTls(client: TcpClient, host: string | undefined, signal: AbortSigna
 /** Reads at least the first line after any interim responses, unless the stream ends or `HEAD_MAX_BYTES` is reached. */
 async function readHead(client: Connection, signal: AbortSignal): Promise<string> {
   let text = ""
-  for (let bytes = 0; bytes < HEAD_MAX_BYTES; ) {
+  for (let bytes = 0; bytes < HEAD_MAX_BYTES;) {
     const chunk = await client.read(signal)
     bytes += chunk.length
     text += chunk.toString("latin1")
@@ -125,7 +125,7 @@ async function readHead(client: Connection, signal: AbortSignal): Promise<string
 }
 
 async function discardRest(client: Connection, signal: AbortSignal): Promise<void> {
-  for (let bytes = 0; bytes < REST_MAX_BYTES; ) {
+  for (let bytes = 0; bytes < REST_MAX_BYTES;) {
     const { length } = await client.read(signal)
     if (length === 0) return
     bytes += length

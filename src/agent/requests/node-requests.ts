@@ -182,7 +182,7 @@ export class NodeRequests {
 
   async #poll(): Promise<void> {
     try {
-      for (this.#isPolling = true; this.#isPolling && !this.#isClosed; ) {
+      for (this.#isPolling = true; this.#isPolling && !this.#isClosed;) {
         const { pending, again, isFull } = await this.#adapter.awaitRequests()
         if (isFull) this.#pausedUntil = this.#deps.clock.monotonic() + REQUESTS_WAIT_MS
         this.#isPolling = again

@@ -90,7 +90,7 @@ export async function sendStream(source: StreamSource, { write }: IncomingStream
       if (!output.ended && !output.isFull) await sleep(clock, GATHER_MS)
       const data = output.take(SENT_AT_ONCE_BYTES).toString("base64")
       const ended = output.ended
-      for (let taken = false; isWanted && !taken; ) ({ wanted: isWanted, taken } = await write({ data, ended }))
+      for (let taken = false; isWanted && !taken;) ({ wanted: isWanted, taken } = await write({ data, ended }))
       if (ended) break
     }
   } catch {

@@ -117,7 +117,7 @@ test("hosts that answer wake this node once a second", () => {
 test.each([0, 1, 2, 3])("a change %i turns after a probe neither hastens nor delays probes and silence", (turns) => {
   const { clock, change, state, pass, reach } = world(1)
   pass(10 * SECOND_MS)
-  for (state.sent = 0; state.sent === 0; ) clock.advance(clock.next()! - clock.now())
+  for (state.sent = 0; state.sent === 0;) clock.advance(clock.next()! - clock.now())
   Object.assign(state, { runs: false, sent: 0 })
   pass(turns * TURN_MS)
   change()

@@ -73,7 +73,7 @@ class LegWalk {
   }
 
   async follow(start: Position): Promise<RoutedPath> {
-    for (let position: Position | null = start; position !== null; ) position = await this.#advance(position)
+    for (let position: Position | null = start; position !== null;) position = await this.#advance(position)
     return this.#path
   }
 

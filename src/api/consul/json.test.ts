@@ -26,8 +26,8 @@ test("invalid UTF-8 is refused", () => {
   expect(() => parseJson(Buffer.from([0x22, 0xff, 0x22]))).toThrow(SyntaxError)
 })
 
-test("indents like JSON.stringify", () => {
-  fc.assert(
+test("indents like JSON.stringify", async () => {
+  await fc.assert(
     fc.property(fc.jsonValue(), (value) => {
       expect(indentJson(JSON.stringify(value))).toBe(JSON.stringify(value, null, 4))
     }),

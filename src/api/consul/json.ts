@@ -68,7 +68,7 @@ export function indentJson(json: string, depth = 0): string {
     }
   }
   let result = ""
-  for (let at = 0; at < json.length; ) {
+  for (let at = 0; at < json.length;) {
     const open = json.indexOf('"', at)
     const start = open < 0 ? json.length : open
     const end = endOfString(json, start)

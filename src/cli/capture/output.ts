@@ -29,7 +29,7 @@ export class CaptureFile {
   write(blocks: Uint8Array): boolean {
     if (this.#written + blocks.length > CAPTURE_FILE_MAX_BYTES) return false
     const fd = this.descriptor()
-    for (let at = 0; at < blocks.length; ) at += this.#attempt(() => writeSync(fd, blocks, at))
+    for (let at = 0; at < blocks.length;) at += this.#attempt(() => writeSync(fd, blocks, at))
     this.#written += blocks.length
     return true
   }

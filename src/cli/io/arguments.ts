@@ -26,7 +26,7 @@ function isLossy(text: string): boolean {
 function zeroTerminated(path: string): string[] {
   const bytes = readFileSync(path)
   const texts: string[] = []
-  for (let start = 0; start < bytes.length; ) {
+  for (let start = 0; start < bytes.length;) {
     const end = bytes.indexOf(0, start)
     texts.push(textFromBytes(bytes.subarray(start, end)))
     start = end + 1

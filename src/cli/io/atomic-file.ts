@@ -86,7 +86,7 @@ async function writeDraft<T>(draft: string, path: string, write: (put: Put) => P
 }
 
 async function writeAll(file: FileHandle, bytes: Uint8Array): Promise<void> {
-  for (let at = 0; at < bytes.length; ) at += (await file.write(bytes, at)).bytesWritten
+  for (let at = 0; at < bytes.length;) at += (await file.write(bytes, at)).bytesWritten
 }
 
 const WHY: Record<string, string> = {

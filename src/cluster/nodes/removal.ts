@@ -97,7 +97,7 @@ export async function withdrawEndpoints({ store, transactions }: ClusterContext,
     const endpoints = removableAtOnce(entries.map((entry) => endpointRecord(store, decode<string>(entry))))
     return { endpoints, more: more || endpoints.length < entries.length }
   }
-  for (let more = true; more; ) {
+  for (let more = true; more;) {
     const locks = [...new Set(page().endpoints.map((endpoint) => networkLock(endpoint.networkId)))]
     const decided = await transactions.run([NODES_LOCK, ...locks], () => {
       const { endpoints, more: remaining } = page()

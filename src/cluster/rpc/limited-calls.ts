@@ -54,7 +54,7 @@ export const LIMITED_CALLS: { [N in MethodName]?: LimitedCall<N> } = {
     call({ ...params, networkIds: params.networkIds.filter((id) => scope.hasNetwork(id)) }),
   // `next` reveals the id of a reservation, so each page must end with a reservation of the node's own tenants.
   listReservations: async (params, { scope }, call) => {
-    for (let { after } = params; ; ) {
+    for (let { after } = params; ;) {
       const page = await call({ ...params, after })
       const reservations = page.reservations.filter(({ networkId }) => scope.hasNetwork(networkId))
       const last = reservations.at(-1)

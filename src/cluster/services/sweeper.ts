@@ -72,7 +72,7 @@ export class ServiceSweeper {
       await transactions.runExclusive(SWEEP_LOCK, async () => {
         // The search for unneeded records repeats, because removing a service orphans its member records, and may end a
         // service that selects it.
-        for (let hasMore = true; hasMore; ) hasMore = await this.#sweepOnce()
+        for (let hasMore = true; hasMore;) hasMore = await this.#sweepOnce()
       })
     } catch (error) {
       log.debug("cannot remove the records of former members, will retry", { why: messageOf(error) })

@@ -69,7 +69,7 @@ export class VipCursors implements Index {
     const isUsed = (address: string) =>
       this.store.get(keys.vipKey(networkId, address)) ?? this.store.get(keys.addressKey(networkId, address))
     const { remembered } = this.formerOn(networkId)
-    for (let at = 0; at < gaps.length || cursor.next >= firstHostIp(subnet); ) {
+    for (let at = 0; at < gaps.length || cursor.next >= firstHostIp(subnet);) {
       if (at === gaps.length) {
         const value = cursor.next--
         gaps.push({ value, address: formatIp({ family: subnet.family, value }) })

@@ -3,7 +3,7 @@
  * nodes, end with the store's cluster state.
  */
 import { expect, spyOn, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { assert } from "../../base/assert.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { ClusterState, type ChangeBatch } from "../../model/cluster-state.ts"
@@ -103,7 +103,7 @@ function summary(clusterState: ClusterState, networkId: string) {
 }
 
 test("every subscriber ends with the store's nodes, liveness and endpoints of its network", async () => {
-  const property = fc.asyncProperty(steps, async (sequence) => {
+  const property = fc.property(steps, async (sequence) => {
     const { clock, store, stream, followers } = await open()
     const writes: Promise<unknown>[] = []
     const left: Set<Follower> = new Set()

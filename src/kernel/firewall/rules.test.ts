@@ -169,7 +169,7 @@ describe("iptables rules", () => {
 function pass(chains: ReadonlyMap<string, readonly FirewallRule[]>, source: string): number | null {
   const number = (address: string) => address.split(".").reduce((sum, octet) => sum * 256 + Number(octet), 0)
   let chain = "OVL-VXLAN"
-  for (let looked = 0; ; ) {
+  for (let looked = 0; ;) {
     let next = ""
     for (const rule of chains.get(chain)?.map(toIptables) ?? []) {
       looked++

@@ -144,7 +144,7 @@ async function run(paths: LabPaths, ofHost: Client, planned: LabWorkload): Promi
   const client = ofHost.of(tenantOf(workload))
   const command = startCommandOf(paths, planned)
   const until = performance.now() + READY_TIMEOUT_MS
-  for (let hasTimedOut = false; ; ) {
+  for (let hasTimedOut = false; ;) {
     try {
       return await withKeptLog(paths, planned, () => runOnce(client, workload, command))
     } catch (error) {

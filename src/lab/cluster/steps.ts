@@ -55,9 +55,7 @@ type Action =
 
 /** A step that follows the start of a workload. `at` counts the commands of `exec` from 0. */
 export type StartupStep =
-  | { do: "workload-exec"; at: number; command: readonly string[] }
-  | SettingStep
-  | { do: "workload-continue" }
+  { do: "workload-exec"; at: number; command: readonly string[] } | SettingStep | { do: "workload-continue" }
 
 export type SettingStep =
   | ({ do: "workload-address" } & OwnAddress)

@@ -46,7 +46,7 @@ export function startDelayProcess(netns: string, taps: readonly DelayedTap[]): v
   const child = withNamespace(netns, () => Bun.spawn(selfCommand(["__relay", ...words]), options))
   child.unref()
   using socket = NetlinkSocket.open({ namespace: netns })
-  for (const until = performance.now() + READY_TIMEOUT_MS; pidAlive(child.pid) && performance.now() < until; ) {
+  for (const until = performance.now() + READY_TIMEOUT_MS; pidAlive(child.pid) && performance.now() < until;) {
     if (link.indexOf(socket, taps.at(-1)!.tap) !== null) return
     Bun.sleepSync(FAULTS_POLL_MS)
   }

@@ -37,7 +37,7 @@ export interface UserCommand {
  */
 export async function enterUserLabs(command: UserCommand, mayCreate: boolean): Promise<void> {
   if (mayCreate) refuseOnLabHost()
-  for (const until = performance.now() + READY_TIMEOUT_MS; performance.now() < until; ) {
+  for (const until = performance.now() + READY_TIMEOUT_MS; performance.now() < until;) {
     const records = findRecords()
     for (const record of records) if (!isAlive(record)) killMembers(record)
     const running = records.find(isOpen)

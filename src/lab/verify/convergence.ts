@@ -103,7 +103,7 @@ class Rounds {
    */
   async settle(expectations: readonly Expectation[]): Promise<void> {
     let nextTraces = this.#programsStarted
-    for (let open = expectations; open.length > 0; ) {
+    for (let open = expectations; open.length > 0;) {
       const now = Date.now()
       const isLast = open.some((each) => isPositive(each) && now >= this.#deadlineOf(each))
       const losses = isLast || now >= nextTraces ? new Map<Expectation, Loss>() : null

@@ -39,7 +39,7 @@ export function mergeRanges(ranges: readonly AddressRange[]): AddressRange[] {
 /** Returns the first of the merged ranges that overlaps the given range. */
 export function findOverlap(merged: readonly AddressRange[], [first, last]: AddressRange): AddressRange | undefined {
   let low = 0
-  for (let high = merged.length; low < high; ) {
+  for (let high = merged.length; low < high;) {
     const middle = (low + high) >> 1
     if (merged[middle]![1] < first) low = middle + 1
     else high = middle

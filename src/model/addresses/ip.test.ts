@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { ipBytes, bareIp, canonicalIp, formatIp, parseIp, parseSubnet, subnetsOverlap } from "./ip.ts"
 
-test("formatting and parsing are inverse, in both families", () => {
+test("formatting and parsing are inverse, in both families", async () => {
   const ip = fc.oneof(
     fc.bigInt(0n, 0xffff_ffffn).map((value) => ({ family: 4 as const, value })),
     fc.bigInt(0n, (1n << 128n) - 1n).map((value) => ({ family: 6 as const, value })),
@@ -11,7 +11,7 @@ test("formatting and parsing are inverse, in both families", () => {
       .tuple(fc.bigInt(0n, 0xffffn), fc.nat(112))
       .map(([part, by]) => ({ family: 6 as const, value: part << BigInt(by) })),
   )
-  fc.assert(fc.property(ip, (each) => Bun.deepEquals(parseIp(formatIp(each)), each)))
+  await fc.assert(fc.property(ip, (each) => Bun.deepEquals(parseIp(formatIp(each)), each)))
 })
 
 test.each([

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test"
 import { asOvlError } from "../../base/errors.ts"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { IPV6_POOL_MAX_ADDRESSES } from "../../base/limits.ts"
 import { FREED_ADDRESSES_MAX } from "./ipam.ts"
 import { formatIp, parseIp } from "./ip.ts"
@@ -144,13 +144,13 @@ describe("allocated addresses", () => {
     expect(cursor.taken).toBe(10_000)
   })
 
-  test("are never allocated twice, and the count stays correct, in random operations", () => {
+  test("are never allocated twice, and the count stays correct, in random operations", async () => {
     const step = fc.oneof(
       fc.constant({ do: "next" as const }),
       fc.record({ do: fc.constant("free" as const), which: fc.nat() }),
       fc.record({ do: fc.constant("ask" as const), host: fc.integer({ min: 2, max: 14 }) }),
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const pool = new Pool("10.1.1.0/28")
         const freeSince = new Map<string, number>()

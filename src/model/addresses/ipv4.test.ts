@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { OvlError } from "../../base/errors.ts"
 import {
   broadcastOf,
@@ -28,8 +28,8 @@ function outcome(attempt: () => unknown): string {
 }
 
 describe("IPv4", () => {
-  test("formatting and parsing are inverse", () => {
-    fc.assert(fc.property(fc.integer({ min: 0, max: 0xffffffff }), (n) => parseIpv4(formatIpv4(n)) === n))
+  test("formatting and parsing are inverse", async () => {
+    await fc.assert(fc.property(fc.integer({ min: 0, max: 0xffffffff }), (n) => parseIpv4(formatIpv4(n)) === n))
   })
 
   test.each(["", "1.2.3", "1.2.3.4.5", "256.1.1.1", "01.2.3.4", "1.2.3.4 ", "1.2.3.-4", "a.b.c.d", "1.2.3.0x4", "10"])(
@@ -77,11 +77,11 @@ describe("subnets", () => {
     expect(parseInterfaceAddress("10.65.10.2/24")).toEqual({ address: parseIpv4("10.65.10.2")!, prefix: 24 })
   })
 
-  test("overlap exactly when they share an address", () => {
+  test("overlap exactly when they share an address", async () => {
     const cidr = fc
       .tuple(fc.integer({ min: 0, max: 0xffffffff }), fc.integer({ min: 0, max: 32 }))
       .map(([address, prefix]) => ({ address: networkOf(address, prefix), prefix }))
-    fc.assert(
+    await fc.assert(
       fc.property(cidr, cidr, (a, b) => {
         const shared = Math.min(broadcastOf(a), broadcastOf(b)) - Math.max(a.address, b.address) + 1
         expect(overlaps(a, b)).toBe(shared > 0)

@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { parseIpv4 } from "./ipv4.ts"
 import { ipv4OfMac, linkLocalOf, macOfIpv4, macOfIpv6, parseMac, hostVethMac, vxlanMac } from "./mac.ts"
 
-test("an endpoint's MAC is 02:42 and its IPv4 address, and can be converted back", () => {
+test("an endpoint's MAC is 02:42 and its IPv4 address, and can be converted back", async () => {
   expect(macOfIpv4(parseIpv4("10.65.10.2")!)).toBe("02:42:0a:41:0a:02")
-  fc.assert(fc.property(fc.integer({ min: 0, max: 0xffffffff }), (n) => ipv4OfMac(macOfIpv4(n)) === n))
+  await fc.assert(fc.property(fc.integer({ min: 0, max: 0xffffffff }), (n) => ipv4OfMac(macOfIpv4(n)) === n))
   expect(ipv4OfMac("06:42:0a:41:0a:02")).toBeNull()
 })
 

@@ -77,7 +77,7 @@ export function firstFree(query: SubnetQuery, pools: AddressRange[], used: Addre
   const aligned = (number: number) => Math.ceil(number / size) * size
   for (const [first, last] of pools)
     for (const start of [Math.max(first, from), first])
-      for (let at = aligned(start); at + size - 1 <= last; ) {
+      for (let at = aligned(start); at + size - 1 <= last;) {
         const [clash] = used.flatMap((merged) => findOverlap(merged, [at, at + size - 1])?.[1] ?? [])
         if (clash === undefined)
           return formatSubnet({ family, prefix, address: BigInt(at) << (family === 6 ? IPV6_DROPPED_BITS : 0n) })

@@ -60,7 +60,7 @@ const selectors = new WeakMap<MemberSettings, Selector>()
  */
 export function selectorOf(clusterState: ClusterState, service: ServiceRecord, stage = REQUESTED): Selector {
   let seen: Set<ServiceRecord> | undefined
-  for (let current = service; ; ) {
+  for (let current = service; ;) {
     const selector = selectors.getOrInsertComputed(stage(current), ({ select }) => parseSelector(select))
     const named = selector.kind === "name" ? clusterState.serviceNamed(service.networkId, selector.name) : undefined
     if (!named || named === current || seen?.has(named)) return selector

@@ -91,7 +91,7 @@ function isRequestOf(message: Uint8Array, mac: string): boolean {
 /** Parses the options by code. Returns null if an option is truncated. */
 function readOptions(bytes: Uint8Array): Options | null {
   const options = new Map<number, Uint8Array>()
-  for (let at = 0; at < bytes.length && bytes[at] !== OPTION.end; ) {
+  for (let at = 0; at < bytes.length && bytes[at] !== OPTION.end;) {
     if (bytes[at] === OPTION.pad) {
       at++
       continue

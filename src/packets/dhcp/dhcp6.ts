@@ -130,7 +130,7 @@ function addressesIn(association: Uint8Array): Uint8Array[] {
 /** Parses a list of options. Returns null if an option is truncated. */
 function readOptions(bytes: Uint8Array): Options | null {
   const options = []
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = at + 4 + readUint16(bytes, at + 2)
     if (end > bytes.length) return null
     options.push({ code: readUint16(bytes, at), value: bytes.subarray(at + 4, end) })

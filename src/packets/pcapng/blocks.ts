@@ -178,7 +178,7 @@ export class BlockSplitter {
 export function parseBlocks(whole: Uint8Array, skipFrame?: () => void): Block[] {
   const view = new DataView(whole.buffer, whole.byteOffset, whole.byteLength)
   const blocks: Block[] = []
-  for (let at = 0; at < whole.length; ) {
+  for (let at = 0; at < whole.length;) {
     const total = view.getUint32(at + 4, true)
     if (view.getUint32(at, true) !== PACKET || total < PACKET_OVERHEAD_BYTES)
       blocks.push(parseBlock(whole.subarray(at, at + total)))
@@ -232,7 +232,7 @@ function parsePacket(whole: Uint8Array, view: DataView, at: number): Block {
 function optionsOf(view: DataView, from: number): Map<number, Uint8Array> {
   const found = new Map<number, Uint8Array>()
   const end = view.byteLength - 4
-  for (let at = from; at + 4 <= end; ) {
+  for (let at = from; at + 4 <= end;) {
     const code = view.getUint16(at, true)
     const length = view.getUint16(at + 2, true)
     if (code === 0 || at + 4 + length > end) break

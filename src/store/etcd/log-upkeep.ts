@@ -82,7 +82,7 @@ export class LogUpkeep {
     const check = this.#check ?? this.#readAll(snapshot)
     this.#check = check
     try {
-      for (this.#allowance += CHECK_STEP_BYTES; this.#allowance > 0; ) {
+      for (this.#allowance += CHECK_STEP_BYTES; this.#allowance > 0;) {
         const { done, value: bytes } = await check.next()
         this.#allowance = done ? 0 : this.#allowance - bytes
         if (!done) continue

@@ -9,7 +9,7 @@ const PAGE_NUMBERS = 524_288 / BYTES_PER_NUMBER
 
 /** Yields the records that follow `after`, up to number `last`. Throws `etcd_damaged` and `etcd_rewound`. */
 export async function* readRecords({ gateway, keys }: EtcdContext, after: RecordId, last: number) {
-  for (let before = after; before.record < last; ) {
+  for (let before = after; before.record < last;) {
     const first = before.record + 1
     const { found } = await gateway.range([keys.record(first), keys.record(Math.min(first + PAGE_NUMBERS, last + 1))])
     for (const { key, value } of found) {

@@ -86,7 +86,7 @@ export class LeaderRoute {
   async run<T>(call: LeaderCall<T>): Promise<T> {
     const { clock, isLeader } = this.#options
     const deadline = clock.monotonic() + LEADER_WAIT_MS
-    for (let mayBeDone = false; ; ) {
+    for (let mayBeDone = false; ;) {
       try {
         if (this.#closed) throw storeClosed()
         return await (isLeader() ? call.local(mayBeDone) : this.#callRemote(call, mayBeDone, deadline))

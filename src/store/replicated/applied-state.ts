@@ -89,7 +89,7 @@ export class AppliedState {
     if (this.largeEntry || this.applied.index >= last) return done
     this.#machine ??= new StateMachine(this.memtables.tables, this.#options)
     const machine = this.#machine
-    for (let bytes = 0; this.applied.index < last && bytes < APPLY_MAX_BYTES; ) {
+    for (let bytes = 0; this.applied.index < last && bytes < APPLY_MAX_BYTES;) {
       const entry = this.#disk.entry(this.applied.index + 1)
       const command = entry.type === "command" && entry.data.length > 0 ? decodeCommand(entry.data) : null
       if (command && !fitsInMemory(command, machine)) {

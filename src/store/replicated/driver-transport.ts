@@ -130,7 +130,7 @@ export class DriverTransport {
   }
 
   async #loadState({ from, index }: SnapshotOffer, stage: Stage): Promise<void> {
-    for (let cursor: string | null = ""; cursor !== null; ) {
+    for (let cursor: string | null = ""; cursor !== null;) {
       const chunk: StateChunk = await this.#fetchChunk(from, index, cursor)
       await stage.load((tables) => importStateChunk(tables, chunk.bytes))
       cursor = chunk.next

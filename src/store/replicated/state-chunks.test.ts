@@ -21,7 +21,7 @@ const dump = (tables: MemoryTables): string[] =>
 
 function pieces(tables: MemoryTables): Uint8Array[] {
   const all: Uint8Array[] = []
-  for (let cursor: string | null = ""; cursor !== null; ) {
+  for (let cursor: string | null = ""; cursor !== null;) {
     const { bytes, next } = exportStateChunk(tables, cursor)
     all.push(bytes)
     cursor = next

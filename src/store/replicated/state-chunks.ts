@@ -65,7 +65,7 @@ function* exportStateChunkSteps(tables: () => ReadTables, cursor: string): Gener
 export function importStateChunk(tables: Tables, chunk: Uint8Array): void {
   if (chunk[0] !== VERSION && chunk.length >= HEAD_BYTES) throw tooNew(`chunk format ${chunk[0]}`)
   if (chunk.length < HEAD_BYTES || getUint32(chunk, 1) !== Bun.hash.crc32(chunk.subarray(HEAD_BYTES))) throw damaged()
-  for (let at = HEAD_BYTES; at < chunk.length; ) {
+  for (let at = HEAD_BYTES; at < chunk.length;) {
     if (at + ROW_HEAD_BYTES > chunk.length) throw damaged()
     const name = TABLE_NAMES[chunk[at]!]
     const keyEnd = at + ROW_HEAD_BYTES + (chunk[at + 1]! << 8) + chunk[at + 2]!

@@ -22,7 +22,7 @@ export class ScratchFile implements Scratch {
 
   append(bytes: Uint8Array): void {
     try {
-      for (let done = 0; done < bytes.length; )
+      for (let done = 0; done < bytes.length;)
         done += writeSync(this.#fd, bytes, done, bytes.length - done, this.#length + done)
     } catch (thrown) {
       throw this.#explain(thrown)
@@ -32,7 +32,7 @@ export class ScratchFile implements Scratch {
 
   read(offset: number, length: number): Uint8Array {
     const bytes = new Uint8Array(Math.max(0, Math.min(length, this.#length - offset)))
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const count = readSync(this.#fd, bytes, done, bytes.length - done, offset + done)
       if (count === 0) throw this.#explain(new Error("the temporary file is truncated"))
       done += count

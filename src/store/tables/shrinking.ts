@@ -66,7 +66,7 @@ async function copyRows(from: LmdbFile, pinned: Pinned, to: LmdbFile, check: () 
   for (const [at, database] of from.generations.all().entries()) {
     const table = new LmdbTable(targets[at]!)
     let copied = 0
-    for (let rows = sliceOf(database, pinned, FIRST_KEY); rows.length > 0; ) {
+    for (let rows = sliceOf(database, pinned, FIRST_KEY); rows.length > 0;) {
       const slice = rows
       await withoutStackTrace(() =>
         to.root.childTransaction(() => {

@@ -78,7 +78,7 @@ function createFile(path: string, bytes: number): void {
 export function writeZeros(path: string, bytes: number, flags = "w"): void {
   withFile(path, flags, (fd) => {
     const zeros = new Uint8Array(bytes)
-    for (let written = 0; written < bytes; ) written += writeSync(fd, zeros, written, bytes - written)
+    for (let written = 0; written < bytes;) written += writeSync(fd, zeros, written, bytes - written)
     fsyncSync(fd)
   })
 }

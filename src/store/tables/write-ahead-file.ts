@@ -75,7 +75,7 @@ export class DiskWriteAheadFile implements WriteAheadFile {
     const { bytes, offset } = this.#next
     writeBegan(this.path)
     try {
-      for (let at = 0; at < bytes.length; ) at += await this.#writeSome(bytes.subarray(at), offset + at)
+      for (let at = 0; at < bytes.length;) at += await this.#writeSome(bytes.subarray(at), offset + at)
     } catch (thrown) {
       throw this.#explain(thrown)
     } finally {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { PrefixTrie } from "./prefix-trie.ts"
 
 function found(trie: PrefixTrie<string>, key: string): string[] {
@@ -16,7 +16,7 @@ test("finds every prefix of a key, the shortest first", () => {
   expect(found(trie, "x")).toEqual(["<>"])
 })
 
-test("finds the same as a scan of all prefixes, also after removals", () => {
+test("finds the same as a scan of all prefixes, also after removals", async () => {
   const word = fc.string({ unit: fc.constantFrom("a", "b", "/"), maxLength: 6 })
   const change = fc.record({ remove: fc.boolean(), prefix: word, value: fc.constantFrom("1", "2") })
   const property = fc.property(fc.array(change, { maxLength: 60 }), word, (changes, key) => {
@@ -37,5 +37,5 @@ test("finds the same as a scan of all prefixes, also after removals", () => {
     expect([...trie.values()].sort()).toEqual([...naive].sort())
     expect(trie.size).toBe(naive.size)
   })
-  fc.assert(property, { numRuns: 300 })
+  await fc.assert(property, { numRuns: 300 })
 })

@@ -104,7 +104,7 @@ export function readBatch(message: unknown): Batch {
     throw malformed()
   const bytes = Buffer.from(message)
   const batch: Batch = { acknowledged: bytes.readUInt16BE(0), runs: [], packets: 0, length: bytes.length }
-  for (let at = BATCH_HEAD_BYTES; at < bytes.length; ) {
+  for (let at = BATCH_HEAD_BYTES; at < bytes.length;) {
     const run = readRun(bytes, at)
     at += RUN_HEAD_BYTES + run.bytes.length
     batch.runs.push(run)

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { join } from "node:path"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { OvlError } from "../../base/errors.ts"
 import type { Message } from "../../raft/messages.ts"
 import type { Entry } from "../../raft/types.ts"
@@ -77,8 +77,8 @@ function verdict(bytes: Uint8Array): string {
 }
 
 describe("Raft message codec", () => {
-  test("encodes and decodes every message, with the announced length", () => {
-    fc.assert(
+  test("encodes and decodes every message, with the announced length", async () => {
+    await fc.assert(
       fc.property(messages, (sent) => {
         const bytes = encodeRaftMessage(sent)
         expect(bytes.length).toBe(raftMessageLength(sent))
@@ -121,8 +121,8 @@ describe("Raft message codec", () => {
     expect([kept, kept?.buffer.byteLength]).toEqual([new Uint8Array([1, 2, 3]), 3])
   })
 
-  test("truncated messages and trailing bytes are refused", () => {
-    fc.assert(
+  test("truncated messages and trailing bytes are refused", async () => {
+    await fc.assert(
       fc.property(messages, fc.double({ min: 0, max: 1, noNaN: true, maxExcluded: true }), (sent, share) => {
         const bytes = encodeRaftMessage(sent)
         expect(verdict(bytes.subarray(0, Math.floor(share * bytes.length)))).toBe("raft_message_malformed")
@@ -132,14 +132,14 @@ describe("Raft message codec", () => {
     )
   })
 
-  test("random and corrupted input only throws raft_message_malformed", () => {
+  test("random and corrupted input only throws raft_message_malformed", async () => {
     const outcomes = ["a message", "raft_message_malformed"]
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => expect(outcomes).toContain(verdict(bytes))),
       { numRuns: 1_000 },
     )
     const places = fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), { minLength: 1, maxLength: 4 })
-    fc.assert(
+    await fc.assert(
       fc.property(messages, places, (sent, changes) => {
         const bytes = encodeRaftMessage(sent)
         for (const [at, value] of changes) bytes[at % bytes.length] = value

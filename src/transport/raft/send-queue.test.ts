@@ -142,7 +142,7 @@ test("connection attempts back off up to a limit, with jitter", async () => {
     queue.chance = chance
     while (queue.tries.length < expected.length) {
       await queue.refuse()
-      for (let tries = queue.tries.length; queue.tries.length === tries; ) queue.wait(1)
+      for (let tries = queue.tries.length; queue.tries.length === tries;) queue.wait(1)
     }
     expect(queue.tries).toEqual([...expected])
   }
@@ -155,7 +155,7 @@ test("reconnects quickly after a lasting connection, slowly after short ones", a
     queue.wait(afterMs)
     queue.end(REFUSED)
     const from = queue.time
-    for (let tries = queue.tries.length; queue.tries.length === tries; ) queue.wait(1)
+    for (let tries = queue.tries.length; queue.tries.length === tries;) queue.wait(1)
     return queue.time - from
   }
   expect([await fall(1), await fall(1), await fall(1)]).toEqual([50, 100, 200])

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { decodeBody, encodeBody } from "./frame-body.ts"
 
 function roundTrip(value: unknown): unknown {
@@ -24,8 +24,8 @@ const values = fc.letrec((tie) => ({
   ),
 })).value
 
-test("encodes and decodes values with bytes", () => {
-  fc.assert(
+test("encodes and decodes values with bytes", async () => {
+  await fc.assert(
     fc.property(values, (value) => expect(roundTrip(value)).toEqual(value)),
     { numRuns: 1_000 },
   )

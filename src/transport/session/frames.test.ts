@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { OvlError } from "../../base/errors.ts"
 import { encodeFrame, type Frame, FrameDecoder, FrameType } from "./frames.ts"
 
@@ -35,8 +35,8 @@ const posts = fc.record({ type: fc.constant(FrameType.post), id, body: fc.uint8A
 const frames = fc.array(fc.oneof(spoken, posts), { maxLength: 8 })
 
 describe("frames", () => {
-  test("any split of the stream gives the same frames", () => {
-    fc.assert(
+  test("any split of the stream gives the same frames", async () => {
+    await fc.assert(
       fc.property(frames, fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { maxLength: 30 }), (sent, places) => {
         const stream = Buffer.concat(sent.map((f) => encodeFrame(f.type, f.id, f.body, MAX_BYTES)))
         const got = decodeAll(split(stream, places)).map(({ type, id, body }) => ({ type, id, body: reread(body) }))
@@ -63,8 +63,8 @@ describe("frames", () => {
     expect(hex(encodeFrame(FrameType.post, 1, new Uint8Array([255]), MAX_BYTES))).toBe("000000060c00000001ff")
   })
 
-  test("random input only throws OvlError", () => {
-    fc.assert(
+  test("random input only throws OvlError", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
         expect(["nothing thrown", "frame_too_large", "frame_malformed"]).toContain(codeOf(() => decodeAll([bytes])))
       }),

@@ -67,7 +67,7 @@ export interface Element {
 /** Reads consecutive elements. Throws RangeError if they do not fill `bytes` exactly. */
 function readElements(bytes: Uint8Array): Element[] {
   const elements: Element[] = []
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const [tag = 0, first = 0, ...more] = bytes.subarray(at, at + 4)
     const lengthBytes = first < 0x80 ? 0 : first & 0x7f
     if (lengthBytes > 2) throw new RangeError("DER: element too long")

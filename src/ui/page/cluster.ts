@@ -105,7 +105,7 @@ export class ClusterFollower {
     this.#isWanted = true
     if (this.#isLoading) return
     try {
-      for (this.#isLoading = true; this.#isWanted && !this.#ended.signal.aborted; ) {
+      for (this.#isLoading = true; this.#isWanted && !this.#ended.signal.aborted;) {
         const start = performance.now()
         const known = this.#isStale ? null : this.#cluster
         this.#isWanted = this.#isStale = false

@@ -66,7 +66,7 @@ export const smallHost: Scenario = {
         for (let n = 0; n < LOUD_WORKLOADS; n++)
           await server.untilStarted(`loud${n}`, `--network shop -- sh -c '${LOUD_COMMAND}'`)
         const rooms: Room[] = []
-        for (const end = performance.now() + minutes * 60_000; performance.now() < end; ) {
+        for (const end = performance.now() + minutes * 60_000; performance.now() < end;) {
           for (const command of [DOCKER_CLIENT, PLAIN_CLIENT]) assert.match(await server.sh(command), new RegExp(PAGE))
           rooms.push(await roomOf(server))
           await Bun.sleep(ROUND_PAUSE * 1_000)

@@ -90,7 +90,7 @@ export class PcapngOutput {
   }
 
   #write(bytes: Uint8Array): void {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       try {
         at += writeSync(this.#fd, bytes, at, bytes.length - at)
       } catch (error) {

@@ -1,11 +1,11 @@
 import { expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { parseBlocks } from "../../../packets/pcapng/blocks.ts"
 import { FrameMerger } from "./frame-merger.ts"
 
 const ORIGIN = 1_800_000_000_000_000_000n
 
-test("frames of any size come out whole, once, and in the order of their time to the nanosecond", () => {
+test("frames of any size come out whole, once, and in the order of their time to the nanosecond", async () => {
   const frame = fc.record({ late: fc.nat(25), size: fc.constantFrom(1, 60, 1_514, 65_535, 262_144) })
   const property = fc.property(fc.array(fc.array(frame)), (rounds) => {
     const merger = new FrameMerger(ORIGIN)
@@ -29,5 +29,5 @@ test("frames of any size come out whole, once, and in the order of their time to
     take(ORIGIN + 1_000n)
     expect(taken).toEqual(added!.toSorted(([a], [b]) => Number(a - b)))
   })
-  fc.assert(property, { numRuns: 30 })
+  await fc.assert(property, { numRuns: 30 })
 })

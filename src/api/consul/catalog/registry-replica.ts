@@ -77,7 +77,7 @@ export class RegistryReplica {
 
   async #load(store: Store): Promise<void> {
     for (const [prefix] of this.#setters)
-      for (let after: string | undefined, more = true; more; ) {
+      for (let after: string | undefined, more = true; more;) {
         await takeTurn()
         const page = store.range(prefix, { after, limit: LOAD_PAGE_MAX_ENTRIES })
         for (const entry of page.entries) this.#apply(entry.key, entry)

@@ -156,7 +156,7 @@ async function write(to: ServerResponse, chunk: Uint8Array, signal: AbortSignal)
 /** Reads at least `bytes` bytes, or fewer if the stream ends first. */
 async function readAtLeast(reader: ReadableStreamDefaultReader<Uint8Array>, bytes: number): Promise<Uint8Array> {
   const chunks: Uint8Array[] = []
-  for (let length = 0; length < bytes; ) {
+  for (let length = 0; length < bytes;) {
     const { value } = await reader.read()
     if (!value) break
     chunks.push(value)

@@ -94,7 +94,7 @@ function* names(
   const keyText = lossless ? toLosslessText : toText
   let last = after === undefined ? undefined : kvKey(after)
   let left = limit
-  for (let more = true; more && left > 0; ) {
+  for (let more = true; more && left > 0;) {
     const page = reads.keys(kvKey(prefix), separator, {
       after: last,
       limit: Math.min(left, LISTING_PAGE_MAX_KEYS),
@@ -115,7 +115,7 @@ function* entries(
   let left = limit
   // The first page is small; the next ones are sized by the average entry, because values vary from 0 to 512 KiB.
   let keys = 4
-  for (let more = true; more && left > 0; ) {
+  for (let more = true; more && left > 0;) {
     const page = reads.range(kvKey(prefix), { after: last, limit: Math.min(left, keys), scope })
     let bytes = 0
     for (const entry of page.entries) {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import type { TraceHop } from "../../../model/diagnostics/trace.ts"
 import type { EndpointView } from "../../../model/endpoints/endpoint.ts"
 import type { FlowView } from "../../../model/flows/flow.ts"
@@ -135,7 +135,7 @@ test("beyond the limits the rest is counted, and a workload with trouble is stil
   )
 })
 
-test("any graph has each workload once, within the picture and apart from the others", () => {
+test("any graph has each workload once, within the picture and apart from the others", async () => {
   const name = fc.nat(11).map((n) => `w${n}`)
   const members = fc.array(fc.uniqueArray(name, { maxLength: 6 }), { minLength: 1, maxLength: 6 })
   const flows = fc.array(fc.tuple(name, name, fc.constantFrom("allowed", "refused")), { maxLength: 14 })
@@ -155,7 +155,7 @@ test("any graph has each workload once, within the picture and apart from the ot
       expect([...layout.lines.values()].flatMap(({ points }) => points).every(({ x, y }) => x + y >= -1e4)).toBe(true)
     }
   }
-  fc.assert(fc.property(members, flows, check), { seed: 1, numRuns: 60 })
+  await fc.assert(fc.property(members, flows, check), { seed: 1, numRuns: 60 })
 })
 
 const hops = (...rows: [leg: string | undefined, direction: string, ok?: boolean][]) =>
@@ -262,7 +262,7 @@ function enters(points: readonly Point[], { x, y, width, height }: Rect): boolea
   )
 }
 
-test("in any graph, a trace runs behind no box but its own ends", () => {
+test("in any graph, a trace runs behind no box but its own ends", async () => {
   const name = fc.nat(15).map((n) => `w${n}`)
   const members = fc.array(fc.uniqueArray(name, { maxLength: 12 }), { minLength: 1, maxLength: 3 })
   const flows = fc.array(fc.tuple(name, name), { maxLength: 6 })
@@ -278,5 +278,5 @@ test("in any graph, a trace runs behind no box but its own ends", () => {
       expect(entered.map(([id]) => id).sort()).toEqual([way.from, way.to].sort())
     }
   }
-  fc.assert(fc.property(members, flows, stops, fc.constantFrom(360, 1_200), check), { seed: 1, numRuns: 30 })
+  await fc.assert(fc.property(members, flows, stops, fc.constantFrom(360, 1_200), check), { seed: 1, numRuns: 30 })
 })
