@@ -132,11 +132,12 @@ packages_are_current() {
 # Only bun's matters, and it is called by hand: it puts the executable of this platform in the place of a placeholder.
 install_modules() {
   packages_are_current && return 0
+  # Node.js only fetches Bun and the libraries, so the version of Debian 12 and Ubuntu 24.04 suffices on a stock host.
   node -e 'process.exit(Number.parseInt(process.versions.node) >= 18 ? 0 : 1)' ||
-    refuse "node $(node --version) is too old: 18 or later is wanted" "install a newer nodejs"
+    refuse "node $(node --version) is too old" "install Node.js 26"
   say "npm packages: $(grep -c '"node_modules/' package-lock.json) in package-lock.json, those of this platform"
   # The options of the first line overrule the caller's .npmrc and npm_config_*. Bun and LMDB are optional packages.
-  npm ci --include=dev --include=optional --bin-links --no-dry-run --no-global --location=project \
+  npm ci --include=dev --include=optional --bin-links --no-dry-run --no-global --no-engine-strict --location=project \
     --ignore-scripts --no-audit --no-fund --no-update-notifier --loglevel=error >&2 ||
     refuse "npm ci failed" "the reason stands above; npm needs a network or a filled cache"
   node "$modules/bun/install.js" >&2 && "$bun" --version >/dev/null ||

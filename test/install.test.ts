@@ -172,13 +172,13 @@ testUnless(notInstalled("node", "npm"))(
       "node_modules/addon": { resolved: "addon", link: true },
     }
     const project = projectWith({
-      "package.json": JSON.stringify(wanted),
+      "package.json": JSON.stringify({ ...wanted, engines: { node: ">=999" } }),
       "package-lock.json": JSON.stringify({ lockfileVersion: 3, packages }),
       "bun/package.json": JSON.stringify({ name: "bun", ...bun }),
       "bun/bun.sh": "#!/bin/sh\n",
       "bun/install.js": "",
       "addon/package.json": JSON.stringify({ name: "addon", version: "1.0.0" }),
-      ".npmrc": "omit=optional\nbin-links=false\ndry-run=true\nglobal=true\noffline=true\n",
+      ".npmrc": "omit=optional\nbin-links=false\ndry-run=true\nglobal=true\nengine-strict=true\noffline=true\n",
     })
     for (const name of ["node", "npm", "grep"]) symlinkSync(Bun.which(name)!, join(bin, name))
     mkdirSync(join(bin, "scripts"))

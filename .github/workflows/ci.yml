@@ -29,6 +29,9 @@ jobs:
           # The compatibility tests build each release from the history.
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -22,6 +22,9 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       # The build is a step of its own, so that it runs without the secret key.
       - run: make dist
       - run: make release ARGS='--from dist'
