@@ -232,7 +232,8 @@ function tallyOf({ files, pattern, testTimeoutMs }: TestProcess, report: string,
       tally.slow.push(`${title}: ${seconds.toFixed(0)} s of ${testTimeoutMs / 1000}`)
   }
 
-  const reported = new Set([...report.matchAll(/^ {2}<testsuite name="[^"]*" file="([^"]*)"/gm)].map((m) => m[1]))
+  const filesWithTests = report.matchAll(/^ {2}<testsuite name="[^"]*" file="([^"]*)" tests="[1-9]/gm)
+  const reported = new Set([...filesWithTests].map((m) => m[1]))
   const why = ending === null ? "there is no test in it" : `not loaded, or not run to its end (bun test ${ending})`
   for (const file of files.filter((each) => !reported.has(each))) tally.failures.push(`${file}: ${why}`)
   if (ending !== null && tally.failures.length === 0) tally.failures.push(`${files.join(" ")}: bun test ${ending}`)

@@ -92,7 +92,7 @@ test("a test that is skipped without a reason fails", async () => {
 test("a file that cannot be loaded fails; the other files still count", async () => {
   expect(await outcome("good.test.ts", "missing.test.ts")).toEqual([
     "1 passed, 1 failed, 0 skipped",
-    "missing.test.ts: not loaded, or not run to its end (bun test ended with status 1)",
+    expect.stringContaining("missing.test.ts: (unhandled error): Cannot find module './nothing.ts'"),
   ])
 })
 
