@@ -165,7 +165,8 @@ async function bundle(
   { entry, outfile, platform, constants }: Required<CompileOptions>,
   addon: Uint8Array,
 ): Promise<void> {
-  const define = Object.entries(constants).map(([name, value]) => [name, JSON.stringify(value)])
+  const withAddon = { ...constants, OVL_ADDON_HASH: `${Bun.hash(addon)}` }
+  const define = Object.entries(withAddon).map(([name, value]) => [name, JSON.stringify(value)])
   const result = await Bun.build({
     entrypoints: [entry],
     ...MODULES,

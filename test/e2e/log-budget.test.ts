@@ -74,6 +74,18 @@ describeAsRoot("logs in a small /run", () => {
     expect(find("web")).toMatchObject({ exitCode: 7, restartCount: 1 })
   })
 
+  test("in a nearly full /run the daemon uses its unpacked library, but not that of another release", async () => {
+    await node.serve()
+    const restart = async (damage: string) => {
+      await node.stop()
+      node.machine.sh(`${damage}; cat /dev/zero >> /run/fill; truncate -s -256K /run/fill`)
+      await node.resume()
+      return node.machine.try(["test", "-e", `${node.dataDir}/tmp/lmdb.node`]).status === 0 ? "data directory" : "/run"
+    }
+    expect(await restart("true")).toBe("/run")
+    expect(await restart("echo other > /run/ovl/tmp/lmdb.node")).toBe("data directory")
+  })
+
   const released = releasedProgram("0.5.0")
   testUnless("missing" in released ? released.missing : null)(
     "the daemon starts although supervisors of 0.5.0 have filled /run, and keeps trimming their logs",

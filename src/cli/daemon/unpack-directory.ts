@@ -2,10 +2,13 @@
  * Chooses the directory into which the executable unpacks the LMDB addon, since /tmp may be missing, full or mounted
  * noexec. The addon stays there, so that the next start needs no free space.
  */
-import { existsSync, mkdirSync, readdirSync, rmSync, statfsSync } from "node:fs"
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statfsSync } from "node:fs"
 import { join } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import { UNPACK_MIN_BYTES } from "../../base/limits.ts"
+
+/** The build defines the `Bun.hash` of the embedded addon. It is missing when ovl runs from source. */
+declare const OVL_ADDON_HASH: string | undefined
 
 const ST_RDONLY = 1
 const ST_NOEXEC = 8
@@ -77,7 +80,7 @@ export function firstUsable(candidates: readonly string[], factsOf: (path: strin
     try {
       if (mkdirSync(dir, { recursive: true, mode: 0o700 }) !== undefined) created.push(dir)
       removeUnpacked(dir)
-      const why = whyUnusable(factsOf(dir), existsSync(join(dir, "lmdb.node")))
+      const why = whyUnusable(factsOf(dir), isThisAddon(join(dir, "lmdb.node")))
       if (why === null) return dir
       noexec ||= why === NOEXEC
       reasons.push(`${dir} is ${why}`)
@@ -93,6 +96,11 @@ export function firstUsable(candidates: readonly string[], factsOf: (path: strin
       hint: "free up space there, mount one of them read-write and with exec, or choose others with --run-dir or --data-dir",
     },
   )
+}
+
+/** Another release's addon must be replaced, which needs free space. */
+function isThisAddon(path: string): boolean {
+  return typeof OVL_ADDON_HASH === "string" && existsSync(path) && `${Bun.hash(readFileSync(path))}` === OVL_ADDON_HASH
 }
 
 const NOEXEC = "mounted noexec"
