@@ -132,8 +132,9 @@ export function assembleServices(
     packet.kind === "healthAsk" ? answers.answer(packet, sender, source) : peerWatch.receive(packet, source)
   const findings: Findings = {
     verdictOf: (id) => memberChecks.verdictOf(id) ?? peerWatch.verdictOf(id),
-    // After a long stop, the cluster state says for a moment that this node has failed. Its members still serve.
-    reachOf: (endpoint) => (endpoint.nodeId === nodeId ? "daemon" : peerWatch.reachOf(endpoint)),
+    // After a long stop, the cluster state says for a moment that this node has failed. Its kernel still serves
+    // its members. `daemon` would also claim that they are checked.
+    reachOf: (endpoint) => (endpoint.nodeId === nodeId ? "kernel" : peerWatch.reachOf(endpoint)),
     blockedFamiliesOf: (endpoint) =>
       endpoint.nodeId === nodeId ? blockedFamilies() : peerWatch.blockedFamiliesOf(endpoint),
     mayBeOutdated: (place) => place.nodeId !== nodeId && !contact.isClusterStateCurrent,

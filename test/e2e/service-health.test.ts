@@ -104,6 +104,25 @@ describeAsRoot("the health of members", () => {
     expect(far.daemon!.stderr).not.toContain("member b of service web is critical")
   })
 
+  test("a daemon that returns after its node has failed vouches for no member before its first check", async () => {
+    near.ovl("service update web --interval 1m --check-timeout 1m")
+    await far.stop("SIGKILL")
+    await until(() => serviceOf(near, "web")!.members[1]!.unverified === true, "far counts as failed")
+    // A second later the leader marks the stored result as stale, which no view shows.
+    await Bun.sleep(3_000)
+    for (const program of ["iptables", "ip6tables"]) inFar(`${program} -A INPUT -p tcp -j DROP`)
+    await far.resume()
+    await until(() => far.daemon!.stderr.includes("node far is alive"))
+    const view = serviceOf(far, "web")!.members[1]!
+    const waited = far.try("wait --for member=web/b --timeout 1s")
+    for (const program of ["iptables", "ip6tables"]) inFar(`${program} -F`)
+    near.ovl("service update web --interval 1s --check-timeout 1s")
+    for (const node of [far, near, server]) await until(() => !serviceOf(node, "web")!.members[1]!.unverified)
+    await healthBecomes(near, "web", "a passing, b passing")
+    await healthBecomes(near, "vault", "b.safe passing")
+    expect([view.unverified, waited.status]).toEqual([true, 1])
+  })
+
   test("down returns when no node sends new connections to its members", async () => {
     far.ovl("down")
     expect([await membersAt(WEB), published(server)]).toEqual(["aaaa", "aa"])
