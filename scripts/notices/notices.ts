@@ -27,7 +27,8 @@ function runtimeNotices(): Notice[] {
 
 1. Get Bun's sources: https://github.com/oven-sh/bun, tag bun-v${version}. They name the library's revision.
 2. Build Bun with the changed library, as Bun's notice above describes.
-3. In ovl's sources, run: make build && rm dist/ovl && /path/to/your/bun scripts/build.ts
+3. In ovl's scripts/compile.ts, remove the line "trim: true", which only a release of Bun supports.
+4. In ovl's sources, run: make build && rm dist/ovl && /path/to/your/bun scripts/build.ts
    The new dist/ovl contains the Bun that ran the script.
 `
   return [

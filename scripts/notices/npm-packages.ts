@@ -8,9 +8,6 @@ const LICENSE_FILE = /^(licen[sc]e|copying)/i
 /** Must be passed on too, but grants nothing. */
 const NOTICE_FILE = /^(notice|copyright)/i
 
-/** Releases whose manifest names the MIT licence and whose authors publish no text of it. */
-const MIT_WITHOUT_TEXT = new Set(["weak-lru-cache@1.2.2"])
-
 /** A standard licence text that is kept in `licenses`. */
 export function standardText(name: "MIT" | "LGPL-2" | "LGPL-2.1"): string {
   return readFileSync(join(import.meta.dir, "../../licenses", name), "utf8")
@@ -28,15 +25,12 @@ export function packageNotices(inputs: readonly string[]): Notice[] {
 }
 
 function packageNotice(folder: string): Notice {
-  const { name, version, license, author } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"))
+  const { name, version, license } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"))
   const release = `${name}@${version}`
   if (typeof license !== "string") throw new Error(`${release} is bundled and its package.json names no licence`)
   const text = licenseText(folder)
-  if (text !== null) return { name, version, license, text }
-  if (license !== "MIT" || !MIT_WITHOUT_TEXT.has(release))
-    throw new Error(`${release} is bundled and has no licence text in ${folder}`)
-  const preface = `By ${author}. The package names the MIT License and has no text of it. Its standard terms:`
-  return { name, version, license, text: `${preface}\n\n${standardText("MIT")}` }
+  if (text === null) throw new Error(`${release} is bundled and has no licence text in ${folder}`)
+  return { name, version, license, text }
 }
 
 function licenseText(folder: string): string | null {
