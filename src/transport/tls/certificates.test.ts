@@ -61,7 +61,10 @@ describe("certificates", () => {
   })
 })
 
-/** These tests check compatibility with release 0.1.0, which uses the library `@peculiar/x509` for certificates. */
+/**
+ * These tests check compatibility with release 0.1.0, which uses the library `@peculiar/x509` for certificates.
+ * `package.json` therefore keeps that release's version of it.
+ */
 describe("nodes with the X.509 library", () => {
   const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" }
   const newKeys = async () => (await crypto.subtle.generateKey(ALGORITHM, true, ["sign", "verify"])) as CryptoKeyPair
