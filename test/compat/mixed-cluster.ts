@@ -8,21 +8,27 @@ import type { ProbeView } from "../../src/model/diagnostics/probe.ts"
 import { knowsFeature } from "../../src/model/versions/features.ts"
 import type { WorkloadView } from "../../src/model/workloads/workload.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
-import type { Background } from "../support/host.ts"
+import { type Background, run } from "../support/host.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { allVote, dumpsEqual, joinServer, leaderOf, Load } from "../support/servers.ts"
 import { keepDataInMemory, withPriority } from "./busy-host.ts"
 import { nodesOf, readCluster } from "./cluster-data.ts"
 import { lostFrom } from "./json-fields.ts"
-import { type Release, releasedProgram } from "./released.ts"
+import { bunVersionOf, type Release, releasedProgram } from "./released.ts"
 
 const SETTLE_TIMEOUT_MS = 20_000
 
 export function describeMixedCluster(release: Release): void {
   const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
-  describeUnless("missing" in released ? released.missing : null)(`a cluster of ${release} and this build`, () =>
-    mixedCluster(release, "path" in released ? withPriority(release, released.path) : []),
-  )
+  describeUnless("missing" in released ? released.missing : null)(`a cluster of ${release} and this build`, () => {
+    const path = "path" in released ? released.path : null
+    test("the release's executable has the runtime that it was released with", () => {
+      expect(run(["grep", "-aoEm1", "Bun v[0-9]+[.][0-9]+[.][0-9]+", path!])).toStartWith(
+        `Bun v${bunVersionOf(release)}\n`,
+      )
+    })
+    mixedCluster(release, path === null ? [] : withPriority(release, path))
+  })
 }
 
 function mixedCluster(release: Release, before: readonly string[]): void {

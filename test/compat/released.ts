@@ -30,12 +30,22 @@ const COMMITS = {
 
 export type Release = keyof typeof COMMITS
 
+interface LockFile {
+  packages: Record<string, { version: string }>
+}
+
 export const RELEASES = Object.keys(COMMITS) as Release[]
 /** A test that needs a release without some feature names that release, since this one changes. */
 export const LAST_RELEASE = RELEASES.at(-1)!
 
 export function releasesWith(feature: Feature): Release[] {
   return RELEASES.filter((release) => knowsFeature(release, feature))
+}
+
+/** Returns the version of Bun that the release was built with. The history must have the release's commit. */
+export function bunVersionOf(release: Release): string {
+  const lock = JSON.parse(git(ROOT, "show", `${COMMITS[release]}:package-lock.json`)!) as LockFile
+  return lock.packages["node_modules/bun"]!.version
 }
 
 /** The path of the executable, or why there is none. Throws when the sources are there and cannot be built. */
@@ -55,7 +65,8 @@ export function releasedProgram(release: Release): { path: string } | { missing:
     const script = join(tree, "scripts/compile.ts")
     writeFileSync(script, withCLibrary(readFileSync(script, "utf8"), cLibraryOf(readFileSync(process.execPath))))
     installPackages(tree)
-    run([process.execPath, "scripts/build.ts"], tree)
+    // The Bun that builds a program becomes its runtime, so only the release's own Bun gives what its users have.
+    run([join(tree, "node_modules/.bin/bun"), "scripts/build.ts"], tree)
     // Moved there whole: another process may be building it too.
     renameSync(join(tree, "dist/ovl"), path)
   } finally {
@@ -81,28 +92,19 @@ function missingCommit(commit: string): string | null {
 function installPackages(tree: string): void {
   const here = lockedPackages(ROOT)
   const hasAll = [...lockedPackages(tree)].every(([path, version]) => here.get(path) === version)
-  if (hasAll) symlinkSync(join(ROOT, "node_modules"), join(tree, "node_modules"))
-  else
-    run(
-      [
-        "npm",
-        "ci",
-        "--include=dev",
-        "--include=optional",
-        "--ignore-scripts",
-        "--no-audit",
-        "--no-fund",
-        "--loglevel=error",
-      ],
-      tree,
-    )
+  if (hasAll) {
+    symlinkSync(join(ROOT, "node_modules"), join(tree, "node_modules"))
+    return
+  }
+  const options = "--include=dev --include=optional --ignore-scripts --no-audit --no-fund --loglevel=error"
+  run(["npm", "ci", ...options.split(" ")], tree)
+  // This script of the package replaces a placeholder by Bun's executable.
+  run(["node", "node_modules/bun/install.js"], tree)
 }
 
 /** Path and version of each package. The entry without a path is the project itself. */
 function lockedPackages(root: string): Map<string, string> {
-  const { packages } = JSON.parse(readFileSync(join(root, "package-lock.json"), "utf8")) as {
-    packages: Record<string, { version: string }>
-  }
+  const { packages } = JSON.parse(readFileSync(join(root, "package-lock.json"), "utf8")) as LockFile
   return new Map(Object.entries(packages).flatMap(([path, { version }]) => (path === "" ? [] : [[path, version]])))
 }
 
