@@ -43,7 +43,7 @@ import { scaleTraffic } from "./scale/traffic.ts"
 import { nat } from "./nat.ts"
 import { registry } from "./registry.ts"
 import { relay } from "./relay.ts"
-import { secure } from "./secure.ts"
+import { preferredTunnel, secure } from "./secure.ts"
 import { routes } from "./routes.ts"
 import { rules } from "./rules.ts"
 import { services } from "./services.ts"
@@ -63,7 +63,7 @@ import { wireguard } from "./wireguard.ts"
 /** By the headings of docs/benchmarks.md. */
 const GROUPS: Record<string, Benchmark[]> = {
   "Connecting a workload": [firstPing, attach, workloads, runtimes, docker],
-  Traffic: [throughput, ports, secure, wireguard, nat, relay, routes, dns],
+  Traffic: [throughput, ports, secure, preferredTunnel, wireguard, nat, relay, routes, dns],
   Services: [services, apply],
   Rules: [rules],
   "Closed egress": [egress],

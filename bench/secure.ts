@@ -12,32 +12,41 @@ const PINGS_PER_ROUND = 50
 const BARE_PORT = 51_000
 export const bareAddress = (at: number) => `10.99.0.${at + 1}`
 
-async function run(): Promise<Row[]> {
+async function runSecure(): Promise<Row[]> {
   return withCluster({ nodes: ["ovl-1", "ovl-2"] }, async (cluster) => {
     const [sender, receiver] = cluster.nodes as [TestNode, TestNode]
     sender.ovl("network create vault --secure")
     sender.ovl("run -d --network vault --name sender")
     receiver.ovl("run -d --network vault --name receiver")
-    const { implementation } = sender.status().tunnel!
-    const inKernel = implementation === "kernel"
-    buildBareTunnel([sender, receiver], inKernel)
+    const { bare, beside } = await barePath(sender, receiver)
     await startReceiver(receiver.machine, "ovl-receiver").waitForOutput("Server listening")
-    await receiver.machine.start(`iperf3 --server --forceflush --port ${IPERF_PORT}`).waitForOutput("Server listening")
-    const from = { sender: sender.machine, port: IPERF_PORT }
-    const secure: Path = { ...from, netns: "ovl-sender", to: addressOf(sender, "receiver") }
-    const bare: Path = { ...from, netns: null, to: bareAddress(1) }
-    const beside = bareTunnelName(inKernel)
+    const secure: Path = { ...bare, netns: "ovl-sender", to: addressOf(sender, "receiver") }
     return [
       headline(throughputRow("TCP through a secure network", beside, await inPairs(secure, bare)), "readme"),
       latencyRow(secure, bare, beside),
       ...(await rotationRows(sender)),
-      throughputRow(
-        "TCP through the preferred tunnel, without `--secure`",
-        beside,
-        await inPairs(await preferredPath(sender, receiver), bare),
-      ),
     ]
   })
+}
+
+async function runPreferred(): Promise<Row[]> {
+  return withCluster({ nodes: ["ovl-1", "ovl-2"] }, async (cluster) => {
+    const [sender, receiver] = cluster.nodes as [TestNode, TestNode]
+    const preferred = await preferredPath(sender, receiver)
+    const { bare, beside } = await barePath(sender, receiver)
+    return [
+      throughputRow("TCP through the preferred tunnel, without `--secure`", beside, await inPairs(preferred, bare)),
+    ]
+  })
+}
+
+/** Builds a bare tunnel with the WireGuard that the sender's daemon uses. Returns its path, and its name for a row. */
+async function barePath(sender: TestNode, receiver: TestNode): Promise<{ bare: Path; beside: string }> {
+  const inKernel = sender.status().tunnel!.implementation === "kernel"
+  buildBareTunnel([sender, receiver], inKernel)
+  await receiver.machine.start(`iperf3 --server --forceflush --port ${IPERF_PORT}`).waitForOutput("Server listening")
+  const bare = { sender: sender.machine, port: IPERF_PORT, netns: null, to: bareAddress(1) }
+  return { bare, beside: bareTunnelName(inKernel) }
 }
 
 /** Lets the sender prefer the tunnel, as a public address does, and returns the path of a network without options. */
@@ -99,6 +108,13 @@ async function rotationRows(sender: TestNode): Promise<Row[]> {
 
 export const secure: Benchmark = {
   name: "secure",
-  summary: "a secure network and the preferred tunnel beside a bare WireGuard tunnel, and key rotation",
-  run,
+  summary: "a secure network beside a bare WireGuard tunnel, and key rotation",
+  run: runSecure,
+}
+
+/** This is a benchmark of its own, so that `secure` also runs with releases that lack `--prefer-tunnel`. */
+export const preferredTunnel: Benchmark = {
+  name: "preferred-tunnel",
+  summary: "a network without `--secure` in the preferred tunnel, beside a bare WireGuard tunnel",
+  run: runPreferred,
 }
