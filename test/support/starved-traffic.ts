@@ -11,7 +11,7 @@ const SETTLE_MS = 60_000
 const PREFIX = "10.65.97"
 const ROLES = ["near", "far"] as const
 /** Each workload is called directly and by its service. */
-export const FLOWS = ROLES.length * 2
+const FLOWS = ROLES.length * 2
 
 export interface TrafficNode {
   machine: TestHost

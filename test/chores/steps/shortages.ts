@@ -3,7 +3,7 @@ import { join } from "node:path"
 import { hangDisk } from "../../support/hung-disk.ts"
 import { RESOURCES, SHORTAGES } from "../../support/shortages.ts"
 import { moveFromSmallDisk, moveToSmallDisk, NO_EXT4 } from "../../support/small-disk.ts"
-import { FLOWS, StarvedTraffic } from "../../support/starved-traffic.ts"
+import { StarvedTraffic } from "../../support/starved-traffic.ts"
 import { anyName, type Chore } from "../chore.ts"
 import { hasOldMember, members, STORE } from "../model.ts"
 import { onTwoNodes } from "./avoidance.ts"
@@ -35,11 +35,12 @@ function starve(resource: (typeof RESOURCES)[number]): Chore {
       const traffic = await StarvedTraffic.start(node, site.node(other!))
       if (isDisk) await site.whileStopped(host.name, () => moveToSmallDisk(node.machine, store, FREE_MEGABYTES, "ext4"))
       const shortage = isDisk ? hangWithWrite : () => SHORTAGES[resource](node)
+      const areFramesTracked = !node.machine.run("nft list tables").includes("ovl-notrack")
       const { watched, cut } = await traffic.during(node.daemon!, shortage)
       await traffic.remove()
       if (isDisk) await site.whileStopped(host.name, () => moveFromSmallDisk(node.machine, store))
-      // A host tracks all frames or none. If it tracks them, a full table drops every flow, and admits one only by chance.
-      if (resource === "conntrack" && watched.length < FLOWS) return
+      // A full table admits a tracked frame only by chance, whether the daemon runs or is stopped.
+      if (resource === "conntrack" && areFramesTracked) return
       if (cut.length > 0)
         throw new Error(`only with the daemon stopped, connections reach ${cut.join(", ")} (of ${watched.join(", ")})`)
     },

@@ -128,6 +128,17 @@ export function harmsHost(change: Change): boolean {
   return isHarmfulChange(step) || step.words[0] === "starve" || changesFirewall
 }
 
+/** Returns the published ports of services whose members are all on hosts without power, before or after the step. */
+export function unansweredPorts({ before, after }: Change): number[] {
+  return [before, after].flatMap((model) =>
+    model.services.flatMap((service) => {
+      const isOff = (each: Workload) => hostOf(model, each).state === "off"
+      const served = selectedBy(model, service).filter(({ state }) => state === "running")
+      return service.hostPort !== null && served.length > 0 && served.every(isOff) ? service.hostPort : []
+    }),
+  )
+}
+
 /** Narrowing ends a node's plain frames at once, and a cluster without a limited node may have no tunnel yet. */
 function awaitsTunnel({ before, after, step }: Change, client: Client): boolean {
   const limited = (model: Model) => members(model).find(({ tenants }) => tenants !== null)

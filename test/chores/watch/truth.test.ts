@@ -29,5 +29,16 @@ test("a failing function of the node itself is a false alarm, once; a silent pee
     areAllOk: false,
     failing: ["egress", "traffic"].map((name) => ({ ...failing, function: name })),
   }
-  expect(falseAlarms([sample, sample])).toEqual([{ kind: "false alarm", text: "h1 calls egress failing: no answer" }])
+  expect(falseAlarms([sample, sample], [])).toEqual([
+    { kind: "false alarm", text: "h1 calls egress failing: no answer" },
+  ])
+})
+
+test("a failing port is a false alarm unless no member can answer that port", () => {
+  const failing = { node: "h1", function: "port", state: "failing", observedAt: null, detail: "no answer" } as const
+  const subjects = ["0.0.0.0:8080/tcp", "[::]:8080/udp", "0.0.0.0:18080/tcp"]
+  const sample = { atMs: 0, areAllOk: true, failing: subjects.map((subject) => ({ ...failing, subject })) }
+  expect(falseAlarms([sample], [8080])).toEqual([
+    { kind: "false alarm", text: "h1 calls port 0.0.0.0:18080/tcp failing: no answer" },
+  ])
 })

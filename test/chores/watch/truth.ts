@@ -40,9 +40,16 @@ function failingMsAt({ failedAtMs, answeredAtMs }: Requests, atMs: number): numb
   return Math.max(0, atMs - firstFrom(failedAtMs, lastAnswerMs))
 }
 
-/** Returns a problem for each own function that a node has called failing. Call it if the step has harmed no host. */
-export function falseAlarms(samples: readonly Sample[]): Problem[] {
-  const alarms = samples.flatMap(({ failing }) => failing).filter((each) => OWN_FUNCTIONS.includes(each.function))
+/**
+ * Returns a problem for each own function that a node has called failing. Call it if the step has harmed no host.
+ * `unansweredPorts` are the host ports that a node rightly calls failing, because no member can answer them.
+ */
+export function falseAlarms(samples: readonly Sample[], unansweredPorts: readonly number[]): Problem[] {
+  const isUnanswered = ({ function: name, subject }: ObservationView) =>
+    name === "port" && unansweredPorts.some((port) => subject?.includes(`:${port}/`))
+  const alarms = samples
+    .flatMap(({ failing }) => failing)
+    .filter((each) => OWN_FUNCTIONS.includes(each.function) && !isUnanswered(each))
   const texts = new Set(alarms.map((alarm) => `${alarm.node} calls ${observedText(alarm)} failing: ${alarm.detail}`))
   return [...texts].map((text) => ({ kind: "false alarm", text }))
 }

@@ -5,7 +5,7 @@ import { placeOf } from "../checks/services.ts"
 import { isRunning } from "../model.ts"
 import { SERVICE_PORT } from "../service.ts"
 import type { Site } from "../site.ts"
-import { type Change, type Client, clientsOf, harmsHost, lingerMsOf } from "./budgets.ts"
+import { type Change, type Client, clientsOf, harmsHost, lingerMsOf, unansweredPorts } from "./budgets.ts"
 import { falseAlarms, type Sample, unreportedFailures } from "./truth.ts"
 
 /** Those of services come first. */
@@ -54,7 +54,7 @@ export class Watch {
     const problems = [
       ...clients.flatMap((client, at) => lossesOf(client, seen[at]!)),
       ...unreportedFailures(requests, samples),
-      ...(harmsHost(change) ? [] : falseAlarms(samples)),
+      ...(harmsHost(change) ? [] : falseAlarms(samples, unansweredPorts(change))),
     ]
     return { result, problems }
   }
