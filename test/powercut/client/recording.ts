@@ -63,8 +63,13 @@ export async function record(
   client.program = server.program
   await scene.awaitServer()
   const attempts: Attempt[] = []
+  const hasCopy = () => existsSync(join(client.dataDir, "catalog.json"))
   try {
-    for (const step of steps) attempts.push(...(await run(scene, step, fault)))
+    for (const step of steps) {
+      attempts.push(...(await run(scene, step, fault)))
+      const isClient = !attempts.some((each) => "the node is a client" in each.step.sets)
+      if (isClient) await until(hasCopy, "the client has saved its cluster state")
+    }
   } finally {
     await scene.stopDocker()
   }
@@ -92,8 +97,6 @@ async function run(scene: Scene, step: Step, fault?: DiskFault): Promise<Attempt
   // An operator repeats a refused command once the disk works again.
   if (status !== 0) await attempt(FAILING_COMMAND_SECONDS)
   await step.after?.(scene)
-  const hasCopy = () => existsSync(join(scene.client.dataDir, "catalog.json"))
-  if (!("the node is a client" in step.sets)) await until(hasCopy, "the client has saved its cluster state")
   return attempts
 }
 

@@ -56,6 +56,7 @@ export const PREPARATION = [
   guest("vault", "vm3"),
   wireguard("front", "laptop"),
   wireguard("front", "phone"),
+  "ovl token create --access read >/run/token",
   // A boot lacks this route.
   `ip route add ${OUTSIDE} via ${OUTSIDE_UNDERLAY}`,
 ]
@@ -156,4 +157,12 @@ export const STEPS: readonly Step[] = [
     after: (scene) => scene.stopDocker(),
   },
   { command: "ovl node update client --role server", sets: { "the node is a client": false }, onServer: true },
+  {
+    // Only a server without a leader writes the uses of tokens to a file.
+    command: awaits(
+      `{ ovl --api-url http://127.0.0.1:8500 --api-token-file /run/token ps; test -e $OVL_DATA_DIR/token-uses.json; }`,
+    ),
+    sets: {},
+    before: (scene) => scene.stopServer(),
+  },
 ]
