@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
 import { ROOT } from "../support/environment.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
-import { DockerHost } from "../support/docker-host.ts"
+import { DockerHost, whyNoDockerIptables } from "../support/docker-host.ts"
 import { FIREWALLD_SETUP, startFirewalld, UFW_SETUP } from "../support/firewalls.ts"
 import { until } from "../support/wait.ts"
 import { NATIVE_RULES } from "../support/native-rules.ts"
@@ -135,7 +135,8 @@ describeAsRoot("beside other firewalls", () => {
     await until(() => isUntracked() === (isStateless ?? false), "VXLAN is tracked only where a rule needs it")
     await expectPublished(node)
     // Docker's chain gets a jump too, which traffic does not wait for.
-    if (name === "docker") await until(() => node.machine.run("iptables -S DOCKER-USER").includes("OVL"), "the jump")
+    if (name === "docker" && whyNoDockerIptables() === null)
+      await until(() => node.machine.run("iptables -S DOCKER-USER").includes("OVL"), "the jump")
   }
 
   for (const firewall of FIREWALLS)

@@ -61,9 +61,11 @@ export function engineVersion(): string {
   return /\d+\.\d+\.\d+/.exec(run([engine, "--version"]))![0]
 }
 
-/** The reason to skip a test of Docker's chains in iptables, or null. */
+const choosesNftables = (flags = "") => /--firewall-backend[= ]nftables/.test(flags)
+
+/** The reason to skip a test of Docker's chains in iptables, or of a swarm, which needs them; or null. */
 export function whyNoDockerIptables(): string | null {
-  return /nftables/.test(process.env.OVL_TEST_DOCKER_FLAGS ?? "") ? "Docker uses no iptables" : null
+  return choosesNftables(process.env.OVL_TEST_DOCKER_FLAGS) ? "Docker uses no iptables" : null
 }
 
 /** Why there is no Docker for a test here, or null. */
@@ -89,6 +91,15 @@ export class DockerHost {
     this.#group = `ovl-test-${process.pid}-${node.name}`
     this.#flags = release === releaseOfSuite() ? (process.env.OVL_TEST_DOCKER_FLAGS ?? "") : ""
     if (release === "current") this.#useCurrentPrograms()
+  }
+
+  get usesNftables(): boolean {
+    return choosesNftables(this.#flags)
+  }
+
+  /** With its nftables back end, dockerd refuses a bridge network with IPv6 unless the host forwards IPv6 already. */
+  allowIpv6(): void {
+    if (this.usesNftables) this.node.machine.run("sysctl -qw net.ipv6.conf.all.forwarding=1")
   }
 
   #useCurrentPrograms(): void {
@@ -117,8 +128,7 @@ export class DockerHost {
     this.writeSettings()
     machine.sh(MOUNT_CONTROLLERS)
     // With its nftables back end, dockerd leaves forwarding to the administrator and does not start without it.
-    if (/--firewall-backend[= ]nftables/.test(`${this.#flags} ${extra}`))
-      machine.run("sysctl -qw net.ipv4.ip_forward=1")
+    if (this.usesNftables) machine.run("sysctl -qw net.ipv4.ip_forward=1")
     const own = `--pidfile /run/docker.pid ${this.#flags}`
     const options = `--cgroup-parent /${this.#group} --storage-driver vfs -H unix:///run/docker.sock`
     const engine = this.engineCommand()

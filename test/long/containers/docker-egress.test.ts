@@ -132,6 +132,7 @@ for (const release of ["installed", "current"] as const)
       const { engine, node } = edge
       const neighbour = ["[fd00:99::9]:80"]
       const host = ["[fd00:99::1]:80"]
+      engine.allowIpv6()
       engine.docker("network create --ipv6 --subnet fd00:99::/64 six")
       engine.run("db", "--network six --ip6 fd00:99::9")
       for (const place of [node, edge.inside("db")]) await startServer(place)

@@ -4,13 +4,15 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { join } from "node:path"
 import { ROOT } from "../../support/environment.ts"
 import { composeOnTwoHosts } from "../../support/compose.ts"
+import { whyNoDockerIptables } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../../support/docker-lab.ts"
 import { until } from "../../support/wait.ts"
-import { describeAsRoot } from "../../support/needs.ts"
+import { describeAsRoot, testUnless } from "../../support/needs.ts"
 import { reboot } from "../../support/reboot.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 const CURRENT_COMPOSE = join(ROOT, ".cache/conda-containers/bin/docker-compose")
+const testWithSwarm = testUnless(whyNoDockerIptables())
 
 describeAsRoot("Docker", () => {
   let lab: DockerLab
@@ -57,7 +59,7 @@ describeAsRoot("Docker", () => {
     expect(two.node.network("red").endpoints).toHaveLength(names.length)
   })
 
-  test("an encrypted network works on a host that is in a swarm, and ovl doctor finds Docker", async () => {
+  testWithSwarm("an encrypted network works on a host that is in a swarm, and ovl doctor finds Docker", async () => {
     const { one, two } = lab
     two.docker(`swarm init --advertise-addr ${two.node.address}`)
     two.docker("network create -d ovl --ipam-driver ovl -o encrypted safe")

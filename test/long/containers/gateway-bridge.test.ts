@@ -288,6 +288,7 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("the interface on 
 
   test("status warns of Docker's IPv6 proxy, and its remedy gives the server its client's address", async () => {
     lab = await DockerGateway.start(IPV6)
+    lab.docker.allowIpv6()
     await lab.createNetwork("both", DUAL_STACK)
     await lab.createNetwork("shop")
     lab.docker.run("mail", "--network both -p 2525:25")
@@ -307,6 +308,7 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("the interface on 
 
   test("with IPv6 on docker_gwbridge, a neighbour reaches a published port and nothing else", async () => {
     lab = await DockerGateway.start(`${IPV6} ${NO_PROXY}`)
+    lab.docker.allowIpv6()
     lab.docker.docker(CREATE_WITH_IPV6)
     await lab.createNetwork("shop")
     await lab.createNetwork("vault", "--closed-egress")

@@ -8,10 +8,10 @@ import { loadavg } from "node:os"
 import { join } from "node:path"
 import { bareIp } from "../../../src/model/addresses/ip.ts"
 import { DEBIAN_COMPOSE, useCompose } from "../../support/compose.ts"
-import { type DockerHost, engineVersion } from "../../support/docker-host.ts"
+import { type DockerHost, engineVersion, whyNoDockerIptables } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../../support/docker-lab.ts"
 import { allowSwarm, createAppImage } from "../../support/moving.ts"
-import { describeUnless, NOT_ROOT, notInstalled } from "../../support/needs.ts"
+import { describeUnless, NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
 import { importPublicImages } from "../../support/public-images.ts"
 import { median } from "../../support/statistics.ts"
 import { until } from "../../support/wait.ts"
@@ -138,7 +138,7 @@ describeUnless(NOT_ROOT, notInstalled("curl", "python3"))("the outage of a move"
     }),
   )
 
-  test("from a swarm's overlay, and back", async () => {
+  testUnless(whyNoDockerIptables())("from a swarm's overlay, and back", async () => {
     for (const host of [one, two]) allowSwarm(host)
     one.docker(`swarm init --advertise-addr ${one.node.address}`)
     two.docker(`swarm join --token ${one.docker("swarm join-token -q worker")} ${one.node.address}`)

@@ -4,6 +4,7 @@ import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { addPrograms, followPage, PAGE_HOSTS } from "../../support/cluster-page.ts"
 import { CONDA_COMPOSE, useCompose } from "../../support/compose.ts"
+import { whyNoDockerIptables } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, rebootDockerHost, startDockerLab } from "../../support/docker-lab.ts"
 import { allowSwarm, createAppImage, problemsOf } from "../../support/moving.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../../support/needs.ts"
@@ -30,7 +31,12 @@ const PROXY_PROJECT = {
 }
 const AWAIT_PRICE = 'until [ "$(curl -s -m 5 "$1")" = "price 42" ]; do sleep 0.2; done'
 
-describeUnless(NOT_ROOT, notInstalled("curl"))("the page on moving a stack", () => {
+// The page has a section on a swarm.
+describeUnless(
+  NOT_ROOT,
+  notInstalled("curl"),
+  whyNoDockerIptables(),
+)("the page on moving a stack", () => {
   let lab: DockerLab
   beforeAll(async () => {
     lab = await startDockerLab([], undefined, PAGE_HOSTS)

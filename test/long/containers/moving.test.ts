@@ -3,10 +3,10 @@ import { afterAll, afterEach, beforeAll, describe, expect, setDefaultTimeout, te
 import { mkdirSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { CONDA_COMPOSE, DEBIAN_COMPOSE, useCompose } from "../../support/compose.ts"
-import type { DockerHost } from "../../support/docker-host.ts"
+import { type DockerHost, whyNoDockerIptables } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, rebootDockerHost, startDockerLab } from "../../support/docker-lab.ts"
 import { allowSwarm, followHint, problemsOf, whyStartsWithoutFirstNetwork } from "../../support/moving.ts"
-import { describeAsRoot, describeUnless } from "../../support/needs.ts"
+import { describeAsRoot, describeUnless, testUnless } from "../../support/needs.ts"
 import { until } from "../../support/wait.ts"
 
 // The suite's engine is too old to refuse a start for lack of the first network.
@@ -207,7 +207,7 @@ describeAsRoot("moving to ovl", () => {
       expect(one.succeeds("start mover")).toBe(true)
     })
 
-    test("is reported while the swarm still has that network", async () => {
+    testUnless(whyNoDockerIptables())("is reported while the swarm still has that network", async () => {
       allowSwarm(one)
       one.docker(`swarm init --advertise-addr ${one.node.address}`)
       try {

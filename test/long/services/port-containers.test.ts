@@ -12,7 +12,7 @@ setDefaultTimeout(DOCKER_TEST_MS)
 
 const CREATE = "service create web --network red --check none --port 80 --port 53:80/udp -p 8080:80 -p 5300:53/udp"
 
-/** The forward chains of Docker 29 with `--firewall-backend nftables`, by its source. That version is not run. */
+/** The forward chains of Docker 29 with `--firewall-backend nftables`, by its source, for an older engine. */
 const dockerTable = (family: string) => `
 table ${family} docker-bridges {
   chain filter-forward-in__docker_gwbridge {
@@ -80,7 +80,7 @@ describeUnless(whyNoDocker(), notInstalled("python3"))("Docker", () => {
         try {
           await host.start()
           host.importImage()
-          expect(busy.machine.run("iptables -S FORWARD")).toContain("-P FORWARD DROP")
+          if (!host.usesNftables) expect(busy.machine.run("iptables -S FORWARD")).toContain("-P FORWARD DROP")
           busy.ovl("network create red --subnet 10.65.10.0/24 --subnet fd00:65:10::/64")
           await host.hasNetwork("red")
           busy.ovl(CREATE)
