@@ -1,6 +1,6 @@
 /** Sends and receives raw Ethernet frames on one interface of any namespace. */
-import { close as closeInThread } from "node:fs"
 import { MTU_MAX_BYTES } from "../base/limits.ts"
+import { closeInBackground } from "./background-close.ts"
 import { LinuxError } from "./errno.ts"
 import { interfaceIndex, interfaceName } from "./interfaces.ts"
 import {
@@ -150,7 +150,7 @@ export class PacketSocket {
   close(): void {
     if (!this.open) return
     this.open = false
-    closeInThread(this.fd, () => {})
+    closeInBackground(this.fd)
   }
 
   [Symbol.dispose](): void {

@@ -1,7 +1,10 @@
 /** Namespaces, mounts, entering workloads and raw frames, on the real kernel. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs"
+import { existsSync, mkdirSync, readdirSync, readFileSync, readlinkSync, writeFileSync } from "node:fs"
+import { stat } from "node:fs/promises"
 import { join } from "node:path"
+import { tryOr } from "../../src/base/errors.ts"
+import { WAITING_CLOSES_MAX } from "../../src/linux/background-close.ts"
 import { listMounts, mount, mountTmpfs, MS_BIND, setPropagation, unmount } from "../../src/linux/mounts.ts"
 import {
   createPinnedNamespace,
@@ -18,6 +21,7 @@ import { PacketSocket } from "../../src/linux/packet-socket.ts"
 import { link } from "../../src/netlink/index.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { hostsOfGroup, run, scratchDirectory } from "../support/host.ts"
+import { until } from "../support/wait.ts"
 
 const startHost = hostsOfGroup()
 let cleanup: DisposableStack
@@ -28,6 +32,16 @@ beforeEach(() => {
   scratch = cleanup.use(scratchDirectory()).path
 })
 afterEach(() => cleanup.dispose())
+
+/** Opens and closes packet sockets. The returned function counts those of them that the process still has. */
+async function closeSockets(count: number): Promise<() => number> {
+  const { netns } = await startHost("closing")
+  const sockets = Array.from({ length: count }, () => PacketSocket.open({ namespace: netns, device: "lo" }))
+  const fileOf = ({ fd }: PacketSocket) => tryOr(null, () => readlinkSync(`/proc/self/fd/${fd}`))
+  const files = sockets.map(fileOf)
+  for (const socket of sockets) socket.close()
+  return () => sockets.filter((socket, at) => fileOf(socket) === files[at]).length
+}
 
 describeAsRoot("namespaces", () => {
   test("are created, pinned, listed and removed", () => {
@@ -205,5 +219,18 @@ describeAsRoot("raw frames", () => {
     expect(sender.drain(100).filter(ours)).toEqual([])
     expect(() => PacketSocket.open({ namespace: left.netns, device: "nobody" })).toThrow("interface nobody: ENODEV")
     expect(() => PacketSocket.open({ namespace: left.netns, device: "a-name-of-more-than-15" })).toThrow("ENODEV")
+  })
+
+  test.each([40, WAITING_CLOSES_MAX + 10])("closing %d sockets closes each of them", async (count) => {
+    const stillOpen = await closeSockets(count)
+    await until(() => stillOpen() === 0, "all sockets are closed")
+  })
+
+  test("other work of the thread pool does not wait until many sockets are closed", async () => {
+    const stillOpen = await closeSockets(40)
+    // If the closes occupied every thread, each of these calls would wait for one of them.
+    for (let calls = 0; calls < 30; calls++) await stat("/")
+    expect(stillOpen()).toBeGreaterThan(0)
+    await until(() => stillOpen() === 0, "all sockets are closed")
   })
 })
