@@ -23,9 +23,8 @@ export function describeMixedCluster(release: Release): void {
   describeUnless("missing" in released ? released.missing : null)(`a cluster of ${release} and this build`, () => {
     const path = "path" in released ? released.path : null
     test("the release's executable has the runtime that it was released with", () => {
-      expect(run(["grep", "-aoEm1", "Bun v[0-9]+[.][0-9]+[.][0-9]+", path!])).toStartWith(
-        `Bun v${bunVersionOf(release)}\n`,
-      )
+      const runtime = run(["grep", "-aoEm1", "Bun v[0-9]+[.][0-9]+[.][0-9]+", path!])
+      expect(runtime, `remove ${path} if it is outdated`).toStartWith(`Bun v${bunVersionOf(release)}\n`)
     })
     mixedCluster(release, path === null ? [] : withPriority(release, path))
   })

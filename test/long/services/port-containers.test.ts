@@ -12,7 +12,7 @@ setDefaultTimeout(DOCKER_TEST_MS)
 
 const CREATE = "service create web --network red --check none --port 80 --port 53:80/udp -p 8080:80 -p 5300:53/udp"
 
-/** The forward chains of Docker 29 with `--firewall-backend nftables`, by its source, for an older engine. */
+/** Imitates the forward chains that Docker 29 writes with `--firewall-backend nftables`, so that any engine will do. */
 const dockerTable = (family: string) => `
 table ${family} docker-bridges {
   chain filter-forward-in__docker_gwbridge {
