@@ -216,13 +216,12 @@ export const SOFTWARE: readonly Software[] = [
 export const RUN_APART: readonly RunApart[] = [
   {
     name: "Docker 29, built from moby/moby at b985e2313a86 (after 29.7.2), with iptables",
-    passed:
-      "`test/e2e/docker.test.ts`, the tests of [moving a stack](../tasks/move.md) except that of the outage, and 20 seeds of `make parity`",
+    passed: "the end-to-end and long tests that start this engine, and 20 seeds of `make parity`",
   },
   {
     name: "The same with `--firewall-backend=nftables`",
     passed:
-      "eleven end-to-end files: `docker`, `docker-beside`, `-egress`, `-engines`, `-images`, `-life`, `-names`, `-networks` and `-options`, `neighbours` and `reservations`; seven seeds of `make parity`",
+      "those tests, except the ones that need Docker's chains in iptables or a swarm, such as that of the page on [moving a stack](../tasks/move.md); seven seeds of `make parity`",
   },
 ]
 
