@@ -29,7 +29,7 @@ interface Firewall {
   /** Matches the commands in the hints of `ovl doctor` that open this firewall. */
   remedy?: RegExp
   /** None of its rules needs VXLAN to be tracked. */
-  isStateless?: true
+  isStateless?: boolean
 }
 
 const engines: DockerHost[] = []
@@ -56,7 +56,8 @@ const FIREWALLS: Firewall[] = [
   },
   {
     name: "docker",
-    isStateless: true,
+    // Docker's nftables back end chooses its NAT by verdict maps, which ovl does not follow.
+    isStateless: whyNoDockerIptables() === null,
     start: (node) => {
       const engine = new DockerHost(node)
       engines.push(engine)
