@@ -145,8 +145,8 @@ export class PacketSocket {
 
   /**
    * Closes the socket in another thread, because `packet_release` waits 10 to 20 ms for an RCU grace period.
-   * Behind other sockets that takes up to some seconds, and the socket keeps its namespace alive meanwhile. A second call
-   * does nothing.
+   * The socket may wait some seconds for the closes of other sockets, and keeps its namespace alive meanwhile.
+   * A second call does nothing.
    */
   close(): void {
     if (!this.open) return

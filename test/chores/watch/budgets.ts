@@ -128,7 +128,7 @@ export function harmsHost(change: Change): boolean {
   return isHarmfulChange(step) || step.words[0] === "starve" || changesFirewall
 }
 
-/** Returns the published ports of services whose members are all on hosts without power, before or after the step. */
+/** Returns the ports of services whose running members are all on hosts without power, before or after the step. */
 export function unansweredPorts({ before, after }: Change): number[] {
   return [before, after].flatMap((model) =>
     model.services.flatMap((service) => {
