@@ -36,7 +36,8 @@ import { admitsOutside } from "../perimeter.ts"
 export const OUTAGE_MS = 5_000
 /** They change the addresses of hosts, or go back in time. */
 const UNWATCHED = ["move-hosts", "restore-backup", "recover-alone"]
-const ENDS_ALL_WORKLOADS = ["reboot", "boot-without-disk", "power-off", "ovl down", "ovl down --all", "ovl leave"]
+const CUTS_POWER = ["reboot", "boot-without-disk", "power-off"]
+const ENDS_ALL_WORKLOADS = ["ovl down", "ovl down --all", "ovl leave"]
 const WITHDRAWS = ["ovl down", "ovl down --all", "ovl leave", "ovl stop", "ovl rm"]
 /** These restart the daemon of their host, as does each chore that has the `apply` of `restart-daemon`. */
 const ENDS_DAEMON = ["upgrade", "switch-preference"]
@@ -128,11 +129,11 @@ export function harmsHost(change: Change): boolean {
   return isHarmfulChange(step) || step.words[0] === "starve" || changesFirewall
 }
 
-/** Returns the ports of services whose running members are all on hosts without power, before or after the step. */
-export function unansweredPorts({ before, after }: Change): number[] {
-  return [before, after].flatMap((model) =>
+/** Returns the ports of services whose running members are all on hosts without power, at some time of the step. */
+export function unansweredPorts(change: Change): number[] {
+  return [change.before, change.after].flatMap((model) =>
     model.services.flatMap((service) => {
-      const isOff = (each: Workload) => hostOf(model, each).state === "off"
+      const isOff = (each: Workload) => hostOf(model, each).state === "off" || cutsPower(change, each.host)
       const served = selectedBy(model, service).filter(({ state }) => state === "running")
       return service.hostPort !== null && served.length > 0 && served.every(isOff) ? service.hostPort : []
     }),
@@ -168,8 +169,10 @@ const endsDaemon = (change: Change, host: string) =>
   (change.step.host === host && choreOf(change.step).apply === restart.apply) ||
   promotes(change, host) ||
   (change.step.has("kill-leader") && change.step.host === host)
+const cutsPower = (change: Change, host: string) =>
+  isCommandOn(change, host, CUTS_POWER) || (promotes(change, host) && change.step.has("power-cut"))
 const endsWorkloads = (change: Change, host: string) =>
-  isCommandOn(change, host, ENDS_ALL_WORKLOADS) || (promotes(change, host) && change.step.has("power-cut"))
+  isCommandOn(change, host, ENDS_ALL_WORKLOADS) || cutsPower(change, host)
 const firewallBudget = (change: Change) => (FLUSHES.includes(choreOf(change.step).command) ? OUTAGE_MS : 0)
 
 /** Whether the step leaves the workload alone. */
