@@ -10,7 +10,7 @@ export const WAITING_CLOSES_MAX = 128
 /** The descriptors that are not closed yet. The close of the first one is under way. */
 const waiting: number[] = []
 
-export function closeInBackground(fd: number): void {
+export function queueClose(fd: number): void {
   if (waiting.length >= WAITING_CLOSES_MAX) close(fd, () => {})
   else if (waiting.push(fd) === 1) closeFirst()
 }

@@ -1,6 +1,6 @@
 /** Sends and receives raw Ethernet frames on one interface of any namespace. */
 import { MTU_MAX_BYTES } from "../base/limits.ts"
-import { closeInBackground } from "./background-close.ts"
+import { queueClose } from "./background-close.ts"
 import { LinuxError } from "./errno.ts"
 import { interfaceIndex, interfaceName } from "./interfaces.ts"
 import {
@@ -151,7 +151,7 @@ export class PacketSocket {
   close(): void {
     if (!this.open) return
     this.open = false
-    closeInBackground(this.fd)
+    queueClose(this.fd)
   }
 
   [Symbol.dispose](): void {
