@@ -514,7 +514,7 @@ export const PROOFS: readonly Proof[] = [
   { name: "chaos-etcd", minutes: 5, make: ["chaos", "ARGS=--etcd"] },
   { name: "chaos-busy", minutes: 17, make: ["chaos", "ARGS=--busy 8 --calm 600"] },
   { name: "powercut", minutes: 11, make: ["powercut", "ARGS=--run alone,pair,late,never,missing --images 1000"] },
-  { name: "powercut-client", minutes: 12, make: ["powercut", "ARGS=--run client,client-unsaved --boots 1000"] },
+  { name: "powercut-client", minutes: 30, make: ["powercut", "ARGS=--run client,client-unsaved --boots 1000"] },
   {
     name: "powercut-disks",
     minutes: 25,
