@@ -73,8 +73,15 @@ export const SOFTWARE: readonly Software[] = [
     name: "Docker",
     version: "28.5",
     origin: "Debian unstable",
-    runs: ["ci", "rare", "services", "routing", "soak", "parity"],
+    runs: ["ci", "rare", "services", "routing", "containers", "soak", "parity", "closing"],
     probe: ".cache/current/usr/sbin/dockerd --version",
+  },
+  {
+    name: "Compose",
+    version: "5.5",
+    origin: "conda-forge",
+    runs: ["containers"],
+    probe: "ls .cache/conda-containers/conda-meta | grep ^docker-compose",
   },
   {
     name: "Podman",
