@@ -37,7 +37,7 @@ export const OUTAGE_MS = 5_000
 /** They change the addresses of hosts, or go back in time. */
 const UNWATCHED = ["move-hosts", "restore-backup", "recover-alone"]
 const CUTS_POWER = ["reboot", "boot-without-disk", "power-off"]
-const ENDS_ALL_WORKLOADS = ["ovl down", "ovl down --all", "ovl leave"]
+const TAKES_NODE_DOWN = ["ovl down", "ovl down --all", "ovl leave"]
 const WITHDRAWS = ["ovl down", "ovl down --all", "ovl leave", "ovl stop", "ovl rm"]
 /** These restart the daemon of their host, as does each chore that has the `apply` of `restart-daemon`. */
 const ENDS_DAEMON = ["upgrade", "switch-preference"]
@@ -172,7 +172,7 @@ const endsDaemon = (change: Change, host: string) =>
 const cutsPower = (change: Change, host: string) =>
   isCommandOn(change, host, CUTS_POWER) || (promotes(change, host) && change.step.has("power-cut"))
 const endsWorkloads = (change: Change, host: string) =>
-  isCommandOn(change, host, ENDS_ALL_WORKLOADS) || cutsPower(change, host)
+  isCommandOn(change, host, TAKES_NODE_DOWN) || cutsPower(change, host)
 const firewallBudget = (change: Change) => (FLUSHES.includes(choreOf(change.step).command) ? OUTAGE_MS : 0)
 
 /** Whether the step leaves the workload alone. */
