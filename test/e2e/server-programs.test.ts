@@ -130,6 +130,17 @@ describeAsRoot("a server program", () => {
     two.ovl(`${RUN} --replace --ip 10.65.10.80 -p 5432:5432`)
   })
 
+  test("is not stopped by a --replace if a program of the host has begun to listen on its port", async () => {
+    await run("--stop-signal INT -p 5432:5432")
+    const listener = two.machine.start(words("busybox httpd -f -p 127.0.0.1:5432"))
+    await until(() => two.machine.run("ss -Hlnt sport = :5432").includes("127.0.0.1"), "the program listens")
+    const { stderr } = two.try(`${RUN} --replace -p 5432:5432`)
+    listener.signal("SIGKILL")
+    await listener.ended
+    expect(stderr).toContain("taken by a program of this host; the former db stays as it is")
+    expect(journal()).toBe("up")
+  })
+
   test("runs again if its replacement's address is taken during the stop", async () => {
     await run("--stop-timeout 1h --restart always")
     const { id } = db()

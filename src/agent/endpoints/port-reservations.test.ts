@@ -12,11 +12,11 @@ const LISTENERS: ListeningPort[] = [
 ]
 const WEB = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { ports: [parsePortMapping("8080:80")] })
 
-function ports() {
+function ports(endpoints = [WEB], listeners = LISTENERS) {
   return new PortReservations({
-    endpoints: () => [WEB],
+    endpoints: () => endpoints,
     servicePorts: () => [parsePortMapping("7000:80")],
-    listeners: () => LISTENERS,
+    listeners: () => listeners,
     addresses: () => [{ device: "eth0", address: "192.168.1.51/24" }],
   })
 }
@@ -38,6 +38,19 @@ test.each(["8080:80/udp", "8081:80", "192.168.1.51:8500:8500", "127.0.0.9:8500:8
 
 test("the daemon's listener on ::1 for a service's port is no program of this host", () => {
   expect(() => ports().reserve({ name: "db" }, [parsePortMapping("7000:80")])).not.toThrow()
+})
+
+test.each([
+  { address: "::1", ip6: "fd00::2/64", isFree: true },
+  { address: "::1", ip6: undefined, isFree: false },
+  { address: "127.0.0.1", ip6: "fd00::2/64", isFree: false },
+  { address: null, ip6: "fd00::2/64", isFree: false },
+])("of the listeners on a replaced workload's port, only the daemon's own ends: %j", ({ address, ip6, isFree }) => {
+  const former = { ...WEB, egress: { ifname: "eth1", ip: "172.31.0.2/16", mac: "02:00:00:00:00:02", ip6 } }
+  const all = ports([former], [{ protocol: "tcp", address, port: 8080 }])
+  const replace = () => all.reserve({ name: "w1" }, [parsePortMapping("8080:80")], false, [former])
+  if (isFree) expect(replace).not.toThrow()
+  else expect(replace).toThrow("taken by a program of this host")
 })
 
 test("the workload of another tenant is not named", () => {

@@ -81,13 +81,14 @@ export class PortReservations {
         for (const mapping of hostPortsOf(endpoint))
           taken.push({ ports: mapping, owner: ownerOf(workloadOf(endpoint)) })
     for (const [mapping, workload] of this.#reserved) taken.push({ ports: mapping, owner: ownerOf(workload) })
-    const freed = replaced.flatMap(hostPortsOf)
+    // The daemon listens on ::1 for the ports of services, which the leader assigns, and for those of an endpoint with
+    // IPv6 until that endpoint is removed.
+    const proxied = replaced.flatMap(({ egress, ports = [] }) => (egress?.ip6 ? ports : []))
+    const isProxied = (ports: HostPorts) =>
+      [...this.#deps.servicePorts(), ...proxied].some((each) => mappingsOverlap(each, ports))
     for (const { protocol, address, port } of listeners) {
       const ports = { protocol, address, hostPort: port, count: 1 }
-      // The daemon listens on ::1 for the ports of services, and the leader decides who gets those.
-      if (address === IPV6_LOOPBACK && this.#deps.servicePorts().some((each) => mappingsOverlap(each, ports))) continue
-      // The daemon itself may listen on a published port, until the port's endpoint is removed.
-      if (!freed.some((each) => mappingsOverlap(each, ports))) taken.push({ ports, owner: "a program of this host" })
+      if (address !== IPV6_LOOPBACK || !isProxied(ports)) taken.push({ ports, owner: "a program of this host" })
     }
     return taken
   }
