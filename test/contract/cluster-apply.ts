@@ -10,6 +10,8 @@ import { fileObjects, networkEntry } from "../../src/model/file/export.ts"
 import type { NetworkEntry } from "../../src/model/file/schema.ts"
 import { endpointSpec, type Harness, networkSpec, outcome } from "./cluster-harness.ts"
 
+type Networks = ApplyRequest["networks"]
+
 const WEB_TO_DB = { from: "web", to: "db", port: 5432 }
 const RED = { subnet: "10.1.0.0/24", closed: true, rules: [WEB_TO_DB], services: { web: { port: 80 } } }
 
@@ -241,6 +243,36 @@ export function applyContract(harness: () => Harness): void {
       "-+ network red (mtu: 1300 -> 1200)",
       "- rule web to db on 5432/tcp in red (the file other has it too: apply that file again)",
     ])
+  })
+
+  test.each<{ wanted: string; before: Networks; after: Networks; removed: string }>([
+    {
+      wanted: "port",
+      before: { red: { services: { old: { port: 80, publish: "6060:80" } } } },
+      after: { red: { services: { new: { port: 80, publish: "6060:80" } } } },
+      removed: "service old in red",
+    },
+    { wanted: "VNI", before: { old: { vni: 700 } }, after: { new: { vni: 700 } }, removed: "network old" },
+  ])(
+    "a prune removes a second file's object whose $wanted it needs, and says so",
+    async ({ before, after, removed }) => {
+      const { apply, exported } = await upgraded(harness())
+      await apply(before)
+      await apply(before, { name: "other" })
+      const removal = `- ${removed} (the file other has it too: apply that file again)`
+      expect(await apply(after, { prune: true, dryRun: true })).toContain(removal)
+      expect(await apply(after, { prune: true })).toContain(removal)
+      expect(JSON.stringify(exported())).not.toContain('"old"')
+    },
+  )
+
+  test("a prune that is refused for another reason leaves a second file's objects", async () => {
+    const { cluster, apply, refusal, exported } = await upgraded(harness())
+    await cluster.createNetwork(networkSpec("blue", RED.subnet, { vni: 700 }))
+    await apply({ red: { rules: [WEB_TO_DB] } })
+    await apply({ red: { rules: [WEB_TO_DB] } }, { name: "other" })
+    expect(await refusal({ red: {}, green: { vni: 700 } }, { prune: true })).toContain("vni_taken")
+    expect(exported().red!.rules).toHaveLength(1)
   })
 
   test("a prune that leaves a second file's rule names that file, and does not claim to have removed the rule", async () => {

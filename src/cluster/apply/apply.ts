@@ -25,6 +25,7 @@ import {
   concernedBy,
   droppedWarnings,
   expectedLosses,
+  isLeftForOtherFile,
   sharedWarning,
   unlistedOf,
   unlistedWarning,
@@ -95,6 +96,7 @@ async function decide(
   context: ClusterContext,
   clusterState: ClusterState,
   request: Params<"applyFile">,
+  removesShared = false,
 ): Promise<Decision<{ steps: Step[]; operations: Operation[]; problems: Problem[] }>> {
   const { store } = context
   requireFeatures(clusterState, request)
@@ -108,21 +110,19 @@ async function decide(
   const steps: Step[] = []
   const operations: Operation[] = []
   const problems: Problem[] = []
-  await forEachInSlices(new FilePlan(clusterState, request).steps(), (step) => steps.push(step))
+  await forEachInSlices(new FilePlan(clusterState, { ...request, removesShared }).steps(), (step) => steps.push(step))
   if (request.dryRun) freeWaitingServices(draft, context.clusterState(), clusterState.tenant, steps)
-  // The time slice may end after each function that adds some of the file's changes to the transaction, because one
-  // such function may build an index or read all networks.
-  await forEachInSlices(
-    stagesOf(
-      context,
-      draft,
-      steps,
-      { tenant: clusterState.tenant, origin: request.name, undo: request.undo },
-      problems,
-    ),
-    (stage) => stage(),
-    1,
-  )
+  const scope = { tenant: clusterState.tenant, origin: request.name, undo: request.undo }
+  try {
+    // The time slice may end after each function that adds some of the file's changes to the transaction, because one
+    // such function may build an index or read all networks.
+    await forEachInSlices(stagesOf(context, draft, steps, scope, problems), (stage) => stage(), 1)
+  } catch (error) {
+    if (!steps.some(isLeftForOtherFile)) throw error
+    // A pruned object that stays for another file may hold a port, an address or a quota that this file needs. If the
+    // file is refused without such objects too, they were not the cause.
+    return decide(context, clusterState, request, true).catch(() => Promise.reject(error))
+  }
   await forEachInSlices(draft.operations(), (operation) => operations.push(operation))
   const transaction = { compare: draft.compare, operations }
   checkFits(transaction)

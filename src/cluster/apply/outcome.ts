@@ -124,7 +124,7 @@ export function sharedWarning(steps: readonly Step[]): Problem[] {
   return [{ code: "apply_not_pruned", message, hint, level: "warning" }]
 }
 
-function isLeftForOtherFile({ action, listedBy }: Step): boolean {
+export function isLeftForOtherFile({ action, listedBy }: Step): boolean {
   return listedBy !== undefined && action !== "remove"
 }
 

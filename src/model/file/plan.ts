@@ -59,9 +59,9 @@ type Stored = NetworkRecord | StoredPart<PartKind>
 
 /**
  * The request to plan. `isByTenant` says that the caller is no administrator and may not change routes via a node. With
- * `undo`, the file owns exactly the objects with these ids.
+ * `undo`, the file owns exactly the objects with these ids. With `removesShared`, it also prunes what other files list.
  */
-type PlanRequest = ApplyRequest & { isByTenant?: boolean; undo?: { ids: string[] } }
+type PlanRequest = ApplyRequest & { isByTenant?: boolean; undo?: { ids: string[] }; removesShared?: boolean }
 
 /** The settings of a network that `network update` changes. It also sets `secure`, but never clears it. */
 const IN_PLACE = [
@@ -193,6 +193,7 @@ export class FilePlan {
    */
   #pruning(found: Stored): Outcome {
     const heir = this.#heirOf(found)
+    if (this.#request.removesShared) return { action: "remove", listedBy: heir }
     if (heir !== undefined) {
       const action = "networkId" in found && this.#sharedActions.get(found.networkId)
       return action ? { action, listedBy: heir } : { action: "none", listedBy: heir, ...passedTo(found, heir) }
