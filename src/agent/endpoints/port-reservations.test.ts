@@ -46,7 +46,7 @@ test.each([
   { address: "127.0.0.1", ip6: "fd00::2/64", isFree: false },
   { address: null, ip6: "fd00::2/64", isFree: false },
 ])("of the listeners on a replaced workload's port, only the daemon's own ends: %j", ({ address, ip6, isFree }) => {
-  const former = { ...WEB, egress: { ifname: "eth1", ip: "172.31.0.2/16", mac: "02:00:00:00:00:02", ip6 } }
+  const former = { ...WEB, egress: { ifname: "eth1", ip: "172.31.0.2/16", gateway: "172.31.0.1", ip6 } }
   const all = ports([former], [{ protocol: "tcp", address, port: 8080 }])
   const replace = () => all.reserve({ name: "w1" }, [parsePortMapping("8080:80")], false, [former])
   if (isFree) expect(replace).not.toThrow()
