@@ -275,6 +275,15 @@ export function applyContract(harness: () => Harness): void {
     expect(exported().red!.rules).toHaveLength(1)
   })
 
+  test("a refused prune names the obstacle that it cannot remove, not a second file's object", async () => {
+    const { apply, refusal } = await upgraded(harness())
+    const services = { web: { port: 80, publish: "6060:80" } }
+    await apply({ blue: { services } }, { name: "third" })
+    await apply({ old: { vni: 700 } })
+    await apply({ old: { vni: 700 } }, { name: "other" })
+    expect(await refusal({ new: { vni: 700, services } }, { prune: true })).toContain("port_taken")
+  })
+
   test("a prune that leaves a second file's rule names that file, and does not claim to have removed the rule", async () => {
     const { cluster, apply } = await upgraded(harness(), "0.5.0")
     await apply({ red: { rules: [WEB_TO_DB, { ...WEB_TO_DB, port: 80 }] } })

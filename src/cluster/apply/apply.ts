@@ -18,6 +18,7 @@ import { removeReservations } from "../endpoints/reservations.ts"
 import { changeCount } from "../record-limits.ts"
 import { deleteRecord, readVersioned } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
+import { HeldByService } from "../services/holders.ts"
 import { serviceRemoval } from "../services/services.ts"
 import { type Decision, networkLock, NETWORKS_LOCK, NODES_LOCK, RULES_LOCK, SERVICES_LOCK } from "../transactions.ts"
 import {
@@ -118,10 +119,11 @@ async function decide(
     // such function may build an index or read all networks.
     await forEachInSlices(stagesOf(context, draft, steps, scope, problems), (stage) => stage(), 1)
   } catch (error) {
-    if (!steps.some(isLeftForOtherFile)) throw error
-    // A pruned object that stays for another file may hold a port, an address or a quota that this file needs. If the
-    // file is refused without such objects too, they were not the cause.
-    return decide(context, clusterState, request, true).catch(() => Promise.reject(error))
+    // A pruned object that stays for another file may hold a port, an address, a VNI or a quota that this file needs.
+    // If a service from labels is in the way, the caller ends it first, provided that it only waits for a member.
+    const mayBeHeldByShared = error instanceof OvlError && !(error instanceof HeldByService)
+    if (!mayBeHeldByShared || !steps.some(isLeftForOtherFile)) throw error
+    return decide(context, clusterState, request, true)
   }
   await forEachInSlices(draft.operations(), (operation) => operations.push(operation))
   const transaction = { compare: draft.compare, operations }
