@@ -264,6 +264,28 @@ export function servicesContract(harness: () => Harness): void {
     expect(waiting()).toEqual(["blue", "other"])
   })
 
+  test("a prune at the quota ends a service that waits for a member, and keeps a second file's", async () => {
+    const { cluster, store, clock, node, create } = await withWaiting(harness())
+    await cluster.createTenant({ name: "acme", maxServices: 2 })
+    const networkId = (await cluster.createNetwork({ ...networkSpec("own", "10.2.0.0/24"), tenant: "acme" })).network.id
+    const add = [{ id: "a".repeat(32), networkId, container: "old", addresses: [], fixed: false, service: "old" }]
+    await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
+    await create("old", { networkId, fromLabels: true })
+    await clock.pass(1_100)
+    const apply = (name: string, service: string) =>
+      cluster.applyFile({
+        name,
+        tenant: "acme",
+        prune: true,
+        networks: { own: { services: { [service]: { port: 80 } } } },
+      })
+    await apply("shop", "shared")
+    await apply("other", "shared")
+    await apply("shop", "new")
+    const services = [...allRecords(store, "services")].filter((each) => each.networkId === networkId)
+    expect(services.map(({ name }) => name).sort()).toEqual(["new", "shared"])
+  })
+
   test.each([
     ["gets it", false, "ok"],
     ["is refused if the member returns", true, "taken by service blue"],
