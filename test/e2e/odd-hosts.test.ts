@@ -6,6 +6,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { OUTSIDE, OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../support/cluster.ts"
 import { hiddenNamespaces, links } from "../support/kernel-view.ts"
 import type { Background } from "../support/host.ts"
+import { untilProblem } from "../support/observed.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
@@ -72,22 +73,33 @@ describeAsRoot("unusual hosts", () => {
     one.ovl("network rm open inner")
   })
 
-  test("another program's link with the name of the services' interface stays as it is, and is named", async () => {
-    const foreignLink = () => one.machine.sh("ip address show ovl_ingress; sysctl net.ipv4.conf.ovl_ingress")
-    const isNamed = () => one.status().problems.some(({ message }) => message.includes("ovl_ingress: another program"))
-    one.machine.run("ip link add ovl_ingress type veth peer name other")
-    const before = foreignLink()
-    one.ovl("network create open")
-    one.try("service create api --network open --select web --port 80 --publish 8080:80")
-    await until(() => one.status().health !== "ok", "the node lacks its interface")
-    expect({ link: foreignLink(), isNamed: isNamed() }).toEqual({ link: before, isNamed: true })
-    one.machine.run("ip link del ovl_ingress")
-    await until(() => one.status().health === "ok", "the node has its interface")
-    one.ovl("service rm api")
-    one.ovl("network rm open")
-    for (const { machine } of cluster.nodes)
-      await until(() => machine.try("ip link show ovl_gwbridge").status !== 0, "the egress bridge is gone")
-  })
+  test.each(["down", "up"])(
+    "another program's ovl_ingress that is %s stays as it is, and is named",
+    async (state) => {
+      const foreignLink = () => one.machine.sh("ip address show ovl_ingress; sysctl net.ipv4.conf.ovl_ingress")
+      const isNamed = () =>
+        one.status().problems.some(({ message }) => message.includes("ovl_ingress: another program"))
+      one.machine.run("ip link add ovl_ingress type veth peer name other")
+      one.machine.sh(`for name in ovl_ingress other; do ip link set $name addrgenmode none ${state}; done`)
+      await until(() => foreignLink().includes(`state ${state.toUpperCase()}`), "the link has its state")
+      const before = foreignLink()
+      one.ovl("network create open")
+      one.ovl("run -d --network open --name web -- busybox httpd -f")
+      one.try("service create api --network open --select web --port 80 --publish 8080:80")
+      await until(() => one.status().health !== "ok", "the node lacks its interface")
+      const { cause } = await untilProblem(one, "probe_dropped")
+      expect({ link: foreignLink(), isNamed: isNamed() }).toEqual({ link: before, isNamed: true })
+      one.machine.run("ip link del ovl_ingress")
+      await until(() => one.status().health === "ok", "the node has its interface")
+      one.ovl("service rm api")
+      one.ovl("rm --force web")
+      one.ovl("network rm open")
+      for (const { machine } of cluster.nodes)
+        await until(() => machine.try("ip link show ovl_gwbridge").status !== 0, "the egress bridge is gone")
+      expect(cause?.text).toBe("another program's link has the name ovl_ingress")
+    },
+    60_000,
+  )
 
   test("a new route that overlaps the egress subnet is reported, and running workloads keep working (pain 40)", async () => {
     one.ovl("network create red --subnet 10.65.10.0/24")

@@ -2,7 +2,8 @@
 import { shellWord } from "../../base/shell-word.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
-import { deviceSysctl } from "../../model/kernel/dataplane.ts"
+import { deviceSysctl, EGRESS_BRIDGE_NAME, markedId } from "../../model/kernel/dataplane.ts"
+import { TRANSITS } from "../../model/services/transit.ts"
 import type { QdiscDrops } from "../../netlink/qdisc.ts"
 import { type Device, formerDefaultRoute, holderOf, type Passage } from "./passage.ts"
 import { contains } from "./route-walk.ts"
@@ -10,16 +11,29 @@ import { contains } from "./route-walk.ts"
 /** These qdiscs are defaults, which drop some packets of any fast sender in order to slow it down. */
 const FAIR_QDISCS = ["fq", "fq_codel", "cake", "pfifo_fast", "mq"]
 
-export function linkDown(passage: Passage): FoundCause | null {
-  const { stack, packet, arrival, exit, query, decision } = passage
+/** The names of ovl's links on the host by which forwarded packets arrive and leave. */
+const OWN_DEVICES = [EGRESS_BRIDGE_NAME, ...TRANSITS.map(({ device }) => device)]
+
+/** Returns another program's link that has the name of one of ovl's, so that no other cause advises a change to it. */
+export function foreignLink(passage: Passage): FoundCause | null {
+  const foreign = devicesOnWay(passage).find(({ name, alias }) => OWN_DEVICES.includes(name) && !markedId(alias))
+  if (!foreign) return null
+  return { text: `another program's link has the name ${foreign.name}`, hint: "give that link another name" }
+}
+
+/** Returns the devices that the packet crosses, or would cross if they were up. */
+function devicesOnWay({ stack, packet, arrival, exit, query, decision }: Passage): Device[] {
   const isOnLink = exit !== null && decision.route?.via === null
   // A device that is down has lost its routes, so it is found by its addresses.
   const neighbouring = stack.addresses
     .filter(({ address, prefixLength }) => !isOnLink && contains(`${address}/${prefixLength}`, query.to))
     .map(({ index }) => stack.links.find((link) => link.index === index && !link.up))
   const wanted = stack.links.find(({ name }) => name === packet.leavesBy)
-  const devices = [arrival, wanted, exit, holderOf(stack, packet.from), ...neighbouring]
-  const down = devices.find((device) => device && (!device.up || device.noCarrier))
+  return [arrival, wanted, exit, holderOf(stack, packet.from), ...neighbouring].flatMap((device) => device ?? [])
+}
+
+export function linkDown(passage: Passage): FoundCause | null {
+  const down = devicesOnWay(passage).find(({ up, noCarrier }) => !up || noCarrier)
   if (!down) return null
   const name = shellWord(down.name)
   return down.up

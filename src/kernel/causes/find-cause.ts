@@ -14,6 +14,7 @@ import type { Diagnostics } from "../probes.ts"
 import {
   misconfiguredDevice,
   droppingQdisc,
+  foreignLink,
   harmfulSysctl,
   ipv6Disabled,
   linkDown,
@@ -68,7 +69,7 @@ export async function findCause(
   // These causes need no probe. A foreign NAT could explain the others, so they wait for the trace.
   const evident = await firstCause(
     scenes,
-    ifRouted((passage) => linkDown(passage) ?? ipv6Disabled(passage) ?? missingSource(passage)),
+    ifRouted((passage) => foreignLink(passage) ?? linkDown(passage) ?? ipv6Disabled(passage) ?? missingSource(passage)),
   )
   if (evident) return evident
   if (send) await observe(scenes, send)
