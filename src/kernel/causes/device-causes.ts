@@ -3,7 +3,7 @@ import { shellWord } from "../../base/shell-word.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
 import { deviceSysctl, EGRESS_BRIDGE_NAME, markedId } from "../../model/kernel/dataplane.ts"
-import { TRANSITS } from "../../model/services/transit.ts"
+import { isTransitMac, TRANSITS } from "../../model/services/transit.ts"
 import type { QdiscDrops } from "../../netlink/qdisc.ts"
 import { type Device, formerDefaultRoute, holderOf, type Passage } from "./passage.ts"
 import { contains } from "./route-walk.ts"
@@ -16,7 +16,8 @@ const OWN_DEVICES = [EGRESS_BRIDGE_NAME, ...TRANSITS.map(({ device }) => device)
 
 /** Returns another program's link that has the name of one of ovl's, so that no other cause advises a change to it. */
 export function foreignLink(passage: Passage): FoundCause | null {
-  const foreign = devicesOnWay(passage).find(({ name, alias }) => OWN_DEVICES.includes(name) && !markedId(alias))
+  const isOwn = ({ alias, mac }: Device) => markedId(alias) !== null || (mac !== null && isTransitMac(mac))
+  const foreign = devicesOnWay(passage).find((device) => OWN_DEVICES.includes(device.name) && !isOwn(device))
   if (!foreign) return null
   return { text: `another program's link has the name ${foreign.name}`, hint: "give that link another name" }
 }

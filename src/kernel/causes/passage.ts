@@ -9,7 +9,7 @@ import { PROTOCOL } from "../../packets/fields.ts"
 import type { Gateway } from "../probes.ts"
 import { devicesOf, type RouteDecision, type RouteQuery, type Routing, walkRoutes } from "./route-walk.ts"
 
-export type Device = Pick<Link, "index" | "name" | "up" | "noCarrier" | "noArp" | "master" | "kind" | "alias">
+export type Device = Pick<Link, "index" | "name" | "up" | "noCarrier" | "noArp" | "master" | "kind" | "alias" | "mac">
 
 /** The state of one namespace, for one address family. */
 export interface NetworkStack extends Routing {
