@@ -264,27 +264,31 @@ export function servicesContract(harness: () => Harness): void {
     expect(waiting()).toEqual(["blue", "other"])
   })
 
-  test("a prune at the quota ends a service that waits for a member, and keeps a second file's", async () => {
-    const { cluster, store, clock, node, create } = await withWaiting(harness())
-    await cluster.createTenant({ name: "acme", maxServices: 2 })
-    const networkId = (await cluster.createNetwork({ ...networkSpec("own", "10.2.0.0/24"), tenant: "acme" })).network.id
-    const add = [{ id: "a".repeat(32), networkId, container: "old", addresses: [], fixed: false, service: "old" }]
-    await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
-    await create("old", { networkId, fromLabels: true })
-    await clock.pass(1_100)
-    const apply = (name: string, service: string) =>
-      cluster.applyFile({
-        name,
-        tenant: "acme",
-        prune: true,
-        networks: { own: { services: { [service]: { port: 80 } } } },
-      })
-    await apply("shop", "shared")
-    await apply("other", "shared")
-    await apply("shop", "new")
-    const services = [...allRecords(store, "services")].filter((each) => each.networkId === networkId)
-    expect(services.map(({ name }) => name).sort()).toEqual(["new", "shared"])
-  })
+  test.each([
+    { wanted: ["a"], left: ["a", "shared"] },
+    { wanted: ["a", "b"], left: ["a", "b"] },
+  ])(
+    "a prune at the quota ends a service that waits for a member before a second file's: %j",
+    async ({ wanted, left }) => {
+      const { cluster, store, clock, node, create } = await withWaiting(harness())
+      await cluster.createTenant({ name: "acme", maxServices: 2 })
+      const networkId = (await cluster.createNetwork({ ...networkSpec("own", "10.2.0.0/24"), tenant: "acme" })).network
+        .id
+      const add = [{ id: "a".repeat(32), networkId, container: "old", addresses: [], fixed: false, service: "old" }]
+      await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
+      await create("old", { networkId, fromLabels: true })
+      await clock.pass(1_100)
+      const apply = (name: string, names: string[]) => {
+        const services = Object.fromEntries(names.map((each) => [each, { port: 80 }]))
+        return cluster.applyFile({ name, tenant: "acme", prune: true, networks: { own: { services } } })
+      }
+      await apply("shop", ["shared"])
+      await apply("other", ["shared"])
+      await apply("shop", [...wanted])
+      const stored = [...allRecords(store, "services")].filter((each) => each.networkId === networkId)
+      expect(stored.map(({ name }) => name).sort()).toEqual([...left])
+    },
+  )
 
   test.each([
     ["gets it", false, "ok"],

@@ -120,8 +120,8 @@ async function decide(
     await forEachInSlices(stagesOf(context, draft, steps, scope, problems), (stage) => stage(), 1)
   } catch (error) {
     // A pruned object that stays for another file may hold a port, an address, a VNI or a quota that this file needs.
-    // If a service from labels is in the way, the caller ends it first, provided that it only waits for a member.
-    const mayBeHeldByShared = error instanceof OvlError && !(error instanceof HeldByService)
+    // A waiting service from labels goes first: the caller ends it, and a dry run has left it out already.
+    const mayBeHeldByShared = error instanceof HeldByService ? request.dryRun : error instanceof OvlError
     if (!mayBeHeldByShared || !steps.some(isLeftForOtherFile)) throw error
     return decide(context, clusterState, request, true)
   }
