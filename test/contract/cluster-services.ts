@@ -41,6 +41,19 @@ async function withWaiting(harness: Harness) {
   return { ...world, apply, waiting }
 }
 
+/** Adds the tenant `acme` with a quota of services, and its network `own`, whose service `old` waits too. */
+async function withWaitingTenant(harness: Harness, maxServices: number) {
+  const world = await withWaiting(harness)
+  const { cluster, clock, node, create } = world
+  await cluster.createTenant({ name: "acme", maxServices })
+  const networkId = (await cluster.createNetwork({ ...networkSpec("own", "10.2.0.0/24"), tenant: "acme" })).network.id
+  const add = [{ id: "a".repeat(32), networkId, container: "old", addresses: [], fixed: false, service: "old" }]
+  await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
+  await create("old", { networkId, fromLabels: true })
+  await clock.pass(1_100)
+  return { ...world, networkId }
+}
+
 export function servicesContract(harness: () => Harness): void {
   test("services take addresses from the end of each family's subnet, and share none with endpoints", async () => {
     const { cluster, node, red, create, attach } = await withNetwork(harness())
@@ -250,13 +263,7 @@ export function servicesContract(harness: () => Harness): void {
   })
 
   test("a tenant's quota ends its own service that waits for a member, and no other tenant's counts", async () => {
-    const { cluster, clock, node, create, waiting } = await withWaiting(harness())
-    await cluster.createTenant({ name: "acme", maxServices: 1 })
-    const networkId = (await cluster.createNetwork({ ...networkSpec("own", "10.2.0.0/24"), tenant: "acme" })).network.id
-    const add = [{ id: "a".repeat(32), networkId, container: "old", addresses: [], fixed: false, service: "old" }]
-    await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
-    await create("old", { networkId, fromLabels: true })
-    await clock.pass(1_100)
+    const { cluster, networkId, create, waiting } = await withWaitingTenant(harness(), 1)
     const networks = { own: { services: { a: { port: 80 }, b: { port: 80 } } } }
     expect(await outcome(cluster.applyFile({ tenant: "acme", networks, dryRun: true }))).toContain("quota_exceeded")
     expect(await outcome(create("new", { networkId }))).toBe("ok")
@@ -270,14 +277,7 @@ export function servicesContract(harness: () => Harness): void {
   ])(
     "a prune at the quota ends a service that waits for a member before a second file's: %j",
     async ({ wanted, left }) => {
-      const { cluster, store, clock, node, create } = await withWaiting(harness())
-      await cluster.createTenant({ name: "acme", maxServices: 2 })
-      const networkId = (await cluster.createNetwork({ ...networkSpec("own", "10.2.0.0/24"), tenant: "acme" })).network
-        .id
-      const add = [{ id: "a".repeat(32), networkId, container: "old", addresses: [], fixed: false, service: "old" }]
-      await cluster.reserveAddresses({ nodeId: node, add, remove: [], list: false })
-      await create("old", { networkId, fromLabels: true })
-      await clock.pass(1_100)
+      const { cluster, store, networkId } = await withWaitingTenant(harness(), 2)
       const apply = (name: string, names: string[]) => {
         const services = Object.fromEntries(names.map((each) => [each, { port: 80 }]))
         return cluster.applyFile({ name, tenant: "acme", prune: true, networks: { own: { services } } })
