@@ -3,10 +3,11 @@
  * namespace open.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
+import type { StatusView } from "../../src/model/nodes/node.ts"
 import { OUTSIDE, OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../support/cluster.ts"
 import { hiddenNamespaces, links } from "../support/kernel-view.ts"
 import type { Background } from "../support/host.ts"
-import { untilProblem } from "../support/observed.ts"
+import { untilStatus } from "../support/observed.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
@@ -79,6 +80,8 @@ describeAsRoot("unusual hosts", () => {
       const foreignLink = () => one.machine.sh("ip address show ovl_ingress; sysctl net.ipv4.conf.ovl_ingress")
       const isNamed = () =>
         one.status().problems.some(({ message }) => message.includes("ovl_ingress: another program"))
+      // The problem's code depends on whether the port has worked before.
+      const ofPort = ({ problems }: StatusView) => problems.find(({ symptom }) => symptom?.includes(":8080/tcp"))
       one.machine.run("ip link add ovl_ingress type veth peer name other")
       one.machine.sh(`for name in ovl_ingress other; do ip link set $name addrgenmode none ${state}; done`)
       await until(() => foreignLink().includes(`state ${state.toUpperCase()}`), "the link has its state")
@@ -87,10 +90,11 @@ describeAsRoot("unusual hosts", () => {
       one.ovl("run -d --network open --name web -- busybox httpd -f")
       one.try("service create api --network open --select web --port 80 --publish 8080:80")
       await until(() => one.status().health !== "ok", "the node lacks its interface")
-      const { cause } = await untilProblem(one, "probe_dropped")
+      const { cause } = await untilStatus(one, ofPort)
       expect({ link: foreignLink(), isNamed: isNamed() }).toEqual({ link: before, isNamed: true })
       one.machine.run("ip link del ovl_ingress")
       await until(() => one.status().health === "ok", "the node has its interface")
+      await untilStatus(one, (status) => ofPort(status) === undefined)
       one.ovl("service rm api")
       one.ovl("rm --force web")
       one.ovl("network rm open")
@@ -98,7 +102,7 @@ describeAsRoot("unusual hosts", () => {
         await until(() => machine.try("ip link show ovl_gwbridge").status !== 0, "the egress bridge is gone")
       expect(cause?.text).toBe("another program's link has the name ovl_ingress")
     },
-    60_000,
+    120_000,
   )
 
   test("a new route that overlaps the egress subnet is reported, and running workloads keep working (pain 40)", async () => {
