@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { Encrypter, generateIdentity, identityToRecipient } from "age-encryption"
+import { Encrypter, generateHybridIdentity, generateX25519Identity, identityToRecipient } from "age-encryption"
 import { OvlError } from "../base/errors.ts"
 import { createClusterIfNew } from "../cluster/bootstrap.ts"
 import { systemClock, systemRandom } from "../linux/system-clock.ts"
@@ -35,7 +35,8 @@ beforeAll(async () => {
   cluster = (await createClusterIfNew(store, { ...where, self: { ...self, ...facts } })).cluster.id
   for (let n = 0; n < 3; n++)
     await store.transact({ operations: [{ op: "put", key: `kv/${n}`, value: new Uint8Array(100_000).fill(n) }] })
-  identity = await generateIdentity()
+  // Debian's age makes and reads only X25519 keys.
+  identity = await generateX25519Identity()
   recipient = await identityToRecipient(identity)
 })
 afterAll(async () => {
@@ -65,7 +66,7 @@ test("a backup has the whole cluster, and opens with its passphrase or key only"
   expect(await codeOf(read(withPassphrase, { identities: [identity] }))).toBe("passphrase_wrong")
   const withKey = await seal({ recipients: [recipient] })
   expect(await read(withKey, { identities: [identity] })).toMatchObject(expected)
-  expect(await codeOf(read(withKey, { identities: [await generateIdentity()] }))).toBe("passphrase_wrong")
+  expect(await codeOf(read(withKey, { identities: [await generateX25519Identity()] }))).toBe("passphrase_wrong")
   expect(await codeOf(read(withKey, PASSPHRASE))).toBe("passphrase_wrong")
 })
 
@@ -74,6 +75,18 @@ test("with a recipient, the header shows cluster and revision; the content is no
   expect(await readHeader(file)).toMatchObject({ sealedWith: "key", facts: { cluster, revision: 4 } })
   expect(await readHeader(await seal(PASSPHRASE))).toMatchObject({ sealedWith: "passphrase", facts: null })
   expect(Buffer.from(await file.arrayBuffer()).includes("PRIVATE KEY")).toBe(false)
+})
+
+test("a post-quantum key opens its backup, whose header shows cluster and revision", async () => {
+  const hybrid = await generateHybridIdentity()
+  const file = await seal({ recipients: [await identityToRecipient(hybrid)] })
+  expect(await readHeader(file)).toMatchObject({ facts: { cluster, revision: 4 } })
+  expect(await read(file, { identities: [hybrid] })).toMatchObject({ revision: 4 })
+})
+
+test("a post-quantum recipient beside a classic one is refused", async () => {
+  const recipients = [recipient, await identityToRecipient(await generateHybridIdentity())]
+  expect(await codeOf(seal({ recipients }))).toBe("recipient_invalid")
 })
 
 testUnless(notInstalled("age"))("age opens it", async () => {

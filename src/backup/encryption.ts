@@ -2,7 +2,7 @@
  * Encrypts (seals) a backup in age's format as a stream, so that neither the whole content nor a plain copy is ever
  * kept, and decrypts (opens) it again.
  */
-import { Decrypter, Encrypter, Stanza } from "age-encryption"
+import { Decrypter, Encrypter, type Recipient, Stanza } from "age-encryption"
 import { messageOf, OvlError } from "../base/errors.ts"
 import { snapshotHeader } from "../store/snapshot/header.ts"
 import { AGE_HEADER_MAX_BYTES, type AgeHeader, backupInvalid, factsArguments, parseAgeHeader } from "./age-header.ts"
@@ -35,11 +35,11 @@ export async function sealBackup(
   } else {
     for (const recipient of seal.recipients) addRecipient(encrypter, recipient)
     const facts = { cluster, revision: header.revision, time: new Date(header.time).toISOString() }
-    encrypter.addRecipient({ wrapFileKey: () => [new Stanza(factsArguments(facts), new Uint8Array())] })
+    addStanza(encrypter, new Stanza(factsArguments(facts), new Uint8Array()))
   }
   const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>()
   const writer = writable.getWriter()
-  const sealed = await encrypter.encrypt(readable)
+  const sealed = await encrypter.encrypt(readable).catch(explainMixedRecipients)
   const written = writeAll(sealed, put)
   const info = inspectContents(teeChunks(all, (chunk) => writer.write(chunk))).then(
     async (found) => {
@@ -64,6 +64,24 @@ function addRecipient(encrypter: Encrypter, recipient: string): void {
       cause,
     })
   }
+}
+
+/**
+ * Adds a stanza to those of the last recipient. The library would take a recipient of its own for a post-quantum one,
+ * and refuse it beside X25519 keys. It exports no class of a recipient, so this function reads its private list.
+ */
+function addStanza(encrypter: Encrypter, stanza: Stanza): void {
+  const { recipients } = encrypter as unknown as { recipients: Recipient[] }
+  const last = recipients.pop()!
+  encrypter.addRecipient({ wrapFileKey: async (fileKey) => [...(await last.wrapFileKey(fileKey)), stanza] })
+}
+
+function explainMixedRecipients(cause: unknown): never {
+  if (!/incompatible recipients/.test(messageOf(cause))) throw cause
+  throw new OvlError("recipient_invalid", "recipients: post-quantum and classic keys exclude each other", {
+    hint: "give only post-quantum keys (age1pq1...), or only classic ones",
+    cause,
+  })
 }
 
 async function writeAll(sealed: ReadableStream<Uint8Array>, put: SealOptions["put"]): Promise<void> {

@@ -56,7 +56,7 @@ export const BACKUP_CODES = {
   recipient_invalid: {
     kinds: ["usage"],
     means: "The recipient is not a public key of age.",
-    causes: "A truncated key, or the private key in its place.",
+    causes: "A truncated key, the private key in its place, or a post-quantum key beside a classic one.",
     remedy: "Use the line that `age-keygen` prints as public key; it begins with `age1`.",
   },
   data_not_empty: {
