@@ -127,7 +127,7 @@ export const SUITES: readonly Suite[] = [
       "test/sim/reverted-disks",
       ...named(
         "test/compat",
-        `closed-networks containers data data-format earlier-tenant-data routing-data firewall idle-servers mixed-cluster
+        `all-at-once closed-networks containers data data-format earlier-tenant-data routing-data firewall idle-servers mixed-cluster
         mixed-names names-data option-forms segments source-ports`,
       ),
       ...named(
@@ -179,7 +179,7 @@ export const SUITES: readonly Suite[] = [
     needsRoot: true,
     files: named(
       "test/compat",
-      `advertised-address docker-recreate earlier-mixed-cluster egress history join-only mixed-routing mixed-tenants proxy-labels publish-from
+      `advertised-address docker-recreate earlier-all-at-once earlier-mixed-cluster egress history join-only mixed-routing mixed-tenants proxy-labels publish-from
       promotion routing-rules secure secure-update subnet-choice workload-consul`,
     ),
   },

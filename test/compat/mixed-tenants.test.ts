@@ -1,7 +1,7 @@
 /** Tenants in a cluster of this build and a release that has their quotas. */
 import { isRoot, NOT_ROOT } from "../support/needs.ts"
 import { describeMixedTenants } from "./mixed-tenants.ts"
-import { releasedProgram, releasesWith } from "./released.ts"
+import { releasedProgram, releasesSince } from "./released.ts"
 
-for (const release of releasesWith("tenant_limits"))
+for (const release of releasesSince("0.4.0"))
   describeMixedTenants(release, isRoot ? releasedProgram(release) : { missing: NOT_ROOT })

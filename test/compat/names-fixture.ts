@@ -16,9 +16,9 @@ import {
   startOutside,
   writeNames,
 } from "./names-data.ts"
-import { type Release, releasesWith } from "./released.ts"
+import { type Release, releasesSince } from "./released.ts"
 
-export const RELEASES_WITH_NAMES = releasesWith("network_names")
+export const RELEASES_WITH_NAMES = releasesSince("0.5.0")
 
 export const NODES = ["s1", "c1"]
 

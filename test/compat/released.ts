@@ -14,7 +14,6 @@ import {
   writeFileSync,
 } from "node:fs"
 import { join } from "node:path"
-import { type Feature, knowsFeature } from "../../src/model/versions/features.ts"
 import { cLibraryOf } from "../../scripts/elf.ts"
 import { git } from "../../scripts/git.ts"
 import { ROOT } from "../support/environment.ts"
@@ -38,8 +37,13 @@ export const RELEASES = Object.keys(COMMITS) as Release[]
 /** A test that needs a release without some feature names that release, since this one changes. */
 export const LAST_RELEASE = RELEASES.at(-1)!
 
-export function releasesWith(feature: Feature): Release[] {
-  return RELEASES.filter((release) => knowsFeature(release, feature))
+/** Whether `release` is `first` or a later one. */
+export function isSince(release: Release, first: Release): boolean {
+  return RELEASES.indexOf(release) >= RELEASES.indexOf(first)
+}
+
+export function releasesSince(first: Release): Release[] {
+  return RELEASES.filter((release) => isSince(release, first))
 }
 
 /** Returns the version of Bun that the release was built with. The history must have the release's commit. */

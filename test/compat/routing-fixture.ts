@@ -11,9 +11,9 @@ import { archiveCluster, saveBackup } from "./cluster-fixture.ts"
 import { type RoutingSite, expectRoutingWorks, readRouting, serveOutside, writeRouting } from "./routing-data.ts"
 import { expectRotated, type RotationStep, stepOf } from "./interrupted-rotation.ts"
 import { fixturesOf } from "./fixtures.ts"
-import { type Release, releasesWith } from "./released.ts"
+import { type Release, releasesSince } from "./released.ts"
 
-export const RELEASES_WITH_ROUTING = releasesWith("wireguard_clients")
+export const RELEASES_WITH_ROUTING = releasesSince("0.4.0")
 
 export const NODES = ["s1", "c1"]
 

@@ -4,10 +4,10 @@ import { join } from "node:path"
 import { type TestCluster, withCluster } from "../support/cluster.ts"
 import { archiveCluster, saveBackup } from "./cluster-fixture.ts"
 import { fixturesOf } from "./fixtures.ts"
-import { type Release, releasesWith } from "./released.ts"
+import { type Release, releasesSince } from "./released.ts"
 import { expectTenantWorks, readTenant, type TenantSite, writeTenant } from "./tenant-data.ts"
 
-export const RELEASES_WITH_TENANTS = releasesWith("tenants")
+export const RELEASES_WITH_TENANTS = releasesSince("0.3.0")
 
 export const NODES = ["s1", "c1", "laptop"]
 /** Written just before the kill, so that only the write-ahead file has it. */
