@@ -52,9 +52,9 @@ describe("a network on this node", () => {
     expect(localNetworkIds(cluster(), VIEW)).toEqual(new Set([RED]))
   })
 
-  test("has the lowest MTU of all members' underlays", () => {
+  test("has the lowest underlay MTU of the nodes that have an endpoint on it", () => {
     const small = [nodeRecord(NODE_1, "192.168.1.51"), nodeRecord(NODE_2, "192.168.1.52", { underlayMtu: 1350 })]
-    expect(desiredNetwork(cluster([LOCAL], small), VIEW, RED)?.mtu).toBe(1300)
+    expect(desiredNetwork(cluster([LOCAL, REMOTE], small), VIEW, RED)?.mtu).toBe(1300)
   })
 
   test("has no peer on a node that has left", () => {

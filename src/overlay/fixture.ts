@@ -24,7 +24,7 @@ export function nodeRecord(id: string, address: string, overrides: Partial<NodeR
     role: "server",
     voter: true,
     state: "member",
-    version: "0",
+    version: "0.6.0",
     underlayMtu: 1500,
     bootId: "boot",
     joined: CREATED,

@@ -33,17 +33,22 @@ function* mutations(bytes: Uint8Array, from = 0): Generator<Buffer> {
 test("a probe is accepted only unchanged and with the receiver's secret", () => {
   const probe = { kind: "ask", from: "a".repeat(64), target: "255.255.255.254:65535", sentAt: 2 ** 42 } as const
   const bytes = encodeProbe(probe, "secret")
-  expect(["secret", "other", undefined].map((secret) => decodeProbe(bytes, () => secret))).toEqual([probe, null, null])
+  expect(["secret", "other", null].map((secret) => decodeProbe(bytes, () => secret))).toEqual([probe, null, null])
   for (const changed of mutations(bytes, 4)) expect(decodeProbe(changed, () => "secret")).toBeNull()
 })
 
 test("a hello names only endpoints on the underlay", () => {
-  const hello: Hello = { kind: "ask", full: true, seen: "203.0.113.1:4794" }
+  const offering = (endpoint: string): Hello => ({
+    kind: "ask",
+    full: true,
+    offer: { secret: "s".repeat(32), candidates: [endpoint], opened: [] },
+  })
+  const hello = offering("203.0.113.1:4794")
   expect([encodeHello(hello, 1_412).length, decodeHello(encodeHello(hello, 1_412))]).toEqual([1_412, hello])
   for (const seen of ["127.0.0.1:53", "247.111.0.2:4794", "10.0.0.1:70000", "10.0.0.1:1\nremove=true", "host:1"])
-    expect(decodeHello(encodeHello({ ...hello, seen }, 0))).toBeNull()
+    expect(decodeHello(encodeHello(offering(seen), 0))).toBeNull()
   for (const changed of mutations(encodeHello(hello, 0))) {
-    const seen = decodeHello(changed)?.seen
+    const seen = decodeHello(changed)?.offer?.candidates[0]
     if (seen) expect(ipBytes(splitEndpoint(seen).address)).toHaveLength(4)
   }
 })

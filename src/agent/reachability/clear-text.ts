@@ -12,11 +12,9 @@ import {
   failureAmongIpv6,
   isTunnelled,
   keepsDetour,
-  nodesBlockingPreference,
   onlyPrefersTunnel,
   prefersTunnel,
 } from "../../model/tunnel/paths.ts"
-import { FEATURES } from "../../model/versions/features.ts"
 import { securingHint } from "../../model/networks/securing.ts"
 import { hasDirectTunnel, isPlain, type PairFacts, worksInTunnel } from "./path-status.ts"
 
@@ -112,12 +110,6 @@ function isWorthWarning({ self, peer }: Pair): boolean {
 
 function causeOf(facts: PairFacts, choice: boolean | undefined): ClearTextCause {
   const { clusterState, self, peer } = facts
-  const older = listOf(nodesBlockingPreference(clusterState, self, peer).map(({ name }) => name))
-  if (older !== "")
-    return {
-      why: `the version of ${older} cannot prefer the tunnel`,
-      hint: `upgrade ${older} to ${FEATURES.tunnel_preference}, or use a network that was created with --secure`,
-    }
   if (!choice && !prefersTunnel(clusterState, self, peer))
     return {
       why: "neither end prefers the tunnel",

@@ -8,7 +8,7 @@ import { MTU_MIN_BYTES, VXLAN_OVERHEAD_V4_BYTES } from "../../base/limits.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { NodeRecord, PathFault } from "../../model/nodes/node.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
-import { findsPaths, isForwardedTo, isTunnelled, LISTED_PATHS_MAX, prefersTunnel } from "../../model/tunnel/paths.ts"
+import { isForwardedTo, isTunnelled, LISTED_PATHS_MAX, prefersTunnel } from "../../model/tunnel/paths.ts"
 import { WIREGUARD_OVERHEAD_BYTES, WIREGUARD_PADDING_BYTES } from "../../model/tunnel/addresses.ts"
 import type { AgentContext } from "../components.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
@@ -68,7 +68,7 @@ export class PathList {
     const { clusterState, nodeId, cluster, log } = this.#deps
     const self = clusterState.nodes.get(nodeId)
     if (this.#report || self?.state !== "member") return this.#report ?? Promise.resolve()
-    const entries = findsPaths(clusterState) ? this.#entries(self) : []
+    const entries = this.#entries(self)
     const paths = entries.length === 0 ? null : Object.fromEntries(entries)
     if (Bun.deepEquals(paths, self.paths ?? null)) return Promise.resolve()
     this.#report = cluster.updateNode({ id: nodeId, facts: { paths } }).then(

@@ -2,7 +2,6 @@
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import type { NetworkPath } from "../../model/diagnostics/requests.ts"
 import { type Problem, pathViewSchema } from "../../model/nodes/node.ts"
-import { findsPaths } from "../../model/tunnel/paths.ts"
 import {
   isAcrossNat,
   isPlain,
@@ -62,9 +61,9 @@ export function assessProbe(view: ProbeView, facts: PairFacts, fallback: boolean
 }
 
 function workaroundOf({ there, back, largest }: ProbeView, facts: PairFacts, fallback: boolean): string | null {
-  const { clusterState, self, peer, shared } = facts
+  const { self, peer, shared } = facts
   if (!shared.hasPlain && !shared.hasSecure) {
-    const canTunnel = fallback && findsPaths(clusterState) && self.tunnel != null && peer.tunnel != null
+    const canTunnel = fallback && self.tunnel != null && peer.tunnel != null
     return canTunnel ? "the nodes share no network, and both have WireGuard to use instead" : null
   }
   if (isCarried(facts)) return "frames use WireGuard instead"

@@ -219,6 +219,7 @@ async function shareBriefly(result: ProbeView["there"]): Promise<void> {
 const problemCodes = () => [...new Set(watch.problems().map(({ level, code }) => `${level} ${code}`))]
 
 test("a blocked path stays a warning after the last shared network, until probes pass", async () => {
+  hasWireguard = false
   await shareBriefly(SHUT)
   expect(problemCodes()).toEqual(["warning path_blocked"])
   outbound = back = OPEN
@@ -254,7 +255,7 @@ test("a path that drops full-size frames is a warning until it carries them agai
   share()
   await pass(PATH_TURN_MS)
   expect(watch.problems().map(({ code, level, message }) => `${level} ${code}: ${message}`)).toEqual([
-    "warning path_mtu: full-size frames (MTU 1450) from node-1 to node-2 are lost, small ones pass; the largest that passes is 1300",
+    "warning path_mtu: full-size frames (MTU 1450) from node-1 to node-2 are lost, small ones pass; the largest that passes is 1300; their networks have that MTU now",
   ])
   await pass(PATH_TURN_MS)
   outbound = OPEN
@@ -336,13 +337,8 @@ test("a turn has a bounded number of probes, and every path gets its turn", asyn
 const listed = () => clusterState.nodes.get(NODE_1)!.paths?.[NODE_2] ?? null
 const mtuOfRed = () => networkMtu(clusterState, clusterState.networks.get(RED)!)
 
-function upgradeAndShare(): void {
-  for (const id of [NODE_1, NODE_2]) changeNode(id, { version: "0.3.0" })
-  share()
-}
-
 test("a blocked peer is listed until VXLAN passes again, and the tunnel stays a little longer", async () => {
-  upgradeAndShare()
+  share()
   back = SHUT
   await pass(2 * PATH_TURN_MS)
   expect(listed()).toEqual({ tunnel: "used" })
@@ -354,7 +350,7 @@ test("a blocked peer is listed until VXLAN passes again, and the tunnel stays a 
 })
 
 test("frames move to the tunnel only when a probe has passed it", async () => {
-  upgradeAndShare()
+  share()
   back = SHUT
   tunnelAnswers = false
   await pass(4 * PATH_TURN_MS)
@@ -374,11 +370,10 @@ test("a block ends when small frames of workloads pass in both directions", asyn
 })
 
 test.each([
-  ["a node has an older version", () => changeNode(NODE_2, { version: "0.2.0" })],
   ["the host has no WireGuard", () => (hasWireguard = false)],
   ["--no-fallback is given", () => (options.fallback = false)],
 ])("no peer is listed if %s", async (_, prepare) => {
-  upgradeAndShare()
+  share()
   prepare()
   watch.close()
   watch = new Paths(options)
@@ -393,7 +388,7 @@ test.each([
 })
 
 test("an entry outlasts a restart of the daemon while the peer is silent, and the last shared network for a while", async () => {
-  upgradeAndShare()
+  share()
   changeNode(NODE_1, { paths: { [NODE_2]: { tunnel: "used" } } })
   ;[outbound, back] = [
     { small: null, full: null },
@@ -408,7 +403,7 @@ test("an entry outlasts a restart of the daemon while the peer is silent, and th
 })
 
 test("a narrow path lowers the network's MTU until it is wide again, and is still probed with full frames", async () => {
-  upgradeAndShare()
+  share()
   outbound = EATEN
   await pass(PATH_TURN_MS)
   expect([listed(), mtuOfRed(), await pass(PATH_TURN_MS)]).toEqual([
@@ -423,7 +418,7 @@ test("a narrow path lowers the network's MTU until it is wide again, and is stil
 
 test("an explicit MTU stays, and its pair takes the tunnel, whose narrow path is measured too", async () => {
   change({ type: "network", id: RED, value: networkRecord(RED, 256, { mtu: 1400 }) })
-  upgradeAndShare()
+  share()
   outbound = EATEN
   passes = false
   await pass(2 * PATH_TURN_MS)
@@ -432,7 +427,7 @@ test("an explicit MTU stays, and its pair takes the tunnel, whose narrow path is
 
 test("a narrow pair enters the tunnel with a limit that fits its path, until a full-size frame passes there", async () => {
   change({ type: "network", id: RED, value: networkRecord(RED, 256, { mtu: 1400 }) })
-  upgradeAndShare()
+  share()
   outbound = EATEN
   await pass(PATH_TURN_MS)
   passes = null
@@ -483,9 +478,11 @@ test("secure traffic is not observed if the peer answers only hellos", () => {
     problems: () => [],
   }
   change({ type: "network", id: RED, value: networkRecord(RED, 256, { secure: true }) })
-  changeNode(NODE_2, { version: "0.4.0" })
+  changeNode(NODE_2, { tenants: ["default"] })
   share()
   watch = new Paths({ ...options, tunnel })
   watch.clusterStateSynced()
-  expect(watch.observations()).toMatchObject([{ state: "not_observed", detail: expect.stringContaining("older node") }])
+  expect(watch.observations()).toMatchObject([
+    { state: "not_observed", detail: expect.stringContaining("limited node") },
+  ])
 })

@@ -6,9 +6,7 @@ import { sleep } from "../../base/clock.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { PathView, Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
-import { knowsFeature } from "../../model/versions/features.ts"
 import {
-  findsPaths,
   hasTunnelPreference,
   isForwardedTo,
   keepsDetour,
@@ -17,7 +15,6 @@ import {
 } from "../../model/tunnel/paths.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 import { clearTextProblems, othersClearTextProblems } from "./clear-text.ts"
-import { keptMtuProblems } from "./kept-mtu.ts"
 import { PathList, type PathListOptions } from "./path-list.ts"
 import { PathLoss } from "./path-loss.ts"
 import { PathMonitor, type PathMonitorOptions } from "./path-monitor.ts"
@@ -132,7 +129,7 @@ export class Paths {
 
   #failingTunnels(): PairFacts[] {
     const { clusterState } = this.#deps
-    if (!hasTunnelPreference(clusterState) || !findsPaths(clusterState)) return []
+    if (!hasTunnelPreference(clusterState)) return []
     const ids = [...this.#monitor.shared()].flatMap(([id, { plain }]) => (plain ? id : []))
     const isListed = ({ self, peer }: PairFacts) => self.paths?.[peer.id]?.tunnelFails === true
     return this.pairsWith(ids).filter(
@@ -168,7 +165,7 @@ export class Paths {
   #isDoubtful(id: string): boolean {
     const { clusterState, nodeId, fallback } = this.#deps
     const ends = [id, nodeId].flatMap((each) => clusterState.nodes.get(each) ?? [])
-    return fallback && ends.some(isForwardedTo) && findsPaths(clusterState)
+    return fallback && ends.some(isForwardedTo)
   }
 
   /**
@@ -214,7 +211,7 @@ export class Paths {
     // The workloads of a node whose daemon is down go on sending.
     const own = clearTextProblems(this.pairsWith([...this.#monitor.shared().keys()]), preferTunnel)
     const clearText = own.length > 0 ? own : othersClearTextProblems(clusterState, nodeId)
-    return [...shared, ...unshared, ...clearText, ...keptMtuProblems(clusterState, nodeId)]
+    return [...shared, ...unshared, ...clearText]
   }
 
   observations(): Observation[] {
@@ -295,12 +292,11 @@ function hasUnprobedWay(facts: PairFacts): boolean {
 
 /** Returns the ways that frames take to the peer, and on which it answers probes. */
 function probedWays(facts: PairFacts): ProbeWay[] {
-  const { clusterState, self, peer, shared } = facts
+  const { self, peer, shared } = facts
   const ways: ProbeWay[] = shared.plain && isPlain(facts) ? ["plain"] : []
-  // Probes in the tunnel need the feature `paths` on all nodes, because older nodes do not answer them.
-  if (shared.hasPlain && usesTunnel(facts) && findsPaths(clusterState)) ways.push("tunnel")
+  if (shared.hasPlain && usesTunnel(facts)) ways.push("tunnel")
   // A node that is limited to tenants may send only the VNIs of its networks to the secure port.
-  const answersSecure = !self.tenants && !peer.tenants && knowsFeature(peer.version, "secure_probes")
+  const answersSecure = !self.tenants && !peer.tenants
   if (shared.hasSecure && worksInTunnel(facts) && answersSecure) ways.push("secure")
   return ways
 }

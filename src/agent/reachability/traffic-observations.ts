@@ -54,7 +54,7 @@ function observationOf(
   if (answeredAt === null) return unknown("its daemon has not answered the last probe, or was not probed yet")
   const narrow = kind === "vxlan" ? facts.faults?.find(({ code }) => code === "path_mtu") : undefined
   if (narrow && !hasLoweredMtu(facts)) return failing(narrow.message)
-  if (hasUnprobedWay) return unknown("the tunnel answers, but VXLAN in it is not probed with a limited or older node")
+  if (hasUnprobedWay) return unknown("the tunnel answers, but VXLAN in it is not probed with a limited node")
   const detail =
     isOverruled && kind === "vxlan"
       ? "frames of workloads pass by vxlan, though probes are lost"

@@ -16,7 +16,7 @@ import type { Topology, TunnelPeer } from "../../overlay/tunnel/topology.ts"
 import type { DeviceSync } from "./device-sync.ts"
 import { HANDSHAKE_BYTES } from "./handshake-turns.ts"
 import { hasFinalKeys } from "./key-rotation.ts"
-import { decodeHello, encodeHello, type Hello, isCandidate } from "./messages.ts"
+import { decodeHello, encodeHello, type Hello } from "./messages.ts"
 import type { PathFinder } from "./path-finder.ts"
 
 /** The time between hellos. Ticks are a second apart, so this and the retry interval end shortly before a tick. */
@@ -190,7 +190,7 @@ export class HelloExchange {
     const hello = peer && decodeHello(bytes)
     if (!peer || !hello) return
     this.#deps.finder.takeHello(peer.id, hello, bytes.length)
-    // A node before 0.5 does not repeat `onMain`, so only the size shows that it answers a hello of the standby device.
+    // The answer to a hello of `#askOnStandby` counts for no exchange.
     if (hello.kind === "answer" && hello.full && bytes.length === STANDBY_HELLO_BYTES) return
     const exchange = this.#exchangeOf(peer, hello)
     if (exchange) exchange.hasReceived = true
@@ -226,10 +226,8 @@ export class HelloExchange {
   }
 
   #send(peer: TunnelPeer, hello: Hello, bytes = 0): void {
-    const { main, finder, send } = this.#deps
-    const endpoint = peer.nat ? main.peers.get(peer.tunnel.publicKey)?.endpoint : null
-    const seen = endpoint && isCandidate(endpoint) ? endpoint : undefined
-    const message = hello.full ? hello : { ...hello, seen, offer: finder.makeOffer(peer.id) }
+    const { finder, send } = this.#deps
+    const message = hello.full ? hello : { ...hello, offer: finder.makeOffer(peer.id) }
     const payload = encodeHello(message, bytes)
     finder.countOwnPacket(peer.id, payload.length)
     send(peer.tunnel.address, payload, hello.onMain ? TUNNEL_DEVICE : undefined)

@@ -22,9 +22,7 @@ const candidateSchema = z.string().refine(isCandidate)
 const kindSchema = z.enum(["ask", "answer"])
 
 const offerSchema = z.object({
-  /**
-   * The secret that authenticates the receiver's probes to the sender, unless the two derive a secret from their keys.
-   */
+  /** A random text that changes when the sender begins to probe the receiver, as after a restart. It signs nothing. */
   secret: z.string().length(32),
   /** Endpoints at which the sender may be reachable. */
   candidates: z.array(candidateSchema).max(CANDIDATES_MAX),
@@ -40,11 +38,9 @@ const helloSchema = z.object({
   full: z.boolean(),
   /**
    * Set during a key rotation: whether the hello is bound to the main device, and does not follow the routes. An answer
-   * repeats the value. Nodes before 0.5 ignore the field.
+   * repeats the value.
    */
   onMain: z.boolean().optional(),
-  /** The receiver's endpoint as the sender observes it. It is sent only to a receiver behind NAT. */
-  seen: candidateSchema.optional(),
   /** The offer for NAT traversal, exchanged between nodes that may both be behind NAT. */
   offer: offerSchema.optional(),
 })
@@ -69,8 +65,8 @@ const endpointSchema = z.string().refine((text) => {
 })
 
 /**
- * A path probe. An answer repeats `target` and `sentAt` of the request. Version 0.2 accepts only IPv4 underlay
- * endpoints as `target`, and lacks `seen` and `tls`. `bind` is a binding request to a relay, and `bound` its answer.
+ * A path probe. An answer repeats `target` and `sentAt` of the request. `bind` is a binding request to a relay, and
+ * `bound` its answer.
  */
 const probeSchema = z.object({
   kind: z.enum([...kindSchema.options, "bind", "bound"]),
@@ -97,7 +93,7 @@ export function encodeProbe(probe: PathProbe, secret: string, minimumBytes = 0):
 }
 
 /** Returns the decoded probe, or null unless it is authentic. `secretOf` takes the sender's node id. */
-export function decodeProbe(bytes: Uint8Array, secretOf: (nodeId: string) => string | undefined): PathProbe | null {
+export function decodeProbe(bytes: Uint8Array, secretOf: (nodeId: string) => string | null): PathProbe | null {
   const body = bytes.subarray(MAGIC_BYTES + TAG_BYTES)
   const probe = parseJson(probeSchema, Buffer.from(body.subarray(0, TEXT_MAX_BYTES)).toString())
   const secret = probe && secretOf(probe.from)

@@ -19,14 +19,14 @@ export const OPENING_TTL = 2
 /** The state of NAT traversal with one peer. Times are monotonic. */
 export class NatTraversal {
   /** The peer's latest offer. */
-  offer: Offer | null = null
+  #offer: Offer | null = null
   #until: number
   #hasDirect = false
 
   /** If `leads` is true, this node repeats a failed search for a direct path, and the peer follows. */
   constructor(
     private readonly leads: boolean,
-    readonly secret: string,
+    private readonly secret: string,
     now: number,
   ) {
     this.#until = now + SEARCH_MS
@@ -50,15 +50,15 @@ export class NatTraversal {
    * Returns this node's offer. The caller must open its NAT for the endpoints in `opened` before it sends the offer.
    */
   makeOffer(candidates: string[], now: number): Offer {
-    return { secret: this.secret, candidates, opened: this.isSearching(now) ? (this.offer?.candidates ?? []) : [] }
+    return { secret: this.secret, candidates, opened: this.isSearching(now) ? (this.#offer?.candidates ?? []) : [] }
   }
 
   /** Records the peer's offer, and returns the endpoints to probe now. `own` lists where others see this node. */
   takeOffer(offer: Offer, own: readonly string[], now: number): string[] {
     const isOpen = own.some((endpoint) => offer.opened.includes(endpoint))
-    const isNew = offer.secret !== this.offer?.secret || offer.candidates.join() !== this.offer.candidates.join()
+    const isNew = offer.secret !== this.#offer?.secret || offer.candidates.join() !== this.#offer.candidates.join()
     if (isNew || (isOpen && !this.leads)) this.search(now)
-    this.offer = offer
+    this.#offer = offer
     return isOpen ? offer.candidates : []
   }
 }

@@ -54,12 +54,12 @@ class Network {
   ownBytes = 0
   readonly ends
 
-  constructor(version: string, fallback = true) {
+  constructor(fallback = true) {
     const clusterState = tunnelClusterState(true)
     const keys = IDS.map((id) => new ProbeKey(id))
     for (const [at, id] of IDS.entries()) {
       const node = clusterState.nodes.get(id)!
-      const value: NodeRecord = { ...node, version, tunnel: { ...node.tunnel!, probeKey: keys[at]!.publicKey } }
+      const value: NodeRecord = { ...node, tunnel: { ...node.tunnel!, probeKey: keys[at]!.publicKey } }
       const changes = [{ type: "node", id, value } as const, { type: "alive", id, value: true } as const]
       clusterState.apply({ revision: clusterState.revision + 1, snapshot: false, changes })
     }
@@ -148,7 +148,7 @@ class Network {
 
   #hello(from: number, to: number): void {
     const offer = this.ends[from]!.finder.makeOffer(IDS[to]!)
-    this.ends[to]!.finder.takeHello(IDS[from]!, { kind: "ask", full: false, offer, seen: OUTSIDE[to] }, 0)
+    this.ends[to]!.finder.takeHello(IDS[from]!, { kind: "ask", full: false, offer }, 0)
   }
 
   #pass(): void {
@@ -185,31 +185,28 @@ class Network {
 const direct = (a: number, b: number) => [OUTSIDE[b]!, OUTSIDE[a]!]
 const relayed = (a: number, b: number, slot: number) => [b, a].map((at) => `247.111.${32 * slot}.${at + 1}:4794`)
 
-test.each(["0.2.0", "0.3.0"])(
-  "with %s, two NATs get a direct path, and no probe reaches one before it is open",
-  (version) => {
-    const network = new Network(version)
-    expect([network.after(3_000, A, B), network.after(60_000, A, B)]).toEqual([direct(A, B), direct(A, B)])
-    expect(network.unsolicited).toBe(0)
+test("two NATs get a direct path, and no probe reaches one before it is open", () => {
+  const network = new Network()
+  expect([network.after(3_000, A, B), network.after(60_000, A, B)]).toEqual([direct(A, B), direct(A, B)])
+  expect(network.unsolicited).toBe(0)
+})
+
+test.each([`${A} ${B}`, `${B} ${A}`])(
+  "a path that breaks in one direction (%s) is left at once, and found again",
+  (cut) => {
+    const network = new Network()
+    const meanwhile = relayed(A, B, 0)
+    network.after(4_000, A, B)
+    network.blocked.add(cut)
+    expect([network.after(FAILOVER_MS, A, B), network.after(3 * SEARCH_MS, A, B)]).toEqual([meanwhile, meanwhile])
+    expect(network.ends[A]!.finder.needsHellos(LAPTOP)).toBe(false)
+    network.blocked.clear()
+    expect(network.after(SEARCH_PAUSE_MS, A, B)).toEqual(direct(A, B))
   },
 )
 
-test.each([
-  ["0.2.0", `${A} ${B}`, [null, null]],
-  ["0.3.0", `${A} ${B}`, relayed(A, B, 0)],
-  ["0.3.0", `${B} ${A}`, relayed(A, B, 0)],
-])("with %s, a path that breaks in one direction (%s) is left at once, and found again", (version, cut, meanwhile) => {
-  const network = new Network(version)
-  network.after(4_000, A, B)
-  network.blocked.add(cut)
-  expect([network.after(FAILOVER_MS, A, B), network.after(3 * SEARCH_MS, A, B)]).toEqual([meanwhile, meanwhile])
-  expect(network.ends[A]!.finder.needsHellos(LAPTOP)).toBe(false)
-  network.blocked.clear()
-  expect(network.after(SEARCH_PAUSE_MS, A, B)).toEqual(direct(A, B))
-})
-
 test("a pair takes the relay that forwards, and keeps it when the first one returns", () => {
-  const network = new Network("0.3.0")
+  const network = new Network()
   network.blocked.add(`${A} ${B}`).add("0")
   expect(network.after(2_000, A, B)).toEqual(relayed(A, B, 1))
   network.blocked.delete("0")
@@ -220,7 +217,7 @@ const passed = (a: number, b: number, relay: number) =>
   [b, a].map((at) => OUTSIDE[relay]!.replace("4794", `2400${at + 1}`))
 
 test("a pair whose direct path breaks has the passthrough as soon as it gives that path up", async () => {
-  const network = new Network("0.5.0")
+  const network = new Network()
   network.closed.add(S2)
   expect(await network.afterAnswers(12_000, A, B)).toEqual(direct(A, B))
   network.blocked.add(`${A} ${B}`)
@@ -228,7 +225,7 @@ test("a pair whose direct path breaks has the passthrough as soon as it gives th
 })
 
 test("a pair is nested while the ports of the passthrough are closed, and takes the relay that opens them", async () => {
-  const network = new Network("0.5.0")
+  const network = new Network()
   network.blocked.add(`${A} ${B}`)
   network.closed.add(S1).add(S2)
   expect(await network.afterAnswers(20_000, A, B)).toEqual(relayed(A, B, 0))
@@ -237,7 +234,7 @@ test("a pair is nested while the ports of the passthrough are closed, and takes 
 })
 
 test("the passthrough follows a NAT that changes its port, without the nested path", async () => {
-  const network = new Network("0.5.0")
+  const network = new Network()
   network.blocked.add(`${A} ${B}`).add("0").add("1")
   network.closed.add(S2)
   expect(await network.afterAnswers(10_000, A, B)).toEqual(passed(A, B, S1))
@@ -246,7 +243,7 @@ test("the passthrough follows a NAT that changes its port, without the nested pa
 })
 
 test("a pair leaves the passthrough of a removed relay, although its kernel still passes the packets", async () => {
-  const network = new Network("0.5.0")
+  const network = new Network()
   network.blocked.add(`${A} ${B}`)
   network.closed.add(S2)
   expect(await network.afterAnswers(10_000, A, B)).toEqual(passed(A, B, S1))
@@ -257,7 +254,7 @@ test("a pair leaves the passthrough of a removed relay, although its kernel stil
 })
 
 test("closed ports of the passthrough get few packets after a while", async () => {
-  const network = new Network("0.5.0")
+  const network = new Network()
   network.busy = []
   network.blocked.add(`${A} ${B}`)
   network.closed.add(S1).add(S2)
@@ -269,7 +266,7 @@ test("closed ports of the passthrough get few packets after a while", async () =
 })
 
 test("a pair is nested while the passthrough loses its largest packets", async () => {
-  const network = new Network("0.5.0")
+  const network = new Network()
   network.blocked.add(`${A} ${B}`)
   network.closed.add(S2)
   expect(await network.afterAnswers(10_000, A, B)).toEqual(passed(A, B, S1))
@@ -277,14 +274,8 @@ test("a pair is nested while the passthrough loses its largest packets", async (
   expect(await network.afterAnswers(FAILOVER_MS, A, B)).toEqual(relayed(A, B, 0))
 })
 
-test("nodes of 0.4.0 ask no relay for a binding", async () => {
-  const network = new Network("0.4.0")
-  network.blocked.add(`${A} ${B}`)
-  expect(await network.afterAnswers(10_000, A, B)).toEqual(relayed(A, B, 0))
-})
-
 test("a TLS link is the last resort, and closes some time after a better path has appeared", () => {
-  const network = new Network("0.3.0")
+  const network = new Network()
   network.blocked.add(`${A} ${S1}`).add("1")
   expect(network.after(2_000, A, S1)).toEqual(["127.110.0.1:4798", "127.110.0.3:4798"])
   network.blocked.delete("1")
@@ -296,7 +287,7 @@ test("a TLS link is the last resort, and closes some time after a better path ha
 })
 
 test("a host that loses all UDP has its links soon after the path with traffic fails, though the relays were idle", () => {
-  const network = new Network("0.3.0")
+  const network = new Network()
   network.busy = [HOME, LAPTOP]
   network.after(21_000, A, B)
   for (const cut of [`${A} ${B}`, `${A} ${S1}`, `${A} ${S2}`, "0", "1"]) network.blocked.add(cut)
@@ -304,13 +295,13 @@ test("a host that loses all UDP has its links soon after the path with traffic f
 })
 
 test("without fallback only two nodes behind NAT use a relay", () => {
-  const network = new Network("0.3.0", false)
+  const network = new Network(false)
   network.blocked.add(`${A} ${B}`).add(`${A} ${S2}`)
   expect([network.after(5_000, A, B), network.after(0, A, S2)]).toEqual([relayed(A, B, 0), [null, null]])
 })
 
 test("an idle pair sends one probe in five seconds", () => {
-  const network = new Network("0.3.0")
+  const network = new Network()
   network.busy = []
   network.after(20_000, A, B)
   network.sent = 0
@@ -324,7 +315,7 @@ test.each([
   { readings: 1, isTraffic: false },
   { readings: 2, isTraffic: true },
 ])("a daemon's packet that the counters show $readings readings late is traffic: $isTraffic", (example) => {
-  const network = new Network("0.3.0")
+  const network = new Network()
   network.busy = []
   network.after(20_000, A, B)
   network.sent = 0
@@ -336,7 +327,7 @@ test.each([
 })
 
 test("a probe with another secret, or from a tunnel address, gets no answer", () => {
-  const network = new Network("0.3.0")
+  const network = new Network()
   network.after(1_000, A, S1)
   const answers = (secret: string, source: string) => {
     const before = network.sent

@@ -1,7 +1,6 @@
 /**
  * Finds the endpoint of each peer by authenticated probes: direct, through a relay, or over a TLS link. Probes leave from
- * WireGuard's own port, so they meet the same firewalls and get its mapping at a NAT. With nodes of version 0.2, only two
- * nodes behind NAT probe, for a direct path, and their secrets come with the offers.
+ * WireGuard's own port, so they meet the same firewalls and get its mapping at a NAT.
  */
 import { Timer } from "../../base/clock.ts"
 import { randomHex } from "../../base/random.ts"
@@ -22,7 +21,6 @@ import {
   initiates,
   needsTraversal,
   passingRelayAt,
-  passingRelays,
   relayOf,
   type Topology,
   type TunnelPeer,
@@ -112,8 +110,6 @@ export class PathFinder {
   /** The id of each peer by its `passthroughPort`. */
   #idByPort = new Map<number, string>()
   #observed: (peer: TunnelPeer) => ObservedPeer | undefined = () => undefined
-  /** This node's endpoint as the first relay reports it in its hellos. */
-  #seenByRelay: string | null = null
   #ownEndpoints: string[] = []
   #relaysUntil = 0
 
@@ -166,9 +162,7 @@ export class PathFinder {
     const now = this.#deps.clock.monotonic()
     const isRelay = ({ id }: TunnelPeer) => now < this.#relaysUntil && topology.relays.some((each) => each.id === id)
     const isProbed = (peer: TunnelPeer) =>
-      peer.findsPath
-        ? peer.mtu > 0 || (peer.isServer && peer.candidates.length > 0 && (peer.active || isRelay(peer)))
-        : peer.active && needsTraversal(topology, peer)
+      peer.mtu > 0 || (peer.isServer && peer.candidates.length > 0 && (peer.active || isRelay(peer)))
     const pairOf = (peer: TunnelPeer) => {
       const pair = this.#pairs.get(peer.id) ?? this.#newPair(peer, now)
       pair.peer = pair.paths.peer = peer
@@ -226,7 +220,7 @@ export class PathFinder {
     if (rank === RANK.passthrough) pair.lastPassthrough = paths.chosen!.endpoint
     pair.traversal.tick(now, rank === RANK.direct)
     const needsLink = paths.isInDoubt(now) || (rank ?? RANK.direct) >= RANK.link || isLinkEndpoint(paths.present ?? "")
-    if (needsLink && peer.isServer && peer.findsPath && this.#deps.fallback) pair.linkUntil = now + LINK_LINGER_MS
+    if (needsLink && peer.isServer && this.#deps.fallback) pair.linkUntil = now + LINK_LINGER_MS
   }
 
   #watchChoice({ paths }: Pair, step: () => void): void {
@@ -241,14 +235,13 @@ export class PathFinder {
    * both ends use their own node addresses.
    */
   #needsRelays({ peer, paths }: Pair, now: number): boolean {
-    if (!peer.findsPath || peer.mtu === 0 || !peer.alive) return false
+    if (peer.mtu === 0 || !peer.alive) return false
     if (paths.isInDoubt(now) || paths.chosen === null) return paths.isInDoubt(now)
     const { endpoint, seen } = paths.chosen
     return hostOf(endpoint) !== peer.address || hostOf(seen ?? "") !== this.#topology!.self.address
   }
 
   #candidates(peer: TunnelPeer): string[] {
-    if (!peer.findsPath) return []
     const link = this.#deps.links.endpoint(peer.id, TUNNEL_PORT)
     const relayed = peer.mtu > 0 ? [...this.#passthroughs(peer), ...this.#relayed(peer, TUNNEL_PORT)] : []
     const others = [...relayed, ...(link === null ? [] : [link])]
@@ -256,11 +249,11 @@ export class PathFinder {
   }
 
   /**
-   * Returns the peer's port on each relay that passes packets through and that this node reaches directly: at the address
+   * Returns the peer's port on each relay that this node reaches directly: at the address
    * where the relay answers, or at all its IPv4 addresses if it answers over IPv6.
    */
   #passthroughs(peer: TunnelPeer): string[] {
-    return passingRelays(peer).flatMap(({ id, addresses }) => {
+    return peer.relays.flatMap(({ id, addresses }) => {
       const leg = this.#pairs.get(id)
       if (leg?.paths.chosenRank !== RANK.direct) return []
       const host = hostOf(leg.paths.chosen!.endpoint)
@@ -278,9 +271,8 @@ export class PathFinder {
 
   #mayUse(peer: TunnelPeer, endpoint: string): boolean {
     const mayRelay = this.#deps.fallback || needsTraversal(this.#topology!, peer)
-    if (passingRelayAt(peer, endpoint)) return mayRelay && peer.supportsPassthrough
+    if (passingRelayAt(peer, endpoint)) return mayRelay
     if (endpoint === this.#pairs.get(peer.id)?.lastPassthrough) return false
-    if (!peer.findsPath) return isCandidate(endpoint)
     if (isRelayed(endpoint)) return mayRelay
     // A peer's own tunnel address is no usable endpoint: WireGuard would send its packets through itself.
     return isLinkEndpoint(endpoint) ? this.#deps.fallback : !isInTunnelRange(endpoint)
@@ -294,7 +286,7 @@ export class PathFinder {
 
   /** Handles a path probe or its answer. Call with each packet to WireGuard's port that begins like a probe. */
   receive(bytes: Uint8Array, source: string, destination: string | null): void {
-    const probe = decodeProbe(bytes, (id) => this.#sharedSecret(id) ?? this.#pairs.get(id)?.traversal.secret)
+    const probe = decodeProbe(bytes, (id) => this.#sharedSecret(id))
     const peer = probe && this.#peers.get(probe.from)
     if (!probe || !peer || !this.#mayUse(peer, source)) return
     if (probe.kind === "bind") return void (destination && this.#answerBinding(peer, probe, source, destination))
@@ -312,8 +304,7 @@ export class PathFinder {
     }
     // The peer's firewall admits an answer only from the address that was asked.
     const from = destination ?? hostOf(target)
-    const more = peer.findsPath && { seen: source, tls }
-    this.#send(peer.id, source, { kind: "answer", target, sentAt, ...more }, { from })
+    this.#send(peer.id, source, { kind: "answer", target, sentAt, seen: source, tls }, { from })
     // Probe the source too: it may be a mapping that the peer's NAT has made for this node alone.
     if (pair?.paths.takeHint(source, now)) this.#ask(pair, source)
   }
@@ -334,7 +325,7 @@ export class PathFinder {
   }
 
   #send(nodeId: string, endpoint: string, probe: Omit<PathProbe, "from">, options: ProbeOptions): void {
-    const secret = this.#sharedSecret(nodeId) ?? this.#pairs.get(nodeId)?.traversal.offer?.secret
+    const secret = this.#sharedSecret(nodeId)
     const bytes = probe.kind === "bind" ? BINDING_REQUEST_BYTES : this.#paddedBytes(nodeId, endpoint)
     if (secret) this.#deps.send(endpoint, encodeProbe({ ...probe, from: this.#deps.nodeId }, secret, bytes), options)
   }
@@ -350,9 +341,9 @@ export class PathFinder {
   }
 
   #sharedSecret(nodeId: string): string | null {
-    const peer = this.#peers.get(nodeId)
-    if (!peer?.findsPath) return null
-    const probeKey = peer.tunnel.probeKey!
+    // A record that a release up to 0.6.0 has stored may lack the key, until its node has reported it.
+    const probeKey = this.#peers.get(nodeId)?.tunnel.probeKey
+    if (probeKey === undefined) return null
     if (this.#secrets.get(nodeId)?.probeKey !== probeKey)
       this.#secrets.set(nodeId, { probeKey, secret: this.#deps.probeKey.secretWith(probeKey) })
     return this.#secrets.get(nodeId)!.secret
@@ -398,10 +389,8 @@ export class PathFinder {
   /** Whether hellos should be exchanged with the peer every second. */
   needsHellos(nodeId: string): boolean {
     const pair = this.#pairs.get(nodeId)
-    const isSearching = pair?.traversal.isSearching(this.#deps.clock.monotonic()) ?? false
-    if (pair?.peer.findsPath) return isSearching && pair.peer.mtu > 0 && this.#ownEndpoints.length > 0
-    if (pair) return isSearching || pair.traversal.offer === null
-    return nodeId === this.#topology?.relays[0]?.id && this.#pairs.values().some(({ peer }) => !peer.findsPath)
+    if (!pair || pair.peer.mtu === 0 || this.#ownEndpoints.length === 0) return false
+    return pair.traversal.isSearching(this.#deps.clock.monotonic())
   }
 
   /**
@@ -411,16 +400,12 @@ export class PathFinder {
   makeOffer(nodeId: string): Offer | undefined {
     const pair = this.#pairs.get(nodeId)
     if (!pair) return undefined
-    const own = this.#ownEndpoints
-    const local = formatEndpoint(this.#topology!.self.address, TUNNEL_PORT)
-    const candidates = pair.peer.findsPath || own.length === 0 ? own : [...new Set([local, ...own])]
-    const offer = pair.traversal.makeOffer(candidates.slice(0, CANDIDATES_MAX), this.#deps.clock.monotonic())
+    const offer = pair.traversal.makeOffer(this.#ownEndpoints, this.#deps.clock.monotonic())
     for (const target of offer.opened) this.#ask(pair, target, OPENING_TTL)
     return offer
   }
 
-  takeHello(nodeId: string, { seen, offer }: Hello, bytes: number): void {
-    if (seen && nodeId === this.#topology?.relays[0]?.id) this.#seenByRelay = seen
+  takeHello(nodeId: string, { offer }: Hello, bytes: number): void {
     this.countOwnPacket(nodeId, bytes)
     const pair = this.#pairs.get(nodeId)
     const now = this.#deps.clock.monotonic()
@@ -444,7 +429,7 @@ export class PathFinder {
    */
   #followOwnEndpoints(pairs: readonly Pair[], now: number): void {
     const witnesses = pairs.filter(({ peer, paths }) => !peer.isLimited && paths.chosenRank === RANK.direct)
-    const seen = this.#topology!.findsPaths ? witnesses.map(({ paths }) => paths.chosen?.seen) : [this.#seenByRelay]
+    const seen = witnesses.map(({ paths }) => paths.chosen?.seen)
     const distinct = [...new Set(seen)].filter((each): each is string => each != null && isCandidate(each)).sort()
     const own = [
       ...distinct.filter((each) => this.#isTranslated(each)),

@@ -7,12 +7,10 @@ import { passthroughPort } from "../../model/tunnel/passthrough.ts"
 import { type TunnelPath, type TunnelPeerView, tunnelPathSchema } from "../../model/tunnel/schemas.ts"
 import { pathText } from "../../model/tunnel/usage.ts"
 import { type ObservedPeer, splitEndpoint } from "../../model/tunnel/wireguard.ts"
-import { FEATURES } from "../../model/versions/features.ts"
 import {
   carriesFrames,
   needsTraversal,
   passingRelayAt,
-  passingRelays,
   relayOf,
   type Topology,
   type TunnelPeer,
@@ -156,8 +154,6 @@ function nestingNote(topology: Topology, status: PeerStatus): string {
   const id = relayOf(topology, observed.endpoint!)?.id ?? ""
   const name = relayName(topology, status)
   const nested = `the packets are nested, and the relay ${name} is faster`
-  if (!passingRelays(peer).some((relay) => relay.id === id))
-    return `; ${nested} once it and both nodes run version ${FEATURES.passthrough}`
   if (status.pairedRelays.includes(id))
     return `; ${nested} once full-size packets leave it and reach both nodes unfragmented`
   const ports = [topology.self.tunnel!, peer.tunnel].map(({ address }) => passthroughPort(address)).sort()
@@ -215,7 +211,7 @@ function problemsOf(topology: Topology, status: PeerStatus, isCutOff: boolean): 
  */
 function diagnose(topology: Topology, status: PeerStatus): { why: string; hint: string } {
   const { peer, linkFailure } = status
-  if (peer.candidates.length === 0 && peer.findsPath) {
+  if (peer.candidates.length === 0) {
     const why = "the nodes have no address family in common, and no server reaches both"
     return { why, hint: "give a server addresses of both families" }
   }

@@ -27,7 +27,7 @@ class Relay {
   setAlive(isAlive: (id: string) => boolean): void {
     this.topology = {
       ...this.topology,
-      peers: this.topology.peers.map((peer) => ({ ...peer, alive: isAlive(peer.id), supportsPassthrough: true })),
+      peers: this.topology.peers.map((peer) => ({ ...peer, alive: isAlive(peer.id) })),
     }
   }
 
@@ -130,10 +130,9 @@ test("a removed node loses its pairs, but not by the cluster state from the disk
   expect([relay.passed, relay.repairs]).toEqual([[], []])
 })
 
-test("a node that returns to an older version loses its pairs after a moment", async () => {
+test("a node that ceases to be a relay drops its pairs after a moment", async () => {
   const relay = await new Relay().pair()
-  const peers = relay.topology.peers.map((peer) => ({ ...peer, supportsPassthrough: peer.id !== LAPTOP }))
-  relay.topology = { ...relay.topology, peers }
+  relay.topology = { ...relay.topology, passesThrough: false }
   relay.sync()
   expect([relay.passed, await relay.request(LAPTOP, HOME)]).toEqual([BOTH, null])
   relay.clock.advance(LINGER_MS)

@@ -18,7 +18,7 @@ import { isCandidate, type PathProbe } from "./messages.ts"
  * down stay, because its kernel goes on using them.
  */
 export const BINDING_LASTS_MS = 180_000
-/** After a downgrade, a binding stays this long, so that its pair can move to another path without a lost packet. */
+/** A binding stays this long on a former relay, so that its pair can move to another path without a lost packet. */
 export const LINGER_MS = 10_000
 /** A node may change a binding at most once in this time, since each change is a write to the kernel. */
 export const CHANGE_INTERVAL_MS = 500
@@ -67,9 +67,7 @@ export class RelayBindings {
 
   /** Why the kernel has refused the table. Null if it has not, or if this relay serves fewer than two nodes. */
   get failure(): string | null {
-    if (this.#failure === null) return null
-    const served = this.#topology?.peers.filter((peer) => this.#serves(peer)) ?? []
-    return served.length >= 2 ? this.#failure : null
+    return this.#topology?.passesThrough && this.#topology.peers.length >= 2 ? this.#failure : null
   }
 
   /**
@@ -125,15 +123,12 @@ export class RelayBindings {
   #dropEnded(now: number): void {
     for (const entry of this.#bindings!.values()) {
       const node = this.#peerByPort.get(entry.binding.port)
-      if (!this.#serves(node)) entry.renewedAt = Math.min(entry.renewedAt, now - BINDING_LASTS_MS + LINGER_MS)
-      else if (!node.alive) entry.renewedAt = now
+      if (!this.#topology!.passesThrough)
+        entry.renewedAt = Math.min(entry.renewedAt, now - BINDING_LASTS_MS + LINGER_MS)
+      else if (!node?.alive) entry.renewedAt = now
       if (node && this.#peerByPort.has(entry.binding.peerPort) && now - entry.renewedAt < BINDING_LASTS_MS) continue
       this.#drop(entry.binding)
     }
-  }
-
-  #serves(node: TunnelPeer | undefined): node is TunnelPeer {
-    return this.#topology?.passesThrough === true && node?.supportsPassthrough === true
   }
 
   #drop(binding: Binding): void {
@@ -159,7 +154,7 @@ export class RelayBindings {
   async take(node: TunnelPeer, request: PathProbe, source: string, local: string): Promise<BindingAnswer | null> {
     const port = passthroughPort(node.tunnel.address)
     const peerPort = splitEndpoint(request.target).port
-    const isServed = [node, this.#peerByPort.get(peerPort)].every((each) => this.#serves(each))
+    const isServed = this.#topology?.passesThrough && [port, peerPort].every((each) => this.#peerByPort.has(each))
     if (!this.#bindings || !isServed || port === peerPort || !isCandidate(source)) return null
     const now = this.#deps.clock.monotonic()
     const cookie = this.#cookie(node, source, now)

@@ -37,9 +37,9 @@ export class TunnelSockets {
   }
 
   /** Opens the sockets that the node needs now. Call when the node's tunnel address is on the device. */
-  async ensure({ self, findsPaths }: Topology): Promise<void> {
-    const { tunnel, nat } = self
-    const families = findsPaths ? [4 as const, ...candidateAddresses(self).map(familyOf)] : nat ? [4 as const] : []
+  async ensure({ self }: Topology): Promise<void> {
+    const { tunnel } = self
+    const families = [4 as const, ...candidateAddresses(self).map(familyOf)]
     for (const family of families) if (!this.#probes.has(family)) this.#probes.set(family, this.#openProbes(family))
     if (!tunnel || tunnel.address === this.#hellos?.address) return
     const socket = await explainPortInUse({ name: TUNNEL_DEVICE, port: HELLO_PORT }, () =>

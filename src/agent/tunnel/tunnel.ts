@@ -150,8 +150,7 @@ export class Tunnel {
     this.#recordSessions(topology)
     this.#hellos.tick(topology)
     main.syncMerger(recheck)
-    const probeKey = topology.findsPaths && { probeKey: this.#probeKey.publicKey }
-    return { publicKey, nextKey, instance: `${this.#bootId}/${index}`, ...probeKey }
+    return { publicKey, nextKey, instance: `${this.#bootId}/${index}`, probeKey: this.#probeKey.publicKey }
   }
 
   /**

@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { newObservedPeer, type PeerConfig } from "../../model/tunnel/wireguard.ts"
-import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import { desiredNetwork } from "../desired-network.ts"
 import { desiredFirewall } from "../desired-rules.ts"
@@ -33,8 +32,9 @@ test("a secure network has neither a row to a node without a tunnel, nor a devic
   expect(topologyAt(NODE_1, clusterState).unreachable).toEqual(["node-2"])
 })
 
-test("with older nodes, the relay is the oldest server that is alive", () => {
-  const clusterState = tunnelClusterState()
+test("if a tunnel address does not fit the relays' ranges, the only relay is the oldest server that is alive", () => {
+  const tunnel = { ...tunnelClusterState().nodes.get(LAPTOP)!.tunnel!, address: "247.110.255.1" }
+  const clusterState = tunnelClusterState(false, { [LAPTOP]: { tunnel } })
   const relays = () =>
     [HOME, LAPTOP].map((id) =>
       topologyAt(id, clusterState)
@@ -81,22 +81,8 @@ test("a new key takes over the learned endpoint before the old key is removed", 
   ])
 })
 
-/** Returns the cluster of `tunnelClusterState` with every node at version 0.3.0, so that all nodes probe their paths. */
-function upgraded(changes: Record<string, Partial<NodeRecord>> = {}): ClusterState {
-  const clusterState = tunnelClusterState(false, changes)
-  for (const node of [...clusterState.nodes.values()]) {
-    const value = { ...node, version: "0.3.0", tunnel: node.tunnel && { ...node.tunnel, probeKey: "key" } }
-    clusterState.apply({
-      revision: clusterState.revision + 1,
-      snapshot: false,
-      changes: [{ type: "node", id: node.id, value }],
-    })
-  }
-  return clusterState
-}
-
 function allowedIps(self: string, id: string, verified: string | null = null): readonly string[] {
-  const topology = topologyAt(self, upgraded())
+  const topology = topologyAt(self, tunnelClusterState())
   return mainPeer(topology, topology.peers.find((peer) => peer.id === id)!, { ...NO_PATH, verified }).allowedIps
 }
 
@@ -123,12 +109,14 @@ test.each([
   ["displaced", { [NODE_2]: { displaced: true } }, "247.110.0.2"],
   ["of the other family", { [NODE_2]: { address: "fd00::2" } }, "247.110.0.2"],
 ] as const)("the row of a plain network for a peer that is %s", (_, changes, vtep) => {
-  expect(vxlanOf(upgraded(changes), NODE_1)).toBe(`192.168.1.51:4789 to ${vtep} 247.110.0.3 247.110.0.4`)
+  expect(vxlanOf(tunnelClusterState(false, changes), NODE_1)).toBe(
+    `192.168.1.51:4789 to ${vtep} 247.110.0.3 247.110.0.4`,
+  )
 })
 
 test("no plain frame goes to an address that another node has taken, and only VTEPs pass the source filter", () => {
   const more = { addresses: ["10.7.0.2"], observed: ["198.51.100.2"], publicAddress: "198.51.100.3" }
-  const clusterState = upgraded({
+  const clusterState = tunnelClusterState(false, {
     [NODE_1]: more,
     [NODE_2]: { displaced: true, tunnel: null, address: "192.168.1.51" },
   })

@@ -45,7 +45,7 @@ export interface DesiredPeer extends PeerConfig {
   instance: string
   /** The interval of the peer's keepalives. It is set only if the peer alone can initiate. */
   keepalivesFromPeerSeconds?: number
-  /** True if the peer answers probes at `endpoint`. It is set only if both nodes probe their paths. */
+  /** True if the peer answers probes at `endpoint`. It is set only on the main device. */
   isVerified?: boolean
   /** True if the handshake waits until the peer answers probes. */
   awaitsProbe?: boolean
@@ -74,8 +74,7 @@ export function mainPeer(topology: Topology, peer: TunnelPeer, path: PathFacts):
   if (peer.nat && !topology.self.nat) desired.keepalivesFromPeerSeconds = keepaliveFromNat(peer)
   if (path.isProbed) desired.keepaliveSeconds ||= KEEPALIVE_SECONDS
   const waitsForRelay = needsTraversal(topology, peer) && verified === null && !path.isRelayUp
-  if (waitsForRelay && !(peer.findsPath && present?.lastHandshake)) desired.keepaliveSeconds = 0
-  if (!peer.findsPath) return { ...desired, endpoint: verified ?? desired.endpoint }
+  if (waitsForRelay && !present?.lastHandshake) desired.keepaliveSeconds = 0
   // If no probe is answered, the peer keeps its endpoint, because its kernel works while its daemon is down.
   const endpoint = verified ?? (present?.endpoint ? null : desired.endpoint)
   const isOnlyProber = path.isProbed && peer.mtu === 0 && topology.self.role === "client"
@@ -84,14 +83,11 @@ export function mainPeer(topology: Topology, peer: TunnelPeer, path: PathFacts):
   return { ...desired, endpoint, isVerified: verified !== null, ...(isOnlyProber && { turn: "only" }) }
 }
 
-/**
- * Returns a peer's configuration on the standby device. If both nodes probe their paths, it uses `endpoint`, where null
- * means that the peer must initiate. Otherwise two nodes behind NAT use the relay.
- */
+/** Returns a peer's configuration on the standby device. If `endpoint` is null, the peer must initiate. */
 export function standbyPeer(topology: Topology, peer: TunnelPeer, endpoint: string | null): DesiredPeer {
   const publicKey = peer.tunnel.nextKey ?? peer.tunnel.publicKey
   const desired = desiredPeer(topology, peer, STANDBY_PORT, { verified: endpoint })
-  return { ...desired, publicKey, keepaliveSeconds: KEEPALIVE_SECONDS, ...(peer.findsPath && { endpoint }) }
+  return { ...desired, publicKey, keepaliveSeconds: KEEPALIVE_SECONDS, endpoint }
 }
 
 type UsedPath = Pick<PathFacts, "verified"> & Partial<PathFacts>
@@ -120,29 +116,24 @@ function allowedIps(topology: Topology, peer: TunnelPeer, { verified, present }:
   // The underlay address stays allowed until it changes or belongs to another peer, because removing an allowed IP
   // would drop packets of secure networks.
   const underlay = `${peer.address}/32`
-  const isSource = peer.sendsFromAddress || (peer.findsPath && present?.allowedIps.includes(underlay))
+  const isSource = peer.sendsFromAddress || present?.allowedIps.includes(underlay)
   // A tenant-limited node never gets its underlay address allowed, since it may report the address of any other node.
   if (isSource && !peer.isLimited && !isInTunnelRange(underlay)) prefixes.push(underlay)
   // Relayed packets are not relayed again: two relays could pass them to each other for ever.
-  if (peer.findsPath && isRelayed(verified ?? "")) return prefixes
+  if (isRelayed(verified ?? "")) return prefixes
   const slot = ownSlot(topology)
-  if (slot !== null && (topology.findsPaths || peer.nat))
-    prefixes.push(`${relayedAddress(peer.tunnel.address, slot)}/32`)
+  if (slot !== null) prefixes.push(`${relayedAddress(peer.tunnel.address, slot)}/32`)
   const relay = usedRelays(topology).find(({ id }) => id === peer.id)
   return relay ? [...prefixes, slotRange(relay.slot)] : prefixes
 }
 
-/**
- * Returns the number of the range of relayed addresses that this node serves, or null unless it is a relay. In version
- * 0.2 every server is ready to become the relay.
- */
-function ownSlot({ self, relays, findsPaths }: Topology): number | null {
-  if (!findsPaths) return self.role === "server" && relays.length > 0 ? 0 : null
+/** Returns the number of the range of relayed addresses that this node serves, or null unless it is a relay. */
+function ownSlot({ self, relays }: Topology): number | null {
   return relays.find(({ id }) => id === self.id)?.slot ?? null
 }
 
-function usedRelays({ self, relays, findsPaths }: Topology): Relay[] {
-  return findsPaths || self.nat ? relays.filter(({ id }) => id !== self.id) : []
+function usedRelays({ self, relays }: Topology): Relay[] {
+  return relays.filter(({ id }) => id !== self.id)
 }
 
 export function mainSettings(topology: Topology): LinkSettings {

@@ -21,7 +21,6 @@ const green = fixture.networkRecord(GREEN, 257, { tenant: "acme" })
 function cluster(reported: Partial<NodeRecord> = {}, prefix = "192.168.1.5"): ClusterState {
   const nodes = [NODE_1, NODE_2, LAPTOP].map((id, at) =>
     fixture.nodeRecord(id, `${prefix}${at + 1}`, {
-      version: "0.3.0",
       tunnel: { ...TUNNEL, address: tunnelAddress(at + 1) },
       ...(id === LAPTOP && { role: "client", tenants: ["acme"], ...reported }),
     }),

@@ -5,14 +5,13 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { candidateAddresses } from "../../model/nodes/node-addresses.ts"
-import { faultsBetween, findsPaths, isTunnelled, triesTunnel, usesOnlyTunnel } from "../../model/tunnel/paths.ts"
+import { faultsBetween, isTunnelled, triesTunnel, usesOnlyTunnel } from "../../model/tunnel/paths.ts"
 import { sharedNetworks } from "../../model/services/ports.ts"
 import { isInTunnelRange, RELAYS_MAX, slotOf, TUNNEL_NUMBER_MAX, tunnelNumber } from "../../model/tunnel/addresses.ts"
 import { passthroughPort } from "../../model/tunnel/passthrough.ts"
 import type { TunnelRecord } from "../../model/tunnel/schemas.ts"
 import type { TunnelSenders } from "../../model/tunnel/senders.ts"
 import { splitEndpoint } from "../../model/tunnel/wireguard.ts"
-import { knowsFeature } from "../../model/versions/features.ts"
 import { overlayMtu, unhinderedMtu } from "../../model/views.ts"
 import { tunnelSenders } from "./senders.ts"
 
@@ -33,8 +32,6 @@ export interface TunnelPeer {
   isLimited: boolean
   alive: boolean
   tunnel: TunnelRecord
-  /** True if both nodes probe all their paths. Otherwise the pair behaves as in version 0.2. */
-  findsPath: boolean
   /** True if the peer sends the VXLAN packets of unencrypted networks through the tunnel, from its underlay address. */
   sendsFromAddress: boolean
   /** The largest MTU of the shared networks that use or try the tunnel; 0 without such a network. */
@@ -51,8 +48,6 @@ export interface TunnelPeer {
    * one needs relays and the other is a server. `withRotatingLegs` adds further peers during a key rotation.
    */
   active: boolean
-  /** True if the versions of both nodes support the passthrough of a relay. */
-  supportsPassthrough: boolean
   /** The relays other than the two nodes themselves. */
   relays: readonly RelayHost[]
 }
@@ -61,7 +56,6 @@ export interface RelayHost {
   id: string
   /** The IPv4 addresses at which the relay may be reached. */
   addresses: readonly string[]
-  supportsPassthrough: boolean
 }
 
 /**
@@ -76,8 +70,6 @@ export interface Relay {
 export interface Topology {
   self: NodeRecord
   peers: TunnelPeer[]
-  /** True if every node supports the feature `paths`. */
-  findsPaths: boolean
   /** The relays, which are the same on every node. This node may be among them. */
   relays: Relay[]
   /** True if this node is a relay that passes packets through. */
@@ -99,7 +91,7 @@ export function topologyOf(clusterState: ClusterState, nodeId: string, tried?: R
   const mtus = sharedMtus(clusterState, self, tried)
   const others = inCluster.filter(({ id, tunnel }) => id !== nodeId && tunnel)
   const relays = relaysOf(clusterState, inCluster)
-  const hosts = findsPaths(clusterState) ? relays.map(({ id }) => relayHostOf(clusterState.nodes.get(id)!)) : []
+  const hosts = relays.map(({ id }) => relayHostOf(clusterState.nodes.get(id)!))
   const own = {
     self,
     relays: hosts.filter(({ id }) => id !== nodeId),
@@ -114,9 +106,8 @@ export function topologyOf(clusterState: ClusterState, nodeId: string, tried?: R
   return {
     self,
     peers,
-    findsPaths: findsPaths(clusterState),
     relays,
-    passesThrough: supportsPassthrough(self) && hosts.some(({ id }) => id === nodeId),
+    passesThrough: hosts.some(({ id }) => id === nodeId),
     unreachable,
     senders,
   }
@@ -140,13 +131,12 @@ function peerOf(clusterState: ClusterState, own: OwnFacts, node: NodeRecord, sha
   const { self, families } = own
   const { id, name, address } = node
   const tunnel = node.tunnel!
-  const findsPath = findsPaths(clusterState) && tunnel.probeKey !== undefined && self.tunnel?.probeKey !== undefined
   const candidates = candidateAddresses(node).filter((each) => families.has(familyOf(each)) && !isInTunnelRange(each))
   const guess = (self.nat && node.publicAddress) || address
   const isServer = node.role === "server"
   const isLeg = (isServer && own.needsRelays) || (self.role === "server" && needsRelays(clusterState, node))
   const faults = faultsBetween(clusterState, self, node)
-  const mtu = findsPath ? Math.min(sharedMtu, overlayMtu(self, true), overlayMtu(node, true)) : sharedMtu
+  const mtu = Math.min(sharedMtu, overlayMtu(self, true), overlayMtu(node, true))
   const narrowest = Math.min(mtu, ...faults.map(({ tunnelMtu }) => tunnelMtu ?? mtu))
   const isLimited = node.tenants != null
   const isDetoured =
@@ -161,7 +151,6 @@ function peerOf(clusterState: ClusterState, own: OwnFacts, node: NodeRecord, sha
     isServer,
     isLimited,
     tunnel,
-    findsPath,
     mtu,
     ...(shared?.isUsed === false && { isBypassed: true }),
     underlayMtu: node.underlayMtu,
@@ -174,7 +163,6 @@ function peerOf(clusterState: ClusterState, own: OwnFacts, node: NodeRecord, sha
     // ports is not lowered for such a node.
     narrowMtu: narrowest < (isLimited ? sharedMtu : mtu) ? narrowest : null,
     active: mtu > 0 || (isLeg && candidates.length > 0),
-    supportsPassthrough: findsPath && [self, node].every(supportsPassthrough),
     relays: own.relays.filter((relay) => relay.id !== id),
   }
 }
@@ -201,40 +189,27 @@ function sharedMtus(clusterState: ClusterState, self: NodeRecord, tried?: Readon
 }
 
 /**
- * Chooses the relays: the oldest servers. Version 0.2 has a single relay, for nodes behind NAT: the oldest server that
- * is alive, or else the oldest server, whose kernel may still forward.
+ * Chooses the relays: the oldest servers. If the tunnel's addresses do not fit the relays' ranges, there is a single
+ * relay: the oldest server that is alive, or else the oldest server, whose kernel may still forward.
  */
 function relaysOf(clusterState: ClusterState, inCluster: readonly NodeRecord[]): Relay[] {
   const servers = inCluster.filter(({ role }) => role === "server")
   servers.sort((a, b) => (`${a.joined} ${a.id}` < `${b.joined} ${b.id}` ? -1 : 1))
-  const isWanted = inCluster.some(({ nat }) => nat) || (findsPaths(clusterState) && inCluster.length > 2)
+  const isWanted = inCluster.some(({ nat }) => nat) || inCluster.length > 2
   if (!isWanted) return []
   const fitSlots = inCluster.every(({ tunnel }) => !tunnel || tunnelNumber(tunnel.address) <= TUNNEL_NUMBER_MAX)
-  if (findsPaths(clusterState) && fitSlots)
-    return servers.slice(0, RELAYS_MAX).flatMap(({ id, tunnel }, slot) => (tunnel ? { id, slot } : []))
+  if (fitSlots) return servers.slice(0, RELAYS_MAX).flatMap(({ id, tunnel }, slot) => (tunnel ? { id, slot } : []))
   const able = servers.filter(({ tunnel }) => tunnel)
   const only = able.find(({ id }) => clusterState.alive.has(id)) ?? able[0]
   return only ? [{ id: only.id, slot: 0 }] : []
 }
 
-function supportsPassthrough({ version }: NodeRecord): boolean {
-  return knowsFeature(version, "passthrough")
-}
-
 function relayHostOf(node: NodeRecord): RelayHost {
   const addresses = candidateAddresses(node).filter((each) => familyOf(each) === 4)
-  return { id: node.id, addresses, supportsPassthrough: supportsPassthrough(node) }
+  return { id: node.id, addresses }
 }
 
-/** Returns the relays that this node may ask to pass packets through to the peer. */
-export function passingRelays(peer: TunnelPeer): RelayHost[] {
-  return peer.supportsPassthrough ? peer.relays.filter((relay) => relay.supportsPassthrough) : []
-}
-
-/**
- * Returns the relay at which `endpoint` is the peer's port, or undefined for any other endpoint. The versions do not
- * matter here, because a passthrough may outlast a downgrade.
- */
+/** Returns the relay at which `endpoint` is the peer's port, or undefined for any other endpoint. */
 export function passingRelayAt({ tunnel, relays }: TunnelPeer, endpoint: string): RelayHost | undefined {
   const { address, port } = splitEndpoint(endpoint)
   return port === passthroughPort(tunnel.address)
@@ -265,7 +240,7 @@ export function needsTraversal({ self }: Topology, peer: TunnelPeer): boolean {
  * each other, and WireGuard retries only after 5 s.
  */
 export function initiates({ self }: Topology, peer: TunnelPeer): boolean {
-  if (peer.findsPath && peer.mtu === 0 && peer.isServer !== (self.role === "server")) return peer.isServer
+  if (peer.mtu === 0 && peer.isServer !== (self.role === "server")) return peer.isServer
   return (self.nat === true) === peer.nat ? self.id < peer.id : !peer.nat
 }
 
@@ -277,14 +252,12 @@ export function standbyPeers({ self, peers }: Topology): TunnelPeer[] {
 /**
  * Returns the topology in which each session between a node and a relay is active while either end changes its key, so
  * that the session moves to the standby device too. Such a session may carry the packets of a relayed pair, and the
- * cluster state does not show which pairs of a secure network are relayed. A node older than the passthrough raises no
- * standby device for the session, and is left out.
+ * cluster state does not show which pairs of a secure network are relayed.
  */
 export function withRotatingLegs(topology: Topology, mayBeInUse: (peer: TunnelPeer) => boolean): Topology {
   const { self, peers, relays } = topology
   const isAdded = (peer: TunnelPeer) =>
     !peer.active &&
-    peer.supportsPassthrough &&
     Boolean(self.tunnel?.nextKey || peer.tunnel.nextKey) &&
     relays.some(({ id }) => id === self.id || id === peer.id) &&
     mayBeInUse(peer)
