@@ -49,7 +49,7 @@ beforeEach(async () => {
   const store = openMemoryStore({ clock: systemClock })
   const where = { clock: systemClock, random: systemRandom }
   const self = { id: SELF, name: "h1", address: "192.168.1.51", peerAddress: "192.168.1.51:8300" }
-  const facts = { version: "0.2.0", underlayMtu: 1500, bootId: "b" }
+  const facts = { version: "0.6.0", underlayMtu: 1500, bootId: "b" }
   await createClusterIfNew(store, { ...where, kvPrefix: "ovl", self: { ...self, ...facts } })
   cluster = openCluster({ store, replication: new FakeReplication(SELF), ...where, log: silentLog, self: SELF })
   const identity = { nodeId: SELF, name: "h1", role: "server", clusterId: "c", servers: [] as string[] } as Identity

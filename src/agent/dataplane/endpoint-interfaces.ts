@@ -1,13 +1,13 @@
 /** Reads and changes the interfaces of single endpoints that are in the kernel already, without a reconcile. */
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { type Bandwidth, hiddenNamespace, HOST_NAMESPACE, type RouteState } from "../../model/kernel/dataplane.ts"
+import type { RouteState } from "../../model/kernel/dataplane.ts"
 import type { ObservedInterface } from "../../model/kernel/observed.ts"
-import { addRoute, limitRate } from "../../overlay/operations.ts"
+import { addRoute } from "../../overlay/operations.ts"
 import { planNewIpv6, withoutTakenDefaults } from "../../overlay/plan-interface.ts"
 import type { PartContext } from "./part.ts"
 import type { Parts } from "./parts.ts"
 
-interface EndpointInterfacesOptions extends Pick<PartContext, "clusterState" | "kernel" | "programmed" | "presence"> {
+interface EndpointInterfacesOptions extends Pick<PartContext, "clusterState" | "kernel" | "presence"> {
   parts: Pick<Parts, "egress" | "links">
 }
 
@@ -23,21 +23,6 @@ export class EndpointInterfaces {
   /** Returns true if the endpoint's ports and interfaces are in the kernel as desired. */
   isInSync(endpoint: EndpointRecord): boolean {
     return this.deps.parts.links.isInSync(endpoint)
-  }
-
-  /** Sets rate limits that the endpoint's record lacks. They last as long as its interfaces. Throws `kernel_refused`. */
-  limitBandwidth({ id, networkId, netns, ifname, egress }: EndpointRecord, bandwidth: Bandwidth): void {
-    const { kernel, programmed } = this.deps
-    const pairs = [
-      { ns: hiddenNamespace(networkId), port: programmed.networks.get(networkId)?.ports.get(id), ifname },
-      { ns: HOST_NAMESPACE, port: programmed.egressPorts.get(id), ifname: egress?.ifname },
-    ]
-    const operations = pairs.flatMap(({ ns, port, ifname }) =>
-      port && netns && ifname
-        ? [...limitRate(ns, port, bandwidth.ingress), ...limitRate(netns, ifname, bandwidth.egress)]
-        : [],
-    )
-    kernel.apply(operations, "all-or-nothing")
   }
 
   /** Adds routes that are new in the endpoint's record. An existing default route stays. Throws `kernel_refused`. */

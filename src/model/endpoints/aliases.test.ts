@@ -6,21 +6,14 @@ const LONG = `${"a".repeat(63)}.example.org`
 const numbered = (count: number) => Array.from({ length: count }, (_, at) => `site${at}`)
 
 test("the field of 0.2.0 gets only what that release accepts", () => {
-  const { fields, omitted } = splitAliases([LONG, "_ldap._tcp", "site0.", ...numbered(33)], true)
+  const { fields, omitted } = splitAliases([LONG, "_ldap._tcp", "site0.", ...numbered(33)])
   expect(fields).toEqual({ aliases: numbered(32), moreAliases: [LONG, "_ldap._tcp", "site32"] })
   expect(omitted).toEqual([])
 })
 
-test("beside older nodes, the other aliases are omitted", () => {
-  expect(splitAliases([LONG, ...numbered(33)], false)).toEqual({
-    fields: { aliases: numbered(32) },
-    omitted: [LONG, "site32"],
-  })
-})
-
 test("aliases beyond the limit, and those that DNS cannot express, are omitted", () => {
   const invalid = ["*.example.org", "a".repeat(64), `${LONG}.`.repeat(4).slice(0, 254)]
-  const { fields, omitted } = splitAliases([...invalid, ...numbered(CONTAINER_ALIASES_MAX + 1)], true)
+  const { fields, omitted } = splitAliases([...invalid, ...numbered(CONTAINER_ALIASES_MAX + 1)])
   expect(aliasesOf(fields)).toEqual(numbered(CONTAINER_ALIASES_MAX))
   expect(omitted).toEqual([...invalid, `site${CONTAINER_ALIASES_MAX}`])
 })

@@ -15,17 +15,17 @@ export function aliasesOf({ aliases = [], moreAliases }: Partial<AliasFields>): 
 }
 
 /**
- * Distributes a container's aliases over the fields of its endpoint record. `hasMore` says that every node supports the
- * feature `container_names`. `omitted` has the aliases that fit in no field.
+ * Distributes a container's aliases over the fields of its endpoint record.
+ * `omitted` has the aliases that fit in no field.
  */
-export function splitAliases(all: readonly string[], hasMore: boolean): { fields: AliasFields; omitted: string[] } {
+export function splitAliases(all: readonly string[]): { fields: AliasFields; omitted: string[] } {
   const aliases: string[] = []
   const moreAliases: string[] = []
   const omitted: string[] = []
   for (const alias of new Set(all.map((each) => each.replace(/\.$/, "")))) {
     if (aliases.length + moreAliases.length >= CONTAINER_ALIASES_MAX) omitted.push(alias)
     else if (aliases.length < WORKLOAD_ALIASES_MAX && NAME_PATTERN.test(alias)) aliases.push(alias)
-    else if (hasMore && isDomainName(alias)) moreAliases.push(alias)
+    else if (isDomainName(alias)) moreAliases.push(alias)
     else if (alias !== "") omitted.push(alias)
   }
   return { fields: moreAliases.length > 0 ? { aliases, moreAliases } : { aliases }, omitted }

@@ -8,9 +8,7 @@ import { isNamespace } from "../../linux/namespaces.ts"
 import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
-import type { Bandwidth } from "../../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointOwner, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { nodesWithout } from "../../model/versions/features.ts"
 import { networkMtu } from "../../model/views.ts"
 import {
   attachContainer,
@@ -104,8 +102,6 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
   const options = givenOptions(call.config)
   const settings = { ...network, mtu: networkMtu(host.node.clusterState, network) }
   checkOptions("cni", options, settings)
-  const bandwidth = requestedBandwidth(config)
-  const storesBandwidth = nodesWithout(host.node.clusterState.nodes.values(), "bandwidth").length === 0
   const endpoint = await attachContainer(
     host,
     {
@@ -118,29 +114,16 @@ async function add(host: ContainerHost, call: CniCall, config: CniConfig, signal
       ...requestedAddresses(config, args),
       ...(isFurtherPodNetwork(call, args) ? { ports: [], egress: false } : { ports: publishedPorts(config) }),
       portsAreBound: bindsHostPorts(args),
-      bandwidth: storesBandwidth ? bandwidth : undefined,
+      bandwidth: requestedBandwidth(config),
       // By default, DNS is redirected for ctr and nerdctl, which pass a path below /proc and have already written the
       // container's resolv.conf. Runtimes that apply the result's DNS settings pass a pinned namespace.
       redirectsDns: config.redirectDns ?? (call.netns.startsWith("/proc/") && !args.has("K8S_POD_NAME")),
     },
     signal,
   )
-  if (bandwidth && !storesBandwidth) await limitOrDetach(host, endpoint, bandwidth)
   host.optionWarnings.record(endpoint.id, ignoredOptions("cni", options, settings))
   watchLaterPlugins(host, endpoint, config.name)
   return resultOf(host.node.clusterState, endpoint, { ...call, config })
-}
-
-/**
- * Sets the bandwidth limits in the kernel only, because older nodes cannot store them. A failure detaches the endpoint.
- */
-async function limitOrDetach(host: ContainerHost, endpoint: EndpointRecord, bandwidth: Bandwidth): Promise<void> {
-  try {
-    host.dataplane.interfaces.limitBandwidth(endpoint, bandwidth)
-  } catch (error) {
-    await detachEndpoint(host, endpoint)
-    throw error
-  }
 }
 
 /**

@@ -6,7 +6,6 @@
 import { messageOf } from "../../base/errors.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import type { ContainerHost } from "../containers/container-attachments.ts"
 import { ignoredOptions } from "../containers/options/option-checks.ts"
 import { CHAINED_MAC, CHAINED_PORTS } from "../containers/options/option-table.ts"
@@ -46,13 +45,12 @@ async function followMac(host: ContainerHost, endpoint: EndpointRecord): Promise
 
 /**
  * Stores the MAC that a later plugin has set in the endpoint's record. A failure is also reported in `ovl status`.
- * Errors: nodes_too_old, mac_invalid, mac_taken, and the cluster's errors.
+ * Errors: mac_invalid, mac_taken, and the cluster's errors.
  */
 export async function adoptMac(host: ContainerHost, { id, networkId }: EndpointRecord, mac: string): Promise<void> {
   const { node, dataplane, optionWarnings } = host
   let revision: number
   try {
-    requireFeature(node.clusterState, "changed_macs", `MAC ${mac} of a later plugin`)
     revision = (await node.cluster.updateEndpoints([{ id, mac }])).revision
   } catch (error) {
     optionWarnings.replace(id, CHAINED_MAC, `${messageOf(error)}; the container's frames are dropped`)

@@ -9,17 +9,12 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import { ClusterState, type Change } from "../../model/cluster-state.ts"
 import type { Labels } from "../../model/labels.ts"
 import { serviceRecord } from "../../model/services/fixture.ts"
-import { endpointRecord, GREEN, NODE_1, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { endpointRecord, GREEN, NODE_1, RED } from "../../overlay/fixture.ts"
 import { ContainerLabels } from "./container-labels.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 
 const endpoint = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
 const CREATED_BY_COMPOSE = { "com.docker.compose.oneoff": "False", "com.docker.compose.config-hash": "1" }
-const node = (version: string): Change => ({
-  type: "node",
-  id: NODE_1,
-  value: nodeRecord(NODE_1, "10.0.0.1", { version }),
-})
 
 const scratch = mkdtempSync(join(tmpdir(), "ovl-labels-"))
 afterAll(() => rmSync(scratch, { recursive: true }))
@@ -29,7 +24,7 @@ function selecting(select: string): Change {
   return { type: "service", id: value.id, value }
 }
 
-function world(version = "0.3.0") {
+function world() {
   const clusterState = new ClusterState()
   const clock = new ManualClock()
   const labels = new ContainerLabels({
@@ -44,7 +39,7 @@ function world(version = "0.3.0") {
     clusterState.apply(batch)
     labels.applyBatch(batch)
   }
-  change(node(version), { type: "endpoint", id: endpoint.id, value: endpoint })
+  change({ type: "endpoint", id: endpoint.id, value: endpoint })
   /** Returns the labels and health to store for a container. Calls with equal labels and image labels share its id. */
   const fit = async (Labels: Labels, Status = "healthy", imageLabels: Labels | null = {}, stored?: Labels) => {
     const State = { Running: true, Pid: 1, Error: "", Health: { Status } }
@@ -111,15 +106,6 @@ test("labels beyond the limits are left out with a warning, those of selectors l
   expect(labels.problems()).toMatchObject([{ message: expect.stringMatching(/w1: 2 of .* "ovl.long"/) }])
   change({ type: "endpoint", id: endpoint.id, value: null })
   expect(labels.problems()).toEqual([])
-})
-
-test("beside an older node nothing is stored, and a service's labels are a warning until the upgrade", async () => {
-  const { labels, change, fit } = world("0.2.0")
-  expect([await fit({ "traefik.enable": "true" }, "starting"), labels.problems()]).toEqual([undefined, []])
-  await fit({ "ovl.service.port": "80" })
-  expect(labels.problems()).toMatchObject([{ hint: expect.stringContaining("upgrade") }])
-  change(node("0.3.0"))
-  expect([(await fit({ "ovl.service.port": "80" }))!.labels!["ovl.service"], labels.problems()]).toEqual(["c1", []])
 })
 
 test("only a new key waits for the containers, and for a limited time", async () => {

@@ -8,7 +8,6 @@ import { waitAtMost } from "../../base/clock.ts"
 import { LABEL_MAX_CHARS, LABELS_MAX } from "../../base/limits.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { EndpointRecord, LabelsAndHealth } from "../../model/endpoints/endpoint.ts"
-import { FEATURES, nodesWithout } from "../../model/versions/features.ts"
 import {
   COMPOSE_HASH_LABEL,
   COMPOSE_ONE_OFF_LABEL,
@@ -46,7 +45,6 @@ const OCI_PUBLISH_FROM = "ovl.publish-from"
 
 const NOT_LIMITED = `this label does not limit Docker's -p: publish a service with ${PUBLISH_LABEL} and ${PUBLISH_FROM_LABEL}`
 const LIMITS = `an endpoint stores at most ${LABELS_MAX} labels, with keys and values of ${LABEL_MAX_CHARS} characters`
-const TOO_OLD = `labels need version ${FEATURES.services} on every node: upgrade the older ones`
 const OF_IMAGE =
   "labels ovl.service*, ovl.rule.*, and those that rules select, count only if the container's image lacks them or has other values"
 const IMAGE_GONE =
@@ -82,7 +80,6 @@ export class ContainerLabels {
    * have the label from their image.
    */
   #sharedKeys = new Set<string>()
-  #isSupported = false
   /** Pending while running containers get the labels that a new selector names, and otherwise null. Never rejects. */
   catchingUp: Promise<unknown> | null = null
 
@@ -106,11 +103,8 @@ export class ContainerLabels {
   }
 
   applyBatch(batch: ChangeBatch): void {
-    const { snapshot, changes } = batch
     const { clusterState } = this.#deps
-    const hasChanged = (kind: string) => snapshot || changes.some(({ type }) => type === kind)
-    if (hasChanged("node")) this.#isSupported = nodesWithout(clusterState.nodes.values(), "services").length === 0
-    if (this.#followRecords({ snapshot, changes })) this.#followSelectors()
+    if (this.#followRecords(batch)) this.#followSelectors()
     if (this.#proxyEntries.applyBatch(batch)) this.#catchUp()
     for (const byEndpoint of [this.#omitted, this.#ofImage])
       for (const id of byEndpoint.keys()) if (!clusterState.endpoints.has(id)) byEndpoint.delete(id)
@@ -162,7 +156,7 @@ export class ContainerLabels {
   }
 
   /**
-   * Returns the labels and health to store in a container's endpoint, or undefined while a node is too old for them.
+   * Returns the labels and health to store in a container's endpoint.
    * `given` holds the labels of `--label`, which override the container's. The `id` is left out if the endpoint does
    * not exist yet.
    */
@@ -170,7 +164,7 @@ export class ContainerLabels {
     { id, networkId, labels: stored }: Pick<EndpointRecord, "networkId" | "labels"> & { id?: string },
     container: LabelledContainer,
     given: Labels = {},
-  ): LabelsAndHealth | undefined {
+  ): LabelsAndHealth {
     const { Id, Name, Config, State } = container
     const all = Config?.Labels ?? {}
     const isOnlyOfRule = (key: string) =>
@@ -185,7 +179,6 @@ export class ContainerLabels {
     const ofImage = Object.keys(kept).filter((key) => !isOwn(origin, key) && !(key in given))
     const selectors = ofImage.map((key) => labelSelectorText(key, all[key]!))
     if (id && origin.isComplete) this.#ofImage.set(id, selectors)
-    if (!this.#isSupported) return undefined
     const name = composeServiceOf(all, origin.ownKeys) || (!origin.isComplete && stored?.[MEMBERSHIP_LABEL]) || Name
     const labels = endpointLabels({ ...kept, ...given }, this.#deps.clusterState.networks.get(networkId), name)
     // The containers of `compose run` have the labels of their service, but do not serve its site.
@@ -204,7 +197,6 @@ export class ContainerLabels {
   /** Chooses the labels to store. Labels that decide about services and rules have priority. */
   #choose(all: Labels, origin: LabelOrigin, isOfRule: KeyTest): { kept: Labels; omitted: Omitted } {
     const keys = Object.keys(all).filter((key) => all[COMPOSE_ONE_OFF_LABEL] !== "True" || !isServiceLabel(key))
-    if (!this.#isSupported) return { kept: {}, omitted: { keys: keys.filter(isDefining), hint: TOO_OLD } }
     const inherited = keys.filter((key) => (isDefining(key) || isOfRule(key)) && !isOwn(origin, key))
     const decisive = keys.filter((key) => this.#selected.has(key) || isDefining(key) || isOfRule(key))
     const wanted = [...new Set([...inherited, ...decisive, ...keys.filter(isAlwaysStored)])]

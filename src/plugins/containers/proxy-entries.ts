@@ -10,7 +10,6 @@ import { composeProjectOf, decideProxyEntry, type Flaw, type ProxyDecision } fro
 import { isEnabled, NETWORK_LABEL } from "../../model/proxy/traefik-labels.ts"
 import { MEMBERSHIP_LABEL } from "../../model/services/from-labels.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
-import { FEATURES, nodesWithout } from "../../model/versions/features.ts"
 import type { DockerContainer } from "../docker/docker-api.ts"
 import { routeProblems } from "../../model/proxy/problems.ts"
 import { DOCKER_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
@@ -32,21 +31,17 @@ export class ProxyEntries {
   readonly #deps: ProxyEntriesOptions
   /** The verdicts on the endpoints of this node's containers that ask for Traefik, by endpoint id. */
   readonly #verdicts = new Map<string, Verdict>()
-  #isSupported = false
 
   constructor(options: ProxyEntriesOptions) {
     this.#deps = options
   }
 
   /** Returns true if running containers may now have other entries. */
-  applyBatch({ snapshot, changes }: ChangeBatch): boolean {
-    const { nodes, endpoints } = this.#deps.clusterState
-    const wasSupported = this.#isSupported
-    if (snapshot || changes.some(({ type }) => type === "node"))
-      this.#isSupported = nodesWithout(nodes.values(), "proxy_labels").length === 0
+  applyBatch({ changes }: ChangeBatch): boolean {
+    const { endpoints } = this.#deps.clusterState
     for (const id of this.#verdicts.keys()) if (!endpoints.has(id)) this.#verdicts.delete(id)
     const isUpdated = changes.some(({ type, value }) => type === "network" && value?.updated)
-    return this.#verdicts.size > 0 && (isUpdated || wasSupported !== this.#isSupported)
+    return this.#verdicts.size > 0 && isUpdated
   }
 
   /** Returns the fields of a container's endpoint. `stored` are the labels that it gets. A new endpoint has no `id`. */
@@ -78,7 +73,6 @@ export class ProxyEntries {
     const isChosen = !network || this.#runtimeName(networkId).includes(network) || hasAddressOf(network)
     if (id && decision) this.#verdicts.set(id, { ...decision, isChosen })
     else if (id) this.#verdicts.delete(id)
-    if (!this.#isSupported) return {}
     const project = composeProjectOf(labels, ownKeys)
     // The service of a member has its labels of Traefik as tags.
     const isListed = isChosen && clusterState.networks.get(networkId)?.proxyLabels && !(MEMBERSHIP_LABEL in stored)
@@ -135,7 +129,6 @@ export class ProxyEntries {
     const chosen = own.find(({ id }) => this.#verdicts.get(id)?.isChosen)
     const name = clusterState.nameOf("networks", (chosen ?? own[0]!).networkId)
     const hint = `to show its labels of Traefik to the hosts on the network, run \`ovl network update ${name} --proxy-labels\`; --no-proxy-labels clears this warning`
-    const older = nodesWithout(clusterState.nodes.values(), "proxy_labels")[0]
     if (!chosen) {
       const why = `${NETWORK_LABEL} names ${network}, which is not a network of ovl with --proxy-labels`
       return [
@@ -146,10 +139,6 @@ export class ProxyEntries {
       ]
     }
     const isOn = clusterState.networks.get(chosen.networkId)?.proxyLabels
-    if (older) {
-      const why = `that needs version ${FEATURES.proxy_labels} on every node, and ${older.name} has ${older.version}`
-      return [{ why, hint: `upgrade the older nodes${isOn ? "" : `; then, ${hint}`}` }]
-    }
     return isOn ? [] : [{ why: `network ${name} was created without --proxy-labels`, hint }]
   }
 

@@ -52,7 +52,7 @@ export interface PluginHost {
     | "tunnel"
   >
   names: Pick<NameServers, "answerIfKnown" | "answerOwnName" | "catchingUp" | "relay">
-  containerAliases: Pick<ContainerAliases, "fit" | "isSupported">
+  containerAliases: Pick<ContainerAliases, "fit">
   containerLabels: Pick<ContainerLabels, "fit" | "origins" | "onNewSelector">
   dnsRedirects: Pick<DnsRedirects, "toListener">
   /** Resolves when the cluster state has caught up with the cluster. */

@@ -21,8 +21,7 @@ export async function findFollowed(
 }
 
 /**
- * Returns the endpoint's owner, updated for the container that was found. `id` stays the container's current name,
- * which is all that older releases follow.
+ * Returns the endpoint's owner, updated for the container that was found. `id` is the container's current name.
  */
 export function ownerFor({ formerName, ...owner }: EndpointOwner, found: FoundContainer): EndpointOwner {
   if (found.id === undefined) return owner

@@ -13,13 +13,11 @@ import type { EndpointUpdate } from "../../cluster/cluster.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import {
   type AttachSpec,
-  type EndpointOwner,
   type EndpointRecord,
   type LabelsAndHealth,
   withLabelsAndHealth,
 } from "../../model/endpoints/endpoint.ts"
 import { endpointsOfKind } from "../../model/endpoints/endpoint-kind.ts"
-import { nodesWithout } from "../../model/versions/features.ts"
 import type { ContainerLabels } from "../containers/container-labels.ts"
 import { type ContainerManager, type FoundContainer, findRunning } from "./container-managers.ts"
 import { findFollowed, ownerFor } from "./container-identity.ts"
@@ -69,7 +67,7 @@ export class FollowedContainers {
       throw new OvlError("netns_ambiguous", "cannot attach: container cannot be combined with netns or pid")
     const found = await findRunning(this.#deps.managers, container)
     const { program, name, pid } = found
-    const owner = this.#ownerFor({ program, id: name, ifname: spec.ifname ?? "", followed: true }, found)
+    const owner = ownerFor({ program, id: name, ifname: spec.ifname ?? "", followed: true }, found)
     const networkId = this.#deps.node.clusterState.get("networks", spec.network).id
     const labelsAndHealth = this.#labelsAndHealth({ networkId, labels: spec.labels }, found)
     const endpoint = await this.#deps.endpoints.attach({
@@ -110,11 +108,11 @@ export class FollowedContainers {
     }
   }
 
-  /** Records the name, labels and health of a running container, and its id if an older release has attached it. Never throws. */
+  /** Records the name, labels and health of a running container, and its id if the record lacks that. Never throws. */
   async #checkRunning(endpoint: EndpointRecord): Promise<void> {
     const manager = this.#managerOf(endpoint)
     this.#nameCheckAt.set(endpoint.id, performance.now() + (manager?.nameCheckMs ?? Number.POSITIVE_INFINITY))
-    if (manager?.nameCheckMs === undefined || !manager.isPresent() || !this.#storesIds) return
+    if (manager?.nameCheckMs === undefined || !manager.isPresent()) return
     try {
       const found = await findFollowed(manager, endpoint.owner!)
       if (found?.pid && this.#deps.kernel.identify(`/proc/${found.pid}/ns/net`) === endpoint.netnsId)
@@ -128,17 +126,7 @@ export class FollowedContainers {
     return this.#deps.managers.find(({ program }) => program === owner?.program)
   }
 
-  get #storesIds(): boolean {
-    return nodesWithout(this.#deps.node.clusterState.nodes.values(), "followed_renames").length === 0
-  }
-
-  #ownerFor(owner: EndpointOwner, found: FoundContainer): EndpointOwner {
-    return this.#storesIds ? ownerFor(owner, found) : owner
-  }
-
-  /**
-   * Returns the labels and health to store, or undefined if the manager reports neither, or a node is too old for them.
-   */
+  /** Returns the labels and health to store, or undefined if the manager reports neither. */
   #labelsAndHealth(
     endpoint: Pick<EndpointRecord, "networkId" | "labels" | "containerLabels">,
     { labelled }: FoundContainer,
@@ -146,13 +134,13 @@ export class FollowedContainers {
     if (!labelled) return undefined
     const given = Object.entries(endpoint.labels ?? {}).filter(([key]) => !endpoint.containerLabels?.includes(key))
     const fitted = this.#deps.containerLabels.fit(endpoint, labelled, Object.fromEntries(given))
-    const keys = Object.keys(fitted?.labels ?? {}).filter((key) => given.every(([own]) => own !== key))
+    const keys = Object.keys(fitted.labels ?? {}).filter((key) => given.every(([own]) => own !== key))
     return keys.length > 0 ? { ...fitted, containerLabels: keys } : fitted
   }
 
   async #record(endpoint: EndpointRecord, found: FoundContainer): Promise<void> {
     const { node } = this.#deps
-    const owner = this.#ownerFor(endpoint.owner!, found)
+    const owner = ownerFor(endpoint.owner!, found)
     const labelsAndHealth = this.#labelsAndHealth(endpoint, found)
     const isLabelled = withLabelsAndHealth(endpoint, labelsAndHealth ?? endpoint) === endpoint
     if (isLabelled && Bun.deepEquals(owner, endpoint.owner)) return

@@ -5,17 +5,14 @@ import { STATE_FILES } from "../../../agent/host/data-files.ts"
 import type { StateFiles } from "../../../agent/host/state-file.ts"
 import { type AliasFields, splitAliases } from "../../../model/endpoints/aliases.ts"
 import { CONTAINER_ALIASES_MAX, DOMAIN_NAME_MAX_CHARS } from "../../../model/endpoints/endpoint.ts"
-import { FEATURES, nodesWithout } from "../../../model/versions/features.ts"
-import { NAME_MAX_CHARS } from "../../../model/name-rule.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
-import { WORKLOAD_ALIASES_MAX } from "../../../model/workloads/workload.ts"
 import { ContainerFiles } from "./container-files.ts"
 
+/** Version 0.6.0 requires `hadOldNodes`, which is not read. */
 const omissionSchema = z.object({ count: z.int(), first: z.string(), hadOldNodes: z.boolean() })
 
 const LIMITS = `an endpoint has at most ${CONTAINER_ALIASES_MAX} aliases of ${DOMAIN_NAME_MAX_CHARS} characters: labels of letters, digits, '-' and '_'`
-const OLD_LIMITS = `more than ${WORKLOAD_ALIASES_MAX} aliases, or ${NAME_MAX_CHARS} characters, need version ${FEATURES.container_names} on every node: upgrade them, then restart the container`
 
 interface Options extends Pick<AgentContext, "clusterState"> {
   stateFiles: StateFiles
@@ -25,32 +22,22 @@ export class ContainerAliases {
   readonly #clusterState: Options["clusterState"]
   /** The aliases that did not fit into the record, by endpoint id. */
   readonly #omissions: ContainerFiles<z.infer<typeof omissionSchema>>
-  #support = { nodesVersion: -1, isSupported: false }
 
   constructor(options: Options) {
     this.#clusterState = options.clusterState
     this.#omissions = new ContainerFiles(options.stateFiles, STATE_FILES.omittedAliases, omissionSchema)
   }
 
-  /** Whether records may have `moreAliases` and `unhealthy`. */
-  get isSupported(): boolean {
-    const { nodes, nodesVersion } = this.#clusterState
-    if (this.#support.nodesVersion !== nodesVersion)
-      this.#support = { nodesVersion, isSupported: nodesWithout(nodes.values(), "container_names").length === 0 }
-    return this.#support.isSupported
-  }
-
   /**
    * Returns the record fields for the aliases. Call `recorded` once the endpoint has them, to report omitted aliases.
    */
   fit(aliases: readonly string[]): { fields: AliasFields; recorded: (endpointId: string) => void } {
-    const hadOldNodes = !this.isSupported
-    const { fields, omitted } = splitAliases(aliases, !hadOldNodes)
+    const { fields, omitted } = splitAliases(aliases)
     const recorded = (endpointId: string) => {
       if (omitted.length === 0) return this.#omissions.delete(endpointId)
       this.#forgetEnded()
       const first = omitted[0]!.slice(0, DOMAIN_NAME_MAX_CHARS)
-      this.#omissions.set(endpointId, { count: omitted.length, first, hadOldNodes })
+      this.#omissions.set(endpointId, { count: omitted.length, first, hadOldNodes: false })
     }
     return { fields, recorded }
   }
@@ -61,12 +48,11 @@ export class ContainerAliases {
   }
 
   problems(): Problem[] {
-    return [...this.#omissions.all].flatMap(([id, { count, first, hadOldNodes }]) => {
+    return [...this.#omissions.all].flatMap(([id, { count, first }]) => {
       const endpoint = this.#clusterState.endpoints.get(id)
       if (!endpoint) return []
       const message = `endpoint ${endpoint.name}: ovl does not resolve ${count} of its aliases, such as ${JSON.stringify(first)}`
-      const hint = hadOldNodes ? OLD_LIMITS : LIMITS
-      return problemOfTenant({ code: "aliases_omitted", message, hint, level: "warning" }, endpoint.tenant)
+      return problemOfTenant({ code: "aliases_omitted", message, hint: LIMITS, level: "warning" }, endpoint.tenant)
     })
   }
 

@@ -171,7 +171,6 @@ const DOCKER_CONTAINER = [
   warning("--link-local-ip beyond the limit", `an endpoint has at most ${LINK_LOCAL_ADDRESSES_MAX}`),
   warning("--link-local-ip of IPv6", "the network has no IPv6 subnet"),
   warning("--link-local-ip of IPv6 across hosts", "only containers of the same host reach it", { unless: [MULTICAST] }),
-  warning("--link-local-ip with older nodes", "it needs ovl 0.3.0 on every node"),
   honoured("order of --network", "by Docker", { compose: "priority" }),
   warning("--gw-priority", "another network of the container has a gateway, and Docker prefers that", {
     compose: "gw_priority",

@@ -57,9 +57,7 @@ export class ContainerRecords {
     const wanted = container && namesOf(container, dockerEndpoint)
     if (!endpoint || !wanted) return true
     const { names } = this.#fit(endpoint.id, endpoint.workload, wanted)
-    // The record counts as current while a node is too old: a server that was downgraded to 0.2.0 cannot change the
-    // fields that it does not know.
-    return !this.#c.containerAliases.isSupported || withNames(endpoint, names) === endpoint
+    return withNames(endpoint, names) === endpoint
   }
 
   /** Updates the endpoint records whose container now has other aliases, labels or health. Never rejects. */

@@ -1,16 +1,22 @@
 import { expect, test } from "bun:test"
 import { FakeKernel } from "../../../kernel/fake/fake-kernel.ts"
 import { rangeOf } from "../../../model/addresses/address-ranges.ts"
-import { rangesOfHost } from "../../../model/addresses/subnet-choice.ts"
+import {
+  chooseSubnet,
+  rangesOfHost,
+  rangesOfNetworks,
+  rangesOfNodes,
+  type SubnetQuery,
+} from "../../../model/addresses/subnet-choice.ts"
 import type { NetworkRecord } from "../../../model/networks/network.ts"
+import type { NodeRecord } from "../../../model/nodes/node.ts"
 import { DockerApi } from "../docker-api.ts"
 import type { PluginHost } from "../host.ts"
 import { FreeSubnets } from "./free-subnets.ts"
 
 const red = { name: "red", subnets: [{ subnet: "10.0.1.0/24", gateway: "10.0.1.1" }] } as NetworkRecord
 
-/** Beside this server, the node chooses by itself. */
-const OLD_SERVER = { address: "10.0.2.7", role: "server", state: "member", version: "0.5.0" }
+const NODE = { address: "10.0.2.7", role: "server", state: "member" } as NodeRecord
 
 /** Fakes a cluster with the network `red` and a node at 10.0.2.7. `lines` are host routes: `DST [via GATEWAY]`. */
 function onHost(...lines: string[]): FreeSubnets {
@@ -20,12 +26,15 @@ function onHost(...lines: string[]): FreeSubnets {
 function withNetworks(records: NetworkRecord[], lines: string[] = []): FreeSubnets {
   const routes = lines.map((line) => line.split(" via ")).map(([dst, via]) => ({ dst: dst!, via: via ?? null }))
   const kernel = new FakeKernel({ facts: { routes: routes.map((route) => ({ ...route, device: "e0" })) } })
-  const clusterState = { networks: new Map(records.entries()), nodes: new Map([["n", OLD_SERVER]]) }
+  const clusterState = { networks: new Map(records.entries()), nodes: new Map([["n", NODE]]) }
   const api = new DockerApi("")
   api.version = async () => ({ Version: "29.0.0", ApiVersion: "1.52" })
   const routed = kernel.routedPrefixes().filter((dst) => !dst.endsWith("/1"))
-  const hostRanges = { refresh: async () => {}, read: async () => rangesOfHost(routed.map(rangeOf)) }
-  return new FreeSubnets({ kernel, api, node: { clusterState, hostRanges } as unknown as PluginHost["node"] })
+  const hostRanges = { refresh: async () => {} }
+  const { own, foreign } = rangesOfNetworks(records, "default")
+  const used = { taken: [own, rangesOfNodes([NODE])], foreign: [foreign], hosts: rangesOfHost(routed.map(rangeOf)) }
+  const cluster = { chooseSubnet: async (query: SubnetQuery) => chooseSubnet(query, used) }
+  return new FreeSubnets({ kernel, api, node: { cluster, clusterState, hostRanges } as unknown as PluginHost["node"] })
 }
 
 function offer(subnets: FreeSubnets, pool = "", likely: NetworkRecord[] = []): Promise<string> {

@@ -6,7 +6,6 @@ import { systemRandom } from "../../../linux/system-clock.ts"
 import { findOverlap, mergeRanges, rangeOf } from "../../../model/addresses/address-ranges.ts"
 import { type Family, familyOf, parseSubnet } from "../../../model/addresses/ip.ts"
 import {
-  chooseSubnet,
   DEFAULT_POOL,
   DEFAULT_PREFIX,
   firstFree,
@@ -17,7 +16,6 @@ import {
 } from "../../../model/addresses/subnet-choice.ts"
 import { DEFAULT_TENANT } from "../../../model/name-rule.ts"
 import { mayServe } from "../../../model/tenants/tenant.ts"
-import { serversKnow } from "../../../model/versions/features.ts"
 import type { NetworkRecord } from "../../../model/networks/network.ts"
 import type { PluginContext } from "../host.ts"
 import type { ChosenSubnet } from "../saved-state.ts"
@@ -107,13 +105,11 @@ export class FreeSubnets {
 
   /** Returns the cluster's choice of a subnet. Errors: subnets_exhausted, and those of a call to the leader. */
   choose(family: Family, prefix: number): Promise<string> {
-    const { cluster, clusterState, hostRanges } = this.#c.node
+    const { cluster } = this.#c.node
     return this.#turns.run(`${family}`, async () => {
       const from = family === 4 ? this.#nextIpv4 : Number.parseInt(`fd${randomHex(systemRandom, 10)}`, 16)
       const query = { family, prefix, from }
-      const choice = serversKnow(clusterState.nodes.values(), "host_ranges")
-        ? await cluster.chooseSubnet(query)
-        : chooseSubnet(query, { ...this.#usedInCluster(), hosts: await hostRanges.read() })
+      const choice = await cluster.chooseSubnet(query)
       const subnet = (choice.isInUse && this.#besideRoutes(query)) || choice.subnet
       if (choice.isInUse) this.#inUse.add(subnet)
       if (this.#inUse.size > OFFERS_MAX) this.#inUse.delete(this.#inUse.values().next().value!)

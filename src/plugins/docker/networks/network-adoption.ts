@@ -5,7 +5,6 @@
 import { networkNotSecure } from "../../../agent/endpoints/secure-successor.ts"
 import { asOvlError, OvlError } from "../../../base/errors.ts"
 import { SharedTasks } from "../../../base/keyed-queue.ts"
-import { requireFeature } from "../../../model/versions/features.ts"
 import { networkNameTaken } from "../../../cluster/networks/errors.ts"
 import { checkEgressClash, checkMtuFits } from "../../../model/networks/network-fit.ts"
 import { checkNetworkSpec } from "../../../cluster/networks/validate.ts"
@@ -26,10 +25,9 @@ import { checkSameSettings } from "./network-differences.ts"
 import { NETWORK_OPTION, requireGateway, specOf } from "./network-spec.ts"
 import { notFound } from "../../../model/lookup.ts"
 import { chooseGateway, validateSubnets } from "../../../model/addresses/network-subnets.ts"
+import { networkSettings } from "../../../model/networks/network-settings.ts"
 import { qualifiedName } from "../../../model/tenants/tenant.ts"
 import { splitNetworkName } from "../../containers/runtime-names.ts"
-import { featureOfNetwork, networkSettings } from "../../../model/networks/network-settings.ts"
-import { featureOfProxyLabels } from "../../../model/networks/proxy-labels.ts"
 
 const NETWORK_ID = /^[0-9a-f]{64}$/
 
@@ -58,7 +56,7 @@ export class NetworkAdoption {
 
   /**
    * Validates a network that Docker is creating, and records which subnets the user did not type. Errors:
-   * container_option_unsupported, nodes_too_old, no_leader, and the errors of a network's creation.
+   * container_option_unsupported, no_leader, and the errors of a network's creation.
    */
   async check({ dockerId, options, internal, pools }: NewNetwork): Promise<void> {
     const { node, state } = this.#c
@@ -126,9 +124,8 @@ export class NetworkAdoption {
     await this.#c.synced
     if ((await cluster.info()).leader === null)
       throw new OvlError("no_leader", "the cluster has no leader", { hint: "check `ovl status`" })
-    requireFeature(clusterState, "placed_endpoints", "network of Docker")
-    const use = featureOfProxyLabels(spec) ?? featureOfNetwork(networkSettings(spec, validateSubnets(spec)!))
-    if (use) requireFeature(clusterState, use.feature, use.what)
+    // The cluster creates the network only later, so settings that contradict each other must fail here.
+    networkSettings(spec, validateSubnets(spec)!)
     if (secure) this.#c.tunnel?.requireWireguard("-o encrypted")
     checkMtuFits(mtu, clusterState.nodes.values(), secure)
     const owner = clusterState.networks.values().find((each) => each.vni === vni)

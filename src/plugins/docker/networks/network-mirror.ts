@@ -1,12 +1,5 @@
-/**
- * Keeps Docker's networks equal to the cluster's. Each cluster network with a gateway is a Docker network of its
- * qualified name, with ovl's IPAM. A network that a user created with Docker's own IPAM, which knows one host only, is
- * replaced by a network with ovl's IPAM.
- */
-import { usesReservations } from "../../../agent/reservations/reclaim.ts"
 import { asOvlError, messageOf, nullIfNotFound, OvlError } from "../../../base/errors.ts"
 import { systemClock } from "../../../linux/system-clock.ts"
-import { nodesWithout } from "../../../model/versions/features.ts"
 import { COMPOSE_NETWORK_LABEL } from "../../../model/labels.ts"
 import { hasGateway, type NetworkRecord } from "../../../model/networks/network.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
@@ -204,10 +197,10 @@ export class NetworkMirror {
     const { node, former, log } = this.#c
     // This node's stopped Docker containers do not keep a network from being removed, as with Docker's bridges.
     const hasOthers = former.all.some(({ networkId, manager }) => networkId === network.id && manager === "podman")
-    const prune = usesReservations(node) && { prune: { exceptNode: hasOthers ? null : node.id } }
+    const prune = { exceptNode: hasOthers ? null : node.id }
     try {
       const author = { node: node.name, program: "docker" }
-      const removal = node.cluster.removeNetwork({ id: network.id, force: false, ...prune, author })
+      const removal = node.cluster.removeNetwork({ id: network.id, force: false, prune, author })
       const applied = removal.then(({ revision }) => node.waitForRevision(revision))
       // Hold the name's queue, so that a comparison does not create the network again during the removal.
       void this.#turns.run(qualifiedName(network), () => applied).catch(() => {})
@@ -321,11 +314,8 @@ export class NetworkMirror {
   }
 
   async #createIfMissing(networkId: string): Promise<void> {
-    const { networks, nodes } = this.#c.node.clusterState
-    const record = networks.get(networkId)
-    // Create no network while a node is too old: containers could not use it, and a downgraded node could not remove
-    // it.
-    if (!record || nodesWithout(nodes.values(), "placed_endpoints").length > 0) return
+    const record = this.#c.node.clusterState.networks.get(networkId)
+    if (!record) return
     if (!hasGateway(record)) return this.#leaveOut(record)
     const name = qualifiedName(record)
     // The name is compared below, because Docker also finds a network by the beginning of its id.

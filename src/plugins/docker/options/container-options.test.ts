@@ -12,13 +12,12 @@ const IPV4 = [{ subnet: "10.1.0.0/24", gateway: "10.1.0.1" }]
 const WEB = { id: "b", networkId: "red", workload: "web", ifname: "eth0", mac: "02:42:0a:01:00:02", owner: { id: "c" } }
 const OTHER = { id: "a", networkId: "red", mac: "02:42:0a:01:00:03", linkLocal: ["169.254.0.3"] }
 
-async function started(attachment: object, { plain = {}, version = "0.3.0", subnets = IPV4 } = {}) {
+async function started(attachment: object, { plain = {}, subnets = IPV4 } = {}) {
   const updates: EndpointUpdate[] = []
   const Networks = { red: { EndpointID: "e", ...attachment }, plain: { EndpointID: "p", ...plain } }
   const clusterState = {
     endpoints: new Map([[WEB.id, WEB]]),
     networks: new Map([["red", { subnets }]]),
-    nodes: new Map([["n", { state: "member", version }]]),
     endpointsOf: () => [WEB, OTHER],
   }
   const options = new ContainerOptions({
@@ -45,15 +44,11 @@ test("an interface name is reported unless the interface has it, and sysctls are
   expect((await started(named("eth0"))).ignored).toEqual([])
 })
 
-test("only free link-local addresses are stored, and none beside an older node", async () => {
+test("only free link-local addresses are stored", async () => {
   const attachment = { IPAMConfig: { LinkLocalIPs: ["169.254.0.2", "169.254.0.3", "fe80::9"] } }
   expect(await started(attachment)).toEqual({
     updates: [{ id: WEB.id, linkLocal: ["169.254.0.2"] }],
     ignored: ["--link-local-ip in use 169.254.0.3", "--link-local-ip of IPv6 fe80::9"],
-  })
-  expect(await started(attachment, { version: "0.2.0" })).toEqual({
-    updates: [],
-    ignored: [expect.stringContaining("with older nodes")],
   })
 })
 

@@ -9,7 +9,6 @@ import { linkLocalOf, macOfAddress } from "../../../model/addresses/mac.ts"
 import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
 import type { ClusterState } from "../../../model/cluster-state.ts"
 import { type EndpointRecord, LINK_LOCAL_ADDRESSES_MAX } from "../../../model/endpoints/endpoint.ts"
-import { nodesWithout } from "../../../model/versions/features.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
 import { hasIpv6Subnet } from "../../../overlay/egress-ipv6.ts"
 import { type GivenOptions, ignoredOptions, optionProblem } from "../../containers/options/option-checks.ts"
@@ -136,8 +135,6 @@ function linkLocal(clusterState: ClusterState, endpoint: EndpointRecord, { IPAMC
   const subnets = network?.subnets ?? []
   const gatewayLinkLocals = gatewaysOf({ subnets }).map((gateway) => bareIp(linkLocalOf(macOfAddress(gateway))))
   const rowOf = (address: string, at: number) => {
-    if (nodesWithout(clusterState.nodes.values(), "link_local_addresses").length > 0)
-      return "--link-local-ip with older nodes"
     if (at >= LINK_LOCAL_ADDRESSES_MAX) return "--link-local-ip beyond the limit"
     if (familyOf(address) === 6 && !hasIpv6Subnet(network)) return "--link-local-ip of IPv6"
     // A subnet may lie in 169.254.0.0/16, and its addresses are the cluster's to assign.
