@@ -178,7 +178,6 @@ export function assembleAgent(options: AgentOptions, components = new Components
   const routes = assembleRoutes(context, { options, requests, causes, hostProber, drops, state, kernel, endpoints })
   const containers = assembleContainers(context, stateFiles)
   const registry = assembleRegistry(context, { options, checker, drops })
-  workloads.manager.watchRestricted(registry.downgradeGuard.restrictedChanged)
   const services = assembleServices(context, {
     stateFiles,
     requests,

@@ -18,7 +18,6 @@ import type { AgentContext } from "../agent/components.ts"
 import type { StateFiles } from "../agent/host/state-file.ts"
 import { LeaderContact } from "../agent/servers/leader-contact.ts"
 import type { ClusterState, Change } from "../model/cluster-state.ts"
-import { nodesWithout, serversKnow } from "../model/versions/features.ts"
 import type { AgentOptions } from "./agent-options.ts"
 
 interface Dependencies
@@ -67,8 +66,6 @@ export function assembleClusterState(
     amend,
     refusals: new RefusedEndpoints((): ClusterState => replica.clusterState, clock),
     waitForRevision: (revision): Promise<void> => replica.waitForRevision(revision),
-    knowsTakeovers: (): boolean => nodesWithout(replica.clusterState.nodes.values(), "takeovers").length === 0,
-    serversKnow: (feature): boolean => serversKnow(replica.clusterState.nodes.values(), feature),
   })
   const lostRecords = mayBeAhead ? new LostRecords({ ...context, kept, unreported, isCreating, withdraw }) : null
   const lossReporter: LossReporter = new LossReporter({

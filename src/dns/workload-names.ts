@@ -8,7 +8,6 @@ import { aliasesOf } from "../model/endpoints/aliases.ts"
 import type { ClusterState, ChangeBatch } from "../model/cluster-state.ts"
 import { isGuest, isHost, isWireguardClient, kindOf } from "../model/endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../model/endpoints/endpoint.ts"
-import { nodesWithout } from "../model/versions/features.ts"
 import { foldName } from "../model/names.ts"
 import { hasGateway, namesOfNetwork, type NetworkRecord } from "../model/networks/network.ts"
 import { podOf } from "../model/endpoints/pods.ts"
@@ -258,7 +257,7 @@ export class WorkloadNames {
     const isOther = (endpoint: EndpointRecord) => own.every(({ id }) => id !== endpoint.id)
     const peers = onNetworks(this.#clusterState.endpointsOfAlias(name, own[0]!.tenant), networks).filter(isOther)
     if (peers.length === 0) return undefined
-    const usable = this.#healthy(peers.filter(({ nodeId }) => this.#clusterState.alive.has(nodeId)))
+    const usable = peers.filter((each) => this.#clusterState.alive.has(each.nodeId) && isHealthy(each))
     const hosts = onNetworks([...found.filter(isOther), ...usable], networks).map(hostOf)
     return { name, addresses: own.flatMap(bareAddresses), hosts }
   }
@@ -333,22 +332,12 @@ export class WorkloadNames {
     const isLocalNamesake = (each: EndpointRecord) => isLocal(each) && isNamesake(each, name) && !pods.has(each)
     const local = named.every(isLocal) ? [] : aliased.filter(isLocalNamesake)
     const owners = local.length > 0 ? local : named.filter(isAlive)
-    if (owners.length === 0) return [this.#healthy(alive), alive, named].find(({ length }) => length > 0) ?? aliased
+    if (owners.length === 0) return [alive.filter(isHealthy), alive, named].find(({ length }) => length > 0) ?? aliased
     const isContainer = (each: EndpointRecord) => kindOf(each) === "container"
     if (!owners.every(isContainer)) return owners
     const isOfPods = owners.every((each) => pods.has(each))
     const replicas = alive.filter((each) => (pods.has(each) ? isOfPods : isContainer(each) && !isNamesake(each, name)))
-    return onNetworks([...owners, ...this.#healthy(replicas)], networks)
-  }
-
-  /**
-   * Returns the healthy endpoints, or all of them while the cluster has a node of version 0.2.0, since health is then
-   * not kept up to date.
-   */
-  #healthy(endpoints: EndpointRecord[]): EndpointRecord[] {
-    const healthy = endpoints.filter(({ unhealthy }) => !unhealthy)
-    if (healthy.length === endpoints.length) return endpoints
-    return nodesWithout(this.#clusterState.nodes.values(), "container_names").length === 0 ? healthy : endpoints
+    return onNetworks([...owners, ...replicas.filter(isHealthy)], networks)
   }
 
   /** Returns a network's address index, and builds it at first use. Returns undefined if the network is not served. */
@@ -477,4 +466,8 @@ export function reversedAddress(name: string): string | null {
       .join("")
       .replace(/.{4}(?=.)/g, "$&:"),
   )
+}
+
+function isHealthy({ unhealthy }: EndpointRecord): boolean {
+  return !unhealthy
 }

@@ -70,7 +70,7 @@ export class Capturer {
     parts.delete(nodeId)
     // Check this node's limit of captures before the other nodes begin to capture.
     this.#requireRoom(share)
-    const { absent, reader } = await requests.stream([...parts.keys()], "capture", Object.fromEntries(parts), share)
+    const { absent, reader } = await requests.streamCapture([...parts.keys()], Object.fromEntries(parts), share)
     const comments = [...absent].map(([id, why]) => `node ${this.#nameOf(id)} is not captured: ${why}`)
     const sources = own ? captureSources(this.#here(), own) : []
     if (!own && parts.size > 0 && clusterState.nodes.get(nodeId)?.tenants)

@@ -11,7 +11,7 @@ import { parseJson } from "../../base/json.ts"
 import { runBlocking, runInBackground, type Steps } from "../../base/steps.ts"
 import { dataDisk } from "../../linux/disk-thread.ts"
 import { endOfSlice } from "../../linux/slices.ts"
-import { type Change, featureOf } from "../../model/cluster-state.ts"
+import type { Change } from "../../model/cluster-state.ts"
 import { logPositionSchema } from "../../model/store/log-position.ts"
 import type { AgentContext } from "../components.ts"
 import { replacement } from "../host/atomic-files.ts"
@@ -32,7 +32,7 @@ const CLUSTER_STATE_CACHE_PAUSE_FACTOR = 20
 const CHANGES_PER_SLICE = 2_048
 
 const headerSchema = z.object({
-  /** Format 2 marks a file with kinds of records that 0.1.0 and 0.2.0 do not know, so that they ignore the file. */
+  /** Both formats have the same content. Releases up to 0.6.0 wrote 1 if the file had only records of 0.2.0's kinds. */
   format: z.literal([1, 2]),
   clusterId: z.string(),
   nodeId: z.string(),
@@ -203,14 +203,13 @@ export class ClusterStateCache {
     const known = this.#read()
     if (known === null) return null
     const { revision, epoch, position, seenAtMs, networks, changes } = known
-    const format = changes.some((change) => featureOf(change) !== undefined) ? 2 : 1
     const hash: Hash = createHash("sha256")
     const parts: Buffer[] = []
     const append = (text: string) => {
       parts.push(Buffer.from(text))
       hash.update(parts.at(-1)!)
     }
-    append(`${JSON.stringify({ format, clusterId, nodeId, revision, epoch, position, seenAtMs, networks })}\n[`)
+    append(`${JSON.stringify({ format: 2, clusterId, nodeId, revision, epoch, position, seenAtMs, networks })}\n[`)
     let pausedMs = 0
     for (let at = 0; at < changes.length; at += CHANGES_PER_SLICE) {
       const before = clock.monotonic()

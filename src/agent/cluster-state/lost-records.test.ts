@@ -9,7 +9,6 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import type { Cluster, EndpointUpdate } from "../../cluster/cluster.ts"
 import { ClusterState, type Change, type ChangeBatch } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { knowsFeature } from "../../model/versions/features.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
 import { StateFiles } from "../host/state-file.ts"
@@ -22,7 +21,6 @@ let clock: ManualClock
 let clusterState: ClusterState
 let reported: string[]
 let updates: EndpointUpdate[]
-let serverVersion: string
 let withdrawn: string[]
 let refusal: OvlError | null
 /** Matches the requests that the fake cluster rejects with `refusal`. */
@@ -65,7 +63,6 @@ beforeEach(() => {
   clusterState = new ClusterState()
   reported = []
   updates = []
-  serverVersion = "0.4.0"
   withdrawn = []
   refusal = null
   refuses = /./
@@ -94,8 +91,6 @@ beforeEach(() => {
     refusals: { add: () => {}, problems: () => [] },
     pendingRemovals: { send: async () => {}, add: () => {} },
     waitForRevision: async () => {},
-    knowsTakeovers: () => true,
-    serversKnow: (feature) => knowsFeature(serverVersion, feature),
     cluster: {
       restoreNetwork: ({ network: { id } }: { network: { id: string } }) => call(`network ${id}`),
       createEndpoints: (specs: { id?: string; ip: string | null; takeOver?: string }[]) =>
@@ -295,15 +290,6 @@ test("changes without a server are reported in their order, also those of an end
   unreported.put({ ...added, workload: "old", name: "old" })
   await pass(0)
   expect(reported).toEqual(["old 10.0.0.2", "new 10.0.0.7"])
-})
-
-test("a server of 0.2.0 gets only the fields that it knows", async () => {
-  const old = endpoint("old", "c1", "red", "10.0.0.2")
-  serverVersion = "0.2.0"
-  refusal = new OvlError("address_taken", "in use")
-  unreported.put({ ...old.value, owner: { program: "docker", id: "web", ifname: "eth0", followed: true } })
-  await pass(0)
-  expect(Object.keys(updates[0]!).sort()).toEqual(["egress", "id", "ifname", "netns", "netnsId", "state"])
 })
 
 test.each<Partial<EndpointRecord>>([{ state: "pending" }, { linkLocal: ["169.254.0.7"] }])(

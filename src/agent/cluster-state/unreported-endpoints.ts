@@ -15,7 +15,6 @@ import {
   labelsAndHealthOf,
 } from "../../model/endpoints/endpoint.ts"
 import { isWireguardClient, kindOf } from "../../model/endpoints/endpoint-kind.ts"
-import type { Feature } from "../../model/versions/features.ts"
 import { NAME_MAX_CHARS } from "../../model/name-rule.ts"
 import { foldName } from "../../model/names.ts"
 import { networkRecordSchema } from "../../model/networks/network.ts"
@@ -67,9 +66,6 @@ export interface UnreportedEndpointsOptions extends Pick<AgentContext, "clusterI
   contact: LeaderContact
   pendingRemovals: Pick<PendingRemovals, "send" | "add">
   waitForRevision: (revision: number) => Promise<void>
-  /** True if all nodes have the feature `takeovers`. */
-  knowsTakeovers: () => boolean
-  serversKnow: (feature: Feature) => boolean
   /** Applies changes to this node's cluster state and kernel. */
   amend: (changes: Change[]) => void
 }
@@ -208,8 +204,8 @@ export class UnreportedEndpoints {
 
   /** Reports one workload's endpoints. Resolves with the refusal, or with null if all were accepted. Never rejects. */
   async #report(endpoints: EndpointRecord[]): Promise<Refusal | null> {
-    const { cluster, kept, knowsTakeovers } = this.#deps
-    const takesOver = this.#takenForMs(endpoints[0]!) >= TAKE_OVER_AFTER_MS && knowsTakeovers()
+    const { cluster, kept } = this.#deps
+    const takesOver = this.#takenForMs(endpoints[0]!) >= TAKE_OVER_AFTER_MS
     for (const [id, refused] of Map.groupBy(endpoints, ({ networkId }) => networkId)) {
       const network = kept.networks.get(id)
       if (!network) continue
@@ -237,17 +233,17 @@ export class UnreportedEndpoints {
     // Report no names if the endpoint with the workload's own name was refused: a server would give that name to
     // another endpoint.
     if (!refusals.some(({ refused }) => refused.some(hasOwnName))) refusals.push(...(await this.#reportNames(updated)))
-    return decisiveOf(refusals, knowsTakeovers() && !takesOver)
+    return decisiveOf(refusals, !takesOver)
   }
 
   async #create(endpoint: EndpointRecord, takesOver: boolean): Promise<"created" | "updated"> {
-    const { cluster, serversKnow, waitForRevision } = this.#deps
+    const { cluster, waitForRevision } = this.#deps
     const spec = {
-      ...specOf(withoutCatalogFields(endpoint), serversKnow),
+      ...specOf(endpoint),
       ...(takesOver && { takeOver: endpoint.workload }),
     }
     const isLikeNew = endpoint.state === "up" && !endpoint.linkLocal
-    const update = () => cluster.updateEndpoints([updateOf(endpoint, serversKnow)])
+    const update = () => cluster.updateEndpoints([updateOf(endpoint)])
     let outcome: "created" | "updated" = "created"
     const { revision } = await cluster.createEndpoints([spec]).then(
       (created) => (isLikeNew ? created : update()),
@@ -271,7 +267,7 @@ export class UnreportedEndpoints {
     const containers = endpoints.filter((each) => kindOf(each) === "container")
     for (const endpoint of containers.sort((a, b) => Number(hasOwnName(b)) - Number(hasOwnName(a)))) {
       const { id, workload, aliases = [], moreAliases, owner } = endpoint
-      const names = { id, workload, aliases, moreAliases, owner, ...labelsAndHealthOf(withoutCatalogFields(endpoint)) }
+      const names = { id, workload, aliases, moreAliases, owner, ...labelsAndHealthOf(endpoint) }
       const error = await this.#errorOf(async () => waitForRevision((await cluster.renameEndpoint(names)).revision))
       if (error) return [{ error, refused: [endpoint] }]
     }
@@ -359,24 +355,16 @@ function withFreeName(endpoint: EndpointRecord, suffix: string): EndpointRecord 
   return { ...endpoint, workload, name, aliases }
 }
 
-/**
- * A server may have returned to 0.5 during the outage, and would refuse the endpoint for these fields. The container's
- * runtime plugin stores them again at its next comparison.
- */
-function withoutCatalogFields({ project: _project, proxy: _proxy, ...endpoint }: EndpointRecord): EndpointRecord {
-  return endpoint
-}
-
 /** The request that creates the same endpoint. */
-function specOf(endpoint: EndpointRecord, serversKnow: (feature: Feature) => boolean): EndpointSpec {
+function specOf(endpoint: EndpointRecord): EndpointSpec {
   const fields = Object.entries(endpoint).filter(([field]) => field in endpointSpecSchema.shape)
   const spec = { ...(Object.fromEntries(fields) as EndpointSpec), ...bareAddresses(endpoint) }
   if (!isWireguardClient(endpoint)) return endpoint.tenant === undefined ? spec : { ...spec, inUse: true }
-  return { ...spec, inUse: true, ...(serversKnow("wireguard_revocation") && { inUseSince: endpoint.created }) }
+  return { ...spec, inUse: true, inUseSince: endpoint.created }
 }
 
 /** Returns the request that brings the cluster's older version of the endpoint up to date, except for its names. */
-function updateOf(endpoint: EndpointRecord, serversKnow: (feature: Feature) => boolean): EndpointUpdate {
+function updateOf(endpoint: EndpointRecord): EndpointUpdate {
   const { id, state, netns, netnsId, ifname, egress, routes, ports, linkLocal, mac, owner } = endpoint
   return {
     id,
@@ -388,8 +376,8 @@ function updateOf(endpoint: EndpointRecord, serversKnow: (feature: Feature) => b
     ...(routes && { routes }),
     ...(ports && { ports }),
     ...(linkLocal && { linkLocal }),
-    ...(serversKnow("changed_macs") && { mac }),
-    ...(owner && serversKnow("followed_renames") && { owner }),
-    ...(serversKnow("services") && { labelsAndHealth: labelsAndHealthOf(endpoint) }),
+    mac,
+    ...(owner && { owner }),
+    labelsAndHealth: labelsAndHealthOf(endpoint),
   }
 }

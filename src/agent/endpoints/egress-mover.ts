@@ -14,8 +14,6 @@ import type { DataPlane } from "../dataplane/dataplane.ts"
 import type { EgressAddresses } from "./egress-addresses.ts"
 import type { PortReservations } from "./port-reservations.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
-import { featureOfPorts } from "../../model/ports/sources.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 
 export interface EgressMoverOptions extends Pick<AgentContext, "nodeId" | "cluster" | "log"> {
   replica: ClusterStateReplica
@@ -135,8 +133,6 @@ export class EgressMover {
     }
     const carrier = this.#ownOf(workload).find((each) => each.egress)
     if (!carrier || ports.length === 0 || own.some((each) => each.ports?.length)) return
-    const use = featureOfPorts(ports)
-    if (use) requireFeature(this.#deps.replica.clusterState, use.feature, use.what)
     const reserved = this.#ports.reserve(workload, ports, areBound)
     try {
       const { revision } = await this.#deps.cluster.updateEndpoints([{ id: carrier.id, ports }])

@@ -3,7 +3,7 @@
  * kernel is programmed, then the call waits until every live node of the network has the endpoint's rows. When a step
  * fails, the earlier ones are undone.
  */
-import { asOvlError, nullIfCode, OvlError } from "../../base/errors.ts"
+import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { randomHex } from "../../base/random.ts"
 import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
@@ -12,10 +12,7 @@ import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { addressesOf, type Egress, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import { isIpv6Only, type PortMapping, SHORT_RANGE_MAX_PORTS } from "../../model/ports/port-mapping.ts"
-import { featureOfPorts } from "../../model/ports/sources.ts"
-import { formatHostPorts } from "../../model/ports/port-mapping-text.ts"
-import { nodesWithout, requireFeature } from "../../model/versions/features.ts"
+import { isIpv6Only, type PortMapping } from "../../model/ports/port-mapping.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { addressTaken } from "../../cluster/endpoints/errors.ts"
 import { withTenant } from "../../model/tenants/tenant-hints.ts"
@@ -89,10 +86,6 @@ export class EndpointAllocator {
     replaced: readonly EndpointRecord[] = [],
   ) {
     if (!ipv6 && ports.some(isIpv6Only)) throw portsWithoutIpv6(workload, networks)
-    const long = ports.find(({ count }) => count > SHORT_RANGE_MAX_PORTS)
-    if (long) requireFeature(this.#deps.replica.clusterState, "long_port_ranges", `port range ${formatHostPorts(long)}`)
-    const use = featureOfPorts(ports)
-    if (use) requireFeature(this.#deps.replica.clusterState, use.feature, use.what)
     return this.ports.reserve({ name: workload, tenant: networks[0]?.tenant }, ports, areBound, replaced)
   }
 
@@ -103,15 +96,14 @@ export class EndpointAllocator {
 
   /**
    * Fails if the cluster would refuse `create` after the removal of the workload's present endpoints. It reclaims
-   * addresses like `create`. A leader of an older version checks nothing.
+   * addresses like `create`.
    */
   async checkReplacement(specs: EndpointSpec[]): Promise<void> {
     const { cluster, contact, pendingRemovals, tunnel } = this.#deps
     await this.#withReclaims(specs, async () => {
       await tunnel?.prepare(specs.map((spec) => spec.networkId))
       if (pendingRemovals.size > 0) await pendingRemovals.send()
-      const known = this.#withKnownFields(specs)
-      return contact.call(() => cluster.checkReplacement(known).catch(nullIfCode("method_unknown")))
+      return contact.call(() => cluster.checkReplacement(specs))
     })
   }
 
@@ -214,7 +206,7 @@ export class EndpointAllocator {
       // A pending removal may still hold the requested name.
       if (pendingRemovals.size > 0) await pendingRemovals.send()
       for (const spec of specs) this.#requireNotUnreported(spec)
-      const created = await this.#withResources(this.#withKnownFields(specs), egress, (wanted, reserved) =>
+      const created = await this.#withResources(specs, egress, (wanted, reserved) =>
         this.records.create(wanted, () => this.egress.reportSubnet(reserved)),
       )
       await this.#deps.settlePaths(networkIds)
@@ -226,27 +218,6 @@ export class EndpointAllocator {
     } finally {
       release()
     }
-  }
-
-  /**
-   * Leaves `takeOver` out while a node is too old for it, since an older server rejects the field. Errors:
-   * `nodes_too_old` if the request would take an endpoint over.
-   */
-  #withKnownFields(specs: EndpointSpec[]): EndpointSpec[] {
-    const { clusterState, nodeId } = this.#deps
-    const mayTakeOver = specs.some(({ takeOver }) => takeOver !== undefined)
-    if (!mayTakeOver || nodesWithout(clusterState.nodes.values(), "takeovers").length === 0) return specs
-    return specs.map(({ takeOver: name = "", ...spec }) => {
-      const requested = [spec.ip, spec.ip6].map((each) => each && canonicalIp(each))
-      const isMeant = (each: EndpointRecord) =>
-        each.networkId === spec.networkId && addressesOf(each).some((address) => requested.includes(bareIp(address)))
-      const holder = [
-        ...clusterState.endpointsOfWorkload(name, clusterState.networks.get(spec.networkId)?.tenant),
-      ].find(isMeant)?.nodeId
-      if (holder && holder !== nodeId && !clusterState.alive.has(holder))
-        requireFeature(clusterState, "takeovers", `taking over ${name}`)
-      return spec
-    })
   }
 
   /**

@@ -32,7 +32,6 @@ import {
   routesOn,
 } from "../../model/routing/router-routes.ts"
 import type { ObservedWorkload } from "../../model/kernel/observed.ts"
-import { nodesWithout, requireFeature } from "../../model/versions/features.ts"
 import { endpointLabels } from "../../model/endpoints/endpoint-labels.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
 import { ALL_TENANTS, tenantOf } from "../../model/tenants/tenant.ts"
@@ -62,7 +61,7 @@ export interface ContainerAttach extends AttachSpec, LabelsAndHealth {
   ports?: PortMapping[]
   /** The runtime listens on the host ports itself, to reserve them. */
   portsAreBound?: boolean
-  /** Limits of the endpoint's bandwidth. They need the feature `bandwidth` on every node. */
+  /** Limits of the endpoint's bandwidth. */
   bandwidth?: Bandwidth
   /** Routes by routers on this network. */
   routes?: EndpointRoute[]
@@ -222,7 +221,7 @@ export class EndpointCreator {
         ports: index === egress ? ports : [],
         ...routesField(routes[index]!),
         ...aliasesField(request.aliases),
-        ...this.#labelsOfWorkload(request, network),
+        ...(request.labels && { labels: endpointLabels(request.labels, network, workload) }),
         ...takeOverField(request.mayTakeOver ? workload : undefined, { ip, ip6 }),
       }),
     )
@@ -236,7 +235,7 @@ export class EndpointCreator {
 
   /**
    * Adds an interface to an existing namespace. Errors: netns_*, pid_not_found, ifname_*, already_connected (conflict),
-   * and those of the cluster; with ports, those of `createForWorkload`; with an owner, nodes_too_old.
+   * and those of the cluster; with ports, those of `createForWorkload`.
    */
   attach(spec: ContainerAttach): Promise<EndpointRecord> {
     const namespace = resolveNamespace(spec, this.options.kernel)
@@ -247,11 +246,10 @@ export class EndpointCreator {
   /**
    * Creates an endpoint whose interface another program moves into its container, as Docker does. The interface waits
    * in the host's namespace under the record's `ifname`; call `recordPlacement` when it has been moved. Errors:
-   * network_not_found, nodes_too_old, and those of the cluster.
+   * network_not_found, and those of the cluster.
    */
   async createPlaced(spec: PlacedEndpoint): Promise<EndpointRecord> {
     const network = this.resolveNetworks([spec.network])[0]!
-    requireFeature(this.clusterState, "placed_endpoints", `endpoint of ${spec.program}`)
     const unnamed = `${spec.program}-${randomHex(this.options.random, 12)}`
     const endpoint: EndpointSpec = {
       networkId: network.id,
@@ -304,7 +302,6 @@ export class EndpointCreator {
       // The namespace may still have interfaces that are being deleted.
       await this.options.dataplane.settled()
       const network = this.resolveNetworks([spec.network])[0]!
-      if (owner) requireFeature(this.clusterState, "endpoint_owners", `endpoint of ${owner.program}`)
       if (ports.length > 0 && spec.egress === false) throw portsWithEgressOff(workload)
       const seen = this.options.kernel.observeWorkload(namespace.path)
       if (!seen) throw new OvlError("netns_not_found", `no namespace ${namespace.path}`)
@@ -389,23 +386,10 @@ export class EndpointCreator {
     })
   }
 
-  /**
-   * Returns the labels for a new endpoint of the workload. Beside a node of an older version the endpoint gets no
-   * labels; they are added after the upgrade.
-   */
-  #labelsOfWorkload({ workload, labels }: WorkloadEndpoints, network: NetworkRecord): LabelsAndHealth {
-    if (!labels || nodesWithout(this.clusterState.nodes.values(), "services").length > 0) return {}
-    return { labels: endpointLabels(labels, network, workload) }
-  }
-
-  /**
-   * Returns the labels and health of a new endpoint, which also gets the labels of the workload's other endpoints.
-   * Errors: nodes_too_old.
-   */
+  /** Returns the labels and health of a new endpoint, which also gets the labels of the workload's other endpoints. */
   labelsOfAttach(workload: string, network: NetworkRecord, spec: ContainerAttach): LabelsAndHealth {
     const labels = { ...this.#ownOf(workload, network).find((each) => each.labels)?.labels, ...spec.labels }
     if (Object.keys(labels).length === 0) return labelsAndHealthOf({ ...spec, labels: undefined })
-    requireFeature(this.clusterState, "services", `labels of ${workload}`)
     return labelsAndHealthOf({ ...spec, labels: endpointLabels(labels, network, workload) })
   }
 }
@@ -420,7 +404,7 @@ function inheritedAliases(own: readonly EndpointRecord[]): string[] {
   return own.find(({ aliases }) => aliases)?.aliases ?? []
 }
 
-/** Returns the `aliases` field of a new endpoint, or no field without aliases, because an older server rejects it. */
+/** Returns the `aliases` field of a new endpoint. A record without aliases has no such field. */
 function aliasesField(aliases: string[]): Pick<EndpointSpec, "aliases"> {
   return aliases.length > 0 ? { aliases } : {}
 }

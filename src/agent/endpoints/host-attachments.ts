@@ -6,8 +6,7 @@ import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { bareIp, parseSubnet, subnetOfInterface, subnetsOverlap } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { type AttachSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
-import { requireFeature } from "../../model/versions/features.ts"
-import { featureOfHost, hostDeviceName, parseExposedPorts } from "../../model/endpoints/host-device.ts"
+import { hostDeviceName, parseExposedPorts } from "../../model/endpoints/host-device.ts"
 import { endpointName } from "../../model/names.ts"
 import { hasNoSubnet, type NetworkRecord } from "../../model/networks/network.ts"
 import type { Problem } from "../../model/nodes/node.ts"
@@ -48,15 +47,12 @@ export class HostAttachments {
 
   /**
    * Attaches the host itself to a network. Errors: options_conflict, expose_invalid (usage), already_connected,
-   * host_subnet_overlap, ifname_taken (conflict), host_guard_refused, nodes_too_old, and those of the cluster.
+   * host_subnet_overlap, ifname_taken (conflict), host_guard_refused, and those of the cluster.
    */
   async attach(spec: AttachSpec): Promise<EndpointRecord> {
     const { clusterState, nodeId, endpoints, dataplane } = this.#deps
     checkOptions(spec)
     const host = { expose: parseExposedPorts(spec.expose ?? []) }
-    requireFeature(clusterState, "services", "attach --host")
-    const use = featureOfHost(host)
-    requireFeature(clusterState, use.feature, use.what)
     return this.#queue.run("", async () => {
       // The interface of a former endpoint may still have its name and routes.
       await dataplane.settled()

@@ -5,7 +5,6 @@
 import { asOvlError } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { nodesWithout } from "../../model/versions/features.ts"
 import { lifecycleOf } from "../../model/endpoints/endpoint-kind.ts"
 import { localName, workloadKey, type WorkloadName } from "../../model/workloads/workload-name.ts"
 import type { AgentContext } from "../components.ts"
@@ -90,10 +89,7 @@ export class RestoredEndpoints {
     if (hasNewNamespace || moved.length > 0) dataplane.reconciler.reconcileMoved(moved, hasNewNamespace)
   }
 
-  /**
-   * Records the new namespaces in the cluster. Never throws, and repeats that until a server answers.
-   * Servers of an older version cannot record them.
-   */
+  /** Records the new namespaces in the cluster. Never throws, and repeats that until a server answers. */
   async record(workload: WorkloadName): Promise<void> {
     this.#unrecorded.set(workloadKey(workload), { workload, isRetry: false })
     await this.#recording.run()
@@ -114,8 +110,7 @@ export class RestoredEndpoints {
   }
 
   async #recordOne(workload: WorkloadName, isRetry: boolean): Promise<void> {
-    const { kernel, clusterState, cluster, log } = this.#deps
-    if (nodesWithout(clusterState.nodes.values(), "placed_endpoints").length > 0) return
+    const { kernel, cluster, log } = this.#deps
     const updates = this.of(workload).flatMap(({ id, netns, netnsId }) => {
       const found = netns === null ? null : kernel.identify(netns)
       return found === null || found === netnsId ? [] : [{ id, netnsId: found }]

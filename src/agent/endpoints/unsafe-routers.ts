@@ -6,7 +6,6 @@ import { messageOf } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import { serversKnow } from "../../model/versions/features.ts"
 import { endpointsBeside, isNamedRouter, routerConflict } from "../../model/routing/router-networks.ts"
 import type { AgentContext, Component } from "../components.ts"
 
@@ -26,7 +25,7 @@ export function unsafeRouters({
         routerConflict(clusterState, each, endpointsBeside(clusterState, each)) !== null
       return isUnsafeRouter === (each.isUnsafeRouter ?? false) ? [] : { id: each.id, isUnsafeRouter }
     })
-    if (updates.length === 0 || !serversKnow(clusterState.nodes.values(), "network_routes")) return "done"
+    if (updates.length === 0) return "done"
     try {
       await cluster.updateEndpoints(updates.slice(0, ENDPOINTS_PER_CALL_MAX))
       return "done"

@@ -27,7 +27,6 @@ const PORT: ObservedPort = {
 /** Probes a port. `recorded` turns the nonce of a probe into the key that the kernel's records have. */
 async function probe({
   members = 0,
-  oldest = "0.5.0",
   isRecording = true,
   arrives = false,
   isForOtherHost = false,
@@ -49,9 +48,7 @@ async function probe({
     interfaceName: () => "eth0",
     close() {},
   })
-  const nodes = [NODE_1, NODE_2, NODE_3].map((id, at) =>
-    nodeRecord(id, `192.0.2.${at + 1}`, { version: id === NODE_3 ? oldest : "0.5.0" }),
-  )
+  const nodes = [NODE_1, NODE_2, NODE_3].map((id, at) => nodeRecord(id, `192.0.2.${at + 1}`))
   const clusterState = clusterStateOf({ nodes, networks: [], endpoints: [] })
   clusterState.alive.add(NODE_2)
   let requestCount = 0
@@ -95,9 +92,4 @@ test.each([
 
 test("no probe is asked for while the rules that stop it are missing", async () => {
   expect(await probe({ isRecording: false })).toMatchObject({ state: "not_observed", requestCount: 0 })
-})
-
-test("an older node prevents the probes of a service, but not those of a workload", async () => {
-  expect(await probe({ oldest: "0.4.0", members: 1 })).toMatchObject({ state: "not_observed", requestCount: 0 })
-  expect(await probe({ oldest: "0.4.0" })).toMatchObject({ requestCount: 1 })
 })

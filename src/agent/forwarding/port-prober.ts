@@ -7,7 +7,6 @@ import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import { answerKey, PORT_PROBES_MAX, type PortProbes } from "../../model/diagnostics/forwarding.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
-import { knowsFeature, nodesWithout } from "../../model/versions/features.ts"
 import { PROTOCOL } from "../../packets/fields.ts"
 import { PROBE_MARKS, type ProbeId, probeSegment } from "../../packets/forwarding-probe.ts"
 import type { AgentContext } from "../components.ts"
@@ -101,19 +100,14 @@ export class PortProber {
     if (!address || !peer) return () => notObserved("no other node can send a probe to this port")
     // A probe would reach the workload if the rule that stops it were missing, here or on the node of a member.
     if (!kernel.forwarding.isRecording()) return () => inconclusive(NOT_RECORDING)
-    const [older] = nodesWithout(clusterState.nodes.values(), "port_probes")
-    const isAddressed = (port: ObservedPort) => (port.address ?? address) === address
-    const isProbed = (port: ObservedPort) => isAddressed(port) && !(older && reachesMembers(port))
-    const unprobed = (port: ObservedPort) =>
-      older && isAddressed(port)
-        ? notObserved(`node ${older.name} runs version ${older.version}, which would pass a probe on to a member`)
-        : notObserved("other nodes send no probes to this address")
+    const isProbed = (port: ObservedPort) => (port.address ?? address) === address
+    const unprobed = notObserved("other nodes send no probes to this address")
     const nextId = probeIds.series()
     const sent = new Map(ports.filter(isProbed).map((port) => [port, Array.from({ length: probeCount(port) }, nextId)]))
     const probes = [...sent].flatMap(([{ protocol, hostPort }, own]) =>
       own.map((id) => ({ protocol, port: hostPort, ...id })),
     )
-    if (!probes[0]) return unprobed
+    if (!probes[0]) return () => unprobed
 
     using evidence = new Evidence(this.deps, probes[0])
     const results = await requests.call([peer.id], "probePorts", { address, probes }, { timeoutMs: REQUEST_TIMEOUT_MS })
@@ -133,7 +127,7 @@ export class PortProber {
     const doubt = evidence.doubt()
     return (port) => {
       const own = sent.get(port)
-      if (!own) return unprobed(port)
+      if (!own) return unprobed
       return doubt === null ? judge(port, own, seen, ends) : inconclusive(doubt)
     }
   }
@@ -141,8 +135,7 @@ export class PortProber {
   #peer(self: NodeRecord, family: Family): NodeRecord | undefined {
     if (self.nat || self.tenants) return undefined
     const peers = probePeers(this.deps.clusterState, self.id, family)
-    const able = peers.filter(({ version }) => knowsFeature(version, "port_probes"))
-    return able[this.#turns[family] % able.length]
+    return peers[this.#turns[family] % peers.length]
   }
 }
 

@@ -3,7 +3,6 @@ import { waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import {
   type Counts,
@@ -111,7 +110,6 @@ export class LocalRegistry implements Component {
    * other checks are removed.
    */
   async register(service: ServiceDefinition | null, checks: CheckSpec[], replacesChecks = false): Promise<void> {
-    requireFeature(this.#deps.clusterState, "registry", "the service registry")
     const ids = checks.map(({ check }) => check.CheckID)
     await this.#writer.write((draft) => {
       if (service) draft.putInstance(service)

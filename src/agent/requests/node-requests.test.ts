@@ -9,7 +9,7 @@ import { ClusterState, type Change } from "../../model/cluster-state.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
 import { NodeRequests } from "./node-requests.ts"
 
-const VERSIONS = { a: "0.3.0", b: "0.3.0", old: "0.1.0", down: "0.3.0" }
+const NODE_IDS = ["a", "b", "down"]
 const PART = { networkIds: ["red"], endpointIds: [], filter: null, outer: false, snaplen: 64 }
 const TOKEN = "0".repeat(16)
 
@@ -18,9 +18,9 @@ let broker: RequestBroker
 let a: NodeRequests
 let b: NodeRequests
 
-function start(nodeId: string, cluster = broker.calls, versions: object = VERSIONS): NodeRequests {
-  const changes = Object.entries(versions).flatMap(([id, version]): Change[] => [
-    { type: "node", id, value: nodeRecord(id, "192.168.1.51", { name: id, version }) },
+function start(nodeId: string, cluster = broker.calls): NodeRequests {
+  const changes = NODE_IDS.flatMap((id): Change[] => [
+    { type: "node", id, value: nodeRecord(id, "192.168.1.51", { name: id }) },
     { type: "alive", id, value: id === "down" ? null : true },
   ])
   const clusterState = new ClusterState()
@@ -36,15 +36,14 @@ beforeEach(() => {
   b.poll()
 })
 
-test("each node has its own result; one that is too old or down is not asked", async () => {
+test("each node has its own result; one that is down is not asked", async () => {
   a.handle("finishTrace", async () => [])
   b.handle("finishTrace", (token, { requester }) => Promise.reject(new Error(`no trace ${token} of ${requester}`)))
-  const results = a.call(["a", "b", "old", "down"], "finishTrace", TOKEN)
-  expect([broker.pendingFor("old").queries, broker.pendingFor("down").queries]).toEqual([[], []])
+  const results = a.call(["a", "b", "down"], "finishTrace", TOKEN)
+  expect(broker.pendingFor("down").queries).toEqual([])
   expect(Object.fromEntries(await results)).toEqual({
     a: { answer: [] },
     b: { failure: `no trace ${TOKEN} of a` },
-    old: { failure: "its version is 0.1.0" },
     down: { failure: "it is down" },
   })
 })
@@ -85,8 +84,8 @@ test("without a leader a query ends in time, and a ping has the error of its cal
 test("a stream has the bytes of the nodes that take part, and names the others", async () => {
   const killed = Promise.withResolvers<void>()
   b.handleStream("capture", (parts) => ({ output: new Blob(parts.b!.networkIds).stream(), kill: killed.resolve }))
-  const { absent, reader } = await a.stream(["b", "old"], "capture", { b: PART, old: PART })
-  expect([...absent]).toEqual([["old", "its version is 0.1.0"]])
+  const { absent, reader } = await a.streamCapture(["b", "down"], { b: PART, down: PART })
+  expect([...absent]).toEqual([["down", "it is down"]])
   const over = Promise.withResolvers<void>()
   let text = ""
   const ticking = setInterval(() => clock.advance(20), 0)
@@ -100,21 +99,15 @@ test("a stream has the bytes of the nodes that take part, and names the others",
 })
 
 test("a tenant's requests that hang hold up neither another tenant nor an administrator", async () => {
-  const versions = { a: "0.4.0", b: "0.4.0" }
   broker = new RequestBroker(clock)
-  const asker = start("a", broker.calls, versions)
-  const target = start("b", broker.calls, versions)
+  const asker = start("a")
+  const target = start("b")
   target.handle("finishTrace", (_token, { share }) => (share === "acme" ? new Promise(() => {}) : Promise.resolve([])))
   target.poll()
   const finish = async (share: string) => (await asker.of(share).call(["b"], "finishTrace", TOKEN)).get("b")
   for (let n = 0; n < QUERY_ROUNDS.perRequesterMax; n++) void finish("acme")
   expect(await finish("acme")).toMatchObject({ atLeader: true })
   expect([await finish("blue"), await finish(ADMINISTRATORS)]).toEqual([{ answer: [] }, { answer: [] }])
-})
-
-test("the share is not sent while an older node is a member", () => {
-  void a.of("acme").call(["b"], "ping", { b: [{} as never] })
-  expect(Object.keys(broker.pendingFor("b").pings[0]!).sort()).toEqual(["asker", "round", "tasks"])
 })
 
 test("a node whose long poll finds no room at the leader does not poll after each heartbeat", async () => {

@@ -18,7 +18,6 @@ import {
   type StreamName,
   type StreamParams,
 } from "../../model/diagnostics/requests.ts"
-import { nodesWithout } from "../../model/versions/features.ts"
 import type { AgentContext } from "../components.ts"
 import { sendStream, StreamReader, type StreamSource } from "./streams.ts"
 
@@ -87,19 +86,18 @@ export class NodeRequests {
     const { nodeId: requester } = this.#deps
     const rules: RequestRules = REQUESTS[name]
     const request = { requester, round, name, params, share }
-    const others = nodeIds.filter((id) => id !== requester && this.#absenceOf(id, rules) === null)
+    const others = nodeIds.filter((id) => id !== requester && this.#isUp(id))
     const brokered =
       others.length > 0
-        ? this.#askThroughLeader(others, { ...request, share: this.#shareToSend(share) }, rules, timeoutMs)
+        ? this.#askThroughLeader(others, { ...request, share: shareToSend(share) }, rules, timeoutMs)
         : null
     const own = nodeIds.includes(requester) ? await this.#answer(request) : undefined
     const { outcomes, leaderFailure } = (await brokered) ?? {}
     const resultOf = (id: string): RequestResult<N> => {
       const outcome = id === requester ? own : outcomes?.get(id)
       if (outcome) return parseOutcome(name, outcome)
-      const absence = this.#absenceOf(id, rules)
-      if (absence === null && leaderFailure) return { failure: leaderFailure, atLeader: true }
-      return { failure: absence ?? "it does not answer" }
+      if (!this.#isUp(id)) return { failure: "it is down" }
+      return leaderFailure ? { failure: leaderFailure, atLeader: true } : { failure: "it does not answer" }
     }
     return new Map(nodeIds.map((id) => [id, resultOf(id)]))
   }
@@ -110,20 +108,15 @@ export class NodeRequests {
   }
 
   /**
-   * Opens a stream from other nodes. `absent` says why each missing node takes no part, and `reader` is null if no node
+   * Opens a stream of captured frames from other nodes. `absent` says why each missing node takes no part, and `reader` is null if no node
    * takes part. Never rejects.
    */
-  async stream<N extends StreamName>(
+  async streamCapture(
     nodeIds: readonly string[],
-    name: N,
-    params: StreamParams<N>,
+    params: StreamParams<"capture">,
     share = ADMINISTRATORS,
   ): Promise<{ absent: Map<string, string>; reader: StreamReader | null }> {
-    const absent = new Map<string, string>()
-    for (const id of nodeIds) {
-      const why = this.#absenceOf(id, STREAMS[name])
-      if (why !== null) absent.set(id, why)
-    }
+    const absent = new Map(nodeIds.filter((id) => !this.#isUp(id)).map((id) => [id, "it is down"]))
     const present = nodeIds.filter((id) => !absent.has(id))
     if (present.length === 0) return { absent, reader: null }
     const reader = new StreamReader({
@@ -131,7 +124,7 @@ export class NodeRequests {
       adapter: this.#adapter,
       nodeIds: present,
       params,
-      share: this.#shareToSend(share),
+      share: shareToSend(share),
     })
     try {
       await reader.open()
@@ -144,7 +137,7 @@ export class NodeRequests {
 
   /** Returns the ids of the nodes whose daemon answers, of at most REQUEST_NODES_MAX nodes. Never rejects. */
   async answering(nodeIds: readonly string[]): Promise<string[]> {
-    // Use the `activity` request, which version 0.2 has too, and ask for neither events nor traffic.
+    // Any request would do. This one asks for neither events nor traffic.
     const nothing = { since: Number.MAX_SAFE_INTEGER, traffic: false }
     const results = await this.call(nodeIds, "activity", Object.fromEntries(nodeIds.map((id) => [id, nothing])))
     return [...results].flatMap(([id, result]) => ("answer" in result ? [id] : []))
@@ -194,13 +187,6 @@ export class NodeRequests {
     }
   }
 
-  #shareToSend(share: string): string | undefined {
-    return share !== ADMINISTRATORS &&
-      nodesWithout(this.#deps.clusterState.nodes.values(), "tenant_shares").length === 0
-      ? share
-      : undefined
-  }
-
   /**
    * Runs a request, unless `atOnceMax` of its kind are running for its tenant. It then starts when the leader repeats
    * it.
@@ -240,12 +226,15 @@ export class NodeRequests {
     })
   }
 
-  /** Returns why another node cannot take part in a request, or null if it can. */
-  #absenceOf(nodeId: string, { since }: RequestRules): string | null {
-    const node = this.#deps.clusterState.nodes.get(nodeId)
-    if (!node || !this.#deps.clusterState.alive.has(nodeId)) return "it is down"
-    return since !== null && nodesWithout([node], since).length > 0 ? `its version is ${node.version}` : null
+  #isUp(nodeId: string): boolean {
+    const { nodes, alive } = this.#deps.clusterState
+    return nodes.has(nodeId) && alive.has(nodeId)
   }
+}
+
+/** A request without a share counts as the administrators'. */
+function shareToSend(share: string): string | undefined {
+  return share === ADMINISTRATORS ? undefined : share
 }
 
 const RULES = new Map<string, RequestRules>(Object.entries({ ...REQUESTS, ...STREAMS }))

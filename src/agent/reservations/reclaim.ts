@@ -7,7 +7,6 @@ import { isExhausted } from "../../base/matched-texts.ts"
 import { randomHex } from "../../base/random.ts"
 import { canonicalIp } from "../../model/addresses/ip.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"
-import { nodesWithout } from "../../model/versions/features.ts"
 import type { ReservationRecord } from "../../model/endpoints/reservation.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
@@ -23,18 +22,15 @@ export interface ReclaimOptions extends ClusterView, Pick<AgentContext, "nodeId"
   requests: Pick<NodeRequests, "call">
 }
 
-export function usesReservations({ clusterState }: Pick<ClusterView, "clusterState">): boolean {
-  return clusterState.nodes.size > 0 && nodesWithout(clusterState.nodes.values(), "reservations").length === 0
-}
-
 /** Returns the reservations of stopped containers, on one network or on all. Throws the cluster's errors. */
 export async function unusedReservations(context: ClusterView, networkId: string | null): Promise<ReservationRecord[]> {
   const found: ReservationRecord[] = []
-  for (let after: string | null = null, more = usesReservations(context); more; more = after !== null) {
+  let after: string | null = null
+  do {
     const page = await context.cluster.listReservations({ networkId, after })
     found.push(...page.reservations)
     after = page.next
-  }
+  } while (after !== null)
   return found
 }
 

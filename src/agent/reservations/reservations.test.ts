@@ -54,7 +54,7 @@ function world() {
   }
   const sync = async () => {
     const changes: Change[] = [
-      { type: "node", id: NODE_1, value: nodeRecord(NODE_1, "192.0.2.1", { version: "0.4.0" }) },
+      { type: "node", id: NODE_1, value: nodeRecord(NODE_1, "192.0.2.1") },
       { type: "network", id: RED, value: networkRecord(RED, 256) },
     ]
     const batch = { revision: 1, snapshot: true, changes }

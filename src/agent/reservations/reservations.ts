@@ -18,7 +18,6 @@ import type { AgentContext } from "../components.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
 import { AwaitedMembers } from "./awaited-members.ts"
 import type { FormerAddress, FormerAddresses } from "./former-addresses.ts"
-import { usesReservations } from "./reclaim.ts"
 
 /** The delay before a sync. It lets the runtime's call return first, and lets successive changes share a commit. */
 const SYNC_DELAY_MS = 20
@@ -51,8 +50,6 @@ export class Reservations {
    */
   #sparesUnknown = false
   #isSynced = false
-  /** Whether every node's version supports reservations. */
-  #isEnabled = false
   /** When each refused claim was first refused, by id, on the monotonic clock. */
   readonly #refusedSince = new Map<string, number>()
 
@@ -70,7 +67,7 @@ export class Reservations {
    * answers.
    */
   holds({ reservation }: FormerAddress): boolean {
-    return reservation?.isHeld === true && this.#isEnabled
+    return reservation?.isHeld === true
   }
 
   /**
@@ -88,12 +85,7 @@ export class Reservations {
 
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     const { former, nodeId } = this.#deps
-    const wasEnabled = this.#isEnabled
-    if (snapshot || changes.some(({ type }) => type === "node")) this.#isEnabled = usesReservations(this.#deps)
-    this.#isUnsure ||= snapshot || this.#isEnabled !== wasEnabled
-    // Drop all reservations: other nodes may have got the addresses while this node or the leader ran an older version.
-    if (!this.#isEnabled && (snapshot || wasEnabled))
-      for (const entry of former.all) if (entry.reservation) former.update(entry, { reservation: null })
+    this.#isUnsure ||= snapshot
     const hasRemoved = (kind: string) => changes.some(({ type, value }) => type === kind && value === null)
     const endsWithEndpoint = ({ manager, reservation, service }: FormerAddress) =>
       (manager === null && reservation !== null) || service !== undefined
@@ -103,7 +95,7 @@ export class Reservations {
     const hasMember = changes.some(
       ({ type, value }) => type === "endpoint" && value?.nodeId === nodeId && hasServiceLabels(value.labels),
     )
-    if (snapshot || this.#isEnabled !== wasEnabled || mayEnd || hasMember) this.#syncing.request(SYNC_DELAY_MS)
+    if (snapshot || mayEnd || hasMember) this.#syncing.request(SYNC_DELAY_MS)
   }
 
   measures(): Measure[] {
@@ -154,12 +146,9 @@ export class Reservations {
   }
 
   #failed(error: OvlError): JobResult {
-    const { code, message: why } = error
     this.#failure = error
-    // The leader was downgraded to 0.2.0. Its node record in the cluster state will end the use of reservations.
-    if (code === "method_unknown") for (const byId of [this.#sent, this.#refusedSince]) byId.clear()
     this.#isUnsure = true
-    this.#deps.log.debug("cannot update the reservations, will retry", { why })
+    this.#deps.log.debug("cannot update the reservations, will retry", { why: error.message })
     return "again"
   }
 
@@ -167,7 +156,7 @@ export class Reservations {
   async #sendChanges(): Promise<boolean> {
     const { nodeId, cluster, contact, former } = this.#deps
     const claims = this.#claims()
-    const list = this.#isUnsure && this.#isEnabled
+    const list = this.#isUnsure
     if (list) for (const id of this.#sent.keys()) this.#sent.set(id, null)
     const add = [...claims.values()]
       .filter((each) => this.#sent.get(each.id) !== JSON.stringify(each))
@@ -211,7 +200,7 @@ export class Reservations {
     const isInUse = former.usage()
     const claims = new Map<string, Claim>()
     for (const entry of former.all) {
-      const isWanted = this.#isEnabled && (entry.manager !== null || entry.service !== undefined || isInUse(entry))
+      const isWanted = entry.manager !== null || entry.service !== undefined || isInUse(entry)
       if (!isWanted && entry.reservation) former.saveSoon()
       entry.reservation = isWanted ? (entry.reservation ?? this.#newReservation(false)) : null
       if (!entry.reservation) continue

@@ -3,7 +3,7 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { routeGroups } from "../../model/routing/router-namespace.ts"
-import { NODE_1, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { NODE_1, RED } from "../../overlay/fixture.ts"
 import { ROUTE_PROBE_MS, type WatchSource } from "./route-watch.ts"
 import { HOLD_DOWN_MS, QUESTION_KEPT_MS, RouterHealth } from "./router-health.ts"
 
@@ -122,20 +122,6 @@ test.each([
   expect(health.whyNoOffer(false)).toBe(why)
   clock.advance(HOLD_DOWN_MS)
   expect(health.whyNoOffer(false)).toBeNull()
-})
-
-test("a firewall that never passed a probe causes no handover while a node is too old to be probed", async () => {
-  const { state, health, run } = world()
-  const countWith = (version: string) =>
-    health.handoverObstacles(GROUP, [nodeRecord(NODE_1, "192.0.2.1", { version })]).length
-  state.forwards = false
-  await run(ROUTER)
-  expect([countWith("0.4.0"), countWith("0.5.0")]).toEqual([0, 1])
-  state.forwards = true
-  await run(ROUTER)
-  state.forwards = false
-  await run(ROUTER)
-  expect(countWith("0.4.0")).toBe(1)
 })
 
 test.each([

@@ -1,10 +1,8 @@
 /** What probes show of the routes of one group on this node, whether it runs their router or stands by. */
 import { familyOf } from "../../model/addresses/ip.ts"
-import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { Obstacle, RouteGroup, TakeoverQuestion } from "../../model/routing/router-namespace.ts"
 import { isIn, type RouteTarget } from "../../model/routing/route-probe.ts"
 import { destinationsOf } from "../../model/routing/settings.ts"
-import { nodesWithout } from "../../model/versions/features.ts"
 import { RouteWatch, type RouteWatchOptions, type WatchSource } from "./route-watch.ts"
 
 /** A node that stands by is probed for this long after the router's node has asked it to. */
@@ -68,20 +66,11 @@ export class RouterHealth {
     for (const watch of this.#watches.values()) watch.reset()
   }
 
-  /**
-   * Returns the obstacles for which this node gives its router up. A firewall that has never passed a probe may admit
-   * the workloads, so it counts only if all nodes can take part in probing the successor.
-   */
-  handoverObstacles(group: RouteGroup, nodes: Iterable<NodeRecord>): Obstacle[] {
-    return this.obstacles(group, { ignoresFilters: nodesWithout(nodes, "route_probes").length > 0 })
-  }
-
-  obstacles({ routes }: RouteGroup, { ignoresFilters = false } = {}): Obstacle[] {
+  obstacles({ routes }: RouteGroup): Obstacle[] {
     return routes.flatMap((route) => {
       const watched = destinationsOf(route).filter((prefix) => this.#watches.has(prefix))
       return watched.flatMap((prefix, at) => {
-        const watch = this.#watches.get(prefix)!
-        const why = ignoresFilters && watch.fault?.kind === "filter" ? null : obstacleOf(watch)
+        const why = obstacleOf(this.#watches.get(prefix)!)
         return why === null
           ? []
           : { routeId: route.id, why, ...(at > 0 && familyOf(prefix) === 6 && { isPartial: true }) }

@@ -163,7 +163,7 @@ export class RouterNamespace {
 
   #placementObstacles(): Obstacle[] {
     if (this.endpoint === null) return this.obstacles()
-    const probed = this.health.handoverObstacles(this.group, this.#deps.clusterState.nodes.values())
+    const probed = this.health.obstacles(this.group)
     return [...this.configurationObstacles(), ...probed]
   }
 

@@ -7,7 +7,6 @@ import { Job, type JobResult } from "../../base/job.ts"
 import { dataDisk } from "../../linux/disk-thread.ts"
 import { ROTATION_ID, type RotationRecord } from "../../model/nodes/authority.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import { serversKnow } from "../../model/versions/features.ts"
 import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import { createKeyAndRequest, fingerprint, keyHash } from "../../transport/tls/certificates.ts"
 import type { AgentContext, Component } from "../components.ts"
@@ -76,7 +75,7 @@ export class RotationFollower implements Component {
 
   async #follow(): Promise<JobResult> {
     const { identity, cluster, clusterState } = this.#deps
-    if (clusterState.nodes.size === 0 || !serversKnow(clusterState.nodes.values(), "authority_rotation")) return "done"
+    if (clusterState.nodes.size === 0) return "done"
     for (;;) {
       // An earlier attempt may have left a new key unsaved.
       await dataDisk.saved()

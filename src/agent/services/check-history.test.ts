@@ -16,7 +16,7 @@ test.each([
   ["200 timeout timeout timeout 503 timeout", "out"],
 ])("with three failures allowed, %s leaves a member %s", (answers, expected) => {
   const history = new CheckHistory(3)
-  const verdicts = answers.split(" ").map((answer) => history.judge(RESULTS[answer]!, true))
+  const verdicts = answers.split(" ").map((answer) => history.judge(RESULTS[answer]!))
   const { isPassing, isStalled } = verdicts.at(-1)!
   expect<string>(isPassing ? "passing" : isStalled ? "late" : "out").toBe(expected)
 })

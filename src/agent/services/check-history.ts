@@ -17,20 +17,20 @@ export class CheckHistory {
     this.#hasFailed = known !== undefined && !known.isPassing && !known.isStalled
   }
 
-  /** Returns the member's health after this probe. Unless `mayStall` is true, a timeout is a failure like any other. */
-  judge(result: MemberProbeResult, mayStall: boolean): Verdict {
+  /** Returns the member's health after this probe. */
+  judge(result: MemberProbeResult): Verdict {
     const before = this.#verdict
     if (!result.awaited) this.#hasFailed = !result.isPassing && !result.isStalled
     const isWorse = !result.isPassing || (result.failsIn !== undefined && result.failsIn !== before?.failsIn)
     if (before?.isPassing && isWorse && ++this.#failures < this.#failuresMax) return before
     this.#failures = 0
-    this.#verdict = result.awaited ? this.#afterTimeout(result, mayStall) : result
+    this.#verdict = result.awaited ? this.#afterTimeout(result) : result
     return this.#verdict
   }
 
   /** A timeout does not undo a failure: a standby database that has answered 503 must get no clients for being slow. */
-  #afterTimeout({ output, failsIn }: Verdict, mayStall: boolean): Verdict {
-    if (this.#hasFailed || !mayStall) return { isPassing: false, output }
+  #afterTimeout({ output, failsIn }: Verdict): Verdict {
+    if (this.#hasFailed) return { isPassing: false, output }
     return { isPassing: false, output, isStalled: true, failsIn: failsIn ?? this.#verdict?.failsIn }
   }
 }

@@ -8,7 +8,6 @@ import { Job, type JobResult } from "../../base/job.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import {
   definingMember,
@@ -18,7 +17,7 @@ import {
   oneForEachService,
   requestOfLabels,
 } from "../../model/services/from-labels.ts"
-import { featureOfOptions, withDefaults } from "../../model/services/settings.ts"
+import { withDefaults } from "../../model/services/settings.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { workloadKey, type WorkloadName, workloadOf } from "../../model/workloads/workload-name.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
@@ -140,9 +139,6 @@ export class LabelServices {
       throw madeByUser(`${service.name}.${clusterState.nameOf("networks", networkId)}`)
     const request = requestOfLabels(clusterState, member)
     if (service && hasSettings(service, request)) return
-    requireFeature(clusterState, "services", `service ${name}`)
-    const use = featureOfOptions(request)
-    if (use) requireFeature(clusterState, use.feature, use.what)
     const attempt = JSON.stringify([request, service, clusterState.nodes.get(nodeId)?.tenants])
     const refused = this.#forbidden.get(member.id)
     if (refused?.attempt === attempt) throw refused.error

@@ -14,7 +14,7 @@ import {
 import { memberId, type ServiceRecord } from "../../model/services/service.ts"
 import { ServiceTracker } from "../../model/services/tracker.ts"
 import { serviceRecord } from "../../model/services/fixture.ts"
-import { endpointRecord, networkRecord, NODE_1, NODE_2, nodeRecord, RED } from "../../overlay/fixture.ts"
+import { endpointRecord, networkRecord, NODE_1, NODE_2, RED } from "../../overlay/fixture.ts"
 import { Checker } from "../checks/checker.ts"
 import { STALLED_AFTER_MS } from "./accept-watch.ts"
 import {
@@ -206,16 +206,9 @@ test("a member without a check does not pass while its namespace is gone, as aft
   expect(state.probes).toBe(0)
 })
 
-test("a member that accepts nothing fails only when every node knows stalled members", async () => {
-  const node = (version: string): Change => ({
-    type: "node",
-    id: NODE_2,
-    value: nodeRecord(NODE_2, "192.0.2.2", { version }),
-  })
-  const { state, change, pass } = world(node("0.4.0"), service(web), endpoint(own), member(true))
+test("a member that accepts nothing fails", async () => {
+  const { state, pass } = world(service(web), endpoint(own), member(true))
   state.waiting = [{ id: "first", ageMs: 0 }]
-  expect(await pass(3 * STALLED_AFTER_MS)).toEqual([])
-  change(node("0.5.0"))
   expect(await pass(3 * STALLED_AFTER_MS)).toEqual([[false]])
 })
 

@@ -9,7 +9,6 @@ import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
-import { nodesWithout } from "../../model/versions/features.ts"
 import { isSameVerdict, type Verdict } from "../../model/services/findings.ts"
 import { isWithdrawn, selectorOf, selects, whyNotReady, WORKLOAD_PAUSED } from "../../model/services/members.ts"
 import {
@@ -119,16 +118,6 @@ export class MemberChecks {
   #isReporting = false
   /** Whether this node is cut off from the servers: true until a server has answered, and after a failed report. */
   #isCutOff = true
-  /**
-   * Whether members are checked in both address families. That needs support on all nodes: an older leader would store
-   * a member that fails in one family as passing in both.
-   */
-  #checksBothFamilies = false
-  /**
-   * Whether stalls and unserved ports are looked for. An older leader would store neither, and an older node would
-   * refuse the clients of a service whose only member is stalled.
-   */
-  #findsStalls = false
 
   constructor(options: MemberChecksOptions) {
     this.#deps = options
@@ -150,9 +139,7 @@ export class MemberChecks {
    */
   applyBatch({ changes }: ChangeBatch, source?: BatchSource): void {
     if (!this.#isStarted && source !== "disk") return
-    const hasNode = changes.some(({ type }) => type === "node")
-    if (hasNode) this.#findsStalls = this.#allKnowStalls()
-    if (!this.#isStarted || (hasNode && this.#allKnowFamilies() !== this.#checksBothFamilies)) this.#followAll()
+    if (!this.#isStarted) this.#followAll()
     for (const change of this.#deps.serviceTracker.changes) this.#follow(change)
     for (const { type, id } of changes) if (type === "member") this.#compare(id)
   }
@@ -239,18 +226,8 @@ export class MemberChecks {
     this.#timer.close()
   }
 
-  #allKnowFamilies(): boolean {
-    return nodesWithout(this.#deps.clusterState.nodes.values(), "service_options").length === 0
-  }
-
-  #allKnowStalls(): boolean {
-    return nodesWithout(this.#deps.clusterState.nodes.values(), "stalled_members").length === 0
-  }
-
   #followAll(): void {
     this.#isStarted = true
-    this.#findsStalls = this.#allKnowStalls()
-    this.#checksBothFamilies = this.#allKnowFamilies()
     for (const tracked of this.#deps.serviceTracker.services.values())
       for (const [id, selected] of this.#ownOf(tracked)) this.#update(id, selected)
   }
@@ -298,7 +275,7 @@ export class MemberChecks {
     this.#passing = null
     let reasons = 0
     this.#watch(member, isInForce ? IN_FORCE(service) : service, (verdict) => {
-      const result = this.#findsStalls ? this.#unserved.addTo(verdict, service, endpoint) : verdict
+      const result = this.#unserved.addTo(verdict, service, endpoint)
       const last = member.result
       const hasSameText = last?.output === result.output && last.unserved?.why === result.unserved?.why
       // Return early if nothing has changed, because thousands of members may share one probe.
@@ -327,7 +304,7 @@ export class MemberChecks {
     if (cause && !cause.isLastResort) return listener({ isPassing: false, output: cause.output })
     const onResult = (result: Verdict) => {
       const output = cause?.output ?? whyPaused(endpoint)
-      listener(output !== null && this.#findsStalls ? asLastResort(result, output) : result)
+      listener(output === null ? result : asLastResort(result, output))
     }
     const { intervalMs, checkFailures = 1 } = service
     const timeoutMs = checkTimeoutMs(service)
@@ -339,16 +316,13 @@ export class MemberChecks {
         key: JSON.stringify([endpoint.id, endpoint.netnsId, subject, intervalMs, timeoutMs, checkFailures]),
         intervalMs,
         timeoutMs,
-        judge: (result) => history.judge(result, this.#findsStalls),
+        judge: (result) => history.judge(result),
         probe: async (signal) => (isAttaching(endpoint) ? null : probeOnce(signal)),
       }
       unwatch.push(checker.watch(check, onResult))
     }
     const all = probeTargets(checkOf(settings), endpoint, clusterState.networks.get(endpoint.networkId))
-    if (Array.isArray(all)) {
-      const targets = this.#checksBothFamilies ? all : all.slice(0, 1)
-      return watch(targets, this.#probeOf(endpoint, targets))
-    }
+    if (Array.isArray(all)) return watch(all, this.#probeOf(endpoint, all))
     // After a reboot the cluster state has the members of the last boot, until a server has stored their removal.
     const hasVanished = all.isPassing && endpoint.netns !== null && !isAttaching(endpoint) && !hasNamespace(endpoint)
     if (hasVanished) return watch("namespace", async () => (hasNamespace(endpoint) ? all : VANISHED))
@@ -371,10 +345,7 @@ export class MemberChecks {
     if (path !== undefined) return (signal) => probeAll(probe, targets, signal)
     const listener = { ns: netns || HOST_NAMESPACE, addresses: targets.map(({ address }) => address), port }
     const accepts = new AcceptWatch({ clock, diagnostics, listener })
-    return (signal) => {
-      const connect = () => probeAll(probe, targets, signal)
-      return this.#findsStalls ? accepts.check(connect) : connect()
-    }
+    return (signal) => accepts.check(() => probeAll(probe, targets, signal))
   }
 
   #compare(id: string): void {

@@ -6,13 +6,9 @@ import type { TrackedService } from "../../model/services/tracker.ts"
 import { endpointRecord, networkRecord, NODE_1, NODE_2, nodeRecord, RED } from "../../overlay/fixture.ts"
 import { peerPaths } from "./peer-paths.ts"
 
-/**
- * Returns how many hosts a node that is limited to tenants polls, if the only member of a published service is on a
- * host that runs `version`.
- */
-function askedHosts(version: string): number {
+test("a node that is limited to tenants polls the host of a published service's member", () => {
   const self = nodeRecord(NODE_1, "192.0.2.1", { tenants: ["acme"] })
-  const host = nodeRecord(NODE_2, "192.0.2.2", { version, tunnel: { address: "247.111.0.2" } as never })
+  const host = nodeRecord(NODE_2, "192.0.2.2", { tunnel: { address: "247.111.0.2" } as never })
   const clusterState = new ClusterState()
   const changes: Change[] = [
     ...[self, host].map((value): Change => ({ type: "node", id: value.id, value })),
@@ -23,9 +19,5 @@ function askedHosts(version: string): number {
   const members = [{ endpoint: endpointRecord(1, RED, NODE_2, "10.65.10.2/24") }]
   const services = [{ service: serviceRecord(1, RED, { publish }), members, standbys: [] } as unknown as TrackedService]
   const transits = [{ ...transitOf({ secure: true }), number: 2, families: [4 as const], vni: 1, mtu: 1_390 }]
-  return peerPaths({ clusterState, self, services, transits }).length
-}
-
-test("a limited node does not ask a host of 0.3.0, whose filter drops the probe", () => {
-  expect(["0.3.0", "0.4.0"].map(askedHosts)).toEqual([0, 1])
+  expect(peerPaths({ clusterState, self, services, transits })).toHaveLength(1)
 })

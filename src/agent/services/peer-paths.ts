@@ -1,7 +1,6 @@
 /** Computes the paths from this node to the hosts of the service members that it sends connections to. Pure. */
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { knowsFeature } from "../../model/versions/features.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { vtepOf } from "../../model/tunnel/paths.ts"
@@ -98,8 +97,6 @@ function wayFinder({ clusterState, self, transits }: PathsView) {
   const numbers = transits.length > 0 ? nodeNumbers(clusterState) : new Map<string, number>()
   const byTransit = (service: ServiceRecord, network: NetworkRecord, node: NodeRecord): Way | undefined => {
     if (service.publish.length === 0) return undefined
-    // An older node drops the probe of a node that is limited to tenants, and would count as dead.
-    if (self.tenants && !knowsFeature(node.version, "limited_probes")) return undefined
     const transit = transits.find(({ id }) => id === transitOfNetwork(clusterState, network).id)
     const number = numbers.get(node.id)
     if (!transit || number === undefined) return undefined

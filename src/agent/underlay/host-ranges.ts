@@ -10,7 +10,6 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import { rangesOfHost, ROUTE_PREFIX_MIN } from "../../model/addresses/subnet-choice.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
-import { serversKnow } from "../../model/versions/features.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 
@@ -66,7 +65,7 @@ export class HostRanges {
     this.#soon.close()
   }
 
-  /** A snapshot may come from a restored cluster with an old report. A changed node may be the last upgraded server. */
+  /** A snapshot may come from a restored cluster with an old report. */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     if (snapshot) this.#reported = null
     if (this.#reported === null && (snapshot || changes.some(({ type }) => type === "node"))) this.mayHaveChanged()
@@ -108,7 +107,7 @@ export class HostRanges {
 
   async #report(): Promise<void> {
     const { nodeId: id, clusterState, cluster, log } = this.#deps
-    if (!clusterState.nodes.has(id) || !serversKnow(clusterState.nodes.values(), "host_ranges")) return
+    if (!clusterState.nodes.has(id)) return
     try {
       const ranges = await this.read()
       if (Bun.deepEquals(ranges, this.#reported)) return

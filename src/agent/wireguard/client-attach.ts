@@ -5,7 +5,6 @@ import type { Kernel } from "../../kernel/kernel.ts"
 import { bareIp, canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import { addressesOf, type AttachSpec, type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
 import { isWireguardClient, WIREGUARD_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
@@ -13,7 +12,6 @@ import { mappingsOverlap, parsePortMapping } from "../../model/ports/port-mappin
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { udpPort } from "../../model/wireguard/client-namespace.ts"
 import { IPV6_MTU_MIN_BYTES } from "../../model/views.ts"
-import { featureOfClient } from "../../model/wireguard/client-access.ts"
 import type { ClientSettings, ClientSpec, Server } from "../../model/wireguard/schemas.ts"
 import { publicAddressOf, type ServerConfig, withPublicAddress } from "../../model/wireguard/server-config.ts"
 import { keyPairOf, newKeyPair } from "../../transport/wireguard-keys.ts"
@@ -71,16 +69,13 @@ export class ClientAttach {
 
   /**
    * Attaches a WireGuard client. Errors: options_conflict, wireguard_missing, wireguard_differs, wireguard_key_taken,
-   * wireguard_full, wireguard_failed, port_taken, nodes_too_old, and the errors of `EndpointManager.attach`.
+   * wireguard_full, wireguard_failed, port_taken, and the errors of `EndpointManager.attach`.
    */
   async attach(client: ClientSpec, request: AttachSpec): Promise<EndpointRecord> {
     const { clusterState, kernel, clientNamespaces, configs } = this.#deps
     const network = clusterState.get("networks", request.network)
     const spec = checkSpec(request, network)
     checkMtu(client, network)
-    requireFeature(clusterState, "wireguard_clients", "--wireguard")
-    const { feature, what } = featureOfClient(this.#settingsOf(client))
-    requireFeature(clusterState, feature, what)
     if (kernel.tunnel.implementation() === null) throw wireguardMissing(`cannot attach ${spec.name}`)
     kernel.tunnel.refuseClosedTun?.(`cannot attach ${spec.name}`)
     const endpoint = await this.#queue.run(network.id, () =>
@@ -157,7 +152,7 @@ export class ClientAttach {
     const publicKey = client.replacesKey ? client.publicKey : before.id
     if (publicKey !== before.id) checkKeyIsFree(name, publicKey, server, clientNamespaces.clientsOn(networkId))
     const owner = { ...before, id: publicKey, server, ...this.#settingsOf(client) }
-    // Labels that the client already has change nothing by themselves, as in 0.4.0.
+    // Labels that the client already has change nothing by themselves.
     const hasNewLabel = Object.entries(spec.labels ?? {}).some(([key, value]) => endpoint.labels?.[key] !== value)
     const labels = hasNewLabel || client.replacesKey ? (spec.labels ?? endpoint.labels) : endpoint.labels
     const hasOtherLabels = !Bun.deepEquals(labels, endpoint.labels)

@@ -1,12 +1,10 @@
 import { existsSync, statSync } from "node:fs"
 import { join } from "node:path"
 import { randomHex } from "../../base/random.ts"
-import { nodesWithout, requireFeature } from "../../model/versions/features.ts"
 import { processStartTime } from "../../linux/process.ts"
-import type { ClusterState } from "../../model/cluster-state.ts"
 import { CONTAINER_EGRESS_IFNAME, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
-import { featureOfPorts, parseWorkloadPorts } from "../../model/ports/sources.ts"
+import { parseWorkloadPorts } from "../../model/ports/sources.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { isDefaultRoute, isWayOut, parseRoutes, routerRoutes } from "../../model/routing/router-routes.ts"
 import { parseSignal } from "../../model/workloads/signals.ts"
@@ -28,7 +26,7 @@ export interface CreateRecordOptions extends Pick<AgentContext, "clusterState" |
 
 /**
  * Returns the record of a new workload, with the defaults filled in. Errors: network_not_found, network_repeated,
- * port_mapping_invalid, address_invalid, route_invalid, sysctl_invalid, signal_invalid, nodes_too_old, user_unknown,
+ * port_mapping_invalid, address_invalid, route_invalid, sysctl_invalid, signal_invalid, user_unknown,
  * workdir_not_found.
  */
 export function createRecord(
@@ -39,7 +37,7 @@ export function createRecord(
   const id = randomHex(random, 64)
   const name = spec.name ?? generatedName(id)
   const networks = endpoints.resolveNetworks(spec.networks, tenant)
-  const connections = connectionsOf(spec, networks, clusterState)
+  const connections = connectionsOf(spec, networks)
   return {
     id,
     name,
@@ -49,13 +47,13 @@ export function createRecord(
     env: spec.env ?? [],
     cwd: spec.cwd ?? "/",
     callerEnv: spec.callerEnv,
-    aliases: aliasesOf(spec, name, clusterState),
-    ...labelsOf(spec, clusterState),
+    aliases: aliasesOf(spec, name),
+    ...(Object.keys(spec.labels ?? {}).length > 0 && { labels: spec.labels }),
     addedHosts: (spec.addHosts ?? []).map(parseAddedHost),
     ...connections,
     sysctls: spec.sysctls && sysctlsOf(spec.sysctls),
     inheritedForwarding: [],
-    ports: portsOf(spec, clusterState),
+    ports: parseWorkloadPorts(spec),
     netns: join(NETNS_DIRECTORY, WORKLOAD_NETNS_PREFIX + localName({ name, tenant })),
     status: "running",
     process: spec.pid === undefined ? null : identifyProcess(spec.pid),
@@ -78,10 +76,8 @@ export function createRecord(
 function connectionsOf(
   spec: RunSpec,
   networks: readonly NetworkRecord[],
-  clusterState: ClusterState,
 ): Pick<WorkloadRecord, "networks" | "requested" | "routes" | "egressIfname"> {
   const routes = parseRoutes(spec.routes ?? [], networks)
-  if (routes.length > 0) requireFeature(clusterState, "routes", "--route")
   const interfaces = networks.map((network, index) => {
     const first = index === 0 ? spec : undefined
     const own = spec.addresses?.[index]
@@ -103,14 +99,6 @@ function connectionsOf(
   }
 }
 
-/** The version is checked before the attach does so, because `run --replace` stops the former workload in between. */
-function portsOf(spec: RunSpec, clusterState: ClusterState): WorkloadRecord["ports"] {
-  const ports = parseWorkloadPorts(spec)
-  const use = featureOfPorts(ports)
-  if (use) requireFeature(clusterState, use.feature, use.what)
-  return ports
-}
-
 function sysctlsOf(given: Readonly<Record<string, string>>): Record<string, string> {
   return Object.fromEntries(Object.entries(given).map(([key, value]) => [checkSysctl(key, value), value.trim()]))
 }
@@ -127,19 +115,11 @@ export function identifyProcess(pid: number): WorkloadRecord["process"] {
   return startTime === null ? null : { pid, startTime }
 }
 
-/** A requested host name is also a DNS alias, as in Docker, provided that every node supports aliases. */
-function aliasesOf({ aliases = [], hostname }: RunSpec, name: string, clusterState: ClusterState): string[] {
-  if (aliases.length > 0) requireFeature(clusterState, "workload_aliases", "--alias")
-  const isKnown = nodesWithout(clusterState.nodes.values(), "workload_aliases").length === 0
-  const names = hostname === undefined || !isKnown ? aliases : [...aliases, hostname]
+/** A requested host name is also a DNS alias, as in Docker. */
+function aliasesOf({ aliases = [], hostname }: RunSpec, name: string): string[] {
+  const names = hostname === undefined ? aliases : [...aliases, hostname]
   const others = names.filter((alias) => foldName(alias) !== foldName(name))
   return [...new Map(others.map((alias) => [foldName(alias), alias])).values()]
-}
-
-function labelsOf({ labels = {} }: RunSpec, clusterState: ClusterState): Pick<WorkloadRecord, "labels"> {
-  if (Object.keys(labels).length === 0) return {}
-  requireFeature(clusterState, "services", "--label")
-  return { labels }
 }
 
 /** A domain name has up to 253 characters (RFC 1035, section 2.3.4: 255 octets when encoded). */

@@ -15,7 +15,6 @@ const NODES: Record<string, Partial<NodeRecord>> = {
   server: { role: "server" },
   client: {},
   laptop: { tenants: ["acme"] },
-  old: { version: "0.3.0" },
   down: {},
 }
 
@@ -33,7 +32,7 @@ function setNodes(nodes: typeof NODES): void {
     {
       type: "node",
       id,
-      value: nodeRecord(id, "192.168.1.51", { name: id, version: "0.4.0", role: "client", ...fields }),
+      value: nodeRecord(id, "192.168.1.51", { name: id, role: "client", ...fields }),
     },
     { type: "alive", id, value: id === "down" ? null : true },
   ])
@@ -159,13 +158,10 @@ test("a tenant's followers do not use up the tasks of another, nor keep its work
   expect(await run(STOP)).toEqual([])
 })
 
-test("nothing is sent to a node that is down, older or of other tenants, nor from a limited one", async () => {
+test("nothing is sent to a node that is down or of other tenants, nor from a limited one", async () => {
   expect((await errorOf(run(STOP, { on: "down" }))).message).toBe("no answer from node down: it is down")
-  expect((await errorOf(run(STOP, { on: "old" }))).message).toEndWith("older: old (0.3.0)")
   expect((await errorOf(run(STOP, { on: "laptop", tenant: "blue" }))).code).toBe("workload_not_found")
   expect((await errorOf(remoteOf("laptop").list("acme"))).code).toBe("node_limited")
-  setNodes({ ...NODES, old: { version: "0.3.0", role: "server" } })
-  expect((await errorOf(run(STOP))).message).toEndWith("older: old (0.3.0)")
   expect(sent).toBe(0)
 })
 

@@ -6,7 +6,6 @@ import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { randomHex } from "../../base/random.ts"
 import { limitedNode } from "../../cluster/nodes/errors.ts"
 import { REQUEST_NODES_MAX, type RequestResult } from "../../model/diagnostics/requests.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
 import { ALL_TENANTS, mayServe, tenantOf } from "../../model/tenants/tenant.ts"
 import type {
@@ -29,7 +28,7 @@ export interface RemoteWorkloadsOptions extends Pick<AgentContext, "nodeId" | "c
   requests: Pick<NodeRequests, "call">
 }
 
-/** Errors of all methods: node_limited (forbidden) on a limited node, nodes_too_old (conflict). */
+/** Errors of all methods: node_limited (forbidden) on a limited node. */
 export class RemoteWorkloads {
   readonly #deps: RemoteWorkloadsOptions
   /**
@@ -47,7 +46,7 @@ export class RemoteWorkloads {
 
   /** Lists the workloads of all nodes including this one, or only those of `node`. `tenant` may be ALL_TENANTS. */
   async list(tenant: string, node?: NodeRecord): Promise<WorkloadList> {
-    this.#requireSupport(node)
+    this.#requireUnlimited()
     if (node) return this.#queue.run(`${tenant} ${node.id}`, () => this.#list(tenant, [node]))
     const listing =
       this.#listings.get(tenant) ?? new Job(() => this.#list(tenant, this.#nodes()), { isDeferred: true }).run
@@ -61,7 +60,7 @@ export class RemoteWorkloads {
    * outcome_unknown (both unavailable).
    */
   async perform(node: NodeRecord, task: WorkloadTask, signal: AbortSignal): Promise<TaskResult> {
-    this.#requireSupport(node)
+    this.#requireUnlimited()
     if (!servesTenant(node, task.tenant))
       throw new OvlError("workload_not_found", `no workload ${task.name} on node ${node.name}`, { hint: LIST_HINT })
     if (!this.#deps.clusterState.alive.has(node.id)) throw nodeSilent(node, "it is down")
@@ -72,14 +71,9 @@ export class RemoteWorkloads {
     return this.#output(node, request, first, signal)
   }
 
-  /** Whether this node's access and the versions allow `perform`. */
-  canReach(node: NodeRecord | undefined): boolean {
-    try {
-      this.#requireSupport(node)
-      return true
-    } catch {
-      return false
-    }
+  /** Whether this node's access allows `list` and `perform`. */
+  get canReach(): boolean {
+    return !this.#deps.clusterState.nodes.get(this.#deps.nodeId)?.tenants
   }
 
   #output(node: NodeRecord, request: TaskRequest, first: TaskState, signal: AbortSignal): ReadableStream<Uint8Array> {
@@ -158,13 +152,10 @@ export class RemoteWorkloads {
     return nodes.sort((a, b) => a.name.localeCompare(b.name))
   }
 
-  /** Any server may lead, and an older one cannot tell what a limited node may be asked. */
-  #requireSupport(target: NodeRecord | undefined): void {
+  #requireUnlimited(): void {
     const { clusterState, nodeId } = this.#deps
     const self = clusterState.nodes.get(nodeId)
     if (self?.tenants) throw limitedNode(self.name, "reach the workloads of other nodes")
-    const involved = [...clusterState.nodes].filter(([id, { role }]) => role === "server" || id === target?.id)
-    requireFeature({ nodes: new Map(involved) }, "remote_workloads", "workloads of other nodes")
   }
 }
 

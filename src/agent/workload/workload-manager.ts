@@ -69,12 +69,6 @@ export class WorkloadManager {
     return this.lifecycle.close()
   }
 
-  /** Calls `listener` with the names of the workloads that have `--publish-from`, now and after each change. */
-  watchRestricted(listener: (names: string[]) => void): void {
-    this.#table.onRestricted = listener
-    this.#table.reportRestricted()
-  }
-
   /** Saves the records again that were deleted from the run directory. Returns their paths. */
   restoreRecords(): string[] {
     // A record that is saved before its namespace exists would keep the next daemon from restoring that namespace.

@@ -6,7 +6,6 @@ import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { takeTurn } from "../../linux/slices.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import type { Labels } from "../../model/labels.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
@@ -271,12 +270,11 @@ export class WorkloadNetworks {
     else this.#failures.delete(record)
   }
 
-  /** Gives the workload's labels to endpoints that were created without them, beside a node of an older version. */
+  /** Gives the workload's labels to endpoints that a release up to 0.6.0 has created without them. */
   async #restoreLabels(record: WorkloadRecord, labels: Labels): Promise<void> {
     const { clusterState, cluster } = this.#deps
     const bare = this.#endpointsOf(record).filter((each) => !each.labels)
     if (bare.length === 0) return
-    requireFeature(clusterState, "services", "--label")
     const labelsOn = (networkId: string) => endpointLabels(labels, clusterState.networks.get(networkId), record.name)
     await cluster.updateEndpoints(
       bare.map(({ id, networkId }) => ({ id, labelsAndHealth: { labels: labelsOn(networkId) } })),

@@ -2,7 +2,6 @@
 import { existsSync } from "node:fs"
 import { messageOf } from "../../base/errors.ts"
 import type { EventType } from "../../base/event-types.ts"
-import { featureOfPorts } from "../../model/ports/sources.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { localName, workloadKey, type WorkloadName } from "../../model/workloads/workload-name.ts"
 import { STATE_FILES } from "../host/data-files.ts"
@@ -21,8 +20,6 @@ export class WorkloadTable {
    * are still waiting.
    */
   readonly #states = new WeakMap<WorkloadRecord, WorkloadState>()
-  /** Called with the names of the workloads that have `--publish-from`, stopped ones included, when these change. */
-  onRestricted: (names: string[]) => void = () => {}
 
   constructor(private readonly options: WorkloadOptions) {
     this.saved = new SavedWorkloads(options.stateFiles)
@@ -31,14 +28,8 @@ export class WorkloadTable {
 
   /** Adds a workload's record to the table in memory, replacing any record of the same name and tenant. */
   add(record: WorkloadRecord, phase?: Phase): void {
-    const former = this.get(record)
     this.#records.set(workloadKey(record), record)
     this.#states.set(record, new WorkloadState(record, phase))
-    if (featureOfPorts(record.ports) ?? featureOfPorts(former?.ports)) this.reportRestricted()
-  }
-
-  reportRestricted(): void {
-    this.onRestricted(this.all().flatMap((record) => (featureOfPorts(record.ports) ? record.name : [])))
   }
 
   get(workload: WorkloadName): WorkloadRecord | undefined {
@@ -83,7 +74,6 @@ export class WorkloadTable {
     deleteRecord(this.options.runDir, record)
     // The record goes last, so that a removal that has failed can be repeated.
     this.#records.delete(workloadKey(record))
-    if (featureOfPorts(record.ports)) this.reportRestricted()
   }
 
   /**

@@ -1,7 +1,7 @@
 /** The removal of a network, and its preview. */
 import * as z from "zod"
 import type { LocalNode } from "../../agent/node-api.ts"
-import { unusedReservations, usesReservations } from "../../agent/reservations/reclaim.ts"
+import { unusedReservations } from "../../agent/reservations/reclaim.ts"
 import { refuseIfUsed } from "../../cluster/networks/errors.ts"
 import { limitedNode } from "../../cluster/nodes/errors.ts"
 import {
@@ -46,7 +46,7 @@ export const networkRemovalRoutes: ApiRoute[] = [
       const { revision, undo } = await node.cluster.removeNetwork({
         id,
         force: query.force,
-        ...(query.prune && usesReservations(node) && { prune: { exceptNode: null } }),
+        ...(query.prune && { prune: { exceptNode: null } }),
         author: author(),
       })
       await waitFor(revision)

@@ -294,7 +294,7 @@ async function withNodeHint<T>(
     return await work()
   } catch (error) {
     if (!(error instanceof OvlError) || error.code !== "workload_not_found") throw error
-    const { node, params } = call
+    const { params } = call
     const { state, names, engine } = await otherNodesWith(call, params.name!)
     const [first] = names
     if (engine)
@@ -302,7 +302,7 @@ async function withNodeHint<T>(
         hint: `use \`${engine} ${verb} ${params.name}${verb === "exec" ? " CMD" : ""}\`${first === undefined ? "" : ` on ${first}`}`,
       })
     if (first === undefined) throw error
-    const mayGiveNode = verb !== "exec" && call.remoteWorkloads.canReach(node.clusterState.find("nodes", first))
+    const mayGiveNode = verb !== "exec" && call.remoteWorkloads.canReach
     throw new OvlError(error.code, `no workload ${params.name} on this node: it ${state} on ${names.join(", ")}`, {
       hint: mayGiveNode ? `give --node ${first}` : `run the same command on ${first}`,
     })
