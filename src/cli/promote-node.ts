@@ -2,8 +2,7 @@
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
 import type { NodeUpdate, NodeUpdated } from "../model/nodes/node.ts"
-import { checkMayBePromoted, promotionUnfinished } from "../model/nodes/promotion.ts"
-import { knowsFeature } from "../model/versions/features.ts"
+import { promotionUnfinished } from "../model/nodes/promotion.ts"
 
 const POLL_MS = 250
 
@@ -18,7 +17,6 @@ export interface PromotionWait {
 export async function promoteNode(wait: PromotionWait, name: string, more: NodeUpdate = {}): Promise<NodeUpdated> {
   const { client } = wait
   const deadline = wait.now() + wait.timeoutMs
-  await requireNewDaemon(client, name)
   const { problems = [], ...updated } = await client.updateNode(name, { ...more, role: "server" })
   const others = problems.filter(({ code }) => code !== "promotion_unfinished")
   const done = { ...updated, ...(others.length > 0 && { problems: others }) }
@@ -36,14 +34,4 @@ export async function promoteNode(wait: PromotionWait, name: string, more: NodeU
 function nullIfUnavailable(thrown: unknown): null {
   if (asOvlError(thrown).kind !== "unavailable") throw thrown
   return null
-}
-
-/** A daemon before 0.6.0 would refuse the field `role` as unknown, and name no node. Errors: nodes_too_old. */
-async function requireNewDaemon(client: PromotionWait["client"], name: string): Promise<void> {
-  const { node } = await client.status()
-  if (knowsFeature(node.version, "promotion")) return
-  checkMayBePromoted(await client.list("nodes"), await client.get("nodes", name))
-  throw new OvlError("nodes_too_old", `cannot make ${name} a server: node ${node.name} has version ${node.version}`, {
-    hint: `run the command on a server, or on ${name}`,
-  })
 }

@@ -13,7 +13,6 @@ import { tokensUnknown } from "../model/nodes/tokens.ts"
 import { localName } from "../model/workloads/workload-name.ts"
 import { listOf } from "../base/name-list.ts"
 import type { EndpointView } from "../model/endpoints/endpoint.ts"
-import { knowsFeature } from "../model/versions/features.ts"
 
 type Kind = "node" | "server"
 
@@ -95,14 +94,12 @@ function lossOfLiveNode({ name }: NodeView): string {
   return `node ${name} is still running: its containers and workloads lose their connections to other nodes, and it can join again only as a new node`
 }
 
-/** Warns of the WireGuard clients of a removed node whose daemon does not answer, or is too old to end them. */
-function stillServed({ name, version }: NodeView, clients: readonly EndpointView[]): Problem[] {
+/** Warns of the WireGuard clients of a removed node whose daemon does not answer. */
+function stillServed({ name }: NodeView, clients: readonly EndpointView[]): Problem[] {
   const own = clients.filter(({ node }) => node === name)
   const hasAnswered = own.every(({ wireguard }) => wireguard?.lastHandshake !== undefined)
-  const isOld = !knowsFeature(version, "wireguard_revocation")
-  if (own.length === 0 || (hasAnswered && !isOld)) return []
-  const when = isOld ? `with version ${version}` : "until its daemon reaches a server"
-  const message = `node ${name}: ${when}, these WireGuard clients may still reach that node's workloads and routes: ${listOf(own.map(localName))}`
+  if (hasAnswered) return []
+  const message = `node ${name}: until its daemon reaches a server, these WireGuard clients may still reach that node's workloads and routes: ${listOf(own.map(localName))}`
   const hint = `switch ${name} off, or block the clients' UDP port in front of it`
   return [{ code: "wireguard_still_served", message, hint, level: "warning" }]
 }

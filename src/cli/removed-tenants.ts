@@ -1,9 +1,7 @@
 /** Implements `tenant rm`: lists the objects that are removed with the tenants, and removes the tenants. */
-import { asOvlError, nullIfNotFound, type OvlError } from "../base/errors.ts"
+import { asOvlError, type OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
-import { requireFeature } from "../model/versions/features.ts"
 import { tenantKeysPrefix } from "../model/store/keys.ts"
-import type { NodeView } from "../model/nodes/node.ts"
 import type { TenantView } from "../model/tenants/tenant.ts"
 import { checkOwnsNothing, isTokenOf, refuseDefault } from "../model/tenants/tenant-removal.ts"
 import { localName } from "../model/workloads/workload-name.ts"
@@ -55,15 +53,12 @@ async function preview(client: Client, reference: string, force: boolean): Promi
     own.list("endpoints"),
     own.list("services"),
     own.list("rules"),
-    // An older daemon has no routes or names.
-    own.list("routes").catch(nullIfNotFound),
-    own.list("names").catch(nullIfNotFound),
+    own.list("routes"),
+    own.list("names"),
   ])
-  const inCluster = nodes.filter(({ state }) => state !== "left")
-  const limited = inCluster.filter(({ tenants }) => tenants?.includes(name))
+  const limited = nodes.filter(({ state, tenants }) => state !== "left" && tenants?.includes(name))
   const keys = tenant.keys ? tenantKeysPrefix(name) : undefined
-  if (force) requireVersions(inCluster)
-  else checkOwnsNothing(name, { network: networks[0]?.name, keys, node: limited[0]?.name })
+  if (!force) checkOwnsNothing(name, { network: networks[0]?.name, keys, node: limited[0]?.name })
   return [
     `tenant ${name} with its workloads on every node`,
     ...storedOf(tenant),
@@ -73,15 +68,9 @@ async function preview(client: Client, reference: string, force: boolean): Promi
     ...endpoints.map((endpoint) => `endpoint ${localName(endpoint)} on ${endpoint.node}`),
     ...services.map((service) => `service ${service.name} on ${service.network}.${name}`),
     ...rules.map((rule) => `rule ${rule.id} on ${rule.network}.${name}`),
-    ...(routes ?? []).map((route) => `route ${route.id} on ${route.network}.${name}`),
-    ...(names ?? []).map((each) => `name ${each.name} on ${each.network}.${name}`),
+    ...routes.map((route) => `route ${route.id} on ${route.network}.${name}`),
+    ...names.map((each) => `name ${each.name} on ${each.network}.${name}`),
   ]
-}
-
-/** Checks that every node supports `tenant rm --force`. Errors: nodes_too_old (conflict). */
-function requireVersions(inCluster: NodeView[]): void {
-  const nodes = new Map(inCluster.map((node) => [node.id, { ...node, state: "member" as const }]))
-  requireFeature({ nodes }, "tenant_limits", "tenant rm --force")
 }
 
 function storedOf({ name, keys, sessions }: TenantView): string[] {

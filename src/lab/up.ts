@@ -12,7 +12,6 @@ import type { ClusterStep } from "./cluster/steps.ts"
 import { finishWorkloads } from "./cluster/startup.ts"
 import { type NodePlan, type ObservedCluster, openedWarnings, planCluster, planNodes } from "./cluster/plan.ts"
 import { savedParts } from "./cluster/plan-parts.ts"
-import { requireCurrentDaemons } from "./faults/daemon-versions.ts"
 import { exemptCluster, inspectFaults, isClusterExempt, setFaults } from "./faults/enforce.ts"
 import { endedFaults, faultsAfterUp } from "./faults/expiry.ts"
 import { type Fault, faultCommand, type FaultView, faultText, isSameKindAndEnds } from "./faults/fault.ts"
@@ -77,7 +76,6 @@ export async function labUp(topology: Topology, progress: UpProgress): Promise<L
   const current = loadFaults(paths)
   const faults = faultsAfterUp(faultsOfFile(topology), current)
   checkLimits(faults)
-  requireCurrentDaemons(paths, faults)
   paths.createDirectories()
   if (before) rememberAddresses(paths, before.topology, live)
   mountNamespaceDir(paths)

@@ -11,7 +11,6 @@ import { link, neigh, NetlinkSocket } from "../../netlink/index.ts"
 import { lockFaults } from "../lock.ts"
 import { type LabPaths, SWITCH_NAMESPACE } from "../paths.ts"
 import { type Bridge, LabBridges } from "./bridges.ts"
-import { requireCurrentDaemons } from "./daemon-versions.ts"
 import { addDetours, detourName, exemptFromDetours, hasDetour, isDeadEnd, removeDetours } from "./detours.ts"
 import { bypassesDropRules, dropRuleKey, ensureDropRules, readDropRules } from "./drop-rules.ts"
 import { remainingMs, started, withoutExpired } from "./expiry.ts"
@@ -26,11 +25,10 @@ const FAST_PATH_WAIT_MS = 10_000
 
 /**
  * Replaces the lab's faults, and ends the exemption that `exemptCluster` began. Returns whether the kernel was changed.
- * Errors: lab_busy, lab_cut_refused, lab_rate_refused, lab_fault_refused, nodes_too_old. After an error the former
+ * Errors: lab_busy, lab_cut_refused, lab_rate_refused, lab_fault_refused. After an error the former
  * faults remain.
  */
 export function setFaults(paths: LabPaths, faults: readonly Fault[]): boolean {
-  requireCurrentDaemons(paths, faults)
   const before = loadFaults(paths)
   const isChanged = replaceFaults(paths, faults)
   try {

@@ -9,7 +9,6 @@ import type { View } from "./cluster.ts"
 import { commandLine } from "./command-line.ts"
 import { Action, type Outcome } from "./confirm.tsx"
 import { optionsOf } from "./form.tsx"
-import { forJoinsAlone } from "./join-token.ts"
 import { Command, countOf, dateOf, ScreenHeader } from "./parts.tsx"
 import { usePolled } from "./polled.ts"
 import { type Column, Table } from "./table.tsx"
@@ -89,7 +88,7 @@ export function Tokens({ view: { cluster, changes } }: { view: View }) {
   return (
     <div class="screen">
       <ScreenHeader title="Tokens" about="They join nodes, open the API, and are the logins of this page.">
-        <CreateToken tenant={cluster.tenant} nodes={cluster.nodes} />
+        <CreateToken tenant={cluster.tenant} />
       </ScreenHeader>
       <Table
         noun="token"
@@ -112,7 +111,7 @@ async function remove(id: string, nodes: readonly NodeView[]): Promise<Outcome> 
   return { problems: [...(answer?.problems ?? []), ...remaining] }
 }
 
-function CreateToken({ tenant, nodes }: { tenant: string; nodes: readonly NodeView[] }) {
+function CreateToken({ tenant }: { tenant: string }) {
   const specs = new Map(specsFor(tenant).map((spec) => [purposeOf(spec), spec]))
   return (
     <Action
@@ -128,7 +127,8 @@ function CreateToken({ tenant, nodes }: { tenant: string; nodes: readonly NodeVi
         uses: { label: "Nodes that can join", placeholder: "any number", pattern: "[1-9][0-9]*" },
       }}
       plan={({ purpose, name, ttl, uses: typed }) => {
-        const { spec, caveat } = forJoinsAlone(specs.get(purpose)!, nodes)
+        const chosen = specs.get(purpose)!
+        const spec = chosen.access || chosen.tenants ? chosen : { ...chosen, joinOnly: true as const }
         const { role, access, tenants } = spec
         const uses = access ? "" : typed
         const options = {
@@ -143,7 +143,7 @@ function CreateToken({ tenant, nodes }: { tenant: string; nodes: readonly NodeVi
         }
         const times = access ? "" : `, ${uses ? countOf(Number(uses), "time") : "any number of times"}`
         return {
-          effect: `It ${purpose}${times}, for ${ttl}.${caveat}`,
+          effect: `It ${purpose}${times}, for ${ttl}.`,
           commands: [commandLine("ovl token create", [], options)],
           run: () => create({ ...spec, name: name || undefined, uses: Number(uses) || undefined }, ttl),
         }
