@@ -256,16 +256,14 @@ test("a link follows its peer to another tunnel address", async () => {
 
 test("says why a server refuses", async () => {
   const client = await startNode("office", "client")
-  await (await startNode("old", "server")).listen(WITHOUT_LINKS)
   await (await startNode("full", "server", { peersMax: 0 })).listen()
   await (await startNode("starting", "server")).listen(withLinks(WITHOUT_LINKS, {}))
   await (await startNode("plain", "server")).listen()
   changeNode("plain", { tunnel: undefined }, client)
-  const servers = ["old", "full", "starting", "plain"]
+  const servers = ["full", "starting", "plain"]
   client.links.keep(new Set(servers))
   await until(() => servers.every((id) => client.links.failure(id) !== null), "all have refused")
   expect(servers.map((id) => client.links.failure(id))).toEqual([
-    "the server's version of ovl has no TLS links",
     "connection between nodes: the server has reached its limit of 0 TLS links",
     "this server is still starting",
     "plain has no WireGuard tunnel",

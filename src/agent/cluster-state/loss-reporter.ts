@@ -5,7 +5,7 @@
  * `--publish-from`.
  */
 import * as z from "zod"
-import { asOvlError, nullIfCode } from "../../base/errors.ts"
+import { asOvlError } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import { ClusterState, type Change, type ChangeBatch } from "../../model/cluster-state.ts"
@@ -28,9 +28,6 @@ import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
 
 export const LOSS_RETRY_MS = 1_000
-/** How long a node shows a loss by itself while the servers are too old for its report. */
-export const UNREPORTED_SHOWN_MS = 86_400_000
-const OLD_SERVERS_RETRY_MS = 60_000
 
 const lossSchema = z.object({
   clusterId: z.string(),
@@ -74,8 +71,6 @@ export class LossReporter implements Component {
   readonly #file: StateFile<Loss>
   readonly #reporting: Job
   #loss: Loss | null
-  /** When this node noticed the loss, on the monotonic clock. */
-  #noticedAt: number
 
   constructor(options: LossReporterOptions) {
     this.#deps = options
@@ -83,7 +78,6 @@ export class LossReporter implements Component {
     this.#reporting = new Job(() => this.#report(), { retry: { clock: options.clock, ms: LOSS_RETRY_MS } })
     const saved = this.#file.load()
     this.#loss = saved?.clusterId === options.clusterId ? saved : null
-    this.#noticedAt = options.clock.monotonic()
   }
 
   /**
@@ -150,7 +144,6 @@ export class LossReporter implements Component {
 
   #record(loss: Loss): void {
     this.#loss = loss
-    this.#noticedAt = this.#deps.clock.monotonic()
     this.#save()
     this.#reporting.request()
   }
@@ -189,7 +182,7 @@ export class LossReporter implements Component {
   }
 
   async #report(): Promise<JobResult> {
-    const { nodeId, cluster, clock, log } = this.#deps
+    const { nodeId, cluster, log } = this.#deps
     const loss = this.#loss
     if (loss === null) return "done"
     const { isAfterRecovery, isAfterRestore } = loss
@@ -197,17 +190,12 @@ export class LossReporter implements Component {
     try {
       // The first report makes the leader's allocation of addresses skip ahead, which must not wait. The second report
       // adds the outcome of closing the networks.
-      await report().catch(nullIfCode("method_unknown"))
+      await report()
       if (!(await this.#closeAgain(loss))) return "again"
       await report()
     } catch (thrown) {
-      const { code, message } = asOvlError(thrown)
-      log.debug("lost changes not reported yet, will retry", { why: message })
-      if (code !== "method_unknown") return "again"
-      if (clock.monotonic() - this.#noticedAt < UNREPORTED_SHOWN_MS) {
-        this.#reporting.request(OLD_SERVERS_RETRY_MS)
-        return "done"
-      }
+      log.debug("lost changes not reported yet, will retry", { why: asOvlError(thrown).message })
+      return "again"
     }
     if (this.#loss === loss) this.forget()
     return "done"

@@ -35,7 +35,7 @@ export interface ClusterStateSnapshot {
   /** The cluster's recovery epoch; revisions of different epochs cannot be compared. */
   epoch: number
   position?: LogPosition
-  /** When the last batch arrived, in milliseconds since the epoch. Older versions do not save it. */
+  /** When the last batch arrived, in milliseconds since the epoch. A file of an earlier release may lack it. */
   seenAtMs?: number
   /** Networks whose endpoints are all included; null: every network. */
   networks: string[] | null

@@ -42,8 +42,8 @@ export interface EgressBridgeOptions extends PartContext {
 export class EgressBridge {
   readonly #chosen: Partial<Record<Family, { key: string; address: string }>> = {}
   /**
-   * The namespaces of the endpoints that have egress by IPv6 only, by id. Their records have no egress: an older release
-   * would take the IPv4 default route too. `DataPlane` adds and deletes the entries.
+   * The namespaces of the endpoints that have egress by IPv6 only, by id. Their records have no egress, which
+   * would stand for the IPv4 default route too. `DataPlane` adds and deletes the entries.
    */
   readonly ipv6Only = new Map<string, NamespacePath>()
 

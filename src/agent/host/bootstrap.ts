@@ -12,7 +12,7 @@ import type { Log } from "../../base/log.ts"
 import { type Random, randomHex } from "../../base/random.ts"
 import { checkName, foldName } from "../../model/names.ts"
 import type { UnderlayDevice } from "../../model/nodes/underlay-device.ts"
-import { EMBEDDED, etcdUrl, requireSameStore, storeDiffers } from "../../model/store/store-url.ts"
+import { EMBEDDED, etcdUrl, requireSameStore } from "../../model/store/store-url.ts"
 import { createClusterIfNew } from "../../cluster/bootstrap.ts"
 import { IF_STORE_IS_LOST } from "../../cluster/nodes/errors.ts"
 import { readRecord } from "../../cluster/records.ts"
@@ -242,15 +242,6 @@ export async function requestIdentity(
   })) as JoinAnswer
   const routed = await routing
   if (routed) options.log.info("advertising the address of the route to the server", { address: routed.address })
-  // A server before version 0.3 ignores the request's `etcd` field, and admits the node to an embedded store.
-  if (url !== null && answer.store === undefined)
-    throw storeDiffers(
-      "cannot join as a server: the cluster's store is embedded",
-      `run \`ovl node rm ${name}\` on one of its nodes, which loses nothing, since it has no endpoints yet; then join without --store`,
-    )
-  // A server of version 0.1 ignores `nat`. The node has joined by now, and reports NAT after the servers' upgrade.
-  if (options.nat && !answer.node.nat)
-    options.log.error("--nat has no effect until all nodes have version 0.2.0", { code: "nodes_too_old" })
   const servers = [...new Set([...answer.servers, ...options.servers.map(withPeerPort)])]
   const identity = identityOf(answer, key.keyPem, routed?.address ?? options.address, servers)
   return routed ? { ...identity, underlay: routed.underlay } : identity

@@ -180,8 +180,6 @@ export class EntriesWriter {
 
   async #load(): Promise<void> {
     const { pages, version } = await this.#read().catch(async (error) => {
-      // Older servers have no registry, which counts as having no entries.
-      if (asOvlError(error).code === "method_unknown") return { pages: [], version: "" }
       const stale = this.isReadable ? null : await this.#read("listStaleEntries").catch(() => null)
       if (stale) await this.#replaceCopy(stale.pages)
       throw error

@@ -9,7 +9,6 @@ import { NodeAnnouncement, requireOnlyInstance } from "./node-announcement.ts"
 const OWN = "a".repeat(64)
 const NO_REQUESTS = { probes: [], pings: [], captures: [], queries: [] }
 const runningElsewhere = new OvlError("node_running_elsewhere", "node n2: runs at 10.0.0.2")
-const unknownMethod = new OvlError("method_unknown", "call")
 
 const announcement = () =>
   new NodeAnnouncement({ nodeId: OWN, address: "10.0.0.3", bootId: "boot", random: systemRandom })
@@ -40,19 +39,6 @@ test("an accepted instance is not announced again; a refusal is final", async ()
   const two = announcement()
   expect(two.announceOver(connection("s", fail(runningElsewhere)))).rejects.toThrow("runs at 10.0.0.2")
   expect(two.refused).rejects.toThrow("runs at 10.0.0.2")
-})
-
-test("a heartbeat to an older server does not contain the instance", async () => {
-  const beats: unknown[] = []
-  const cluster = {
-    announceNode: async () => fail(unknownMethod)() as never,
-    heartbeat: async (params: unknown) => {
-      beats.push(params)
-      return NO_REQUESTS
-    },
-  }
-  expect(await announcement().heartbeat(cluster)).toEqual(NO_REQUESTS)
-  expect(beats).toEqual([{ nodeId: OWN }])
 })
 
 const identity = {
@@ -106,7 +92,7 @@ test.each([
     if (code) throw new OvlError(code, "call")
     return NO_REQUESTS
   }
-  const sent = announcement().heartbeat({ announceNode, heartbeat: fail(unknownMethod) })
+  const sent = announcement().heartbeat({ announceNode })
   const ended = await sent.then(
     () => "answered",
     ({ code }) => code,

@@ -89,7 +89,7 @@ export class NodeAnnouncement {
    * Sends a heartbeat. After `peer_timeout` or `no_server` a client changes servers, so the call is repeated once
    * before it counts as failed. Errors: those of `announceNode`.
    */
-  heartbeat(cluster: Pick<Cluster, "announceNode" | "heartbeat">): Promise<PendingRequests> {
+  heartbeat(cluster: Pick<Cluster, "announceNode">): Promise<PendingRequests> {
     return this.#sendHeartbeat(cluster).catch((error) => {
       const { code } = asOvlError(error)
       if (code !== "peer_timeout" && code !== "no_server") throw error
@@ -97,11 +97,10 @@ export class NodeAnnouncement {
     })
   }
 
-  async #sendHeartbeat(cluster: Pick<Cluster, "announceNode" | "heartbeat">): Promise<PendingRequests> {
+  async #sendHeartbeat(cluster: Pick<Cluster, "announceNode">): Promise<PendingRequests> {
     const pending = await cluster.announceNode(this.params).catch((error) => {
       this.#check(error)
-      if (asOvlError(error).code !== "method_unknown") throw error
-      return cluster.heartbeat({ nodeId: this.#nodeId })
+      throw error
     })
     this.#heard.resolve()
     return pending
@@ -109,8 +108,6 @@ export class NodeAnnouncement {
 
   #check(thrown: unknown): void {
     const error = asOvlError(thrown)
-    // A server of version 0.1 accepts every instance.
-    if (error.code === "method_unknown") this.#isAccepted = true
     if (error.code !== "node_running_elsewhere") return
     this.#refuse(error)
     throw error

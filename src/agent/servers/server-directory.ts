@@ -181,7 +181,7 @@ export class ServerDirectory {
     return this.#options.identity.servers.includes(address)
   }
 
-  /** Sets `servers` of the identity, the only addresses that older versions and referrals use. */
+  /** Sets `servers` of the identity, the only addresses that referrals use. */
   setAdvertised(addresses: readonly string[]): void {
     if (addresses.length > 0) this.#save(addresses.toSorted())
   }

@@ -79,7 +79,7 @@ async function followPlan(
 ): Promise<Pick<TraceView, "hops" | "warnings">> {
   for (let attempt = 1; ; attempt++) {
     const facts = await run(context, plan, { waitMs, withRules: false })
-    if (!isRouted(context.clusterState, facts)) return refined(context, withOlderNodes(context.clusterState, facts))
+    if (!isRouted(context.clusterState, facts)) return refined(context, facts)
     const clusterState = await context.completeClusterState().catch(() => context.clusterState)
     const path = await followLegs({ ...context, clusterState }, facts, named)
     if (!path.hasChanged || attempt === ATTEMPTS_MAX) return path
@@ -148,27 +148,4 @@ function isRouted(clusterState: ClusterState, { plan, source, target }: TraceFac
   if (needsRouter && source.onward.device === null) return true
   const owner = hasAnswer ? null : ownerOf(clusterState.endpoints.values(), plan.to)
   return Boolean(owner && firstHop(clusterState, [...clusterState.endpointsOfWorkload(source.workload)], owner)?.router)
-}
-
-/**
- * Corrects the reports of nodes that run version 0.2. Such a node treats every route through a router as a fault and
- * goes on with the planned path, so only its first hop is valid.
- */
-function withOlderNodes(clusterState: ClusterState, facts: TraceFacts): TraceFacts {
-  const isPlanned = facts.plan.path === "overlay"
-  const corrected = (side: Side): Side => {
-    const { node, workload, onward, places } = side
-    if (onward !== undefined || (isPlanned && !places.interface.outbound.includes(" via "))) return side
-    const inside = side.sightings.filter(({ place }) => place === "interface")
-    const at = inside.find(({ inbound }) => !inbound)?.device
-    if (!at || ![...clusterState.endpointsOfWorkload(workload)].some(({ ifname }) => ifname === at)) return side
-    const detail = `the path beyond ${workload} is not shown: the version of ${node} does not follow routers`
-    return {
-      ...side,
-      sightings: isPlanned ? side.sightings : inside,
-      faults: [{ place: "interface", stops: "outbound", code: "trace_silent", detail, hint: "ovl version --cluster" }],
-      places: { ...places, interface: { ...places.interface, at, inbound: `${workload} receives it` } },
-    }
-  }
-  return { ...facts, source: corrected(facts.source), target: facts.target && corrected(facts.target) }
 }

@@ -131,7 +131,7 @@ function takeRedirect(attempt: Attempt, { endpoint }: DesiredPeer, present: Obse
  * Returns whether to replace a session in which no data has arrived, at most once per attempt. wireguard-go may
  * complete both a response and an initiation that arrive together (`ConsumeMessageResponse` does not check the state
  * again under its write lock), and then sends with keys that the other end lacks. The two messages arrive together when
- * that end answers an initiation and then recreates the peer, as a node before 0.5 may, or when packets of both ends
+ * that end answers an initiation and then recreates the peer, or when packets of both ends
  * begin a handshake at once. WireGuard itself would notice after 15 s.
  */
 function takeOneWay(attempt: Attempt, peer: DesiredPeer, present: ObservedPeer, now: number): boolean {

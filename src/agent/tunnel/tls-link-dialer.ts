@@ -97,10 +97,10 @@ export class TlsLinkDialer {
   #failed(error: OvlError): void {
     if (this.#retry.isClosed) return
     const { log, random, serverId } = this.#deps
-    const why = error.code === "method_unknown" ? "the server's version of ovl has no TLS links" : error.message
+    const why = error.message
     if (why !== this.failure) log.info("TLS link is down, will retry", { node: serverId, why })
     this.failure = why
-    const isRefused = error.kind === "forbidden" || error.code === "method_unknown" || error.code === "peer_busy"
+    const isRefused = error.kind === "forbidden" || error.code === "peer_busy"
     const ms = Math.min(this.#retryMs, isRefused ? RETRY_REFUSED_MAX_MS : RETRY_MAX_MS)
     this.#retryMs = 2 * ms
     // Wait between half and all of the pause, so that the nodes of a restarted server do not reconnect together.

@@ -110,7 +110,7 @@ export class ServerConfigs implements Component {
     if (this.#entries.size === 0) return
     if (this.#isSynced && (snapshot || changes.some(({ type }) => type === "network"))) this.#dropRemovedNetworks()
     if (!opening && !snapshot) return
-    // A new change stream may come from a store that was restored, or from a server that was upgraded.
+    // A new change stream may come from a store that was restored.
     for (const networkId of this.#entries.keys()) this.#uncopied.add(networkId)
     this.#copying.request()
   }
@@ -150,7 +150,7 @@ export class ServerConfigs implements Component {
     try {
       return (await cluster.loadServerConfig({ nodeId, networkId })).config
     } catch (error) {
-      if (isOptional || asOvlError(error).code === "method_unknown") return null
+      if (isOptional) return null
       throw error
     }
   }
@@ -161,8 +161,7 @@ export class ServerConfigs implements Component {
       this.#uncopied.delete(networkId)
       const config = this.find(networkId)
       const error = config && (await cluster.saveServerConfig({ nodeId, config }).then(() => null, asOvlError))
-      // An older server does not know the call. Its upgrade opens a new change stream.
-      if (!error || error.code === "method_unknown") continue
+      if (!error) continue
       log.debug("cannot store the key for WireGuard clients, will retry", { why: error.message })
       this.#uncopied.add(networkId)
       if (error.kind === "unavailable") break

@@ -1,9 +1,6 @@
 /**
  * The host's nf_tables table `inet ovl`: the source filter, the takeover filter, the published ports, and the records
  * of forwarded connections.
- *
- * The ports must stay in this table. Version 0.2 writes its own port rules and then replaces the table whole, so after
- * a downgrade no packet is lost and no map is left behind.
  */
 import { isErrno, LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"

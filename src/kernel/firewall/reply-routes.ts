@@ -149,7 +149,7 @@ function transitRules(state: RoutedState): OwnRule[] {
 
 function routerRules({ routerInputs = [] }: RoutedState): OwnRule[] {
   const { local, ownRoutes, refusal } = ROUTER_PRIORITIES
-  // Every release takes a rule with this device and mask for its own, so a downgrade leaves no refusal behind.
+  // This device and mask identify a rule as ovl's own.
   const fromBridge = { device: EGRESS_BRIDGE_NAME, mark: 0, mask: REPLY_MARK_MASK }
   return routerInputs
     .filter(({ avoidsDefault }) => avoidsDefault)

@@ -4,7 +4,7 @@
  *
  * A firewall that admits the packets by their state would drop untracked ones. So the table exists only while no rule
  * needs the state, and only while this process can notice a new rule: it belongs to a socket (Linux 5.12), and ends
- * with the daemon. A downgrade therefore finds nothing of it.
+ * with the daemon.
  */
 import { Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"

@@ -11,7 +11,7 @@ import { CNI_COMMANDS, CNI_VERSIONS } from "./protocol.ts"
 
 /**
  * The most published ports of a container, where a range of consecutive ports counts as one. Each takes two parts of a
- * store transaction, which may have TRANSACTION_PARTS_MAX parts (4,096 in earlier versions).
+ * store transaction, which may have TRANSACTION_PARTS_MAX parts.
  */
 export const PORT_RANGES_MAX = 2_000
 /**
