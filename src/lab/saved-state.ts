@@ -16,21 +16,24 @@ const savedWorkloadSchema = z.strictObject({ name: nameSchema, host: nameSchema,
 /** A saved network. `asked` is its definition as JSON; if the file's definition differs, the network is replaced. */
 const savedNetworkSchema = z.strictObject({ name: nameSchema, asked: z.string() })
 
+/** Releases up to 0.6.0 leave an empty list out. */
+const namesSchema = z.array(z.strictObject({ name: z.string() })).default([])
+
 export const labStateSchema = z.strictObject({
   topology: topologySchema,
   nodes: z.array(savedNodeSchema),
   networks: z.array(savedNetworkSchema),
   workloads: z.array(savedWorkloadSchema),
-  /** The lab's services, as `<service>.<network>`. The key is left out if empty, because older releases refuse it. */
-  services: z.array(z.strictObject({ name: z.string() })).optional(),
-  /** The lab's rules, named by `ruleName`. The key is left out if empty, because older releases refuse it. */
-  rules: z.array(z.strictObject({ name: z.string() })).optional(),
-  /** The lab's routes, named by `routeName`. The key is left out if empty, because older releases refuse it. */
-  routes: z.array(z.strictObject({ name: z.string() })).optional(),
-  /** The lab's records and zones, as `<network> <name>`. The key is left out if empty, as `routes` is. */
-  names: z.array(z.strictObject({ name: z.string() })).optional(),
-  /** The lab's tenants. The key is left out if empty, because older releases refuse it. */
-  tenants: z.array(z.strictObject({ name: z.string() })).optional(),
+  /** The lab's services, as `<service>.<network>`. */
+  services: namesSchema,
+  /** The lab's rules, named by `ruleName`. */
+  rules: namesSchema,
+  /** The lab's routes, named by `routeName`. */
+  routes: namesSchema,
+  /** The lab's records and zones, as `<network> <name>`. */
+  names: namesSchema,
+  /** The lab's tenants. */
+  tenants: namesSchema,
 })
 export type LabState = z.infer<typeof labStateSchema>
 

@@ -168,7 +168,7 @@ function stateOf(topology: Topology, before: LabState | null): LabState {
   const tenants = mergeByName(topology.tenants ?? [], before?.tenants ?? []).map(({ name }) => ({ name }))
   return {
     topology,
-    ...(tenants.length > 0 && { tenants }),
+    tenants,
     ...savedParts(topology, before),
     nodes: mergeByName(before?.nodes ?? [], savedNodes(topology)),
     networks: mergeByName(savedNetworks(topology), before?.networks ?? []),

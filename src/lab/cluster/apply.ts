@@ -189,17 +189,15 @@ function startCommandOf(paths: LabPaths, workload: LabWorkload): string[] {
 }
 
 async function runOnce(client: Client, workload: LabWorkload, command: string[]): Promise<Problem[]> {
-  const { name, networks, hostname, env, publish, sysctls, labels, furtherInterfaces } = workload
-  const routes = routesAtStart(workload)
+  const { name, networks, hostname, env, publish, sysctls, labels } = workload
   const addresses = interfacesOf(workload).map(({ address, address6, mac }) => {
     return { ip: address ?? undefined, ip6: address6 ?? undefined, mac: mac ?? undefined }
   })
-  // Fields that this workload does not need are left out, because a daemon of an older release may refuse them.
   const { problems = [] } = await client.run({
     networks,
     name,
-    ...(furtherInterfaces ? { addresses } : addresses[0]),
-    routes: routes.length === 0 ? undefined : routes,
+    addresses,
+    routes: routesAtStart(workload),
     sysctls,
     labels,
     hostname: hostname ?? undefined,
@@ -209,7 +207,7 @@ async function runOnce(client: Client, workload: LabWorkload, command: string[])
     stopSignal: workload.stopSignal,
     stopTimeoutMs: workload.stopTimeoutMs,
     command: command.length === 0 ? undefined : command,
-    publish: publish.length === 0 ? undefined : publish,
+    publish,
     publishFrom: workload.publishFrom,
     detach: true,
     cwd: "/",

@@ -1,5 +1,3 @@
-/** Reads networks, endpoints, rules, routes, services and workloads from the daemons of a lab. */
-import { nullIfNotFound } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import { PART_KINDS, type PartKind } from "../../model/file/parts.ts"
 import { LAB_PARTS, type ObservedParts } from "./parts.ts"
@@ -20,14 +18,14 @@ export type Clients = ReadonlyMap<string, Client>
 export async function observeCluster(clients: Clients, server: string): Promise<ObservedCluster> {
   const client = clients.get(server)!
   const [tenants, networks, endpoints, parts, workloads] = await Promise.all([
-    client.list("tenants").catch(nullIfNotFound),
+    client.list("tenants"),
     listInLab(client, "networks"),
     listInLab(client, "endpoints"),
     observeParts(client),
     Promise.all([...clients].map(async ([host, each]) => [host, await workloadsInLab(each)] as const)),
   ])
   return {
-    tenants: tenants ?? [],
+    tenants,
     networks,
     parts,
     endpoints: endpoints.map(({ name, tenant, network, node, ip, ip6, mac, ports, egress }) => {
@@ -78,12 +76,9 @@ function networkOf({ network, tenant }: { network: string; tenant?: string }): s
   return qualifiedName({ name: network, tenant })
 }
 
-/**
- * Lists one resource's objects of all tenants, under the lab's names. The list is empty if the daemon's release lacks
- * the resource, as with rules, routes or services.
- */
+/** Lists one resource's objects of all tenants, under the lab's names. */
 export async function listInLab<P extends Listed>(client: Client, plural: P): Promise<ViewOf<P>[]> {
-  return ((await client.of(ALL_TENANTS).list(plural).catch(nullIfNotFound)) ?? []).map(IN_LAB[plural])
+  return (await client.of(ALL_TENANTS).list(plural)).map(IN_LAB[plural])
 }
 
 export async function workloadsInLab(client: Client): Promise<WorkloadView[]> {

@@ -4,7 +4,7 @@ import { readLabFile } from "../file/read.ts"
 import type { LabState } from "../saved-state.ts"
 import { firstServer, qualifiedName } from "../topology.ts"
 import type { ObservedPart } from "./parts.ts"
-import { partsAfterUp, planParts } from "./plan-parts.ts"
+import { savedParts, partsAfterUp, planParts } from "./plan-parts.ts"
 import { renderClusterStep } from "./steps.ts"
 
 const fileWith = (services: string, more = "") => `name: lab
@@ -18,7 +18,7 @@ workloads:
 ${more}`
 const WEB = `web: { port: [80, 53/udp], check: "http:/", interval: 1s, publish: "8080:80" }`
 const LAB = readLabFile("f", fileWith(WEB))
-const SAVED: LabState = { topology: LAB, nodes: [], networks: [], workloads: [], services: [{ name: "web.red" }] }
+const SAVED: LabState = { topology: LAB, nodes: [], networks: [], workloads: [], tenants: [], ...savedParts(LAB, null) }
 const RUNNING = { ...partsAfterUp(LAB).service![0]!, vips: ["10.65.10.254", "fd00:65::ff"] }
 const BY_HAND = { ...RUNNING, name: "mine" }
 

@@ -123,8 +123,7 @@ export function savedParts(topology: Topology, before: LabState | null): Pick<La
   const saved = <K extends PartKind>(kind: K) => {
     const { plural } = PARTS[kind]
     const listed = LAB_PARTS[kind].listed(topology).map((part) => ({ name: LAB_PARTS[kind].savedName(part) }))
-    const names = mergeByName(listed, before?.[plural] ?? [])
-    return names.length > 0 ? [[plural, names]] : []
+    return mergeByName(listed, before?.[plural] ?? [])
   }
-  return Object.fromEntries(PART_KINDS.flatMap(saved))
+  return { services: saved("service"), rules: saved("rule"), routes: saved("route"), names: saved("name") }
 }

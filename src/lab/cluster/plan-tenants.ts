@@ -16,13 +16,13 @@ export function planTenants(
     return isSame ? [] : [{ do: "tenant-update", quotas: spec }]
   })
   const isDropped = ({ name }: LabTenant) =>
-    before?.tenants?.some((each) => each.name === name) && !tenants.some((each) => each.name === name)
+    before?.tenants.some((each) => each.name === name) && !tenants.some((each) => each.name === name)
   return { changes, removals: live.filter(isDropped).map(({ name }) => ({ do: "tenant-remove", name })) }
 }
 
 /** Finds a network or workload whose name would move to another tenant, because the file adds or drops a tenant. */
 export function nameChangingTenant(before: LabState, wanted: Topology): string | undefined {
-  const all = [...(before.tenants ?? []), ...(wanted.tenants ?? [])]
+  const all = [...before.tenants, ...(wanted.tenants ?? [])]
   const changesIn = ({ networks, workloads, tenants }: LabState | Topology) =>
     [...networks, ...workloads].find(({ name }) => tenantIn(name, tenants) !== tenantIn(name, all))?.name
   return changesIn(before) ?? changesIn(wanted)

@@ -32,6 +32,7 @@ function changed(...pairs: [string, string][]): Topology {
 function stateOf(topology: Topology): LabState {
   return {
     topology,
+    tenants: [],
     ...savedParts(topology, null),
     nodes: savedNodes(topology),
     networks: savedNetworks(topology),

@@ -35,10 +35,7 @@ const lastingFaultSchema = impairmentSchema.extend({
   /** True if the fault applies only to frames from the first group to the second. */
   oneWay: z.boolean(),
   source: z.enum(["file", "command"]),
-  /**
-   * The only network on which a fault between workloads applies. Versions before 0.4 know neither this field nor the
-   * fields below.
-   */
+  /** The only network on which a fault between workloads applies. */
   network: z.string().optional(),
   /** Set on a `down` fault whose workloads' interfaces on `network` have no carrier. */
   noCarrier: z.literal(true).optional(),

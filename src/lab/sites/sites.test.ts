@@ -5,7 +5,7 @@ import { planNodes } from "../cluster/plan.ts"
 import { nodeArguments } from "../cluster/steps.ts"
 import { mistakesOf } from "../file/fixture.ts"
 import { readLabFile } from "../file/read.ts"
-import { savedNodes } from "../saved-state.ts"
+import { labStateSchema, savedNodes } from "../saved-state.ts"
 import { areConnected, cutBy, faultsOfFile, type Topology } from "../topology.ts"
 import { desiredUnderlay } from "../underlay/desired.ts"
 import { NO_UNDERLAY, planUnderlay, renderStep } from "../underlay/plan.ts"
@@ -115,7 +115,7 @@ test("a node joins a server that its firewall lets it reach, in its own site by 
 test("no change of sites replaces a node; all daemons restart if the only server moves", () => {
   const topology = read(SAMPLE)
   const plan = (...change: [string, string]) => {
-    const saved = { topology, nodes: savedNodes(topology), networks: [], workloads: [] }
+    const saved = labStateSchema.parse({ topology, nodes: savedNodes(topology), networks: [], workloads: [] })
     const { removed, restarted } = planNodes(saved, read(edited(SAMPLE, change), topology))
     return [removed, restarted]
   }
