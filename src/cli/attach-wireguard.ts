@@ -68,7 +68,7 @@ export async function attachWireguard(
   context.warnOf(endpoint.problems)
 }
 
-/** Returns undefined without `--dns`, because an older daemon does not know the field. */
+/** Returns undefined without `--dns`, so that an existing client keeps its name servers. */
 function nameServersOf(addresses: readonly string[]): string[] | undefined {
   const unique = [...new Set(addresses.map((each) => canonicalIp(each) ?? each))]
   if (unique.length > CLIENT_NAME_SERVERS_MAX)

@@ -58,8 +58,7 @@ function objectsOf(removal: NetworkRemoval): string[] {
 
 /**
  * Returns warnings about the services and endpoints that only `--force` removes. The daemon's answer to the removal
- * does not list them, so that it stays 204 as programs expect. An older daemon cannot list the
- * services and endpoints, and removes the network without these warnings. The removal reports an unknown name.
+ * does not list them, so that it stays 204 as programs expect. The removal reports an unknown name.
  */
 async function forcedLosses(client: Client, name: string): Promise<Problem[]> {
   const removal = await client.networkRemoval(name, { force: true }).catch(nullIfNotFound)

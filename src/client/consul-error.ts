@@ -6,12 +6,8 @@ import { KEY_QUOTA, withoutSubject } from "../base/matched-texts.ts"
 
 interface Meaning {
   status: number
+  /** Without a pattern, the meaning applies if the daemon sends its error code in a header. */
   matches?: RegExp
-  /**
-   * Set if the daemon sends this error code in a header. The text is matched only if the daemon sends no code, as
-   * before 0.3.0.
-   */
-  isSent?: true
   code: ErrorCode
   kind: ErrorKind
   hint?: string
@@ -47,25 +43,15 @@ const MEANINGS: readonly Meaning[] = [
   },
   { status: 409, matches: /^/, code: "conflict", kind: "conflict" },
   { status: 413, matches: /^/, code: "value_too_large", kind: "too_large" },
-  {
-    status: 431,
-    matches: /^/,
-    code: "key_invalid",
-    kind: "usage",
-    hint: "the key is too long for a daemon before 0.3.0",
-  },
   { status: 422, matches: /snapshot/, code: "snapshot_invalid", kind: "invalid", hint: "nothing was changed" },
   {
     status: 500,
-    isSent: true,
-    matches: /it may have been done$|: timed out$/,
     code: "outcome_unknown",
     kind: "unavailable",
     hint: "check whether it was done before you try again",
   },
   {
     status: 500,
-    isSent: true,
     code: "store_replaced",
     kind: "unavailable",
     hint: "`ovl status` on the server says what to do",
@@ -91,7 +77,7 @@ interface ConsulFailure {
 
 function applies(meaning: Meaning, { status, code, text }: ConsulFailure): boolean {
   if (meaning.status !== status) return false
-  return meaning.isSent && code !== null ? meaning.code === code : (meaning.matches?.test(text) ?? false)
+  return meaning.matches?.test(text) ?? meaning.code === code
 }
 
 /**

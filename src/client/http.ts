@@ -95,8 +95,8 @@ async function transmit(
     headers["Content-Type"] = "application/json"
     options.body = JSON.stringify(body)
   }
-  // `default` and `*` go into a header and other tenants into a query parameter, because an older daemon, which has
-  // only `default`, ignores the header and refuses the parameter.
+  // `default` and `*` go into a header and other tenants into a query parameter, which can encode any text that
+  // a user has typed.
   const isNamed = address.tenant !== undefined && !["default", "*"].includes(address.tenant)
   const query = isNamed ? `${target.includes("?") ? "&" : "?"}tenant=${encodeURIComponent(address.tenant!)}` : ""
   if (address.tenant !== undefined && !isNamed) headers["X-Ovl-Tenant"] = address.tenant

@@ -27,11 +27,9 @@ export interface HostActivity {
   /** The traffic rates of the host's interfaces, by `rateKey`. */
   rates: ReadonlyMap<string, Rate>
   problems: Problem[]
-  /** What the host has observed of its functions. Missing unless it is drawn and runs 0.5.0 or later. */
+  /** What the host has observed of its functions. Missing unless it is drawn. */
   observations?: Activity["observations"]
-  /**
-   * The host's paths to other nodes. Missing if it has not answered or runs an older version; empty unless it is drawn.
-   */
+  /** The host's paths to other nodes. Missing if it has not answered; empty unless it is drawn. */
   paths?: NetworkPath[]
   isRepaired: boolean
   /** Why the node has not answered. */

@@ -46,7 +46,7 @@ test("a blocked path whose cause is not found yet joins the cause that one of it
   ])
 })
 
-test("a failed node stands for its members and its reports, but not for those of another node or of 0.5.0", () => {
+test("a failed node stands for its members and its reports, but not for those of another node or without a subject", () => {
   const nodes = [{ name: "n1", state: "failed" }] as NodeView[]
   const reports = ["n1", "n10"].map((name) => report("n2", "route_down", `${name}: lost`, { about: { nodes: [name] } }))
   const ofRelease = report("n3", "route_down", "node n1 has failed")

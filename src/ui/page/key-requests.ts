@@ -77,13 +77,11 @@ export async function readKey(key: string): Promise<StoredKey | null> {
   return { key, index: ModifyIndex, flags: /,"Flags":(\d+)/.exec(json)![1]!, text: decodeUtf8(Value ?? "") }
 }
 
-/** Reads a key of a listing. Rejects if it is gone, or if its name may stand for another key. */
-export async function readListedKey({ keys }: Listing, key: string): Promise<StoredKey> {
+/** Reads a key of a listing. Rejects if it is gone. */
+export async function readListedKey(key: string): Promise<StoredKey> {
   const stored = await readKey(key)
-  if (stored && keys.indexOf(key) === keys.lastIndexOf(key)) return stored
-  // A server before 0.3.0 lists the bytes of a name that are not UTF-8 as U+FFFD.
-  if (!key.includes("\ufffd")) throw refusal(`${shownName(key)} does not exist any more.`)
-  throw refusal(`The page cannot reach ${key}: its name is not UTF-8.`, "Percent-encode its bytes in `/v1/kv/KEY`.")
+  if (!stored) throw refusal(`${shownName(key)} does not exist any more.`)
+  return stored
 }
 
 function decodeUtf8(base64: string): string | null {

@@ -111,7 +111,7 @@ function keyActions(state: ReturnType<typeof useKeysState>) {
   const { form } = drafts
   const open = (key: string) =>
     run(kvLine("get", key), async () => {
-      const stored = await readListedKey(listing, key)
+      const stored = await readListedKey(key)
       seen.set(key, stored.index)
       if (stored.text === null)
         throw refusal(`The value of ${shownName(key)} is not text.`, "The command line reads it unchanged.")
@@ -136,7 +136,7 @@ function keyActions(state: ReturnType<typeof useKeysState>) {
   const remove = (key: string) =>
     run(kvLine("del", key), async () => {
       try {
-        const stored = await readListedKey(listing, key)
+        const stored = await readListedKey(key)
         const isKnown = stored.index <= (seen.get(key) ?? listing.index)
         seen.set(key, stored.index)
         if (!isKnown || !(await deleteKey(stored)))

@@ -6,7 +6,7 @@ import { Status, timeOf } from "./parts.tsx"
 
 const LOOKS = { working: "ok", failing: "bad", not_observed: "idle" } as const
 
-/** `observations` is undefined if the node has not reported any: it does not answer, or runs an older version. */
+/** `observations` is undefined if the node has not reported any, because it does not answer. */
 export function Observations({ observations }: { observations: readonly ObservationView[] | undefined }) {
   if (observations === undefined) return <p class="empty">The node has not reported what it observes.</p>
   return (

@@ -38,7 +38,7 @@ export function pathsOf(host: string, network: NetworkView, nodes: readonly Node
     if (peer.state !== "alive") return []
     const path = reported(host, peer.name) ?? reported(peer.name, host)
     if (path) return [{ ...path, node: peer.name }]
-    // Version 0.2 reports no paths. A node behind NAT always uses the tunnel, on a path that is unknown here.
+    // Neither node has reported the path. A node behind NAT always uses the tunnel, on a path that is unknown here.
     return self.nat || peer.nat ? [{ node: peer.name, kind: "wireguard", via: null, why: null }] : []
   })
   return paths.sort((a, b) => SEVERITY[b.kind] - SEVERITY[a.kind])

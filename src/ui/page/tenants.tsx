@@ -64,10 +64,7 @@ function quotaFields(tenant: TenantView | null): Record<keyof Quotas, FieldSpec>
   return Object.fromEntries(fields)
 }
 
-/**
- * Returns the quotas that the user has changed. Unchanged quotas are not sent, because a cluster with older nodes
- * refuses even the removal of some quotas.
- */
+/** Returns the quotas that the user has changed. */
 function quotaChanges(tenant: TenantView | null, typed: Typed) {
   const changed = QUOTAS.filter(({ quota }) => typed[quota] !== presentText(tenant, quota))
   const numberOf = (quota: keyof Quotas) => {

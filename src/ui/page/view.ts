@@ -70,8 +70,8 @@ export function useView({
 }
 
 /**
- * Lists the workloads of all nodes. A node limited to tenants, and a cluster with an older server, refuse that; the
- * result then has only this node's workloads.
+ * Lists the workloads of all nodes. A node limited to tenants refuses that; the result
+ * then has only this node's workloads.
  */
 async function listWorkloads(): Promise<WorkloadList> {
   try {

@@ -81,7 +81,7 @@ export const tenantUpdate = defineCommand({
   },
 })
 
-/** Formats a count with its quota, as in `3 of 10`. An older daemon may send neither. */
+/** Formats a count with its quota, as in `3 of 10`. The count is missing if no server has made it. */
 function usage(
   count: number | undefined,
   max: number | null = null,

@@ -2,7 +2,6 @@ import { asOvlError, OvlError } from "../../../base/errors.ts"
 import type { StatusView } from "../../../model/nodes/node.ts"
 import { PASSPHRASE_FILE_OPTION, readSeal, requireDistinctFiles } from "../../backup-secret.ts"
 import { defineCommand } from "../../command.ts"
-import type { Context } from "../../context.ts"
 import type { Put } from "../../io/atomic-file.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { requireFreeStdout } from "../../preconditions.ts"
@@ -54,7 +53,10 @@ export const backupSave = defineCommand({
       context.warn("no leader: the backup may lack the last changes, and have tokens and nodes that were removed", {
         evenIfQuiet: true,
       })
-    else await client.recordBackup(asLastBackup(info)).catch((error) => warnUnrecorded(context, asOvlError(error)))
+    else
+      await client.recordBackup(asLastBackup(info)).catch((error) => {
+        context.warn(`the backup is complete, but \`ovl status\` may not count it: ${asOvlError(error).message}`)
+      })
     if (settings.json) context.writeJson({ file, ...backupDocument(info) })
     else
       context.notice(
@@ -62,15 +64,6 @@ export const backupSave = defineCommand({
       )
   },
 })
-
-/**
- * Warns that the cluster did not record the backup; the file is good, so the command still succeeds. Older daemons and
- * servers cause no warning, because they neither record backups nor report missing ones.
- */
-function warnUnrecorded(context: Pick<Context, "warn">, { code, message }: OvlError): void {
-  if (code === "path_unknown" || code === "method_unknown") return
-  context.warn(`the backup is complete, but \`ovl status\` may not count it: ${message}`)
-}
 
 /**
  * Turns an unanswered backup request into `no_leader` if the cluster has no leader: a server may wait for a leader

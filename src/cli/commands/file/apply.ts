@@ -58,8 +58,7 @@ export const apply = defineCommand({
       text,
       (warnings) => context.warnOf(warnings),
     )
-    // `adopt` is sent only if it is set, because an older daemon refuses the field.
-    const request = { name, networks, prune, dryRun, ...(adopt && { adopt }) }
+    const request = { name, networks, prune, dryRun, adopt }
     checkNamed(request)
     const view = await withProgress(context, (await context.client()).applyFile(request), "applying the file")
     context.writeResult(view, () => {

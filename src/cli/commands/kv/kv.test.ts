@@ -311,13 +311,6 @@ test("export names keys that are not UTF-8, and import writes them outside of tr
   expect(calls).toEqual([["a", "b"], "c\udce8", "c\udce9", ["d", "e"]])
 })
 
-test("export fails if an older server lists a key under another name", async () => {
-  const get = (key: string) => ({ entry: key === "real\ufffd" ? { createIndex: 0 } : null })
-  expect((await ovl(["kv", "export"], { kv: { get, entries: listingOf("real\ufffd") } })).status).toBe(0)
-  const { status, stderr } = await ovl(["kv", "export"], { kv: { get, entries: listingOf("caf\ufffd") } })
-  expect([status, stderr]).toEqual([1, expect.stringContaining("is exported as caf\ufffd")])
-})
-
 test("import takes @FILE, an export of Consul Enterprise, and UTF-16", async () => {
   const item = { key: "a", flags: 0, value: "eA==", namespace: "default", partition: "default" }
   const written: string[] = []

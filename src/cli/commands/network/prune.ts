@@ -1,4 +1,4 @@
-import { asOvlError, nullIfNotFound } from "../../../base/errors.ts"
+import { asOvlError } from "../../../base/errors.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import { defineCommand } from "../../command.ts"
 import type { Context } from "../../context.ts"
@@ -30,11 +30,10 @@ export const networkPrune = defineCommand({
   async run(context) {
     const { yes, force, label } = context.options
     const client = await context.client()
-    // An older daemon has no reservations, services, rules or routes.
-    const reservations = await client.list("reservations").catch(nullIfNotFound)
+    const reservations = await client.list("reservations")
     const { PART_PLURALS } = await import("../../../model/resources.ts")
-    const parts = await Promise.all(PART_PLURALS.map((kind) => client.list(kind).catch(nullIfNotFound)))
-    const reserved = new Set([reservations, ...parts].flatMap((all) => all?.map(({ network }) => network) ?? []))
+    const parts = await Promise.all(PART_PLURALS.map((kind) => client.list(kind)))
+    const reserved = new Set([...reservations, ...parts.flat()].map(({ network }) => network))
     const isUnused = ({ name, endpoints }: NetworkView) => endpoints.length === 0 && !reserved.has(name)
     const unused = (await client.list("networks")).filter((network) => isUnused(network) && hasLabels(network, label))
     if (unused.length > 0 && !yes && !force && !askConfirmation(context, unused)) {

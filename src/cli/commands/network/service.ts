@@ -1,5 +1,3 @@
-/** The commands `service create`, `update`, `drain`, `ls`, `inspect` and `rm`. */
-import { asOvlError } from "../../../base/errors.ts"
 import { PORT_MAX } from "../../../base/limits.ts"
 import { formatPublished } from "../../../model/ports/port-mapping-text.ts"
 import { lostFamily } from "../../../model/services/families.ts"
@@ -335,13 +333,7 @@ export const serviceInspect = defineCommand({
   options: {},
   async run(context) {
     const client = await context.client()
-    const { name } = context.arguments
-    // A daemon before 0.5.0 refuses the query. Any other mistake in the request is refused again without it.
-    const service = await client.get("services", name, { connections: true }).catch((error) => {
-      if (asOvlError(error).kind !== "usage") throw error
-      return client.get("services", name)
-    })
-    context.writeJson(service)
+    context.writeJson(await client.get("services", context.arguments.name, { connections: true }))
   },
 })
 

@@ -1,7 +1,6 @@
-import { asOvlError, OvlError } from "../../../base/errors.ts"
+import { nullIfCode, asOvlError, OvlError } from "../../../base/errors.ts"
 import type { Client } from "../../../client/client.ts"
 import { workloadsNamed } from "../../../model/workloads/workload-name.ts"
-import type { WorkloadList } from "../../../model/workloads/workload-task.ts"
 import type { WorkloadView } from "../../../model/workloads/workload.ts"
 import { defineCommand } from "../../command.ts"
 import type { Context } from "../../context.ts"
@@ -76,7 +75,8 @@ async function locate(
     return { workload: workloadsNamed((await client.clusterWorkloads(node)).workloads, name)[0], node }
   const [own] = workloadsNamed(await client.workloads(), name)
   if (own) return { workload: own }
-  const { workloads, problems } = await client.clusterWorkloads().catch(noneIfRefused)
+  // A node that is limited to tenants offers only its own workloads.
+  const { workloads = [], problems } = (await client.clusterWorkloads().catch(nullIfCode("node_limited"))) ?? {}
   context.warnOf(problems)
   const found = workloadsNamed(workloads, name)
   if (found.length <= 1) return { workload: found[0], node: found[0]?.node }
@@ -84,17 +84,6 @@ async function locate(
   throw new OvlError("workload_not_found", `no workload ${name} on this node, and one on each of ${nodes.join(", ")}`, {
     hint: `choose one: \`ovl logs --node ${nodes[0]} ${name}\``,
   })
-}
-
-/**
- * Returns an empty list if the cluster's workloads cannot be listed: an older daemon or server, and a node that is
- * limited to tenants, offer only the workloads of this node. Rethrows other errors.
- */
-function noneIfRefused(thrown: unknown): WorkloadList {
-  const { code, message, hint } = asOvlError(thrown)
-  if (code === "nodes_too_old") return { workloads: [], problems: [{ code, message, hint, level: "warning" }] }
-  if (code === "path_unknown" || code === "node_limited") return { workloads: [], problems: [] }
-  throw thrown
 }
 
 function brokenOff(name: string, node: string, cause: unknown): OvlError {

@@ -1,6 +1,5 @@
 import { resolve } from "node:path"
 import { asOvlError } from "../../../base/errors.ts"
-import { isUnknownField } from "../../../base/matched-texts.ts"
 import {
   NETWORKS_PER_WORKLOAD_MAX,
   PORT_MAPPINGS_PER_WORKLOAD_MAX,
@@ -15,7 +14,6 @@ import {
   PIDS_MAX,
   parseCpus,
   parseMemory,
-  type WorkloadLimits,
 } from "../../../model/workloads/workload-options.ts"
 import type { RunSpec } from "../../../model/workloads/workload.ts"
 import { defineCommand, NOT_STARTED } from "../../command.ts"
@@ -343,11 +341,11 @@ function specOf({ options, io, settings, arguments: { command } }: RunContext): 
     stopSignal: options["stop-signal"],
     stopTimeoutMs: options["stop-timeout"],
     replace: options.replace || undefined,
-    limits: limitsOf({
+    limits: {
       memoryBytes: options.memory === undefined ? undefined : parseMemory(options.memory),
       cpus: options.cpus === undefined ? undefined : parseCpus(options.cpus),
       pids: options["pids-limit"],
-    }),
+    },
     user: options.user,
     workdir: options.workdir === undefined ? undefined : resolve(cwd, options.workdir),
   }
@@ -355,25 +353,13 @@ function specOf({ options, io, settings, arguments: { command } }: RunContext): 
 
 /**
  * Starts a detached workload. Passes the caller's PATH and similar variables to its command, if the workload runs on
- * this host and the daemon's version accepts them.
+ * this host.
  */
-async function runDetached(context: Pick<Context, "client" | "io" | "notice" | "settings">, spec: RunSpec) {
+async function runDetached(context: Pick<Context, "client" | "io" | "settings">, spec: RunSpec) {
   const client = await context.client()
   // The command runs as root, so another user's name and home do not apply.
   const { env, isRoot } = context.io
   const callerEnv = inheritedVariables(isRoot ? env : { ...env, HOME: undefined, USER: undefined, SHELL: undefined })
   if (context.settings.isRemote || !spec.command?.length || Object.keys(callerEnv).length === 0) return client.run(spec)
-  try {
-    return await client.run({ ...spec, callerEnv })
-  } catch (error) {
-    if (!isUnknownField(asOvlError(error))) throw error
-    const started = await client.run(spec)
-    context.notice("run: the daemon is of an older version, so the command gets its PATH; pass yours with -e PATH")
-    return started
-  }
-}
-
-/** Returns undefined if no limit is set, because an older daemon does not support the field `limits`. */
-function limitsOf(limits: WorkloadLimits): WorkloadLimits | undefined {
-  return Object.values(limits).some((limit) => limit !== undefined) ? limits : undefined
+  return client.run({ ...spec, callerEnv })
 }

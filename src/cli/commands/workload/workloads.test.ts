@@ -1,6 +1,5 @@
 import { expect, test } from "bun:test"
 import { OvlError } from "../../../base/errors.ts"
-import type { RunSpec } from "../../../model/workloads/workload.ts"
 import { ovl } from "../../testing.ts"
 import { ENDPOINT, line, WORKLOAD } from "../fixtures.ts"
 
@@ -25,16 +24,8 @@ test("run -d prints the name and sends all options", async () => {
     command: ["sleep", "--forever", "-d"],
     detach: true,
     cwd: "/home/user",
+    limits: {},
   })
-})
-
-test("run -d says that an older daemon does not take the caller's PATH", async () => {
-  const run = (spec: RunSpec) => {
-    if (spec.callerEnv) throw new OvlError("request_invalid", "unknown field callerEnv", { kind: "invalid" })
-    return { workload: WORKLOAD, enter: {} }
-  }
-  const outcome = await ovl(line("run -d --network red -- true"), { client: { run }, env: { PATH: "/venv" } })
-  expect(outcome).toEqual({ status: 0, stdout: "web\n", stderr: expect.stringContaining("-e PATH") })
 })
 
 test.each([
