@@ -168,15 +168,12 @@ test("tokens: shown once, listed without secret, revoked", async () => {
   expect((await client.createToken()).role).toBe("client")
 })
 
-test.each([
-  ["0.4.0", "0.4.0", "give --node far"],
-  ["0.4.0", "0.3.0", "run the same command on far"],
-  ["0.3.0", "0.4.0", "run the same command on far"],
-])("with a server of %s, the hint about a workload on a node of %s is: %s", async (ofServer, version, hint) => {
-  const { node, store, client, close } = await openFixture({ version: ofServer })
+test("the hint about a workload on another node names --node", async () => {
+  const { node, store, client, close } = await openFixture()
+  const hint = "give --node far"
   try {
     const far = { ...readRecord(store, "nodes", SELF)!, id: "f".repeat(64), name: "far", role: "client" as const }
-    await store.transact({ operations: writeRecord("nodes", { ...far, version }) })
+    await store.transact({ operations: writeRecord("nodes", far) })
     const { id } = await client.create("networks", { name: "red" })
     await node.waitForRevision((await node.cluster.createEndpoints([endpointSpec(id, far.id, "web")])).revision)
     await expect(client.stopWorkload("web")).rejects.toMatchObject({ code: "workload_not_found", hint })

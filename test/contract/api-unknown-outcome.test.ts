@@ -6,7 +6,6 @@ import { listenUnix } from "../../src/api/http-listeners.ts"
 import type { ErrorCode } from "../../src/base/codes/codes.ts"
 import { OvlError } from "../../src/base/errors.ts"
 import { createClient } from "../../src/client/client.ts"
-import { consulError } from "../../src/client/consul-error.ts"
 import { send } from "../../src/client/http.ts"
 import { dataDisk } from "../../src/linux/disk-thread.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
@@ -57,11 +56,6 @@ test("the code of an error on Consul's paths does not depend on its text", async
   expect(await reported("store_failed", "the disk: timed out")).toBe("kv_failed 1")
   await listener.close()
 })
-
-test.each(["/v1/kv/a: timed out", "the leader was lost before it answered; it may have been done"])(
-  "a daemon before 0.3.0 sends only the text: %s",
-  (text) => expect(consulError("cannot write a", { status: 500, code: null, text }).code).toBe("outcome_unknown"),
-)
 
 test("a daemon that ends during the second write of a connection is not reported as absent", async () => {
   const socket = join(f.dir, "dying.sock")

@@ -28,14 +28,12 @@ export const NOT_RUN: Excused[] = [
     why: "dockerd must have networks of ovl, and be stopped",
   },
   { text: "says why; then repeat the command", why: "a container engine must fail to remove a container" },
-  { text: "then join without --store", why: "the cluster's server must be older than 0.3.0" },
   { text: "upgrade it, or remove it", source: "raft-peers.ts", why: "a server must run version 0.1" },
   {
     text: "and run `ovl lab up` on the machine",
     codes: ["workload_of_older_lab"],
     why: "the lab must be older than 0.4.0",
   },
-  { text: "create the lab again with this version", why: "the lab's daemons must be older than 0.4.0" },
   {
     text: "start its daemon, or remove it",
     source: "server-problems.ts",
@@ -66,7 +64,7 @@ export const ONLY_EXPLAINED = ["docker_ipv6_proxied", "store_replaced"]
 
 /** Texts that name a removal, and do not advise it for a problem. */
 export const NO_ADVICE: Excused[] = [
-  { text: '"tenant rm --force")', sites: 3, why: "the name of a feature" },
+  { text: '"tenant rm --force")', sites: 2, why: "the name of a feature" },
   { text: '"has removed" : "would remove"', why: "a message" },
   { text: "is not needed", why: "it advises against the removal" },
   { text: "is the switch: only", why: "a message" },
