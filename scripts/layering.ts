@@ -106,8 +106,8 @@ const BEHIND_KERNEL: { from: RegExp; target: RegExp }[] = [
 /** Files outside `src` that are compiled in as text, and the folder that may import each. */
 const TEXTS: { target: string; folder: string }[] = [{ target: "../labs/red-green.yaml", folder: "lab" }]
 
-/** What unit tests may import from outside `src`: the reasons for skipping, and the seed. */
-const TEST_SUPPORT = ["../test/support/needs.ts", "../test/support/seed.ts"]
+/** What unit tests may import from outside `src`: the reasons for skipping, the seed, and the waits. */
+const TEST_SUPPORT = ["../test/support/needs.ts", "../test/support/seed.ts", "../test/support/wait.ts"]
 
 /** Identifiers that read the clock, use randomness or touch the machine. */
 const IMPURE: { matches: RegExp; what: string }[] = [
