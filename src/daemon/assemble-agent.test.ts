@@ -19,6 +19,7 @@ import { createKeyAndRequest } from "../transport/tls/certificates.ts"
 import { workloadStatus } from "../model/workloads/workload-status.ts"
 import { type Agent, assembleAgent } from "./assemble-agent.ts"
 import { ON_FAKE_KERNEL } from "./fixture.ts"
+import { until } from "../../test/support/wait.ts"
 
 const UNDERLAY = {
   links: [{ name: "e0", mtu: 1500, up: true }],
@@ -109,9 +110,9 @@ describe("starting and removing a workload", () => {
     h1.kernel.slowDeletion = deletion.promise
     h1.kernel.performed.length = 0
     const removal = workloads.remove({ name: "w1" }, { force: true })
-    while (!dataplane.removals.isBusy) await new Promise(setImmediate)
+    await until(() => dataplane.removals.isBusy)
     const run = workloads.run({ networks: ["red"], name: "w2", detach: true })
-    while (replica.clusterState.endpoints.size === 0) await new Promise(setImmediate)
+    await until(() => replica.clusterState.endpoints.size > 0)
     await cluster.createNetwork({ name: "green" })
     expect([Bun.peek.status(removal), Bun.peek.status(run)]).toEqual(["pending", "pending"])
     expect(h1.kernel.performed.map(({ op }) => op)).toEqual(["netns-add"])
@@ -126,7 +127,7 @@ describe("starting and removing a workload", () => {
     await cluster.createNetwork({ name: "red", vni: 300 })
     h1.kernel.host.addLink("", { name: "dying", vxlan: { vni: 300, local: "192.168.1.51", port: 4789, proxy: false } })
     const run = h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
-    while (!h1.kernel.performed.some(({ op }) => op === "netns-del")) await new Promise(setImmediate)
+    await until(() => h1.kernel.performed.some(({ op }) => op === "netns-del"))
     h1.kernel.host.deleteLink("", "dying")
     await run
     expect(h1.agent.kernel.dataplane.interfaces.isInSync(h1.agent.state.replica.clusterState.findEndpoint("w1")!)).toBe(
@@ -156,8 +157,9 @@ describe("starting and removing a workload", () => {
     await cluster.createNetwork({ name: "green" })
     await h1.agent.workloads.manager.run({ networks: ["red", "green"], name: "w1", detach: true })
     await cluster.removeNetwork({ id: network.id, force: true })
-    await Bun.sleep(20)
-    expect(h1.agent.workloads.manager.list().map(({ networks }) => networks)).toEqual([["green"]])
+    const networksOfWorkloads = () => h1.agent.workloads.manager.list().map(({ networks }) => networks)
+    await until(() => !networksOfWorkloads().flat().includes("red"))
+    expect(networksOfWorkloads()).toEqual([["green"]])
   })
 
   test("its egress stays closed from the removal of its closed network until a disconnect", async () => {
@@ -168,7 +170,7 @@ describe("starting and removing a workload", () => {
     const states = new Set<string>()
     agent.kernel.dataplane.edge.onChange((_, after) => states.add(after?.policy.isClosed ? "closed" : "open"))
     await cluster.removeNetwork({ id: network.id, force: true })
-    while (!agent.workloads.manager.problems().some(({ code }) => code === "workload_incomplete")) await Bun.sleep(5)
+    await until(() => agent.workloads.manager.problems().some(({ code }) => code === "workload_incomplete"))
     expect([...states]).toEqual(["closed"])
     await agent.workloads.connections.disconnectRemoved("red", { name: "w1" })
     expect([...agent.kernel.dataplane.edge.workloads()]).toEqual([])
@@ -237,13 +239,12 @@ describe("failed operations are undone", () => {
       await cluster.createNetwork({ name: "red" })
       const before = h1.kernel.inventory()
       h1.kernel.refuse = (operation) => operation.op === op
-      expect(h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })).rejects.toThrow()
-      await Bun.sleep(20)
+      await expect(h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })).rejects.toThrow()
+      await until(() => h2.agent.state.replica.clusterState.endpoints.size === 0)
       h1.kernel.refuse = () => false
       expect(h1.kernel.inventory()).toEqual(before)
       expect([...h1.kernel.host.namespaces.keys()]).toEqual([""])
       expect(h1.agent.workloads.manager.list()).toEqual([])
-      expect(h2.agent.state.replica.clusterState.endpoints.size).toBe(0)
       await h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
     })
 })
@@ -297,7 +298,7 @@ describe("a new daemon with an existing kernel state", () => {
     await cluster.createNetwork({ name: "red" })
     const joins = spyOn(agent.workloads.manager.lifecycle.networks, "join")
     const running = agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true, restart: "always" })
-    while (joins.mock.calls.length === 0) await Bun.sleep(0)
+    await until(() => joins.mock.calls.length > 0)
     await Promise.all([agent.workloads.manager.lifecycle.resume(), running])
     expect(joins.mock.calls.map(([, { restored }]) => restored)).toEqual([false])
   })
@@ -308,7 +309,7 @@ describe("a new daemon with an existing kernel state", () => {
     const attach = Promise.withResolvers<void>()
     const joins = spyOn(agent.workloads.manager.lifecycle.networks, "join").mockReturnValueOnce(attach.promise)
     const running = agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
-    while (joins.mock.calls.length === 0) await Bun.sleep(0)
+    await until(() => joins.mock.calls.length > 0)
     const shown = () =>
       agent.workloads.manager.list().map((view) => ({ status: view.status, table: workloadStatus(view) }))
     expect(shown()).toEqual([{ status: "running", table: "starting" }])
@@ -329,7 +330,7 @@ describe("a new daemon with an existing kernel state", () => {
     await expect(workloads.stop({ name: "w1" }, { graceMs: 0 })).rejects.toThrow("no server")
     await workloads.lifecycle.restoreNamespaces()
     await workloads.lifecycle.resume()
-    while (workloads.list()[0]!.status !== "exited") await Bun.sleep(20)
+    await until(() => workloads.list()[0]!.status === "exited")
     expect(h1.kernel.identify("/run/netns/ovl-w1")).toBeNull()
   })
 
@@ -360,7 +361,8 @@ describe("a new daemon with an existing kernel state", () => {
     expect(rows(h2).length).toBe(2)
     h1.kernel.apply([{ op: "netns-del", ns: "/run/netns/web" }], "best-effort")
     h1.agent.kernel.dataplane.reconciler.reconcile()
-    await Bun.sleep(20)
+    await until(() => [h1, h2].every(({ agent }) => agent.state.replica.clusterState.endpoints.size === 1))
+    await h2.agent.kernel.dataplane.settled()
     expect([...h1.agent.state.replica.clusterState.endpoints.values()].map((each) => each.name)).toEqual(["w2"])
     expect(rows(h2)).toEqual([])
   })
