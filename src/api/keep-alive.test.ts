@@ -3,6 +3,7 @@ import { ManualClock } from "../base/manual-clock.ts"
 import { encodeFrame, FRAME, KEEP_ALIVE_HEADER, unframed } from "../client/keep-alive.ts"
 import { KEEP_ALIVE_MS, withKeepAlive } from "./keep-alive.ts"
 import type { Application, Bindings } from "./request-context.ts"
+import { nextTurn } from "../../test/support/wait.ts"
 
 let clock: ManualClock
 beforeEach(() => {
@@ -16,9 +17,9 @@ async function ask(fetch: Application["fetch"], init: RequestInit = {}): Promise
 
 /** Advances the clock by KEEP_ALIVE_MS. Returns the result of `waiting`, or "waiting" if it is still pending. */
 async function afterInterval<T>(waiting: Promise<T>): Promise<T | "waiting"> {
-  await Bun.sleep(0)
+  await nextTurn()
   clock.advance(KEEP_ALIVE_MS)
-  return Promise.race([waiting, Bun.sleep(1).then(() => "waiting" as const)])
+  return Promise.race([waiting, nextTurn().then(() => "waiting" as const)])
 }
 
 test("a prompt answer, and any answer to a request without the header, stays as it is", async () => {

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { tryLock } from "../linux/libc.ts"
 import { GAP_NOTICE, logStream } from "./log-stream.ts"
+import { nextTurn, watchForAbsence } from "../../test/support/wait.ts"
 
 let dir: string
 beforeEach(() => {
@@ -43,7 +44,7 @@ test("waits for a trim that has moved the last lines, and has not yet cut off th
   const text = follow(lines(8, 10) + lines(2, 10), () => {})
   const trimmer = openSync(join(dir, "w.log"), "r")
   tryLock(trimmer)
-  await Bun.sleep(1)
+  await nextTurn()
   writeFileSync(join(dir, "w.log"), lines(8, 10))
   closeSync(trimmer)
   expect(await text).toBe(lines(8, 10))
@@ -63,10 +64,10 @@ test("leaves no descriptor open if the stream is cancelled just before more outp
   writeFileSync(path, "")
   const before = readdirSync("/proc/self/fd")
   const stream = logStream(path, { more: () => true, signal: new AbortController().signal })
-  await Bun.sleep(1)
+  await nextTurn()
   await stream.cancel()
   writeFileSync(path, "one\n")
-  await Bun.sleep(300)
+  await watchForAbsence(300)
   expect(readdirSync("/proc/self/fd").length).toBeLessThanOrEqual(before.length)
 })
 

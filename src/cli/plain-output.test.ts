@@ -8,6 +8,7 @@ import { COMMANDS } from "./all-commands.ts"
 import { doctorText } from "./commands/diagnostics/doctor.ts"
 import { styleFor } from "./render/style.ts"
 import { callsOf, type FakeWorld, ovl } from "./testing.ts"
+import { nextTurn } from "../../test/support/wait.ts"
 
 /** The commands that are not tested: `doctor` reads this machine instead of the client, and `kv watch` never ends. */
 const APART = ["doctor", "kv watch"]
@@ -98,7 +99,7 @@ test.each(lines)("with -q stderr has only errors, on a terminal too: ovl %s", as
 })
 
 test("no progress output in a pipe", async () => {
-  const slow: FakeWorld = { client: { "create networks": () => Bun.sleep(5).then(() => RED) } }
+  const slow: FakeWorld = { client: { "create networks": () => nextTurn().then(() => RED) } }
   const call = ["network", "create", "red"]
   expect((await ovl(call, slow)).stderr).toBe("")
   expect((await ovl(call, { ...slow, terminal: true })).stderr).toContain("creating network red")

@@ -16,5 +16,5 @@ test("items of an array, whatever the size of the chunks", async () => {
 })
 
 test("an incomplete array is an error", async () => {
-  expect(Array.fromAsync(jsonItems(split('[{"a":1},{"b"', 4)))).rejects.toThrow("incomplete")
+  await expect(Array.fromAsync(jsonItems(split('[{"a":1},{"b"', 4)))).rejects.toThrow("incomplete")
 })

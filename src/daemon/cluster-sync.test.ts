@@ -7,6 +7,7 @@ import { silentLog } from "../base/log.ts"
 import { ManualClock } from "../base/manual-clock.ts"
 import { limitedNode } from "../cluster/nodes/errors.ts"
 import { secureDefault, withRetriesUntilExpiry } from "./cluster-sync.ts"
+import { nextTurn } from "../../test/support/wait.ts"
 
 test("a limited node with --secure-by-default asks only once", async () => {
   const clock = new ManualClock()
@@ -38,7 +39,7 @@ async function startsOf(codes: (ErrorCode | null)[], takesMs: number, heartbeats
     const sent = send()
     for (let next = clock.next(); next !== null; next = clock.next()) {
       clock.advance(next - clock.monotonic())
-      await Bun.sleep(0)
+      await nextTurn()
     }
     await sent
   }

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test"
 import { labsDown } from "./down.ts"
+import { nextTurn } from "../../test/support/wait.ts"
 
 test("one lab that fails does not stop the removal of the others; its error is thrown at the end", async () => {
   const gone: string[] = []
@@ -7,7 +8,7 @@ test("one lab that fails does not stop the removal of the others; its error is t
   const takeApart = async (lab: string, progress: (step: string) => void) => {
     progress("nodes")
     if (lab === "busy") throw new Error("busy")
-    await Bun.sleep(5)
+    await nextTurn()
     gone.push(lab)
   }
   const down = labsDown(["a", "busy", "b"], (step) => steps.push(step), takeApart)

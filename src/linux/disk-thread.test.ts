@@ -4,6 +4,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { DiskThread, type DiskWrite } from "./disk-thread.ts"
 import { close, pipe } from "./libc.ts"
+import { until, watchForAbsence } from "../../test/support/wait.ts"
 
 let dir: string
 let disk: DiskThread
@@ -40,7 +41,7 @@ test("late writes keep their order, and `saved` waits for them", async () => {
   const release = hang()
   for (let count = 1; count <= 1_000; count++) disk.write(writing("file", `${count}`))
   const saved = disk.saved()
-  const early = await Promise.race([saved, Bun.sleep(50).then(() => "waits")])
+  const early = await Promise.race([saved, watchForAbsence(50).then(() => "waits")])
   const whileLate = { early, pending: disk.pendingContent(join(dir, "file")), responds: disk.responds(dir) }
   release()
   await saved
@@ -57,7 +58,7 @@ test("a late write that fails makes `saved` reject, and is repeated before later
   await expect(disk.saved()).rejects.toMatchObject({ code: "data_unusable" })
   expect(readdirSync(dir)).toEqual([])
   mkdirSync(join(dir, "missing"))
-  while (disk.failure) await Bun.sleep(50)
+  await until(() => !disk.failure)
   await disk.saved()
   expect(read("missing/file") + read("later")).toBe("kepttoo")
 })

@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync 
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { FileReplacements } from "./file-replacements.ts"
+import { staysPending } from "../../test/support/wait.ts"
 
 test("reports the replacement of a link's target and of the link, and a directory that is missing", async () => {
   const root = mkdtempSync(join(tmpdir(), "ovl-replaced-"))
@@ -16,7 +17,7 @@ test("reports the replacement of a link's target and of the link, and a director
       const woken = Promise.withResolvers<string>()
       expect(files.whenReplaced(() => woken.resolve(path))).toBe(true)
       writeFileSync(join(root, "new"), "")
-      expect(await Promise.race([woken.promise, Bun.sleep(20)])).toBeUndefined()
+      await staysPending(woken.promise, 20)
       renameSync(join(root, "new"), join(root, path))
       expect(await woken.promise).toBe(path)
     }

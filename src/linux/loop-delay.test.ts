@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test"
 import { DelayHistory, loopDelay } from "./loop-delay.ts"
 import { systemClock } from "./system-clock.ts"
+import { blockThread } from "../../test/support/wait.ts"
 
 test("the longest delay is kept for a minute", () => {
   const history = new DelayHistory()
@@ -21,7 +22,7 @@ test("a stall that several observers report counts once", () => {
 
 test("a timer's callback that blocks is a stall", async () => {
   loopDelay.start()
-  await new Promise((resolve) => systemClock.after(0, () => resolve(Bun.sleepSync(12))))
+  await new Promise((resolve) => systemClock.after(0, () => resolve(blockThread(12))))
   await new Promise(setImmediate)
   const stalls = loopDelay.measures().find(({ name }) => name === "ovl_event_loop_stalls_total")
   loopDelay.close()

@@ -17,6 +17,7 @@ import {
   socket,
 } from "./sockets.ts"
 import { readDatagrams, TURN_MAX_DATAGRAMS, whenReadable } from "./readable.ts"
+import { staysPending } from "../../test/support/wait.ts"
 
 /** A socket with an abstract address, which sends to itself. */
 function loopSocket() {
@@ -30,7 +31,7 @@ test("wakes when one of the descriptors is readable, and leaves the data", async
   using silent = loopSocket()
   using loop = loopSocket()
   const woken = new Promise((resolve) => whenReadable([silent.fd, loop.fd], () => resolve("woken")))
-  expect(await Promise.race([woken, Bun.sleep(30)])).toBeUndefined()
+  await staysPending(woken, 30)
   loop.send()
   await woken
   expect(recv(loop.fd, new Uint8Array(8), MSG_DONTWAIT)).toBe(3)

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test"
 import { SLICE_MS, sortInSlices, takeSliceOf } from "./slices.ts"
+import { blockThread } from "../../test/support/wait.ts"
 
 test("a long list is sorted in several turns of the event loop", async () => {
   const count = 5_003
@@ -18,7 +19,7 @@ test("shares are served in rotation, and the event loop turns after work that ha
     await takeSliceOf(share)
     // A caller's work counts towards the time slice even if the caller first awaits further promises.
     for (let n = 0; n < 10; n++) await null
-    Bun.sleepSync(SLICE_MS + 1)
+    blockThread(SLICE_MS + 1)
     order.push(share)
     setImmediate(() => order.push("turn"))
   }

@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { userOfSocket } from "./socket-user.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../../test/support/needs.ts"
+import { until } from "../../test/support/wait.ts"
 
 test("names the connected user, and nobody while several are connected", async () => {
   // The socket is not below TMPDIR, which may be closed to other users.
@@ -25,11 +26,11 @@ test("names the connected user, and nobody while several are connected", async (
     return Bun.spawn([process.execPath, "-e", uid === undefined ? script : `process.setuid(${uid}); ${script}`])
   }
   const own = asUser()
-  while (seen.length < 1) await Bun.sleep(5)
+  await until(() => seen.length >= 1)
   expect(seen[0]).toBe(isRoot ? "root" : expect.any(String))
   const other = isRoot ? asUser(65_534) : null
   if (other) {
-    while (seen.length < 2 && other.exitCode === null) await Bun.sleep(5)
+    await until(() => seen.length >= 2 || other.exitCode !== null)
     expect(seen).toHaveLength(2)
     expect(seen[1]).toBeUndefined()
   }

@@ -2,10 +2,10 @@ import { afterAll, expect, test } from "bun:test"
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { setImmediate as nextTurn } from "node:timers/promises"
 import type { Change } from "../../model/cluster-state.ts"
 import { StateFiles } from "../host/state-file.ts"
 import { ClusterStateCache } from "./cache.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const directory = mkdtempSync(join(tmpdir(), "ovl-catalog-"))
 afterAll(() => rmSync(directory, { recursive: true }))

@@ -7,6 +7,7 @@ import { endpointRecord, NODE_1, networkRecord } from "../../overlay/fixture.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import { retryDelayMs, ClusterStateReplica } from "./replica.ts"
 import { REPLICA_ALONE } from "./fixture.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 /** Returns a fake cluster that has only the method `follow`, and the list of the change streams opened with it. */
 function stream() {
@@ -98,15 +99,15 @@ test("a wait times out and names the revision that was reached", async () => {
   follows[0]?.send(batch(3, true))
   const waiting = replica.waitForRevision(9)
   clock.advance(3_000)
-  expect(waiting).rejects.toMatchObject({ code: "replica_behind", kind: "unavailable" })
-  expect(waiting).rejects.toThrow("this node is at revision 3")
+  await expect(waiting).rejects.toMatchObject({ code: "replica_behind", kind: "unavailable" })
+  await expect(waiting).rejects.toThrow("this node is at revision 3")
 })
 
 test("closing ends the waits and the stream", async () => {
   const { follows, replica, seen } = start()
   const waiting = replica.waitForRevision(9)
   replica.close()
-  expect(waiting).rejects.toMatchObject({ code: "daemon_stopping" })
+  await expect(waiting).rejects.toMatchObject({ code: "daemon_stopping" })
   follows[0]?.send(batch(10, true))
   expect(seen).toEqual([])
 })
@@ -133,11 +134,11 @@ test("a cached cluster state without the network of an own endpoint counts as sy
   follows[0]?.send(opening(["red"]))
   const own = endpointRecord(1, "green", NODE_1, "10.65.10.2/24")
   follows[0]?.send({ ...batch(5), changes: [{ type: "endpoint", id: own.id, value: own }] })
-  await Bun.sleep(0)
+  await nextTurn()
   expect(caughtUp).toBe(false)
   clock.advance(0)
   follows[1]?.send(opening(["red", "green"]))
-  await Bun.sleep(0)
+  await nextTurn()
   expect([caughtUp, replica.covers("green"), follows.length]).toEqual([true, true, 2])
 })
 

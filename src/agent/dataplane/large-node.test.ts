@@ -1,6 +1,5 @@
 /** A node with so many endpoints that the data plane divides its work into slices. */
 import { describe, expect, spyOn, test } from "bun:test"
-import { setImmediate as nextTurn } from "node:timers/promises"
 import { aligned } from "../../base/clock.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
 import type { Change } from "../../model/cluster-state.ts"
@@ -14,6 +13,7 @@ import { RECONCILE_INTERVAL_MS } from "./reconcile-timer.ts"
 import { WORKLOADS_PER_SLICE } from "./reconciler.ts"
 import { PORTS_PER_SLICE } from "./restoration.ts"
 import { PAUSE_AFTER_LARGE_PASS_MS } from "./scheduler.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const NS = hiddenNamespace(RED)
 

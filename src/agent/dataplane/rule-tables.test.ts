@@ -20,6 +20,7 @@ import type { BatchSource } from "../components.ts"
 import { DataPlane } from "./dataplane.ts"
 import { SMALL_NETWORK_RECORDS_MAX } from "./rule-tables.ts"
 import { WITHOUT_DAEMON } from "./fixture.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const NS = hiddenNamespace(RED)
 const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { workload: "web" })
@@ -194,7 +195,7 @@ test.each<[string, Change]>([
 describe("with rules that take several slices", () => {
   const ELEMENTS = ["db 10.65.10.3", "web 10.65.10.2"]
   const slowDown = () => {
-    kernel.rules.pause = () => Bun.sleep(0)
+    kernel.rules.pause = nextTurn
   }
 
   test("a first attach gets its port behind the gate, and is complete when the rules are", async () => {

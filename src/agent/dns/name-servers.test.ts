@@ -8,6 +8,7 @@ import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import { OPEN_EGRESS, NO_ZONES } from "./fixture.ts"
 import { NameServers, type NameServersOptions } from "./name-servers.ts"
 import type { DnsListenerOptions } from "./dns-listener.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const two = [
   { subnet: "10.65.10.0/24", gateway: "10.65.10.1" },
@@ -72,13 +73,10 @@ beforeEach(() => {
   names = new NameServers(options)
 })
 
-/** Lets pending promises settle. */
-const settled = () => Bun.sleep(0)
-
 async function serve(...networks: string[]): Promise<void> {
   local = networks
   names.networksChanged()
-  await settled()
+  await nextTurn()
 }
 
 test("listens on every gateway of the local networks, and only there", async () => {
@@ -96,10 +94,10 @@ test("reopens the listeners when the namespace was replaced", async () => {
   await serve(RED, GREEN)
   namespaces.set(hiddenNamespace(RED), "2496-second")
   names.networksChanged()
-  await settled()
+  await nextTurn()
   expect(open.filter((each) => each.includes("second"))).toEqual([])
   names.check()
-  await settled()
+  await nextTurn()
   expect(open.toSorted()).toEqual(["2496-second 10.65.10.1", "2496-second 10.66.0.1", "7ab3-first 10.65.10.1"])
 })
 
@@ -111,11 +109,11 @@ test.each(["the cluster state has caught up", "the wait has ended"])(
     await serve(RED)
     const replies: string[] = []
     listeners[0]!.answer("10.65.10.2", question("web", "A"), "udp", (reply) => replies.push(readable(reply)))
-    await settled()
+    await nextTurn()
     expect(replies).toEqual([])
     if (event === "the wait has ended") timers.shift()!()
     else synced.resolve()
-    await settled()
+    await nextTurn()
     expect(replies).toEqual([expect.stringContaining("10.65.10.2")])
   },
 )
@@ -126,7 +124,7 @@ test("waits for the namespace", async () => {
   expect(open).toEqual([])
   namespaces.set(hiddenNamespace(RED), "made")
   names.check()
-  await settled()
+  await nextTurn()
   expect(open).toHaveLength(2)
 })
 
@@ -136,11 +134,11 @@ test("retries an address that is missing, while the others are served", async ()
   expect(open).toEqual(["2496-first 10.65.10.1"])
   expect(timers).toHaveLength(1)
   timers.pop()!()
-  await settled()
+  await nextTurn()
   expect(open).toHaveLength(1)
   refuse = () => false
   timers.pop()!()
-  await settled()
+  await nextTurn()
   expect(open).toEqual(["2496-first 10.65.10.1", "2496-first 10.66.0.1"])
   expect(timers).toEqual([])
 })
@@ -163,7 +161,7 @@ test("reports a listener that fails for long, until it works", async () => {
   ])
   refuse = () => false
   timers.pop()!()
-  await settled()
+  await nextTurn()
   expect(names.problems()).toEqual([])
 })
 
@@ -206,12 +204,12 @@ test("a listener closed while it opens does not stay open", async () => {
   names.networksChanged()
   local = []
   names.networksChanged()
-  await settled()
+  await nextTurn()
   expect(open).toEqual([])
   local = [RED]
   names.networksChanged()
   names.close()
-  await settled()
+  await nextTurn()
   expect(open).toEqual([])
   await serve(RED)
   expect(open).toEqual([])

@@ -2,6 +2,7 @@ import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
 import { QueuedCauseSearch, SEARCH_WAIT_MS } from "./cause-search.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const CAUSE = { text: "the device eth0 is down", hint: "ip link set dev eth0 up" }
 
@@ -21,11 +22,11 @@ test("a search begins when the one before it has ended, also if that has failed"
   const { running, causes } = setUp()
   const first = causes.find([])
   const second = causes.find([])
-  await Bun.sleep(0)
+  await nextTurn()
   expect(running).toHaveLength(1)
   running[0]?.reject(new Error("no netlink"))
   expect(await first).toBeNull()
-  await Bun.sleep(0)
+  await nextTurn()
   running[1]?.resolve(CAUSE)
   expect(await second).toEqual(CAUSE)
 })
@@ -33,10 +34,10 @@ test("a search begins when the one before it has ended, also if that has failed"
 test("a caller that has waited too long gets no cause, and its search is never run", async () => {
   const { clock, running, causes } = setUp()
   const results = Promise.all([causes.find([]), causes.find([])])
-  await Bun.sleep(0)
+  await nextTurn()
   clock.advance(SEARCH_WAIT_MS)
   expect(await results).toEqual([null, null])
   running[0]?.resolve(CAUSE)
-  await Bun.sleep(0)
+  await nextTurn()
   expect(running).toHaveLength(1)
 })

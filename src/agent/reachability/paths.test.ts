@@ -27,6 +27,7 @@ import { Paths, type PathsOptions } from "./paths.ts"
 import { OBSERVED_PEERS_MAX } from "./traffic-observations.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { networkMtu } from "../../model/views.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const OPEN = { small: true, full: true }
 const SHUT = { small: false, full: false }
@@ -62,7 +63,7 @@ async function pass(ms: number): Promise<string[]> {
   probed.length = 0
   for (let left = ms; left > 0; left -= PATH_TURN_MS) {
     clock.advance(Math.min(left, PATH_TURN_MS))
-    await Bun.sleep(0)
+    await nextTurn()
   }
   return [...probed]
 }
@@ -306,7 +307,7 @@ test("a probe that ends after the peer became limited is no fault", async () => 
   outbound = SHUT
   clock.advance(PATH_TURN_MS)
   changeNode(NODE_2, { tenants: ["default"] })
-  await Bun.sleep(0)
+  await nextTurn()
   expect([probed.length > 0, emitted]).toEqual([true, []])
 })
 

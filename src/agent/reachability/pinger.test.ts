@@ -11,6 +11,7 @@ import type { Params } from "../../cluster/rpc/methods.ts"
 import { NodeRequests } from "../requests/node-requests.ts"
 import type { EchoOptions } from "./icmp-echo.ts"
 import { Pinger } from "./pinger.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const log = { debug() {}, info() {}, warn() {}, error() {} }
 const RED = "r".repeat(64)
@@ -191,7 +192,7 @@ test("pings all pairs in both directions, a limited number at a time, and reject
   const { pinger, world, asked } = setUp([...base, ...of(10)])
   world.echo = async () => {
     const isLast = asked.length === 90
-    await Bun.sleep(0)
+    await nextTurn()
     return isLast ? [{ seq: 1, ms: null, why: null }] : answered
   }
   const view = await pinger.pingNetwork("red", pace)
@@ -244,7 +245,7 @@ test("a tenant's long pings do not make another one wait", async () => {
   const ping = (share: string) => pinger.ping({ from: "a", to: "b", ...pace }, "default", share)
   world.echo = () => new Promise(() => {})
   for (let n = 0; n <= PING_AT_ONCE_MAX; n++) void ping("acme")
-  await Bun.sleep(0)
+  await nextTurn()
   expect(asked).toHaveLength(PING_AT_ONCE_MAX)
   world.echo = async () => answered
   expect((await ping("blue")).received).toBe(1)

@@ -3,6 +3,7 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import { clusterStateOf, NODE_1, NODE_2, nodeRecord } from "../../overlay/fixture.ts"
 import type { PairFacts } from "./path-status.ts"
 import { FAILURE_ROUND_MS, TUNNEL_FAILING_MS, TUNNEL_START_MS, TunnelFailures } from "./tunnel-failures.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 let clock: ManualClock
 let facts: PairFacts
@@ -22,7 +23,7 @@ async function confirmsWithin(ms: number): Promise<boolean> {
   for (let left = ms; left > 0; left -= FAILURE_ROUND_MS) {
     failures.check()
     clock.advance(FAILURE_ROUND_MS)
-    await Bun.sleep(0)
+    await nextTurn()
   }
   return failures.isConfirmed(NODE_2)
 }

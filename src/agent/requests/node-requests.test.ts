@@ -8,6 +8,7 @@ import { QUERY_ROUNDS, REQUEST_WAITERS_MAX } from "../../cluster/requests/rounds
 import { ClusterState, type Change } from "../../model/cluster-state.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
 import { NodeRequests } from "./node-requests.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const NODE_IDS = ["a", "b", "down"]
 const PART = { networkIds: ["red"], endpointIds: [], filter: null, outer: false, snaplen: 64 }
@@ -62,10 +63,10 @@ test("a probe waits for the next heartbeat, and a node that fails reports nothin
   let asked = 0
   b.handle("probe", () => Promise.reject(new Error(`deaf ${++asked}`)))
   const results = a.call(["b"], "probe", null)
-  await Bun.sleep(0)
+  await nextTurn()
   expect(asked).toBe(0)
   b.receive(broker.pendingFor("b"))
-  await Bun.sleep(0)
+  await nextTurn()
   clock.advance(4_000)
   expect([asked, (await results).get("b")]).toEqual([1, { failure: "it does not answer" }])
 })
@@ -119,7 +120,7 @@ test("a node whose long poll finds no room at the leader does not poll after eac
   for (const ms of [0, 3_000, REQUESTS_WAIT_MS - 3_001, 1]) {
     clock.advance(ms)
     node.poll()
-    await Bun.sleep(0)
+    await nextTurn()
   }
   expect(polls).toHaveBeenCalledTimes(2)
 })

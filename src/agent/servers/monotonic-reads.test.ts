@@ -6,6 +6,7 @@ import { SERVER_CALL_BUDGET_MS } from "../../base/limits.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { requestForwarder, type StaleRead } from "./monotonic-reads.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const ANSWER_MS = 200
 const TICK_MS = 50
@@ -46,7 +47,7 @@ async function forwardOnce(scenario: Scenario) {
   )
   while (outcome === undefined) {
     clock.advance(TICK_MS)
-    await Bun.sleep(0)
+    await nextTurn()
   }
   return { outcome, sent }
 }

@@ -37,8 +37,8 @@ test("an accepted instance is not announced again; a refusal is final", async ()
   expect(calls.length).toBe(1)
   await one.announceOver(connection("s", fail(runningElsewhere)))
   const two = announcement()
-  expect(two.announceOver(connection("s", fail(runningElsewhere)))).rejects.toThrow("runs at 10.0.0.2")
-  expect(two.refused).rejects.toThrow("runs at 10.0.0.2")
+  await expect(two.announceOver(connection("s", fail(runningElsewhere)))).rejects.toThrow("runs at 10.0.0.2")
+  await expect(two.refused).rejects.toThrow("runs at 10.0.0.2")
 })
 
 const identity = {
@@ -68,9 +68,9 @@ function start(address: string, peers: Record<string, PeerConnection>) {
 
 test("a copied server finds the original at its address, or through another server", async () => {
   const original = { "10.0.0.1:8300": connection(OWN, () => NO_REQUESTS) }
-  expect(start("10.0.0.3", original).done).rejects.toThrow("runs at 10.0.0.1; the machine at 10.0.0.3 has a copy")
+  await expect(start("10.0.0.3", original).done).rejects.toThrow("runs at 10.0.0.1; the machine at 10.0.0.3 has a copy")
   const other = { "10.0.0.2:8300": connection("b".repeat(64), fail(runningElsewhere)) }
-  expect(start("10.0.0.3", other).done).rejects.toThrow("runs at 10.0.0.2")
+  await expect(start("10.0.0.3", other).done).rejects.toThrow("runs at 10.0.0.2")
 })
 
 test("a server starts if no other instance answers, and sends no request if its address is unchanged", async () => {

@@ -7,6 +7,7 @@ import { HANDSHAKE_BYTES } from "./handshake-turns.ts"
 import { HelloExchange } from "./hello-exchange.ts"
 import { decodeHello, encodeHello } from "./messages.ts"
 import { isSettling, type PeerStatus } from "./peer-status.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const FINDER = { needsHellos: () => false, makeOffer: () => undefined, takeHello() {}, countOwnPacket() {} }
 
@@ -65,7 +66,7 @@ class End {
 
   async receiveFrom(other: End): Promise<void> {
     for (const payload of other.sent.splice(0)) this.hellos.receive(payload, this.#peer.tunnel.address)
-    await Bun.sleep(0)
+    await nextTurn()
   }
 
   get peerAddress(): string {

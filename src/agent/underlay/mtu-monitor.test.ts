@@ -6,6 +6,7 @@ import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { HostFacts, PathMtu } from "../../model/kernel/observed.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
 import { MtuMonitor } from "./mtu-monitor.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const HERE = "1".repeat(64)
 const FACTS: HostFacts = {
@@ -36,7 +37,7 @@ const node = (n: number, given: Partial<NodeRecord> = {}) =>
 async function runCheck(): Promise<number[]> {
   reported.length = 0
   turn()
-  await Bun.sleep(1)
+  await nextTurn()
   return [...reported]
 }
 

@@ -5,6 +5,7 @@ import type { UnderlayDevice } from "../../model/nodes/underlay-device.ts"
 import { VTEP_RETRY_MS, VTEP_SETTLE_MS } from "./choose-vtep.ts"
 import { silentLog } from "../../base/log.ts"
 import { VTEP_FAMILY_WAIT_MS, VtepMonitor } from "./vtep-monitor.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 let clock: ManualClock
 let addresses: HostFacts["addresses"]
@@ -56,7 +57,7 @@ function watch(advertise: string | null, address = "192.168.1.51", canUseFamily 
 const without = (device: string) => addresses.filter((each) => each.device !== device)
 const settle = async (ms: number) => {
   clock.advance(ms)
-  await Bun.sleep(0)
+  await nextTurn()
 }
 
 describe("this node's address", () => {
@@ -190,12 +191,12 @@ describe("this node's address", () => {
     addresses = [...addresses, { device: "eth0", address: "192.168.1.71/24" }]
     refuse = true
     one.check()
-    await Bun.sleep(1)
+    await nextTurn()
     await settle(VTEP_RETRY_MS)
-    await Bun.sleep(1)
+    await nextTurn()
     refuse = false
     await settle(VTEP_RETRY_MS)
-    await Bun.sleep(1)
+    await nextTurn()
     expect(reported).toEqual(["192.168.1.71"])
     await settle(10 * VTEP_RETRY_MS)
     expect(reported).toEqual(["192.168.1.71"])

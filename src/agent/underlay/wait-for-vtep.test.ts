@@ -4,6 +4,7 @@ import type { HostFacts } from "../../model/kernel/observed.ts"
 import { VTEP_NEW_WAIT_MS, VTEP_RETRY_MS, waitForVtep } from "./choose-vtep.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const ADDRESS = "192.168.1.51"
 let clock: ManualClock
@@ -37,13 +38,13 @@ function start(advertise: string | null, known: string | null = null): Promise<v
       outcome = asOvlError(error).code
     },
   )
-  return Bun.sleep(0)
+  return nextTurn()
 }
 
 const passes = async (ms: number) => {
   for (let passed = 0; passed < ms; passed += VTEP_RETRY_MS) {
     clock.advance(VTEP_RETRY_MS)
-    await Bun.sleep(0)
+    await nextTurn()
   }
 }
 
@@ -65,7 +66,7 @@ test("gives up after the limit, or when the daemon stops", async () => {
   outcome = "waits"
   await start(ADDRESS)
   stop()
-  await Bun.sleep(0)
+  await nextTurn()
   expect([outcome, clock.timers]).toEqual(["address_unknown", 0])
 })
 

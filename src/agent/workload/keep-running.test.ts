@@ -2,6 +2,7 @@ import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { parseRestartPolicy } from "../../model/workloads/workload-options.ts"
 import { keepRunning } from "./supervise.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 /** A command that runs for `ranMs` each time and then ends with the next of these exit statuses. */
 function command(policy: string, exits: readonly number[], ranMs = 0, restartCount = 0) {
@@ -20,10 +21,10 @@ function command(policy: string, exits: readonly number[], ranMs = 0, restartCou
   /** Lets the command run up to its next pause, then ends that pause. */
   const passPauses = async (count: number) => {
     for (let i = 0; i < count; i++) {
-      await Bun.sleep(0)
+      await nextTurn()
       clock.advance(pauses.at(-1) ?? 0)
     }
-    await Bun.sleep(0)
+    await nextTurn()
   }
   return { clock, stop, starts, pauses, ended, passPauses }
 }
@@ -52,9 +53,9 @@ test("a command that runs for ten seconds restarts after 100 ms each time", asyn
 
 test("no start before the pause is over; a stop ends it at once", async () => {
   const { clock, starts, stop, ended } = command("always", [3])
-  await Bun.sleep(0)
+  await nextTurn()
   clock.advance(99)
-  await Bun.sleep(0)
+  await nextTurn()
   expect(starts).toEqual([0])
   stop.abort()
   expect(await ended).toEqual({ exitCode: 3 })

@@ -8,6 +8,7 @@ import { nodeRecord } from "../../overlay/fixture.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { RemoteWorkloads } from "./remote-workloads.ts"
 import { ABANDONED_MS, type Perform, ServedTasks, TASKS_PER_TENANT_MAX } from "./served-tasks.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const STOP: WorkloadAction = { verb: "stop", graceMs: 60_000 }
 const FOLLOW: WorkloadAction = { verb: "logs", follow: true }
@@ -145,7 +146,8 @@ test("the node ends the output when the caller leaves, or nobody asks any more",
     const caller = new AbortController()
     await run(FOLLOW, { signal: caller.signal })
     leave(caller)
-    expect(await Promise.race([cancelled.promise, Bun.sleep(50)])).toBe("cancelled")
+    await nextTurn()
+    expect(Bun.peek(cancelled.promise)).toBe("cancelled")
   }
 })
 

@@ -79,7 +79,7 @@ test("YAML syntax errors have their line", async () => {
 
 test("only the default file may be missing", async () => {
   expect((await loadConfiguration(DEFAULT_CONFIG, async () => configKeys(COMMANDS))).size).toBe(0)
-  expect(loadConfiguration("/nowhere/c.yaml", async () => configKeys(COMMANDS))).rejects.toThrow(
+  await expect(loadConfiguration("/nowhere/c.yaml", async () => configKeys(COMMANDS))).rejects.toThrow(
     "cannot read /nowhere/c.yaml: there is no such file",
   )
 })

@@ -8,6 +8,7 @@ import { put, readRecord, remove } from "../records.ts"
 import { MembershipController } from "./membership.ts"
 import { FakeReplication } from "./replication-fake.ts"
 import { recordKey } from "../../model/resources.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 /** A manual clock. */
 class Time {
@@ -24,7 +25,7 @@ class Time {
   async pass(ms: number): Promise<void> {
     const end = this.#now + ms
     for (;;) {
-      await settled()
+      await nextTurn()
       const next = [...this.#timers].filter(({ at }) => at <= end).sort((a, b) => a.at - b.at)[0]
       if (!next) break
       this.#timers.delete(next)
@@ -33,11 +34,6 @@ class Time {
     }
     this.#now = end
   }
-}
-
-async function settled(): Promise<void> {
-  for (let turns = 0; turns < 20; turns++) await Promise.resolve()
-  await Bun.sleep(0)
 }
 
 const id = (letter: string) => letter.repeat(64)

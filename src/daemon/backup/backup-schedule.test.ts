@@ -5,6 +5,7 @@ import { join } from "node:path"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { BackupScheduler, FOLLOWER_DELAY_MS, LEADER_DELAY_MS, RETRY_MS } from "./backup-schedule.ts"
+import { until } from "../../../test/support/wait.ts"
 
 const HOUR = 3_600_000
 
@@ -49,7 +50,7 @@ async function pass(ms: number): Promise<void> {
 
 /** Waits until the backup schedulers are idle. Each scheduler has one timer set, except while it works. */
 async function settle(timers: number): Promise<void> {
-  while (clock.timers < timers) await Bun.sleep(1)
+  await until(() => clock.timers >= timers)
 }
 
 test("servers with a shared directory write one file for each time, the leader first", async () => {

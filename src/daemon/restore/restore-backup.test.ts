@@ -20,6 +20,7 @@ import { openMemoryStore } from "../../store/open-memory.ts"
 import { finishRestore, restoreBackup } from "./restore-backup.ts"
 import { RESTORE_WARNING_MS, restoreWarnings } from "./restored-access.ts"
 import { recordKey } from "../../model/resources.ts"
+import { until } from "../../../test/support/wait.ts"
 
 const S1 = "a".repeat(64)
 const S2 = "b".repeat(64)
@@ -146,7 +147,8 @@ test("the tokens and nodes that return are logged, and are a warning for a day",
   const after = (ms: number) =>
     restoreWarnings(store, new ClusterState(), { now: () => Date.now() + ms }).problems!().map(({ message }) => message)
   const open = openCluster({ ...where, store, replication, self: S1 })
-  await Bun.sleep(2)
+  const restoredBy = Date.now()
+  await until(() => Date.now() > restoredBy, "a new token is younger than the restore")
   await open.createToken({ name: "later" })
   const atOnce = after(0)
   const nextDay = after(RESTORE_WARNING_MS)

@@ -3,6 +3,7 @@ import { ManualClock } from "../../base/manual-clock.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { nodeRecord } from "../../overlay/fixture.ts"
 import { ServerMovedNotifier, NOTIFY_INTERVAL_MS, NOTIFICATIONS_AT_ONCE_MAX } from "./server-moved-notifier.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 let clock: ManualClock
 let leads: boolean
@@ -39,7 +40,7 @@ function start(clients: number): void {
 async function turn(): Promise<string[]> {
   notified = []
   for (const end of ends.splice(0)) end()
-  await Bun.sleep(0)
+  await nextTurn()
   clock.advance(NOTIFY_INTERVAL_MS)
   return notified
 }

@@ -3,13 +3,13 @@ import { afterAll, describe, expect, test } from "bun:test"
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
-import { setImmediate as nextTurn } from "node:timers/promises"
 import { EventBus } from "../../agent/events/event-bus.ts"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { clusterStateOf, NODE_1, networkRecord, RED } from "../../overlay/fixture.ts"
 import { CNI_FILES, PODMAN_FILES } from "./integrations.ts"
 import { fileProblems, removeNetworkFiles, startNetworkFilesSync, syncNetworkFiles } from "./network-files.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const FOREIGN = '{ "driver": "bridge" }\n'
 const red = networkRecord(RED, 256, { name: "red" })

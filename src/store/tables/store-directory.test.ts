@@ -15,6 +15,7 @@ import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
 import { systemClock } from "../../linux/system-clock.ts"
 import { openStandaloneStore } from "../open.ts"
+import { until } from "../../../test/support/wait.ts"
 
 let dir = ""
 beforeEach(() => {
@@ -77,7 +78,7 @@ test("a child process does not keep the lock", async () => {
   const store = await open()
   const child = Bun.spawn(["sleep", "60"])
   // Between fork and exec the child has all of this process's descriptors, including the lock's, so wait for the exec.
-  while (openFiles(child.pid).some((path) => path.endsWith("/owner"))) await Bun.sleep(1)
+  await until(() => !openFiles(child.pid).some((path) => path.endsWith("/owner")))
   await store.close()
   await (await open()).close()
   child.kill()

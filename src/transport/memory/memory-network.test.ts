@@ -2,6 +2,7 @@
 import { expect, mock, test } from "bun:test"
 import { type MemoryCredentials, MemoryNetwork } from "./memory-network.ts"
 import type { PeerHandler } from "../peer.ts"
+import { staysPending, until } from "../../../test/support/wait.ts"
 
 const CLUSTER = { clusterId: "cluster-a", recoveryEpoch: 0 }
 const of = (nodeId: string, role: "server" | "client"): MemoryCredentials => ({
@@ -30,7 +31,7 @@ test("both sides notice a broken connection", async () => {
   const gone = new Promise((resolve) => connection.onClose((error) => resolve(error?.code)))
   network.cut("2")
   expect(await gone).toBe("peer_closed")
-  await Bun.sleep(1)
+  await until(() => seen.length > 0)
   expect(seen).toEqual(["swarm-2 disconnected"])
 })
 
@@ -39,7 +40,7 @@ test("frozen data are delivered in order after the thaw", async () => {
   const connection = await pair(network, [])
   network.freeze("2")
   const answers = Promise.all([1, 2, 3].map((n) => connection.call("echo", n)))
-  await Bun.sleep(5)
+  await staysPending(answers, 5)
   network.thaw("2")
   expect(await answers).toEqual([1, 2, 3])
 })

@@ -5,6 +5,7 @@ import type { Message } from "../../raft/messages.ts"
 import type { PeerConnection } from "../peer.ts"
 import { decodeRaftMessage } from "./message-codec.ts"
 import { RaftSendQueue, RAFT_QUEUE_MAX_MESSAGES } from "./send-queue.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const REFUSED = new OvlError("peer_refused", "connecting: refused")
 
@@ -54,7 +55,7 @@ class Fixture {
 
   async refuse(): Promise<void> {
     this.#answer?.(null)
-    await Bun.sleep(0)
+    await nextTurn()
   }
 
   async accept(): Promise<void> {
@@ -68,7 +69,7 @@ class Fixture {
       close: () => void this.seen.push("closed"),
     }
     this.#answer?.(connection as Partial<PeerConnection> as PeerConnection)
-    await Bun.sleep(0)
+    await nextTurn()
   }
 
   wait(ms: number): void {

@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test"
 import type { SendPriority } from "../peer.ts"
 import { SendWindow } from "./send-window.ts"
+import { nextTurn } from "../../../test/support/wait.ts"
 
 const PIECE_BYTES = 1_000
 
@@ -16,7 +17,7 @@ function openWindow() {
     )
     return () => closers.map((close) => close())
   }
-  const settled = () => Bun.sleep(0).then(() => outcomes.splice(0))
+  const settled = () => nextTurn().then(() => outcomes.splice(0))
   return { window, ask, settled }
 }
 

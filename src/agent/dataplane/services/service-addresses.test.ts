@@ -23,6 +23,7 @@ import { DataPlane } from "../dataplane.ts"
 import { RECONCILE_INTERVAL_MS } from "../reconcile-timer.ts"
 import { SWEEP_DELAY_MS } from "../fast-paths.ts"
 import { WITHOUT_DAEMON } from "../fixture.ts"
+import { nextTurn } from "../../../../test/support/wait.ts"
 
 const NS = hiddenNamespace(RED)
 const LOCAL = endpointRecord(1, RED, NODE_1, "10.65.10.2/24")
@@ -112,7 +113,7 @@ test("a stopping daemon first ends the connections that it has begun to end", as
   apply([service(100, "w1"), service(101, "w2")])
   const order: string[] = []
   spyOn(kernel.services, "deleteStaleConnections").mockImplementation(function* () {
-    yield* slowCall({ blocking() {}, background: () => Bun.sleep(1) })
+    yield* slowCall({ blocking() {}, background: nextTurn })
     return order.push("ended")
   })
   apply(removal(100))
@@ -218,7 +219,7 @@ test("the fast path keeps the former targets until a large change is written", a
   clock.advance(SWEEP_DELAY_MS)
   expect(sweep).not.toHaveBeenCalled()
   await dataplane.settled()
-  await Bun.sleep(0)
+  await nextTurn()
   expect(sweep).toHaveBeenCalled()
 })
 
@@ -291,7 +292,7 @@ test("the data plane has not settled while the members of some services are left
   serviceTracker.applyBatch(batch, 1)
   dataplane.applyBatch(batch)
   const settled = dataplane.settled()!.then(table)
-  await Bun.sleep(0)
+  await nextTurn()
   serviceTracker.refresh([])
   dataplane.applyBatch({ ...batch, changes: [] }, "here")
   expect((await settled).join()).not.toContain("10.65.10.3")

@@ -4,6 +4,7 @@ import type { PingLine, PingNetworkView, PingReply, PingView } from "../../../mo
 import { pingStatistics } from "../../../model/diagnostics/ping-statistics.ts"
 import { ovl } from "../../testing.ts"
 import { line } from "../fixtures.ts"
+import { nextTurn } from "../../../../test/support/wait.ts"
 
 const replies = (...times: (number | null | string)[]): PingReply[] =>
   times.map((each, at) => ({
@@ -190,7 +191,7 @@ test("a large table is split into blocks of 80 columns", async () => {
 test("a long wait is reported on a terminal, not in a pipe", async () => {
   const client = {
     pingNetwork: async () => {
-      await Bun.sleep(20)
+      await nextTurn()
       return pairs(["a", "b"], [])
     },
   }

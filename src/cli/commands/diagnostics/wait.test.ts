@@ -4,6 +4,7 @@ import type { StatusView } from "../../../model/nodes/node.ts"
 import type { FakeWorld } from "../../testing.ts"
 import { ovl } from "../../testing.ts"
 import { ENDPOINT, line, NODE, RED, STATUS, WORKLOAD } from "../fixtures.ts"
+import { until } from "../../../../test/support/wait.ts"
 
 const notFound = (what: "endpoint" | "network" | "node" | "service" | "workload") => () => {
   throw new OvlError(`${what}_not_found`, `no ${what}`)
@@ -102,9 +103,9 @@ test("each event causes a new check", async () => {
       return { ...STATUS, cluster: { ...STATUS.cluster, leader } }
     },
     events: async function* ({ signal }: { signal: AbortSignal }) {
-      while (polls === 0) await Bun.sleep(1)
+      await until(() => polls > 0)
       yield {}
-      while (polls === 1) await Bun.sleep(1)
+      await until(() => polls > 1)
       leader = "swarm-02"
       yield {}
       await new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve()))

@@ -3,6 +3,7 @@ import { NOT_ROOT, testUnless } from "../../../../test/support/needs.ts"
 import type { StatusView } from "../../../model/nodes/node.ts"
 import { REPLY_TIMEOUT_MS } from "../../limits.ts"
 import { httpGet, settledStatus } from "./store.ts"
+import { simulateLatency } from "../../../../test/support/wait.ts"
 
 /** Returns the problem code on which `settledStatus` ends, for a node that reports `codes` one after the other. */
 async function judged(isCut: boolean, ...codes: string[]): Promise<string | undefined> {
@@ -17,7 +18,7 @@ test("a client that changes its server after a partition is asked again; a lasti
 })
 
 testUnless(NOT_ROOT)("a read of the store may take longer than a packet", async () => {
-  const fetch = () => Bun.sleep(REPLY_TIMEOUT_MS + 100).then(() => new Response("[]"))
+  const fetch = () => simulateLatency(REPLY_TIMEOUT_MS + 100).then(() => new Response("[]"))
   await using server = Bun.serve({ hostname: "127.0.0.1", port: 0, fetch })
   expect(await httpGet("/proc/self/ns/net", server.port!, "/v1/kv/key")).toEqual({ status: 200, body: "[]" })
 })
