@@ -30,6 +30,7 @@ import type { PluginCalls } from "../src/plugins/docker/plugin-socket.ts"
 import { openMemoryStore } from "../src/store/open-memory.ts"
 import { DockerEngine, ENGINES } from "./support/docker-engine.ts"
 import { ContainerEndpoints } from "../src/plugins/docker/endpoints/container-endpoints.ts"
+import { until } from "./support/wait.ts"
 
 const SELF = "a".repeat(64)
 const DOCKER_NETWORK = "d".repeat(64)
@@ -65,7 +66,9 @@ beforeEach(async () => {
   await agent.synced
   await cluster.heartbeat({ nodeId: SELF })
   red = (await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })).network
-  await Bun.sleep(5)
+  await until(
+    () => agent.state.replica.clusterState.networks.has(red.id) && agent.state.replica.clusterState.alive.has(SELF),
+  )
   calls = openDriver()
   state.setNetwork(DOCKER_NETWORK, red.id)
 })
@@ -264,7 +267,7 @@ describe("the driver", () => {
     await attach("green")
     await create("blue")
     expect(vnis()).toEqual([256, 257])
-    while (vnis()?.length === 2) await Bun.sleep(20)
+    await until(() => vnis()?.length !== 2)
     expect(vnis()).toEqual([256, 257, 258])
   })
 
@@ -308,7 +311,7 @@ describe("the driver", () => {
     const engine = new DockerEngine("20.10", calls)
     const pool = await engine.createNetwork(DOCKER_NETWORK, red.id, "10.65.10.0/24", "10.65.10.1")
     await engine.start(DOCKER_NETWORK, pool, "one", { ip: "10.65.10.9" })
-    expect(engine.start(DOCKER_NETWORK, pool, "two", { ip: "10.65.10.9" })).rejects.toThrow(
+    await expect(engine.start(DOCKER_NETWORK, pool, "two", { ip: "10.65.10.9" })).rejects.toThrow(
       /ovl: address 10\.65\.10\.9: in use by docker-/,
     )
   })
@@ -350,9 +353,11 @@ describe("the driver", () => {
 
   test("reports a call that it does not know, a broken body and an unknown network", async () => {
     const engine = new DockerEngine("29", calls)
-    expect(engine.call("NetworkDriver.AllocateNetwork", {})).rejects.toThrow("not implemented")
-    expect(engine.call("NetworkDriver.Join")).rejects.toThrow("missing or malformed: NetworkID, EndpointID, SandboxKey")
+    await expect(engine.call("NetworkDriver.AllocateNetwork", {})).rejects.toThrow("not implemented")
+    await expect(engine.call("NetworkDriver.Join")).rejects.toThrow(
+      "missing or malformed: NetworkID, EndpointID, SandboxKey",
+    )
     const unknown = { NetworkID: "f".repeat(64), EndpointID: "1", Interface: { Address: "10.65.10.5/24" } }
-    expect(engine.call("NetworkDriver.CreateEndpoint", unknown)).rejects.toThrow("not known to ovl yet")
+    await expect(engine.call("NetworkDriver.CreateEndpoint", unknown)).rejects.toThrow("not known to ovl yet")
   })
 })

@@ -6,6 +6,7 @@ import { consulChange } from "../../src/api/consul/audit.ts"
 import { ROUTES } from "../../src/api/routes/table.ts"
 import { answer } from "./api-answers.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
+import { pace } from "../support/wait.ts"
 
 let fixture: Fixture
 afterEach(() => fixture.close())
@@ -58,7 +59,7 @@ describe("audit of ovl's own API", () => {
       await overSocket(method, target, method === "POST" ? {} : undefined)
       expect([method, path, newLines().length]).toEqual([method, path, changes ? 1 : 0])
       // Only 25 refusals a second are written.
-      if (changes) await Bun.sleep(1_000 / 24)
+      if (changes) await pace(1_000 / 24)
       await overTcp(method, target)
       expect([method, path, newLines().length]).toEqual([method, path, changes ? 1 : 0])
     }

@@ -18,6 +18,7 @@ import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
 import { untilNoWaiters, waitingFor } from "./api-kv.ts"
 import { endpointSpec, networkSpec } from "./cluster-harness.ts"
 import { PLAIN_APP } from "./app-options.ts"
+import { until } from "../support/wait.ts"
 
 const CLIENT = "c".repeat(64)
 const EXTERNAL = externalId("Db")
@@ -107,7 +108,7 @@ async function wakes(path: string, others: (() => Promise<unknown>)[], change: (
     await waitingFor(fixture)
     await other()
     await takeTurn()
-    while (fixture.waiters === 0 && !isAnswered) await Bun.sleep(1)
+    await until(() => fixture.waiters > 0 || isAnswered)
     expect(isAnswered, `${path} woke by ${other}`).toBe(false)
   }
   await waitingFor(fixture)

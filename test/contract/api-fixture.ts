@@ -44,6 +44,7 @@ import type { Store, Wait } from "../../src/store/store.ts"
 import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
 import type { PeerConnection } from "../../src/transport/peer.ts"
 import { PLAIN_APP } from "./app-options.ts"
+import { simulateLatency, until } from "../support/wait.ts"
 
 export const SELF = "a".repeat(64)
 const OTHER = "b".repeat(64)
@@ -219,10 +220,10 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
     0,
     // Delayed, as over a network, so that callers must wait for their writes.
     (batch) =>
-      void setTimeout(() => {
+      void simulateLatency(3).then(() => {
         clusterState.apply(batch)
         for (const check of [...waiting]) check()
-      }, 3),
+      }),
     () => {},
   )
   const waitFor = (revision: number) =>
@@ -235,7 +236,7 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
       waiting.add(check)
       check()
     })
-  while (!clusterState.nodes.has(SELF)) await Bun.sleep(1)
+  await until(() => clusterState.nodes.has(SELF))
   const checker = new Checker(clock)
   const workloads = new Map<string, WorkloadView>()
   const listeners = new Set<(event: EventView) => void>()

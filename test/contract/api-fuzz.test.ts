@@ -7,6 +7,7 @@ import * as fc from "fast-check"
 import { ROUTES } from "../../src/api/routes/table.ts"
 import { type Fixture, openFixture, rawRequest } from "./api-fixture.ts"
 import { untilNoWaiters } from "./api-kv.ts"
+import { nextTurn } from "../support/wait.ts"
 
 const RUNS = { numRuns: 300 }
 const CONSULS_OWN =
@@ -228,7 +229,7 @@ async function breakOff(bytes: string, how: "reset" | "end" = "reset"): Promise<
   const { hostname, port } = new URL(fixture.url)
   const socket = await Bun.connect({ hostname, port: Number(port), socket: { data() {}, error() {} } })
   socket.write(Buffer.from(bytes, "latin1"))
-  await Bun.sleep(0)
+  await nextTurn()
   if (how === "reset") socket.terminate()
   else socket.end()
 }

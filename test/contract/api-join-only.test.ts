@@ -7,7 +7,8 @@ import { ovl } from "../../src/cli/testing.ts"
 import type { LocalCluster } from "../../src/cluster/local-cluster.ts"
 import { refusal } from "./api-answers.ts"
 import { type Fixture, type FixtureOptions, openFixture } from "./api-fixture.ts"
-import { eventually, joinRequest } from "./cluster-harness.ts"
+import { joinRequest } from "./cluster-harness.ts"
+import { until } from "../support/wait.ts"
 
 let fixture: Fixture
 afterEach(() => fixture.close())
@@ -77,7 +78,7 @@ test("the option is refused beside --access, where its variable does not apply",
 test("beside an older node, the node and the leader refuse to create it and name that node", async () => {
   const cluster = await open()
   const { node } = await cluster.join(await joinRequest(cluster, { name: "elder", version: "0.4.0" }))
-  await eventually(() => fixture.node.clusterState.nodes.has(node.id))
+  await until(() => fixture.node.clusterState.nodes.has(node.id))
   const { status, stderr } = await run("token create --join-only")
   expect({ status, stderr }).toEqual({
     status: 4,

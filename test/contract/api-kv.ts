@@ -1,6 +1,7 @@
 /** Shared by the KV suites, whose tests run against a server over TCP and against a client that forwards to one. */
 import { afterAll, beforeAll, describe, expect } from "bun:test"
 import { type Fixture, openFixture } from "./api-fixture.ts"
+import { until } from "../support/wait.ts"
 
 export interface Kv {
   readonly fixture: Fixture
@@ -51,11 +52,11 @@ export function onBothRoles(title: string, tests: (kv: Kv) => void): void {
 
 /** Resolves when this number of blocking queries is waiting, so that later writes must wake them. */
 export async function waitingFor(fixture: Fixture, count = 1): Promise<void> {
-  while (fixture.waiters < count) await Bun.sleep(1)
+  await until(() => fixture.waiters >= count)
 }
 
 /** Resolves when no blocking query is waiting, in the API or in the store. */
 export async function untilNoWaiters(fixture: Fixture): Promise<void> {
-  while (fixture.waiters > 0) await Bun.sleep(1)
+  await until(() => fixture.waiters === 0)
   expect(fixture.storeWaits).toBe(0)
 }

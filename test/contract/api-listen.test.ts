@@ -9,6 +9,7 @@ import { type ApiListener, listenTcp, listenUnix } from "../../src/api/http-list
 import { createClient } from "../../src/client/client.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 import { PLAIN_APP } from "./app-options.ts"
+import { until } from "../support/wait.ts"
 
 let fixture: Fixture
 let dir: string
@@ -62,11 +63,11 @@ describe("the Unix socket", () => {
     const listener = await listen(path)
     const events = createClient({ socket: path }).events()
     const next = events.next().catch((error) => error)
-    while (fixture.node.listeners === 0) await Bun.sleep(1)
+    await until(() => fixture.node.listeners > 0)
     await listener.close()
     const ended = await next
     expect(ended.done === true || ended.code === "connection_lost").toBe(true)
-    while (fixture.node.listeners > 0) await Bun.sleep(1)
+    await until(() => fixture.node.listeners === 0)
   })
 })
 

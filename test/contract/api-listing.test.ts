@@ -3,6 +3,7 @@ import { expect, test } from "bun:test"
 import type { KvVerb } from "../../src/store/store.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 import { type Kv, onBothRoles } from "./api-kv.ts"
+import { until } from "../support/wait.ts"
 
 const LONG = 3_000
 const name = (i: number) => `long/${String(i).padStart(6, "0")}`
@@ -81,7 +82,7 @@ test("a disconnected reader of a long listing releases its view of the store", a
   expect(open.now).toBe(1)
   await answers[0]!.body!.getReader().read()
   stop.abort()
-  while (open.now > 0) await Bun.sleep(1)
+  await until(() => open.now === 0)
   await fixture.close()
 })
 

@@ -2,6 +2,7 @@
 import { expect, test } from "bun:test"
 import { openFixture, SELF } from "./api-fixture.ts"
 import { untilNoWaiters, onBothRoles, waitingFor } from "./api-kv.ts"
+import { until } from "../support/wait.ts"
 
 onBothRoles("Consul's members", (kv) => {
   const json = async (path: string) => (await kv.ask("GET", path)).json()
@@ -15,7 +16,7 @@ onBothRoles("Consul's members", (kv) => {
 
   test("/v1/agent/self and members", async () => {
     await kv.fixture.node.cluster.heartbeat({ nodeId: SELF })
-    while (!kv.fixture.node.clusterState.alive.has(SELF)) await Bun.sleep(1)
+    await until(() => kv.fixture.node.clusterState.alive.has(SELF))
     const self = (await json("/v1/agent/self")) as {
       Config: { Server: boolean }
       Member: { Tags: Record<string, string> }

@@ -7,7 +7,8 @@ import { ROUTES } from "../../src/api/routes/table.ts"
 import type { LocalCluster } from "../../src/cluster/local-cluster.ts"
 import type { TokenView } from "../../src/model/nodes/node.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
-import { eventually, joinRequest } from "./cluster-harness.ts"
+import { joinRequest } from "./cluster-harness.ts"
+import { until } from "../support/wait.ts"
 
 const nameOf = ({ method, path }: ApiRoute) => `${method} ${path}`
 const cases = (routes: ApiRoute[]) => routes.map((route) => [nameOf(route), route] as const)
@@ -217,7 +218,7 @@ test("node update limits a node to the tenant of the query, and makes it no admi
     await other.client.create("tenants", { name: "acme" })
     const cluster = other.node.cluster as LocalCluster
     const { node } = await cluster.join(await joinRequest(cluster, { name: "n2", version: "0.5.0" }))
-    await eventually(() => other.node.clusterState.nodes.has(node.id))
+    await until(() => other.node.clusterState.nodes.has(node.id))
     const update = (access: string) =>
       send("POST", "/api/v1/nodes/n2/update", { query: "tenant=acme", body: { access } }, other)
     await update("limited")

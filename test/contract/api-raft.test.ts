@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { createKeyAndRequest } from "../../src/transport/tls/certificates.ts"
 import { answer, refusal } from "./api-answers.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
+import { until } from "../support/wait.ts"
 
 let fixture: Fixture
 beforeAll(async () => {
@@ -32,7 +33,7 @@ async function addServer(name: string, address: string): Promise<string> {
   await node.replication.addLearner(id)
   await node.replication.promote(id)
   node.replication.setProgress(id, { state: "replicate", lag: 3, lastContactMs: 25, match: 39 })
-  while (!node.clusterState.alive.has(id)) await Bun.sleep(1)
+  await until(() => node.clusterState.alive.has(id))
   return id
 }
 
@@ -109,7 +110,7 @@ test("a server is removed by name, by id and by Consul's path; not the one that 
   const target = "/v1/operator/raft/peer?address=192.168.1.54:8300"
   const answered = await fetch(url + target, { method: "DELETE", headers: { "X-Consul-Token": tokens.server } })
   expect([answered.status, await answered.text()]).toEqual([200, ""])
-  while (node.clusterState.find("nodes", "swarm-04")) await Bun.sleep(1)
+  await until(() => !node.clusterState.find("nodes", "swarm-04"))
 })
 
 test("leadership transfer; then this server answers by itself", async () => {

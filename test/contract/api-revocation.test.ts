@@ -5,7 +5,7 @@ import { OvlError } from "../../src/base/errors.ts"
 import { ManualClock } from "../../src/base/manual-clock.ts"
 import { createApp } from "../../src/api/app.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
-import { until } from "../support/wait.ts"
+import { nextTurn, outlast, until } from "../support/wait.ts"
 import { PLAIN_APP } from "./app-options.ts"
 
 const ending = (response: Response) =>
@@ -83,7 +83,8 @@ test("a blocking query does not return what was written after the removal", asyn
     },
   )
   await until(() => f.storeWaits > 0)
-  await Bun.sleep(60)
+  // Only a read that has taken 50 ms has its token checked again.
+  await outlast(60)
   await f.node.cluster.removeToken({ id })
   await f.client.kv.put({ key: "a", value: Buffer.from("secret"), flags: 0n })
   expect((await answer).status).toBe(403)
@@ -110,7 +111,7 @@ describe("while no server answers", () => {
     let seconds = 0
     for (; isOpen && seconds < 100; seconds++) {
       clock.advance(1_000)
-      await Bun.sleep(0)
+      await nextTurn()
     }
     return seconds
   }

@@ -285,7 +285,7 @@ test("events are streamed until the client disconnects", async () => {
   const { node, client } = fixture
   const events = client.events()
   const first = events.next()
-  while (node.listeners === 0) await Bun.sleep(1)
+  await until(() => node.listeners > 0)
   const event = {
     time: "2026-01-01T00:00:00.000Z",
     node: "swarm-01",
@@ -298,7 +298,7 @@ test("events are streamed until the client disconnects", async () => {
   expect((await first).value).toEqual(event)
   expect((await events.next()).value?.type).toBe("second")
   await events.return(undefined)
-  while (node.listeners > 0) await Bun.sleep(1)
+  await until(() => node.listeners === 0)
 
   const types = async (options: { since?: string; follow: false }) =>
     (await Array.fromAsync(client.events(options))).map(({ type }) => type)

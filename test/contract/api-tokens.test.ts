@@ -14,7 +14,8 @@ import { recordKey } from "../../src/model/resources.ts"
 import type { CallContext } from "../../src/transport/peer.ts"
 import { answer, refusal } from "./api-answers.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
-import { eventually, joinRequest } from "./cluster-harness.ts"
+import { joinRequest } from "./cluster-harness.ts"
+import { until } from "../support/wait.ts"
 
 let f: Fixture
 let cluster: LocalCluster
@@ -47,7 +48,7 @@ async function join(name: string, { token }: TokenCreated, changes: Partial<Join
   const request = await joinRequest(cluster, { name, address: `192.168.1.${hosts++}`, version: "0.4.0", ...changes })
   await cluster.removeToken({ id: request.token.split(".")[2]! })
   const { node } = await cluster.join({ ...request, token })
-  await eventually(() => f.node.clusterState.nodes.has(node.id))
+  await until(() => f.node.clusterState.nodes.has(node.id))
   return node
 }
 

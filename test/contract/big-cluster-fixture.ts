@@ -22,10 +22,11 @@ import type { Replication } from "../../src/store/replication.ts"
 import type { Store } from "../../src/store/store.ts"
 import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
 import type { PeerConnection } from "../../src/transport/peer.ts"
-import { eventually, newCluster, turn } from "./cluster-harness.ts"
+import { newCluster, turn } from "./cluster-harness.ts"
 import { SERVER_IDS } from "./scripted-servers.ts"
 import { settled } from "./store-fixture.ts"
 import { REPLICA_ALONE } from "../../src/agent/cluster-state/fixture.ts"
+import { until } from "../support/wait.ts"
 
 export const BIG_ABOVE = 3
 export const [FIRST, SECOND] = SERVER_IDS as [string, string]
@@ -149,7 +150,7 @@ export class BigSite {
     await settled(this.#leadingStore)
     for (const { store } of this.stores.members) await store.barrier()
     const { revision } = this.leader.storedClusterState()
-    await eventually(() =>
+    await until(() =>
       this.clients.every(({ replica }) => !replica.following || replica.clusterState.revision >= revision),
     )
   }

@@ -205,8 +205,3 @@ export class ClientFixture {
     rmSync(this.dir, { recursive: true })
   }
 }
-
-export async function soon(holds: () => boolean, what: () => string): Promise<void> {
-  for (let n = 0; n < 1_000 && !holds(); n++) await Bun.sleep(5)
-  if (!holds()) throw new Error(`did not come true: ${what()}`)
-}

@@ -2,8 +2,9 @@
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { readFileSync, statSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { ClientFixture, soon, type TestClient } from "./client-fixture.ts"
+import { ClientFixture, type TestClient } from "./client-fixture.ts"
 import { endpointSpec, networkSpec, outcome } from "./cluster-harness.ts"
+import { until } from "../support/wait.ts"
 
 const FIRST = "192.168.1.51:8300"
 const SECOND = "192.168.1.61:8300"
@@ -39,7 +40,7 @@ describe("what a client node receives", () => {
     expect(c1.known()).toEqual(["r1", "web"])
     await endpointOfServer("red", "r2")
     await endpointOfServer("green", "g2")
-    await soon(
+    await until(
       () => c1.known().includes("r2"),
       () => c1.known().join(),
     )
@@ -84,7 +85,7 @@ describe("what a client node receives", () => {
     c1.kernel.performed.length = 0
     await f.shut(FIRST)
     await endpointOfServer("red", "r1")
-    await soon(
+    await until(
       () => c1.known().includes("r1"),
       () => c1.known().join(),
     )
@@ -96,7 +97,7 @@ describe("what a client node receives", () => {
     await makeNetworks(c1, "red")
     await f.shut(FIRST)
     await f.open(FIRST, 3)
-    await soon(
+    await until(
       () => c1.agent.state.replica.snapshot()?.epoch === 3,
       () => "it follows the later life",
     )
@@ -206,7 +207,7 @@ describe("without a server", () => {
       [c2, "db"],
     ] as const) {
       client.guest(name)
-      await soon(
+      await until(
         () => client.agent.state.replica.clusterState.findNetwork("red") !== undefined,
         () => "red is known",
       )
@@ -224,7 +225,7 @@ describe("without a server", () => {
     expect(c1.kernel.listHiddenNamespaces()).toEqual([])
     expect(c2.rows()).toEqual(["02:42:0a:41:00:02 dst 192.168.1.52"])
     await f.open(FIRST)
-    await soon(
+    await until(
       () => c2.rows().length === 0,
       () => `the other node forgets it: ${c2.rows().join()}`,
     )
@@ -234,7 +235,7 @@ describe("without a server", () => {
     await c1.attach("red", "web")
     expect(c1.known()).toEqual(["db", "web"])
     const kept = () => JSON.parse(readFileSync(join(c1.dataDir, "withdrawn.json"), "utf8")).ids as string[]
-    await soon(
+    await until(
       () => kept().length === 0,
       () => `nothing is left to tell: ${kept().join()}`,
     )
@@ -249,7 +250,7 @@ describe("without a server", () => {
     expect(c1.agent.workloads.manager.list()).toEqual([])
     expect(c1.kernel.listHiddenNamespaces()).toEqual([])
     await f.open(FIRST)
-    await soon(
+    await until(
       () => f.store.range("ovl/endpoints/").entries.length === 0,
       () => "the cluster has freed it",
     )
@@ -268,7 +269,7 @@ describe("without a server", () => {
     }
     expect(await outcome(c1.attach("red", "web"))).toMatch(/^unavailable peer_closed/)
     expect(f.store.range("ovl/endpoints/").entries.length).toBe(1)
-    await soon(
+    await until(
       () => c1.agent.state.replica.following,
       () => "it follows again",
     )
@@ -282,7 +283,7 @@ describe("without a server", () => {
     const c1 = await f.client("c1", "192.168.1.52")
     await f.open(SECOND)
     await f.cluster.updateNode({ id: "a".repeat(64), facts: { address: "192.168.1.61", peerAddress: SECOND } })
-    await soon(
+    await until(
       () => c1.identity.servers.join() === SECOND,
       () => c1.identity.servers.join(),
     )

@@ -15,7 +15,6 @@ import { remoteCluster } from "../../src/cluster/rpc/remote-cluster.ts"
 import { clusterContract } from "./cluster.ts"
 import {
   endpointSpec,
-  eventually,
   type Harness,
   joinRequest,
   PassingClock,
@@ -26,6 +25,7 @@ import {
   turn,
 } from "./cluster-harness.ts"
 import { type ScriptedServer, ScriptedServers, SERVER_IDS } from "./scripted-servers.ts"
+import { until } from "../support/wait.ts"
 
 interface Servers {
   all: ScriptedServers
@@ -112,7 +112,7 @@ describe("when the leader changes", () => {
       all.cluster.lead(all.servers[leader]!.member.nodeId)
     }
     const outcomes = await Promise.all(making)
-    await eventually(() => new Set(all.servers.map(({ store }) => store.revision)).size === 1)
+    await until(() => new Set(all.servers.map(({ store }) => store.revision)).size === 1)
     const made = seen.flatMap(({ changes }) => changes.filter((change) => change.type === "network"))
     const done = outcomes.filter((each) => each === "ok").length
     expect(outcomes.every((each) => each === "ok" || each.includes("outcome_unknown"))).toBe(true)
@@ -131,7 +131,7 @@ describe("when the leader changes", () => {
     const { network } = await leading.createNetwork(networkSpec("red"))
     const { revision } = await leading.createEndpoints([endpointSpec(network.id, node.id, "web")])
     await second.heartbeat({ nodeId: node.id })
-    await eventually(() => third.nodeOfEndpoint("x") === undefined && all.servers[2]!.store.revision >= revision)
+    await until(() => third.nodeOfEndpoint("x") === undefined && all.servers[2]!.store.revision >= revision)
     expect(await third.awaitProgrammed({ networkIds: [network.id], revision, timeoutMs: 50 })).toEqual({
       lagging: ["swarm-02"],
     })
@@ -197,7 +197,7 @@ describe("a server whose store is behind", () => {
       (batch) => seen.push(`${batch.revision} ${batch.snapshot}`),
       (error) => seen.push(error.code),
     )
-    await eventually(() => seen.at(-1) === "no_leader")
+    await until(() => seen.at(-1) === "no_leader")
     await closeServers(servers)
   })
 
@@ -226,7 +226,7 @@ describe("a server whose store is behind", () => {
       () => followed.push("a batch"),
       (error) => followed.push(error.code),
     )
-    await eventually(() => followed.length > 0)
+    await until(() => followed.length > 0)
     expect(followed[0]).toBe("a batch")
     await client.heartbeat({ nodeId: node.id })
     expect(await outcome(client.updateEndpoints([{ id: endpoints[0]!.id, state: "failed" }]))).toBe("ok")

@@ -37,12 +37,6 @@ export async function turn(): Promise<void> {
   for (let n = 0; n < 20; n++) await new Promise((resolve) => setImmediate(resolve))
 }
 
-/** Polls a condition in real time, as writes to a disk do not follow the manual clock. */
-export async function eventually(isSo: () => boolean): Promise<void> {
-  for (let n = 0; n < 1_000 && !isSo(); n++) await new Promise((resolve) => setTimeout(resolve, 2))
-  if (!isSo()) throw new Error(`never came to be: ${isSo}`)
-}
-
 export interface Harness {
   /** The implementation under test. */
   cluster: Cluster

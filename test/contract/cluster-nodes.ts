@@ -5,7 +5,8 @@ import { NODE_LEASE_TTL_MS } from "../../src/cluster/limits.ts"
 import { ClusterState, type ChangeBatch } from "../../src/model/cluster-state.ts"
 import type { LogPosition } from "../../src/model/store/log-position.ts"
 import type { Cluster } from "../../src/cluster/cluster.ts"
-import { endpointSpec, eventually, type Harness, joinRequest, networkSpec, outcome, turn } from "./cluster-harness.ts"
+import { endpointSpec, type Harness, joinRequest, networkSpec, outcome, turn } from "./cluster-harness.ts"
+import { until } from "../support/wait.ts"
 
 /** A subscriber with the cluster state that it builds from the changes. */
 function follow(cluster: Cluster, fromRevision = 0, position?: LogPosition) {
@@ -117,7 +118,7 @@ function membershipContract(harness: () => Harness): void {
       await turn()
       return clusterState.alive.has(node)
     }
-    const seenAs = (expected: boolean) => eventually(() => clusterState.alive.has(node) === expected)
+    const seenAs = (expected: boolean) => until(() => clusterState.alive.has(node) === expected)
     expect(await alive()).toBe(false)
     await cluster.heartbeat({ nodeId: node })
     await seenAs(true)

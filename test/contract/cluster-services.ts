@@ -6,7 +6,8 @@ import type { Params } from "../../src/cluster/rpc/methods.ts"
 import type { NetworkEntry } from "../../src/model/file/schema.ts"
 import { aliveKey } from "../../src/model/store/keys.ts"
 import { parsePortMapping } from "../../src/model/ports/port-mapping.ts"
-import { endpointSpec, eventually, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
+import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
+import { until } from "../support/wait.ts"
 
 const PASSING = { isPassing: true, output: "", netnsId: null }
 
@@ -203,7 +204,7 @@ export function servicesContract(harness: () => Harness): void {
     expect([stored("services").length, stored("members").length]).toEqual([2, 3])
     await cluster.removeEndpoints([web.id])
     await clock.pass(1_100)
-    await eventually(() => stored("members").length === 1)
+    await until(() => stored("members").length === 1)
     expect(stored("services")).toMatchObject([{ name: "all" }])
     expect(stored("members")).toMatchObject([{ endpointId: db.id }])
   })
@@ -217,11 +218,11 @@ export function servicesContract(harness: () => Harness): void {
     await reserve("web")
     for (const name of ["web", "db"]) await create(name, { fromLabels: true })
     await clock.pass(1_100)
-    await eventually(() => stored("services").length < 2)
+    await until(() => stored("services").length < 2)
     expect(stored("services")).toMatchObject([{ name: "web" }])
     await reserve()
     await clock.pass(1_100)
-    await eventually(() => stored("services").length === 0)
+    await until(() => stored("services").length === 0)
   })
 
   const vip = "10.1.0.2"
@@ -315,9 +316,9 @@ export function servicesContract(harness: () => Harness): void {
     await clock.pass(NODE_LEASE_TTL_MS / 2)
     expect(stored("members")[0]).toHaveProperty("result", PASSING)
     await clock.pass(NODE_LEASE_TTL_MS * 2)
-    await eventually(() => store.get(aliveKey(node)) === undefined)
+    await until(() => store.get(aliveKey(node)) === undefined)
     await clock.pass(1_100)
-    await eventually(() => JSON.stringify(stored("members")).includes("isStale"))
+    await until(() => JSON.stringify(stored("members")).includes("isStale"))
     expect(stored("members")).toMatchObject([{ draining: true, result: { ...PASSING, isStale: true } }])
     await cluster.heartbeat({ nodeId: node })
     await cluster.reportChecks([{ ...member, result: PASSING }])

@@ -192,7 +192,7 @@ describe.each(["server", "client"] as const)("the consul client on a %s", (role)
         void waitingFor(fixture).then(act)
       })
     // The first response reports the missing key.
-    while (seen.length === 0) await Bun.sleep(1)
+    await until(() => seen.length > 0)
     await change(() => consul.kv.set("watched", "1"))
     await change(() => consul.kv.set("watched", "2"))
     await change(() => consul.kv.del("watched"))

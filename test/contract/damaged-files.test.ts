@@ -13,8 +13,8 @@ import type { NetworkRecord } from "../../src/model/networks/network.ts"
 import { OptionWarnings } from "../../src/plugins/containers/options/option-warnings.ts"
 import { SavedState } from "../../src/plugins/docker/saved-state.ts"
 import { DAMAGES, removalIn } from "../support/damage.ts"
-import { becomesTrue, WAIT_TIMEOUT_MS } from "../support/wait.ts"
-import { ClientFixture, SERVER_ID, soon, type TestClient } from "./client-fixture.ts"
+import { becomesTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { ClientFixture, SERVER_ID, type TestClient } from "./client-fixture.ts"
 
 const SERVER = "192.168.1.51:8300"
 const OWNER = { program: "podman", id: "c0ffee", ifname: "eth0" }
@@ -31,7 +31,6 @@ afterEach(() => fixture.close())
 
 const reports = () => node.agent.stateFiles.damaged.problems()
 const followHints = () => reports().map(({ hint }) => Bun.spawnSync(["sh", "-c", removalIn(hint)]))
-const eventually = (holds: () => boolean) => soon(holds, () => String(holds))
 const reserved = async () =>
   (await fixture.cluster.listReservations({ networkId: null, after: null })).reservations.map((each) => each.addresses)
 
@@ -61,7 +60,7 @@ async function reserve(address: string, name = "db"): Promise<void> {
   const { former, reservations } = node.agent.endpoints
   const container = { containerId: `id-${name}`, name, manager: "podman" as const, fixed: false, restarts: false }
   former.remember({ ...container, networkId: red.id, addresses: [address] })
-  await eventually(() => former.all.every((each) => reservations.holds(each)))
+  await until(() => former.all.every((each) => reservations.holds(each)))
 }
 
 // It has a reader of its own. `state-file.test.ts` tries each damage on that of the others.
@@ -81,7 +80,7 @@ test("withdrawn.json: the node learns of the endpoint that the cluster still has
   node.agent.state.replica.removeEndpoints([id])
   await restartWith("withdrawn.json", DAMAGES.zeroed!)
   await reconnect()
-  await eventually(() => node.known().includes("web"))
+  await until(() => node.known().includes("web"))
   expect(reports()).toHaveLength(1)
 })
 
@@ -169,7 +168,7 @@ test("containers/: the empty files of a power cut are reported only for a contai
     for (const name of [id, "ended"]) writeFileSync(join(folder, name), "")
   })
   await reconnect()
-  await eventually(() => reports().length === 1)
+  await until(() => reports().length === 1)
   expect(reports()[0]!.message).toContain(id)
 })
 
@@ -199,7 +198,7 @@ test("a limited node empties the copies that may have records of other tenants",
   await restartWith("unreported.json", (path) => writeFileSync(path, "zebra"))
   await reconnect()
   await fixture.cluster.setNodeAccess({ id: node.identity.nodeId, tenants: ["default"], by: SERVER_ID })
-  await eventually(() => readFileSync(join(node.dataDir, "unreported.json.damaged"), "utf8") === "")
+  await until(() => readFileSync(join(node.dataDir, "unreported.json.damaged"), "utf8") === "")
   expect(reports()).toHaveLength(1)
 })
 

@@ -1,5 +1,6 @@
 /** The contract of `Kernel` for this machine's kernel, in namespaces of the test. */
 import { beforeAll, describe, expect, test } from "bun:test"
+import { readFileSync } from "node:fs"
 import { randomBytes } from "node:crypto"
 import { mkdirSync } from "node:fs"
 import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
@@ -15,7 +16,7 @@ import { RED } from "../../src/overlay/fixture.ts"
 import { addNetwork } from "../../src/overlay/operations.ts"
 import { run } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
-import { untilSync } from "../support/wait.ts"
+import { until, untilSync } from "../support/wait.ts"
 import { kernelContract, type KernelHarness } from "./kernel.ts"
 
 /** All observable state: names, rules, mounts and forwarding settings. */
@@ -58,7 +59,8 @@ describeAsRoot("on the real kernel", () => {
     test("by ovl's own device in an unpinned namespace that a process holds (pain 13)", async () => {
       inKernel((kernel) => kernel.apply(addNetwork(base), "all-or-nothing"))
       const holder = withNamespace(NS, () => Bun.spawn(["sleep", "60"]))
-      await Bun.sleep(50)
+      // Until its exec, the child also holds the descriptors of this process.
+      await until(() => readFileSync(`/proc/${holder.pid}/comm`, "utf8") === "sleep\n")
       deleteNamespace(NS)
       inKernel((kernel) => {
         kernel.apply(addNetwork(base), "all-or-nothing")

@@ -27,6 +27,7 @@ import { addPort, changePeer } from "../../src/overlay/operations.ts"
 import type { Obstacle } from "../support/needs.ts"
 import { driversContract } from "./kernel-drivers.ts"
 import { familiesContract } from "./kernel-families.ts"
+import { becomesTrue, untilSync, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 /** A kernel with a host around it: one device `up0` that has a route. */
 export interface KernelHarness {
@@ -489,20 +490,24 @@ export function kernelContract(name: string, make: () => KernelHarness, noWiregu
         const watch = kernel.watch()
         watch.follow(new Set([HIDDEN, W1]))
         // The kernel reports some changes, such as the carrier, a moment later.
-        for (let quiet = 0; quiet < 3; quiet++) {
-          if (watch.read().byOthers.size > 0) quiet = 0
-          Bun.sleepSync(20)
+        let silent = 0
+        const isQuiet = () => {
+          silent = watch.read().byOthers.size > 0 ? 0 : silent + 1
+          return silent > 3
         }
+        untilSync(isQuiet, "the kernel reports no more changes", { pauseMs: 20 })
         watch.poll()
         return watch
       }
 
       /** Waits for the kernel to settle after links were created: carriers come up, addresses become usable. */
       const quiet = async (watch: KernelWatch, silentReads = 5) => {
-        for (let tries = 0, silent = 0; tries < 100 && silent < silentReads; tries++) {
-          await Bun.sleep(50)
+        let silent = 0
+        const isQuiet = () => {
           silent = Bun.deepEquals(plain(watch.read()), noChanges) ? silent + 1 : 0
+          return silent > silentReads
         }
+        expect(await becomesTrue(isQuiet, WAIT_TIMEOUT_MS), "the kernel reports no more changes").toBe(true)
       }
 
       test("reports nothing without changes", async () => {

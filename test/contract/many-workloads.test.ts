@@ -9,7 +9,8 @@ import { WORKLOADS_PER_SLICE } from "../../src/agent/dataplane/reconciler.ts"
 import { RECORDED_AT_ONCE } from "../../src/agent/endpoints/restored-endpoints.ts"
 import { NAMESPACES_PER_SLICE, RESUMED_PER_SLICE } from "../../src/agent/workload/workload-lifecycle.ts"
 import { VERSION } from "../../src/base/version.ts"
-import { ClientFixture, soon, type TestClient } from "./client-fixture.ts"
+import { ClientFixture, type TestClient } from "./client-fixture.ts"
+import { until } from "../support/wait.ts"
 
 let fixture: ClientFixture
 let node: TestClient
@@ -177,7 +178,7 @@ test("a restarted client acknowledges no revision before the reconcile that may 
   await node.agent.kernel.dataplane.reconciler.fullPassEnded()
   await node.agent.kernel.dataplane.settled()
   node.agent.state.replica.start()
-  await soon(
+  await until(
     () => reports.length > 0,
     () => "no revision is acknowledged",
   )
@@ -199,7 +200,7 @@ test("the new namespaces are recorded in the cluster a few at a time", async () 
     [...node.agent.state.replica.clusterState.endpoints.values()].filter(
       ({ netns, netnsId }) => node.kernel.identify(netns!) !== netnsId,
     )
-  await soon(
+  await until(
     () => unrecorded().length === 0,
     () => `${unrecorded().length} namespaces are not recorded`,
   )

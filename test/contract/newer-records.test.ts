@@ -12,7 +12,8 @@ import { snapshotOf } from "../../src/cluster/stream/interest-filter.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
 import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
-import { eventually, joinRequest, outcome } from "./cluster-harness.ts"
+import { joinRequest, outcome } from "./cluster-harness.ts"
+import { until } from "../support/wait.ts"
 
 let fixture: Fixture
 let cluster: LocalCluster
@@ -55,7 +56,7 @@ test("is never streamed to a node that sends no version, whatever its record say
   }
   clusterHandler(cluster).subscribe(FOLLOW_METHOD, { fromRevision: 0 }, { peer: PEER }, publisher)
   await create()
-  await eventually(() => sent.length > 1)
+  await until(() => sent.length > 1)
   expect(sent.slice(1)).toEqual(["end: node swarm-01: the cluster has a tenant, which needs version 0.3.0"])
 })
 

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, spyOn, test } from "bun:test"
 import { OvlError } from "../../src/base/errors.ts"
 import { VERSION } from "../../src/base/version.ts"
 import { ClientFixture } from "./client-fixture.ts"
+import { simulateLatency } from "../support/wait.ts"
 
 let fixture: ClientFixture
 beforeEach(async () => {
@@ -25,7 +26,9 @@ async function afterStart() {
 
 test("a workload starts only when its service exists", async () => {
   const create = fixture.cluster.createService.bind(fixture.cluster)
-  spyOn(fixture.cluster, "createService").mockImplementation((params) => Bun.sleep(200).then(() => create(params)))
+  spyOn(fixture.cluster, "createService").mockImplementation((params) =>
+    simulateLatency(200).then(() => create(params)),
+  )
   expect(await afterStart()).toEqual({ hasService: true, isPending: false })
 })
 

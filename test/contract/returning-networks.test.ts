@@ -8,7 +8,8 @@ import type { ConnectSpec } from "../../src/model/endpoints/endpoint.ts"
 import { FORMER_CURSORS_PREFIX } from "../../src/model/store/keys.ts"
 import type { NetworkSpec } from "../../src/model/networks/network.ts"
 import type { RunSpec } from "../../src/model/workloads/workload.ts"
-import { ClientFixture, soon, type TestClient } from "./client-fixture.ts"
+import { ClientFixture, type TestClient } from "./client-fixture.ts"
+import { until } from "../support/wait.ts"
 
 const SUBNETS: Record<string, string> = { red: "10.65.1.0/24", blue: "10.65.2.0/24", green: "10.65.3.0/24" }
 const DB = { name: "db" }
@@ -78,7 +79,7 @@ function losePower(): void {
   rmSync(join(node.runDir, "workloads/db"), { recursive: true })
 }
 
-const eventually = (holds: () => boolean) => soon(holds, () => `${holds}: ${JSON.stringify(problems())}`)
+const eventually = (holds: () => boolean) => until(holds, () => `${holds}: ${JSON.stringify(problems())}`)
 
 describe("a workload", () => {
   test("is named while its network is gone, and gets it back with address, interface, aliases and ports", async () => {

@@ -14,7 +14,8 @@ import { recordKey } from "../../src/model/resources.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
 import { createKeyAndRequest } from "../../src/transport/tls/certificates.ts"
 import { openFixture } from "./api-fixture.ts"
-import { eventually, type Harness, joinRequest, localHarness, outcome, SERVER_ID, turn } from "./cluster-harness.ts"
+import { type Harness, joinRequest, localHarness, outcome, SERVER_ID, turn } from "./cluster-harness.ts"
+import { becomesTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 const VERSION = "0.4.0"
 const OLD_KEY = "1".repeat(64)
@@ -45,7 +46,7 @@ async function begin(without: string[]): Promise<void> {
 async function confirm(nodeIds: string[], key: string): Promise<void> {
   const { round } = rotation()!
   for (const nodeId of nodeIds) await h.local.reportKey({ nodeId, key, round })
-  await eventually(() => {
+  await until(() => {
     h.clock.advance(50)
     return rotation()?.round !== round
   })
@@ -112,10 +113,11 @@ test("the request fails if the store loses the rotation", async () => {
   const { node, store, client, close } = await openFixture({ version: VERSION })
   await node.cluster.reportKey({ nodeId: node.id, key: OLD_KEY, round: null })
   const result = outcome(client.rotateAuthority())
-  while (!readRecord(store, "rotations", ROTATION_ID)) {
+  const hasBegun = async () => {
     await node.cluster.heartbeat({ nodeId: node.id })
-    await Bun.sleep(10)
+    return Boolean(readRecord(store, "rotations", ROTATION_ID))
   }
+  expect(await becomesTrue(hasBegun, WAIT_TIMEOUT_MS, 10), "the rotation has begun").toBe(true)
   await store.transact({ operations: [remove(recordKey("rotations", ROTATION_ID))] })
   expect(await result.finally(close)).toContain("rotation_unfinished: the authority is not replaced")
 })

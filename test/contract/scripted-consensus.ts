@@ -14,6 +14,7 @@ import { noLeader } from "../../src/store/errors.ts"
 import { StateMachine } from "../../src/store/state/state-machine.ts"
 import { memoryBackend } from "../../src/store/tables/memory-backend.ts"
 import type { Replication } from "../../src/store/replication.ts"
+import { backOff } from "../support/wait.ts"
 
 /** The result of a proposal that does not succeed normally. `done_unknown`: committed, but reported as unknown. */
 export type ProposalEnd = "refused" | "lost" | "done_unknown" | "never"
@@ -113,7 +114,7 @@ export class ScriptedMember {
     this.barriers++
     for (let tries = 0; this.cluster.leader === null || this.#leader === null; tries++) {
       if (tries > 20) throw noLeader("read")
-      await new Promise((resolve) => setTimeout(resolve, 5))
+      await backOff(5)
     }
     this.catchUp()
   }

@@ -2,12 +2,11 @@ import { afterEach, beforeEach, expect, mock, spyOn, test } from "bun:test"
 import * as fs from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { setImmediate as nextTurn } from "node:timers/promises"
 import * as z from "zod"
 import { dataDisk } from "../../src/linux/disk-thread.ts"
 import { close, pipe } from "../../src/linux/libc.ts"
 import { DAMAGES, removalIn } from "../support/damage.ts"
-import { until } from "../support/wait.ts"
+import { nextTurn, until } from "../support/wait.ts"
 import { silentLog } from "../../src/base/log.ts"
 import { ManualClock } from "../../src/base/manual-clock.ts"
 import { STATE_FILES, type StateFileKind, WORKLOAD_RECORD } from "../../src/agent/host/data-files.ts"
@@ -196,7 +195,7 @@ test("further damage keeps the first copies, and their number is bounded", () =>
   expect(names()).toEqual([])
 })
 
-test("a file that cannot be moved is reported, and not overwritten", () => {
+test("a file that cannot be moved is reported, and not overwritten", async () => {
   fs.writeFileSync(path, "{")
   const rename = spyOn(fs, "renameSync").mockImplementation(() => {
     throw new Error("busy")
@@ -204,7 +203,7 @@ test("a file that cannot be moved is reported, and not overwritten", () => {
   const { file, problems } = start()
   const failures = [null, { ids: [] }].map((value) => Promise.try(() => file.save(value)).catch(String))
   rename.mockRestore()
-  expect(Promise.all(failures)).resolves.toEqual(["Error: busy", "Error: busy"])
+  await expect(Promise.all(failures)).resolves.toEqual(["Error: busy", "Error: busy"])
   expect([file.isDamaged, problems().length, text()]).toEqual([true, 1, "{"])
   file.save({ ids: [] })
   expect([file.isDamaged, text(".damaged")]).toEqual([true, "{"])

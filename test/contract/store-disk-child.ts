@@ -12,6 +12,7 @@ import { REGISTRY_PREFIX } from "../../src/model/registry/keys.ts"
 import { openStandaloneStore } from "../../src/store/open.ts"
 import type { Operation, Store } from "../../src/store/store.ts"
 import { DiskSpace } from "../../src/store/tables/disk-space.ts"
+import { backOff } from "../support/wait.ts"
 
 const disk = process.argv[2]!
 const dir = join(disk, "data")
@@ -43,7 +44,7 @@ async function lasting(write: () => Promise<unknown>): Promise<string> {
   for (let attempts = 1; ; attempts++) {
     const code = await outcome(write())
     if (code === "ok" || attempts === 20) return code
-    await Bun.sleep(50)
+    await backOff(50)
   }
 }
 

@@ -2,6 +2,7 @@
 import { OvlError } from "../../src/base/errors.ts"
 import type { Entry, Operation, Store, TransactionResult, Watch, WatchBatch } from "../../src/store/store.ts"
 import { ManualClock } from "../../src/base/manual-clock.ts"
+import { nextTurn } from "../support/wait.ts"
 
 /** Opens stores in one location; opening again after a close returns the persisted state. */
 export interface StoreHarness {
@@ -39,7 +40,7 @@ export async function codeOf(promise: Promise<unknown>): Promise<string> {
 /** Waits for pending commits and watch callbacks. */
 export async function settled(store: Store): Promise<void> {
   await store.transact({ operations: [] })
-  await new Promise((resolve) => setTimeout(resolve, 0))
+  await nextTurn()
 }
 
 export const prefix = (start: string, except?: string[]): Operation => ({ op: "deletePrefix", prefix: start, except })

@@ -7,6 +7,7 @@ import { silentLog } from "../../src/base/log.ts"
 import { openStandaloneStore } from "../../src/store/open.ts"
 import type { Store } from "../../src/store/store.ts"
 import { ManualClock } from "../../src/base/manual-clock.ts"
+import { delayFault } from "../support/wait.ts"
 
 const ROUNDS = 6
 let dir = ""
@@ -23,7 +24,7 @@ async function writeAndKill(round: number | "trees", enough: number): Promise<st
   for await (const chunk of child.stdout) {
     text += Buffer.from(chunk)
     if (text.split("\n").length <= enough) continue
-    if (round === "trees") await new Promise((resolve) => setTimeout(resolve, 15))
+    if (round === "trees") await delayFault(15)
     child.kill("SIGKILL")
   }
   await child.exited

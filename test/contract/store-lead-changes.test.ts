@@ -7,7 +7,7 @@ import type { SessionSpec } from "../../src/store/store.ts"
 import type { ScriptedMember } from "./scripted-consensus.ts"
 import { type ScriptedServer, ScriptedServers } from "./scripted-servers.ts"
 import { codeOf, put, remove } from "./store-fixture.ts"
-import { until } from "../support/wait.ts"
+import { staysPending, until } from "../support/wait.ts"
 
 let all: ScriptedServers
 let a: ScriptedServer
@@ -25,7 +25,6 @@ afterEach(() => all.close())
 
 const act = (server: ScriptedServer, key: string) => server.store.transact({ operations: [put(key)] })
 const keys = ({ engine }: ScriptedMember) => engine.range("").entries.map(({ key }) => key)
-const soon = (ms = 10) => new Promise((resolve) => setTimeout(resolve, ms))
 const session = (id: string): SessionSpec => ({
   id,
   name: "",
@@ -41,11 +40,8 @@ describe("a write through a follower", () => {
   test("is visible on the follower when it is acknowledged", async () => {
     b.member.behind = true
     const written = act(b, "k")
-    let done = false
-    void written.then(() => (done = true))
     await until(() => keys(a.member).length === 1)
-    await soon(20)
-    expect(done).toBe(false)
+    await staysPending(written, 20)
     b.member.catchUp()
     await written
     expect(keys(b.member)).toEqual(["k"])
@@ -63,7 +59,7 @@ describe("a write through a follower", () => {
   test("is done locally if this server has become the leader", async () => {
     all.cluster.lead(null)
     const written = act(b, "k")
-    await soon()
+    await staysPending(written, 10)
     all.cluster.lead(b.member.nodeId)
     expect((await written).revision).toBe(1)
   })
@@ -72,7 +68,7 @@ describe("a write through a follower", () => {
     b.member.assumedLeader = c.member.nodeId
     b.member.notify()
     const written = act(b, "k")
-    await soon()
+    await staysPending(written, 10)
     b.member.assumedLeader = undefined
     b.member.notify()
     expect((await written).succeeded).toBe(true)
@@ -156,7 +152,7 @@ describe("a restore through a follower", () => {
     const chunks: Uint8Array[] = []
     for await (const chunk of a.store.exportSnapshot({ areas: ["kv/"] }).chunks) chunks.push(chunk)
     await a.store.transact({ operations: [{ op: "deletePrefix", prefix: "kv/" }] })
-    await soon()
+    await until(() => all.servers.every(({ member }) => keys(member).length === 0))
     return Buffer.concat(chunks)
   }
 
@@ -164,8 +160,7 @@ describe("a restore through a follower", () => {
     const bytes = await saved()
     const info = await b.store.importSnapshot(file(bytes), { areas: ["kv/"] })
     expect(info.keys).toBe(20)
-    await soon()
-    for (const { member } of all.servers) expect(keys(member).length).toBe(20)
+    await until(() => all.servers.every(({ member }) => keys(member).length === 20))
   })
 
   test("changes nothing if the leader changes before its end", async () => {
@@ -191,7 +186,7 @@ test("a watch on a follower gets each revision once and in order across changes 
     await act(all.servers[n % 3]!, `k${n}`)
     if (n % 7 === 0) all.cluster.lead(all.servers[(n / 7) % 3]!.member.nodeId)
   }
-  await soon()
+  await until(() => seen.length >= 30)
   expect(seen).toEqual(Array.from({ length: 30 }, (_, n) => n + 1))
 })
 

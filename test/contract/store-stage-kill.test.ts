@@ -6,6 +6,7 @@ import { join } from "node:path"
 import { silentLog } from "../../src/base/log.ts"
 import { openLmdbBackend } from "../../src/store/tables/lmdb-backend.ts"
 import { type ReadTables, TABLE_NAMES } from "../../src/store/tables/tables.ts"
+import { delayFault } from "../support/wait.ts"
 
 let dir = ""
 beforeEach(() => {
@@ -29,7 +30,7 @@ test("killed at any moment, it has the old state or the new one, never a mix", a
     for await (const chunk of child.stdout) {
       const isFirst = text === ""
       text += Buffer.from(chunk)
-      if (isFirst) setTimeout(() => child.kill("SIGKILL"), 3 + ((round * 37) % 83))
+      if (isFirst) void delayFault(3 + ((round * 37) % 83)).then(() => child.kill("SIGKILL"))
     }
     await child.exited
     expect(child.signalCode).toBe("SIGKILL")

@@ -11,7 +11,7 @@ import {
   Stage,
   type TransportHarness,
 } from "./transport-harness.ts"
-import { until } from "../support/wait.ts"
+import { staysTrue, until } from "../support/wait.ts"
 
 export function postsContract(transport: string, makeHarness: () => Promise<TransportHarness>): void {
   describe(`transport posts: ${transport}`, () => {
@@ -63,8 +63,7 @@ export function postsContract(transport: string, makeHarness: () => Promise<Tran
       expect(connection.pendingBytes()).toBe(0)
       freeze()
       for (let i = 0; i < 20; i++) connection.post(1, new Uint8Array(1_000_000))
-      await Bun.sleep(20)
-      expect(drained).toBe(1)
+      await staysTrue(() => drained === 1, 20)
       expect(connection.pendingBytes()).toBeGreaterThan(1_000_000)
       thaw()
       await until(() => drained === 2)

@@ -7,7 +7,7 @@ import type { PeerIdentity } from "../../src/transport/peer.ts"
 import { encodeRaftMessage } from "../../src/transport/raft/message-codec.ts"
 import { RAFT_PIECE_METHOD, RAFT_POST_KIND } from "../../src/transport/raft/raft-transport.ts"
 import { CLIENT, closed, CLUSTER, codeOf, type TransportHarness } from "./transport-harness.ts"
-import { until } from "../support/wait.ts"
+import { pace, staysTrue, until } from "../support/wait.ts"
 import { RAFT_QUEUE_MAX_BYTES } from "../../src/transport/raft/send-queue.ts"
 import { RaftServer, serverNamed } from "./transport-raft-server.ts"
 
@@ -137,8 +137,9 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
       a.transport.setPeers(new Map([[b.raftId, { nodeId: b.identity.nodeId, address: c.address }]]))
       for (let i = 0; i < 20; i++) {
         a.transport.send([heartbeat(a, b)])
-        await Bun.sleep(20)
+        await pace(20)
       }
+      await until(() => a.refused.length > 0)
       expect(c.got).toEqual([])
       expect(c.connections).toBe(0)
       expect(a.refused).toEqual([`${b.identity.nodeId} peer_wrong_node`])
@@ -151,7 +152,7 @@ export function raftContract(transport: string, makeHarness: () => Promise<Trans
       b.members.delete(a.identity.nodeId)
       b.disconnect(a.identity.nodeId)
       await until(() => a.refused.length > 0)
-      await Bun.sleep(200)
+      await staysTrue(() => a.refused.length === 1, 200)
       expect(a.refused).toEqual([`${b.identity.nodeId} not_member`])
       expect(a.lost).toEqual([])
       expect(a.reached).toBe(0)

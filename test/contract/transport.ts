@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { VERSION } from "../../src/base/version.ts"
 import { OvlError } from "../../src/base/errors.ts"
 import { CLIENT, closed, CLUSTER, codeOf, OTHER, SERVER, Stage, type TransportHarness } from "./transport-harness.ts"
-import { until } from "../support/wait.ts"
+import { nextTurn, until, watchForAbsence } from "../support/wait.ts"
 
 export function transportContract(transport: string, makeHarness: () => Promise<TransportHarness>): void {
   describe(`transport contract: ${transport}`, () => {
@@ -123,7 +123,7 @@ export function transportContract(transport: string, makeHarness: () => Promise<
       await until(() => stage.handler.seen.includes("swarm-02 disconnected"))
       // The answer to a disconnected caller is dropped.
       stage.handler.held[0]?.()
-      await Bun.sleep(5)
+      await watchForAbsence(5)
       expect(stage.handler.seen.filter((line) => /disconnected|over/.test(line)).sort()).toEqual([
         "events over",
         "swarm-02 disconnected",
@@ -213,7 +213,7 @@ export function transportContract(transport: string, makeHarness: () => Promise<
       // The system's socket buffers add to the limit.
       for (let i = 0; i < 1_000 && !stage.handler.seen.includes("events over"); i++) {
         stage.handler.publishers[0]?.send(message)
-        await Bun.sleep(0)
+        await nextTurn()
       }
       expect(stage.handler.seen).toContain("events over")
       expect(stage.handler.seen).toContain("swarm-02 disconnected")
@@ -259,7 +259,7 @@ export function transportContract(transport: string, makeHarness: () => Promise<
       const limits = { keepAliveMs: 20, silentKeepAlivesMax: 5 }
       const { address } = await stage.listen({ limits })
       const { connection, freeze } = await stage.harness.connectHeld({ address, expect: CLUSTER, limits }, CLIENT)
-      await Bun.sleep(150)
+      await watchForAbsence(150)
       expect(await connection.call("echo", "idle is not dead")).toBe("idle is not dead")
       freeze()
       expect(await closed(connection)).toBe("peer_closed")
@@ -270,7 +270,7 @@ export function transportContract(transport: string, makeHarness: () => Promise<
       const { address } = await stage.listen()
       const limits = { keepAliveMs: 50, silentKeepAlivesMax: 5 }
       const { connection, freeze } = await stage.harness.connectHeld({ address, expect: CLUSTER, limits }, CLIENT)
-      await Bun.sleep(500)
+      await watchForAbsence(500)
       expect(await connection.call("echo", "idle is not dead")).toBe("idle is not dead")
       freeze()
       expect(await closed(connection)).toBe("peer_closed")
@@ -282,7 +282,7 @@ export function transportContract(transport: string, makeHarness: () => Promise<
       const { connection, freeze } = await stage.harness.connectHeld({ address, expect: CLUSTER, limits }, CLIENT)
       for (const intervalMs of [2_000, 50]) {
         connection.keepAliveEvery(intervalMs)
-        await Bun.sleep(500)
+        await watchForAbsence(500)
         expect(await connection.call("echo", intervalMs)).toBe(intervalMs)
       }
       freeze()
