@@ -5,6 +5,7 @@
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads"
 import type { StatusView } from "../../src/model/nodes/node.ts"
 import type { TestNode } from "./cluster.ts"
+import { pace } from "./wait.ts"
 
 const INTERVAL_MS = 2_000
 const TIMEOUT_MS = 30_000
@@ -44,7 +45,7 @@ async function readStatus(unix: string): Promise<StatusView | null> {
 }
 
 async function watch(socket: string, alarms: Alarms): Promise<void> {
-  for (let failing = new Set<string>(); ; await Bun.sleep(INTERVAL_MS)) {
+  for (let failing = new Set<string>(); ; await pace(INTERVAL_MS)) {
     const status = await readStatus(socket)
     if (status === null) continue
     const before = failing

@@ -7,6 +7,7 @@ import { readable, typeNumber, wireName } from "../../src/dns/test-messages.ts"
 import { withLengthPrefix, TcpMessageReader } from "../../src/dns/tcp-framing.ts"
 import { familyOf, ipBytes } from "../../src/model/addresses/ip.ts"
 import { DEAD_DOMAIN, SLOW_DOMAIN, type Zone } from "./dns.ts"
+import { simulateLatency } from "./wait.ts"
 
 const [address = "", given = "0", log = ""] = process.argv.slice(2)
 const answers = JSON.parse(given) as number | Zone
@@ -87,7 +88,8 @@ void Bun.udpSocket({
     data: (socket, data, port, from) => {
       const reply = answer(data, "udp")
       if (!reply) return
-      if (readable(data).includes(`.${SLOW_DOMAIN} `)) setTimeout(() => socket.send(reply, port, from), SLOW_MS)
+      if (readable(data).includes(`.${SLOW_DOMAIN} `))
+        void simulateLatency(SLOW_MS).then(() => socket.send(reply, port, from))
       else socket.send(reply, port, from)
     },
   },

@@ -1,6 +1,7 @@
 /** A local user who writes keys until the store refuses them. */
 import type { TestNode } from "./cluster.ts"
 import { HttpConnection } from "./http-connection.ts"
+import { backOff } from "./wait.ts"
 
 export const FILL_PREFIX = "filling/"
 const HTTP_PORT = 8500
@@ -26,7 +27,7 @@ export async function fillKeys(node: TestNode, valueBytes: number, count: number
       }
       refusals.add(answer.body)
       refused++
-      await Bun.sleep(PAUSE_MS)
+      await backOff(PAUSE_MS)
     }
   } finally {
     connection.close()

@@ -6,11 +6,13 @@ import { afterAll } from "bun:test"
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs"
 import { constants, tmpdir } from "node:os"
 import { join } from "node:path"
+import { waitAtMost } from "../../src/base/clock.ts"
+import { systemClock } from "../../src/linux/system-clock.ts"
 import { close } from "../../src/linux/libc.ts"
 import { openNamespace, withNamespace } from "../../src/linux/namespaces.ts"
 import { NetlinkSocket } from "../../src/netlink/socket.ts"
 import { FORGET_RUN, SHARED_MACHINE } from "./environment.ts"
-import { until, WAIT_TIMEOUT_MS } from "./wait.ts"
+import { nextTurn, until, untilSync, WAIT_TIMEOUT_MS } from "./wait.ts"
 
 /** Exit status and output of a program. */
 export interface CommandResult {
@@ -80,7 +82,7 @@ export class Background {
     })
     this.ended = this.#child.exited.then(async () => {
       // Its background processes may keep the pipe open.
-      await Promise.race([pumped, Bun.sleep(300)])
+      await waitAtMost(systemClock, 300, pumped)
       this.#finalErr = this.stderr
       closeSync(this.#errFd)
       return { status: exitStatus(this.#child), stdout: this.#out, stderr: this.#finalErr }
@@ -89,6 +91,16 @@ export class Background {
 
   get stdout(): string {
     return this.#out
+  }
+
+  /** Resolves when `stdout` has what the program has written so far, as during a synchronous command of the test. */
+  async readPendingOutput(): Promise<void> {
+    for (let known = -1; known < this.#out.length;) {
+      known = this.#out.length
+      // The event loop polls the pipe between two turns.
+      await nextTurn()
+      await nextTurn()
+    }
   }
 
   get stderr(): string {
@@ -340,13 +352,13 @@ function readIfExists(path: string): string {
 
 /** Blocks until the process has stopped or ended. */
 function awaitStop(pid: number, child: number | null): void {
-  const end = performance.now() + WAIT_TIMEOUT_MS
-  while (/^State:\s+[RSD]/m.test(readIfExists(`/proc/${pid}/status`))) {
-    if (performance.now() > end) throw new Error(`process ${pid} does not stop`)
+  const hasStopped = () => {
+    if (!/^State:\s+[RSD]/m.test(readIfExists(`/proc/${pid}/status`))) return true
     // After an earlier SIGCONT, `nsenter` continues its child once more, which may undo this stop.
     if (child !== null && child > 1) process.kill(child, "SIGSTOP")
-    Bun.sleepSync(1)
+    return false
   }
+  untilSync(hasStopped, `process ${pid} stops`, { pauseMs: 1 })
 }
 
 /** False also for a zombie. */

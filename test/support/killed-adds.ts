@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs"
 import { SeededRandom } from "./seeded-random.ts"
 import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
 import type { TestNode } from "./cluster.ts"
-import { until } from "./wait.ts"
+import { nextTurn, until } from "./wait.ts"
 import { reboot } from "./reboot.ts"
 
 const CLEAN_WITHIN_MS = 30_000
@@ -36,7 +36,7 @@ export async function expectNoLeaks(node: TestNode, count: number): Promise<void
   let killed = 0
   for (let first = 0; first < count; first += ADDS_PER_ROUND) {
     // Lets this process read the daemons' logs: a daemon blocks when its pipe is full.
-    await Bun.sleep(1)
+    await nextTurn()
     // The moments are spread over the time that a call takes under the present load.
     const start = performance.now()
     running.push(...add([`add whole${first} 60`]))

@@ -4,6 +4,7 @@
  * pause of the cluster. A number on its standard input is the new pause between two writes, in milliseconds.
  */
 import type { LoadResult } from "./servers.ts"
+import { pace } from "./wait.ts"
 
 const REQUEST_TIMEOUT_MS = 5_000
 
@@ -39,7 +40,7 @@ for (let n = 0; !stopped; n++) {
   }
   await new Promise<void>((resolve) => {
     wake = resolve
-    setTimeout(resolve, pauseMs)
+    void pace(pauseMs).then(resolve)
   })
 }
 process.stdout.write(JSON.stringify(result))

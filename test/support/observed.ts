@@ -3,6 +3,7 @@ import { IDLE_PROBE_MS } from "../../src/agent/forwarding/forwarded-path.ts"
 import type { Problem, StatusView } from "../../src/model/nodes/node.ts"
 import type { ObservationView } from "../../src/model/nodes/observation.ts"
 import type { TestNode } from "./cluster.ts"
+import { backOff } from "./wait.ts"
 
 const WAIT_MS = 60_000
 /** Each look starts a process, and the states change within seconds. */
@@ -26,7 +27,7 @@ export async function untilStatus<T>(
     if (found !== undefined && found !== false) return found
     const { problems, observations } = status
     if (performance.now() > end) throw new Error(`${node.name} reports ${JSON.stringify({ problems, observations })}`)
-    await Bun.sleep(LOOK_PAUSE_MS)
+    await backOff(LOOK_PAUSE_MS)
   }
 }
 

@@ -1,6 +1,6 @@
 /** Clusters of several servers: starting them, and reading their state. */
 import { join } from "node:path"
-import { eventually, until } from "./wait.ts"
+import { becomesTrue, eventually, until } from "./wait.ts"
 import type { RaftView } from "../../src/model/store/raft.ts"
 import { TestCluster, type TestNode } from "./cluster.ts"
 import type { CommandResult } from "./host.ts"
@@ -200,13 +200,12 @@ async function dump(node: TestNode): Promise<string> {
 
 /** Resolves when all nodes have the same content. */
 export async function dumpsEqual(nodes: readonly TestNode[]): Promise<void> {
-  const end = performance.now() + SETTLE_TIMEOUT_MS
-  for (;;) {
-    const dumps = await Promise.all(nodes.map(dump))
-    if (dumps.every((text) => text === dumps[0] && text.length > 0)) return
-    if (performance.now() > end) throw new Error(`the stores differ: ${firstDifference(dumps)}`)
-    await Bun.sleep(50)
+  let dumps: string[] = []
+  const areEqual = async () => {
+    dumps = await Promise.all(nodes.map(dump))
+    return dumps.every((text) => text === dumps[0] && text.length > 0)
   }
+  if (!(await becomesTrue(areEqual, SETTLE_TIMEOUT_MS))) throw new Error(`the stores differ: ${firstDifference(dumps)}`)
 }
 
 function firstDifference([first = "", ...others]: string[]): string {

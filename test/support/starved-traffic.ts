@@ -1,7 +1,7 @@
 /** Checks that traffic which passes a starved node while its daemon is stopped also passes while the daemon runs. */
 import type { Background, TestHost } from "./host.ts"
 import type { EndShortage } from "./shortages.ts"
-import { eventually } from "./wait.ts"
+import { eventually, pace } from "./wait.ts"
 
 export const STARVED_NETWORK = "starved"
 /** Probes have judged a path, a member and a router by then. */
@@ -71,7 +71,7 @@ export class StarvedTraffic {
         .then(passing)
         .finally(() => daemon.signal("SIGCONT"))
       const cut = new Set<string>()
-      for (const end = performance.now() + STARVED_MS; performance.now() < end; await Bun.sleep(500))
+      for (const end = performance.now() + STARVED_MS; performance.now() < end; await pace(500))
         for (const { text, connects } of watched) if (!(await connects()) && !(await connects())) cut.add(text)
       return { watched: watched.map(({ text }) => text), cut: [...cut] }
     } finally {

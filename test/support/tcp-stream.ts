@@ -82,8 +82,7 @@ export class TcpStream {
 
   /** Resolves when further blocks have come back. Rejects if the connection ends or stalls. */
   async flows(): Promise<void> {
-    // Output that was written during a synchronous command is read first.
-    await Bun.sleep(50)
+    await this.sender.readPendingOutput()
     const wanted = this.#sizes.length + 3
     await until(() => this.#sizes.length >= wanted || !this.isOpen, `the stream ${this.name} flows`, FLOW_WAIT_MS)
     if (!this.isOpen) throw new Error(`the stream ${this.name} has ended: ${this.sender.stderr}`)

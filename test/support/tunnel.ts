@@ -63,8 +63,7 @@ export class PingStream {
 
   /** Resolves when further requests were answered. */
   async flows(answers = 10): Promise<void> {
-    // Output that was written during a synchronous command is read first.
-    await Bun.sleep(50)
+    await this.#ping.readPendingOutput()
     const wanted = this.#answered().length + answers
     await until(() => this.#answered().length >= wanted, "pings are answered", WAIT_MS)
   }

@@ -4,6 +4,7 @@
  * is repeated, so nothing is printed after a loss.
  */
 import { createSocket } from "node:dgram"
+import { pace } from "./wait.ts"
 
 const PAUSE_MS = 2
 let input = ""
@@ -21,7 +22,7 @@ function ask(address: string, port: number): void {
   socket.once("message", (answer) => {
     if (text !== "") process.stdout.write(`${text} ${answer}\n`)
     socket.close()
-    setTimeout(() => ask(address, port), PAUSE_MS)
+    void pace(PAUSE_MS).then(() => ask(address, port))
   })
   socket.send("?", port, address)
 }
