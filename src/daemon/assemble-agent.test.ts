@@ -279,6 +279,20 @@ describe("a new daemon with an existing kernel state", () => {
     expect(kernel.observeInterface(ns, "eth0")).not.toBeNull()
   })
 
+  test("records the namespace of a running workload if the cluster has another one", async () => {
+    const [h1] = await twoNodes()
+    await cluster.createNetwork({ name: "red" })
+    await h1.agent.workloads.manager.run({ networks: ["red"], name: "w1", detach: true })
+    const { id, netnsId } = h1.agent.state.replica.clusterState.endpointsOfNode(h1.id)[0]!
+    h1.agent.components.close()
+    await cluster.updateEndpoints([{ id, netnsId: "4:1" }])
+    const again = await start(h1.id, "h1", h1.kernel)
+    await again.agent.workloads.manager.lifecycle.resume()
+    const recorded = () => again.agent.state.replica.clusterState.endpoints.get(id)?.netnsId
+    await until(() => recorded() !== "4:1", "the endpoint's record has changed")
+    expect(recorded()).toBe(netnsId)
+  })
+
   test("keeps a saved workload from a run of its name that comes before it is restored", async () => {
     const [h1] = await twoNodes()
     await cluster.createNetwork({ name: "red" })

@@ -351,6 +351,8 @@ export class WorkloadLifecycle {
     if (!(await this.networks.catchUp())) return
     this.restoreEndpoints()
     this.networksChanged()
+    // An earlier daemon may have restored a workload without recording its new namespace.
+    for (const record of this.table.running()) void this.options.restoredEndpoints.record(record)
   }
 
   /** Creates whatever the description names and the host lacks: at the first start, and whenever the workload comes back. */
