@@ -76,7 +76,7 @@ export function createRecord(
 function connectionsOf(
   spec: RunSpec,
   networks: readonly NetworkRecord[],
-): Pick<WorkloadRecord, "networks" | "requested" | "routes" | "egressIfname"> {
+): Pick<WorkloadRecord, "networks" | "routes" | "egressIfname"> {
   const routes = parseRoutes(spec.routes ?? [], networks)
   const interfaces = networks.map((network, index) => {
     const first = index === 0 ? spec : undefined
@@ -93,7 +93,6 @@ function connectionsOf(
   const egressIfname = wayOut && (routerRoutes(wayOut).length > 0 ? CONTAINER_EGRESS_IFNAME : `eth${networks.length}`)
   return {
     networks: references,
-    requested: references[0]!.requested,
     egressIfname: egressIfname ?? null,
     ...(routes.length > 0 && { routes }),
   }

@@ -15,11 +15,11 @@ import {
 } from "../../overlay/fixture.ts"
 import { parseAddedHost } from "./create-record.ts"
 import { EtcFiles, hostsText, resolvConfText } from "./etc-files.ts"
-import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
+import { NOTHING_REQUESTED, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 
 const netns = "/run/netns/ovl-a"
-const red = { id: RED, name: "red" }
-const green = { id: GREEN, name: "green" }
+const red = { id: RED, name: "red", requested: NOTHING_REQUESTED }
+const green = { id: GREEN, name: "green", requested: NOTHING_REQUESTED }
 const LOCALHOST = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"
 
 const clusterState = clusterStateOf({
@@ -127,7 +127,9 @@ test("with several subnets, uses the gateway of the workload's own", () => {
 })
 
 test("without a known gateway there is no file", () => {
-  expect(resolvConfText(clusterState, { ...workload, networks: [{ id: "0".repeat(64), name: "gone" }] }, [])).toBeNull()
+  expect(
+    resolvConfText(clusterState, { ...workload, networks: [{ ...red, id: "0".repeat(64), name: "gone" }] }, []),
+  ).toBeNull()
 })
 
 test("--add-host takes names as long as those of DNS", () => {

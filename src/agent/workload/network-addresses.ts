@@ -4,13 +4,9 @@ import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { Problem } from "../../model/nodes/node.ts"
-import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses, type WorkloadRecord } from "./record.ts"
+import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses } from "./record.ts"
 
 type Addresses = NonNullable<NetworkReference["last"]>
-
-export function requestedOn(record: WorkloadRecord, reference: NetworkReference): RequestedAddresses {
-  return reference.requested ?? (reference === record.networks[0] ? record.requested : NOTHING_REQUESTED)
-}
 
 /** Returns the address if one of the network's subnets has it, and otherwise null. */
 export function insideOf({ subnets }: NetworkRecord, address: string | null | undefined): string | null {

@@ -18,7 +18,7 @@ import type { LostAttachments } from "../endpoints/lost-attachments.ts"
 import type { SecureContainers } from "../endpoints/secure-containers.ts"
 import type { TakenEndpoints } from "../endpoints/taken-endpoints.ts"
 import type { AttachTarget } from "../endpoints/target-namespace.ts"
-import { insideOf, requestedOn } from "./network-addresses.ts"
+import { insideOf } from "./network-addresses.ts"
 import { hasOwnDefaultRoute, isNamed, lostSecureNetworks } from "./network-references.ts"
 import type { WorkloadRecord } from "./record.ts"
 import type { WorkloadManager } from "./workload-manager.ts"
@@ -121,7 +121,7 @@ export class NetworkConnections {
     const routes = routesOn(network, [network], record.routes ?? [])
     const described = { aliases: record.aliases, labels: record.labels, routes, ...(hasDefault && { egress: false }) }
     if (!lost) return described
-    const { ip, ip6, mac } = requestedOn(record, lost)
+    const { ip, ip6, mac } = lost.requested
     const inside = (address: string | null) => insideOf(network, address) ?? undefined
     return { ...described, ip: inside(ip), ip6: inside(ip6), mac: mac ?? undefined }
   }

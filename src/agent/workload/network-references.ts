@@ -11,10 +11,10 @@ import type { Problem } from "../../model/nodes/node.ts"
 import { droppedRouteWarnings, hasDefaultRoute, isDefaultRoute } from "../../model/routing/router-routes.ts"
 import { mayServe, tenantOf } from "../../model/tenants/tenant.ts"
 import type { AgentContext } from "../components.ts"
-import { heldBy, requestedOn } from "./network-addresses.ts"
+import { heldBy } from "./network-addresses.ts"
 import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses, type WorkloadRecord } from "./record.ts"
 
-export function referenceTo(network: NetworkRecord): NetworkReference {
+export function referenceTo(network: NetworkRecord): Omit<NetworkReference, "requested"> {
   const { id, name, secure, closed, closedEgress, internal, subnets } = network
   const contained = secure && { subnets: subnets.map(({ subnet }) => subnet) }
   return {
@@ -97,15 +97,6 @@ export function movedTo(reference: NetworkReference, network: NetworkRecord): Ne
   return { ...referenceTo(network), ifname, requested, last, egress, optional, lost: true }
 }
 
-/**
- * Replaces the workload's networks. The addresses requested on the first network are also kept in `requested`, the only
- * place where version 0.2 reads them.
- */
-export function setNetworks(record: WorkloadRecord, networks: readonly NetworkReference[]): void {
-  record.networks = networks.map((each) => ({ ...each, requested: requestedOn(record, each) }))
-  record.requested = record.networks[0]?.requested ?? NOTHING_REQUESTED
-}
-
 /** The options of a `network connect`. */
 export interface Connection extends Partial<RequestedAddresses> {
   networkId: string
@@ -123,13 +114,13 @@ export function describeEndpoints(
   clusterState: ClusterState,
   connection?: Connection,
 ): void {
-  const isFormerOf = (reference: NetworkReference, { id, name }: NetworkReference) =>
+  const isFormerOf = (reference: NetworkReference, { id, name }: Pick<NetworkReference, "id" | "name">) =>
     reference.id === id || (!clusterState.networks.has(reference.id) && isNamed(reference, name))
   const joined = endpoints.flatMap((endpoint) => {
     const network = clusterState.networks.get(endpoint.networkId)
     if (!network) return []
-    const former = record.networks.find((each) => isFormerOf(each, referenceTo(network)))
-    const before = former ? requestedOn(record, former) : NOTHING_REQUESTED
+    const former = record.networks.find((each) => isFormerOf(each, network))
+    const before = former?.requested ?? NOTHING_REQUESTED
     const given = connection?.networkId === network.id ? connection : undefined
     const egress = given ? given.egress : former?.egress
     const requested = heldBy(endpoint, {
@@ -146,11 +137,10 @@ export function describeEndpoints(
   const withoutEndpoint = (each: NetworkReference): NetworkReference => ({
     ...each,
     ifname: inUse.includes(each.ifname) ? undefined : each.ifname,
-    requested: requestedOn(record, each),
     optional: each.closedEgress ? undefined : each.lost,
   })
   const kept = record.networks.map((each) => joined.find((other) => isFormerOf(each, other)) ?? withoutEndpoint(each))
-  setNetworks(record, [...new Set([...kept, ...joined])])
+  record.networks = [...new Set([...kept, ...joined])]
   // Egress that is withheld for a missing network keeps its interface name, so that it can return.
   const lacksClosure = kept.some((each) => each.closedEgress && !joined.some(({ id }) => id === each.id))
   if (lacksClosure && !endpoints.some(({ egress }) => egress)) return

@@ -40,8 +40,7 @@ const networkReferenceSchema = z.object({
   /** The subnets of a secure network. They are left out for any other network. */
   subnets: z.array(z.string()).optional(),
   ifname: z.string().optional(),
-  /** If this is left out, the first network has the record's `requested` addresses, and any other network has none. */
-  requested: requestedSchema.optional(),
+  requested: requestedSchema,
   /** The workload's latest addresses on the network. It gets them again if they are free. */
   last: addressesSchema.optional(),
   /** True for `network connect --egress`, and false for `--no-egress`. */
@@ -64,7 +63,7 @@ const networkReferenceSchema = z.object({
 })
 export type NetworkReference = z.infer<typeof networkReferenceSchema>
 
-export const recordSchema = z.object({
+const storedRecordSchema = z.object({
   id: z.string(),
   name: z.string(),
   /**
@@ -88,7 +87,7 @@ export const recordSchema = z.object({
   labels: z.record(z.string(), z.string()).optional(),
   /** Lines of `--add-host`. */
   addedHosts: z.array(z.object({ name: z.string(), address: z.string() })).default([]),
-  networks: z.array(networkReferenceSchema),
+  networks: z.array(networkReferenceSchema.partial({ requested: true })),
   /** Versions 0.3 and 0.4 list here the folded names of the networks that a restored workload still joins by itself. */
   awaited: z.array(z.string()).optional(),
   /**
@@ -134,12 +133,20 @@ export const recordSchema = z.object({
   user: workloadUserSchema.nullable().default(null),
   /** The directory of `--workdir`. If it is null, the command starts in `cwd`, provided that exists. */
   workdir: z.string().nullable().default(null),
-  /** The addresses that the user has asked for on the first network. */
+  /** The addresses that the user has asked for on the first network. Releases up to 0.6.0 write them here too. */
   requested: requestedSchema.default(NOTHING_REQUESTED),
   /** The workload belongs to an `ovl run` without -d, and no record remains after its end. */
   foreground: z.boolean(),
   created: z.string(),
 })
+
+/** Gives each network of a stored record its `requested` addresses, which versions before 0.3 keep beside the list. */
+export const recordSchema = storedRecordSchema.transform(({ networks, requested, ...record }) => ({
+  ...record,
+  networks: networks.map(
+    (each, at): NetworkReference => ({ requested: at === 0 ? requested : NOTHING_REQUESTED, ...each }),
+  ),
+}))
 export type WorkloadRecord = z.infer<typeof recordSchema>
 
 const exitSchema = z.object({ exitCode: z.int(), reason: z.string().nullable().default(null) })

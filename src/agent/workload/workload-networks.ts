@@ -23,7 +23,7 @@ import {
   missingNetworks,
   refusalOf,
 } from "./missing-networks.ts"
-import { addressChoices, changedAddresses, heldBy, requestedOn } from "./network-addresses.ts"
+import { addressChoices, changedAddresses, heldBy } from "./network-addresses.ts"
 import {
   type Connection,
   defaultRouteOrder,
@@ -33,7 +33,6 @@ import {
   isNamed,
   lostSecureSubnets,
   movedTo,
-  setNetworks,
 } from "./network-references.ts"
 import type { WorkloadRecord } from "./record.ts"
 import type { WorkloadOptions } from "./workload-options.ts"
@@ -135,7 +134,7 @@ export class WorkloadNetworks {
       network: this.#deps.clusterState.get("networks", reference.id),
       ifname: reference.ifname,
       egress: reference.egress,
-      ...requestedOn(record, reference),
+      ...reference.requested,
     }))
     const ifnames = interfaces.map(({ ifname }) => ifname)
     return this.#deps.endpoints.checkReplacement({
@@ -204,7 +203,7 @@ export class WorkloadNetworks {
   forget(record: WorkloadRecord, network: string): boolean {
     const kept = record.networks.filter((each) => !isNamed(each, network) || (record.status === "exited" && !each.lost))
     if (kept.length === record.networks.length) return false
-    setNetworks(record, kept)
+    record.networks = kept
     this.table.save(record)
     return true
   }
@@ -347,7 +346,7 @@ export class WorkloadNetworks {
     const wanted = missing.flatMap(({ reference, network, wasLost }) => {
       if (!network) return []
       const mayGiveUp = wasLost && (byItself || reference.optional === true)
-      const choices = addressChoices(requestedOn(record, reference), reference.last, network, mayGiveUp)
+      const choices = addressChoices(reference.requested, reference.last, network, mayGiveUp)
       return { network, ifname: reference.ifname, egress: reference.egress, choices }
     })
     this.#moveReferences(record, missing, byItself)
@@ -388,11 +387,10 @@ export class WorkloadNetworks {
   /** Drops the requested addresses that the workload has had to give up, so that its next start does not fail on them. */
   #noteRejoined(record: WorkloadRecord): void {
     const endpoints = this.#endpointsOf(record)
-    const references = record.networks.map((each) => {
+    record.networks = record.networks.map((each) => {
       const endpoint = endpoints.find(({ networkId }) => networkId === each.id)
-      return endpoint ? { ...each, requested: heldBy(endpoint, requestedOn(record, each)), optional: undefined } : each
+      return endpoint ? { ...each, requested: heldBy(endpoint, each.requested), optional: undefined } : each
     })
-    setNetworks(record, references)
     record.egressIfname ??= endpoints.find(({ egress }) => egress)?.egress?.ifname ?? null
     followNetworks(record, endpoints, this.#deps.clusterState)
     this.table.save(record)
