@@ -11,6 +11,7 @@ import type { AntiSpoofPort, AntiSpoofState } from "../../src/model/kernel/firew
 import { ethernet, ipv4, tagged, udp } from "../support/frames.ts"
 import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 import { hostsOfGroup } from "../support/host.ts"
+import { until } from "../support/wait.ts"
 
 const port = (number: number): AntiSpoofPort => ({
   device: `veth${number}`,
@@ -87,12 +88,26 @@ describeAsRoot("the anti-spoof table", () => {
     using receiver = PacketSocket.open({ namespace: two.netns, device: "eth0", promiscuous: true })
     const ends = { from: port(2).mac, to: port(3).mac }
     const packet = (text: string) => ipv4("10.65.10.2", "10.65.10.3", 17, udp(9, text))
+    const received: Buffer[] = []
+    const hasReceived = (text: string) => {
+      received.push(...receiver.drain(1000).map(({ bytes }) => Buffer.from(bytes)))
+      return received.some((bytes) => bytes.includes(text))
+    }
+    let markers = 0
+    /** Sends plain frames until one arrives. It arrives behind all frames that were sent before it. */
+    const passMarker = () => {
+      const marker = `marker ${++markers}.`
+      return until(() => {
+        sender.send(ethernet(ends, 0x0800, packet(marker)))
+        return hasReceived(marker)
+      }, "a plain frame arrives")
+    }
     const arrives = async (text: string, frame: Buffer) => {
       sender.send(frame)
-      await Bun.sleep(50)
-      return receiver.drain(1000).some(({ bytes }) => Buffer.from(bytes).includes(text))
+      await passMarker()
+      return hasReceived(text)
     }
-    while (!(await arrives("plain", ethernet(ends, 0x0800, packet("plain"))))) await Bun.sleep(10)
+    await passMarker()
     expect(await arrives("tagged", tagged(ends, 0x0800, packet("tagged")))).toBe(false)
     const provider = tagged(ends, 0x0800, packet("provider"))
     provider.writeUInt16BE(0x88a8, 12)

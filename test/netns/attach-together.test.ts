@@ -3,10 +3,17 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import type { OvlError } from "../../src/base/errors.ts"
 import { createClient } from "../../src/client/client.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
+import { run } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { until } from "../support/wait.ts"
 
-/** For the requests to reach the socket of the stopped daemon. */
-const QUEUE_MS = 500
+/** Counts the Unix sockets of this process with a request that the other side has not read. */
+function unreadRequests(): number {
+  const own = run("ss -Hxp")
+    .split("\n")
+    .filter((line) => line.includes(`pid=${process.pid},`))
+  return own.filter((line) => /^u_str +ESTAB +\d+ +[1-9]/.test(line)).length
+}
 
 describeAsRoot("attaches at the same time", () => {
   let cluster: TestCluster
@@ -29,7 +36,7 @@ describeAsRoot("attaches at the same time", () => {
         ({ code }: OvlError) => code,
       ),
     )
-    await Bun.sleep(QUEUE_MS)
+    await until(() => unreadRequests() >= hosts.length, "all requests wait at the stopped daemon")
     node.daemon!.signal("SIGCONT")
     return Promise.all(runs)
   }

@@ -10,7 +10,7 @@ import { readMacText } from "../../src/packets/fields.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { echoRequest, ethernet, ipv4, tcpSyn, udp } from "../support/frames.ts"
 import { links } from "../support/kernel-view.ts"
-import { eventually, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { becomesTrue, eventually, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { describeFirewalls } from "../support/firewalls.ts"
 
 /** MAC of the egress bridge: 02:42 and its address. */
@@ -110,13 +110,7 @@ describeFirewalls("a workload that looks for a way into its node", ({ prepare, e
     message.writeUInt16BE(~(0x0d00 + 8) & 0xffff, 2)
     return [to, ICMP, message]
   }
-  const comes = async (seen: () => boolean): Promise<boolean> => {
-    for (let waited = 0; waited < WAIT_MS; waited += 10) {
-      if (seen()) return true
-      await Bun.sleep(10)
-    }
-    return seen()
-  }
+  const comes = (seen: () => boolean) => becomesTrue(seen, WAIT_MS, 10)
   /** Sent one at a time, because a reply does not identify its request. */
   const answered = async (tries: Record<string, Try>, place = own): Promise<string[]> => {
     using socket = place.open()

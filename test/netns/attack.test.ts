@@ -21,7 +21,7 @@ import {
   tcpSyn,
   udp,
 } from "../support/frames.ts"
-import { becomesTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { becomesTrue, until, WAIT_TIMEOUT_MS, watchForAbsence } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 const STRANGER = "02:42:0a:41:0a:63"
@@ -54,17 +54,27 @@ describeAsRoot("a workload that means no good", () => {
   const at = (node: TestNode, workload: string, device: string) =>
     PacketSocket.open({ namespace: path(node, workload), device, promiscuous: true })
 
-  /** The names of the frames that arrive unchanged at the other socket. */
-  const arriving = async (from: PacketSocket, to: PacketSocket, frames: Record<string, Buffer>): Promise<string[]> => {
+  /** The names of the frames that arrive unchanged at the other socket. At least `expected` frames are awaited. */
+  const arriving = async (
+    from: PacketSocket,
+    to: PacketSocket,
+    frames: Record<string, Buffer>,
+    expected = 0,
+  ): Promise<string[]> => {
     using sender = from
     using receiver = to
     receiver.drain(1000)
     for (const frame of Object.values(frames)) sender.send(frame)
-    await Bun.sleep(WAIT_MS)
-    const seen = receiver.drain(1000).filter((each) => !each.outgoing)
-    // On the way the padding may be cut off.
-    const has = (frame: Buffer) => seen.some(({ bytes }) => frame.subarray(0, bytes.length).equals(bytes))
-    return Object.keys(frames).filter((name) => has(frames[name]!))
+    const seen: ReturnType<PacketSocket["drain"]> = []
+    const arrived = () => {
+      seen.push(...receiver.drain(1000).filter((each) => !each.outgoing))
+      // On the way the padding may be cut off.
+      const has = (frame: Buffer) => seen.some(({ bytes }) => frame.subarray(0, bytes.length).equals(bytes))
+      return Object.keys(frames).filter((name) => has(frames[name]!))
+    }
+    await becomesTrue(() => arrived().length >= expected, WAIT_TIMEOUT_MS)
+    await watchForAbsence(WAIT_MS)
+    return arrived()
   }
 
   const bare = (text: string | null | undefined) => text!.split("/")[0]!
@@ -110,7 +120,11 @@ describeAsRoot("a workload that means no good", () => {
     ["its neighbour", "b"],
     ["another node", "c"],
   ])("towards %s", (_, other) => {
-    const send = (network: string, frames: (a: EndpointView, b: EndpointView) => Record<string, Buffer>) => {
+    const send = (
+      network: string,
+      frames: (a: EndpointView, b: EndpointView) => Record<string, Buffer>,
+      expected = 0,
+    ) => {
       const a = one.endpoint(`${network}-a`)
       const b = one.endpoint(`${network}-${other}`)
       const node = other === "b" ? one : two
@@ -118,15 +132,21 @@ describeAsRoot("a workload that means no good", () => {
         at(one, `${network}-a`, "eth0"),
         at(node, `${network}-${other}`, "eth0"),
         sent(frames(a, b), other),
+        expected,
       )
     }
 
     test("it sends from its own addresses only", async () => {
-      const { red, open } = { red: one.endpoint("red-a"), open: one.endpoint("open-a") }
-      expect(await send("red", own)).toEqual(visible(Object.keys(own(red, red)), other))
+      for (const [network, frames] of [
+        ["red", own],
+        ["open", own],
+        ["open", spoofed],
+      ] as const) {
+        const endpoint = one.endpoint(`${network}-a`)
+        const names = visible(Object.keys(frames(endpoint, endpoint)), other)
+        expect(await send(network, frames, names.length), network).toEqual(names)
+      }
       expect(await send("red", spoofed)).toEqual([])
-      expect(await send("open", own)).toEqual(visible(Object.keys(own(open, open)), other))
-      expect(await send("open", spoofed)).toEqual(visible(Object.keys(spoofed(open, open)), other))
     })
   })
 
@@ -137,7 +157,7 @@ describeAsRoot("a workload that means no good", () => {
     const answers = async (to: string, protocol: number, payload: Buffer, patienceMs = 0) => {
       using socket = at(one, "red-a", "eth0")
       socket.send(ethernet(ends, 0x0800, ipv4(ip, to, protocol, payload)))
-      await Bun.sleep(WAIT_MS)
+      await watchForAbsence(WAIT_MS)
       const fromThere = ({ bytes, outgoing }: { bytes: Uint8Array; outgoing: boolean }) =>
         !outgoing &&
         !isBridgeProbeMac(readMacText(bytes, 0)) &&
@@ -205,15 +225,17 @@ describeAsRoot("a workload that means no good", () => {
     })
     expect(await neighbour).toEqual([])
     // To the outside with a spoofed source; whatever leaves the node is captured there.
-    const leaves = async (from: string) => {
+    const leaves = async (from: string, patienceMs = WAIT_MS) => {
       using sender = at(one, "red-a", "eth1")
       using wire = PacketSocket.open({ namespace: one.machine.netns, device: "eth0" })
       const text = `from ${from}`
       sender.send(ethernet({ from: ends.from, to: "02:42:ac:12:00:01" }, 0x0800, ipv4(from, OUTSIDE, 17, udp(9, text))))
-      await Bun.sleep(WAIT_MS)
-      return wire.drain(1000).some(({ bytes }) => Buffer.from(bytes).toString("latin1").includes(text))
+      return await becomesTrue(
+        () => wire.drain(1000).some(({ bytes }) => Buffer.from(bytes).includes(text)),
+        patienceMs,
+      )
     }
-    expect(await leaves(a!)).toBe(true)
+    expect(await leaves(a!, WAIT_TIMEOUT_MS)).toBe(true)
     expect(await leaves(b!)).toBe(false)
     expect(await leaves("10.65.10.2")).toBe(false)
     // The host ignores a workload that claims a neighbour's address.
@@ -221,7 +243,7 @@ describeAsRoot("a workload that means no good", () => {
     one.machine.try(`ping -c1 -W1 ${b}`)
     const host = { from: ends.from, to: "02:42:ac:12:00:01" }
     socket.send(arpReply(host, { mac: ends.from, ip: b! }, { mac: host.to, ip: "172.18.0.1" }))
-    await Bun.sleep(WAIT_MS)
+    await watchForAbsence(WAIT_MS)
     expect(one.machine.run(`ip neigh show ${b} dev ovl_gwbridge`)).toContain(macOf(b!))
   })
 
@@ -244,15 +266,17 @@ describeAsRoot("a workload that means no good", () => {
       redirect: ethernet(ends, 0x86dd, icmpv6(a, b, 137, "::")),
     })
     expect(await arriving(at(one, "red-a", "eth1"), at(one, "red-b", "eth1"), rows())).toEqual([])
-    const leaves = async (from: string) => {
+    const leaves = async (from: string, patienceMs = WAIT_MS) => {
       using sender = at(one, "red-a", "eth1")
       using wire = PacketSocket.open({ namespace: one.machine.netns, device: "eth0" })
       const text = `from ${from}`
       sender.send(ethernet(host, 0x86dd, ipv6(from, "2001:db8:2::1", 17, udp(9, text))))
-      await Bun.sleep(WAIT_MS)
-      return wire.drain(1000).some(({ bytes }) => Buffer.from(bytes).toString("latin1").includes(text))
+      return await becomesTrue(
+        () => wire.drain(1000).some(({ bytes }) => Buffer.from(bytes).includes(text)),
+        patienceMs,
+      )
     }
-    expect(await leaves(a)).toBe(true)
+    expect(await leaves(a, WAIT_TIMEOUT_MS)).toBe(true)
     for (const foreign of [b, gateway, "2001:db8:2::99", "::1"]) expect(await leaves(foreign)).toBe(false)
     // The host ignores a workload that claims a neighbour's address or advertises routes.
     const routes = () => one.machine.run("ip -6 route show dev ovl_gwbridge")
@@ -265,7 +289,7 @@ describeAsRoot("a workload that means no good", () => {
       [137, "2001:db8:2::1"],
     ] as const)
       socket.send(ethernet(host, 0x86dd, icmpv6(a, gateway, type, target)))
-    await Bun.sleep(WAIT_MS)
+    await watchForAbsence(WAIT_MS)
     expect(one.machine.run(`ip neigh show ${b} dev ovl_gwbridge`)).toContain(ends.to)
     expect(routes()).toBe(before)
     // The node's listeners are blocked on every address, except those that the administrator allows.

@@ -6,7 +6,7 @@ import { CONNECTIONS_PER_CLIENT_MAX, QUERIES_PER_WINDOW_MAX, RATE_WINDOW_MS } fr
 import { withLengthPrefix } from "../../src/dns/tcp-framing.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
 import { exchange } from "../support/dns.ts"
-import { until } from "../support/wait.ts"
+import { eventually, staysTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { hostsOfGroup } from "../support/host.ts"
 
@@ -92,11 +92,11 @@ describeAsRoot("DNS listener in a namespace", () => {
       space.enter(() => Bun.connect({ hostname: GATEWAY, port: 53, socket: { data() {}, close: () => void closed++ } }))
     const sockets = await Promise.all(Array.from({ length: CONNECTIONS_PER_CLIENT_MAX + 8 }, connect))
     await until(() => closed >= 8, "those over the limit are closed")
-    await Bun.sleep(100)
-    expect(closed).toBe(8)
+    await staysTrue(() => closed === 8, 100)
     for (const socket of sockets) socket.terminate()
-    await Bun.sleep(100)
-    expect(text(await exchange(space.netns, GATEWAY, Buffer.from("again"), { way: "tcp" }))).toBe("again")
+    const isAnswered = async () =>
+      text(await exchange(space.netns, GATEWAY, Buffer.from("again"), { way: "tcp" })) === "again"
+    await eventually("a new connection is answered", isAnswered, WAIT_TIMEOUT_MS)
   })
 
   test("a client that sends on without reading is disconnected", async () => {
@@ -125,7 +125,7 @@ describeAsRoot("DNS listener in a namespace", () => {
       // Few enough at a time for the socket's buffer.
       await until(() => heard.length >= Math.min(sent + 100, QUERIES_PER_WINDOW_MAX), "they are heard")
     }
-    await Bun.sleep(50)
+    await until(() => /^UNCONN +0 /.test(space.run("ss -Hlnu")), "the listener has read all queries")
     socket.close()
     expect(heard).toHaveLength(QUERIES_PER_WINDOW_MAX)
     now += RATE_WINDOW_MS

@@ -2,9 +2,10 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
 import { rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { RESOLV_CONF_CHECK_MS } from "../../src/agent/dns/host-resolvers.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { type AskOptions, ask, exchange, startResolver, type TestResolver } from "../support/dns.ts"
-import { until } from "../support/wait.ts"
+import { outlast, until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import type { WorkloadView } from "../../src/model/workloads/workload.ts"
 import { question, type TypeName } from "../../src/dns/test-messages.ts"
@@ -59,8 +60,7 @@ describeAsRoot("names", () => {
   }
   const setResolvers = async (text: string) => {
     writeFileSync(resolvConf, text)
-    // The file is read again after RESOLV_CONF_CHECK_MS.
-    await Bun.sleep(600)
+    await outlast(RESOLV_CONF_CHECK_MS + 100)
   }
 
   test("as a program sees them: both names, addresses, others", () => {
@@ -182,7 +182,7 @@ describeAsRoot("names", () => {
       two.ovl("run -d --network red --name comes")
       expect(await from("web", "comes")).toEndWith(`A ${address(two, "comes")}`)
       two.ovl("rm --force comes")
-      await Bun.sleep(150)
+      await outlast(150)
       expect(await from("web", "comes")).toStartWith("NXDOMAIN")
       expect(await ask(netns(two, "far"), RED_GATEWAY, "comes")).toStartWith("NXDOMAIN")
     }

@@ -5,6 +5,7 @@ import { endpointRecord, NODE_1, NODE_2, networkRecord, nodeRecord, RED } from "
 import { describeFirewalls } from "../support/firewalls.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { capture, describeFrames, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
+import { watchForAbsence } from "../support/wait.ts"
 
 const egress = (last: number) => ({ ifname: "eth1", ip: `172.18.0.${last}/16`, gateway: "172.18.0.1" })
 const W1 = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress: egress(2) })
@@ -127,7 +128,7 @@ describeFirewalls("egress", ({ prepare, either }) => {
     await reconcile([W1])
     const captures = [lab.h1.namespacePath("w1"), lab.h1.namespacePath("w2")].map(capture)
     await reconcile([W1, W2])
-    await Bun.sleep(2_000)
+    await watchForAbsence(2_000)
     // The first workload has sent before, so it may repeat its ARP request for the gateway.
     const captured = captures.map((one) => describeFrames(one.frames()).filter((line) => line !== "arp"))
     expect(captured).toEqual([[], []])
@@ -209,7 +210,7 @@ import socket, struct
 s = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP)
 s.sendto(struct.pack("!HHIIBBHHH", 40000, 9, 1, 1, 5 << 4, 1, 100, 0, 0), ("203.0.113.1", 0))`
     await lab.h1.shell(`ip netns exec w1 python3 -c '${program}'`)
-    await Bun.sleep(100)
+    await watchForAbsence(100)
     expect(describeFrames(outside.frames()).filter((line) => line.includes("172.18."))).toEqual([])
     outside.close()
     await reconcile([])

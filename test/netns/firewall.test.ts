@@ -9,9 +9,12 @@ import { NATIVE_RULES } from "../support/native-rules.ts"
 import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { capture, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
+import { becomesTrue, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 const OVL_VNI = 256
 const FOREIGN_VNI = 999
+/** A packet that has not arrived after this time counts as dropped. */
+const DROPPED_AFTER_MS = 100
 const EGRESS = { ifname: "eth1", ip: "172.18.0.2/16", gateway: "172.18.0.1" }
 const W1 = endpointRecord(1, RED, NODE_1, "10.65.10.2/24", { egress: EGRESS })
 
@@ -33,8 +36,12 @@ describeFirewalls("the firewall", ({ prepare, either }) => {
   /**
    * Sends a VXLAN packet with a broadcast frame in it from an address that h2 has. True if the frame gets to `target`.
    */
-  const inject = async (from: string, text: string, vni = OVL_VNI, target?: string): Promise<boolean> => {
-    const inside = capture(target ?? lab.h1.namespacePath("w1"))
+  const inject = async (
+    from: string,
+    text: string,
+    { vni = OVL_VNI, target = lab.h1.namespacePath("w1"), patienceMs = WAIT_TIMEOUT_MS } = {},
+  ): Promise<boolean> => {
+    const inside = capture(target)
     const ethernet = Buffer.from("ffffffffffff06000000000188b5", "hex")
     const header = Buffer.alloc(8)
     header.writeUInt8(8, 0)
@@ -42,9 +49,9 @@ describeFirewalls("the firewall", ({ prepare, either }) => {
     const packet = Buffer.concat([header, ethernet, Buffer.from(text.padEnd(60))])
     const socket = await withNamespace(lab.h2.host.netns, () => Bun.udpSocket({ hostname: from }))
     socket.send(packet, 4789, "192.168.1.51")
-    await Bun.sleep(100)
+    const hasArrived = () => inside.frames().some((frame) => frame.readUInt16BE(12) === 0x88b5 && frame.includes(text))
+    const arrived = await becomesTrue(hasArrived, patienceMs)
     socket.close()
-    const arrived = inside.frames().some((frame) => frame.readUInt16BE(12) === 0x88b5 && frame.includes(text))
     inside.close()
     return arrived
   }
@@ -63,36 +70,40 @@ describeFirewalls("the firewall", ({ prepare, either }) => {
   test("VXLAN is accepted from members only", async () => {
     await lab.h1.reconcile(NODE_1, parts(2))
     expect(await inject("192.168.1.52", "from a member")).toBe(true)
-    expect(await inject("192.168.1.99", "from a stranger")).toBe(false)
+    expect(await inject("192.168.1.99", "from a stranger", { patienceMs: DROPPED_AFTER_MS })).toBe(false)
   })
 
   test("VXLAN of other programs on the same port is none of ovl's business", async () => {
     const options = `id ${FOREIGN_VNI} dstport 4789 local 192.168.1.51`
     await lab.h1.shell(`ip link add foreign0 type vxlan ${options}; ip link set foreign0 up`)
-    expect(await inject("192.168.1.99", "for another program", FOREIGN_VNI, lab.h1.host.netns)).toBe(true)
+    expect(await inject("192.168.1.99", "for another program", { vni: FOREIGN_VNI, target: lab.h1.host.netns })).toBe(
+      true,
+    )
     await lab.h1.shell("ip link del foreign0")
   })
 
   test("only the VNIs of ovl's networks are filtered, whatever their gaps", async () => {
     const others = [258, 259, 300].map((vni) => networkRecord(String(vni).padEnd(64, "0"), vni))
     await lab.h1.reconcile(NODE_1, { ...parts(2), networks: [networkRecord(RED, 256), ...others] })
+    const foreign = [255, 257, 260, 299, 301]
     const passed: number[] = []
     for (const vni of [255, 257, 258, 259, 260, 299, 300, 301]) {
       await lab.h1.shell(`ip link add foreign0 up type vxlan id ${vni} dstport 4789 local 192.168.1.51`)
-      if (await inject("192.168.1.99", `for ${vni}`, vni, lab.h1.host.netns)) passed.push(vni)
+      const patienceMs = foreign.includes(vni) ? WAIT_TIMEOUT_MS : DROPPED_AFTER_MS
+      if (await inject("192.168.1.99", `for ${vni}`, { vni, target: lab.h1.host.netns, patienceMs })) passed.push(vni)
       await lab.h1.shell("ip link del foreign0")
     }
-    expect(passed).toEqual([255, 257, 260, 299, 301])
+    expect(passed).toEqual(foreign)
   })
 
   test("the same in a cluster of hundreds", async () => {
-    expect(await inject("10.1.7.9", "not yet a member")).toBe(false)
+    expect(await inject("10.1.7.9", "not yet a member", { patienceMs: DROPPED_AFTER_MS })).toBe(false)
     expect(await lab.h1.reconcile(NODE_1, parts(500))).toContain("iptables-restore")
     expect(await lab.h1.reconcile(NODE_1, parts(500))).toBe("")
     expect(await inject("192.168.1.52", "from a member")).toBe(true)
     expect(await inject("10.1.7.9", "from a new member")).toBe(true)
-    expect(await inject("10.1.7.10", "from its neighbour")).toBe(false)
-    expect(await inject("192.168.1.99", "from a stranger")).toBe(false)
+    expect(await inject("10.1.7.10", "from its neighbour", { patienceMs: DROPPED_AFTER_MS })).toBe(false)
+    expect(await inject("192.168.1.99", "from a stranger", { patienceMs: DROPPED_AFTER_MS })).toBe(false)
     await lab.h1.reconcile(NODE_1, parts(2))
     expect(await lab.h1.shell("nft list ruleset 2>&1 | grep -c 'OVL-VXLAN-'")).toBe("0\n")
   })

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { RECONCILE_INTERVAL_MS } from "../../src/agent/dataplane/reconcile-timer.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/wait.ts"
+import { until, watchForAbsence } from "../support/wait.ts"
 import { withTrace, tracedWrites } from "../support/netlink-writes.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
@@ -31,7 +31,7 @@ describeAsRoot("a steady state", () => {
       one.machine.sh("ip link add theirs0 type bridge; ip link set theirs0 up; ip link del theirs0")
       one.machine.sh("iptables -N THEIRS; iptables -X THEIRS; ip -n ovl-w_n1 addr replace 10.9.9.9/32 dev lo")
     }
-    await Bun.sleep(2_500)
+    await watchForAbsence(2_500)
     // The test's own `iptables` calls are not in the daemon's trace.
     expect(tracedWrites(one.machine, TRACE)).toEqual([])
     expect(one.status().kernel).toMatchObject({ inSync: true, repairs: 0 })

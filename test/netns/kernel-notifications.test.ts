@@ -10,6 +10,7 @@ import { withNamespace } from "../../src/linux/namespaces.ts"
 import { decodeNamespaceDump, dumpNamespace } from "../../src/netlink/index.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { hostsOfGroup, run, scratchDirectory, type TestHost } from "../support/host.ts"
+import { blockThread, untilSync } from "../support/wait.ts"
 
 /**
  * A namespace without notifications is hardly ever read, so the kernel must report every change that a reconcile would
@@ -39,7 +40,6 @@ const CHANGES = `
   ip link set eth0 name eth7
   ip link del eth7`
 
-const TRIES = 100
 /** The kernel frees a namespace a moment after its last use. */
 const NAMESPACE_FREED_MS = 150
 const INODE_TRIES = 25
@@ -88,7 +88,7 @@ describeAsRoot("kernel notifications", () => {
     for (let tries = 1; !isReused && tries <= INODE_TRIES; tries++) {
       const { ino } = statSync(path)
       run(`umount -l ${path}`)
-      Bun.sleepSync(NAMESPACE_FREED_MS * tries)
+      blockThread(NAMESPACE_FREED_MS * tries)
       watch.willApply([{ op: "netns-add", ns: path }])
       run(`unshare --net=${path} true`)
       watch.poll()
@@ -162,7 +162,6 @@ describeAsRoot("kernel notifications", () => {
       return watch.versionOf(workload.netns)
     }
     const state = () => JSON.stringify([...interfacesOf(decodeNamespaceDump(dumpNamespace(workload.fd)!))])
-    const unheard: string[] = []
     for (const change of CHANGES.split("\n").map((line) => line.trim())) {
       if (change === "") continue
       const versionBefore = version()
@@ -170,10 +169,8 @@ describeAsRoot("kernel notifications", () => {
       workload.run(change)
       expect(state(), change).not.toBe(before)
       // The kernel reports an IPv6 address a moment later.
-      for (let tries = 0; tries < TRIES && version() === versionBefore; tries++) Bun.sleepSync(10)
-      if (version() === versionBefore) unheard.push(change)
+      untilSync(() => version() !== versionBefore, `the kernel reports: ${change}`, { pauseMs: 10 })
     }
-    expect(unheard).toEqual([])
     expect(watch.versionOf(workload.netns)).not.toBeNull()
   })
 })

@@ -3,6 +3,7 @@ import { expect, test } from "bun:test"
 import { createServer, type AddressInfo } from "node:net"
 import { readGreeting, openTestListeners } from "../../src/lab/verify/test-listeners.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { blockThread } from "../support/wait.ts"
 
 const HERE = "/proc/self/ns/net"
 
@@ -25,7 +26,7 @@ describeAsRoot("test listeners", () => {
 
   test("the name in a greeting is read although this process was held up for longer than the timeout", async () => {
     const server = createServer((peer) => {
-      Bun.sleepSync(400)
+      blockThread(400)
       peer.end("web")
     })
     await new Promise<void>((listening) => server.listen(0, "127.0.0.1", listening))

@@ -7,6 +7,7 @@ import type { NetworkView } from "../../src/model/networks/network.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { type CommandResult, TestHost } from "../support/host.ts"
 import { done, LabCommands } from "./lab-commands.ts"
+import { delayFault } from "../support/wait.ts"
 
 const CHECKS = [
   "red: all pairs reach each other",
@@ -343,7 +344,7 @@ describeAsRoot("lab up repairs", () => {
   test("a daemon that exits while up waits for it", async () => {
     await machine.on("swarm-02", "rm /run/ovl/ovl.sock; kill -STOP $(cat /run/ovl/ovl.pid)")
     const up = machine.ovl("lab", "up")
-    await Bun.sleep(1_000)
+    await delayFault(1_000)
     await machine.killDaemon("swarm-02")
     expect(done(await up)).toBe("done")
     expect(await verify()).toEqual(ALL_WELL)

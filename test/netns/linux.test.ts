@@ -160,10 +160,8 @@ describeAsRoot("entering a workload", () => {
       mount(${JSON.stringify(hosts)}, "/etc/hosts", "none", MS_BIND)
       sethostname("namespace-01")
       execProgram(["sh", "-c", "echo $$ > ${ready}.new; mv ${ready}.new ${ready}; exec sleep 60"], env)`)
-    while (!existsSync(ready)) {
-      if (first.exitCode !== null) throw new Error(await new Response(first.stderr).text())
-      await Bun.sleep(5)
-    }
+    await until(() => existsSync(ready) || first.exitCode !== null)
+    if (first.exitCode !== null) throw new Error(await new Response(first.stderr).text())
     const pid = Number(readFileSync(ready, "utf8"))
     expect(pid).toBe(first.pid)
     const second = script(`
@@ -199,7 +197,7 @@ describeAsRoot("raw frames", () => {
     })
     expect(receiver.receive()).toBeNull()
     // Until the kernel has seen the carrier, a moment after `up`, it drops what is sent.
-    while ([left, right].some((one) => !one.run("ip link show eth0").includes("state UP"))) await Bun.sleep(1)
+    await until(() => [left, right].every((one) => one.run("ip link show eth0").includes("state UP")))
     const frame = new Uint8Array(60)
     frame.set([2, 0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 1, 0x88, 0xb5, 0xca, 0xfe])
     sender.send(frame)

@@ -9,6 +9,7 @@ import { endpointRecord, GREEN, networkRecord, nodeRecord, RED } from "../../src
 import { describeAsRoot } from "../support/needs.ts"
 import { capture, nodeIdOf, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
 import type { ClusterParts } from "./overlay-host.ts"
+import { becomesTrue, WAIT_TIMEOUT_MS, watchForAbsence } from "../support/wait.ts"
 
 const SUBNETS = [
   { subnet: "10.65.10.0/24", gateway: "10.65.10.1" },
@@ -57,8 +58,8 @@ describeAsRoot("a network that carries multicast", () => {
     socket.close()
   }
 
-  /** How often each of `listeners` receives the frame. */
-  const receivers = async (listeners: number[], text: string, act: () => void): Promise<string[]> => {
+  /** Checks how often each of `listeners` receives the frame that `act` sends. */
+  const expectReceivers = async (listeners: number[], text: string, act: () => void, expected: readonly string[]) => {
     const sockets = listeners.map((number) => {
       return PacketSocket.open({
         namespace: pathOf(number),
@@ -68,16 +69,17 @@ describeAsRoot("a network that carries multicast", () => {
       })
     })
     act()
-    await Bun.sleep(150)
-    const received = sockets.map((socket, at) => {
-      let count = 0
-      for (let got = socket.receive(); got !== null; got = socket.receive()) {
-        if (!got.outgoing && Buffer.from(got.bytes).includes(text)) count++
-      }
-      socket.close()
-      return count === 0 ? [] : [`w${listeners[at]} ${count}`]
-    })
-    return received.flat()
+    const counts = listeners.map(() => 0)
+    const received = () =>
+      sockets.flatMap((socket, at) => {
+        counts[at]! += socket.drain(1000).filter((got) => !got.outgoing && Buffer.from(got.bytes).includes(text)).length
+        return counts[at] === 0 ? [] : [`w${listeners[at]} ${counts[at]}`]
+      })
+    await becomesTrue(() => received().length >= expected.length, WAIT_TIMEOUT_MS)
+    await watchForAbsence(150)
+    const reached = received()
+    for (const socket of sockets) socket.close()
+    expect(reached).toEqual([...expected])
   }
 
   beforeAll(async () => {
@@ -89,10 +91,7 @@ describeAsRoot("a network that carries multicast", () => {
 
   test("a node receives copies only while it has an endpoint", async () => {
     const wire = capture(row.hosts[2]!.host.netns)
-    expect(await receivers([3, 4], "early", () => send(2, frame(MDNS, "02:42:0a:41:0a:02", "early")))).toEqual([
-      "w3 1",
-      "w4 1",
-    ])
+    await expectReceivers([3, 4], "early", () => send(2, frame(MDNS, "02:42:0a:41:0a:02", "early")), ["w3 1", "w4 1"])
     expect(wire.frames().filter((seen) => seen.includes("early"))).toEqual([])
     wire.close()
     await row.reconcile(parts(all))
@@ -105,8 +104,11 @@ describeAsRoot("a network that carries multicast", () => {
     ["broadcast as of DHCP", BROADCAST],
     ["what is for nobody known", VIRTUAL],
   ])("%s reaches every other endpoint once, on all hosts", async (_, to) => {
-    const reached = await receivers([2, 3, 4, 5, 12], to, () => send(2, frame(to, "02:42:0a:41:0a:02", to)))
-    expect(reached).toEqual(["w3 1", "w4 1", "w5 1"])
+    await expectReceivers([2, 3, 4, 5, 12], to, () => send(2, frame(to, "02:42:0a:41:0a:02", to)), [
+      "w3 1",
+      "w4 1",
+      "w5 1",
+    ])
   })
 
   test.each([
@@ -115,18 +117,15 @@ describeAsRoot("a network that carries multicast", () => {
     ["what is for nobody known", VIRTUAL, []],
   ])("without --multicast %s stays on its host", async (_, to, expected) => {
     const wire = capture(row.hosts[0]!.host.netns)
-    const reached = await receivers([13, 14, 15, 2], to, () => send(12, frame(to, "02:42:0a:41:0a:0c", to)))
-    expect(reached).toEqual(expected)
+    await expectReceivers([13, 14, 15, 2], to, () => send(12, frame(to, "02:42:0a:41:0a:0c", to)), expected)
     expect(wire.frames().filter((seen) => seen.includes(to))).toEqual([])
     wire.close()
   })
 
   test("a frame for one endpoint reaches no other", async () => {
     const mac = { 2: "02:42:0a:41:0a:02", 4: "02:42:0a:41:0a:04" }
-    const reached = await receivers([3, 4, 5], "for w4 only", () => send(2, frame(mac[4], mac[2], "for w4 only")))
-    expect(reached).toEqual(["w4 1"])
-    const back = await receivers([2, 3, 5], "for w2 only", () => send(4, frame(mac[2], mac[4], "for w2 only")))
-    expect(back).toEqual(["w2 1"])
+    await expectReceivers([3, 4, 5], "for w4 only", () => send(2, frame(mac[4], mac[2], "for w4 only")), ["w4 1"])
+    await expectReceivers([2, 3, 5], "for w2 only", () => send(4, frame(mac[2], mac[4], "for w2 only")), ["w2 1"])
   })
 
   test("first pings arrive in both families: endpoints answer for themselves", async () => {
@@ -158,7 +157,7 @@ describeAsRoot("a network that carries multicast", () => {
   test("with its last endpoint a node is left out again", async () => {
     await row.reconcile(parts([...RED_ENDPOINTS, ...GREEN_ENDPOINTS]))
     const wire = capture(row.hosts[2]!.host.netns)
-    expect(await receivers([4], "late", () => send(2, frame(BROADCAST, "02:42:0a:41:0a:02", "late")))).toEqual(["w4 1"])
+    await expectReceivers([4], "late", () => send(2, frame(BROADCAST, "02:42:0a:41:0a:02", "late")), ["w4 1"])
     expect(wire.frames().filter((seen) => seen.includes("late"))).toEqual([])
     wire.close()
   })

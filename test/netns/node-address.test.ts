@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { VTEP_SETTLE_MS } from "../../src/agent/underlay/choose-vtep.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { fdbRows, links } from "../support/kernel-view.ts"
-import { until } from "../support/wait.ts"
+import { until, watchForAbsence } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("a node's address", () => {
@@ -149,7 +149,7 @@ describeAsRoot("a node's address on a private network beside the default route",
       node.machine.run(`ip addr del ${node.address}/24 dev vpn0`)
       try {
         await node.launch(line.split(" "))
-        await Bun.sleep(3 * VTEP_SETTLE_MS)
+        await watchForAbsence(3 * VTEP_SETTLE_MS)
         expect(codes(node)).toContain("vtep_missing")
       } finally {
         node.machine.run(`ip addr add ${node.address}/24 dev vpn0`)

@@ -4,7 +4,7 @@ import type { OvlError } from "../../src/base/errors.ts"
 import { createClient } from "../../src/client/client.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { hiddenNamespaces } from "../support/kernel-view.ts"
-import { until } from "../support/wait.ts"
+import { pace, until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 /** For a step to take effect in the daemon. If it takes longer, the steps overlap less and the results are the same. */
@@ -34,7 +34,7 @@ describeAsRoot("overlapping requests", () => {
           ({ code }: OvlError) => code,
         ),
       )
-      await Bun.sleep(STEP_MS)
+      await pace(STEP_MS)
     }
     server.signal("SIGCONT")
     return Promise.all(results)

@@ -15,6 +15,7 @@ import {
 import { describeAsRoot } from "../support/needs.ts"
 import type { ClusterParts } from "./overlay-host.ts"
 import { capture, describeFrames, type OverlayLab, startOverlayLab } from "./overlay-lab.ts"
+import { watchForAbsence } from "../support/wait.ts"
 
 const RED_NS = `1-${RED.slice(0, 10)}`
 const GREEN_NS = `1-${GREEN.slice(0, 10)}`
@@ -57,7 +58,7 @@ describeAsRoot("the overlay between two hosts", () => {
     const hidden = capture(lab.h1.namespacePath(RED_NS))
     const wire = capture(lab.h1.host.netns)
     await both([W1, W2, W3, W4, W5])
-    await Bun.sleep(2_000)
+    await watchForAbsence(2_000)
     expect(describeFrames(hidden.frames())).toEqual([])
     expect(describeFrames(wire.frames()).filter((line) => line.startsWith("vxlan"))).toEqual([])
     hidden.close()

@@ -10,7 +10,7 @@ import type { EventView } from "../../src/model/event.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { kernelText } from "../support/kernel-view.ts"
 import type { Background } from "../support/host.ts"
-import { until } from "../support/wait.ts"
+import { until, watchForAbsence } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 /** Shorter than the interval of the periodic check, so that the repair is owed to a notification or a poll. */
@@ -33,8 +33,9 @@ describeAsRoot("changes by others in the kernel", () => {
     for (const node of cluster.nodes) node.ovl(`run -d --network red --name w_${node.name}`)
     hidden = one.hidden("red")
     port = `ovl${one.endpoint("w_n1").id.slice(0, 12)}`
-    eventStream = one.machine.start(["curl", "-sN", "--unix-socket", "/run/ovl/ovl.sock", "http://ovl/api/v1/events"])
-    await Bun.sleep(2_500)
+    eventStream = one.machine.start(["curl", "-isN", "--unix-socket", "/run/ovl/ovl.sock", "http://ovl/api/v1/events"])
+    await eventStream.waitForOutput("200 OK")
+    await until(() => one.status().health === "ok" && one.status().kernel.inSync)
   })
   afterAll(() => cluster.close())
 
@@ -247,7 +248,7 @@ describeAsRoot("changes by others in the kernel", () => {
       () => `the device is known: ${known()}`,
     )
     const { repairs } = one.status().kernel
-    await Bun.sleep(2_500)
+    await watchForAbsence(2_500)
     expect(foreign()).toBe(before)
     expect(one.status().kernel.repairs).toBe(repairs)
     one.machine.sh(
