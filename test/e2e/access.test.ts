@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { words } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { until } from "../support/wait.ts"
 
 const RECORD = '{"mtu":0,"secure":false,"subnets":[{"SubnetIP":"10.65.10.0/24","GwIP":"10.65.10.1/24","Vni":256}]}'
 const FLAGS = 3304740253564472344n
@@ -104,8 +105,7 @@ describeAsRoot("the API over TCP", () => {
     expect(ask(one, "/api/v1/networks", ...bearer(token)).status).toBe(200)
     one.ovl(`token rm ${id}`)
     expect(ask(one, "/api/v1/networks", ...bearer(token)).status).toBe(403)
-    await Bun.sleep(1_100)
-    expect(ask(one, "/api/v1/networks", ...bearer(short)).status).toBe(403)
+    await until(() => ask(one, "/api/v1/networks", ...bearer(short)).status === 403, "the short token has expired")
     const refused = JSON.parse(ask(one, "/api/v1/networks").body) as { error: { code: string; hint: string } }
     expect(refused.error).toMatchObject({ code: "token_missing", hint: expect.stringContaining("token create") })
   })

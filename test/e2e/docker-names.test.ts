@@ -6,7 +6,7 @@ import { type DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../support/docker-lab.ts"
 import { describeUnless } from "../support/needs.ts"
 import { healthBecomes, serviceOf } from "../support/service-health.ts"
-import { eventually, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { eventually, staysTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 
@@ -88,7 +88,7 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
     const { id } = serviceOf(two.node, "single")!
     one.docker("stop single")
     // The leader sweeps a second after the endpoint's removal.
-    await Bun.sleep(1_500)
+    await staysTrue(() => serviceOf(two.node, "single")?.id === id, 1_500)
     one.docker("start single")
     await healthBecomes(two.node, "single", "single passing")
     const restarted = serviceOf(two.node, "single")!
@@ -104,8 +104,8 @@ describeUnless(whyNoDocker())("names in Docker's containers", () => {
     one.docker(`create --name ${temporary} ${options} --label ovl.service.name=renamed busybox sleep 3600`)
     one.docker("rm -f replaced")
     one.docker(`rename ${temporary} replaced`)
-    await Bun.sleep(1_500)
-    expect(serviceOf(two.node, "replaced")).toMatchObject({ members: [] })
+    await until(() => serviceOf(two.node, "replaced")?.members.length === 0)
+    await staysTrue(() => serviceOf(two.node, "replaced")?.members.length === 0, 1_500)
     one.docker("start replaced")
     await healthBecomes(two.node, "replaced", undefined)
     one.docker("rm -f replaced")

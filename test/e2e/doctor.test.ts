@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from "bun:test"
 import type { DoctorCheck, DoctorView } from "../../src/model/diagnostics/doctor.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { inventory } from "../support/inventory.ts"
-import { until } from "../support/wait.ts"
+import { becomesTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 
 const LISTENER = 'import socket,time;s=socket.create_server(("",80));time.sleep(600)'
@@ -33,11 +33,14 @@ describeAsRoot("doctor on a host without a daemon", () => {
 
   /** Waits until the inventory of a new machine no longer changes by itself. */
   const settled = async (): Promise<string> => {
-    for (let last = ""; ; await Bun.sleep(200)) {
-      const now = inventory(node.machine, [node.dataDir])
-      if (now === last) return now
-      last = now
+    let last = ""
+    const isUnchanged = () => {
+      const before = last
+      last = inventory(node.machine, [node.dataDir])
+      return last === before
     }
+    expect(await becomesTrue(isUnchanged, WAIT_TIMEOUT_MS, 200), "the inventory has settled").toBe(true)
+    return last
   }
 
   test("finds no fault, reports skipped checks, and changes nothing", async () => {

@@ -1,7 +1,7 @@
 /** IPv6, multicast and MTU of networks, from the command line to the traffic. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/wait.ts"
+import { until, watchForAbsence } from "../support/wait.ts"
 import { PROBE_MACS } from "../support/kernel-view.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
@@ -71,7 +71,7 @@ describeAsRoot("dual-stack networks on three nodes", () => {
   test("an unchanged state needs no repair", async () => {
     const repairs = () => [one, two, three].map((node) => node.status().kernel.repairs)
     const before = repairs()
-    await Bun.sleep(2_500)
+    await watchForAbsence(2_500)
     expect(repairs()).toEqual(before)
   })
 
@@ -127,7 +127,7 @@ describeAsRoot("dual-stack networks on three nodes", () => {
     await until(() => one.network("both").mtu === 1350, "MTU 1350")
     await two.stop()
     await two.resume()
-    await Bun.sleep(300)
+    await watchForAbsence(300)
     expect([mtus(two, "b")[0], one.network("both").mtu]).toEqual(["eth0 1350", 1350])
     two.machine.run(`ip route del ${three.address}/32 dev eth0`)
     await until(() => one.network("both").mtu === 1450, "MTU 1450")

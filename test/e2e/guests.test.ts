@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { ingress, link } from "../../src/netlink/index.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/wait.ts"
+import { pace, until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 import { sendSegment, TapGuest } from "../support/tap-guest.ts"
@@ -161,7 +161,7 @@ describeAsRoot("guests on tap devices", () => {
     const ping = guest.start(`ping -q -c 200 -i 0.002 ${PEER[0]}`)
     while (ping.running) {
       ingress.replace(socket, index, filters)
-      await Bun.sleep(1)
+      await pace(1)
     }
     expect((await ping.ended).stdout).toContain("200 received")
     expect(ingress.list(socket, index)).toEqual(filters)

@@ -7,7 +7,7 @@ import { PROBE_MAGIC } from "../../src/model/tunnel/passthrough.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { pings } from "../support/tunnel.ts"
-import { becomesTrue } from "../support/wait.ts"
+import { becomesTrue, measureFor, pace } from "../support/wait.ts"
 
 /** Each node checks VXLAN in the tunnel at least once in this time. */
 const WINDOW_MS = PATH_CHECK_INTERVAL_MS + 1_000
@@ -32,7 +32,7 @@ describeAsRoot("the tunnel of a secure network", () => {
     const counts: number[] = []
     const isIdle = async () => {
       const before = sent()
-      await Bun.sleep(WINDOW_MS)
+      await measureFor(WINDOW_MS)
       counts.push(sent() - before)
       return counts.at(-1)! <= IDLE_PROBES_MAX
     }
@@ -41,7 +41,7 @@ describeAsRoot("the tunnel of a secure network", () => {
     const before = sent()
     for (let second = 0; second < 4; second++) {
       expect(pings(one, "a", "b")).toBe(true)
-      await Bun.sleep(1_000)
+      await pace(1_000)
     }
     expect(sent() - before).toBeGreaterThan(IDLE_PROBES_MAX)
   }, 120_000)

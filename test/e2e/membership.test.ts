@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { existsSync, readdirSync } from "node:fs"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { fdbRows, hiddenNamespaces, neighbourRows } from "../support/kernel-view.ts"
-import { until } from "../support/wait.ts"
+import { outlast, until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 describeAsRoot("cluster membership", () => {
@@ -38,7 +38,7 @@ describeAsRoot("cluster membership", () => {
     expect(refused(three, `${good.slice(0, -1)}${last}`)).toMatch(/^5 /)
     expect(refused(three, "no-token")).toMatch(/^5 token_malformed/)
     const short = one.ovl("token create --ttl 1s")
-    await Bun.sleep(1_100)
+    await outlast(1_100)
     expect(refused(three, short)).toBe("5 token_expired")
     expect(refused(three, one.ovl("token create --role server"))).toBe("5 token_role")
     const other = await cluster.addNode("other")

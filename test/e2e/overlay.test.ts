@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { addresses, hiddenNamespaces, inNetns, links, neighbourRows, remoteRows } from "../support/kernel-view.ts"
-import { until } from "../support/wait.ts"
+import { staysTrue, until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { startTcpdump } from "../support/tcpdump.ts"
 
@@ -225,8 +225,8 @@ describeAsRoot("as soon as an attach returns", () => {
       ..."attach --network red --netns guest --name guest".split(" "),
     ])
     await until(() => three.try("endpoint ls --json").stdout.includes("guest"), "the endpoint is known")
-    await Bun.sleep(300)
-    expect([attach.running, neighbourRows(two, hiddenNamespaces(two)[0]!).length]).toEqual([true, 1])
+    await staysTrue(() => attach.running, 300)
+    expect(neighbourRows(two, hiddenNamespaces(two)[0]!)).toHaveLength(1)
     two.daemon?.signal("SIGCONT")
     expect((await attach.ended).status).toBe(0)
     expect(neighbourRows(two, hiddenNamespaces(two)[0]!)).toHaveLength(2)

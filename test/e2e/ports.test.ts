@@ -234,8 +234,10 @@ describeAsRoot("published ports", () => {
   test("a continuous UDP stream follows the port when it is published, removed and moved", async () => {
     const asker = cluster.outside.start([process.execPath, "-e", ASKER, one.address, "5301"])
     const answers = () => asker.stdout.split("\n").slice(-2)[0] ?? ""
-    // Conntrack has an entry without an answer.
-    await Bun.sleep(200)
+    await until(
+      () => /dport=5301 .*UNREPLIED/.test(one.machine.run("cat /proc/net/nf_conntrack")),
+      "conntrack has an entry without an answer",
+    )
     for (const name of ["first", "second"]) {
       serve(one, name, "-p 5301:53/udp")
       one.machine.start(["ip", "netns", "exec", `ovl-${name}`, process.execPath, "-e", SERVER, "53", name])
@@ -245,7 +247,7 @@ describeAsRoot("published ports", () => {
         () => `${name} is asked: ${answers()} ${asker.stderr}`,
       )
       one.machine.run(FLUSH_RULESET)
-      await Bun.sleep(100)
+      await asker.readPendingOutput()
       const before = asker.stdout.length
       await until(
         () => asker.stdout.slice(before).includes(payload),

@@ -5,7 +5,7 @@ import type { WorkloadView } from "../../src/model/workloads/workload.ts"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { hiddenNamespaces, kernelText, links, rulesOf } from "../support/kernel-view.ts"
 import type { Background } from "../support/host.ts"
-import { until } from "../support/wait.ts"
+import { delayFault, holdFault, until } from "../support/wait.ts"
 import { withTrace, tracedWrites } from "../support/netlink-writes.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
@@ -40,10 +40,10 @@ describeAsRoot("a killed daemon", () => {
 
   test("loses no ping when it restarts on both sides, and writes nothing to the kernel (pain 9)", async () => {
     const ping = pinging(one, "ovl-red_n1", "10.65.10.3", 400)
-    await Bun.sleep(300)
+    await ping.waitForOutput("bytes from")
     await two.stop("SIGKILL")
     await one.stop("SIGKILL")
-    await Bun.sleep(300)
+    await holdFault(300)
     expect(await restartTraced(one)).toEqual([])
     expect(await restartTraced(two)).toEqual([])
     const { stdout } = await ping.ended
@@ -186,7 +186,7 @@ describeAsRoot("a killed daemon", () => {
     for (const delay of [0, 4, 8, 14, 22, 35]) {
       one.machine.run("ip netns add guest")
       const attaching = attachByApi(one)
-      await Bun.sleep(delay)
+      await delayFault(delay)
       await one.stop("SIGKILL")
       await attaching
       await one.resume()
@@ -206,7 +206,7 @@ describeAsRoot("a killed daemon", () => {
 })
 
 function pinging(node: TestNode, netns: string, target: string, count: number): Background {
-  return node.machine.start(`ip netns exec ${netns} ping -q -i 0.01 -W1 -c ${count} ${target}`)
+  return node.machine.start(`ip netns exec ${netns} ping -n -i 0.01 -W1 -c ${count} ${target}`)
 }
 
 /** Starts an attach of `guest` through the socket; its outcome does not matter. */

@@ -5,7 +5,7 @@ import type { EndpointView } from "../../src/model/endpoints/endpoint.ts"
 import { ovlCommand, type TestCluster, type TestNode } from "../support/cluster.ts"
 import { ask } from "../support/dns.ts"
 import { fdbRows, neighbourRows } from "../support/kernel-view.ts"
-import { until } from "../support/wait.ts"
+import { backOff, measureFor, until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { allVote, dumpsEqual, http, leaderOf, startServers, succeeds } from "../support/servers.ts"
 import { startTcpdump } from "../support/tcpdump.ts"
@@ -65,14 +65,14 @@ describeAsRoot("servers without contact", () => {
         const answer = await http(node, "POST", "/api/v1/endpoints", JSON.stringify(spec))
         if (answer !== null) return void given.set(netns, JSON.parse(answer) as EndpointView)
         failed++
-        await Bun.sleep(50)
+        await backOff(50)
       }
       throw new Error(`${netns} was not attached`)
     }
     const work = workers.map(async (node, n) => {
       for (const name of guests(node, n)) await attach(node, name)
     })
-    await Bun.sleep(60)
+    await until(() => given.size > 0, "the attaches have begun")
     await leader.stop("SIGKILL")
     await Promise.all(work)
     await leader.resume()
@@ -178,7 +178,7 @@ describeAsRoot("servers without contact", () => {
       return Number(fields[13]) + Number(fields[14])
     }
     const start = ticks()
-    await Bun.sleep(AWAY_MS)
+    await measureFor(AWAY_MS)
     expect(ticks() - start).toBeLessThan(TICKS_MAX)
     attempts.signal("SIGTERM")
     const tried = (await attempts.ended).stdout.split("\n").filter((line) => line.includes(" > "))

@@ -5,7 +5,7 @@ import { describeAsRoot } from "../support/needs.ts"
 import { healthBecomes, healthOf, serviceOf, warningsOf } from "../support/service-health.ts"
 import { ServicePeer, type Target } from "../support/service-peer.ts"
 import { ask } from "../support/service-ports.ts"
-import { eventually, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { eventually, outlast, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 
 const WEB: Target = ["10.65.10.100", 80, "tcp"]
 const WEB6: Target = ["fd00:65::100", 80, "tcp"]
@@ -109,7 +109,7 @@ describeAsRoot("the health of members", () => {
     await far.stop("SIGKILL")
     await until(() => serviceOf(near, "web")!.members[1]!.unverified === true, "far counts as failed")
     // A second later the leader marks the stored result as stale, which no view shows.
-    await Bun.sleep(3_000)
+    await outlast(3_000)
     for (const program of ["iptables", "ip6tables"]) inFar(`${program} -A INPUT -p tcp -j DROP`)
     await far.resume()
     await until(() => far.daemon!.stderr.includes("node far is alive"))

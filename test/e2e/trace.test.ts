@@ -8,7 +8,7 @@ import { join } from "node:path"
 import { createClient } from "../../src/client/client.ts"
 import type { TraceRequest, TraceView } from "../../src/model/diagnostics/trace.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/wait.ts"
+import { becomesTrue, until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { type Break, OWN_OBJECTS, SURROUNDINGS } from "../support/trace-breaks.ts"
 
@@ -228,9 +228,12 @@ describeAsRoot("two hosts that do not repair", () => {
       const { hops, warnings } = await freshTrace(kind)
       return [...hops.filter(({ ok }) => !ok), ...warnings].map(({ detail }) => detail)
     }
-    let left = await wrong()
-    for (const end = Date.now() + MENDED_TIMEOUT_MS; left.length > 0 && Date.now() < end; left = await wrong())
-      await Bun.sleep(200)
+    let left: unknown[] = []
+    const isMended = async () => {
+      left = await wrong()
+      return left.length === 0
+    }
+    await becomesTrue(isMended, MENDED_TIMEOUT_MS, 200)
     expect(left).toEqual([])
   }
 

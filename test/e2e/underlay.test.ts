@@ -4,7 +4,7 @@ import { resolve } from "node:path"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { links } from "../support/kernel-view.ts"
 import { startTcpdump } from "../support/tcpdump.ts"
-import { until } from "../support/wait.ts"
+import { staysTrue, until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 
 const VTEPS = ["10.255.0.1", "10.255.0.2"]
@@ -106,8 +106,7 @@ describeAsRoot("an underlay with VTEPs on lo", () => {
     const { repairs } = one.status().kernel
     inHidden(`${CHECKSUMS} vxlan1 off`)
     expect(await datagram()).toBe("bad udp cksum, udp sum ok")
-    await Bun.sleep(2_500)
-    expect(inHidden(`${CHECKSUMS} vxlan1`)).toBe("off")
+    await staysTrue(() => inHidden(`${CHECKSUMS} vxlan1`) === "off", 2_500)
     expect(one.status().kernel).toMatchObject({ inSync: true, repairs })
     inHidden(`${CHECKSUMS} vxlan1 on`)
   })

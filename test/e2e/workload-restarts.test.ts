@@ -4,7 +4,7 @@ import { readdirSync, statSync } from "node:fs"
 import { join } from "node:path"
 import type { WorkloadView } from "../../src/model/workloads/workload.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
-import { until } from "../support/wait.ts"
+import { holdFault, until } from "../support/wait.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 import { startServers } from "../support/servers.ts"
@@ -87,7 +87,7 @@ describeAsRoot("workloads come back", () => {
     await becomes("loop", { restarting: true })
     const before = descriptors()
     await two.stop("SIGKILL")
-    await Bun.sleep(1_200)
+    await holdFault(1_200)
     await two.resume()
     await until(() => (find("loop")?.restartCount ?? 0) >= 4, "restarted without a daemon")
     await until(
