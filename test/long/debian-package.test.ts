@@ -13,6 +13,7 @@ import { describeAsRoot } from "../support/needs.ts"
 import { OWN_SYSTEM } from "../support/own-system.ts"
 import { replaceSystemctl } from "../support/systemctl.ts"
 import { requireRelease } from "../support/harness.ts"
+import { holdFault } from "../support/wait.ts"
 
 const PACK_TIMEOUT_MS = 300_000
 const OVERLAYS = `${OWN_SYSTEM}
@@ -96,7 +97,7 @@ describeAsRoot("the Debian package", () => {
     dpkg("-r ovl")
     expect(node.machine.try("systemctl is-active ovl.service").status).not.toBe(0)
     expect(node.machine.try("test -e /usr/bin/ovl").status).toBe(1)
-    await Bun.sleep(500)
+    await holdFault(500)
     dpkg(`-i ${now}`)
     sh("systemctl start ovl.service")
     expect(node.json<{ name: string }[]>("ps").map(({ name }) => name)).toEqual(["b"])

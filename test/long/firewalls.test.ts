@@ -8,7 +8,7 @@ import { ROOT } from "../support/environment.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { DockerHost, whyNoDockerIptables } from "../support/docker-host.ts"
 import { FIREWALLD_SETUP, startFirewalld, UFW_SETUP } from "../support/firewalls.ts"
-import { until } from "../support/wait.ts"
+import { until, watchForAbsence } from "../support/wait.ts"
 import { NATIVE_RULES } from "../support/native-rules.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { ask, runMember } from "../support/service-ports.ts"
@@ -213,7 +213,7 @@ describeAsRoot("beside other firewalls", () => {
     async () => {
       const counts = new Map(cluster.nodes.slice(1).map((node) => [node, ruleCounts(node)]))
       expect([...counts.values()]).not.toContainEqual({})
-      await Bun.sleep(OBSERVED_MS)
+      await watchForAbsence(OBSERVED_MS)
       for (const [node, count] of counts) expect([ruleCounts(node), failedPing(node)], node.name).toEqual([count, null])
       // A node that goes down takes members out of services, which changes the rules of the other nodes.
       for (const node of counts.keys()) {

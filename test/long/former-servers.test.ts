@@ -6,6 +6,7 @@ import { type TestNode, withCluster } from "../support/cluster.ts"
 import { describeAsRoot, testUnless } from "../support/needs.ts"
 import { cutOff, problemOf, reconnect, recoverAlone } from "../support/recovery.ts"
 import { allVote, joinServer, succeeds } from "../support/servers.ts"
+import { watchForAbsence } from "../support/wait.ts"
 
 setDefaultTimeout(180_000)
 
@@ -45,7 +46,7 @@ describeAsRoot("a former server", () => {
       await trial.launch(["serve", "--advertise", trial.address, "--restore", ...backup])
       reconnect(trial)
       await problemOf(trial, "former_server")
-      await Bun.sleep(SEVERAL_CALLS_MS)
+      await watchForAbsence(SEVERAL_CALLS_MS)
       for (const node of [first, second, client]) {
         node.ovl(`kv put ${node.name} serves`)
         expect(node.ovl("kv get later")).toBe("yes")

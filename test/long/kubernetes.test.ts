@@ -82,11 +82,10 @@ describeAsRoot("Kubernetes", () => {
     const before = states()
     await change()
     const end = Date.now() + SEVERAL_STATUS_CALLS_MS
-    await Bun.sleep(SEVERAL_STATUS_CALLS_MS)
     await until(
       () => kubernetes.readiness().every(({ lastHeartbeatTime }) => Date.parse(lastHeartbeatTime) > end),
       "each node has reported again",
-      KUBERNETES_TIMEOUT_MS,
+      SEVERAL_STATUS_CALLS_MS + KUBERNETES_TIMEOUT_MS,
     )
     expect(states()).toEqual(before.map(([, since]) => ["True", since!]))
   }

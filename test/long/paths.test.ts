@@ -16,7 +16,7 @@ import {
   untilPair,
   untilPath,
 } from "../support/tunnel.ts"
-import { until } from "../support/wait.ts"
+import { holdFault, until } from "../support/wait.ts"
 
 const WAIT_MS = 60_000
 /** A daemon that stands still this long misses a step of a key rotation, but its node does not count as failed. */
@@ -125,7 +125,7 @@ describeAsRoot("paths", () => {
       late.daemon!.signal("SIGSTOP")
       const rotation = s1.machine.start([...s1.program, "node", "rotate-key", rotating.name])
       await until(() => keyFile() !== before, "the rotation has begun")
-      await Bun.sleep(LATE_MS)
+      await holdFault(LATE_MS)
       late.daemon!.signal("SIGCONT")
       expect(await rotation.ended).toMatchObject({ status: 0 })
       return stream.stop()

@@ -7,7 +7,7 @@ import { linkBytes, putBehindFirewall } from "../support/links.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 import { leaderOf, raftOf, startServers, succeeds } from "../support/servers.ts"
 import { addressOf, pings } from "../support/tunnel.ts"
-import { until } from "../support/wait.ts"
+import { pace, until } from "../support/wait.ts"
 
 const WAIT_MS = 60_000
 /** Many election timeouts. */
@@ -48,7 +48,7 @@ describeUnless(NOT_ROOT, notInstalled("iperf3"))("TLS links", () => {
         const transfers = [transfer(a, leader, 0), transfer(leader, b, 1)]
         let isRunning = true
         const ended = Promise.all(transfers).finally(() => (isRunning = false))
-        for (; isRunning; await Bun.sleep(500)) await succeeds(leader, `kv put load ${Date.now()}`)
+        for (; isRunning; await pace(500)) await succeeds(leader, `kv put load ${Date.now()}`)
         expect(await ended).toMatchObject([{ status: 0 }, { status: 0 }])
         const { sent, received } = await linkBytes(leader)
         expect(Math.min(sent - carried.sent, received - carried.received)).toBeGreaterThan(1e6)

@@ -8,7 +8,7 @@ import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 import { allVote, leaderOf, raftOf, succeeds } from "../support/servers.ts"
 import { NO_FAKETIME, type ShiftedClock, shiftedClock } from "../support/shifted-clock.ts"
-import { until } from "../support/wait.ts"
+import { outlast, pace, until } from "../support/wait.ts"
 
 setDefaultTimeout(400_000)
 
@@ -87,13 +87,13 @@ describeUnless(
     const crossing = performance.now() + RECOVERY_MS
     clock.set(`+${Math.floor((2 ** bits - (crossing - started.first)) / 1_000)}`)
     await until(() => cluster.nodes.every((node) => daysJumped(node) > 24), "each daemon's clock has jumped")
-    await Bun.sleep(crossing - performance.now() - 5_000)
+    await outlast(crossing - performance.now() - 5_000)
 
     const before = { term: raftOf(servers[0]!).term, requests: loggedRequests() }
     const end = crossing + (started.last - started.first) + AFTERWARDS_MS
     while (performance.now() < end) {
       expect(faults()).toEqual([])
-      await Bun.sleep(500)
+      await pace(500)
     }
     expect({ term: raftOf(servers[0]!).term, pids: commandPids() }).toEqual({ term: before.term, pids })
     expect(loggedRequests()).toBeGreaterThan(before.requests)

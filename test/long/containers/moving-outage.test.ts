@@ -88,7 +88,7 @@ describeUnless(NOT_ROOT, notInstalled("curl", "python3"))("the outage of a move"
     try {
       await client.waitForOutput(/ok/)
       move()
-      await Bun.sleep(INTERVAL_MS)
+      await client.readPendingOutput()
       const before = client.stdout.length
       await until(() => client.stdout.slice(before).endsWith(RECOVERED), "the stack answers again")
       return client.stdout.split("\n").filter((line) => line === "failed").length * INTERVAL_MS

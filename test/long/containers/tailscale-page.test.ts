@@ -13,7 +13,7 @@ import { NEW_BOOT_ID } from "../../support/reboot.ts"
 import { replaceSystemctl } from "../../support/systemctl.ts"
 import { MAGIC_DNS, OTHER_DEVICE, setResolver, Tailnet } from "../../support/tailnet.ts"
 import { startTcpdump } from "../../support/tcpdump.ts"
-import { until } from "../../support/wait.ts"
+import { until, watchForAbsence } from "../../support/wait.ts"
 
 setDefaultTimeout(2 * DOCKER_TEST_MS)
 const RESOLVER = join(import.meta.dir, "../../support/dns-resolver.ts")
@@ -99,7 +99,7 @@ describeUnless(NOT_ROOT, notInstalled("wireguard-go", "wg", "tcpdump"))("the pag
     node.machine.run("systemctl start ovl.service", { timeoutMs: DOCKER_TEST_MS })
     await host.start()
     // The address stays away for longer than a node waits before it looks for another one.
-    await Bun.sleep(VTEP_FAMILY_WAIT_MS)
+    await watchForAbsence(VTEP_FAMILY_WAIT_MS)
     expect({ address: node.status().node.address, containers: running(host) }).toEqual(before)
     expect(codes(host)).toContain("vtep_missing")
     await joinTailnet(node)
@@ -158,7 +158,7 @@ describeUnless(NOT_ROOT, notInstalled("wireguard-go", "wg", "tcpdump"))("the pag
     machine.run(`ip route del ${route}`)
     expect(ping()).toBe(false)
     // The pause lets tcpdump's output arrive.
-    await Bun.sleep(500)
+    await watchForAbsence(500)
     expect(besideTailnet.stdout).toBe("")
     machine.run("ip route del unreachable 100.64.0.0/10")
     await until(() => !ping() && besideTailnet.stdout.includes("> 100.101.0.1.4789"))

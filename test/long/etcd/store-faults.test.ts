@@ -8,7 +8,7 @@ import { codesOf, EtcdServers, expectSameState, hasProblems, write } from "../..
 import { codeOf } from "../../contract/store-fixture.ts"
 import { ETCD_LOGIN, NO_ETCD, TestEtcd } from "../../support/etcd.ts"
 import { describeUnless } from "../../support/needs.ts"
-import { eventually, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
+import { eventually, pace, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 
 const leaseSeconds = 5
 const QUOTA = "--quota-backend-bytes=16777216"
@@ -45,7 +45,7 @@ class Writers {
     for (let i = 0; !this.#isStopped; i++) {
       const leader = this.servers.find(({ store }) => store.status().leader)
       if (leader) this.answers.set(`${client}/${i}`, await codeOf(write(leader, `${client}/${i}`)))
-      await Bun.sleep(10)
+      await pace(10)
     }
   }
 }

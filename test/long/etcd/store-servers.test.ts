@@ -7,7 +7,7 @@ import { codesOf, EtcdServers, expectSameState, hasProblems, write } from "../..
 import { codeOf, prefix, put } from "../../contract/store-fixture.ts"
 import { NO_ETCD, TestEtcd } from "../../support/etcd.ts"
 import { describeUnless } from "../../support/needs.ts"
-import { eventually, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
+import { eventually, simulateLatency, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 import { isAppend, Relay } from "./relay.ts"
 
 const leaseSeconds = 5
@@ -464,7 +464,7 @@ describeUnless(NO_ETCD)("servers on etcd", () => {
     using first = new Relay(etcd.endpoints[0]!)
     using second = new Relay(etcd.endpoints[0]!)
     const a = await servers.start("a", { ...through(servers, first, second), leaseSeconds: 10 })
-    first.fate = (path) => (path === "/v3/kv/txn" ? Bun.sleep(250).then(() => "pass" as const) : "pass")
+    first.fate = (path) => (path === "/v3/kv/txn" ? simulateLatency(250).then(() => "pass" as const) : "pass")
     for (const key of ["1", "2", "3"]) await write(a, key)
     expect(codesOf(a)).toEqual(["etcd_slow"])
     first.fate = () => "hang"

@@ -15,7 +15,7 @@ import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { inNetns } from "../../support/kernel-view.ts"
 import { describeAsRoot } from "../../support/needs.ts"
 import { ServicePeer } from "../../support/service-peer.ts"
-import { until } from "../../support/wait.ts"
+import { becomesTrue, until } from "../../support/wait.ts"
 
 setDefaultTimeout(1_800_000)
 const PATIENCE_MS = 900_000
@@ -62,8 +62,7 @@ describeAsRoot("the most services", () => {
   const LONG = { timeoutMs: PATIENCE_MS }
   const isInSync = (node: TestNode) => node.get<{ kernel: KernelView }>("networks/red?kernel=true").kernel.inSync
   const inSync = async (node: TestNode) => {
-    for (const deadline = Date.now() + PATIENCE_MS; !isInSync(node); await Bun.sleep(2_000))
-      expect(Date.now(), `${node.name} is in sync`).toBeLessThan(deadline)
+    expect(await becomesTrue(() => isInSync(node), PATIENCE_MS, 2_000), `${node.name} is in sync`).toBe(true)
   }
   const members = async (name: string, port = 80) =>
     (await asker.ask([vips[name]!, port, "tcp"], 2)).map((answer) => answer.split(" ")[0]).join()

@@ -9,6 +9,7 @@ import { TestHost } from "../../support/host.ts"
 import { MARKUP, mockLargeCluster } from "../../support/large-cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../../support/needs.ts"
 import { PageUser } from "../../support/page-user.ts"
+import { becomesTrue } from "../../support/wait.ts"
 
 const TIMEOUT_MS = 240_000
 setDefaultTimeout(TIMEOUT_MS)
@@ -71,13 +72,15 @@ describeUnless(
   /** Pings until OSPF has found this way. */
   const awaitWay = async (way: string) => {
     let seen = ""
-    for (const end = performance.now() + 90_000; seen !== way && performance.now() < end; await Bun.sleep(500)) {
+    const takesWay = async () => {
       const answered = page.waitForResponse("**/api/v1/trace")
       await button("Ping").click()
       await answered
       await region("Steps").waitFor()
       seen = (await page.locator(".steps-there button").allTextContents()).join(" ")
+      return seen === way
     }
+    await becomesTrue(takesWay, 90_000, 500)
     expect(seen).toBe(way)
   }
 

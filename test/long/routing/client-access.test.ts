@@ -9,7 +9,7 @@ import { NO_ETCD, TestEtcd } from "../../support/etcd.ts"
 import { problemsOf, refusal, reports, storeAt } from "../../support/etcd-servers.ts"
 import { describeUnless, NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { allVote, joinServer } from "../../support/servers.ts"
-import { until } from "../../support/wait.ts"
+import { outlast, until } from "../../support/wait.ts"
 import { NO_WG_QUICK, nodeKeyOf, peersOf, settingOf, WireguardDevice } from "../../support/wireguard-device.ts"
 
 setDefaultTimeout(240_000)
@@ -113,7 +113,7 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
     await restore([...first, "--revoke-tokens"])
     const second = await saveBackup(cluster, one)
     // A client of the restore's own second counts as revoked.
-    await Bun.sleep(1_000)
+    await outlast(1_000)
     await until(() => !problemsOf(three).includes("no_server"), "n3 follows the restored server")
     attach(three, "later")
     await restore(second)

@@ -6,6 +6,7 @@ import { NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { healthBecomes } from "../../support/service-health.ts"
 import { ServicePeer } from "../../support/service-peer.ts"
 import { countUsage } from "../../support/thread-usage.ts"
+import { measureFor, outlast } from "../../support/wait.ts"
 
 /** The runtime collects every second until half a minute after its collection of an idle heap. */
 const SETTLE_MS = IDLE_AFTER_MS + 20_000
@@ -23,9 +24,9 @@ testUnless(NOT_ROOT)("a server and a client with a service and recorded flows wa
     for (const [at, node] of nodes.entries()) await ServicePeer.run(node, "ab"[at]!, "--network red --alias web")
     server.ovl("service create web --network red --port 80:8080")
     await healthBecomes(server, "web", "a passing, b passing")
-    await Bun.sleep(SETTLE_MS)
+    await outlast(SETTLE_MS)
     const used = countUsage(nodes.map(({ daemon }) => daemon!.pid!))
-    await Bun.sleep(COUNTED_SECONDS * 1_000)
+    await measureFor(COUNTED_SECONDS * 1_000)
     const perSecond = used().wakeUps / nodes.length / COUNTED_SECONDS
     expect(perSecond).toBeWithin(1, WAKE_UPS_PER_SECOND_MAX)
     await healthBecomes(server, "web", "a passing, b passing")

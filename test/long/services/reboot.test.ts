@@ -5,7 +5,7 @@ import { NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { reboot } from "../../support/reboot.ts"
 import { healthBecomes, healthOf } from "../../support/service-health.ts"
 import { ServicePeer } from "../../support/service-peer.ts"
-import { until } from "../../support/wait.ts"
+import { pace, until } from "../../support/wait.ts"
 
 const VIP = "10.65.10.100"
 
@@ -24,7 +24,7 @@ testUnless(NOT_ROOT)("the unchecked member of a host that has rebooted does not 
       isReady = true
     })
     const seen = new Set<string | undefined>()
-    for (; !isReady; await Bun.sleep(50)) seen.add(healthOf(one, "web"))
+    for (; !isReady; await pace(50)) seen.add(healthOf(one, "web"))
     await started
     expect([...seen]).not.toContain("a passing, b passing")
     await healthBecomes(one, "web", "a passing")

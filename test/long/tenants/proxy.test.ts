@@ -7,7 +7,7 @@ import { ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts
 import { words } from "../../support/host.ts"
 import { describeUnless, NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
 import { PageUser } from "../../support/page-user.ts"
-import { until } from "../../support/wait.ts"
+import { outlast, until } from "../../support/wait.ts"
 
 setDefaultTimeout(120_000)
 
@@ -146,7 +146,7 @@ describeUnless(NOT_ROOT, notInstalled("haproxy", "openssl"))("behind a proxy", (
         await page.keyboard.press("Enter")
         await new PageUser(page).act("Create a network", { Name: network })
         await page.getByRole("button", { name: `Remove ${network}` }).waitFor()
-        await Bun.sleep(1_500 * IDLE_S)
+        await outlast(1_500 * IDLE_S)
         node.ovl(`network rm ${network} --tenant acme`)
         await page.getByRole("button", { name: `Remove ${network}` }).waitFor({ state: "detached" })
         expect([streams, browser.faults]).toEqual([[`${url}/ui/changes`], []])

@@ -12,7 +12,7 @@ import { NO_ETCD } from "../../support/etcd.ts"
 import { healthy, joinWords, keepTalking, refusal, startEtcdSite, storeAt } from "../../support/etcd-servers.ts"
 import { describeUnless, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { allVote, Load, leaderOf, raftOf, succeeds } from "../../support/servers.ts"
-import { until } from "../../support/wait.ts"
+import { until, untilSync } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
 const NAMES = ["s1", "s2", "s3", "c1", "laptop"]
@@ -95,8 +95,10 @@ for (const { name, extra, obstacle } of STORES)
       const before = authorityOf(client)
       const leader = await leaderOf(servers)
       client.machine.start([...client.program, "authority", "rotate"])
-      const end = performance.now() + 60_000
-      while (!isReached(identityOf(leader)) && performance.now() < end) Bun.sleepSync(1)
+      untilSync(() => Boolean(isReached(identityOf(leader))), "the leader has reached the step", {
+        timeoutMs: 60_000,
+        pauseMs: 1,
+      })
       await Promise.all([leader, ...nodes].map((node) => node.stop("SIGKILL")))
       expect(isReached(identityOf(leader))).toBeTruthy()
       await Promise.all(nodes.map((node) => node.resume()))

@@ -3,7 +3,7 @@ import { expect } from "bun:test"
 import { watchAlarms } from "../../support/alarm-watch.ts"
 import { withCluster } from "../../support/cluster.ts"
 import { NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
-import { untilSync } from "../../support/wait.ts"
+import { blockThread, untilSync } from "../../support/wait.ts"
 
 testUnless(NOT_ROOT, notInstalled("nft"))("a failure is seen once, also while the harness is blocked", () =>
   withCluster({ nodes: ["n1", "n2"] }, async (cluster) => {
@@ -13,10 +13,9 @@ testUnless(NOT_ROOT, notInstalled("nft"))("a failure is seen once, also while th
     const egress = () => node.status().observations?.find((each) => each.function === "egress")?.state
     untilSync(() => egress() === "working")
     const endWatch = watchAlarms(cluster.nodes)
-    await Bun.sleep(1_000)
     node.machine.run(["nft", "table inet own { chain own { type filter hook forward priority 0; policy drop; }; }"])
     untilSync(() => egress() === "failing")
-    Bun.sleepSync(10_000)
+    blockThread(10_000)
     node.machine.run("nft delete table inet own")
     untilSync(() => egress() !== "failing")
     const { lines, working } = await endWatch()

@@ -12,7 +12,7 @@ import {
 } from "../../support/cluster.ts"
 import { describeAsRoot, describeUnless, NOT_ROOT, notInstalled } from "../../support/needs.ts"
 import { faultsOf, statusOf, untilObserved, untilProblem, untilStatus } from "../../support/observed.ts"
-import { until } from "../../support/wait.ts"
+import { outlast, until } from "../../support/wait.ts"
 
 const TIMEOUT_MS = 240_000
 const GATEWAY6 = "2001:db8:1::1"
@@ -332,7 +332,7 @@ describeUnless(NOT_ROOT, notInstalled("python3"))("the observation of forwarding
     "a workload that calls dead servers causes a probe, and no problem",
     async () => {
       await untilAllWork()
-      await Bun.sleep(2 * READING_MS)
+      await outlast(2 * READING_MS)
       const before = observedAt("IPv4")
       const calls = "while :; do for n in 2 3 4; do timeout 0.5 bash -c 'echo >/dev/tcp/203.0.113.'$n/80; done; done"
       const caller = one.machine.start(["ip", "netns", "exec", "ovl-web", "bash", "-c", calls])
