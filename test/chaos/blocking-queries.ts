@@ -4,7 +4,7 @@
  * watcher sees the last change.
  */
 import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
-import { RECOVERY_TIMEOUT_MS, becomesTrue } from "../support/wait.ts"
+import { backOff, becomesTrue, pace, RECOVERY_TIMEOUT_MS } from "../support/wait.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import type { SeededRandom } from "../support/seeded-random.ts"
 import type { Lull } from "./lull.ts"
@@ -79,7 +79,7 @@ export class BlockingQueries {
     for (let number = 1; this.#writing; number++) {
       await lull?.over
       const done = await put(random.pick(connections), `${FOLDER}${random.whole(1, KEYS)}`, String(number))
-      await Bun.sleep(done ? WRITE_PAUSE_MS : FAILURE_PAUSE_MS)
+      await pace(done ? WRITE_PAUSE_MS : FAILURE_PAUSE_MS)
     }
   }
 
@@ -91,7 +91,7 @@ export class BlockingQueries {
       const node = next()
       const connection = connections.get(node) ?? this.#connect(node)
       connections.set(node, connection)
-      if (!(await this.#query(name, node, connection, view))) await Bun.sleep(FAILURE_PAUSE_MS)
+      if (!(await this.#query(name, node, connection, view))) await backOff(FAILURE_PAUSE_MS)
     }
   }
 

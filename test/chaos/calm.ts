@@ -1,6 +1,7 @@
 /** A time without faults, in which a cluster must keep its leader and the leases of its nodes, and raise no alarm. */
 import { alarmsText, watchAlarms } from "../support/alarm-watch.ts"
 import type { OvlCluster, OvlMember } from "./ovl-cluster.ts"
+import { watchForAbsence } from "../support/wait.ts"
 
 const TIMEOUT_MS = 30_000
 
@@ -34,7 +35,7 @@ export async function watchCalm(cluster: OvlCluster, seconds: number, say: (line
   const removeWorkloads = await startWorkloads(cluster)
   const before = await highestTerm(cluster)
   const endWatch = watchAlarms(cluster.httpNodes.map(({ node }) => node))
-  await Bun.sleep(seconds * 1_000)
+  await watchForAbsence(seconds * 1_000)
   const alarms = await endWatch()
   const elections = (await highestTerm(cluster)) - before
   const violations = elections > 0 ? [`the term rose by ${elections} without a fault`] : []

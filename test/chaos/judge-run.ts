@@ -4,6 +4,7 @@ import { type LockOperation, judgeLocks } from "./lock-model.ts"
 import type { HistoryRecorder } from "./recorder.ts"
 import { judgeStale } from "./stale-reads.ts"
 import type { ClusterUnderTest } from "./cluster-under-test.ts"
+import { backOff } from "../support/wait.ts"
 
 const MAX_STATES = 500_000
 const KEY_TIMEOUT_MS = 120_000
@@ -36,7 +37,7 @@ export async function compareMembers(cluster: ClusterUnderTest): Promise<string[
     const different = dumps.findIndex((dump) => dump !== dumps[0])
     if (different < 0) return []
     if (performance.now() < end) {
-      await Bun.sleep(POLL_MS)
+      await backOff(POLL_MS)
       continue
     }
     const names = [cluster.members[0]!.name, cluster.members[different]!.name]

@@ -3,7 +3,7 @@
  * used by a few clients for a few seconds, which keeps the search of the linearizability checker short.
  */
 import type { KvCall } from "../linearize/kv.ts"
-import { RECOVERY_TIMEOUT_MS, eventually } from "../support/wait.ts"
+import { eventually, pace, RECOVERY_TIMEOUT_MS } from "../support/wait.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import type { HistoryRecorder } from "./recorder.ts"
 import type { Consistency, StoreApi, Form, Outcome, StoreRequest } from "./store-api.ts"
@@ -78,7 +78,7 @@ class Client {
       const request = this.#nextRequest()
       const answered = request.consistency === "stale" ? await this.#askStale(request) : await this.#ask(request)
       if (!answered) this.#node = this.#random.pick(this.#options.nodes)
-      await Bun.sleep(answered ? this.#random.whole(0, PAUSE_MAX_MS) : FAILURE_PAUSE_MS)
+      await pace(answered ? this.#random.whole(0, PAUSE_MAX_MS) : FAILURE_PAUSE_MS)
     }
     for (const connection of this.#connections.values()) connection.close()
   }

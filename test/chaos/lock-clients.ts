@@ -6,6 +6,7 @@ import type { LockAnswer, LockCall, LockOperation } from "./lock-model.ts"
 import type { SeededRandom } from "../support/seeded-random.ts"
 import type { Lull } from "./lull.ts"
 import type { HttpNode } from "./cluster-under-test.ts"
+import { backOff, pace } from "../support/wait.ts"
 
 const LOCKS = 2
 const KEY_LIFETIME_MS = 4_000
@@ -49,7 +50,7 @@ export class LockClients {
     while (!this.#stopped) {
       await this.#options.lull?.over
       const session = await this.#makeSession(random.pick(connections))
-      if (session === null) await Bun.sleep(FAILURE_PAUSE_MS)
+      if (session === null) await backOff(FAILURE_PAUSE_MS)
       else await this.#useSession(name, session, random, connections)
     }
     for (const connection of connections) connection.close()
@@ -75,7 +76,7 @@ export class LockClients {
     const generation = Math.floor((performance.now() - this.#started) / KEY_LIFETIME_MS)
     const key = `lock/${generation}/${random.whole(1, LOCKS)}`
     const ask = (call: LockCall) => this.#ask(name, call, random.pick(connections))
-    const pause = () => Bun.sleep(random.whole(0, PAUSE_MAX_MS))
+    const pause = () => pace(random.whole(0, PAUSE_MAX_MS))
     for (let turn = 0; turn < TURNS_PER_SESSION && !this.#stopped; turn++) {
       const acquired = await ask({ op: "acquire", key, session })
       if (acquired === null) break
@@ -86,7 +87,7 @@ export class LockClients {
       if ("done" in acquired && acquired.done && (await ask({ op: "release", key, session })) === null) break
       await pause()
     }
-    while ((await ask({ op: "destroy", key, session })) === null && !this.#stopped) await Bun.sleep(FAILURE_PAUSE_MS)
+    while ((await ask({ op: "destroy", key, session })) === null && !this.#stopped) await backOff(FAILURE_PAUSE_MS)
   }
 
   /** Null where the outcome is unknown. */

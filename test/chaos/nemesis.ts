@@ -1,7 +1,7 @@
 /** Executes a fault plan on a cluster and ends each fault after its time. */
 import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
 import { HttpConnection } from "../support/http-connection.ts"
-import { eventually } from "../support/wait.ts"
+import { backOff, delayFault, eventually, holdFault } from "../support/wait.ts"
 import { type Fault, type Round, roundText, type Target } from "./fault-plan.ts"
 import type { Lull } from "./lull.ts"
 import type { Member, ClusterUnderTest } from "./cluster-under-test.ts"
@@ -69,7 +69,7 @@ export async function runNemesis(options: NemesisOptions): Promise<NemesisCounts
       say(`  not done: ${(one.reason as Error).message}`)
     }
     counts.rounds++
-    await Bun.sleep(round.restMs)
+    await delayFault(round.restMs)
   }
   return { ...counts, neverLed: [...neverLed], harm }
 }
@@ -102,7 +102,7 @@ async function applyFault(
     const all = [...new Set(victims)]
     try {
       await Promise.all(all.map(begin))
-      await Bun.sleep(holdMs)
+      await holdFault(holdMs)
     } finally {
       await Promise.all(all.map(end))
     }
@@ -140,7 +140,7 @@ async function applyFault(
     }
     case "transfer":
       await cluster.transfer(resolve(fault.target))
-      return Bun.sleep(holdMs)
+      return holdFault(holdMs)
     case "replace":
       return cluster.replace(resolve(fault.target))
     case "starve": {
@@ -159,7 +159,7 @@ async function applyFault(
       try {
         // Without the victim there must be a majority, or the cluster refuses these keys.
         if (cluster.members.length > 2) await writeFlood(cluster, victim, FILL_BYTES, FILL_BYTES / FLOOD_VALUE_BYTES)
-        return await Bun.sleep(holdMs)
+        return await holdFault(holdMs)
       } finally {
         free()
         await deleteFlood(cluster)
@@ -192,7 +192,7 @@ async function writeFlood(
     const connection = connections[number % connections.length]!
     const answer = await connection.request(dialect.encode(request), REQUEST_TIMEOUT_MS).catch(() => null)
     if (answer !== null && dialect.decode(request, answer).type === "ok") written += FLOOD_VALUE_BYTES
-    else await Bun.sleep(FLOOD_PAUSE_MS)
+    else await backOff(FLOOD_PAUSE_MS)
   }
   for (const connection of connections) connection.close()
   if (written < bytes) throw new Error(`only ${written} of ${bytes} bytes were written in time`)

@@ -9,7 +9,7 @@ import { type NemesisCounts, runNemesis } from "./nemesis.ts"
 import type { Round } from "./fault-plan.ts"
 import { HistoryRecorder } from "./recorder.ts"
 import { SeededRandom } from "../support/seeded-random.ts"
-import { until } from "../support/wait.ts"
+import { delayFault, until, watchForAbsence } from "../support/wait.ts"
 import type { StreamFollowers } from "./stream-followers.ts"
 import type { ClusterUnderTest } from "./cluster-under-test.ts"
 import { BlockingQueries } from "./blocking-queries.ts"
@@ -56,12 +56,12 @@ export async function runChaos(options: RunOptions): Promise<RunResult> {
   const leases = options.consul ? new SessionRenewals({ nodes, random, count: LEASES }) : null
   const watchers = options.consul ? new BlockingQueries({ nodes, random, lull }) : null
   await options.streams?.start(lull)
-  await Bun.sleep(CALM_MS)
+  await delayFault(CALM_MS)
   const withoutFaults = (await options.beforeFaults?.()) ?? []
   if (options.beforeFaults && leases?.ended) withoutFaults.push(`${leases.ended} sessions ended without a fault`)
   const nemesis = await runNemesis({ cluster, rounds: options.rounds, lull, say })
   const violations = await settle(cluster, recorder, options.clients)
-  if (violations.length === 0) await Bun.sleep(CALM_MS)
+  if (violations.length === 0) await watchForAbsence(CALM_MS)
   await clients.stop()
   const held = (await locks?.stop()) ?? []
   await leases?.stop()

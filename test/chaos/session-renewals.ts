@@ -6,6 +6,7 @@ import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
 import { HttpConnection, NoResponse } from "../support/http-connection.ts"
 import type { SeededRandom } from "../support/seeded-random.ts"
 import type { HttpNode } from "./cluster-under-test.ts"
+import { pace } from "../support/wait.ts"
 
 const TTL_MS = 10_000
 const RENEW_MS = 1_500
@@ -49,7 +50,7 @@ export class SessionRenewals {
         session = null
         this.ended++
       }
-      await Bun.sleep(answer?.status === 200 ? RENEW_MS : FAILURE_PAUSE_MS)
+      await pace(answer?.status === 200 ? RENEW_MS : FAILURE_PAUSE_MS)
     }
     for (const connection of connections) connection.close()
   }

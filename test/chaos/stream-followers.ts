@@ -5,7 +5,7 @@
 import { resolve } from "node:path"
 import type { Background } from "../support/host.ts"
 import { REQUEST_TIMEOUT_MS } from "./kv-clients.ts"
-import { RECOVERY_TIMEOUT_MS, becomesTrue } from "../support/wait.ts"
+import { becomesTrue, pace, RECOVERY_TIMEOUT_MS } from "../support/wait.ts"
 import { type HttpResponse, HttpConnection, NoResponse } from "../support/http-connection.ts"
 import type { Lull } from "./lull.ts"
 import type { OvlCluster } from "./ovl-cluster.ts"
@@ -92,7 +92,7 @@ export class StreamFollowers {
         this.#created.push(id)
         if (this.#random.next() < 0.7) await send(this.#random.pick(connections), "DELETE", `/api/v1/networks/${id}`)
       }
-      await Bun.sleep(PAUSE_MS)
+      await pace(PAUSE_MS)
     }
     for (const connection of connections) connection.close()
   }

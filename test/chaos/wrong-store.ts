@@ -4,6 +4,7 @@
  */
 import { consulApi } from "./consul-api.ts"
 import type { HttpNode } from "./cluster-under-test.ts"
+import { becomesTrue, simulateLatency } from "../support/wait.ts"
 
 export type Wrong =
   | "nothing"
@@ -66,9 +67,9 @@ export class WrongStore {
     this.#wrong = wrong
     this.#servers = Array.from({ length: nodes }, (_, node) => {
       const fetch = async (request: Request) => {
-        await Bun.sleep(Math.random() * DELAY_MAX_MS)
+        await simulateLatency(Math.random() * DELAY_MAX_MS)
         const answer = await this.#serve(request, node)
-        await Bun.sleep(Math.random() * DELAY_MAX_MS)
+        await simulateLatency(Math.random() * DELAY_MAX_MS)
         return answer
       }
       return Bun.serve({ hostname: "127.0.0.1", port: 0, fetch })
@@ -117,7 +118,8 @@ export class WrongStore {
     if (release !== null && row?.session !== release) return Response.json(false)
     if (this.#wrong === "lost writes" && cas === null && this.#isTurn()) return Response.json(true)
     this.#write(key, value, acquire ?? (release === null ? (row?.session ?? null) : null))
-    if (this.#wrong === "repeated writes" && this.#isTurn()) setTimeout(() => this.#write(key, value), REPEAT_AFTER_MS)
+    if (this.#wrong === "repeated writes" && this.#isTurn())
+      void simulateLatency(REPEAT_AFTER_MS).then(() => this.#write(key, value))
     return Response.json(true)
   }
 
@@ -125,7 +127,7 @@ export class WrongStore {
     const rows: { KV: ReturnType<typeof shown> }[] = []
     const revision = this.#revision + 1
     for (const step of steps) {
-      if (this.#wrong === "torn transactions") await Bun.sleep(DELAY_MAX_MS)
+      if (this.#wrong === "torn transactions") await simulateLatency(DELAY_MAX_MS)
       const row = this.#read(step.Key)
       if (step.Verb === "cas" && step.Index !== (row?.modified ?? 0)) {
         return Response.json({ Results: null, Errors: [{ What: "index is stale" }] }, { status: 409 })
@@ -152,9 +154,8 @@ export class WrongStore {
   }
 
   async #folder(prefix: string, query: URLSearchParams): Promise<Response> {
-    const end = performance.now() + Number.parseInt(query.get("wait") ?? "0", 10)
     const isNew = () => this.#newest(prefix) > Number(query.get("index"))
-    while (!isNew() && performance.now() < end) await Bun.sleep(POLL_MS)
+    await becomesTrue(isNew, Number.parseInt(query.get("wait") ?? "0", 10), POLL_MS)
     const rows = [...this.#versions.keys()].filter((key) => key.startsWith(prefix)).map((key) => [key, this.#read(key)])
     const present = rows.flatMap(([key, row]) => (row === null ? [] : [shown(key as string, row as Row)]))
     const isWrong = this.#wrong === (query.has("stale") ? "stale queries that go back" : "an index that goes back")

@@ -5,6 +5,7 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync } from "node:fs"
 import { join } from "node:path"
 import type { TestHost } from "../support/host.ts"
+import { untilSync } from "../support/wait.ts"
 
 const V1 = "/sys/fs/cgroup/pids"
 const HIERARCHY = existsSync(V1) ? V1 : "/sys/fs/cgroup"
@@ -47,15 +48,17 @@ export class HostGroup {
   /** Call when the machine was killed. A group is busy until its last process has ended. */
   readonly remove = (): void => {
     process.off("exit", this.remove)
-    const end = performance.now() + REMOVE_TIMEOUT_MS
-    while (existsSync(this.#path)) {
+    let failure: unknown
+    const isRemoved = () => {
       try {
-        for (const path of [...groupsBelow(this.#path), this.#path]) rmdirSync(path)
+        if (existsSync(this.#path)) for (const path of [...groupsBelow(this.#path), this.#path]) rmdirSync(path)
+        return true
       } catch (error) {
-        if (performance.now() > end) throw error
-        Bun.sleepSync(20)
+        failure = error
+        return false
       }
     }
+    untilSync(isRemoved, () => `${this.#path} is removed: ${failure}`, { timeoutMs: REMOVE_TIMEOUT_MS, pauseMs: 20 })
   }
 }
 

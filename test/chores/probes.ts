@@ -11,6 +11,7 @@ import { withNamespace } from "../../src/linux/namespaces.ts"
 import { address4, address6 } from "../support/frames.ts"
 import { SECRET } from "../support/tunnel.ts"
 import { SERVICE_PORT } from "./service.ts"
+import { backOff, watchForAbsence } from "../support/wait.ts"
 
 export interface Probe {
   /** The name of a place. */
@@ -65,8 +66,8 @@ export async function sendProbes(places: Map<string, string>, probes: readonly P
 /** Calls `receive` until it returns true or the time is over. Receive once more afterwards. */
 export async function awaitAnswers(receive: () => boolean): Promise<void> {
   const end = performance.now() + ANSWER_TIMEOUT_MS
-  for (let pauseMs = 1; !receive() && performance.now() < end; pauseMs *= 2) await Bun.sleep(pauseMs)
-  await Bun.sleep(GRACE_MS)
+  for (let pauseMs = 1; !receive() && performance.now() < end; pauseMs *= 2) await backOff(pauseMs)
+  await watchForAbsence(GRACE_MS)
 }
 
 class Round {

@@ -10,7 +10,7 @@ import { TestEtcd } from "../support/etcd.ts"
 import { inventory } from "../support/inventory.ts"
 import type { CommandResult } from "../support/host.ts"
 import type { Port, Profile } from "../support/profiles.ts"
-import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { becomesTrue, eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { HostGroup, mayUseControlGroups } from "./control-groups.ts"
 import { KeptIdentities } from "./kept-identities.ts"
 import { STORE } from "./model.ts"
@@ -202,7 +202,7 @@ export class Site {
     const isNeeded = Date.now() < this.#removedAt + CLUSTER_STATE_WAIT_MS
     if (!isNeeded || !daemon?.running || !existsSync(file)) return
     const began = Date.now()
-    while (statSync(file).mtimeMs < began && Date.now() < began + CLUSTER_STATE_WAIT_MS) await Bun.sleep(50)
+    await becomesTrue(() => statSync(file).mtimeMs >= began, CLUSTER_STATE_WAIT_MS)
   }
 
   isPowered(host: string): boolean {

@@ -30,6 +30,7 @@ import type { Step } from "./step.ts"
 import { NAME_ADDRESSES, NAME_IN_ZONE } from "./steps/own-names.ts"
 import { profilesIn } from "./steps/profiles.ts"
 import type { Watch } from "./watch/watch.ts"
+import { backOff } from "../support/wait.ts"
 
 /** In this order: the listings tell the model the addresses that the probes use. */
 const CHECKS: Check[] = [
@@ -207,7 +208,7 @@ async function settle(site: Site, candidates: Model[], end: number): Promise<Ver
       const final = found.map((problems) => problems.filter((problem) => problem.isFinal))
       if (final.every((problems) => problems.length > 0)) return { models: [], problems: final[0]! }
       if (isLate) return { models: [], problems: found[0]! }
-      await Bun.sleep(pauseMs)
+      await backOff(pauseMs)
     }
   }
   return { models, problems: [] }

@@ -1,6 +1,6 @@
 /** Performs steps on both hosts, and compares the hosts after each. */
 import { messageOf } from "../../src/base/errors.ts"
-import { becomesTrue } from "../support/wait.ts"
+import { backOff, becomesTrue } from "../support/wait.ts"
 import { clearingStep } from "./chance.ts"
 import { type Inventories, lostAddresses, staleCaches } from "./continuity.ts"
 import type { Coverage } from "./coverage.ts"
@@ -150,7 +150,7 @@ class Walker {
       }
       const open = this.#unexcused(differences, settled)
       if (open.length === 0 || isLast) return open
-      await Bun.sleep(silenceMs / 2)
+      await backOff(silenceMs / 2)
       await this.#readInventories()
     }
   }

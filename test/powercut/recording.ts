@@ -9,6 +9,7 @@ import type { RaftView } from "../../src/model/store/raft.ts"
 import { eachFile, type StoreFiles } from "./data-directory.ts"
 import { isWithinCall, type JournalEvent, readJournal, InvalidRecording } from "./journal.ts"
 import { type History, Load } from "./load.ts"
+import { backOff, becomesTrue, holdFault } from "../support/wait.ts"
 
 /** `late` and `never` are faults of the disk; `missing` is one of the program (missing-flush.ts). */
 export type Flush = "honest" | "late" | "never" | "missing"
@@ -100,13 +101,13 @@ async function recordOn(cluster: TestCluster, options: RecordingOptions): Promis
 async function killBetweenCalls(node: TestNode, journal: () => JournalEvent[]): Promise<void> {
   for (let attempt = 0; attempt < KILL_ATTEMPTS; attempt++) {
     node.daemon!.signal("SIGSTOP")
-    await Bun.sleep(KILL_PAUSE_MS)
+    await holdFault(KILL_PAUSE_MS)
     const isBetween = !isWithinCall(journal(), 1)
     if (isBetween) node.daemon!.signal("SIGKILL")
     // Also after the kill, as SIGSTOP has stopped `nsenter` too.
     node.daemon!.signal("SIGCONT")
     if (isBetween) return void (await node.stop())
-    await Bun.sleep(KILL_PAUSE_MS)
+    await backOff(KILL_PAUSE_MS)
   }
   throw new InvalidRecording("the daemon was always within a call")
 }
@@ -128,14 +129,14 @@ async function joinAsVoter(node: TestNode, server: TestNode, options: StartOptio
 
 /** With two voters every commit needs both. */
 async function bothVote(server: TestNode): Promise<void> {
-  const end = performance.now() + SETTLE_MS
-  for (;;) {
+  let output = ""
+  const hasTwoVoters = () => {
     const done = server.try("raft ls --json")
+    output = `${done.stdout} ${done.stderr}`
     const roles = done.status === 0 ? (JSON.parse(done.stdout) as RaftView).servers.map(({ role }) => role) : []
-    if (roles.sort().join() === "leader,voter") return
-    if (performance.now() > end) throw new Error(`two voters expected: ${done.stdout} ${done.stderr}`)
-    await Bun.sleep(POLL_MS)
+    return roles.sort().join() === "leader,voter"
   }
+  if (!(await becomesTrue(hasTwoVoters, SETTLE_MS, POLL_MS))) throw new Error(`two voters expected: ${output}`)
 }
 
 function memberOf(node: TestNode, votesAfter: number): RecordedMember {

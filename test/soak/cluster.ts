@@ -5,6 +5,7 @@ import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { DockerHost } from "../support/docker-host.ts"
 import type { TestHost } from "../support/host.ts"
 import { allVote, joinServer } from "../support/servers.ts"
+import { outlast } from "../support/wait.ts"
 
 /** The spare starts, and the rules of removed ports go after 2 s. */
 const SETTLE_MS = 2_500
@@ -33,7 +34,7 @@ export async function startIntermittent({ nodes }: SoakCluster): Promise<void> {
     node.ovl(`rm --force ${generatedName}`)
   }
   nodes.at(-1)!.ovl("restart --grace 0s restarting")
-  await Bun.sleep(SETTLE_MS)
+  await outlast(SETTLE_MS)
 }
 
 export async function startSoakCluster(): Promise<SoakCluster> {

@@ -9,6 +9,7 @@ import { type SoakCluster, startIntermittent, startSoakCluster } from "./cluster
 import { growthTable, verdictOf } from "./growth.ts"
 import { Sampler } from "./sampler.ts"
 import { count, runHarness, saveFiles, text, type Values } from "../support/harness.ts"
+import { pace } from "../support/wait.ts"
 
 const OPTIONS = {
   minutes: count("duration", 60),
@@ -60,7 +61,7 @@ async function soak(options: Values<typeof OPTIONS>): Promise<boolean> {
   const start = performance.now()
   for (let sample = 1; sample <= SAMPLES; sample++) {
     do {
-      const pause = Bun.sleep(roundMs)
+      const pause = pace(roundMs)
       failures += await runRound(cluster, rounds++)
       await pause
     } while (performance.now() - start < (minutes * 60_000 * sample) / SAMPLES)

@@ -7,6 +7,7 @@ import type { Image } from "./image.ts"
 import type { Link } from "./link.ts"
 import { Qmp } from "./qmp.ts"
 import { type Seed, writeSeedDisk } from "./seed-disk.ts"
+import { backOff } from "../support/wait.ts"
 
 /** Emulation on a busy host is a hundred times slower than hardware. */
 const COMMAND_TIMEOUT_MS = 600_000
@@ -86,7 +87,7 @@ export class Guest {
     const started = await this.#ask<object>("guest-exec", request)
     const end = performance.now() + COMMAND_TIMEOUT_MS * this.#patience
     for (let pause = 50; performance.now() < end; pause = Math.min(pause * 2, POLL_MS)) {
-      await Bun.sleep(pause)
+      await backOff(pause)
       const { exited, exitcode, "out-data": data = "" } = await this.#ask<ExecStatus>("guest-exec-status", started)
       const output = Buffer.from(data, "base64").toString().trim()
       if (exitcode === 0) return output
@@ -258,7 +259,7 @@ export class Guest {
   /** Gives up at once when the machine is off. */
   async #retry<T>(attempt: () => Promise<T>, timeoutMs: number): Promise<T> {
     const end = performance.now() + timeoutMs * this.#patience
-    for (; ; await Bun.sleep(POLL_MS)) {
+    for (; ; await backOff(POLL_MS)) {
       try {
         return await attempt()
       } catch (error) {

@@ -9,6 +9,7 @@ import type { LogPosition } from "../../../src/model/store/log-position.ts"
 import { remoteCluster } from "../../../src/cluster/rpc/remote-cluster.ts"
 import { connectTls } from "../../../src/transport/tls/connect-tls.ts"
 import type { FollowedBatch } from "../judge-streams.ts"
+import { backOff } from "../../support/wait.ts"
 
 const RETRY_MS = 50
 const CONNECT_TIMEOUT_MS = 1_000
@@ -50,5 +51,5 @@ async function follow(): Promise<void> {
 
 for (;;) {
   await follow().catch((error: Error) => process.stderr.write(`${error.message}\n`))
-  await Bun.sleep(RETRY_MS)
+  await backOff(RETRY_MS)
 }

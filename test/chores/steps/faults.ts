@@ -1,7 +1,7 @@
 /** What others do to the underlay and to a host's firewall: docs/reference/paths.md. One fault at a time lasts over the next steps. */
 import { removeIptables, restoreIptables } from "../../support/firewalls.ts"
 import { untilRelayed } from "../../support/tunnel.ts"
-import { until } from "../../support/wait.ts"
+import { holdFault, outlast, until } from "../../support/wait.ts"
 import { UNTIL_IDLE_MS } from "../../chaos/lull.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
 import { allRun, type Fault, isReady, members, named, networksUsedBy, servers } from "../model.ts"
@@ -147,7 +147,7 @@ const changeHost: Chore = {
   async perform(site, { host, operands: [name] }) {
     const { change, undo } = HOST_CHANGES[name!]!
     site.node(host.name).machine.sh(change)
-    await Bun.sleep(CHANGE_LASTS_MS)
+    await holdFault(CHANGE_LASTS_MS)
     site.node(host.name).machine.sh(undo)
   },
 }
@@ -167,14 +167,14 @@ const cutIdleServer: Chore = {
     servers(model).length >= 3,
   isAsynchronous: true,
   async perform(site, { host }) {
-    await Bun.sleep(UNTIL_IDLE_MS)
+    await outlast(UNTIL_IDLE_MS)
     const { address } = site.node(host.name)
     const rules = ["saddr", "daddr"].flatMap((end) =>
       ["sport", "dport"].map((port) => `ip ${end} ${address} tcp ${port} 8300 drop;`),
     )
     const chain = `type filter hook forward priority 0; ${rules.join(" ")}`
     site.cluster.underlay.run(["nft", `table bridge fault { chain forward { ${chain} }; }`])
-    await Bun.sleep(CUT_LASTS_MS)
+    await holdFault(CUT_LASTS_MS)
     impose(site, null)
   },
 }

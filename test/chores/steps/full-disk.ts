@@ -2,7 +2,7 @@
 import { join } from "node:path"
 import { FILL_PREFIX, fillKeys } from "../../support/fill-keys.ts"
 import { fillDisk, freeDisk, moveFromSmallDisk, moveToSmallDisk } from "../../support/small-disk.ts"
-import { until } from "../../support/wait.ts"
+import { outlast, until } from "../../support/wait.ts"
 import type { Chore } from "../chore.ts"
 import { allRun, isReady, STORE } from "../model.ts"
 import { restart } from "./hosts.ts"
@@ -31,7 +31,7 @@ const fill: Chore = {
     await untilWorks(`kv put ${FILL_PREFIX}first 1`)
     if (!step.has("keys")) {
       fillDisk(node.machine, store)
-      await Bun.sleep(MEASURED_MS)
+      await outlast(MEASURED_MS)
     }
     // Keys also take the free pages of the data file, which another program cannot.
     for (let written = 0; !isReported(); written++) {

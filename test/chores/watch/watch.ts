@@ -7,6 +7,7 @@ import { SERVICE_PORT } from "../service.ts"
 import type { Site } from "../site.ts"
 import { type Change, type Client, clientsOf, harmsHost, lingerMsOf, unansweredPorts } from "./budgets.ts"
 import { falseAlarms, type Sample, unreportedFailures } from "./truth.ts"
+import { watchForAbsence } from "../../support/wait.ts"
 
 /** Those of services come first. */
 const CLIENTS_MAX = 12
@@ -31,7 +32,7 @@ export class Watch {
     const clients = clientsOf(change).slice(0, CLIENTS_MAX)
     const performAndLinger = async () => {
       const result = await perform()
-      await Bun.sleep(lingerMsOf(change, clients))
+      await watchForAbsence(lingerMsOf(change, clients))
       return result
     }
     if (clients.length === 0) return { result: await performAndLinger(), problems: [] }

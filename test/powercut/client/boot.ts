@@ -1,7 +1,7 @@
 /** Boots the client from the disk of a cut while no server runs, and compares what it does with what was answered. */
 import type { TestNode } from "../../support/cluster.ts"
 import { NEW_BOOT_ID } from "../../support/reboot.ts"
-import { becomesTrue, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
+import { becomesTrue, pace, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 import type { Cut } from "./cuts.ts"
 import { writeTree } from "./directory-disk.ts"
 import { FACTS, type Fact } from "./facts.ts"
@@ -33,7 +33,7 @@ export async function boot(node: TestNode, { tree, expected, followsFailure }: C
   const returned = new Set<Fact>()
   let lost: Fact[] = []
   const look = async (): Promise<boolean> => {
-    await Bun.sleep(LOOK_AGAIN_MS)
+    await pace(LOOK_AGAIN_MS)
     const holding = await observe(node, facts)
     for (const fact of holding) if (!expected[fact]) returned.add(fact)
     lost = facts.filter((fact) => expected[fact] && !holding.includes(fact))

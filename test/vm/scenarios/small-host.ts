@@ -4,6 +4,7 @@ import type { Guest } from "../guest.ts"
 import { NGINX_DEB, UBUNTU_DEBS } from "../image.ts"
 import type { Scenario } from "../scenario.ts"
 import { API, DAEMON_PID, installPackage, noFailedUnit } from "./steps.ts"
+import { pace } from "../../support/wait.ts"
 
 const DOCKER_CLIENT = "docker run --rm --network shop busybox wget -qO- web"
 const PLAIN_CLIENT = "ovl run --network shop -- curl http://web/"
@@ -69,7 +70,7 @@ export const smallHost: Scenario = {
         for (const end = performance.now() + minutes * 60_000; performance.now() < end;) {
           for (const command of [DOCKER_CLIENT, PLAIN_CLIENT]) assert.match(await server.sh(command), new RegExp(PAGE))
           rooms.push(await roomOf(server))
-          await Bun.sleep(ROUND_PAUSE * 1_000)
+          await pace(ROUND_PAUSE * 1_000)
         }
         const answers = (await server.sh("cat answers")).split("\n")
         assert.deepEqual([...new Set(answers)], [PAGE])
