@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { ovlCommand, type TestCluster, type TestNode } from "../support/cluster.ts"
 import { isRoot, describeUnless, NOT_ROOT } from "../support/needs.ts"
 import { allVote, leaderOf, startServers, succeeds } from "../support/servers.ts"
-import { becomesTrue } from "../support/wait.ts"
+import { becomesTrue, measureFor } from "../support/wait.ts"
 import { releasedProgram } from "./released.ts"
 
 setDefaultTimeout(180_000)
@@ -38,7 +38,7 @@ describeUnless("missing" in released ? released.missing : null)("three idle serv
         .reduce((sum, [, packets]) => sum + Number(packets), 0)
     const before = sent()
     const startedAt = performance.now()
-    await Bun.sleep(WINDOW_MS)
+    await measureFor(WINDOW_MS)
     return Math.round((1_000 * (sent() - before)) / (performance.now() - startedAt))
   }
 

@@ -4,7 +4,7 @@ import { mkdirSync } from "node:fs"
 import { join } from "node:path"
 import { authorityOf, identityOf } from "../support/authority.ts"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
-import { WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { untilSync } from "../support/wait.ts"
 import { WireguardDevice } from "../support/wireguard-device.ts"
 import { readStored } from "./cluster-data.ts"
 import { archiveCluster, saveBackup } from "./cluster-fixture.ts"
@@ -94,8 +94,8 @@ export function writeRoutingFixture(release: Release, program: string): Promise<
 async function killInRotation(leader: TestNode, nodes: readonly TestNode[], step: RotationStep): Promise<void> {
   const command = leader.machine.start([...leader.program, "authority", "rotate"])
   // A step lasts little more than the 50 ms for which the leader gathers confirmations.
-  for (const end = performance.now() + WAIT_TIMEOUT_MS; stepOf(identityOf(leader)) !== step; Bun.sleepSync(1))
-    if (performance.now() > end) throw new Error(`${leader.name} did not save the step ${step}: ${command.stderr}`)
+  const what = () => `${leader.name} saves the step ${step}: ${command.stderr}`
+  untilSync(() => stepOf(identityOf(leader)) === step, what, { pauseMs: 1 })
   await Promise.all([leader, ...nodes].map((node) => node.stop("SIGKILL")))
   command.signal("SIGKILL")
   await command.ended
