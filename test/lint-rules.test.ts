@@ -8,13 +8,15 @@ import { ROOT } from "../scripts/compile.ts"
 const DECLARATION = "Declare each variable in a statement of its own."
 const LITERAL = "List these members without the spread, so that the compiler checks their names."
 const UNNAMED = "Name each dependency. Only the agent's context may be spread here."
+const SLEEP = "Wait for a condition, or name the reason for the pause: see test/support/wait.ts."
+const UNAWAITED = "Await this expectation."
 
 let root = ""
 
 beforeAll(() => {
   root = mkdtempSync(join(tmpdir(), "lint-"))
   for (const path of ["biome.json", "scripts/lint"]) cpSync(join(ROOT, path), join(root, path), { recursive: true })
-  mkdirSync(join(root, "src/daemon"), { recursive: true })
+  for (const path of ["src/daemon", "test/support"]) mkdirSync(join(root, path), { recursive: true })
 })
 
 afterAll(() => rmSync(root, { recursive: true, force: true }))
@@ -40,6 +42,21 @@ test.each([
   ["src/a.ts", "f({ ...({ a, b }), c })", LITERAL],
   ["src/a.tsx", "f(<Row {...{ a, b }} />)", LITERAL],
   ["src/daemon/assemble-a.ts", "f({ ...context, ...options, a })", UNNAMED],
+  ["src/a.test.ts", "await Bun.sleep(20)", SLEEP],
+  ["test/support/a.ts", "Bun.sleepSync(20)", SLEEP],
+  ["test/a.ts", "const pause = Bun.sleep", SLEEP],
+  ["test/a.ts", "await new Promise((resolve) => setTimeout(resolve, 20))", SLEEP],
+  ["test/a.ts", "const pause = () => new Promise((resolve) => setTimeout(resolve, 20))", SLEEP],
+  ["test/a.ts", "await page.waitForTimeout(20)", SLEEP],
+  ["test/a.ts", "await sleep(systemClock, 20)", SLEEP],
+  ["test/a.ts", "Atomics.wait(cell, 0, 0, 20)", SLEEP],
+  ["test/a.ts", 'import { sleep } from "bun"', SLEEP],
+  ["test/a.ts", 'import { setTimeout as pause } from "node:timers/promises"', SLEEP],
+  ["test/a.ts", 'import { scheduler } from "node:timers/promises"', SLEEP],
+  ["src/a.test.ts", "expect(run()).rejects.toThrow()", UNAWAITED],
+  ["test/a.ts", 'expect(run(), "why").resolves.not.toEqual(1)', UNAWAITED],
+  ["test/a.ts", "void expect(run()).resolves.toBe(1)", UNAWAITED],
+  ["test/a.ts", "await f(async () => { expect(run()).rejects.toThrow() })", UNAWAITED],
 ])("%s may not have `%s`", (path, code, message) => {
   expect(messagesFor(path, code)).toEqual([message])
 })
@@ -49,6 +66,14 @@ test.each([
   ["src/a.ts", "const [first, ...others] = [...x, y]"],
   ["src/a.ts", "f({ ...options, ...(a && { a }) })"],
   ["src/daemon/assemble-a.ts", "f({ ...context, a }, [...b])"],
+  ["src/a.ts", "await Bun.sleep(20)"],
+  ["test/support/wait.ts", "await Bun.sleep(20)"],
+  ["test/a.ts", "await sleep(manualClock, 20)"],
+  ["test/a.ts", "const watchdog = setTimeout(kill, 20)"],
+  ["test/a.ts", 'import { setImmediate } from "node:timers/promises"'],
+  ["test/a.ts", "await expect(run()).rejects.toThrow()"],
+  ["test/a.ts", "f(() => expect(run()).resolves.toBe(1))"],
+  ["test/a.ts", 'expect(host.resolves("web")).toEqual([])'],
 ])("%s may have `%s`", (path, code) => {
   expect(messagesFor(path, code)).toEqual([])
 })
