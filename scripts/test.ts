@@ -125,7 +125,7 @@ function select(): Selection {
 async function prepare({ suites, files }: Selection): Promise<void> {
   for (const directory of WRITABLE) mkdirSync(directory, { recursive: true })
   giveToTreeOwner(ROOT, WRITABLE)
-  if (files.some((file) => /releasedProgram|requireRelease|describe(WithRelease|AllAtOnce|Mixed)/.test(sourceOf(file))))
+  if (files.some((file) => /releasedProgram|requireRelease|describe(WithRelease|AllAtOnce)/.test(sourceOf(file))))
     for (const release of RELEASES) releasedProgram(release)
   for (const command of new Set(suites.flatMap((suite) => suite.prepare ?? []))) {
     const status = await Bun.spawn(["sh", "-c", command], { cwd: ROOT, stdio: ["ignore", "inherit", "inherit"] }).exited

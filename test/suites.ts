@@ -127,8 +127,8 @@ export const SUITES: readonly Suite[] = [
       "test/sim/reverted-disks",
       ...named(
         "test/compat",
-        `all-at-once closed-networks containers data data-format earlier-tenant-data routing-data firewall idle-servers mixed-cluster
-        mixed-names names-data option-forms segments source-ports`,
+        `all-at-once closed-networks containers data earlier-tenant-data routing-data firewall idle-servers mixed-cluster
+        mixed-names names-data option-forms source-ports`,
       ),
       ...named(
         "test/netns",
@@ -172,15 +172,15 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: "releases",
-    about: "mixed clusters with every release; run it after a change of records or of messages between nodes",
+    about: "upgrades from every release; run it after a change of records or of messages between nodes",
     level: "long",
     minutes: 4,
     prepare: [CURRENT_PROGRAMS],
     needsRoot: true,
     files: named(
       "test/compat",
-      `advertised-address docker-recreate earlier-all-at-once earlier-mixed-cluster egress history join-only mixed-routing mixed-tenants proxy-labels publish-from
-      promotion routing-rules secure secure-update subnet-choice workload-consul`,
+      `advertised-address docker-recreate earlier-all-at-once mixed-routing mixed-tenants proxy-labels
+      routing-rules secure`,
     ),
   },
   {

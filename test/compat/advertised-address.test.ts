@@ -41,18 +41,6 @@ test("in an upgraded cluster of 0.5.0, a node takes the default route's address 
     expect(problemCodes(two)).not.toContain("address_off_route")
   }))
 
-test("a node of 0.5.0 joins a new cluster, whose server can go back to 0.5.0", () =>
-  withPrivateNetwork(async ({ nodes }) => {
-    const [one, two] = nodes as [TestNode, TestNode]
-    await serve(one)
-    two.program = before
-    await join(two, one)
-    await one.stop()
-    one.program = before
-    await serve(one)
-    expect(one.nodes().map(({ address }) => address)).toEqual([FIRST, two.address])
-  }))
-
 test("in a new cluster, a server that starts unattended takes the address of its route", () =>
   withPrivateNetwork(async (cluster) => {
     const [one, two] = cluster.nodes as [TestNode, TestNode]

@@ -1,13 +1,14 @@
 /** Version 0.3 has a set for each selector of a closed network, and a line for each port. This build has neither. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
-import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/host.ts"
 import { inNetns } from "../support/kernel-view.ts"
 import { describeUnless, isRoot, NOT_ROOT, notInstalled } from "../support/needs.ts"
 import { ServicePeer, type Target } from "../support/service-peer.ts"
 import { until } from "../support/wait.ts"
 import { releasedProgram } from "./released.ts"
+import { upgradeAllAtOnce } from "./replace-program.ts"
 
 const released = isRoot ? releasedProgram("0.3.0") : { missing: NOT_ROOT }
 const before = "path" in released ? [released.path] : []
@@ -47,17 +48,12 @@ describeUnless("missing" in released ? released.missing : null, notInstalled("nf
   })
   afterAll(() => cluster.close())
 
-  test.each([
-    ["an upgrade", ovlCommand, "set selected"],
-    ["the way back", () => before, "set of_"],
-  ])("%s loses no allowed packet, keeps connections and lets no other packet pass", async (name, program, set) => {
-    await node.stop()
-    node.program = program()
-    await node.serve()
-    await until(() => sets().every((each) => each === set), "the table is written")
+  test("an upgrade loses no allowed packet, keeps connections and lets no other packet pass", async () => {
+    await upgradeAllAtOnce([node])
+    await until(() => sets().every((each) => each === "set selected"), "the table is written")
     expect(node.ovl("network inspect red --kernel")).toMatch(/ok .*table inet ovl_rules with 301 rules/)
-    stream.write(name)
-    await stream.waitForOutput(name)
+    stream.write("upgraded")
+    await stream.waitForOutput("upgraded")
     expect([await exchange(), flood.running]).toEqual([["db"], true])
     // Nothing listens there, so the workload would count each datagram that arrives.
     expect(inNetns(node, "ovl-db", "nstat -asz UdpNoPorts")).toMatch(/UdpNoPorts +0 /)

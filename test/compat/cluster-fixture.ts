@@ -77,6 +77,12 @@ function backupIn(folder: string): { file: string; key: string } {
   return { file: join(folder, "backup.age"), key: join(folder, "backup.key") }
 }
 
+/** The options of `serve` that restore the backup in the folder. */
+export function restoreOptions(folder: string): string[] {
+  const { file, key } = backupIn(folder)
+  return ["--restore", file, "--passphrase-file", key]
+}
+
 /**
  * Starts a new machine as the first server, from the backup in the folder. Call when the servers have stopped.
  * `prepare` sets the machine up before its daemon starts.
@@ -86,11 +92,9 @@ export async function restoreBackup(
   folder: string,
   prepare?: (node: TestNode) => void,
 ): Promise<TestNode> {
-  const { file, key } = backupIn(folder)
   const fresh = await cluster.addNode(`fresh-${cluster.nodes.length}`)
   prepare?.(fresh)
-  const restore = ["serve", "--restore", file, "--passphrase-file", key, "--name", SERVERS[0]!]
-  await fresh.launch([...restore, "--advertise", fresh.address])
+  await fresh.launch(["serve", ...restoreOptions(folder), "--name", SERVERS[0]!, "--advertise", fresh.address])
   return fresh
 }
 

@@ -1,4 +1,4 @@
-/** Containers over an upgrade from 0.2.0, and beside a node that still has it. */
+/** Containers over an upgrade from 0.2.0. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
@@ -11,19 +11,18 @@ describeUnless("missing" in released ? released.missing : null)("containers and 
   let cluster: TestCluster
   let node: TestNode
   beforeAll(async () => {
-    cluster = await TestCluster.start({ nodes: ["old", "upgraded"], start: false })
-    for (const each of cluster.nodes) each.program = "path" in released ? [released.path] : []
-    node = cluster.node("upgraded")
-    await cluster.node("old").serve()
-    await node.join(cluster.node("old"))
+    cluster = await TestCluster.start({ nodes: ["node"], start: false })
+    node = cluster.node("node")
+    node.program = "path" in released ? [released.path] : []
+    await node.serve()
     node.ovl("network create red")
   })
   afterAll(() => cluster.close())
 
-  function add(id: string, fields: object = {}): void {
+  function add(id: string): void {
     node.machine.run(`ip netns add ${id}`)
     const env = { CNI_COMMAND: "ADD", CNI_CONTAINERID: id, CNI_NETNS: `/run/netns/${id}`, CNI_IFNAME: "eth0" }
-    node.machine.run([...node.program], { env, input: JSON.stringify({ cniVersion: "1.0.0", name: "red", ...fields }) })
+    node.machine.run([...node.program], { env, input: JSON.stringify({ cniVersion: "1.0.0", name: "red" }) })
   }
 
   const mtuOf = (id: string) => Number(node.machine.run(`ip netns exec ${id} cat /sys/class/net/eth0/mtu`))
@@ -36,13 +35,5 @@ describeUnless("missing" in released ? released.missing : null)("containers and 
     await node.resume()
     await until(() => mtuOf("plain") === 1350, "the MTU is lower")
     expect(mtuOf("tuned")).toBe(1300)
-  })
-
-  test("bandwidth is limited although the server cannot store it", async () => {
-    add("slow", { ingressRate: 8e6, egressRate: 4e6 })
-    await node.resume()
-    expect(node.machine.run("tc -n slow qdisc show").match(/rate 4Mbit/g)).toHaveLength(2)
-    expect(node.machine.run("tc qdisc show")).toContain("rate 8Mbit")
-    expect(node.machine.run(`tc -n ${node.hidden("red")} qdisc show`)).toContain("rate 8Mbit")
   })
 })

@@ -1,12 +1,13 @@
-/** Containers with a copied MAC, which 0.5.0 has refused, after the upgrade of their node. The server is not upgraded. */
+/** Containers with a copied MAC, which 0.5.0 has refused, after an upgrade. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
-import { ovlCommand, TestCluster } from "../support/cluster.ts"
+import { TestCluster } from "../support/cluster.ts"
 import { DockerHost, whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../support/docker-lab.ts"
 import { createFrom, inspect, recreate, setAside } from "../support/docker-recreate.ts"
 import { describeUnless } from "../support/needs.ts"
 import { until } from "../support/wait.ts"
 import { releasedProgram } from "./released.ts"
+import { upgradeAllAtOnce } from "./replace-program.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 const NO_DOCKER = whyNoDocker()
@@ -17,15 +18,15 @@ describeUnless("missing" in released ? released.missing : null)("containers with
   let cluster: TestCluster
   let host: DockerHost
   beforeAll(async () => {
-    cluster = await TestCluster.start({ nodes: ["old", "upgraded"], start: false })
+    cluster = await TestCluster.start({ nodes: ["server", "client"], start: false })
     for (const each of cluster.nodes) each.program = "path" in released ? [released.path] : []
-    host = new DockerHost(cluster.node("upgraded"), "current")
+    host = new DockerHost(cluster.node("client"), "current")
     await host.start()
     host.importImage()
-    await cluster.node("old").serve()
-    await host.node.join(cluster.node("old"))
-    cluster.node("old").ovl("network create red --subnet 10.65.10.0/24")
-    cluster.node("old").ovl("run -d --network red --name peer")
+    await cluster.node("server").serve()
+    await host.node.join(cluster.node("server"))
+    cluster.node("server").ovl("network create red --subnet 10.65.10.0/24")
+    cluster.node("server").ovl("run -d --network red --name peer")
     await host.hasNetwork("red")
   })
   afterAll(async () => {
@@ -57,8 +58,7 @@ describeUnless("missing" in released ? released.missing : null)("containers with
     expect(host.refusal("start web")).toContain("belongs to the address")
     await host.stop()
     await host.start()
-    host.node.program = ovlCommand()
-    await host.node.resume()
+    await upgradeAllAtOnce(cluster.nodes)
     await until(() => host.node.try("status").stdout.includes("docker start web"), "status names the new container")
     host.docker("start web")
     await expectAllConnected()

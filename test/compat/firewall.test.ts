@@ -1,11 +1,12 @@
 /** Version 0.2 has a rule of iptables for each published port, and tracks VXLAN. This build has maps, and does not. */
-import { afterAll, beforeAll, expect, test } from "bun:test"
+import { afterEach, beforeEach, expect, test } from "bun:test"
 import { join } from "node:path"
-import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
 import type { Background } from "../support/host.ts"
 import { describeUnless, isRoot, NOT_ROOT, notInstalled } from "../support/needs.ts"
 import { until } from "../support/wait.ts"
 import { releasedProgram } from "./released.ts"
+import { upgradeAllAtOnce } from "./replace-program.ts"
 
 const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
 const before = "path" in released ? [released.path] : []
@@ -24,11 +25,11 @@ describeUnless("missing" in released ? released.missing : null, notInstalled("nf
   const rules = () => node.machine.run("iptables-save")
   const tables = () => node.machine.run("nft list ruleset")
 
-  beforeAll(async () => {
+  beforeEach(async () => {
     cluster = await TestCluster.start({ nodes: ["peer", "node"], start: false })
     const peer = cluster.node("peer")
     node = cluster.node("node")
-    node.program = before
+    for (const each of cluster.nodes) each.program = before
     await peer.serve()
     await node.join(peer)
     peer.ovl("network create red --subnet 10.65.10.0/24")
@@ -43,7 +44,7 @@ describeUnless("missing" in released ? released.missing : null, notInstalled("nf
     }
     await expectNoLoss()
   })
-  afterAll(() => cluster.close())
+  afterEach(() => cluster.close())
 
   const expectNoLoss = async () => {
     const round = `round ${++rounds}`
@@ -52,43 +53,27 @@ describeUnless("missing" in released ? released.missing : null, notInstalled("nf
       await until(() => stream.stdout.includes(round), `the stream "${name}" has lost no packet`)
   }
 
-  const restartWith = async (program: readonly string[]) => {
-    await node.stop()
-    node.program = program
-    await node.resume()
+  const upgrade = async () => {
+    await upgradeAllAtOnce(cluster.nodes)
     await until(() => node.status().health === "ok", "the node is healthy")
   }
 
   test("an upgrade moves the ports into the map without a lost packet", async () => {
     expect(rules()).toContain("--dport 5300")
-    await restartWith(ovlCommand())
+    await upgrade()
     await until(() => tables().includes("ovl-notrack"), "VXLAN is untracked")
     expect(tables()).toContain("udp . 5300 : 172.18.0.2 . 53")
     expect(rules()).not.toContain("--dport 5300")
     await expectNoLoss()
   })
 
-  test("the way back loses no packet, and leaves no map that translates a port after 0.2.0 has given it away", async () => {
-    node.ovl("run -d --network red --name first -p 5301:53/udp")
-    await restartWith(before)
-    expect(rules()).toContain("--dport 5300")
-    expect(tables()).not.toMatch(/ovl-notrack|map /)
-    node.ovl("rm --force first")
-    node.ovl("run -d --network red --name filler")
-    node.ovl("run -d --network red --name third -p 5301:53/udp -p 5302:53/udp")
-    await serve("third", 53)
-    const stream = askFromOutside(5301)
-    stream.write("answer of")
-    await stream.waitForOutput("answer of third")
-    await expectNoLoss()
-  })
-
   test("an upgrade keeps the effect of a rule that was inserted ahead of the ports, and loses no packet when it goes", async () => {
+    node.ovl("run -d --network red --name other -p 5302:53/udp")
     // No stream has used this port, so no tracked connection decides.
     const redirect = "PREROUTING -p udp --dport 5302 -j REDIRECT --to-ports 5399"
     await node.machine.start([...ECHO, "serve", "5399", "host"]).waitForOutput("listens")
     node.machine.run(`iptables -t nat -I ${redirect}`)
-    await restartWith(ovlCommand())
+    await upgrade()
     const stream = askFromOutside(5302)
     stream.write("answer of")
     await stream.waitForOutput(/answer of \w+\n/)

@@ -1,10 +1,11 @@
-/** Three idle servers are quiet, replace a lost leader, and keep the fast heartbeats beside a server of 0.5.0. */
+/** Three idle servers are quiet, replace a lost leader, and are also quiet beside a server of the last release. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
-import { ovlCommand, type TestCluster, type TestNode } from "../support/cluster.ts"
+import type { TestCluster, TestNode } from "../support/cluster.ts"
 import { isRoot, describeUnless, NOT_ROOT } from "../support/needs.ts"
 import { allVote, leaderOf, startServers, succeeds } from "../support/servers.ts"
 import { becomesTrue, measureFor } from "../support/wait.ts"
-import { releasedProgram } from "./released.ts"
+import { LAST_RELEASE, releasedProgram } from "./released.ts"
+import { restartAs } from "./replace-program.ts"
 
 setDefaultTimeout(180_000)
 
@@ -14,9 +15,8 @@ const WINDOW_MS = 4_000
  * keep-alives 18, and the nodes' leases a few. Fast heartbeats alone make 80, and fast keep-alives 60.
  */
 const QUIET_SEGMENTS_MAX = 50
-const FAST_SEGMENTS_MIN = 80
 
-const released = isRoot ? releasedProgram("0.5.0") : { missing: NOT_ROOT }
+const released = isRoot ? releasedProgram(LAST_RELEASE) : { missing: NOT_ROOT }
 
 describeUnless("missing" in released ? released.missing : null)("three idle servers", () => {
   let cluster: TestCluster
@@ -65,18 +65,13 @@ describeUnless("missing" in released ? released.missing : null)("three idle serv
     expect((await succeeds(leader, "kv get after-the-cut")).stdout.trim()).toBe("1")
   })
 
-  test("are fast after the downgrade of a follower, and quiet again after its upgrade", async () => {
-    await expectToBecomeQuiet()
-    const follower = otherThan(await leaderOf(cluster.nodes))
-    const restartAs = async (program: readonly string[]) => {
-      await follower.stop()
-      follower.program = program
-      await follower.launch(follower.lastStart)
-      await allVote(cluster.nodes)
+  test("become quiet beside a server of the last release, whichever leads", async () => {
+    const older = otherThan(await leaderOf(cluster.nodes))
+    await restartAs(older, "path" in released ? [released.path] : [])
+    await allVote(cluster.nodes)
+    for (const leader of [otherThan(older), older]) {
+      await succeeds(leader, `raft transfer ${leader.name}`)
+      await expectToBecomeQuiet()
     }
-    await restartAs("path" in released ? [released.path] : [])
-    for (let window = 0; window < 3; window++) expect(await segmentsPerSecond()).toBeGreaterThan(FAST_SEGMENTS_MIN)
-    await restartAs(ovlCommand())
-    await expectToBecomeQuiet()
   })
 })

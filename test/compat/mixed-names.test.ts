@@ -1,12 +1,11 @@
 /**
- * Names, closed egress, limited ports, Consul's API and the history in a cluster of a release and this build: each build
- * leads, enforces what the other one wrote, and is replaced by it in place, while connections pass.
+ * Names, closed egress, limited ports, Consul's API and the history in a cluster of the last release and this build: each
+ * build leads, enforces what the other one wrote, and is replaced by it in place, while connections pass.
  */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import type { HistoryEntry } from "../../src/model/history/change.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { healthy } from "../support/etcd-servers.ts"
-import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { API, answering, inNamespace, inWorkload, NAS, type Outside, WATCHED } from "../support/outside.ts"
 import { allVote, joinServer, leaderOf } from "../support/servers.ts"
 import { Flow } from "../support/service-ports.ts"
@@ -22,18 +21,15 @@ import {
   startOutside,
   writeNames,
 } from "./names-data.ts"
-import { RELEASES_WITH_NAMES } from "./names-fixture.ts"
-import { type Release, releasedProgram } from "./released.ts"
+import { restartAs } from "./replace-program.ts"
+import { describeWithRelease } from "./describe-release.ts"
+import { LAST_RELEASE } from "./released.ts"
 
 setDefaultTimeout(180_000)
 
-for (const release of RELEASES_WITH_NAMES) {
-  const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
-  describeUnless("missing" in released ? released.missing : null)(
-    `names, closed egress and the history on ${release} and this build`,
-    () => mixedNames(release, "path" in released ? [released.path] : []),
-  )
-}
+describeWithRelease(LAST_RELEASE)(`names, closed egress and the history on ${LAST_RELEASE} and this build`, (path) =>
+  mixedNames([path]),
+)
 
 interface Written {
   site: NameSite
@@ -42,7 +38,7 @@ interface Written {
   records: Record<string, unknown>
 }
 
-function mixedNames(release: Release, before: readonly string[]): void {
+function mixedNames(before: readonly string[]): void {
   const now = ovlCommand()
   const written: Written[] = []
   let cluster: TestCluster
@@ -68,7 +64,7 @@ function mixedNames(release: Release, before: readonly string[]): void {
     for (const site of sites) {
       await lead(site.other)
       const removal = writeNames(site)
-      written.push({ site, removal, records: await readNames(site.writer, site, release) })
+      written.push({ site, removal, records: await readNames(site.writer, site, LAST_RELEASE) })
     }
   })
   afterAll(() => cluster.close())
@@ -82,7 +78,7 @@ function mixedNames(release: Release, before: readonly string[]): void {
     for (const { site, removal, records } of written) {
       expectSiteWorks(site, removal)
       for (const node of [old, current])
-        expect(lostFrom(records, await readNames(node, site, release)), node.name).toEqual([])
+        expect(lostFrom(records, await readNames(node, site, LAST_RELEASE)), node.name).toEqual([])
     }
   }
 
@@ -102,9 +98,7 @@ function mixedNames(release: Release, before: readonly string[]): void {
     expect(await answers()).toEqual({ outgoing: "hello", incoming: "hello" })
     const ping = node.machine.start(`nsenter --net=${netns} ping -i 0.02 ${WATCHED}`)
 
-    await node.stop()
-    node.program = program
-    await node.resume()
+    await restartAs(node, program)
     await leaderOf([old, current])
     await healthy(old, current)
 

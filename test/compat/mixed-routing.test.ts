@@ -1,13 +1,12 @@
 /**
- * Routes, WireGuard clients and rotations of the authority in a cluster of a release and this build: each build leads,
- * forwards for the other one, and is replaced by it in place, while packets pass.
+ * Routes, WireGuard clients and rotations of the authority in a cluster of the last release and this build: each build
+ * leads, forwards for the other one, and is replaced by it in place, while packets pass.
  */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import type { RotationView } from "../../src/model/nodes/authority.ts"
 import { authorityOf } from "../support/authority.ts"
 import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { healthy, keepTalking } from "../support/etcd-servers.ts"
-import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { allVote, joinServer, leaderOf } from "../support/servers.ts"
 import { becomesTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { NO_WG_QUICK, WireguardDevice } from "../support/wireguard-device.ts"
@@ -21,24 +20,22 @@ import {
   serveOutside,
   writeRouting,
 } from "./routing-data.ts"
-import { RELEASES_WITH_ROUTING } from "./routing-fixture.ts"
 import { expectRotated, killInStepTrust } from "./interrupted-rotation.ts"
 import { lostFrom } from "./json-fields.ts"
-import { type Release, releasedProgram } from "./released.ts"
+import { restartAs } from "./replace-program.ts"
+import { describeWithRelease } from "./describe-release.ts"
+import { LAST_RELEASE } from "./released.ts"
 
 setDefaultTimeout(180_000)
 
 const ROUTE_TABLE = "table 4790"
 
-for (const release of RELEASES_WITH_ROUTING) {
-  const released = isRoot ? releasedProgram(release) : { missing: NOT_ROOT }
-  describeUnless("missing" in released ? released.missing : null, NO_WG_QUICK)(
-    `routes, clients and rotations on ${release} and this build`,
-    () => mixedRouting(release, "path" in released ? [released.path] : []),
-  )
-}
+describeWithRelease(LAST_RELEASE, NO_WG_QUICK)(
+  `routes, clients and rotations on ${LAST_RELEASE} and this build`,
+  (path) => mixedRouting([path]),
+)
 
-function mixedRouting(release: Release, before: readonly string[]): void {
+function mixedRouting(before: readonly string[]): void {
   const now = ovlCommand()
   let cluster: TestCluster
   let nodes: TestNode[]
@@ -70,7 +67,7 @@ function mixedRouting(release: Release, before: readonly string[]): void {
     for (const site of sites) {
       await lead(site.inner)
       phone.up(writeRouting(site), site.tenant)
-      records.set(site.tenant, await readRouting(site.gateway, site.tenant, release))
+      records.set(site.tenant, await readRouting(site.gateway, site.tenant, LAST_RELEASE))
     }
   })
   afterAll(() => cluster.close())
@@ -84,7 +81,7 @@ function mixedRouting(release: Release, before: readonly string[]): void {
     for (const site of sites) {
       await expectRoutingWorks(site)
       for (const node of nodes) {
-        const lost = async () => lostFrom(records.get(site.tenant), await readRouting(node, site.tenant, release))
+        const lost = async () => lostFrom(records.get(site.tenant), await readRouting(node, site.tenant, LAST_RELEASE))
         // Changes made on one node reach the others a moment later.
         await becomesTrue(async () => (await lost()).length === 0, WAIT_TIMEOUT_MS)
         expect(await lost(), node.name).toEqual([])
@@ -112,9 +109,7 @@ function mixedRouting(release: Release, before: readonly string[]): void {
   }
 
   const replace = async (node: TestNode, program: readonly string[]) => {
-    await node.stop()
-    node.program = program
-    await node.resume()
+    await restartAs(node, program)
     await leaderOf([old, current])
     await healthy(...nodes)
     expect(node.status().kernel, node.name).toMatchObject({ inSync: true })

@@ -1,11 +1,12 @@
-/** Version 0.4.0 has other routing rules and packet marks. Each build replaces the other's while packets pass. */
+/** Version 0.4.0 has other routing rules and packet marks. This build replaces them while packets pass. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
-import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { OUTSIDE, TestCluster, type TestNode } from "../support/cluster.ts"
 import { healthy } from "../support/etcd-servers.ts"
 import { describeUnless, isRoot, NOT_ROOT, notInstalled } from "../support/needs.ts"
-import { brokenPaths, PORTS, routeTraffic, routingOf } from "../support/routed-cluster.ts"
+import { brokenPaths, PORTS, routeTraffic } from "../support/routed-cluster.ts"
 import { until } from "../support/wait.ts"
 import { releasedProgram } from "./released.ts"
+import { upgradeAllAtOnce } from "./replace-program.ts"
 
 setDefaultTimeout(120_000)
 
@@ -25,8 +26,6 @@ while not select.select([sys.stdin], [], [], 0.002)[0]:
     except OSError: lost += 1
 print("lost", lost)
 `
-/** The rules that 0.4.0 does not know: they lead to the table `local`, or match a mark that 0.4.0 never sets. */
-const WITHOUT_EFFECT = /^(ipv6 )?99:.* lookup local|fwmark 0x3[6a]\/0x3fff/
 
 const released = isRoot ? releasedProgram("0.4.0") : { missing: NOT_ROOT }
 const before = "path" in released ? [released.path] : []
@@ -35,13 +34,11 @@ describeUnless("missing" in released ? released.missing : null, notInstalled("py
   let cluster: TestCluster
   let entry: TestNode
   let member: TestNode
-  let withoutOvl: string[]
   const broken = () => brokenPaths(cluster, entry, member)
 
   beforeAll(async () => {
     cluster = await TestCluster.start({ nodes: ["entry", "member"], start: false })
     ;[entry, member] = cluster.nodes as [TestNode, TestNode]
-    withoutOvl = routingOf(member)
     for (const node of cluster.nodes) node.program = before
     await entry.serve()
     await member.join(entry)
@@ -53,29 +50,17 @@ describeUnless("missing" in released ? released.missing : null, notInstalled("py
   })
   afterAll(() => cluster.close())
 
-  const replaceWithoutLoss = async (node: TestNode, program: readonly string[]) => {
+  test("an upgrade loses no packet, and leaves no rule or route of the release", async () => {
     const ports = Object.values(PORTS).map(String)
     const stream = cluster.outside.start(["python3", "-uSc", STREAM_PROGRAM, OUTSIDE, entry.address, ...ports])
     await stream.waitForOutput("sending")
-    await node.stop()
-    node.program = program
-    await node.resume()
+    await upgradeAllAtOnce(cluster.nodes)
     await healthy(entry, member)
     expect(broken()).toEqual([])
     stream.closeInput()
     expect((await stream.ended).stdout).toBe("sending\nlost 0\n")
-  }
-
-  test("an upgrade loses no packet, and leaves no rule or route of the release", async () => {
-    for (const node of [member, entry]) await replaceWithoutLoss(node, ovlCommand())
     // This build gives all its rules and this route the protocol `kernel`, and the release none of them.
     const listed = member.machine.sh("ip -d rule; ip -d -6 rule; ip -d route show type unreachable").trim().split("\n")
     expect(listed.filter((line) => !line.includes("proto kernel"))).toEqual([])
-  })
-
-  test("a downgrade loses no packet, and the release's `down` leaves only rules without effect", async () => {
-    await replaceWithoutLoss(member, before)
-    member.ovl("down")
-    expect(routingOf(member).filter((line) => !WITHOUT_EFFECT.test(line))).toEqual(withoutOvl)
   })
 })

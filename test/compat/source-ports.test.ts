@@ -1,11 +1,12 @@
 /** A VXLAN device of 0.5.0 has no range of source ports, and the kernel cannot give it one. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { probesPass } from "../support/doctor.ts"
 import { inNetns } from "../support/kernel-view.ts"
 import { describeUnless, isRoot, NOT_ROOT } from "../support/needs.ts"
 import { until } from "../support/wait.ts"
 import { releasedProgram } from "./released.ts"
+import { upgradeAllAtOnce } from "./replace-program.ts"
 
 const released = isRoot ? releasedProgram("0.5.0") : { missing: NOT_ROOT }
 
@@ -28,9 +29,7 @@ describeUnless("missing" in released ? released.missing : null)("a VXLAN device 
     peer.ovl("run -d --network red --name far --ip 10.65.10.9")
     node.ovl("run -d --network red --name web")
     device = inNetwork("ip -o link show vxlan1")
-    await node.stop()
-    node.program = ovlCommand()
-    await node.resume()
+    await upgradeAllAtOnce(cluster.nodes)
     await until(() => node.status().health === "ok", "the node is healthy")
   })
   afterAll(() => cluster.close())
@@ -48,14 +47,14 @@ describeUnless("missing" in released ? released.missing : null)("a VXLAN device 
     expect(node.status().kernel?.repairs).toBe(0)
   })
 
-  test("carries probes between 0.5.0 and this build", () => {
-    expect({ fromOld: probesPass(peer, node), fromNew: probesPass(node, peer) }).toEqual({
-      fromOld: true,
-      fromNew: true,
+  test("carries probes in both directions", () => {
+    expect({ inbound: probesPass(peer, node), outbound: probesPass(node, peer) }).toEqual({
+      inbound: true,
+      outbound: true,
     })
   })
 
-  test("has all local ports while the daemon is stopped, so that a downgrade finds them as they were", async () => {
+  test("has all local ports while the daemon is stopped", async () => {
     const netns = node.hidden("red")
     const range = () => node.machine.run(`ip netns exec ${netns} sysctl -n net.ipv4.ip_local_port_range`)
     await node.stop()

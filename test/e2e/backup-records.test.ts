@@ -1,4 +1,4 @@
-/** The record of the last backup on three servers, and what `status` says about a downgrade. */
+/** The record of the last backup on three servers. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { join } from "node:path"
 import type { TestCluster, TestNode } from "../support/cluster.ts"
@@ -37,16 +37,4 @@ describeAsRoot("three servers and a client", () => {
     await allHave(servers, time)
     for (const node of servers) expect(node.ovl("metrics")).toMatch(/^ovl_backup_age_seconds \d+$/m)
   }, 120_000)
-
-  test("a drained node and a route are named as obstacles to a downgrade, and are no problem", async () => {
-    const downgrade = () => /^downgrade +(.*)$/m.exec(client.ovl("status"))?.[1]
-    expect(downgrade()).toBeUndefined()
-    client.ovl("network create red")
-    const route = client.ovl("route add red --to 192.168.7.0/24 --via gate")
-    client.ovl("node drain s2")
-    expect(downgrade()).toBe(`below 0.4.0 blocked by a route (${route}), the drained node s2`)
-    client.ovl(`route rm ${route}`)
-    client.ovl("node drain s2 --undo")
-    expect(downgrade()).toBeUndefined()
-  }, 60_000)
 })

@@ -3,7 +3,6 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { existsSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
-import { releasedProgram } from "../compat/released.ts"
 import type { TestNode } from "../support/cluster.ts"
 import { NO_ETCD } from "../support/etcd.ts"
 import {
@@ -16,11 +15,10 @@ import {
   startEtcdSite,
   storeAt,
 } from "../support/etcd-servers.ts"
-import { describeUnless, isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
+import { describeUnless, NOT_ROOT } from "../support/needs.ts"
 import { http, raftOf } from "../support/servers.ts"
 import { until } from "../support/wait.ts"
 
-const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
 const STORE = storeAt("/ovl/a")
 
 describeUnless(NOT_ROOT, NO_ETCD)("two servers on etcd", () => {
@@ -76,10 +74,5 @@ describeUnless(NOT_ROOT, NO_ETCD)("two servers on etcd", () => {
     await s1.stop()
     for (const url of ["embedded", `etcd://${ETCD_ADDRESS}/ovl/b`])
       expect(refusal(s1.try(`serve --store ${url} --json`))).toBe("4 store_differs")
-  })
-
-  testUnless("missing" in released ? released.missing : null)("version 0.2.0 refuses the data directory", () => {
-    const program = "path" in released ? released.path : ""
-    expect(refusal(s1.machine.try([program, "serve", "--json"]))).toBe("1 identity_corrupt")
   })
 })

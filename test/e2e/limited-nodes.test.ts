@@ -6,12 +6,11 @@ import { availableImplementation } from "../../src/kernel/tunnel/wireguard.ts"
 import type { TraceView } from "../../src/model/diagnostics/trace.ts"
 import type { NetworkView } from "../../src/model/networks/network.ts"
 import type { NodeUpdated, NodeView } from "../../src/model/nodes/node.ts"
-import { releasedProgram } from "../compat/released.ts"
-import { ovlCommand, TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
+import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { whyNoDocker } from "../support/docker-host.ts"
 import { startDockerLab } from "../support/docker-lab.ts"
-import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
-import { allVote, joinServer, succeeds } from "../support/servers.ts"
+import { describeAsRoot, testUnless } from "../support/needs.ts"
+import { succeeds } from "../support/servers.ts"
 import { hideWireguard } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
 
@@ -348,90 +347,3 @@ testUnless(whyNoDocker())("narrowing cuts off another tenant's containers, and l
     await close()
   }
 })
-
-const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
-const before = "path" in released ? [released.path] : []
-
-testUnless("missing" in released ? released.missing : null)(
-  "while a node is limited, one of 0.2 neither joins nor returns, as a client or as a server",
-  () =>
-    withCluster({ nodes: ["s1", "s2", "s3", "client", "laptop", "late"], start: false }, async ({ nodes }) => {
-      const [s1, s2, s3, client, laptop, late] = nodes as [TestNode, TestNode, TestNode, TestNode, TestNode, TestNode]
-      await s1.serve()
-      for (const node of [s2, s3]) await joinServer(node, s1)
-      await allVote([s1, s2, s3])
-      await client.join(s1)
-      // Stopped before, nothing marks their data directories.
-      for (const node of [s3, client]) await node.stop()
-      laptop.program = before
-      await expect(joinLimited(laptop, s1, "default")).rejects.toThrow("token")
-      laptop.program = ovlCommand()
-      await joinLimited(laptop, s1, "default")
-
-      for (const node of [s3, client, late]) node.program = before
-      await expect(late.join(s1)).rejects.toThrow("limited node laptop: needs version 0.3.0")
-      await client.resume()
-      expect(client.try("token create").stderr).toContain("a tenant or a limited node, which needs version 0.3.0")
-      await s3.resume()
-      await until(() => s1.status().problems.some(({ code }) => code === "nodes_too_old"), "the server is kept out")
-      s1.ovl("kv put color green")
-      expect(s3.try("kv get color").status).not.toBe(0)
-      expect(s3.nodes().map(({ name }) => name)).not.toContain("laptop")
-
-      await laptop.stop()
-      laptop.program = before
-      await expect(laptop.resume()).rejects.toThrow("node.json")
-      s1.ovl("node rm laptop")
-      for (const node of [s3, client]) await succeeds(node, "kv get color")
-    }),
-)
-
-testUnless("missing" in released ? released.missing : null)(
-  "beside a node of 0.2 tenants are refused, and beside a tenant such a node is",
-  () =>
-    withCluster({ nodes: ["server", "client", "former", "late"], start: false }, async ({ nodes }) => {
-      const [server, client, former, late] = nodes as [TestNode, TestNode, TestNode, TestNode]
-      former.program = late.program = before
-      await server.serve()
-      for (const node of [client, former]) await node.join(server)
-      for (const line of [
-        "tenant create acme",
-        "token create --limited",
-        "token create --access read",
-        "token create --access write --tenant default",
-        "node update client --access limited",
-      ]) {
-        const { status, stderr } = client.try(line)
-        expect([line, status, stderr]).toEqual([line, 4, expect.stringContaining("former")])
-      }
-
-      former.program = ovlCommand()
-      await former.resume()
-      await succeeds(server, "token create --access read")
-      await former.stop()
-      server.ovl("tenant create acme")
-      await expect(late.join(server)).rejects.toThrow("the cluster has a tenant: needs version 0.3.0")
-      for (const options of ["--limited --tenant acme", "--access write"]) {
-        const token = server.ovl(`token create ${options}`)
-        const { status, stderr } = late.try(`join ${server.address} --token ${token} --advertise ${late.address}`)
-        expect([status === 0, stderr]).toEqual([false, expect.stringContaining("token")])
-      }
-      former.program = before
-      await former.resume()
-      expect(former.try("kv put color red").status).not.toBe(0)
-      expect(former.try("token create").stderr).toContain("a tenant or a limited node, which needs version 0.3.0")
-      for (const node of [client, server]) {
-        await node.stop()
-        node.program = before
-        await expect(node.resume()).rejects.toThrow("node.json")
-      }
-      server.program = ovlCommand()
-      await server.resume()
-      server.ovl("tenant rm acme")
-      await succeeds(former, "kv put color red")
-      await server.stop()
-      server.program = before
-      await server.resume()
-      await succeeds(server, "kv get color")
-    }),
-)

@@ -304,20 +304,6 @@ while True:
     await lab("down")
   })
 
-  test("a lab of 0.3.0 takes the faults that its daemons know, and refuses the others", async () => {
-    const released = releasedProgram("0.3.0")
-    if ("missing" in released) throw new Error(released.missing)
-    // A running lab would keep the daemons of this build.
-    await tryLab("down")
-    writeFileSync(machine.host.file(FILE), LAB)
-    expect(done(await machine.run([released.path, "lab", "up", "-q", FILE]))).toBe("done")
-    await lab("link set a b --delay 1ms")
-    const { status, stderr } = await tryLab("link down a red")
-    expect([status, stderr]).toEqual([4, expect.stringContaining("n1 (0.3.0)")])
-    expect((await machine.run([released.path, "lab", "ls"])).stdout).toMatch(/delay 1ms +command +in force/)
-    await lab("down")
-  })
-
   test("a workload with exec that a lab of 0.3.0 has started is not restarted into a stopped shell", async () => {
     const released = releasedProgram("0.3.0")
     if ("missing" in released) throw new Error(released.missing)

@@ -1,16 +1,13 @@
 /** A tenant lists, reads, stops and removes its workloads on every node, from a machine without a daemon. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import type { WorkloadView } from "../../src/model/workloads/workload.ts"
-import { releasedProgram } from "../compat/released.ts"
 import { ovlCommand, type TestCluster, type TestNode } from "../support/cluster.ts"
 import { words } from "../support/host.ts"
-import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { startServers } from "../support/servers.ts"
 import { until } from "../support/wait.ts"
 
 setDefaultTimeout(120_000)
-
-const released = isRoot ? releasedProgram("0.3.0") : { missing: NOT_ROOT }
 
 describeAsRoot("workloads on other nodes", () => {
   let cluster: TestCluster
@@ -157,20 +154,5 @@ describeAsRoot("workloads on other nodes", () => {
     })
     expect(user("stop dev --node laptop").status).toBe(6)
     expect(server.try("ps --all-nodes --tenant blue").status).toBe(0)
-  })
-
-  testUnless("missing" in released ? released.missing : null)("a node of 0.3.0 is named", async () => {
-    const old = await cluster.addNode("old")
-    old.program = "path" in released ? [released.path] : []
-    await old.join(server)
-    run(old, "legacy", "exec sleep 999")
-    expect(user("ps --all-nodes").stderr).toContain("node old are not known: its version is 0.3.0")
-    expect(user("logs legacy")).toMatchObject({ status: 3, stderr: expect.stringContaining("its version is 0.3.0") })
-    expect(user("stop legacy --node old")).toMatchObject({ status: 4, stderr: expect.stringContaining("old (0.3.0)") })
-    expect(user("logs job --tail 1").stdout).toBe("c1\n")
-    old.program = ovlCommand()
-    expect(old.try("logs job --tenant acme").status).toBe(3)
-    expect(old.try("stop legacy --tenant acme --node c1").stderr).toContain("the daemon runs ovl 0.3.0")
-    expect(statusOf(old, "legacy")).toBe("running")
   })
 })

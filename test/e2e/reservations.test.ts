@@ -4,16 +4,13 @@ import { chmodSync, mkdirSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { bareIp } from "../../src/model/addresses/ip.ts"
 import type { ReservationView } from "../../src/model/endpoints/reservation.ts"
-import { releasedProgram } from "../compat/released.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { neighbourRows } from "../support/kernel-view.ts"
-import { describeAsRoot, isRoot, testUnless } from "../support/needs.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { callPodmanPlugin } from "../support/netavark.ts"
 import { reboot } from "../support/reboot.ts"
 import { allVote, joinServer } from "../support/servers.ts"
 import { until } from "../support/wait.ts"
-
-const release = isRoot ? releasedProgram("0.2.0") : null
 
 describeAsRoot("reserved addresses", () => {
   let cluster: TestCluster
@@ -199,24 +196,6 @@ describeAsRoot("reserved addresses", () => {
     expect(new Set(started).size).toBe(12)
     one.ovl("network rm --force full")
   })
-
-  testUnless(release !== null && "missing" in release ? release.missing : null)(
-    "an older node can join; until it is gone, addresses are only remembered",
-    async () => {
-      const three = cluster.node("n3")
-      const [addresses] = listed("red").map((each) => each.split(" ").slice(2).join(" "))
-      const current = three.program
-      three.program = [(release as { path: string }).path]
-      await three.join(one)
-      await holds(two, 0)
-      expect(await start(two, "late")).toBe(addresses!)
-      await stop(two, "late")
-      three.ovl("leave")
-      await three.daemon?.ended
-      three.program = current
-      await isListed("red", [`late n2 ${addresses}`])
-    },
-  )
 
   test("a server without a majority starts its containers too, and `node rm` ends a node's reservations", async () => {
     const three = cluster.node("n3")

@@ -3,9 +3,8 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { existsSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { Problem } from "../../src/model/nodes/node.ts"
-import { releasedProgram } from "../compat/released.ts"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
-import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
+import { describeAsRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
 import { cutOff, problemOf, reconnect, recoverAlone } from "../support/recovery.ts"
 import { allVote, joinServer, leaderOf, startServers, succeeds } from "../support/servers.ts"
 import { replaceSystemctl } from "../support/systemctl.ts"
@@ -217,29 +216,5 @@ testUnless(NOT_ROOT)("servers that return after a restore stop, and join again w
     await joinServer(s2, s1)
     await succeeds(s1, "run -d --network red --name w1")
     for (const name of ["saved", "later"]) await succeeds(s1, `exec w1 ${PING} ${name}`)
-  }),
-)
-
-const release = isRoot ? releasedProgram("0.4.0") : null
-const testWithRelease = testUnless(NOT_ROOT, release !== null && "missing" in release ? release.missing : null)
-
-testWithRelease("a server of 0.4.0 is reported on the former side, and obeyed on the recovered one", () =>
-  withCluster(THREE, async (cluster) => {
-    const [s1, s2, s3] = await formCluster(cluster)
-    for (const node of [s1, s3]) {
-      await node.stop()
-      node.program = release !== null && "path" in release ? [release.path] : []
-      await node.resume()
-    }
-    await leaderOf([s1, s2, s3])
-    cutOff(s1, [s2, s3])
-    await recoverAlone(s1)
-    reconnect(s1)
-    await problemOf(s2, "server_superseded")
-    await until(() => s3.status().cluster.leader === null, "the former side has no leader")
-    await s1.stop()
-    s1.program = s2.program
-    await s1.resume()
-    expect((await problemOf(s1, "cluster_split")).message).toMatch(/^server s3 .* version before 0\.5\.0/)
   }),
 )

@@ -7,6 +7,7 @@ import { describeAsRoot } from "../support/needs.ts"
 import { reboot } from "../support/reboot.ts"
 import { healthBecomes } from "../support/service-health.ts"
 import { until } from "../support/wait.ts"
+import { upgradeAllAtOnce } from "../compat/replace-program.ts"
 
 setDefaultTimeout(120_000)
 
@@ -393,9 +394,9 @@ describeAsRoot("the life of a workload", () => {
     const released = releasedProgram("0.3.0")
     if ("missing" in released) throw new Error(released.missing)
     const old = await cluster.addNode("n3")
-    const current = old.program
     old.program = [released.path]
-    await old.join(one)
+    await old.serve()
+    old.ovl("network create red")
     const names = ["a", "b", "c"]
     for (const name of names)
       old.ovl([...`run -d --network red --restart always --name ${name} -- sh -c`.split(" "), SERVICE])
@@ -404,10 +405,7 @@ describeAsRoot("the life of a workload", () => {
     const addresses = () => names.map((name) => old.endpoint(name).ip)
     const before = addresses()
     old.ovl("stop c")
-    expect(one.try("kill --node n3 a").stderr).toContain("older: n3 (0.3.0)")
-    await old.stop()
-    old.program = current
-    await old.resume()
+    await upgradeAllAtOnce([old])
     for (const line of ["pause a", "unpause a", "restart a", "kill b", "start b c"]) old.ovl(line)
     await until(() => logs() === "up\nterm\nup,up\nup,up\nterm\nup", logs)
     expect(addresses()).toEqual(before)

@@ -3,17 +3,15 @@ import { expect, test } from "bun:test"
 import { rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
-import { releasedProgram } from "../compat/released.ts"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { whyNoDocker } from "../support/docker-host.ts"
 import { startDockerLab } from "../support/docker-lab.ts"
-import { describeAsRoot, isRoot, testUnless } from "../support/needs.ts"
+import { describeAsRoot, testUnless } from "../support/needs.ts"
 import { callPodmanPlugin } from "../support/netavark.ts"
 import { answers, arrives, untilFailed } from "../support/takeover.ts"
 import { putBehindNat } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
 
-const release = isRoot ? releasedProgram("0.2.0") : null
 const TIMEOUT_MS = 180_000
 const NODES = ["hub", "old", "near"]
 type Three = [TestNode, TestNode, TestNode]
@@ -296,24 +294,6 @@ describeAsRoot("a takeover", () => {
         await close()
       }
     },
-    TIMEOUT_MS,
-  )
-
-  testUnless(release !== null && "missing" in release ? release.missing : null)(
-    "is refused beside a node of 0.2.0, which is named",
-    () =>
-      withCluster({ nodes: NODES, start: false }, async (cluster) => {
-        const [hub, old, near] = cluster.nodes as Three
-        hub.program = [(release as { path: string }).path]
-        await hub.serve()
-        for (const node of [old, near]) await node.join(hub)
-        hub.ovl("network create red --subnet 10.1.0.0/24")
-        old.ovl("run -d --network red --name web --ip 10.1.0.7")
-        await old.stop("SIGKILL")
-        await untilFailed(near, old)
-        for (const line of ["run -d --network red --name web --ip 10.1.0.7", "endpoint rm web"])
-          expect(near.try(line)).toMatchObject({ status: 4, stderr: expect.stringContaining("older: hub (0.2.0)") })
-      }),
     TIMEOUT_MS,
   )
 })

@@ -1,9 +1,8 @@
-/** Servers that return with an old state: after a restore elsewhere, a new authority, or a downgrade. */
+/** Servers that return with an old state: after a restore elsewhere, or a new authority. */
 import { expect, setDefaultTimeout, test } from "bun:test"
-import { releasedProgram } from "../compat/released.ts"
 import { saveBackup } from "../support/backups.ts"
 import { type TestNode, withCluster } from "../support/cluster.ts"
-import { describeAsRoot, testUnless } from "../support/needs.ts"
+import { describeAsRoot } from "../support/needs.ts"
 import { cutOff, problemOf, reconnect, recoverAlone } from "../support/recovery.ts"
 import { allVote, joinServer, succeeds } from "../support/servers.ts"
 import { watchForAbsence } from "../support/wait.ts"
@@ -90,22 +89,4 @@ describeAsRoot("a former server", () => {
       expect((await problemOf(recovered, "former_server")).message).toMatch(/h\d .* another certificate authority/)
       former.ovl("kv put serves yes")
     }))
-
-  const released = releasedProgram("0.4.0")
-  testUnless("missing" in released ? released.missing : null)("of 0.4.0 stays out while a newer feature is used", () =>
-    withCluster(HOSTS, async (cluster) => {
-      const [first, second, downgraded] = cluster.nodes as Hosts
-      await first.serve()
-      for (const node of [second, downgraded]) await joinServer(node, first)
-      await allVote(cluster.nodes)
-      await downgraded.stop()
-      await succeeds(first, "network create red --closed-egress")
-      downgraded.program = [(released as { path: string }).path]
-      await downgraded.resume()
-      expect((await problemOf(first, "nodes_too_old")).message).toMatch(/^node h3: .*--closed-egress/)
-      first.ovl("network rm red")
-      await succeeds(downgraded, "kv put back yes")
-      await allVote(cluster.nodes)
-    }),
-  )
 })

@@ -1,7 +1,7 @@
-/** The merger on paths that need fragments, through a relay and a change of keys, and beside the release before it. */
+/** The merger on paths that need fragments, through a relay and a change of keys, and after an upgrade. */
 import { expect, setDefaultTimeout, test } from "bun:test"
 import { releasedProgram } from "../compat/released.ts"
-import { ovlCommand, switchPortOf, type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
+import { switchPortOf, type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { testUnless } from "../support/needs.ts"
 import { closePassthrough, dropInput, narrowPath, untilPair, untilRelayed } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
@@ -16,6 +16,7 @@ import {
   sendStream,
   streamBetween,
 } from "../support/wireguard-go.ts"
+import { upgradeAllAtOnce } from "../compat/replace-program.ts"
 
 setDefaultTimeout(240_000)
 
@@ -107,23 +108,16 @@ describeWithWireguardGo("the merger", () => {
 
   const withRelease = testUnless("missing" in released ? released.missing : null)
 
-  withRelease("leaves a device of 0.4.0 as it is, and is turned off by a downgrade to 0.4.0", () =>
-    withHosts(["a", "b"], async (cluster, a, b) => {
-      const run = async (program: string[]) => {
-        b.program = program
-        await b.resume()
-        await untilPair(a, b, "wireguard")
-      }
+  withRelease("leaves a device of 0.4.0 as it is, and merges on the next device", () =>
+    withHosts(["a", "b"], async (_, a, b) => {
       a.program = b.program = old
       await start([a, b])
-      await run(ovlCommand())
+      await upgradeAllAtOnce([a, b])
+      await untilPair(a, b, "wireguard")
       expect({ offloads: hasOffloads(b), merger: mergerObjects(b) }).toEqual({ offloads: false, merger: [] })
       b.machine.run("ip link del ovl-wg")
       await until(() => mergerObjects(b).includes("chain merger"), "the new device has a merger")
       expect(await sendStream(b, a)).toEqual(MERGED)
-      await run(old)
-      narrowPath(cluster, b, a, 1492)
-      expect(await sendStream(b, a)).toEqual(ONE_BY_ONE)
     }),
   )
 })

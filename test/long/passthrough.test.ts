@@ -1,6 +1,6 @@
-/** The relay's passthrough in rarer situations: older nodes, a narrow path, a flush, strangers and a removed node. */
+/** The relay's passthrough in rarer situations: the last release, a narrow path, a flush, strangers and a removed node. */
 import { afterEach, expect, setDefaultTimeout, test } from "bun:test"
-import { releasedProgram } from "../compat/released.ts"
+import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot, isRoot, testUnless } from "../support/needs.ts"
 import {
@@ -18,7 +18,7 @@ import { until } from "../support/wait.ts"
 const WAIT_MS = 60_000
 setDefaultTimeout(300_000)
 
-const released = isRoot ? releasedProgram("0.4.0") : { missing: "needs root" }
+const released = isRoot ? releasedProgram(LAST_RELEASE) : { missing: "needs root" }
 const withRelease = testUnless("missing" in released ? released.missing : null)
 const OLD = "path" in released ? [released.path] : []
 
@@ -43,36 +43,25 @@ describeAsRoot("the passthrough", () => {
   }
   const relayTable = (hub: TestNode) => hub.machine.try("nft list table ip ovl-relay").stdout
 
-  withRelease(
-    "begins when the nodes on both sides have left 0.4.0, and no change of version loses a packet",
-    async () => {
-      const { hub, a, b } = await start((_, ...clients) => {
-        for (const node of clients) node.program = OLD
-      })
-      await untilRelayed(a, b, "nested")
-      for (const [node, program, path] of [
-        [a, ovlCommand(), "nested"],
-        [b, ovlCommand(), "passthrough"],
-        [b, OLD, "nested"],
-      ] as const) {
-        // A transfer speeds up until a queue overflows, so it must not run beside the counted pings.
-        expect(await carriesTcp(a, "a", b, "b")).toBe(true)
-        const stream = new PingStream(a, "a", "b")
-        await stream.flows()
-        node.program = program
-        await node.launch(["join"])
-        await untilRelayed(a, b, path)
-        if (path === "nested") await until(() => !relayTable(hub).includes(a.address), "the relay has no pair", WAIT_MS)
-        expect(await stream.stop(), `${node.name}, ${path}`).toEqual([])
-      }
+  withRelease("works between nodes of the last release, and no change of version loses a packet", async () => {
+    const { a, b } = await start((_, ...clients) => {
+      for (const node of clients) node.program = OLD
+    })
+    await untilRelayed(a, b, "passthrough")
+    for (const [node, program] of [
+      [a, ovlCommand()],
+      [b, ovlCommand()],
+      [b, OLD],
+    ] as const) {
+      // A transfer speeds up until a queue overflows, so it must not run beside the counted pings.
       expect(await carriesTcp(a, "a", b, "b")).toBe(true)
-    },
-  )
-
-  withRelease("is not tried at a relay of 0.4.0, and status names the version", async () => {
-    const { a, b } = await start((hub) => Object.assign(hub, { program: OLD }))
-    await untilRelayed(a, b, "nested")
-    expect(a.ovl("status")).toContain("the relay hub is faster once it and both nodes run version 0.5.0")
+      const stream = new PingStream(a, "a", "b")
+      await stream.flows()
+      node.program = program
+      await node.launch(["join"])
+      await untilRelayed(a, b, "passthrough")
+      expect(await stream.stop(), node.name).toEqual([])
+    }
     expect(await carriesTcp(a, "a", b, "b")).toBe(true)
   })
 

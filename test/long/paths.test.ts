@@ -1,7 +1,7 @@
 /** Paths between nodes in rarer situations, which take too long for every run. */
 import { afterEach, expect, setDefaultTimeout, test } from "bun:test"
 import { PASSTHROUGH_PORTS } from "../../src/model/tunnel/passthrough.ts"
-import { releasedProgram } from "../compat/released.ts"
+import { LAST_RELEASE, releasedProgram } from "../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeAsRoot, isRoot, testUnless } from "../support/needs.ts"
 import { allVote, joinServer } from "../support/servers.ts"
@@ -23,7 +23,7 @@ const WAIT_MS = 60_000
 const LATE_MS = 4_000
 setDefaultTimeout(300_000)
 
-const released = isRoot ? releasedProgram("0.2.0") : { missing: "needs root" }
+const released = isRoot ? releasedProgram(LAST_RELEASE) : { missing: "needs root" }
 const withRelease = testUnless("missing" in released ? released.missing : null)
 const OLD = "path" in released ? [released.path] : []
 
@@ -207,42 +207,30 @@ describeAsRoot("paths", () => {
     await untilPings(a, b, 1430)
   })
 
-  withRelease("an older node keeps a blocked path blocked, and cannot join while one is replaced", async () => {
-    const [a, b, old] = await hosts(["a", "b", "old"], false)
-    old.program = OLD
-    await a.serve()
-    for (const node of [b, old]) await node.join(a)
-    connect([a, b])
-    dropInput(b, "-p udp --dport 4789")
-    await untilPair(a, b, "none")
-    expect(a.status().tunnel).toBeUndefined()
-    old.ovl("leave")
-    await untilPair(a, b, "wireguard")
-    await old.daemon!.ended
-    await expect(old.join(a)).rejects.toThrow("with a path around blocked VXLAN: needs version 0.3.0")
-  })
-
-  withRelease("nodes behind NAT meet a node of 0.2 directly and by the relay, and upgrade without loss", async () => {
-    const [hub, home, old, far] = await hosts(["hub", "home", "old", "far"], false)
-    for (const node of [home, old]) await putBehindNat(cluster, node)
-    ;(await putBehindNat(cluster, far)).run("iptables -t nat -I POSTROUTING -o eth0 -j MASQUERADE --random-fully")
-    old.program = OLD
-    await hub.serve()
-    for (const node of [home, old, far]) await node.launch(["join", hub.address, "--token", hub.ovl("token create")])
-    connect([hub, home, far])
-    await old.untilHasNetwork("red")
-    old.ovl("run -d --restart always --network red --name old")
-    await Promise.all([untilPath(home, old, "direct"), untilPath(old, home, "direct"), untilPath(far, old, "relay")])
-    const streams = [hub, home, far].map((node) => new PingStream(node, node.name, "old"))
-    await Promise.all(streams.map((stream) => stream.flows()))
-    for (const program of [ovlCommand(), OLD, ovlCommand()]) {
-      old.program = program
-      await old.launch(["join"])
-      await Promise.all(streams.map((stream) => stream.flows(400)))
-    }
-    await Promise.all([untilPair(home, old, "wireguard"), untilPair(far, old, "relay hub")])
-    expect(await Promise.all(streams.map((stream) => stream.stop()))).toEqual([[], [], []])
-  })
+  withRelease(
+    "nodes behind NAT meet the last release directly and by the relay, and upgrade without loss",
+    async () => {
+      const [hub, home, old, far] = await hosts(["hub", "home", "old", "far"], false)
+      for (const node of [home, old]) await putBehindNat(cluster, node)
+      ;(await putBehindNat(cluster, far)).run("iptables -t nat -I POSTROUTING -o eth0 -j MASQUERADE --random-fully")
+      old.program = OLD
+      await hub.serve()
+      for (const node of [home, old, far]) await node.launch(["join", hub.address, "--token", hub.ovl("token create")])
+      connect([hub, home, far])
+      await old.untilHasNetwork("red")
+      old.ovl("run -d --restart always --network red --name old")
+      await Promise.all([untilPath(home, old, "direct"), untilPath(old, home, "direct"), untilPath(far, old, "relay")])
+      const streams = [hub, home, far].map((node) => new PingStream(node, node.name, "old"))
+      await Promise.all(streams.map((stream) => stream.flows()))
+      for (const program of [ovlCommand(), OLD, ovlCommand()]) {
+        old.program = program
+        await old.launch(["join"])
+        await Promise.all(streams.map((stream) => stream.flows(400)))
+      }
+      await Promise.all([untilPair(home, old, "wireguard"), untilPair(far, old, "relay hub")])
+      expect(await Promise.all(streams.map((stream) => stream.stop()))).toEqual([[], [], []])
+    },
+  )
 
   test("a rule that drops VXLAN inside the tunnel too leaves no path", async () => {
     const [a, b] = await hosts(["a", "b"])

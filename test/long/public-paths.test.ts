@@ -5,7 +5,7 @@ import type { DoctorView } from "../../src/model/diagnostics/doctor.ts"
 import type { StatusView } from "../../src/model/nodes/node.ts"
 import { releasedProgram } from "../compat/released.ts"
 import { done, LabCommands } from "../netns/lab-commands.ts"
-import { ovlCommand, type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
+import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { TestHost } from "../support/host.ts"
 import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
 import { problemCodes } from "../support/private-network.ts"
@@ -13,6 +13,7 @@ import { clearTextWarnings, shareNetwork, untilWarned, usePublicAddresses } from
 import { allVote, joinServer } from "../support/servers.ts"
 import { carriesTcp, dropInput, PingStream, pings, SECRET, UnderlayTap, untilPair } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
+import { upgradeAllAtOnce } from "../compat/replace-program.ts"
 
 setDefaultTimeout(240_000)
 
@@ -229,45 +230,11 @@ describeAsRoot("nodes with public addresses", () => {
   const before = "path" in released ? [released.path] : []
   const testWithRelease = testUnless("missing" in released ? released.missing : null)
 
-  testWithRelease("name a node of 0.5.0 that keeps them from encrypting, and encrypt after its upgrade", () =>
-    withPublicPair("198.51.100.", async (a, b, cluster) => {
-      b.program = before
-      await form(a, b)
-      await untilWarned(a, "upgrade b to 0.6.0")
-      expect(pings(a, "a", "b", { mtu: 1450 })).toBe(true)
-      b.program = ovlCommand()
-      await b.resume()
-      await expectEncrypted(a, b, cluster, "wireguard")
-    }),
-  )
-
-  testWithRelease("stay encrypted with each other when a client of 0.5.0 joins their network", () =>
-    withCluster({ nodes: ["a", "b", "old"], start: false }, async (cluster) => {
-      const [a, b, old] = cluster.nodes as [TestNode, TestNode, TestNode]
-      usePublicAddresses(cluster)
-      old.program = before
-      await form(a, b)
-      const tap = await UnderlayTap.start(cluster)
-      const stream = new PingStream(a, "a", "b")
-      await old.join(a)
-      old.ovl("run -d --network red --name old")
-      await untilWarned(b, "traffic to old takes")
-      expect(cluster.nodes.map((node) => node.network("red").mtu)).toEqual([1450, 1450, 1450])
-      expect(b.status().problems.find(({ code }) => code === "network_too_wide")?.message).toBe(
-        "network red keeps an MTU of 1450 for the version of old, but WireGuard between its newer nodes carries 1390",
-      )
-      expect({ lost: await stream.stop(), isClear: await tap.contains(SECRET) }).toEqual({ lost: [], isClear: false })
-      expect([await carriesTcp(a, "a", b, "b"), await carriesTcp(old, "old", b, "b")]).toEqual([true, true])
-    }),
-  )
-
   testWithRelease("keep VXLAN in a cluster that 0.5.0 founded, and warn until one prefers the tunnel", () =>
     withPublicPair("198.51.100.", async (a, b, cluster) => {
-      a.program = before
+      for (const node of [a, b]) node.program = before
       await form(a, b)
-      await untilWarned(b, "upgrade a to 0.6.0")
-      a.program = ovlCommand()
-      await a.serve()
+      await upgradeAllAtOnce([a, b])
       await untilWarned(b, "restart the daemon of b with --prefer-tunnel")
       expect(b.network("red").mtu).toBe(1450)
       await b.resume({ extra: ["--prefer-tunnel"] })

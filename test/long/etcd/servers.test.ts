@@ -1,8 +1,8 @@
-/** The life of servers on etcd: joining, the commands of `ovl raft`, removal, and nodes of version 0.2.0. */
+/** The life of servers on etcd: joining, the commands of `ovl raft`, removal, and nodes of the last release. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { cpSync, existsSync, rmSync } from "node:fs"
 import { join } from "node:path"
-import { releasedProgram } from "../../compat/released.ts"
+import { LAST_RELEASE, releasedProgram } from "../../compat/released.ts"
 import { ovlCommand, type TestNode } from "../../support/cluster.ts"
 import { NO_ETCD } from "../../support/etcd.ts"
 import {
@@ -20,7 +20,7 @@ import { describeUnless, isRoot, NOT_ROOT } from "../../support/needs.ts"
 import { http, raftOf, succeeds } from "../../support/servers.ts"
 import { until } from "../../support/wait.ts"
 
-const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
+const released = isRoot ? releasedProgram(LAST_RELEASE) : { missing: NOT_ROOT }
 const OLD = "path" in released ? [released.path] : []
 const STORE = storeAt("/ovl/a")
 const URL = STORE[1]!
@@ -59,7 +59,7 @@ describeUnless(
     await wipe(other)
   })
 
-  test("a server on etcd cannot join a cluster with the embedded store, also of version 0.2.0", async () => {
+  test("a server on etcd cannot join a cluster with the embedded store, also of the last release", async () => {
     for (const program of [ovlCommand(), OLD]) {
       other.program = program
       await other.serve()
@@ -71,7 +71,7 @@ describeUnless(
     }
   })
 
-  test("version 0.2.0 joins as a client, but not as a server", async () => {
+  test("the last release joins as a client, but not as a server with the embedded store", async () => {
     c1.program = OLD
     expect(refusal(c1.try([...joinWords(c1, s1), "--json"]))).toBe("4 store_differs")
     await c1.join(s1)

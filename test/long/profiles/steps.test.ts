@@ -22,9 +22,6 @@ setDefaultTimeout(1_200_000)
 const PORTS: Port[] = ["8300/tcp", "4789/udp", "4794-4795/udp"]
 /** Another program's address on the uplink, which a reconfiguration by the network manager would delete. */
 const FLOATING = "192.168.1.200/32"
-/** With firewalld, `ovl node add` of 0.5.0 refuses a host without this. */
-const TRUST_EGRESS_BRIDGE =
-  "firewall-cmd --permanent --zone=trusted --add-interface=ovl_gwbridge; firewall-cmd --reload"
 
 const INSTALL = pageCommand("docs/reference/installation.md", "curl -fsSL").replace("$RELEASE", RELEASE_URL)
 
@@ -106,7 +103,6 @@ function upgrade(profile: Profile): Promise<void> {
     const { cluster, nodes, rebootAll } = hosts
     const [first, second] = nodes as [SystemNode, SystemNode]
     for (const node of nodes) shell(node, profile.firewall.open(PORTS))
-    if (profile.firewall.unit === "firewalld") for (const node of nodes) shell(node, TRUST_EGRESS_BRIDGE)
     shell(first, `${shared(cluster, requireRelease(LAST_RELEASE))} install serve`)
     shell(first, "ovl node add host-2; ovl network create shop")
     const endPings = await startPings(nodes)

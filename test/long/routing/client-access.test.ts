@@ -4,13 +4,14 @@ import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { releasedProgram } from "../../compat/released.ts"
 import { replaceMachine, saveBackup } from "../../support/backups.ts"
-import { OUTSIDE_UNDERLAY, ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts"
+import { OUTSIDE_UNDERLAY, TestCluster, type TestNode } from "../../support/cluster.ts"
 import { NO_ETCD, TestEtcd } from "../../support/etcd.ts"
 import { problemsOf, refusal, reports, storeAt } from "../../support/etcd-servers.ts"
 import { describeUnless, NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { allVote, joinServer } from "../../support/servers.ts"
 import { outlast, until } from "../../support/wait.ts"
 import { NO_WG_QUICK, nodeKeyOf, peersOf, settingOf, WireguardDevice } from "../../support/wireguard-device.ts"
+import { upgradeAllAtOnce } from "../../compat/replace-program.ts"
 
 setDefaultTimeout(240_000)
 
@@ -256,57 +257,31 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the access of WireGuard clients", () => {
 
   const released = releasedProgram("0.4.0")
   const testWithRelease = testUnless("missing" in released ? released.missing : null)
-  const upgrade = async (node: TestNode) => {
-    await node.stop()
-    node.program = ovlCommand()
-    await node.resume()
-  }
 
-  testWithRelease("clients of 0.4.0 get into backups by the upgrade, and newer options wait for it", async () => {
+  testWithRelease("clients of 0.4.0 get into backups by the upgrade", async () => {
     for (const node of [one, two]) node.program = [(released as { path: string }).path]
     await start(two)
     const file = attach(one, "phone")
     attach(two, "tablet")
-    await upgrade(two)
-    for (const line of ["detach phone", "attach --network red --wireguard guest --ttl 1h"])
-      expect(two.try(line)).toMatchObject({ status: 4, stderr: expect.stringContaining("older: n1 (0.4.0)") })
-    await device.connect(attach(two, "tablet --new-key --label a=b"), WEB)
-    let backup = await saveBackup(cluster, two)
-    const warnings = () => two.try(["backup", "inspect", ...backup]).stderr
-    expect(warnings()).toContain("phone (on n1), tablet (on n2)")
-    await upgrade(one)
+    await upgradeAllAtOnce([one, two])
     const isStored = (node: TestNode) =>
       one.machine.try(["grep", "-rqF", "-e", nodeKeyOf(node), join(one.dataDir, "store")]).status === 0
     await until(() => [one, two].every(isStored), "the store has both keys")
-    backup = await saveBackup(cluster, one)
-    expect(warnings()).toBe("")
+    const backup = await saveBackup(cluster, one)
+    expect(two.try(["backup", "inspect", ...backup]).stderr).toBe("")
     await replaceMachine(cluster, one)
     await one.serve({ extra: ["--restore", ...backup] })
     await device.connect(file, WEB)
   })
 
-  testWithRelease("--revoke-tokens ends a client that a node of 0.4.0 attached after the backup", async () => {
-    two.program = [(released as { path: string }).path]
-    await start(two)
-    const backup = await saveBackup(cluster, one)
-    await device.connect(attach(two, "later"), WEB)
-    await restore([...backup, "--revoke-tokens"])
-    await hasNoPeer(two)
-    expect({ reaches: device.reaches(WEB), endpoints: one.ovl("endpoint ls -q") }).toEqual({
-      reaches: false,
-      endpoints: "web",
-    })
-    const chosen = "later --ip 10.65.10.20"
-    expect(two.try(`attach --network red --wireguard ${chosen} --mac 02:00:00:00:00:20`).stderr).toContain("upgrade n2")
-    await device.connect(attach(two, chosen), WEB)
-  })
-
   testWithRelease("status names a client whose node's key is in no store and was lost", async () => {
-    one.program = [(released as { path: string }).path]
+    for (const node of [one, two]) node.program = [(released as { path: string }).path]
     await start(one)
     attach(two, "phone")
+    await cluster.powerOff(two)
     rmSync(join(two.dataDir, "wireguard-clients.json"))
-    await reboot(two)
+    await cluster.powerOn(two)
+    await upgradeAllAtOnce([one, two])
     await reports(two, "wireguard_key_lost")
     await device.connect(attach(two, "phone --new-key"), WEB)
     expect(problemsOf(two)).not.toContain("wireguard_key_lost")

@@ -1,13 +1,10 @@
 /** `attach --host --expose` with ranges and `all`. */
 import { expect } from "bun:test"
-import { releasedProgram } from "../../compat/released.ts"
-import { ovlCommand, type TestNode, withCluster } from "../../support/cluster.ts"
+import { type TestNode, withCluster } from "../../support/cluster.ts"
 import { describeFirewalls } from "../../support/firewalls.ts"
-import { isRoot, NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
+import { notInstalled, testUnless } from "../../support/needs.ts"
 import { ServicePeer } from "../../support/service-peer.ts"
-import { until } from "../../support/wait.ts"
 
-const released = isRoot ? releasedProgram("0.3.0") : { missing: NOT_ROOT }
 const OWN = ["10.65.10.9", "fd00:65::9"]
 const ATTACH = `attach --network red --host --ip ${OWN[0]} --ip6 ${OWN[1]}`
 const PORTS = [7999, 8000, 8100, 8101]
@@ -50,30 +47,3 @@ describeFirewalls("a host with exposed ranges", (firewall) => {
     120_000,
   )
 })
-
-testUnless("missing" in released ? released.missing : null)(
-  "version 0.3.0 and a range exclude each other",
-  () =>
-    withCluster({ nodes: ["one", "two"] }, async ({ nodes }) => {
-      const [one, two] = nodes as [TestNode, TestNode]
-      const before = "path" in released ? [released.path] : []
-      const restartAs = async (program: string[]) => {
-        await two.stop()
-        two.program = program
-        await two.resume()
-      }
-      one.ovl("network create red --subnet 10.65.10.0/24 --subnet fd00:65::/64")
-      two.ovl(`${ATTACH} --expose all`)
-      await expect(restartAs(before)).rejects.toThrow("node.json")
-      await restartAs(ovlCommand())
-      two.ovl("detach two")
-      await restartAs(before)
-      await until(() => one.nodes().some(({ version }) => version === "0.3.0"), "the node reports its version")
-      expect(one.try(`${ATTACH} --expose 80-81`)).toMatchObject({
-        status: 4,
-        stderr: expect.stringContaining("older: two (0.3.0)"),
-      })
-      one.ovl(`${ATTACH} --expose 80`)
-    }),
-  120_000,
-)

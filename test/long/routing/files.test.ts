@@ -1,17 +1,14 @@
-/** Routes in `apply` and `export`, of tenants, in backups, and beside version 0.3.0. */
+/** Routes in `apply` and `export`, of tenants, and in backups. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { mkdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
-import { loadIdentity } from "../../../src/agent/host/identity.ts"
 import type { RouteEntry } from "../../../src/model/file/schema.ts"
 import type { RouteView } from "../../../src/model/routing/route.ts"
-import { releasedProgram } from "../../compat/released.ts"
-import { OUTSIDE, ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts"
-import { describeUnless, isRoot, NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
+import { OUTSIDE, TestCluster, type TestNode } from "../../support/cluster.ts"
+import { describeUnless, NOT_ROOT, notInstalled } from "../../support/needs.ts"
 import { until } from "../../support/wait.ts"
 
-const released = isRoot ? releasedProgram("0.3.0") : { missing: NOT_ROOT }
 const LAN = "192.168.7.0/24"
 const ROUTERS = { a: "10.65.10.253", b: "10.65.10.254" }
 
@@ -122,34 +119,6 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("stored routes", () => {
     expect(client.exec("app", "ip route show table all")).not.toContain(LAN)
     expect(client.json<RouteView[]>("route ls")).toMatchObject([{ via: "b", origin: "home" }])
   })
-
-  testUnless("missing" in released ? released.missing : null)(
-    "version 0.3.0 does not start on data with routes, and as a member it keeps routes out",
-    async () => {
-      const restartAs = async (node: TestNode, program: string[]) => {
-        await node.stop()
-        node.program = program
-        await (node === server ? node.serve() : node.resume())
-      }
-      const before = "path" in released ? [released.path] : []
-      for (const node of [client, server]) {
-        await expect(restartAs(node, before)).rejects.toThrow("node.json")
-        await restartAs(node, ovlCommand())
-      }
-      const marked = loadIdentity(client.dataDir)!.format
-      await until(() => server.try("apply - --prune", fileOf()).status === 0, "the routes are removed")
-      await until(() => loadIdentity(client.dataDir)!.format !== marked, "the mark is removed")
-      await restartAs(client, before)
-      await until(() => server.nodes().some(({ version }) => version === "0.3.0"), "the node reports its version")
-      const refusal = {
-        status: 4,
-        stderr: expect.stringContaining("needs version 0.4.0 on every node; older: n2 (0.3.0)"),
-      }
-      expect(server.try(`route add red --to ${LAN} --via a`)).toMatchObject(refusal)
-      expect(server.try("apply -", fileOf({ to: LAN, via: "a" }))).toMatchObject(refusal)
-    },
-    120_000,
-  )
 })
 
 const FLOOD = `

@@ -3,7 +3,6 @@ import { afterEach, beforeEach, expect, setDefaultTimeout, test } from "bun:test
 import { rmSync, statSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { DoctorView } from "../../../src/model/diagnostics/doctor.ts"
-import { releasedProgram } from "../../compat/released.ts"
 import { OUTSIDE, TestCluster, type TestNode } from "../../support/cluster.ts"
 import { describeFirewalls } from "../../support/firewalls.ts"
 import { describeUnless, NOT_ROOT, notInstalled, testUnless } from "../../support/needs.ts"
@@ -384,22 +383,6 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("WireGuard clients", () => {
       )
     await until(() => !/ovl|wireguard|51820/i.test(left()), "nothing is left")
   })
-
-  const released = releasedProgram("0.3.0")
-  testUnless("missing" in released ? released.missing : null)(
-    "a node of 0.3.0 and a client exclude each other",
-    async () => {
-      one.ovl("network create red")
-      const old = await cluster.addNode("old")
-      old.program = [(released as { path: string }).path]
-      printAgain()
-      await expect(old.join(one)).rejects.toThrow("the cluster has a WireGuard client")
-      two.ovl("detach laptop")
-      await old.join(one)
-      await until(() => two.nodes().length === 3, "the node is known")
-      expect(refusal("attach --network red --wireguard laptop")).toBe("4 nodes_too_old")
-    },
-  )
 
   testUnless(notInstalled("zbarimg", "script"))("a terminal shows a QR code, from which zbar reads the file", () => {
     one.ovl(`network create red ${SUBNETS}`)

@@ -2,7 +2,7 @@
 import { afterAll, afterEach, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { readFileSync } from "node:fs"
 import { SWEEP_DELAY_MS } from "../../../src/agent/dataplane/fast-paths.ts"
-import { releasedProgram } from "../../compat/released.ts"
+import { LAST_RELEASE, releasedProgram } from "../../compat/released.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts"
 import { flowsOf } from "../../support/flows.ts"
 import { ethernet, ipv4, ipv6, tagged, udp } from "../../support/frames.ts"
@@ -14,7 +14,7 @@ import { eventually, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
 const CHECKSUMS = `${import.meta.dir}/../../support/transmit-checksums.ts`
-const release = releasedProgram("0.3.0")
+const release = releasedProgram(LAST_RELEASE)
 const at = (host: number) => [`10.65.10.${host}`, `fd00:65::${host}`] as [string, string]
 const WEB = at(2)
 const NEAR = at(3)
@@ -344,7 +344,7 @@ describeAsRoot("the fast path", () => {
 
   for (const signal of ["SIGTERM", "SIGKILL"] as const)
     testUnless("missing" in release ? release.missing : null)(
-      `the way to 0.3.0 and back by ${signal} loses no segment and opens nothing`,
+      `the way to ${LAST_RELEASE} and back by ${signal} loses no segment and opens nothing`,
       async () => {
         const rules = ["--to any --port 22", "--to api --port 80"].map((each) => `rule add red --from web ${each}`)
         const { web } = await setUp("--closed", SERVICE, ...rules)

@@ -1,18 +1,15 @@
-/** What an operator sees of rules, on a server and two clients: warnings, trace and ping, events, a restore, a release. */
+/** What an operator sees of rules, on a server and two clients: warnings, trace and ping, events, a restore. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { mkdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
-import { loadIdentity } from "../../../src/agent/host/identity.ts"
 import type { TraceView } from "../../../src/model/diagnostics/trace.ts"
-import { releasedProgram } from "../../compat/released.ts"
-import { ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts"
-import { describeAsRoot, testUnless } from "../../support/needs.ts"
+import { TestCluster, type TestNode } from "../../support/cluster.ts"
+import { describeAsRoot } from "../../support/needs.ts"
 import { ServicePeer } from "../../support/service-peer.ts"
 import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(180_000)
-const release = releasedProgram("0.2.0")
 
 describeAsRoot("rules in operation", () => {
   let cluster: TestCluster
@@ -115,28 +112,4 @@ describeAsRoot("rules in operation", () => {
     await until(() => near.try("rule ls -q").stdout === `${id}\n`)
     expect(await exchange()).toEqual(["b", expect.not.stringMatching(/^b$/)])
   })
-
-  testUnless("missing" in release ? release.missing : null)(
-    "while a network is closed, 0.2.0 neither joins nor returns",
-    async () => {
-      const program = ["path" in release ? release.path : ""]
-      removeAll()
-      const old = await cluster.addNode("old")
-      old.program = program
-      const refused = old.try(`join ${server.address} --advertise ${old.address} --token ${server.ovl("token create")}`)
-      expect(refused).toMatchObject({ status: 4, stderr: expect.stringContaining("network red with --closed") })
-      await until(() => loadIdentity(far.dataDir)?.format === 3)
-      await far.stop()
-      far.program = program
-      await expect(far.resume()).rejects.toThrow("node.json")
-      far.program = ovlCommand()
-      await far.resume()
-      server.ovl("network update red --open")
-      await old.join(server)
-      const again = server.try("network update red --closed")
-      expect(again).toMatchObject({ status: 4, stderr: expect.stringContaining("old (0.2.0)") })
-      old.ovl("run -d --network red --name elder")
-      old.exec("elder", "ping -c1 -W2 client")
-    },
-  )
 })

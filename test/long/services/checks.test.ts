@@ -1,19 +1,17 @@
-/** `make test SUITE=services`: health checks and labels with guests, faults, a reboot, a restore and an older node. */
+/** `make test SUITE=services`: health checks and labels with guests, faults, a reboot and a restore. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
-import { releasedProgram } from "../../compat/released.ts"
-import { ovlCommand, TestCluster, type TestNode } from "../../support/cluster.ts"
-import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
+import { TestCluster, type TestNode } from "../../support/cluster.ts"
+import { describeAsRoot } from "../../support/needs.ts"
 import { reboot } from "../../support/reboot.ts"
-import { healthBecomes, serviceOf, warningsOf } from "../../support/service-health.ts"
+import { healthBecomes, serviceOf } from "../../support/service-health.ts"
 import { TapGuest } from "../../support/tap-guest.ts"
 import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(120_000)
 const HTTPD = "busybox httpd -f -p 80"
-const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
 
 describeAsRoot("health checks and labels", () => {
   let cluster: TestCluster
@@ -30,27 +28,6 @@ describeAsRoot("health checks and labels", () => {
     for (const program of ["iptables", "ip6tables"]) two.machine.run(`ip netns exec ovl-web ${program} ${rule}`)
   }
   const outputOf = (service: string) => serviceOf(one, service)!.members[0]!.output
-
-  testUnless("missing" in released ? released.missing : null)("labels wait for an older node", async () => {
-    two.ovl("run -d --network red --name kept --restart always --label app=kept -- sleep 1000")
-    two.ovl("network create other")
-    await one.stop()
-    one.program = "path" in released ? [released.path] : []
-    await one.resume()
-    await until(() => warningsOf(two, "versions_differ").length > 0, "the older node is known")
-    expect(two.try("run -d --network red --label a=b").stderr).toContain("needs version 0.3.0")
-    // It comes back without its endpoint.
-    await reboot(two)
-    one.ovl("network rm --force red")
-    one.ovl("network create red --subnet 10.65.10.0/24 --subnet fd00:65:10::/64")
-    await two.resume()
-    await until(() => warningsOf(two, "workload_incomplete").join().includes("lacks its labels"), "it is reported")
-    await one.stop()
-    one.program = ovlCommand()
-    await one.resume()
-    await until(() => one.endpoint("kept").labels?.app === "kept", "it has its labels")
-    await until(() => warningsOf(two, "workload_incomplete").length === 0, "the warning is gone")
-  })
 
   test.each([
     ["vm4", "--subnet 10.66.0.0/24", 4],

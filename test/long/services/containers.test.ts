@@ -2,19 +2,16 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { existsSync, readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { releasedProgram } from "../../compat/released.ts"
-import { ovlCommand } from "../../support/cluster.ts"
 import { type DockerHost, PAGE, whyNoDocker } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS, type DockerLab, startDockerLab } from "../../support/docker-lab.ts"
 import { ROOT } from "../../support/environment.ts"
-import { describeUnless, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
+import { describeUnless, testUnless } from "../../support/needs.ts"
 import { healthBecomes, healthOf, serviceOf, warningsOf } from "../../support/service-health.ts"
 import { until } from "../../support/wait.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 const COMPOSE = join(ROOT, ".cache/conda-containers/bin/docker-compose")
 const NO_COMPOSE = existsSync(COMPOSE) ? null : "needs the Compose that make test SUITE=containers installs"
-const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
 /** Passes while the container has /true, and is starting until then. */
 const HEALTHCHECK = "--health-cmd=/true --health-interval 200ms --health-retries 1 --health-start-period 1h"
 
@@ -31,23 +28,6 @@ describeUnless(whyNoDocker())("services of Docker's containers", () => {
   afterAll(() => lab?.close())
 
   const labelsOf = (name: string) => one.node.endpoint(name).labels
-
-  testUnless("missing" in released ? released.missing : null)("labels and health wait for an older node", async () => {
-    const serveWith = async (program: string[]) => {
-      await one.node.stop()
-      one.node.program = program
-      await one.node.resume()
-    }
-    await serveWith("path" in released ? [released.path] : [])
-    await until(() => warningsOf(two.node, "versions_differ").length > 0, "the older node is known")
-    two.run("early", `--network red --label ovl.service.port=80 --label ovl.service.check=none ${HEALTHCHECK}`)
-    expect((await two.endpoint("early")).labels).toBeUndefined()
-    expect(warningsOf(two.node, "labels_omitted")).toHaveLength(1)
-    await serveWith(ovlCommand())
-    await healthBecomes(one.node, "early", "early critical")
-    expect(warningsOf(two.node, "labels_omitted")).toEqual([])
-    two.docker("rm -f early")
-  })
 
   test("a new selector has the running containers when service create returns", async () => {
     one.run("aa", "--network red --label app=web --label private=1")

@@ -2,14 +2,12 @@
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { loadIdentity } from "../../../src/agent/host/identity.ts"
 import { readGreeting } from "../../../src/lab/verify/test-listeners.ts"
 import type { TraceView } from "../../../src/model/diagnostics/trace.ts"
-import { releasedProgram } from "../../compat/released.ts"
-import { ovlCommand, TestCluster, type TestNode, withCluster } from "../../support/cluster.ts"
+import { TestCluster, type TestNode } from "../../support/cluster.ts"
 import { DockerHost, whyNoDocker } from "../../support/docker-host.ts"
 import { DOCKER_TEST_MS } from "../../support/docker-lab.ts"
-import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
+import { describeAsRoot, testUnless } from "../../support/needs.ts"
 import { eventually, until, WAIT_TIMEOUT_MS } from "../../support/wait.ts"
 
 const OWN = ["10.65.10.9", "fd00:65::9"]
@@ -216,39 +214,6 @@ describeAsRoot("a host that is a member", () => {
     expect(one.ovl("endpoint ls -q")).toBe("far")
   })
 })
-
-const released = isRoot ? releasedProgram("0.2.0") : { missing: NOT_ROOT }
-
-testUnless("missing" in released ? released.missing : null)(
-  "a node of 0.2 prevents an attached host, and neither joins nor starts while there is one",
-  () =>
-    withCluster({ nodes: ["server", "client", "late"], start: false }, async ({ nodes }) => {
-      const [server, client, late] = nodes as [TestNode, TestNode, TestNode]
-      const before = "path" in released ? [released.path] : []
-      server.program = late.program = before
-      await server.serve()
-      await client.join(server)
-      client.ovl("network create red")
-      const attach = () => client.try("attach --network red --host")
-      expect(attach()).toMatchObject({ status: 4, stderr: expect.stringContaining("older: server (0.2.0)") })
-
-      server.program = ovlCommand()
-      await server.serve()
-      await until(() => attach().status === 0, "the host is attached")
-      await expect(late.join(server)).rejects.toThrow("an attached host: needs version 0.3.0")
-      const formats = () => [server, client].map(({ dataDir }) => loadIdentity(dataDir)?.format)
-      await until(() => formats().every((format) => format === 3), "the data directories are marked")
-      await client.stop()
-      client.program = before
-      await expect(client.resume()).rejects.toThrow("node.json")
-
-      client.program = ovlCommand()
-      await client.resume()
-      client.ovl("detach client")
-      await until(() => !formats().includes(3), "the marks are removed")
-    }),
-  180_000,
-)
 
 describeAsRoot("a host on a secure network", () => {
   let own: TestCluster

@@ -1,18 +1,15 @@
-/** What an operator sees of services, on a server and two clients: listings, events, metrics, drains, a restore, a release. */
+/** What an operator sees of services, on a server and two clients: listings, events, metrics, drains, a restore. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { mkdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { ServiceView } from "../../../src/model/services/service.ts"
-import { releasedProgram } from "../../compat/released.ts"
 import { TestCluster, type TestNode } from "../../support/cluster.ts"
-import { describeAsRoot, testUnless } from "../../support/needs.ts"
+import { describeAsRoot } from "../../support/needs.ts"
 import { ServicePeer } from "../../support/service-peer.ts"
 import { until } from "../../support/wait.ts"
 
 const VIP = ["10.65.10.254", 80, "tcp"] as const
-const release = releasedProgram("0.2.0")
-const thirdRelease = releasedProgram("0.3.0")
 
 describeAsRoot("services in operation", () => {
   let cluster: TestCluster
@@ -102,44 +99,4 @@ describeAsRoot("services in operation", () => {
     expect(await answering()).toEqual(["a"])
     expect(await exchange()).toEqual(before)
   })
-
-  testUnless("missing" in thirdRelease ? thirdRelease.missing : null)(
-    "0.3.0 does not start on a server's directory while a service or a node has what it lacks",
-    async () => {
-      const current = server.program
-      const old = ["path" in thirdRelease ? thirdRelease.path : ""]
-      for (const [change, undo] of [
-        ["service update web --affinity client", "service update web --affinity none"],
-        ["node drain far", "node drain far --undo"],
-      ] as const) {
-        server.ovl(change)
-        await server.stop()
-        expect(server.machine.try([...old, "serve", "--json"]).stderr).toContain("identity_corrupt")
-        await server.resume()
-        server.ovl(undo)
-      }
-      for (const program of [old, current]) {
-        await server.stop()
-        server.program = program
-        await server.resume()
-        expect(await answering()).toEqual(["a"])
-      }
-    },
-  )
-
-  testUnless("missing" in release ? release.missing : null)(
-    "0.2.0 joins only without services, and then prevents them",
-    async () => {
-      const old = await cluster.addNode("old")
-      old.program = ["path" in release ? release.path : ""]
-      const refused = old.try(`join ${server.address} --advertise ${old.address} --token ${server.ovl("token create")}`)
-      expect(refused).toMatchObject({ status: 4, stderr: expect.stringContaining("the cluster has a service") })
-      server.ovl("service rm web")
-      await old.join(server)
-      const again = server.try("service create web --network red --port 80")
-      expect(again).toMatchObject({ status: 4, stderr: expect.stringContaining("old (0.2.0)") })
-      old.ovl("run -d --network red --name elder")
-      old.exec("elder", "ping -c1 -W2 client")
-    },
-  )
 })

@@ -5,10 +5,11 @@ import { join } from "node:path"
 import { generateIdentity, identityToRecipient } from "age-encryption"
 import type { TokenCreated, TokenView } from "../../../src/model/nodes/node.ts"
 import { releasedProgram } from "../../compat/released.ts"
-import { ovlCommand, type TestNode, withCluster } from "../../support/cluster.ts"
+import { type TestNode, withCluster } from "../../support/cluster.ts"
 import { isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { allVote, joinServer, succeeds } from "../../support/servers.ts"
 import { until } from "../../support/wait.ts"
+import { upgradeAllAtOnce } from "../../compat/replace-program.ts"
 
 setDefaultTimeout(180_000)
 
@@ -96,29 +97,19 @@ testAsRoot("a lost laptop's removal names its tokens and a stopped daemon, and a
 const released = isRoot ? releasedProgram("0.3.0") : { missing: NOT_ROOT }
 
 testUnless("missing" in released ? released.missing : null)(
-  "tokens work beside a server of 0.3, and after its upgrade",
+  "a token of 0.3.0 works after the upgrade, and its creator is unknown",
   () =>
-    withCluster({ nodes: ["old", "new", "client"], start: false }, async ({ nodes }) => {
-      const [old, current, client] = nodes as [TestNode, TestNode, TestNode]
-      old.program = "path" in released ? [released.path] : []
-      await old.serve()
-      await joinServer(current, old)
-      await allVote([old, current])
-      await client.join(current)
+    withCluster({ nodes: ["server", "client"], start: false }, async ({ nodes }) => {
+      const [server, client] = nodes as [TestNode, TestNode]
+      for (const node of nodes) node.program = "path" in released ? [released.path] : []
+      await server.serve()
+      await client.join(server)
       const token = client.json<TokenCreated>("token create --access read")
-      expect(client.try("token create --name ci")).toMatchObject({ status: 4, stderr: expect.stringContaining("old") })
-      expect(current.ovl("token ls")).toMatch(/ client .* unknown +unknown +unknown$/m)
-      const { id } = current.json<TokenCreated>("token create")
-      expect(current.try(`token rm ${id}`)).toMatchObject({ status: 0, stderr: "" })
-
-      current.ovl("raft transfer new")
-      await until(() => statusOf(old, token) === 200, "the older server accepts the token")
-      expect(old.ovl("token ls")).toContain(token.id)
-      old.program = ovlCommand()
-      await old.resume()
-      await succeeds(client, "token create --name ci")
-      expect(tokenAt(old, token.id)).toMatchObject({ lastUsed: expect.any(String) })
+      await upgradeAllAtOnce(nodes)
+      expect(server.ovl("token ls")).toMatch(/ client .* unknown +unknown +unknown$/m)
+      await until(() => statusOf(server, token) === 200, "the server accepts the token")
+      await until(() => typeof tokenAt(server, token.id)?.lastUsed === "string", "the use is recorded")
       await client.stop()
-      expect(old.try("node rm client").stderr).toMatch(new RegExp(`unknown creator .*${token.id}`))
+      expect(server.try("node rm client").stderr).toMatch(new RegExp(`unknown creator .*${token.id}`))
     }),
 )

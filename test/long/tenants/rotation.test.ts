@@ -1,18 +1,19 @@
 /** The replacement of the authority with three servers, a client and a limited node: under load, with crashes, on etcd. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
-import { readFileSync, rmSync, writeFileSync } from "node:fs"
+import { rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import type { Identity } from "../../../src/agent/host/identity.ts"
 import type { RotationView } from "../../../src/model/nodes/authority.ts"
 import type { EndpointView } from "../../../src/model/endpoints/endpoint.ts"
 import { releasedProgram } from "../../compat/released.ts"
 import { authorityOf, identityOf, rejoinWords } from "../../support/authority.ts"
-import { ovlCommand, TestCluster, type TestNode, withCluster } from "../../support/cluster.ts"
+import { TestCluster, type TestNode, withCluster } from "../../support/cluster.ts"
 import { NO_ETCD } from "../../support/etcd.ts"
 import { healthy, joinWords, keepTalking, refusal, startEtcdSite, storeAt } from "../../support/etcd-servers.ts"
 import { describeUnless, isRoot, NOT_ROOT, testUnless } from "../../support/needs.ts"
 import { allVote, Load, leaderOf, raftOf, succeeds } from "../../support/servers.ts"
 import { until, untilSync } from "../../support/wait.ts"
+import { upgradeAllAtOnce } from "../../compat/replace-program.ts"
 
 setDefaultTimeout(180_000)
 const NAMES = ["s1", "s2", "s3", "c1", "laptop"]
@@ -157,33 +158,21 @@ testUnless(NOT_ROOT)("nodes follow a restore of a later backup, and not of an ea
 
 const released = isRoot ? releasedProgram("0.3.0") : { missing: NOT_ROOT }
 
-testUnless("missing" in released ? released.missing : null)(
-  "it names a node of 0.3.0, and works after its upgrade",
-  () =>
-    withCluster({ nodes: ["s1", "c1"], start: false }, async ({ nodes }) => {
-      const [server, client] = nodes as [TestNode, TestNode]
-      const old = "path" in released ? [released.path] : []
-      for (const node of nodes) node.program = old
-      await server.serve()
-      await client.join(server)
-      client.program = ovlCommand()
-      await client.resume()
-      const refused = client.try("authority rotate")
-      expect(refused).toMatchObject({ status: 4, stderr: expect.stringContaining("s1 (0.3.0)") })
-      server.program = ovlCommand()
-      await server.serve()
-      await healthy(server, client)
-      await until(() => !client.ovl("node ls").includes("0.3.0"), "the client has seen the upgrade")
-      const before = authorityOf(client)
-      client.ovl("authority rotate")
-      await until(
-        () =>
-          JSON.parse(readFileSync(join(client.dataDir, "node.json"), "utf8")).format === 1 &&
-          !identityOf(client).rotation,
-      )
-      expect(authorityOf(client)).not.toBe(before)
-      client.program = old
-      await client.resume()
-      await healthy(client)
-    }),
+testUnless("missing" in released ? released.missing : null)("it works in a cluster that 0.3.0 founded", () =>
+  withCluster({ nodes: ["s1", "c1"], start: false }, async ({ nodes }) => {
+    const [server, client] = nodes as [TestNode, TestNode]
+    const old = "path" in released ? [released.path] : []
+    for (const node of nodes) node.program = old
+    await server.serve()
+    await client.join(server)
+    await upgradeAllAtOnce(nodes)
+    await healthy(server, client)
+    await until(() => !client.ovl("node ls").includes("0.3.0"), "the client has seen the upgrade")
+    const before = authorityOf(client)
+    client.ovl("authority rotate")
+    await until(() => !identityOf(client).rotation, "the rotation has ended")
+    expect(authorityOf(client)).not.toBe(before)
+    await client.resume()
+    await healthy(client)
+  }),
 )

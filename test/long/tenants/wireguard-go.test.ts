@@ -9,6 +9,7 @@ import { testUnless } from "../../support/needs.ts"
 import { untilPair, wgShow } from "../../support/tunnel.ts"
 import { until } from "../../support/wait.ts"
 import { describeWithWireguardGo, installWireguardGo } from "../../support/wireguard-go.ts"
+import { upgradeAllAtOnce } from "../../compat/replace-program.ts"
 
 setDefaultTimeout(180_000)
 
@@ -42,11 +43,6 @@ async function joinLimited(hub: TestNode, laptop: TestNode): Promise<void> {
   await laptop.launch(["join", hub.address, "--token", hub.ovl("token create --limited --tenant acme")])
   laptop.ovl("run -d --network red --tenant acme")
   await untilPair(laptop, hub, "wireguard")
-}
-
-function upgrade(node: TestNode): Promise<void> {
-  node.program = ovlCommand()
-  return node.serve()
 }
 
 /**
@@ -103,7 +99,7 @@ describeWithWireguardGo("a current wireguard-go", () => {
   withRelease("that 0.3.0 has started is kept until the first limited node joins", () =>
     withHub(old, async (hub, laptop) => {
       const index = deviceIndex(hub)
-      await upgrade(hub)
+      await upgradeAllAtOnce([hub])
       await until(() => hub.status().tunnel !== undefined, "the tunnel is adopted")
       expect(deviceIndex(hub)).toBe(index)
       await joinLimited(hub, laptop)
@@ -113,9 +109,10 @@ describeWithWireguardGo("a current wireguard-go", () => {
 
   withRelease("that 0.3.0 has started and that cannot be replaced loses its limited peer, until it can", () =>
     withHub(old, async (hub, laptop) => {
+      laptop.program = old
       await joinLimited(hub, laptop)
       installWireguardGo(hub, "/dev/null")
-      await upgrade(hub)
+      await upgradeAllAtOnce([hub, laptop])
       await until(() => hub.status().health === "degraded", "the status says so")
       const message = expect.stringContaining("ovl-wg refuses limited nodes")
       expect(hub.status().problems).toContainEqual(expect.objectContaining({ code: "tunnel_failed", message }))
