@@ -208,7 +208,7 @@ describe("the steps of this project", () => {
       secure: stepsWith("test/long/secure.test.ts"),
       docker: stepsWith("test/e2e/docker-names.test.ts"),
       soak: stepsWith("test/soak/main.ts"),
-      data: stepsWith("test/compat/testdata/0.4.0/surface.txt"),
+      data: stepsWith("test/compat/testdata/0.4.0/cluster.json"),
       page: stepsWith("docs/topics/rules.md"),
       readme: stepsWith("README.md"),
     }).toEqual({

@@ -35,17 +35,7 @@ type Row = Record<string, unknown>
 /** What says how a node is doing, not what the store holds. */
 const CONDITION = new Set(["state", "leader", "version", "local", "path", "relay"])
 /** By version and route: the fields that the version has added. An older node's answer lacks them. */
-const ADDED_FIELDS: Record<string, Record<string, string[]>> = {
-  "0.4.0": {
-    "/api/v1/endpoints": ["workload"],
-    "/api/v1/networks": ["workload"],
-    "/api/v1/nodes": ["joinToken"],
-    "/api/v1/tenants": ["maxServices", "maxKvBytes", "services", "rules", "routes", "keys", "kvBytes", "sessions"],
-    "/api/v1/tokens": ["createdBy", "lastUsed", "nodes", "nodesIncomplete"],
-  },
-  "0.5.0": { "/api/v1/status": ["authority", "observations"], "/api/v1/tenants": ["names"] },
-  "0.6.0": { "/api/v1/networks": ["proxyLabels"] },
-}
+const ADDED_FIELDS: Record<string, Record<string, string[]>> = {}
 
 function fieldsAddedAfter(release: Release, target: string): string[] {
   const route = target.split(/[/?]/, 4).join("/")

@@ -1,4 +1,5 @@
 /** The fields of what commands print with `--json`, as facts, from one run of each on a node with some of everything. */
+import type { HistoryEntry } from "../../src/model/history/change.ts"
 import type { TestNode } from "../support/cluster.ts"
 import { fieldsOf } from "./json-fields.ts"
 
@@ -8,6 +9,8 @@ nodes: { n1: {}, n2: {} }
 networks: { red: { subnet: 10.65.10.0/24 } }
 workloads: { a: { node: n1, network: red }, b: { node: n2, network: red } }
 `
+/** Stands for the number of the newest change of the history. */
+const LAST_CHANGE = "LAST"
 const APPLIED = "networks: { applied: { rules: [{ from: a, to: b }], services: { b: { port: 80 } } } }"
 
 /** A command, and after the bar what it is called with. */
@@ -85,6 +88,7 @@ name ls
 history
 network rm | green --dry-run --force
 token generate
+undo | ${LAST_CHANGE} --dry-run
 `
 
 /** The same of a lab, on a machine without a daemon. */
@@ -109,8 +113,13 @@ export function outputFacts(node: TestNode): string[] {
     .flatMap((call) => {
       const [command = "", options = ""] = call.split(" | ")
       if (command === "network connect") startWorkloads(node)
-      return printedFacts(command, node.try(`${command} ${options} --json`).stdout)
+      const line = `${command} ${options} --json`.replace(LAST_CHANGE, () => lastChangeOf(node))
+      return printedFacts(command, node.try(line).stdout)
     })
+}
+
+function lastChangeOf(node: TestNode): string {
+  return String(node.json<HistoryEntry[]>("history").at(-1)!.change)
 }
 
 function startWorkloads(node: TestNode): void {

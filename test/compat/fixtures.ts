@@ -2,7 +2,10 @@
 import { join } from "node:path"
 import type { Release } from "./released.ts"
 
-/** The folder with the surface of a release and the data of a cluster that it made. */
+/** The surface of the last release. Each release replaces this file. */
+export const SURFACE_FILE = join(import.meta.dir, "testdata/surface.txt")
+
+/** The folder with the data of clusters that a release made. */
 export function fixturesOf(release: Release): string {
   return join(import.meta.dir, "testdata", release)
 }

@@ -25,6 +25,7 @@ const COMMITS = {
   "0.3.0": "03170701ac84a069fa7237367d01046bad7649f7",
   "0.4.0": "79e94c24d9b4111c3f41795bbbdc0ffcbcc007ec",
   "0.5.0": "000f2dfb9e14e6a4ff0128ae69cb94bf7327f706",
+  "0.6.0": "9a5ec7815c6baa95bd50ca64953d9872593ef669",
 } as const
 
 export type Release = keyof typeof COMMITS

@@ -1,47 +1,26 @@
-/** Programs written for a release find everything that they use in this one. */
-import { beforeAll, expect, test } from "bun:test"
+/** Programs written for the last release find everything that they use in this one. */
+import { expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
-import { join } from "node:path"
 import { ovlCommand } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { runSources } from "./command-line.ts"
 import { brokenPromises, REQUIRED } from "./facts.ts"
 import { routeFacts } from "./http-api.ts"
 import { surfaceOf } from "./surface.ts"
-import { fixturesOf } from "./fixtures.ts"
-import { type Release, RELEASES } from "./released.ts"
+import { SURFACE_FILE } from "./fixtures.ts"
+import { LAST_RELEASE } from "./released.ts"
 
 const CONFIG_KEY = "config key "
 
-/** The two fields that are null on networks which no release can create: those without a subnet or a gateway. */
-const NULL_ON_PLAIN_SEGMENTS =
-  /^\w+ \/api\/v1\/(networks|endpoints)\S*: response \d+ (\[\]\.)?((endpoints\[\]\.)?ip|subnets\[\]\.gateway) string$/
-
-/** Help has one placeholder for the length of a time. `--since` also takes a date. */
-const TIME_AS_DURATION = /(?<=: --(?!since )[\w-]+ )TIME$/
-
-/** The recorded surfaces lack the name of an option whose text began on the next line of its help. */
-const NAMELESS_OPTION = /^ovl [^:]+:( |$)(:|$)/
-
-function releasedSurface(release: Release): string[] {
-  return readFileSync(join(fixturesOf(release), "surface.txt"), "utf8")
-    .trim()
-    .split("\n")
-    .filter((fact) => !NAMELESS_OPTION.test(fact))
-    .map((fact) => fact.replace(TIME_AS_DURATION, "DURATION"))
-    .map((fact) => (NULL_ON_PLAIN_SEGMENTS.test(fact) ? `${fact},null` : fact))
-}
-
 describeAsRoot("commands, options, configuration, codes, events, metrics, routes and JSON fields", () => {
-  let current: string[]
-  beforeAll(async () => {
-    const facts = RELEASES.flatMap(releasedSurface).filter((fact) => fact.startsWith(CONFIG_KEY))
-    const configKeys = new Set(facts.map((fact) => fact.slice(CONFIG_KEY.length)))
-    current = await surfaceOf(ovlCommand()[0]!, [...configKeys], runSources)
+  test(`of ${LAST_RELEASE} are all there`, async () => {
+    const released = readFileSync(SURFACE_FILE, "utf8").trim().split("\n")
+    const configKeys = released
+      .filter((fact) => fact.startsWith(CONFIG_KEY))
+      .map((fact) => fact.slice(CONFIG_KEY.length))
+    const current = await surfaceOf(ovlCommand()[0]!, configKeys, runSources)
+    expect(brokenPromises(released, current)).toEqual([])
   }, 300_000)
-
-  for (const release of RELEASES)
-    test(`of ${release} are all there`, () => expect(brokenPromises(releasedSurface(release), current)).toEqual([]))
 })
 
 test("missing, changed and newly required parts are reported, and nothing else", () => {
