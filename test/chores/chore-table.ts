@@ -42,7 +42,6 @@ import { endTakeovers, TAKEOVER_CHORES } from "./steps/takeovers.ts"
 import { useVpn } from "./steps/vpn.ts"
 import { SHORTAGE_CHORES } from "./steps/shortages.ts"
 import { SUGGESTION_CHORES } from "./steps/suggestions.ts"
-import { TOO_NEW_CHORES } from "./steps/too-new.ts"
 import { TUNNEL_PREFERENCE_CHORES } from "./steps/tunnel-preference.ts"
 import { TENANT_CHORES } from "./steps/tenants.ts"
 import { WORKLOAD_LIFE_CHORES } from "./steps/workload-life.ts"
@@ -62,7 +61,6 @@ export const CHORES: readonly Chore[] = [
   ...PERIMETER_CHORES,
   ...ENCRYPTION_CHORES,
   ...SUGGESTION_CHORES,
-  ...TOO_NEW_CHORES,
   ...UNDO_CHORES,
   ...ROUTE_CHORES,
   ...NAME_CHORES,

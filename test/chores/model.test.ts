@@ -74,11 +74,6 @@ describe("the old release", () => {
   const install = `h3: install-${OLD_RELEASE}`
   const old = [install, "h3: ovl join", RED]
 
-  test.each(["h1: make-secure red", "h1: make-server h3"])("makes `%s` wait for its upgrade", (line) => {
-    const statusAfter = (...lines: string[]) => statusOf(after(...old, ...lines), new Step(line))
-    expect({ before: statusAfter(), upgraded: statusAfter("h3: upgrade") }).toEqual({ before: 4, upgraded: 0 })
-  })
-
   test("joins a cluster with tenants, records, closed egress and a network that was made secure", () => {
     const known = [
       "h1: ovl tenant create acme",

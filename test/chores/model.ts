@@ -2,11 +2,11 @@
  * What must be true after a list of steps, as the documentation describes it. Plain data and pure functions; nothing
  * here imports ovl's sources.
  */
-import { PROFILES, type ProfileName } from "../support/profiles.ts"
+import type { ProfileName } from "../support/profiles.ts"
 
 export const HOSTS = ["h1", "h2", "h3", "h4"] as const
-/** The release from which nodes are upgraded. docs/development/chores.md lists what it lacks. */
-export const OLD_RELEASE = "0.5.0"
+/** The release from which nodes are upgraded. */
+export const OLD_RELEASE = "0.6.0"
 
 export interface Host {
   name: string
@@ -327,11 +327,7 @@ export const isContainer = (workload: Workload) => workload.kind === "container"
 export const containersOn = (model: Model, host: Host) => workloadsOn(model, host).filter(isContainer)
 export const endpointsOf = (workload: Workload) => workload.links.filter((link) => link.hasEndpoint)
 export const hasOpenEgress = (workload: Workload) => workload.isEgressUnknown
-/** `OLD_RELEASE` does not work with Docker's snap. */
-export const hasDockerSnap = ({ profile }: Host) => profile !== null && PROFILES[profile].hasDockerSnap
 export const sysctlsOf = (workload: Workload) => ({ ...workload.sysctls, ...workload.changedSysctls })
-export const hasOldMember = (model: Model) => members(model).some((host) => host.isOld)
-export const hasOldServer = (model: Model) => servers(model).some((host) => host.isOld)
 /** The model has no containers on a network with a router or without a gateway. */
 export const takesContainers = (network: Network) => network.router === null && network.hasGateway
 

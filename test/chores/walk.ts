@@ -15,7 +15,7 @@ import { listings } from "./checks/listings.ts"
 import { names } from "./checks/names.ts"
 import { packets } from "./checks/packets.ts"
 import { processes, terminations } from "./checks/processes.ts"
-import { downgradeBlockers, lastBackup } from "./checks/reminders.ts"
+import { lastBackup } from "./checks/reminders.ts"
 import { routes } from "./checks/routes.ts"
 import { rules, fastPaths } from "./checks/rules.ts"
 import { services } from "./checks/services.ts"
@@ -45,7 +45,6 @@ const CHECKS: Check[] = [
   lostNetworks,
   health,
   lastBackup,
-  downgradeBlockers,
   endedAccess,
   inside,
   rules,

@@ -53,5 +53,5 @@ function problemsOn(site: Site, model: Model, host: Host): Problem[] {
 
 export const gatewayBridge: Check = (site, model) =>
   model.hosts
-    .filter((host) => host.hasDocker && isRunning(host) && !host.isOld && hasQuorum(model) && !isRemoved(host))
+    .filter((host) => host.hasDocker && isRunning(host) && hasQuorum(model) && !isRemoved(host))
     .flatMap((host) => problemsOn(site, model, host))

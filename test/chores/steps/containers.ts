@@ -16,7 +16,6 @@ import {
   containersOn,
   endpointsOf,
   hasQuorum,
-  hasDockerSnap,
   isContainer,
   isReady,
   isRunning,
@@ -49,10 +48,7 @@ const install: Chore = {
   weight: 5,
   isFavoured: ({ hosts }) => !hosts.some((host) => host.hasDocker),
   possible: ({ model, host }) =>
-    isReady(model, host) &&
-    !host.hasDocker &&
-    !(host.isOld && hasDockerSnap(host)) &&
-    model.hosts.filter((each) => each.hasDocker).length < DOCKER_HOSTS_MAX,
+    isReady(model, host) && !host.hasDocker && model.hosts.filter((each) => each.hasDocker).length < DOCKER_HOSTS_MAX,
   apply({ host }) {
     host.hasDocker = true
   },
@@ -94,7 +90,7 @@ const flushAndRestartEngine: Chore = {
     const hasWayOut = containersOn(model, host).some((each) => each.state === "running" && hasEgress(each))
     node.machine.run("nft flush ruleset")
     const advisesRestart = () => node.status().problems.some(({ hint }) => hint === "systemctl restart docker")
-    if (hasWayOut && !host.isOld) await until(advisesRestart, "status names Docker's missing NAT", REPORT_WITHIN_MS)
+    if (hasWayOut) await until(advisesRestart, "status names Docker's missing NAT", REPORT_WITHIN_MS)
     await restartEngine.perform!(site, situation)
   },
 }
@@ -208,8 +204,7 @@ const recreateFromInspect: Chore = {
   weight: 4,
   follows: ["docker run -d"],
   draw: (random, model, host) => [anyName(random, containersOn(model, host)), `--as=${random.pick(RECREATORS)}`],
-  // The older release refuses the copied MAC.
-  possible: (situation) => !situation.host.isOld && hasReadyDocker(situation) && canStart(situation, "running"),
+  possible: (situation) => hasReadyDocker(situation) && canStart(situation, "running"),
   apply(situation) {
     const container = containerOf(situation)!
     for (const link of endpointsOf(container)) link.ifname = null

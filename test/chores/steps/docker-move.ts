@@ -14,7 +14,7 @@ const COMPOSE_LABELS = ["project=shop", "service=store", "oneoff=False", "config
 const move: Chore = {
   command: "docker-move",
   weight: 1.5,
-  possible: (situation) => hasReadyDocker(situation) && allRun(situation.model) && !situation.host.isOld,
+  possible: (situation) => hasReadyDocker(situation) && allRun(situation.model),
   isAsynchronous: true,
   async perform(site, { host }) {
     const docker = site.docker(host.name)!

@@ -1,7 +1,7 @@
 /** Makes a network secure while its workloads run: docs/topics/encryption.md. */
-import { anyName, type Chore, EXIT } from "../chore.ts"
+import { anyName, type Chore } from "../chore.ts"
 import { startWaiting } from "../life-cycle.ts"
-import { allRun, hasOldMember, isOn, isReady, type Model, named, type Network } from "../model.ts"
+import { allRun, isOn, isReady, type Model, named, type Network } from "../model.ts"
 import { argumentsOf } from "../tenancy.ts"
 
 export const MAKE_SECURE = "make-secure"
@@ -21,12 +21,7 @@ const makeSecure: Chore = {
   weight: 2,
   draw: (random, model) => [anyName(random, candidates(model))],
   possible: ({ model, host, operands: [name] }) =>
-    named(candidates(model), name) !== undefined &&
-    isReady(model, host) &&
-    !host.isOld &&
-    allRun(model) &&
-    !model.fault,
-  status: ({ model }) => (hasOldMember(model) ? EXIT.conflict : EXIT.done),
+    named(candidates(model), name) !== undefined && isReady(model, host) && allRun(model) && !model.fault,
   apply({ model, operands: [name = ""] }) {
     named(model.networks, name)!.secure = true
     for (const workload of model.workloads.filter((each) => isOn(each, name)))

@@ -5,16 +5,7 @@
 import type { Chore, Situation } from "../chore.ts"
 import { canRestartDockerd, removeDocker, restartDockerd } from "../container-life.ts"
 import { endDaemon, startDaemon, terminateCommands } from "../life-cycle.ts"
-import {
-  containersOn,
-  endpointsOf,
-  hasDockerSnap,
-  hasQuorum,
-  isReady,
-  isRunning,
-  OLD_RELEASE,
-  servers,
-} from "../model.ts"
+import { containersOn, endpointsOf, hasQuorum, isReady, isRunning, OLD_RELEASE, servers } from "../model.ts"
 
 /** Later steps hurry the upgrade, after which the walk can use the new features. */
 const STEPS_WITH_OLD = 40
@@ -124,8 +115,7 @@ const reboot: Chore = {
 const installOld: Chore = {
   command: `install-${OLD_RELEASE}`,
   weight: 1.5,
-  possible: ({ host }) =>
-    !host.hasData && !host.isOld && host.role === null && !(host.hasDocker && hasDockerSnap(host)),
+  possible: ({ host }) => !host.hasData && !host.isOld && host.role === null,
   apply({ host }) {
     host.isOld = true
   },

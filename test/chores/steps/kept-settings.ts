@@ -3,7 +3,7 @@ import assert from "node:assert/strict"
 import type { NetworkView } from "../../../src/model/networks/network.ts"
 import { until } from "../../support/wait.ts"
 import type { Chore } from "../chore.ts"
-import { allRun, hasOldMember } from "../model.ts"
+import { allRun } from "../model.ts"
 import { hasReadyDocker } from "./containers.ts"
 
 const NETWORK = "updated"
@@ -14,7 +14,7 @@ const SUBNET = "10.65.94.0/24"
 const keepSettings: Chore = {
   command: "docker-kept-settings",
   weight: 1.5,
-  possible: (situation) => hasReadyDocker(situation) && allRun(situation.model) && !hasOldMember(situation.model),
+  possible: (situation) => hasReadyDocker(situation) && allRun(situation.model),
   isAsynchronous: true,
   async perform(site, { host }) {
     const node = site.node(host.name)

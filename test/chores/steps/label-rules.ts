@@ -28,8 +28,7 @@ const useLabel: Chore = {
     node.ovl(`run -d --network ${NETWORK} --name target --ip ${TARGET}`)
     await until(works(`docker network inspect ${NETWORK}`), "Docker has the network")
     const job = `--rm --network ${NETWORK} --label ovl.rule.api.to=net:consul`
-    // The older release may refuse a container's first request.
-    if (!host.isOld) node.machine.run(`docker run ${job} busybox busybox wget -qO- ${LEADER_URL}`)
+    node.machine.run(`docker run ${job} busybox busybox wget -qO- ${LEADER_URL}`)
     const options = `--name caller --network ${NETWORK} --ip ${CALLER} --label ovl.rule.call.to=target`
     node.machine.run(`docker run -d ${options} ${RUN_WORDS.join(" ")}`)
     await until(works(`docker exec caller ping -c1 -W1 ${TARGET}`), "the label's rule allows the call")

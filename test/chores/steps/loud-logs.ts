@@ -3,7 +3,7 @@ import { statfsSync } from "node:fs"
 import { freeInRun, LOUD_NAMES, ROOM_BYTES, startLoud, writeLoudly } from "../../support/loud-workloads.ts"
 import { until } from "../../support/wait.ts"
 import type { Chore } from "../chore.ts"
-import { allRun, hasOldMember, isReady } from "../model.ts"
+import { allRun, isReady } from "../model.ts"
 import { restart } from "./hosts.ts"
 
 const FREE_BYTES = 48_000_000
@@ -13,8 +13,7 @@ const SUBNET = "10.65.98.0/24"
 const flood: Chore = {
   command: "flood-logs",
   weight: 1,
-  possible: ({ model, host }) =>
-    isReady(model, host) && host.tenants === null && allRun(model) && !hasOldMember(model) && model.fault === null,
+  possible: ({ model, host }) => isReady(model, host) && host.tenants === null && allRun(model) && model.fault === null,
   apply: restart.apply,
   isAsynchronous: true,
   async perform(site, { host }) {

@@ -4,7 +4,6 @@ import { anyName, type Chore, EXIT, type Situation, type Words } from "../chore.
 import { newLink, noteChange, noteLostNetworks, startWaiting } from "../life-cycle.ts"
 import {
   endpointsOf,
-  hasOldMember,
   hasOpenEgress,
   hasQuorum,
   type Host,
@@ -323,7 +322,7 @@ const avoidSubnet: Chore = {
   draw: (random, model) => [anyName(random, members(model))],
   possible({ model, host, operands: [name] }) {
     const nodes = [host, named(members(model), name)]
-    const isCalm = model.fault === null && members(model).every(isRunning) && !hasOldMember(model)
+    const isCalm = model.fault === null && members(model).every(isRunning)
     return isCalm && isReady(model, host) && nodes.every((each) => each?.tenants === null)
   },
   async perform(site, { host, operands: [other] }) {

@@ -3,7 +3,7 @@ import { inBackground, PROMOTION, promotionOf } from "../../support/promotion.ts
 import { allVote } from "../../support/servers.ts"
 import { until } from "../../support/wait.ts"
 import { anyName, type Chore, EXIT, type Situation } from "../chore.ts"
-import { allRun, hasOldServer, isReady, members, named, servers } from "../model.ts"
+import { allRun, isReady, members, named, servers } from "../model.ts"
 import { powerOff, powerOn, restart } from "./hosts.ts"
 
 const SERVERS_MAX = 3
@@ -11,8 +11,8 @@ const SERVERS_MAX = 3
 const targetOf = ({ model, operands: [name] }: Situation) => named(members(model), name)
 
 function isRefused(situation: Situation): boolean {
-  const { role, tenants, isOld } = targetOf(situation)!
-  return role === "client" && (tenants !== null || isOld || hasOldServer(situation.model))
+  const { role, tenants } = targetOf(situation)!
+  return role === "client" && tenants !== null
 }
 
 function canBeInterrupted(situation: Situation): boolean {
@@ -39,7 +39,7 @@ const makeServer: Chore = {
   possible(situation) {
     const { model, host, step } = situation
     const target = targetOf(situation)
-    if (!target || host.isOld || !isReady(model, host) || !allRun(model) || model.fault !== null) return false
+    if (!target || !isReady(model, host) || !allRun(model) || model.fault !== null) return false
     if (target.role === "client" && servers(model).length >= SERVERS_MAX) return false
     return step.has("kill-leader") || step.has("power-cut") ? canBeInterrupted(situation) : true
   },

@@ -2,7 +2,7 @@
 import { passingOf } from "../../support/proxy-labels.ts"
 import { until } from "../../support/wait.ts"
 import type { Chore } from "../chore.ts"
-import { allRun, hasOldMember } from "../model.ts"
+import { allRun } from "../model.ts"
 import { hasReadyDocker, RUN_WORDS } from "./containers.ts"
 
 const NETWORK = "proxied"
@@ -14,7 +14,7 @@ const ADDRESS = "10.65.89.200"
 const listContainer: Chore = {
   command: "docker-proxy-labels",
   weight: 1.5,
-  possible: (situation) => hasReadyDocker(situation) && allRun(situation.model) && !hasOldMember(situation.model),
+  possible: (situation) => hasReadyDocker(situation) && allRun(situation.model),
   isAsynchronous: true,
   async perform(site, { host }) {
     const node = site.node(host.name)

@@ -22,10 +22,8 @@ const recover: Chore = {
   weight: 3,
   draw: (random) => [random.happens(0.3) && "--power-off"],
   optional: ["power-off"],
-  // The older release sometimes reports a recovery as failed.
   possible: (situation) =>
     isCalm(situation) &&
-    !situation.host.isOld &&
     othersOf(situation).length > 0 &&
     othersOf(situation).every(({ hasDocker, hasTakeover }) => !hasDocker && !hasTakeover),
   apply(situation) {

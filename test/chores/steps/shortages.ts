@@ -5,7 +5,7 @@ import { RESOURCES, SHORTAGES } from "../../support/shortages.ts"
 import { moveFromSmallDisk, moveToSmallDisk, NO_EXT4 } from "../../support/small-disk.ts"
 import { StarvedTraffic } from "../../support/starved-traffic.ts"
 import { anyName, type Chore } from "../chore.ts"
-import { hasOldMember, members, STORE } from "../model.ts"
+import { members, STORE } from "../model.ts"
 import { onTwoNodes } from "./avoidance.ts"
 import { restart } from "./hosts.ts"
 
@@ -17,11 +17,8 @@ function starve(resource: (typeof RESOURCES)[number]): Chore {
     command: `starve ${resource}`,
     weight: 0.5,
     draw: (random, model) => [anyName(random, members(model))],
-    // Nodes of the older release cut traffic when the probes of a starved node fail.
     possible: (situation) =>
-      onTwoNodes.possible(situation) &&
-      !hasOldMember(situation.model) &&
-      !(isDisk && (situation.host.role !== "server" || STORE.isEtcd || NO_EXT4)),
+      onTwoNodes.possible(situation) && !(isDisk && (situation.host.role !== "server" || STORE.isEtcd || NO_EXT4)),
     ...(isDisk && { apply: restart.apply }),
     isAsynchronous: true,
     async perform(site, { host, operands: [other] }) {

@@ -4,10 +4,9 @@
  */
 import assert from "node:assert/strict"
 import { OUTSIDE, OUTSIDE_UNDERLAY, type TestNode } from "../../support/cluster.ts"
-import { PROFILES } from "../../support/profiles.ts"
 import { until } from "../../support/wait.ts"
 import { anyName, type Chore, type Situation } from "../chore.ts"
-import { allRun, type Host, isReady, members, named } from "../model.ts"
+import { allRun, isReady, members, named } from "../model.ts"
 
 const NETWORK = "suggested"
 /** No other step uses this subnet. */
@@ -29,19 +28,12 @@ function canRecord({ model, host, operands: [name] }: Situation): boolean {
   return isCalm && isReady(model, host) && named(members(model), name)?.tenants === null
 }
 
-/** Programs of the older release find no workload by name on a host with libnss-resolve. */
-const findsNames = ({ isOld, profile }: Host) =>
-  !(isOld && profile && PROFILES[profile].hostSources.includes("resolve"))
-
 /** Only the primary is called while flows are recorded. The rules of `--widen` must allow calls of the standby too. */
 const suggestWider: Chore = {
   command: "suggest-wider-rules",
   weight: 1.5,
   draw: (random, model) => [anyName(random, members(model))],
-  possible(situation) {
-    const { model, host, operands } = situation
-    return canRecord(situation) && [host, named(model.hosts, operands[0])!].every(findsNames)
-  },
+  possible: canRecord,
   async perform(site, { host, operands: [name] }) {
     const node = site.node(host.name)
     const other = site.node(name!)
@@ -76,11 +68,10 @@ const suggestEgress: Chore = {
     for (const each of ["job", "idle"]) other.ovl(`run -d --network ${NETWORK} --name ${each} --alias jobs`)
     await untilPings(other, "job", OUTSIDE)
     addSuggestedRules(node, "--egress", [["job", OUTSIDE]])
-    // The older release widens no rule of egress.
-    if (!host.isOld) addSuggestedRules(node, "--egress --widen", [["jobs", OUTSIDE]])
+    addSuggestedRules(node, "--egress --widen", [["jobs", OUTSIDE]])
     await untilPings(other, "job", OUTSIDE_UNDERLAY)
     node.ovl(`network update ${NETWORK} --closed-egress`)
-    for (const each of host.isOld ? ["job"] : ["job", "idle"]) await untilPings(other, each, OUTSIDE)
+    for (const each of ["job", "idle"]) await untilPings(other, each, OUTSIDE)
     assert.ok(!pings(other, "job", OUTSIDE_UNDERLAY), `job reaches ${OUTSIDE_UNDERLAY} without a rule`)
     other.ovl("rm --force job idle")
     return node.try(`network rm ${NETWORK}`)

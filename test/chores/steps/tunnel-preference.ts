@@ -2,7 +2,7 @@
 import type { TestNode } from "../../support/cluster.ts"
 import { until } from "../../support/wait.ts"
 import type { Chore } from "../chore.ts"
-import { allRun, hasOldMember, isReady, members } from "../model.ts"
+import { allRun, isReady, members } from "../model.ts"
 import { restart } from "./hosts.ts"
 
 /** Returns the names of the nodes to which the node's path has this kind. */
@@ -22,7 +22,7 @@ const switchPreference: Chore = {
   command: "switch-preference",
   weight: 1.5,
   possible: ({ model, host }) =>
-    isReady(model, host) && allRun(model) && members(model).length > 1 && !hasOldMember(model) && model.fault === null,
+    isReady(model, host) && allRun(model) && members(model).length > 1 && model.fault === null,
   apply(situation) {
     restart.apply!(situation)
     restart.apply!(situation)

@@ -10,8 +10,8 @@ const RULES = ["not fwmark 51820 table 51820", "table main suppress_prefixlength
 export const useVpn: Chore = {
   ...onTwoNodes,
   command: "use-vpn",
-  // A profile's strict reverse path filter would close the port, and the older release answers into the VPN.
-  possible: (situation) => onTwoNodes.possible(situation) && !situation.host.profile && !situation.host.isOld,
+  // A profile's strict reverse path filter would close the port.
+  possible: (situation) => onTwoNodes.possible(situation) && !situation.host.profile,
   isAsynchronous: true,
   async perform(site, { host }) {
     const node = site.node(host.name)

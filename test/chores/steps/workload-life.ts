@@ -106,8 +106,7 @@ const unname: Chore = {
   command: "delete-namespace-name",
   weight: 1,
   draw: drawIn("running"),
-  // The older release cuts the workload off.
-  possible: (situation) => !situation.host.isOld && targetOf(situation)?.state === "running",
+  possible: (situation) => targetOf(situation)?.state === "running",
   async perform(site, situation) {
     const { machine } = site.node(situation.host.name)
     const name = `ovl-${situation.operands[0]}`

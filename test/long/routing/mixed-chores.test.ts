@@ -20,7 +20,6 @@ const STEPS = parseSteps(`
   h2: set-egress gold --closed-egress
   h3: ovl join
   h1: route-by-node red --to=198.18.4.1/32 --node=h2
-  h2: try-new-features red
   h2: make-server h3
   h3: suggest-wider-rules h2
   h2: suggest-egress h3
@@ -35,7 +34,6 @@ const STEPS = parseSteps(`
   h3: ovl run -d --name=w4 --replace --stop-signal=ALRM --stop-timeout=20s --network=gold --restart=always -- chores-service w4 ALRM
   h3: ovl network rm gold --force
   h2: ovl network create gold --subnet=10.65.3.0/24
-  h1: try-new-features red
   h3: undo-mistake open
   h3: upgrade
   h1: set-egress gold --closed-egress
@@ -46,7 +44,7 @@ const STEPS = parseSteps(`
 const release = isRoot ? releasedProgram(OLD_RELEASE) : { missing: NOT_ROOT }
 
 testUnless("missing" in release ? release.missing : null)(
-  "a service, a route, a zone, closed egress and a WireGuard client work beside the old release, and new features wait for its upgrade",
+  "a service, a route, a zone, closed egress and a WireGuard client work beside the old release, and through its upgrade",
   () => expectToPass("mixed", STEPS),
   600_000,
 )
