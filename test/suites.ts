@@ -179,8 +179,8 @@ export const SUITES: readonly Suite[] = [
     needsRoot: true,
     files: named(
       "test/compat",
-      `advertised-address docker-recreate earlier-all-at-once mixed-routing mixed-tenants proxy-labels
-      routing-rules secure`,
+      `advertised-address container-labels docker-recreate earlier-all-at-once mixed-routing mixed-tenants new-cluster proxy-labels
+      restored-backups routing-rules secure`,
     ),
   },
   {
