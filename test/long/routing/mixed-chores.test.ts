@@ -20,7 +20,6 @@ const STEPS = parseSteps(`
   h2: set-egress gold --closed-egress
   h3: ovl join
   h1: route-by-node red --to=198.18.4.1/32 --node=h2
-  h2: make-server h3
   h3: suggest-wider-rules h2
   h2: suggest-egress h3
   h3: suggest-egress h2
@@ -35,10 +34,11 @@ const STEPS = parseSteps(`
   h3: ovl network rm gold --force
   h2: ovl network create gold --subnet=10.65.3.0/24
   h3: undo-mistake open
-  h3: upgrade
   h1: set-egress gold --closed-egress
   h3: make-secure gold
   h1: revert-disk
+  h1: make-server h3
+  h3: upgrade
 `)
 
 const release = isRoot ? releasedProgram(OLD_RELEASE) : { missing: NOT_ROOT }
