@@ -115,7 +115,8 @@ const IMPURE: { matches: RegExp; what: string }[] = [
   { matches: /(?<![\w.$])Math\.random\b/g, what: "Math.random" },
   { matches: /(?<![\w.$])(?:set(?:Timeout|Interval|Immediate)|queueMicrotask)(?=\s*\()/g, what: "a timer" },
   { matches: /(?<![\w.$])await\b/g, what: "await" },
-  { matches: /(?<![\w.$])(?:performance|crypto|process|Bun)(?=\.)/g, what: "a global with side effects" },
+  // `Bun.semver` only compares texts.
+  { matches: /(?<![\w.$])(?:performance|crypto|process|Bun(?!\.semver\b))(?=\.)/g, what: "a global with side effects" },
 ]
 
 const EXIT = /(?<![\w.$])process\.(?:exit|reallyExit)\b/g
