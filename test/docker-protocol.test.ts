@@ -31,6 +31,7 @@ import { openMemoryStore } from "../src/store/open-memory.ts"
 import { DockerEngine, ENGINES } from "./support/docker-engine.ts"
 import { ContainerEndpoints } from "../src/plugins/docker/endpoints/container-endpoints.ts"
 import { until } from "./support/wait.ts"
+import { announcementOf } from "./support/heartbeat.ts"
 
 const SELF = "a".repeat(64)
 const DOCKER_NETWORK = "d".repeat(64)
@@ -64,7 +65,7 @@ beforeEach(async () => {
   await agent.components.start()
   agent.state.replica.start()
   await agent.synced
-  await cluster.heartbeat({ nodeId: SELF })
+  await cluster.announceNode(announcementOf({ id: SELF }))
   red = (await cluster.createNetwork({ name: "red", subnets: [{ subnet: "10.65.10.0/24" }] })).network
   await until(
     () => agent.state.replica.clusterState.networks.has(red.id) && agent.state.replica.clusterState.alive.has(SELF),

@@ -164,8 +164,8 @@ export function isOpenForDefault(
 }
 
 /**
- * The prefix of the `Authorization` value in which a forwarding node names its caller's tenants. No release forwards a
- * caller's own `Authorization` header, so the caller of an older node cannot forge the value.
+ * The prefix of the `Authorization` value in which a forwarding node names its caller's tenants. A node never forwards a
+ * caller's own `Authorization` header, so a caller cannot forge the value.
  */
 const FORWARDED_SCHEME = "Ovl-Tenants="
 /** The prefix of the `Authorization` value that names a calling workload, as `NETWORK_ID/NAME`. */

@@ -5,7 +5,6 @@
 import { type Clock, Timer } from "../base/clock.ts"
 import { asOvlError, type OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
-import { isRestrictedToken } from "../transport/tls/join-token.ts"
 
 const CHECK_INTERVAL_MS = 1_000
 /** How long requests stay open while no server can confirm their token. Outlasts the restart of a server. */
@@ -19,16 +18,13 @@ const WAITED_MIN_MS = 50
 /** A valid token that a request has presented. */
 export interface Grant {
   token: string
-  /** The token's expiry time (RFC 3339). Servers before 0.3.0 do not report it. */
+  /** The token's expiry time (RFC 3339). */
   expires?: string
 }
 
-/**
- * Asks a server to verify a token. An older server refuses the field `knowsAccess`, so it is sent only with restricted
- * tokens, which need it.
- */
+/** Asks a server to verify a token. A server of 0.6.0 refuses a token with `access` unless `knowsAccess` is set. */
 export function checkToken(cluster: Pick<Cluster, "checkToken">, token: string): ReturnType<Cluster["checkToken"]> {
-  return cluster.checkToken({ token, ...(isRestrictedToken(token) && { knowsAccess: true }) })
+  return cluster.checkToken({ token, knowsAccess: true })
 }
 
 interface Watched extends Grant {

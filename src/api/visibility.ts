@@ -127,7 +127,7 @@ export function shownStatus(viewer: Viewer, status: StatusView): StatusView {
   const shown = {
     ...status,
     forwarding: forwarding?.length ? forwarding : undefined,
-    observations: shownObservations(viewer, status.observations),
+    observations: status.observations.filter(({ tenant }) => maySee(viewer, tenant)),
     problems,
     health: healthOf({ ...status, problems }),
   }
@@ -144,7 +144,7 @@ export function shownStatus(viewer: Viewer, status: StatusView): StatusView {
   return {
     ...rest,
     networks: viewer.node.clusterState.networks.size,
-    paths: status.paths?.filter(({ node }) => isUsed(node)),
+    paths: status.paths.filter(({ node }) => isUsed(node)),
   }
 }
 

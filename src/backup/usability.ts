@@ -50,7 +50,7 @@ export function backupProblems(
     warn(
       "wireguard_key_unsaved",
       `the backup lacks the node's key for these WireGuard clients, which need new files if its disk is lost: ${listOf(keyless)}`,
-      "save a new backup when all nodes run version 0.5.0 or later",
+      "save a new backup while these nodes run: `ovl backup save FILE`",
     )
   return problems
 }

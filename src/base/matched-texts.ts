@@ -68,20 +68,6 @@ export function isOfOtherAuthority(message: string): boolean {
   return message.includes(OTHER_AUTHORITY)
 }
 
-/** A text in the message of `wrong_recovery_epoch`. A server before 0.5.0 tells its epoch in no other way. */
-export function epochsText(ofPeer: number | null, own: number): string {
-  return `the peer has recovery epoch ${ofPeer}, this node ${own}`
-}
-
-/**
- * Returns the recovery epoch of the node that has written a `wrong_recovery_epoch` message; null if the message names
- * none.
- */
-export function epochOfWriter(message: string): number | null {
-  const [, epoch] = /the peer has recovery epoch \w+, this node (\d{1,15})$/.exec(message) ?? []
-  return epoch === undefined ? null : Number(epoch)
-}
-
 /** A text in the message of `quota_exceeded` for keys, which Consul's API sends as plain text. */
 export const KEY_QUOTA = "its quota of keys"
 

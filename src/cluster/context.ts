@@ -44,6 +44,8 @@ export interface ClusterRecord {
   secureByDefault?: boolean
   /** The version that founded the cluster. Left out if that was older than 0.6.0. */
   foundedBy?: string
+  /** The version to which `raiseClusterVersion` has last raised the cluster. */
+  clusterVersion?: string
   created: string
 }
 

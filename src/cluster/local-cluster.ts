@@ -34,8 +34,8 @@ import { forgetSettings } from "./networks/former-settings.ts"
 import { reportRanges } from "./nodes/host-ranges.ts"
 import { LeaseGrace } from "./nodes/lease-grace.ts"
 import { type LivenessCalls, livenessCalls } from "./nodes/liveness-calls.ts"
-import { featureUnknownTo, join, serverAddresses } from "./nodes/join.ts"
-import { setNodeAccess, usesTenants } from "./nodes/node-access.ts"
+import { join, serverAddresses } from "./nodes/join.ts"
+import { setNodeAccess } from "./nodes/node-access.ts"
 import { scopeOfNode, type TenantScope } from "./nodes/tenant-scope.ts"
 import { withLimitedNodes } from "./requests/limited-requests.ts"
 import { isInCluster, nodeName, updateNode } from "./nodes/nodes.ts"
@@ -60,8 +60,6 @@ import { RevisionNonces } from "./stream/revision-nonces.ts"
 import type { StreamPacer } from "./stream/stream-pacer.ts"
 import { createTenant, tenantUsage, updateTenant } from "./tenants/tenants.ts"
 import { OptimisticTransactions } from "./transactions.ts"
-import type { FeatureUse } from "../model/versions/features.ts"
-import { nodesWithout } from "../model/versions/features.ts"
 import { addLabelRules } from "./rules/rules.ts"
 import { revokeClient } from "./wireguard/revocation.ts"
 import { loadServerConfig, saveServerConfig } from "./wireguard/server-configs.ts"
@@ -109,23 +107,15 @@ export interface LocalCluster extends Cluster, Pick<LivenessCalls, "announceNode
   /** Whether new networks are secure by default, according to this server's store. */
   isSecureByDefault(): boolean
   /**
-   * Returns a feature that stored records use and this version lacks, according to this server's store. A node of that
-   * version cannot follow the cluster state.
-   */
-  featureUnknownTo(version: string): FeatureUse | undefined
-  /**
    * Returns the tenants and records that a limited node may access, according to this server's store. Returns null for
    * a node that is not limited.
    */
   scopeOf(nodeId: string): TenantScope | null
-  /** Whether this server's store has a tenant or a limited node. */
-  usesTenants(): boolean
   /** Returns the id of an endpoint's node, or undefined if this server's store has no such endpoint. */
   nodeOfEndpoint(endpointId: string): string | undefined
   /**
    * Subscribes to changes like `Cluster.follow`. `nodeId` is the subscribing node and defaults to this server. That
-   * node always receives its own endpoints, and if it is limited only the records of its tenants. `getsNoNonces` is
-   * true for an older node, from whose batches the caller removes the revision nonces.
+   * node always receives its own endpoints, and if it is limited only the records of its tenants.
    */
   follow(
     fromRevision: number,
@@ -134,7 +124,6 @@ export interface LocalCluster extends Cluster, Pick<LivenessCalls, "announceNode
     interest?: Interest,
     position?: LogPosition,
     nodeId?: string,
-    getsNoNonces?: boolean,
   ): ClusterStateSubscription
   /** Returns all replicated records, exactly as this server's store has them. */
   storedClusterState(): ClusterState
@@ -183,7 +172,6 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const recorded = historyCalls(context, recorder, gaps)
   const convergence = new ConvergenceTracker(clock)
   const requests = new RequestBroker(clock)
-  const knowsShares = () => nodesWithout(clusterState().nodes.values(), "tenant_shares").length === 0
   const unlisten = replication.onChange(() => {
     if (replication.status().role !== "leader") requests.endLongPolls()
   })
@@ -213,7 +201,6 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
   const cluster: LocalCluster = {
     record,
     isSecureByDefault: () => clusterRecord(store).secureByDefault ?? false,
-    featureUnknownTo: (version) => featureUnknownTo(store, version),
     clock,
     pacer: stream.pacer,
     isBig: () => stream.size.isBig,
@@ -227,13 +214,12 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     checkReplacement: (specs) => sweeper.overWaiting(() => checkReplacement(context, specs)),
     createService: (params) => sweeper.overWaiting(() => recorded.createService(params)),
     updateService: (params) => sweeper.overWaiting(() => recorded.updateService(params)),
-    removeService: (params) => recorded.removeService(params).finally(() => sweeper.sweepAfterLast()),
     updateNetwork: (params) => recorded.updateNetwork(params).then((answer) => sweeper.withRulesSwept(answer)),
     applyFile: (params) => {
       const dryRun = () => recorded.applyFile({ ...params, dryRun: true })
       if (params.dryRun) return dryRun()
       const applied = sweeper.overWaiting(() => recorded.applyFile(params), dryRun)
-      return applied.then((answer) => sweeper.withRulesSwept(answer)).finally(() => sweeper.sweepAfterLast())
+      return applied.then((answer) => sweeper.withRulesSwept(answer))
     },
     awaitChange: (params) => awaitChange(context, { clusterState, convergence }, params),
     info: async () => clusterInfo(context, record, stream),
@@ -243,19 +229,16 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
     },
     reportProgrammed: ({ nodeId, revision }) => convergence.report(nodeId, revision),
     ...livenessCalls(context, requests, grace),
-    ...withLimitedNodes(requests.calls, { scopeOf, nameOf: (nodeId) => nodeName(store, nodeId), knowsShares }),
-    follow: (fromRevision, onBatch, onEnd, interest, position, nodeId, getsNoNonces) =>
+    ...withLimitedNodes(requests.calls, { scopeOf, nameOf: (nodeId) => nodeName(store, nodeId) }),
+    follow: (fromRevision, onBatch, onEnd, interest, position, nodeId) =>
       stream.subscribe(
         fromRevision,
         onBatch,
         onEnd,
-        (nodeId ?? interest)
-          ? { interest, nodeId: nodeId ?? self, isRemote: nodeId !== undefined, getsNoNonces }
-          : null,
+        (nodeId ?? interest) ? { interest, nodeId: nodeId ?? self, isRemote: nodeId !== undefined } : null,
         position,
       ),
     scopeOf,
-    usesTenants: () => usesTenants(store),
     storedClusterState: clusterState,
     addressForJoins: () =>
       record.foundedBy === undefined ? undefined : (readRecord(store, "nodes", options.self)?.peerAddress ?? undefined),

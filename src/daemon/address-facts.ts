@@ -1,4 +1,4 @@
-/** Computes the addresses in this node's record other than its VTEP. These fields belong to the feature `paths`. */
+/** Computes the addresses in this node's record other than its VTEP. */
 import { isIP } from "node:net"
 import { furtherAddresses } from "../agent/underlay/choose-vtep.ts"
 import { type Clock, waitAtMost } from "../base/clock.ts"

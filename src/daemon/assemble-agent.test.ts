@@ -48,7 +48,7 @@ async function start(id: string, name: string, kernel: FakeKernel): Promise<Test
   await agent.components.start()
   agent.state.replica.start()
   await agent.synced
-  await cluster.heartbeat({ nodeId: id })
+  await cluster.announceNode({ nodeId: id, instance: "0".repeat(32), address: "", bootId: "" })
   return { id, kernel, agent, runDir }
 }
 

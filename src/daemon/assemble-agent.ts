@@ -32,12 +32,14 @@ import { assembleEndpoints, type EndpointParts } from "./assemble-endpoints.ts"
 import { assembleFlows, type FlowParts } from "./assemble-flows.ts"
 import { assembleForwarding, type ForwardingParts } from "./assemble-forwarding.ts"
 import { assembleKernel, type KernelParts, repairsAreOff } from "./assemble-kernel.ts"
-import { assembleRegistry, type RegistryParts } from "./assemble-registry.ts"
+import { assembleRegistry } from "./assemble-registry.ts"
 import { assembleRoutes, type RouteParts } from "./assemble-routes.ts"
 import { assembleServices, type ServiceParts } from "./assemble-services.ts"
 import { assembleTunnel, type TunnelParts } from "./assemble-tunnel.ts"
 import { assembleWireguard, type WireguardParts } from "./assemble-wireguard.ts"
 import { assembleWorkloads, type WorkloadParts } from "./assemble-workloads.ts"
+import type { LocalRegistry } from "../agent/registry/local-registry.ts"
+import { versionGuard } from "../agent/host/version-guard.ts"
 
 export interface Agent {
   context: AgentContext
@@ -60,7 +62,7 @@ export interface Agent {
   wireguard: WireguardParts
   routes: RouteParts
   containers: ContainerParts
-  registry: RegistryParts
+  registry: LocalRegistry
   services: ServiceParts
   diagnostics: DiagnosticParts
   flows: FlowParts
@@ -85,6 +87,9 @@ export function assembleAgent(options: AgentOptions, components = new Components
     random: systemRandom,
     log,
   }
+  // The data directory is marked before any of its files is written in this release's form.
+  const nodes = () => agent.context.clusterState.nodes.values()
+  components.add({ versionGuard: versionGuard({ dataDir, identity, nodes, log }) })
   const stateFiles = new StateFiles(dataDir, systemClock, log)
   stateFiles.start()
   const state = assembleClusterState(baseContext, {
@@ -257,7 +262,6 @@ function addComponents(agent: Agent, { identity, listenForNames }: AgentOptions)
       applyBatch: ({ snapshot, changes }) => (snapshot || changes.length > 0 ? cache.changed() : undefined),
       close: () => cache.close(),
     },
-    downgradeGuard: registry.downgradeGuard,
     // The TLS links are closed after the tunnel, whose last pass may open a link.
     links: tunnel.links,
     tunnel: tunnel.manager,
@@ -299,7 +303,7 @@ function addComponents(agent: Agent, { identity, listenForNames }: AgentOptions)
     findings: services.tracking,
     labelRules: workloads.labelRules,
     labelServices: services.fromLabels,
-    registry: registry.local,
+    registry,
     underlay: kernel.underlay,
     prober: diagnostics.prober,
     pinger: diagnostics.pinger,

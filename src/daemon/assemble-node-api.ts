@@ -9,7 +9,6 @@ import { lastBackup } from "../cluster/backups/last-backup.ts"
 import { withFaultsOfPings } from "./lab-pinger.ts"
 import { withFaults } from "../lab/faults/trace-faults.ts"
 import { systemClock as clock } from "../linux/system-clock.ts"
-import { downgradeBlockers } from "../model/versions/downgrade.ts"
 import type { CniStatus } from "../plugins/cni/cni-status.ts"
 import type { HostRanges } from "../agent/underlay/host-ranges.ts"
 import type { FollowedContainers } from "../plugins/followed/followed-containers.ts"
@@ -38,7 +37,7 @@ export function localNode(
     store: server?.store ?? null,
     server: server?.localServer ?? null,
     forwardRequest: requestForwarder(link ?? server!.leader, clock),
-    registry: registry.local,
+    registry,
     findings: services.findings,
   }
 }
@@ -95,10 +94,6 @@ export function nodeApiOf(opened: Opened, agent: Agent, { node, followed, backup
     cni: cni?.view(),
     backup: backups ? { newest: backups.newest() } : undefined,
     lastBackup: node.store ? lastBackup(node.store)?.time : undefined,
-    downgradeBlockers: downgradeBlockers([
-      ...agent.registry.downgradeGuard.newerUses(),
-      ...(opened.https ? [{ needs: "0.5.0", what: "the option --https of this node" }] : []),
-    ]),
   })
   const faultsOfOwnLab = ownLab?.faultsOfOwnLab ?? (() => [])
   const sites = () => ownLab?.sitesOfOwnLab()

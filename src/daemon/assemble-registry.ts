@@ -1,28 +1,28 @@
-/**
- * Creates this node's Consul registry, and the guard against a downgrade to a version that would not check the
- * registry's entries.
- */
-import type { LocalDrops } from "../agent/observations/local-drops.ts"
+/** Creates this node's Consul registry, which notes in `node.json` whether the node has registrations. */
 import type { Checker } from "../agent/checks/checker.ts"
 import type { AgentContext } from "../agent/components.ts"
-import { downgradeGuard } from "../agent/host/downgrade-guard.ts"
-import { hasMark } from "../agent/host/identity.ts"
+import { hasMark, setMark } from "../agent/host/identity.ts"
+import type { LocalDrops } from "../agent/observations/local-drops.ts"
 import { LocalRegistry } from "../agent/registry/local-registry.ts"
+import { messageOf } from "../base/errors.ts"
 import type { AgentOptions } from "./agent-options.ts"
 
 interface Dependencies {
-  options: Pick<AgentOptions, "identity" | "store">
+  options: Pick<AgentOptions, "identity">
   checker: Checker
   drops: LocalDrops
 }
 
-export type RegistryParts = ReturnType<typeof assembleRegistry>
-
-export function assembleRegistry(context: AgentContext, { options, checker, drops }: Dependencies) {
-  const { identity, store } = options
-  const hasRegistrations = (): boolean | undefined => local.hasEntries
-  const guard = downgradeGuard({ ...context, identity, store, hasRegistrations })
-  const mayHaveEntries = hasMark(identity, "records")
-  const local = new LocalRegistry({ ...context, checker, drops, mayHaveEntries, onStored: guard.registryChanged })
-  return { local, downgradeGuard: guard }
+export function assembleRegistry(context: AgentContext, { options, checker, drops }: Dependencies): LocalRegistry {
+  const { identity } = options
+  const onStored = () => {
+    try {
+      if (registry.hasEntries !== undefined) setMark(context.dataDir, identity, "registrations", registry.hasEntries)
+    } catch (error) {
+      context.log.warn("cannot record whether this node has registrations", { why: messageOf(error) })
+    }
+  }
+  const mayHaveEntries = hasMark(identity, "registrations")
+  const registry: LocalRegistry = new LocalRegistry({ ...context, checker, drops, mayHaveEntries, onStored })
+  return registry
 }

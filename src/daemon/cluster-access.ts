@@ -26,6 +26,7 @@ import { type Host, inBothFamilies, warnAboutHost } from "./prepare-host.ts"
 import { finishRejoin, rejoinIfLeftBehind } from "./recovery/rejoin.ts"
 import type { Server } from "./server/server.ts"
 import type { Startup } from "./startup.ts"
+import { versionRefusal } from "../model/versions.ts"
 
 /**
  * Exit status after the store has failed: EX_IOERR of sysexits(3). A service manager restarts the daemon, which
@@ -75,6 +76,7 @@ export async function openClusterAccess(startup: Startup, host: Host): Promise<C
   const recoveries = embedded ? watchRecoveries({ ...options, identity, embedded, clock }) : null
   components.add<NamedComponents["access"]>({ recoveries })
   const dialer = openDialer({ ...options, identity }, recoveries ?? undefined)
+  components.add({ oldNodes: dialer.oldNodes })
   const { dataDir, log, fallback = true, publicAddress, publicPort = bind.port } = options
   const ownAddresses = () => [
     ...withPort(publicAddress ? [publicAddress] : [], publicPort),
@@ -117,6 +119,8 @@ async function enterCluster(startup: Startup, { kernel, bind }: Host) {
   const { options, stopped } = startup
   const { advertise, dataDir, restore, unattended, log } = options
   const known = loadIdentity(dataDir)
+  const refusal = versionRefusal("cannot start: this node", VERSION, known?.clusterVersion)
+  if (refusal) throw refusal
   const describeHost = async () => {
     const { address, mtu } = await waitForVtep({ kernel, advertise, known, clock, log, stopped })
     const facts = { address, peerPort: bind.port, version: VERSION, underlayMtu: mtu, bootId: bootId() }
@@ -158,7 +162,7 @@ export function openClientAccess(options: ClientAccessOptions, components: Compo
   const { identity, bind, announcement, log } = options
   const dialer = openDialer(options)
   const link = openServerConnector(options, dialer)
-  components.add({ link })
+  components.add({ link, oldNodes: dialer.oldNodes })
   const movedServers = listenForMovedServers({
     bind,
     authority: () => fingerprint(identity.caPem),

@@ -204,8 +204,7 @@ const RETRY_MS = 2_000
 /**
  * Returns the component that stores `--secure-by-default` as a setting of the cluster, where it holds whichever server
  * leads, until a server switches it off. The component's start never fails, because a server that failed to start could
- * cost the quorum. Without a leader, or while a node of an older version prevents the change, the change is retried in
- * the background.
+ * cost the quorum. Without a leader, the change is retried in the background.
  */
 export function secureDefault(enabled: boolean, node: LocalNode, clock: Clock, log: Log): Component {
   let lastCode: string | undefined

@@ -16,7 +16,6 @@ import { bunRuntime } from "../linux/runtime.ts"
 import { systemClock } from "../linux/system-clock.ts"
 import { probeFaults, withWorkaround } from "../model/diagnostics/probe.ts"
 import { isDaemonNamespace } from "../model/endpoints/daemon-namespaces.ts"
-import { creatorField } from "../model/nodes/tokens.ts"
 import { formatAddress } from "../transport/address.ts"
 import { assembleDaemon } from "./assemble-daemon.ts"
 import { cleanUpAfterLeave } from "./cleanup.ts"
@@ -129,10 +128,10 @@ async function readyLine(
 ): Promise<string> {
   const self = `node ${identity.name} (${identity.role}) is ready`
   if (identity.role !== "server") return self
-  const creator = creatorField(node.clusterState.nodes, { nodeId: node.id, node: node.name })
+  const createdBy = { nodeId: node.id, node: node.name }
   // Ignore a failure to create the token: a server that failed to start for that reason could cost the quorum, or hold
   // up a rotation of the authority.
-  const { token } = (toTerminal && (await node.cluster.createToken(creator).catch(() => null))) || {}
+  const { token } = (toTerminal && (await node.cluster.createToken({ createdBy }).catch(() => null))) || {}
   const bySsh = `${self}; \`ovl node add USER@HOST...\` adds hosts by SSH`
   if (!token) return `${bySsh}; without SSH, \`ovl token create\` creates a token for \`ovl join ${peerAddress}\``
   return `${bySsh}; or on another host: ovl join ${peerAddress} --token ${token}`

@@ -7,14 +7,12 @@ import { type Identity, saveIdentity } from "../agent/host/identity.ts"
 import type { NodeAnnouncement } from "../agent/servers/node-announcement.ts"
 import type { LocalNode } from "../agent/node-api.ts"
 import { aligned, type Clock, Timer } from "../base/clock.ts"
-import { isIPv4 } from "node:net"
 import { asOvlError, OvlError, tryOr } from "../base/errors.ts"
 import type { Log } from "../base/log.ts"
 import { VERSION } from "../base/version.ts"
 import type { NodeFacts } from "../cluster/cluster.ts"
 import { USED_VNIS_MAX } from "../cluster/rpc/schemas.ts"
 import { bootId } from "../linux/process.ts"
-import { type Feature, nodesWithout, serversKnow } from "../model/versions/features.ts"
 import { formatAddress } from "../transport/address.ts"
 import { mayBeBehindNat } from "../cluster/nodes/address-claims.ts"
 import { hasNewDefaults, type NodeRecord } from "../model/nodes/node.ts"
@@ -78,10 +76,8 @@ export class NodeFactsReporter {
   readonly #timer: Timer
   readonly #check: Timer
   #checkedAt = Number.NEGATIVE_INFINITY
-  /** Whether a report is due because the last report reached no leader, or the cluster may have lost it. */
-  #isOwed = false
-  /** Whether every node knew the feature `paths` at the last report; null before the first report. */
-  #hadPaths: boolean | null = null
+  /** Whether a report is due because none was made yet, the last one reached no leader, or the cluster may have lost it. */
+  #isOwed = true
 
   constructor(options: NodeFactsReporterOptions) {
     this.#deps = options
@@ -110,8 +106,7 @@ export class NodeFactsReporter {
 
   /**
    * Schedules a check of this node's record after changes that may affect it. A snapshot may come from a restored
-   * cluster with an old record of this node. An upgraded node may allow further facts, and a node that has moved may
-   * have freed this node's address.
+   * cluster with an old record of this node. A node that has moved may have freed this node's address.
    */
   applyBatch({ snapshot, changes }: ChangeBatch): void {
     this.#isOwed ||= snapshot
@@ -119,7 +114,7 @@ export class NodeFactsReporter {
     if (!snapshot && !changes.some(({ type }) => type === "node")) return
     const known = clusterState.nodes.get(id)
     this.#isOwed ||= known !== undefined && "preferTunnel" in this.#preferenceFacts(known)
-    if (this.#isOwed || this.#hadPaths !== true || known?.displaced) this.addressesMayHaveChanged()
+    if (this.#isOwed || known?.displaced) this.addressesMayHaveChanged()
   }
 
   addressesMayHaveChanged(): void {
@@ -132,10 +127,8 @@ export class NodeFactsReporter {
     this.#checkedAt = clock.monotonic()
     const known = node.clusterState.nodes.get(node.id)
     if (!known || !this.#isAnnounced) return
-    const hasPaths = this.#allKnow("paths")
-    const isDue = this.#isOwed || hasPaths !== this.#hadPaths
     const hasChanged = () => Object.keys(this.#addressFacts(known)).length > 0
-    if (isDue || (hasPaths && tryOr(false, hasChanged))) this.report().catch(() => {})
+    if (this.#isOwed || tryOr(false, hasChanged)) this.report().catch(() => {})
   }
 
   #addressFacts(known: NodeRecord): NodeFacts {
@@ -154,14 +147,13 @@ export class NodeFactsReporter {
     return egress ? { egressSubnet: formatSubnet(subnetOfInterface(egress.ip)) } : {}
   }
 
-  /** Returns this node's preference for the tunnel, if the record has another one and the servers can store it. */
+  /** Returns this node's preference for the tunnel, if the record has another one. */
   #preferenceFacts(known: NodeRecord): NodeFacts {
     const { node, preferTunnel: choice, fallback } = this.#deps
     const { nodes } = node.clusterState
     const isDefault = () => fallback && isPublicAddress(this.#address) && hasNewDefaults(nodes.values())
     const preferTunnel = choice ?? (isDefault() || null)
-    const isRecorded = preferTunnel === (known.preferTunnel ?? null)
-    return isRecorded || !serversKnow(nodes.values(), "tunnel_preference") ? {} : { preferTunnel }
+    return preferTunnel === (known.preferTunnel ?? null) ? {} : { preferTunnel }
   }
 
   #usedVnis(): number[] {
@@ -188,15 +180,10 @@ export class NodeFactsReporter {
     return report
   }
 
-  #allKnow(feature: Feature): boolean {
-    return nodesWithout(this.#deps.node.clusterState.nodes.values(), feature).length === 0
-  }
-
   async #isBehindNat(self: NodeRecord, hasMoved: boolean): Promise<boolean> {
     const { node, nat } = this.#deps
     const before = self.nat ?? false
     if (!mayBeBehindNat(self)) return false
-    if (!this.#allKnow("tunnel")) return before
     if (nat !== undefined) return nat
     const local = hasMoved ? localAddresses() : null
     if (local === null) return before
@@ -209,32 +196,19 @@ export class NodeFactsReporter {
   #warnAboutOptions(self: NodeRecord): void {
     if (this.#hasCheckedOptions) return
     this.#hasCheckedOptions = true
-    const { nat, publicAddress, log } = this.#deps
+    const { nat, log } = this.#deps
     if (nat && !mayBeBehindNat(self)) log.warn("--nat has no effect: this node has an IPv6 address")
-    if (publicAddress !== undefined && !isIPv4(publicAddress) && !this.#othersKnowPaths())
-      log.warn("--public-address has no effect until all nodes have version 0.3.0: it is not an IPv4 address")
-    if (this.#allKnow("tunnel")) return
-    if (nat) log.warn("--nat has no effect until all nodes have version 0.2.0")
-    if (publicAddress !== undefined) log.warn("--public-address has no effect until all nodes have version 0.2.0")
-  }
-
-  /** Whether all other nodes know the feature `paths`. This node's own record may still name its previous version. */
-  #othersKnowPaths(): boolean {
-    const { clusterState, id } = this.#deps.node
-    return nodesWithout(clusterState.nodes.values(), "paths").every((older) => older.id === id)
   }
 
   /** The facts of `--public-address` that differ from the record. */
   async #publicFacts(known: NodeRecord): Promise<NodeFacts> {
     const given = this.#deps.publicAddress
-    const isUsable = this.#hadPaths || (this.#allKnow("tunnel") && (given === undefined || isIPv4(given)))
-    if (!isUsable) return {}
     const { publicAddress, publicName } = await publicFacts(known, given, this.#deps.clock)
     if (publicName !== null && publicAddress === null)
       this.#deps.log.warn("--public-address does not resolve to an address that other hosts can reach", { name: given })
     return {
       ...(publicAddress !== (known.publicAddress ?? null) && { publicAddress }),
-      ...(this.#hadPaths && publicName !== (known.publicName ?? null) && { publicName }),
+      ...(publicName !== (known.publicName ?? null) && { publicName }),
     }
   }
 
@@ -246,12 +220,10 @@ export class NodeFactsReporter {
     this.#warnAboutOptions({ ...known, address })
     // A client leaves the peer address alone, because the leader may just have recorded one for its promotion.
     const ofServer = node.role === "server" ? { peerAddress: formatAddress({ host: address, port: peerPort }) } : {}
-    const usedVnis = this.#allKnow("reported_vnis") ? { usedVnis: this.#usedVnis() } : {}
-    const facts: NodeFacts = { address, ...ofServer, version: VERSION, bootId: bootId(), ...usedVnis }
+    const facts: NodeFacts = { address, ...ofServer, version: VERSION, bootId: bootId(), usedVnis: this.#usedVnis() }
     const nat = await this.#isBehindNat({ ...known, address }, address !== known.address)
     if (nat !== (known.nat ?? false)) facts.nat = nat
-    this.#hadPaths = this.#allKnow("paths")
-    if (this.#hadPaths) Object.assign(facts, this.#addressFacts(known))
+    Object.assign(facts, this.#addressFacts(known))
     Object.assign(facts, this.#egressFacts(), this.#preferenceFacts(known), await this.#publicFacts(known))
     const changed = (Object.keys(facts) as (keyof NodeFacts)[]).some((key) => !Bun.deepEquals(known[key], facts[key]))
     if (changed) await node.waitForRevision((await node.cluster.updateNode({ id: node.id, facts })).revision)

@@ -7,7 +7,7 @@ import { existsSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import type { AgentContext, BatchSource, Component } from "../agent/components.ts"
 import { DATA_FILES } from "../agent/host/data-files.ts"
-import { changeIdentity, withStore } from "../agent/host/identity.ts"
+import { changeIdentity } from "../agent/host/identity.ts"
 import type { NodeRequests } from "../agent/requests/node-requests.ts"
 import { recordedAddresses } from "../agent/servers/server-directory.ts"
 import { Timer } from "../base/clock.ts"
@@ -102,7 +102,7 @@ export class Promotion implements Component {
     const { certPem } = await (url === null ? this.#withNewStore(promote) : promote())
     // A daemon that stops may have removed `node.json`.
     if (this.#job.isClosed) throw new OvlError("daemon_stopping", "cannot become a server: the daemon is stopping")
-    const store = url === null ? { isRejoining: true } : withStore(identity, url)
+    const store = url === null ? { isRejoining: true } : { store: url }
     changeIdentity(dataDir, identity, { ...store, role: "server", certPem, wasClient: true })
     log.info("this node is a server now, and its daemon starts again")
     this.#restart.set(RESTART_DELAY_MS)

@@ -142,8 +142,6 @@ describe("views", () => {
       changes: [{ type: "endpoint", id: endpoints[2]!.id, value: null }],
     })
     expect(mtus("n1")).toEqual([1450, 1450])
-    clusterState.apply({ revision: 9, snapshot: false, changes: [node("n4", "192.168.1.54", 1500)] })
-    expect(mtus()).toEqual([1230, 1230])
   })
 
   test("a network's endpoints are sorted by name", () => {

@@ -11,7 +11,6 @@ import { findByIdPrefix, notFound } from "./lookup.ts"
 import { ALL_TENANTS, DEFAULT_TENANT, foldName, qualifiedName, tenantOf } from "./name-rule.ts"
 import type { NetworkRecord } from "./networks/network.ts"
 import {
-  featureOfRecord,
   type Identified,
   type KindOf,
   PART_PLURALS,
@@ -23,7 +22,6 @@ import {
   replicated,
   resourceOf,
 } from "./resources.ts"
-import type { FeatureUse } from "./versions/features.ts"
 import { OvlError } from "../base/errors.ts"
 import type { RouteRecord } from "./routing/route.ts"
 import type { RuleRecord } from "./rules/rule.ts"
@@ -41,12 +39,6 @@ export type Change =
 
 export function changeOf(plural: Plural, id: string, value: Identified | null): Change {
   return { type: resourceOf(plural).kind, id, value } as Change
-}
-
-/** The feature that a node needs to apply the change; undefined where every release can. */
-export function featureOf({ type, value }: Change): FeatureUse | undefined {
-  const plural = type === "alive" ? undefined : pluralOf(type)
-  return plural && featureOfRecord(plural, value as Identified | null)
 }
 
 /** A record that is replicated only to the nodes that follow its network. */

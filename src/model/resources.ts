@@ -7,14 +7,9 @@ import type { EventType } from "../base/event-types.ts"
 import { bareIp } from "./addresses/ip.ts"
 import { rotationRecordSchema } from "./nodes/authority.ts"
 import { addressesOf, endpointRecordSchema, endpointViewSchema } from "./endpoints/endpoint.ts"
-import { isWireguardClient } from "./endpoints/endpoint-kind.ts"
-import type { Feature, FeatureUse } from "./versions/features.ts"
 import { entryOfName, entryOfNetwork, entryOfRoute, entryOfRule, entryOfService } from "./file/entries.ts"
 import * as keys from "./store/keys.ts"
 import { networkRecordSchema, networkSpecSchema, networkViewSchema } from "./networks/network.ts"
-import { featureOfHost } from "./endpoints/host-device.ts"
-import { featureOfPorts } from "./ports/sources.ts"
-import { featureOfNode } from "./nodes/node-addresses.ts"
 import { nodeRecordSchema, nodeViewSchema, tokenRecordSchema, tokenSpecSchema, tokenViewSchema } from "./nodes/node.ts"
 import { checkIndexKey, instanceIndexKey, REGISTRY_PREFIX } from "./registry/keys.ts"
 import { checkRecordSchema, externalRecordSchema, instanceRecordSchema } from "./registry/records.ts"
@@ -22,19 +17,10 @@ import { reservationRecordSchema, reservationViewSchema } from "./endpoints/rese
 import { routeRecordSchema, routeSpecSchema, routeViewSchema } from "./routing/route.ts"
 import { describeRoute } from "./routing/settings.ts"
 import { type RuleRecord, ruleRecordSchema, ruleSpecSchema, ruleViewSchema } from "./rules/rule.ts"
-import { describeRule, featureOfRule } from "./rules/settings.ts"
-import { featureOfNetwork } from "./networks/network-settings.ts"
+import { describeRule } from "./rules/settings.ts"
 import { memberRecordSchema, serviceRecordSchema, serviceSpecSchema, serviceViewSchema } from "./services/service.ts"
-import { featureOfService } from "./services/settings.ts"
 import { takenText, takeoverRecordSchema, takeoverViewSchema } from "./endpoints/takeover.ts"
-import {
-  featureOfQuotas,
-  type TenantRecord,
-  tenantRecordSchema,
-  tenantSpecSchema,
-  tenantViewSchema,
-} from "./tenants/tenant.ts"
-import { featureOfClient } from "./wireguard/client-access.ts"
+import { tenantRecordSchema, tenantSpecSchema, tenantViewSchema } from "./tenants/tenant.ts"
 import { nameRecordSchema, nameSpecSchema, nameViewSchema } from "./dns/name.ts"
 import { describeName } from "./dns/settings.ts"
 
@@ -48,15 +34,8 @@ export interface Resource<Stored extends Identified = Identified, View = unknown
    * and the audit.
    */
   kind: string
-  /** The feature that a node needs to know this kind of record. Absent if every release knows the kind. */
-  since?: Feature
   /** The key prefix of the part of the store that has the records. The default is `ovl/`. */
   area?: string
-  /**
-   * Returns the feature that a node needs for this particular record, if older nodes know the kind but not such a
-   * record.
-   */
-  needs?(record: Stored): FeatureUse | undefined
   record: z.ZodType<Stored>
   /** The JSON of the API. */
   view: z.ZodType<View>
@@ -127,7 +106,7 @@ function registryResource<Stored extends Identified, const Kind extends string>(
   record: z.ZodType<Stored>,
   indexKeys: (record: Stored) => string[],
 ) {
-  const common = { since: "registry", area: REGISTRY_PREFIX, replicate: "none", rights: USUAL_RIGHTS } as const
+  const common = { area: REGISTRY_PREFIX, replicate: "none", rights: USUAL_RIGHTS } as const
   return resource({ ...common, kind, record, view: record, indexKeys })
 }
 
@@ -138,8 +117,6 @@ function registryResource<Stored extends Identified, const Kind extends string>(
 export const RESOURCES = {
   tenants: resource({
     kind: "tenant",
-    since: "tenants",
-    needs: (tenant: TenantRecord) => featureOfQuotas(tenant),
     record: tenantRecordSchema,
     view: tenantViewSchema,
     spec: tenantSpecSchema,
@@ -159,10 +136,6 @@ export const RESOURCES = {
   }),
   networks: resource({
     kind: "network",
-    needs(network) {
-      const use = featureOfNetwork(network)
-      return use && { ...use, what: `network ${network.name} with ${use.what}` }
-    },
     record: networkRecordSchema,
     view: networkViewSchema,
     spec: networkSpecSchema,
@@ -185,7 +158,6 @@ export const RESOURCES = {
   }),
   nodes: resource({
     kind: "node",
-    needs: featureOfNode,
     record: nodeRecordSchema,
     view: nodeViewSchema,
     // A node that has left keeps its name until another one takes it.
@@ -205,11 +177,6 @@ export const RESOURCES = {
   // Endpoints have no `event`, because only an endpoint's own node reports its events.
   endpoints: resource({
     kind: "endpoint",
-    needs(endpoint) {
-      if (endpoint.proxy) return { feature: "proxy_labels", what: "a container that --proxy-labels lists" }
-      if (isWireguardClient(endpoint)) return featureOfClient(endpoint.owner!)
-      return endpoint.host ? featureOfHost(endpoint.host) : featureOfPorts(endpoint.ports)
-    },
     record: endpointRecordSchema,
     view: endpointViewSchema,
     indexKeys: (endpoint) => [
@@ -221,7 +188,6 @@ export const RESOURCES = {
     replicate: "network",
     rights: USUAL_RIGHTS,
   }),
-  // Reservations need no `since`: they are not part of any node's cluster state, so they keep no older node out.
   reservations: resource({
     kind: "reservation",
     record: reservationRecordSchema,
@@ -237,7 +203,6 @@ export const RESOURCES = {
   // Every node has all takeovers, because the former owner may no longer receive the records of the network.
   takeovers: resource({
     kind: "takeover",
-    since: "takeovers",
     record: takeoverRecordSchema,
     view: takeoverViewSchema,
     indexKeys: ({ nodeId, networkId, addresses }) =>
@@ -255,8 +220,6 @@ export const RESOURCES = {
   // Every node has all services, because a service's published port is open on every node.
   services: networkPart({
     kind: "service",
-    since: "services",
-    needs: featureOfService,
     record: serviceRecordSchema,
     view: serviceViewSchema,
     spec: serviceSpecSchema,
@@ -279,7 +242,6 @@ export const RESOURCES = {
   // The members of services. The API shows them as a part of their service.
   members: resource({
     kind: "member",
-    since: "services",
     record: memberRecordSchema,
     view: memberRecordSchema,
     indexKeys: () => [],
@@ -292,8 +254,6 @@ export const RESOURCES = {
   // Every node has all rules, so that it has a network's rules before its first endpoint on that network.
   rules: networkPart({
     kind: "rule",
-    since: "rules",
-    needs: (rule: RuleRecord) => featureOfRule(rule),
     record: ruleRecordSchema,
     view: ruleViewSchema,
     spec: ruleSpecSchema,
@@ -318,7 +278,6 @@ export const RESOURCES = {
   // Every node has all routes, so that it has a network's routes before its first endpoint on that network.
   routes: networkPart({
     kind: "route",
-    since: "network_routes",
     record: routeRecordSchema,
     view: routeViewSchema,
     spec: routeSpecSchema,
@@ -341,7 +300,6 @@ export const RESOURCES = {
   // Every node has all names, so that it has a network's names before its first endpoint on that network.
   names: networkPart({
     kind: "name",
-    since: "network_names",
     record: nameRecordSchema,
     view: nameViewSchema,
     spec: nameSpecSchema,
@@ -360,7 +318,6 @@ export const RESOURCES = {
   // in the status.
   rotations: resource({
     kind: "rotation",
-    since: "authority_rotation",
     record: rotationRecordSchema,
     view: rotationRecordSchema,
     indexKeys: () => [],
@@ -388,16 +345,6 @@ export type SpecOf<P extends Plural> = z.output<NonNullable<(typeof RESOURCES)[P
 /** Returns a resource's entry in `RESOURCES`, for code that works with any resource. */
 export function resourceOf<P extends Plural>(plural: P): Resource<RecordOf<P>, ViewOf<P>, SpecOf<P>> {
   return RESOURCES[plural] as unknown as Resource<RecordOf<P>, ViewOf<P>, SpecOf<P>>
-}
-
-/**
- * Returns the feature that a node needs to have the record in its cluster state, or to apply a removal if `record` is
- * null. Undefined if every release can.
- */
-export function featureOfRecord(plural: Plural, record: Identified | null): FeatureUse | undefined {
-  const { kind, since, needs } = RESOURCES[plural] as Resource
-  const recordUse = record ? needs?.(record) : undefined
-  return recordUse ?? (since && { feature: since, what: `a ${kind}` })
 }
 
 export function plurals(): Plural[] {

@@ -8,7 +8,6 @@ import type { ClusterState } from "./cluster-state.ts"
 import { familyOf, parseIp, parseSubnet, subnetContains } from "./addresses/ip.ts"
 import { isIpv6 } from "./addresses/ipv4.ts"
 import type { Egress, EndpointRecord, EndpointView } from "./endpoints/endpoint.ts"
-import { nodesWithout } from "./versions/features.ts"
 import type { NetworkRecord, NetworkView } from "./networks/network.ts"
 import type { NodeRecord, NodeView, Problem } from "./nodes/node.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "./tunnel/addresses.ts"
@@ -48,8 +47,7 @@ type SizedNetwork = Pick<NetworkRecord, "id" | "mtu"> & Partial<Pick<NetworkReco
 /**
  * The MTU of a network's interfaces in bytes: the requested one, else what the underlay of every node with an endpoint
  * on the network, and the paths between them, can carry. `nodeId` is a node that is about to have an endpoint. A
- * network without endpoints has the smallest MTU of all nodes that may have an endpoint on it. So does every network
- * while a node does not support the feature `mtu_by_network`.
+ * network without endpoints has the smallest MTU of all nodes that may have an endpoint on it.
  */
 export function networkMtu(clusterState: ClusterState, network: SizedNetwork, nodeId?: string): number {
   if (network.mtu !== 0) return network.mtu
@@ -90,9 +88,8 @@ function findMtuLimits(
   { id, secure = false, subnets, tenant }: SizedNetwork,
   nodeId?: string,
 ) {
-  const { isByNetwork } = underlayOf(clusterState)
   const present = isTransitId(id) ? clusterState.nodes.keys() : clusterState.nodesOf(id)
-  const ids = isByNetwork ? new Set([...present, ...(nodeId === undefined ? [] : [nodeId])]) : []
+  const ids = new Set([...present, ...(nodeId === undefined ? [] : [nodeId])])
   const nodes = [...ids].flatMap((each) => clusterState.nodes.get(each) ?? []).filter((node) => countsFor(node, tenant))
   const decisive = narrowestNode(nodes) ?? narrowestOf(clusterState, tenant)
   const { usesTunnel, isPreferred, narrowest: narrowestPath } = pathsAmong(clusterState, { secure, tenant }, nodes)
@@ -124,7 +121,6 @@ interface Underlay {
   nodesVersion: number
   /** The node with the smallest underlay MTU for each tenant, computed on demand. */
   narrowest: Map<string | undefined, NodeRecord | undefined>
-  isByNetwork: boolean
 }
 
 const underlays = new WeakMap<ClusterState, Underlay>()
@@ -136,8 +132,7 @@ const underlays = new WeakMap<ClusterState, Underlay>()
 function underlayOf(clusterState: ClusterState): Underlay {
   const known = underlays.get(clusterState)
   if (known?.nodesVersion === clusterState.nodesVersion) return known
-  const isByNetwork = nodesWithout(clusterState.nodes.values(), "mtu_by_network").length === 0
-  const underlay = { nodesVersion: clusterState.nodesVersion, narrowest: new Map(), isByNetwork }
+  const underlay = { nodesVersion: clusterState.nodesVersion, narrowest: new Map() }
   underlays.set(clusterState, underlay)
   return underlay
 }

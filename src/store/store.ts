@@ -27,7 +27,7 @@ export type Compare =
   | { key: string; modRevision: number }
   | { key: string; exists: boolean }
   | { lease: string; exists: boolean }
-  /** A condition on whether any key has the prefix. Needs the feature `tenants` on all servers. */
+  /** A condition on whether any key has the prefix. */
   | { prefix: string; isEmpty: boolean }
 
 export type Operation =
@@ -39,7 +39,7 @@ export type Operation =
   | { op: "delete"; key: string }
   /** Deletes the keys with this prefix, except those that begin with one of `except`. */
   | { op: "deletePrefix"; prefix: string; except?: string[] }
-  /** Ends the sessions of the node that have one of the checks. Needs the feature `registry` on all servers. */
+  /** Ends the sessions of the node that have one of the checks. */
   | { op: "endSessions"; node: string; checks: string[] }
 
 /** If all conditions hold, all operations are done in one revision; otherwise none. */
@@ -106,16 +106,14 @@ export interface SessionSpec {
   ttlMs: number
   /** IDs of checks of the node. A session with `serfHealth` ends when its node fails. */
   checks: string[]
-  /** The entries of `checks` that the client gave as `ServiceChecks`. Needs the feature `registry` on all servers. */
+  /** The entries of `checks` that the client gave as `ServiceChecks`. */
   serviceChecks?: string[]
-  /** The tenant that owns the session. Needs the feature `tenants` on all servers. */
+  /** The tenant that owns the session. */
   tenant?: string
 }
 
 export interface NewSession extends SessionSpec {
-  /**
-   * How many sessions the session's tenant may have once the store has SESSIONS_MAX. Needs the feature `tenant_limits`.
-   */
+  /** How many sessions the session's tenant may have once the store has SESSIONS_MAX. */
   share?: number
 }
 
@@ -186,9 +184,7 @@ export function isRefusal(code: KvProblemCode): boolean {
 export interface KvOptions {
   /** Common prefix of all keys that Consul's messages must not show. */
   root?: string
-  /**
-   * The quota of each tenant: the most bytes of the names and values of its keys. Needs the feature `tenant_limits`.
-   */
+  /** The quota of each tenant: the most bytes of the names and values of its keys. */
   quotas?: ReadonlyMap<string, number>
 }
 

@@ -25,8 +25,6 @@ export interface CallContext {
   address?: string
   /** The TLS channel binding, if the caller has no certificate. */
   binding?: string
-  /** The release that the peer runs, if later than 0.2.0. The version in the peer's node record may be outdated. */
-  version?: string
 }
 
 /**
@@ -39,6 +37,14 @@ export interface ClusterIdentity {
   recoveryEpoch: number
   /** Exchanges recovery histories with other servers. It is set only on a server with the embedded store. */
   witness?: RecoveryWitness | undefined
+  /** The version to which the cluster was raised. Nodes of earlier releases are refused. */
+  clusterVersion?: string | undefined
+  versionWitness?: VersionWitness | undefined
+}
+
+export interface VersionWitness {
+  /** Called for each greeting of a node of the cluster, with the error that refuses the node's version, or null. */
+  greeted(peer: PeerIdentity, refusal: OvlError | null): void
 }
 
 /** Another server with a certificate of this cluster's authority, and the recovery history that it reported. */
@@ -118,13 +124,12 @@ export interface PeerConnection {
   /**
    * The other side of the connection. `address` is `host:port` as given to connect; `identity` is the verified server.
    * The recovery epoch in `cluster` may be higher than expected; the caller must then expect the higher epoch from now
-   * on. `version` is the server's release, if later than 0.2.0. `advertised` is described in `Greeting`.
+   * on. `advertised` is described in `Greeting`.
    */
   readonly remote: {
     address: string
     identity: PeerIdentity
     cluster: ClusterIdentity
-    version?: string
     advertised?: string
   }
   /**
@@ -147,10 +152,7 @@ export interface PeerConnection {
    * the effect of a `flush` afterwards, and saves the callback at the end of the turn.
    */
   post(kind: number, bytes: Uint8Array, atOnce?: boolean): void
-  /**
-   * Changes the keep-alive interval of both sides, up to the default interval. It has no effect with a server of 0.5.0
-   * or before.
-   */
+  /** Changes the keep-alive interval of both sides, up to the default interval. */
   keepAliveEvery(ms: number): void
   /** Writes queued frames now instead of at the end of the event-loop turn. */
   flush(): void

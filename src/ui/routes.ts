@@ -13,7 +13,7 @@ import { OvlError } from "../base/errors.ts"
 import { type Activity, REQUEST_NODES_MAX, REQUESTS, type RequestResult } from "../model/diagnostics/requests.ts"
 import { insideRequestSchema } from "../model/diagnostics/trace.ts"
 import { mayServe, tenantOf } from "../model/tenants/tenant.ts"
-import { creatorField, LOGIN_TOKEN_NAME } from "../model/nodes/tokens.ts"
+import { LOGIN_TOKEN_NAME } from "../model/nodes/tokens.ts"
 import { formatAddress } from "../transport/address.ts"
 import { type LabListener, labPageSchema } from "./lab-listener.ts"
 import { labRoutes } from "./lab-routes.ts"
@@ -119,9 +119,8 @@ function loginRoutes({ http, https = null, lab, now }: PageOptions): ApiRoute[] 
       object: ({ result }) => (result as { id: string } | null)?.id ?? "",
       async handle({ node, body }) {
         logins.use(body.code)
-        const creator = creatorField(node.clusterState.nodes, { nodeId: node.id, node: node.name })
-        const name = creator.createdBy && { name: LOGIN_TOKEN_NAME }
-        return node.cluster.createToken({ role: "server", ttlMs: SESSION_TTL_MS, ...name, ...creator })
+        const createdBy = { nodeId: node.id, node: node.name }
+        return node.cluster.createToken({ role: "server", ttlMs: SESSION_TTL_MS, name: LOGIN_TOKEN_NAME, createdBy })
       },
     }),
   ]

@@ -9,6 +9,7 @@ import { AgentClient, type Client, Follower } from "./clients.ts"
 import { Host, sleep, timeUntil } from "./host.ts"
 import type { Load, Results, Size } from "./results.ts"
 import { populate, type SimulatedServer, startServers } from "./servers.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 export const SETTLE_TIMEOUT_MS = 20_000
 
@@ -93,7 +94,9 @@ export class BigCluster {
     const { host, cluster, store } = this.leader
     const nodeIds = this.clients.map(({ layout }) => layout.record.id)
     while (nodeIds.length > 0)
-      await host.run(() => Promise.all(nodeIds.splice(0, 1_000).map((nodeId) => cluster.heartbeat({ nodeId }))))
+      await host.run(() =>
+        Promise.all(nodeIds.splice(0, 1_000).map((nodeId) => cluster.announceNode(announcementOf({ id: nodeId })))),
+      )
     const spreadMs = 2 * NODE_HEARTBEAT_MS
     const position = read<LogPosition>(store, LATEST_NONCE_KEY)
     for (const [number, follower] of this.followers.entries())

@@ -30,7 +30,7 @@ let app: Application
 beforeEach(async () => {
   fixture = await openFixture()
   app = createApp(fixture.nodeApi, PLAIN_APP)
-  const self = { ...readRecord(fixture.store, "nodes", SELF)!, version: "0.3.0" }
+  const self = { ...readRecord(fixture.store, "nodes", SELF)!, version: "0.7.0" }
   await write(
     ...writeRecord("nodes", self),
     ...writeRecord("nodes", { ...self, id: CLIENT, name: "client", role: "client", address: "192.168.1.52" }),

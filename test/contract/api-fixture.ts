@@ -85,7 +85,7 @@ export interface FixtureOptions {
 export async function openFixture(options: FixtureOptions = {}): Promise<Fixture> {
   const dir = mkdtempSync(join(tmpdir(), `ovl-api-${process.pid}-`))
   const store = options.store ?? openMemoryStore({ clock: systemClock })
-  const { node, nodeApi } = await makeNode(store, dir, options.version ?? "0.1.0")
+  const { node, nodeApi } = await makeNode(store, dir, options.version ?? "0.7.0")
   const waiting = openWaits(store)
   const internalErrors: LogFields[] = []
   const log = {
@@ -484,6 +484,8 @@ async function makeNode(store: Store, runDir: string, version: string): Promise<
           networks: clusterState.networks.size,
           endpoints: clusterState.endpoints.size,
           kernel: { inSync: true, lastReconcile: null, repairs: 0, reconcileCpuMs: null },
+          paths: [],
+          observations: [],
           health: "ok",
           problems: [],
         }

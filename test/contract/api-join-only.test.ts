@@ -8,13 +8,12 @@ import type { LocalCluster } from "../../src/cluster/local-cluster.ts"
 import { refusal } from "./api-answers.ts"
 import { type Fixture, type FixtureOptions, openFixture } from "./api-fixture.ts"
 import { joinRequest } from "./cluster-harness.ts"
-import { until } from "../support/wait.ts"
 
 let fixture: Fixture
 afterEach(() => fixture.close())
 
 async function open(options: FixtureOptions = {}): Promise<LocalCluster> {
-  fixture = await openFixture({ version: "0.5.0", ...options })
+  fixture = await openFixture({ ...options })
   return fixture.node.cluster as LocalCluster
 }
 
@@ -56,7 +55,7 @@ test("with the prefix of an ordinary token, it is unknown", async () => {
 test("it joins an administrator as often as its uses allow", async () => {
   const cluster = await open()
   const { token } = await fixture.client.createToken({ joinOnly: true, uses: 1 })
-  const { node } = await cluster.join(await joinRequest(cluster, { token, version: "0.5.0" }))
+  const { node } = await cluster.join(await joinRequest(cluster, { token }))
   const second = await refusal(cluster.join(await joinRequest(cluster, { token, name: "n3", address: "192.168.1.53" })))
   expect({ tenants: node.tenants, second }).toEqual({ tenants: undefined, second: "403 token_expired" })
 })
@@ -73,16 +72,4 @@ test("the option is refused beside --access, where its variable does not apply",
   const byOption = await run("token create --join-only --access read")
   const byVariable = await run("token create --access read", { OVL_TOKEN_CREATE_JOIN_ONLY: "1" })
   expect({ byOption: byOption.status, byVariable: byVariable.status }).toEqual({ byOption: 2, byVariable: 0 })
-})
-
-test("beside an older node, the node and the leader refuse to create it and name that node", async () => {
-  const cluster = await open()
-  const { node } = await cluster.join(await joinRequest(cluster, { name: "elder", version: "0.4.0" }))
-  await until(() => fixture.node.clusterState.nodes.has(node.id))
-  const { status, stderr } = await run("token create --join-only")
-  expect({ status, stderr }).toEqual({
-    status: 4,
-    stderr: expect.stringMatching(/elder \(0\.4\.0\)\n.*leave --join-only out/),
-  })
-  expect(await refusal(cluster.createToken({ joinOnly: true }))).toBe("409 nodes_too_old")
 })

@@ -3,6 +3,7 @@ import { expect, test } from "bun:test"
 import { openFixture, SELF } from "./api-fixture.ts"
 import { untilNoWaiters, onBothRoles, waitingFor } from "./api-kv.ts"
 import { until } from "../support/wait.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 onBothRoles("Consul's members", (kv) => {
   const json = async (path: string) => (await kv.ask("GET", path)).json()
@@ -15,7 +16,7 @@ onBothRoles("Consul's members", (kv) => {
   })
 
   test("/v1/agent/self and members", async () => {
-    await kv.fixture.node.cluster.heartbeat({ nodeId: SELF })
+    await kv.fixture.node.cluster.announceNode(announcementOf({ id: SELF }))
     await until(() => kv.fixture.node.clusterState.alive.has(SELF))
     const self = (await json("/v1/agent/self")) as {
       Config: { Server: boolean }
@@ -44,9 +45,9 @@ onBothRoles("Consul's members", (kv) => {
     })
     const member = { Name: "swarm-01", Addr: "192.168.1.51", Port: 8300, Status: 1, ProtocolMax: 5, DelegateCur: 4 }
     expect(self.Member).toMatchObject({ ...member, Tags: { role: "consul", dc: "dc1" } })
-    expect(self.Member.Tags.build).toBe("1.21.0:ovl-0.1.0")
+    expect(self.Member.Tags.build).toBe("1.21.0:ovl-0.7.0")
     expect(self.DebugConfig).toMatchObject({ ConnectEnabled: false, GRPCPort: -1, DNSPort: -1, DNSAddrs: [] })
-    const Tags = { ...self.Member.Tags, segment: undefined, build: "0.1.0" }
+    const Tags = { ...self.Member.Tags, segment: undefined, build: "0.7.0" }
     expect(await json("/v1/agent/members")).toEqual([{ ...self.Member, Tags }])
   })
 
@@ -80,7 +81,7 @@ onBothRoles("Consul's members", (kv) => {
   })
 
   test("/v1/health", async () => {
-    await kv.fixture.node.cluster.heartbeat({ nodeId: SELF })
+    await kv.fixture.node.cluster.announceNode(announcementOf({ id: SELF }))
     const check = {
       Node: "swarm-01",
       CheckID: "serfHealth",

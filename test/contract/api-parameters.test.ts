@@ -9,6 +9,7 @@ import type { TokenView } from "../../src/model/nodes/node.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
 import { joinRequest } from "./cluster-harness.ts"
 import { until } from "../support/wait.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 const nameOf = ({ method, path }: ApiRoute) => `${method} ${path}`
 const cases = (routes: ApiRoute[]) => routes.map((route) => [nameOf(route), route] as const)
@@ -17,7 +18,7 @@ const CHANGES = API.filter(({ method }) => method !== "GET")
 
 let fixture: Fixture
 beforeAll(async () => {
-  fixture = await openFixture({ version: "0.5.0" })
+  fixture = await openFixture()
   for (const name of ["acme", "beta"]) await fixture.client.create("tenants", { name })
 })
 afterAll(() => fixture.close())
@@ -138,7 +139,7 @@ describe("a change of the whole cluster", () => {
   })
 
   test("accepts *, and default while no other tenant exists", async () => {
-    const alone = await openFixture({ version: "0.5.0" })
+    const alone = await openFixture()
     try {
       expect((await send("GET", "/api/v1/backup", { query: "tenant=*" })).outcome).toBe("200")
       expect((await send("POST", "/api/v1/tokens", { query: "tenant=default" }, alone)).outcome).toBe("201")
@@ -150,7 +151,7 @@ describe("a change of the whole cluster", () => {
   })
 
   test("says so in /openapi.json", () => {
-    const { paths } = describeApi("0.5.0", ROUTES) as { paths: Record<string, { post: { parameters: unknown[] } }> }
+    const { paths } = describeApi("0.7.0", ROUTES) as { paths: Record<string, { post: { parameters: unknown[] } }> }
     expect(JSON.stringify(paths["/api/v1/leave"]!.post.parameters)).toContain("acts on all tenants")
   })
 })
@@ -199,7 +200,7 @@ describe("tokens", () => {
     const ids: string[] = []
     for (const body of bodies) ids.push((await create({ body })).json.id)
     // A removal warns of nodes that have not confirmed it.
-    await fixture.node.cluster.heartbeat({ nodeId: SELF })
+    await fixture.node.cluster.announceNode(announcementOf({ id: SELF }))
     fixture.node.cluster.reportProgrammed({ nodeId: SELF, revision: Number.MAX_SAFE_INTEGER })
     const query = "tenant=beta"
     const listed = ((await send("GET", "/api/v1/tokens", { query })).json as TokenView[]).map(({ id }) => id)
@@ -213,11 +214,11 @@ describe("tokens", () => {
 })
 
 test("node update limits a node to the tenant of the query, and makes it no administrator", async () => {
-  const other = await openFixture({ version: "0.5.0" })
+  const other = await openFixture()
   try {
     await other.client.create("tenants", { name: "acme" })
     const cluster = other.node.cluster as LocalCluster
-    const { node } = await cluster.join(await joinRequest(cluster, { name: "n2", version: "0.5.0" }))
+    const { node } = await cluster.join(await joinRequest(cluster, { name: "n2" }))
     await until(() => other.node.clusterState.nodes.has(node.id))
     const update = (access: string) =>
       send("POST", "/api/v1/nodes/n2/update", { query: "tenant=acme", body: { access } }, other)

@@ -4,6 +4,7 @@ import { createKeyAndRequest } from "../../src/transport/tls/certificates.ts"
 import { answer, refusal } from "./api-answers.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
 import { until } from "../support/wait.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 let fixture: Fixture
 beforeAll(async () => {
@@ -17,7 +18,7 @@ afterAll(async () => {
 
 /** The node is alive, and confirms every change. */
 async function runs(nodeId: string): Promise<void> {
-  await fixture.node.cluster.heartbeat({ nodeId })
+  await fixture.node.cluster.announceNode(announcementOf({ id: nodeId }))
   fixture.node.cluster.reportProgrammed({ nodeId, revision: Number.MAX_SAFE_INTEGER })
 }
 
@@ -26,7 +27,7 @@ async function addServer(name: string, address: string): Promise<string> {
   const { node } = fixture
   const { token } = await node.cluster.createToken({ role: "server" })
   const { csrPem } = await createKeyAndRequest({ nodeId: "x", name })
-  const facts = { version: "0.1.0", underlayMtu: 1500, bootId: "b", peerPort: 8300 }
+  const facts = { version: "0.7.0", underlayMtu: 1500, bootId: "b", peerPort: 8300 }
   const joined = await node.cluster.join({ token, csrPem, name, address, role: "server", ...facts })
   const { id } = joined.node
   await runs(id)

@@ -1,7 +1,6 @@
 /** The writes of Consul's service registry and the agent's reads, through the API into a real store. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
-import { aliveKey } from "../../src/model/store/keys.ts"
-import { put as putValue, readRecord, writeRecord } from "../../src/cluster/records.ts"
+import { put as putValue } from "../../src/cluster/records.ts"
 import { clusterStateRevision } from "../../src/cluster/transactions.ts"
 import {
   EXTERNALS_COUNT_KEY,
@@ -12,18 +11,13 @@ import {
 import { EXTERNAL_NODES_MAX } from "../../src/model/registry/records.ts"
 import { eventually, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
+import { aliveKey } from "../../src/model/store/keys.ts"
 
 let f: Fixture
 
-async function setVersion(version: string): Promise<void> {
-  const self = { ...readRecord(f.store, "nodes", SELF)!, version }
-  const operations = [...writeRecord("nodes", self), putValue(aliveKey(SELF), true)]
-  await f.node.waitForRevision((await f.store.transact({ operations })).revision)
-}
-
 beforeEach(async () => {
   f = await openFixture({ audit: "all" })
-  await setVersion("0.3.0")
+  await f.node.waitForRevision((await f.store.transact({ operations: [putValue(aliveKey(SELF), true)] })).revision)
 })
 afterEach(async () => {
   expect(f.internalErrors).toEqual([])
@@ -167,9 +161,6 @@ test("a refusal names its reason and stores nothing", async () => {
   expect(await ask("GET", "agent/service/deregister/web")).toStartWith("405")
   expect(await put("agent/service/deregister/ovl:web")).toStartWith("403")
   expect(await put("agent/check/pass/service:ovl:web")).toStartWith("403")
-  await setVersion("0.2.0")
-  expect(await put("agent/service/register", { Name: "web" })).toStartWith("409 the service registry: needs version")
-  expect(await put("catalog/register", { Node: "db", Address: "10.0.0.9" })).toStartWith("409 the service registry")
   expect(storedKeys()).toEqual([])
 })
 
@@ -186,15 +177,11 @@ async function ignoredOf(path: string, body: object): Promise<string | null> {
   return answer.headers.get("x-ovl-ignored-fields")
 }
 
-test("named ports are kept once every node can, and their default is the port", async () => {
+test("named ports are kept, and their default is the port", async () => {
   const Ports = [
     { Name: "grpc", Port: 9090, Default: false },
     { Name: "http", Port: 8080, Default: true },
   ]
-  expect(await ignoredOf("agent/service/register", { Name: "web", Ports })).toBe("Ports")
-  expect(await get("agent/service/web")).not.toHaveProperty("Ports")
-  expect(await get("catalog/service/web")).toMatchObject([{ ServicePort: 8080 }])
-  await setVersion("0.4.0")
   expect(await ignoredOf("agent/service/register", { Name: "web", Ports })).toBeNull()
   await ok("catalog/register", { Node: "db", Address: "a", Service: { Service: "web", Ports } })
   expect(await get("agent/service/web")).toMatchObject({ Port: 8080, Ports })

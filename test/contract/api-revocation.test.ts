@@ -7,6 +7,7 @@ import { createApp } from "../../src/api/app.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 import { nextTurn, outlast, until } from "../support/wait.ts"
 import { PLAIN_APP } from "./app-options.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 const ending = (response: Response) =>
   response.bytes().then(
@@ -51,7 +52,7 @@ describe.each(["server", "client"] as const)("on a %s", (role) => {
     const { id, token } = await newToken()
     const nodes = await send(token, "/api/v1/nodes")
     expect(nodes.headers.get("content-length")).toBe(String((await nodes.bytes()).length))
-    await f.node.cluster.heartbeat({ nodeId: f.node.id })
+    await f.node.cluster.announceNode(announcementOf(f.node))
     f.node.cluster.reportProgrammed({ nodeId: f.node.id, revision: Number.MAX_SAFE_INTEGER })
     expect((await send(token, `/api/v1/tokens/${id}`, { method: "DELETE" })).status).toBe(204)
   })

@@ -48,11 +48,6 @@ describe("networks", () => {
     const own = await openFixture()
     try {
       const { client } = own
-      for (const { id } of await client.list("nodes"))
-        await own.store.transact({
-          compare: [],
-          operations: writeRecord("nodes", { ...readRecord(own.store, "nodes", id)!, version: "0.3.0" }),
-        })
       await client.create("networks", { name: "red", labels: { a: "1" } })
       const { labels, problems } = await client.updateNetwork("red", { removeLabels: ["a", "b"] })
       expect([labels, problems?.map(({ message }) => message)]).toEqual([{}, ["network red had no label b"]])
@@ -162,7 +157,16 @@ test("tokens: shown once, listed without secret, revoked", async () => {
   const made = await client.createToken({ role: "server", uses: 3 })
   expect(made.role).toBe("server")
   const listed = (await client.list("tokens")).find(({ id }) => id === made.id)
-  expect(Object.keys(listed!).sort()).toEqual(["created", "expires", "id", "nodes", "role", "usesLeft"])
+  expect(Object.keys(listed!).sort()).toEqual([
+    "created",
+    "createdBy",
+    "expires",
+    "id",
+    "lastUsed",
+    "nodes",
+    "role",
+    "usesLeft",
+  ])
   await client.remove("tokens", made.id)
   expect(await refusal(client.remove("tokens", made.id))).toBe("404 token_unknown")
   expect((await client.createToken()).role).toBe("client")
@@ -378,7 +382,7 @@ test("status, healthz, metrics, leave", async () => {
     cluster: { leader: "swarm-01" },
   })
   expect(await answer(fixture.socket, "GET", "/healthz")).toBe("200 ok\n")
-  expect(await client.metrics()).toContain('ovl_info{version="0.1.0",node="swarm-01",role="server"} 1\n')
+  expect(await client.metrics()).toContain('ovl_info{version="0.7.0",node="swarm-01",role="server"} 1\n')
   await client.leave()
   expect(node.left).toBe(true)
 })

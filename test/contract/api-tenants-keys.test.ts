@@ -56,15 +56,8 @@ test("a tenant that writes elsewhere is told its folder", async () => {
   expect((await put(token, "kv/tenants/ACME/a")).text).toEndWith(`its keys are below ${acme.folder}`)
 })
 
-async function upgrade(): Promise<void> {
-  const { node } = world.fixture
-  await node.waitForRevision((await node.cluster.updateNode({ id: node.id, facts: { version: "0.4.0" } })).revision)
-}
-
 test("the quota of keys holds for every writer and kind of write, and the tenant's view has the usage", async () => {
   const { client } = world.fixture
-  await expect(client.updateTenant("acme", { maxKvBytes: 100 })).rejects.toMatchObject({ code: "nodes_too_old" })
-  await upgrade()
   const kvBytes = acme.key.length + acme.secret.length
   const usage = { networks: 1, endpoints: 1, services: 1, rules: 0, keys: 1, kvBytes, sessions: 1 }
   expect(await client.updateTenant("acme", { maxKvBytes: 100 })).toMatchObject({ ...usage, maxKvBytes: 100 })

@@ -33,7 +33,7 @@ export class World {
   private constructor(readonly fixture: Fixture) {}
 
   static async open(options: FixtureOptions): Promise<World> {
-    const world = new World(await openFixture({ version: "0.3.0", ...options }))
+    const world = new World(await openFixture({ ...options }))
     for (const tenant of ["default", "acme", "beta"]) await world.#addOwner(tenant)
     await world.reset()
     return world

@@ -16,13 +16,14 @@ import { answer, refusal } from "./api-answers.ts"
 import { type Fixture, openFixture, SELF } from "./api-fixture.ts"
 import { joinRequest } from "./cluster-harness.ts"
 import { until } from "../support/wait.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 let f: Fixture
 let cluster: LocalCluster
 let hosts = 100
 
 beforeEach(async () => {
-  f = await openFixture({ version: "0.4.0" })
+  f = await openFixture()
   cluster = f.node.cluster as LocalCluster
   await runs(SELF)
   for (const { id } of await cluster.listTokens()) await cluster.removeToken({ id })
@@ -39,13 +40,13 @@ const holderOf = ({ token }: TokenCreated) => createClient({ url: f.url, token }
 
 /** The node is alive, and confirms every change. */
 async function runs(nodeId: string): Promise<void> {
-  await cluster.heartbeat({ nodeId })
+  await cluster.announceNode(announcementOf({ id: nodeId }))
   cluster.reportProgrammed({ nodeId, revision: Number.MAX_SAFE_INTEGER })
 }
 
 /** The node counts as failed until it `runs`. */
 async function join(name: string, { token }: TokenCreated, changes: Partial<JoinRequest> = {}): Promise<NodeRecord> {
-  const request = await joinRequest(cluster, { name, address: `192.168.1.${hosts++}`, version: "0.4.0", ...changes })
+  const request = await joinRequest(cluster, { name, address: `192.168.1.${hosts++}`, ...changes })
   await cluster.removeToken({ id: request.token.split(".")[2]! })
   const { node } = await cluster.join({ ...request, token })
   await until(() => f.node.clusterState.nodes.has(node.id))
@@ -99,26 +100,16 @@ describe("a token's record", () => {
       expect(await refusal(f.client.createToken({ name }))).toBe("400 token_spec_invalid")
   })
 
-  test("says what an older server may not have recorded", async () => {
+  test("says that a node which does not name its token may have joined with it", async () => {
     const before = await f.client.createToken()
     const node = await join("n2", before)
     const joined = new Date(Date.parse((await listed(before.id)).created) + 1).toISOString()
     const { joinToken: _, ...untracked } = readRecord(f.store, "nodes", node.id)!
-    await f.store.transact({ operations: [put(recordKey("nodes", node.id), { ...untracked, joined })] })
-    const unused = await f.client.createToken({ access: "read" })
-    await join("old", await f.client.createToken({ role: "server" }), {
-      role: "server",
-      peerPort: 8300,
-      version: "0.3.0",
+    const { revision } = await f.store.transact({
+      operations: [put(recordKey("nodes", node.id), { ...untracked, joined })],
     })
+    await f.node.waitForRevision(revision)
     expect(await listed(before.id)).toMatchObject({ nodes: [], nodesIncomplete: true })
-    expect(await listed(unused.id)).not.toHaveProperty("lastUsed")
-    for (const { id } of [await f.client.createToken(), await createAt(node)])
-      expect((await run("token ls")).stdout).toMatch(new RegExp(`^${id} .* unknown +unknown +\\S+$`, "m"))
-    expect(await run("token create --name ci")).toMatchObject({
-      status: 4,
-      stderr: expect.stringContaining("old (0.3.0)"),
-    })
   })
 })
 
@@ -200,7 +191,7 @@ describe.each(["token rm", "node rm", "raft rm"])("%s", (command) => {
     const token = await f.client.createToken()
     await join("down", token)
     const { id: nodeId } = await join("slow", token)
-    await cluster.heartbeat({ nodeId })
+    await cluster.announceNode(announcementOf({ id: nodeId }))
     const { awaitChange } = cluster
     // It has confirmed everything but the removal.
     cluster.awaitChange = (params) => {
@@ -214,9 +205,9 @@ describe.each(["token rm", "node rm", "raft rm"])("%s", (command) => {
     ])
   })
 
-  test("says so if the wait fails, as beside an older leader", async () => {
+  test("says so if the wait fails", async () => {
     await join("down", await f.client.createToken())
-    cluster.awaitChange = () => Promise.reject(new OvlError("method_unknown", "unknown method"))
+    cluster.awaitChange = () => Promise.reject(new OvlError("no_leader", "no leader"))
     const { status, stderr } = await remove()
     expect([status, stderr]).toEqual([
       0,

@@ -48,7 +48,7 @@ describe.each([
   let fixture: Fixture
   let red: Awaited<ReturnType<typeof openNetwork>>
   beforeAll(async () => {
-    fixture = await openFixture({ role, version: "0.5.0", audit: "all" })
+    fixture = await openFixture({ role, audit: "all" })
     if (tenant === "acme") await fixture.node.cluster.createTenant({ name: tenant })
   })
   beforeEach(async () => {
@@ -161,7 +161,7 @@ describe.each([
 describe("among several tenants", () => {
   let world: World
   beforeAll(async () => {
-    world = await World.open({ role: "client", version: "0.5.0" })
+    world = await World.open({ role: "client" })
   })
   afterAll(() => world.fixture.close())
 

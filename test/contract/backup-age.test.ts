@@ -51,13 +51,6 @@ test("a cluster without a backup is warned from its second day on, but not a lab
   })
 })
 
-test("there is no warning while a server is too old to record its backups", async () => {
-  const old = await openFixture({ version: "0.4.0" })
-  const warnings = warningsAfter(30, { of: old })
-  await old.close()
-  expect(warnings).toEqual([])
-})
-
 test("a backup is good for seven days, and the metric has its age", async () => {
   expect(await save()).toMatchObject({ status: 0, stderr: expect.stringMatching(/^saved /) })
   expect({ sixDays: warningsAfter(6), eightDays: warningsAfter(8), inTheFuture: warningsAfter(-30) }).toEqual({
@@ -95,13 +88,13 @@ test("a backup that was only read, cut off or not written is not recorded", asyn
   })
 })
 
-test.each([
-  ["no_leader", true],
-  ["path_unknown", false],
-  ["method_unknown", false],
-] as const)("a save succeeds although its record fails with %s", async (code, warns) => {
-  spyOn(api.client, "recordBackup").mockRejectedValue(new OvlError(code, "refused"))
+test("a save succeeds with a warning if its record fails", async () => {
+  spyOn(api.client, "recordBackup").mockRejectedValue(new OvlError("no_leader", "refused"))
   const { status, stderr } = await save()
   const isSaved = existsSync(join(api.dir, "cluster.age"))
-  expect({ status, isSaved, warns: stderr.includes("may not count it") }).toEqual({ status: 0, isSaved: true, warns })
+  expect({ status, isSaved, warns: stderr.includes("may not count it") }).toEqual({
+    status: 0,
+    isSaved: true,
+    warns: true,
+  })
 })

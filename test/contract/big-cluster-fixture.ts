@@ -12,7 +12,7 @@ import { writeRecord } from "../../src/cluster/records.ts"
 import { HEARTBEAT_COLLECT_MS } from "../../src/cluster/rpc/heartbeat-groups.ts"
 import { leaderCluster } from "../../src/cluster/rpc/leader-cluster.ts"
 import { LeaderConnection } from "../../src/cluster/rpc/leader-connection.ts"
-import { clusterHandler, unknownMethod } from "../../src/cluster/rpc/peer-handler.ts"
+import { clusterHandler } from "../../src/cluster/rpc/peer-handler.ts"
 import { remoteCluster } from "../../src/cluster/rpc/remote-cluster.ts"
 import { systemClock, systemRandom as random } from "../../src/linux/system-clock.ts"
 import type { NodeRecord, Role } from "../../src/model/nodes/node.ts"
@@ -56,8 +56,6 @@ export class BigSite {
   readonly clients: Client[] = []
   /** The calls that SECOND has made of FIRST. */
   readonly forwarded: string[] = []
-  /** FIRST answers these like an older release. */
-  readonly unknownMethods = new Set<string>()
   stores!: Stores
   readonly #network = new MemoryNetwork()
   readonly #closers: (() => unknown)[] = []
@@ -72,7 +70,6 @@ export class BigSite {
     await site.#addRecord(nodeRecord(SECOND, "192.168.1.52", { name: "second", role: "server" }))
     await second!.store.barrier()
     for (const number of [0, 1]) await site.#serve(number)
-    await site.leader.updateNode({ id: FIRST, facts: { version: "0.4.0" } })
     while (site.clients.length < clients) await site.addClient()
     return site
   }
@@ -87,8 +84,9 @@ export class BigSite {
 
   async addClient(id = `${this.clients.length + 1}`.padEnd(64, "e")): Promise<Client> {
     const number = this.clients.length + 1
-    await this.#addRecord(nodeRecord(id, `192.168.2.${number}`, { name: `c${number}`, role: "client" }))
-    await this.leader.heartbeat({ nodeId: id })
+    const address = `192.168.2.${number}`
+    await this.#addRecord(nodeRecord(id, address, { name: `c${number}`, role: "client" }))
+    await this.leader.withoutForwarding.announceNode({ nodeId: id, instance: "1".repeat(32), address, bootId: "1" })
     const messages: string[] = []
     const connection = recording(await this.#connect(1, id, "client"), messages)
     const cluster = remoteCluster({ connection: () => connection, clock: systemClock })
@@ -161,7 +159,7 @@ export class BigSite {
   }
 
   async #addRecord(record: NodeRecord): Promise<void> {
-    await this.#leadingStore.transact({ operations: writeRecord("nodes", { ...record, version: "0.4.0" }) })
+    await this.#leadingStore.transact({ operations: writeRecord("nodes", { ...record }) })
   }
 
   async #serve(number: number): Promise<void> {
@@ -176,7 +174,6 @@ export class BigSite {
     const { call, subscribe } = clusterHandler(cluster)
     const counted: typeof call = async (method, params, context) => {
       if (self === FIRST) this.forwarded.push(method)
-      if (self === FIRST && this.unknownMethods.has(method)) throw unknownMethod(method)
       return call(method, params, context)
     }
     const listener = await this.#network.listen({

@@ -46,34 +46,27 @@ async function expectBig(site: BigSite, isBig: boolean): Promise<void> {
 }
 
 export function bigClusterContract(openStores: (clock: Clock) => Promise<Stores>): void {
-  test("a cluster is big while it has more clients than the threshold, and no older node", async () => {
+  test("a cluster is big while it has more clients than the threshold", async () => {
     await using site = await BigSite.open(openStores, BIG_ABOVE)
     await expectBig(site, false)
     const last = await site.addClient()
-    await expectBig(site, true)
-    await site.leader.updateNode({ id: last.id, facts: { version: "0.3.0" } })
-    await expectBig(site, false)
-    await site.leader.updateNode({ id: last.id, facts: { version: "0.4.0" } })
     await expectBig(site, true)
     last.isOn = false
     await site.leader.removeNode({ id: last.id, leave: true })
     await expectBig(site, false)
   })
 
-  test.each([
-    ...SIDES.map(
-      ([what, clients, isBig]) => [what, isBig ? EXTENDED_SECONDS : LEASE_SECONDS, clients, "0.4.0"] as const,
-    ),
-    ["with an older node", LEASE_SECONDS, BIG_ABOVE + 1, "0.3.0"] as const,
-  ])("the new leader of a cluster %s notices a dead node after %d s", async (_, seconds, clients, version) => {
-    await using site = await BigSite.open(openStores, clients)
-    const dead = site.clients[1]!
-    await site.leader.updateNode({ id: dead.id, facts: { version } })
-    await site.settle()
-    dead.isOn = false
-    await site.stores.changeLeader()
-    expect(await site.secondsUntilFailed(dead)).toBe(seconds)
-  })
+  test.each(SIDES.map(([what, clients, isBig]) => [what, isBig ? EXTENDED_SECONDS : LEASE_SECONDS, clients] as const))(
+    "the new leader of a cluster %s notices a dead node after %d s",
+    async (_, seconds, clients) => {
+      await using site = await BigSite.open(openStores, clients)
+      const dead = site.clients[1]!
+      await site.settle()
+      dead.isOn = false
+      await site.stores.changeLeader()
+      expect(await site.secondsUntilFailed(dead)).toBe(seconds)
+    },
+  )
 
   test("a heartbeat ends the extension of a lease", async () => {
     await using site = await BigSite.open(openStores, BIG_ABOVE + 1)
@@ -102,12 +95,6 @@ export function bigClusterContract(openStores: (clock: Clock) => Promise<Stores>
     await turn()
     await site.pass(INSTANCE_WAIT_MS)
     expect(await copy).toContain("node_running_elsewhere")
-  })
-
-  test("a leader that does not know groups gets each heartbeat", async () => {
-    await using site = await BigSite.open(openStores, BIG_ABOVE + 1)
-    site.unknownMethods.add(MANY)
-    expect(await callsOfHeartbeats(site)).toEqual([MANY, ...site.clients.map(() => ONE)])
   })
 
   test("nodes whose ids begin alike are sent with their whole ids, until one is removed", async () => {

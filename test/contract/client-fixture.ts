@@ -26,9 +26,10 @@ import type { Store } from "../../src/store/store.ts"
 import { createKeyAndRequest } from "../../src/transport/tls/certificates.ts"
 import { MemoryNetwork } from "../../src/transport/memory/memory-network.ts"
 import type { PeerListener } from "../../src/transport/peer.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 export const SERVER_ID = "a".repeat(64)
-const FACTS = { version: "1", underlayMtu: 1500, bootId: "b" }
+const FACTS = { version: "0.7.0", underlayMtu: 1500, bootId: "b" }
 const UNDERLAY = {
   links: [{ name: "e0", mtu: 1500, up: true }],
   routes: [{ dst: "default", via: "192.168.1.1", device: "e0" }],
@@ -193,7 +194,7 @@ export class ClientFixture {
     client.start()
     this.clients.push(client)
     await client.agent.synced
-    await this.cluster.heartbeat({ nodeId: answer.node.id })
+    await this.cluster.announceNode(announcementOf(answer.node))
     return client
   }
 

@@ -15,9 +15,8 @@ type Networks = ApplyRequest["networks"]
 const WEB_TO_DB = { from: "web", to: "db", port: 5432 }
 const RED = { subnet: "10.1.0.0/24", closed: true, rules: [WEB_TO_DB], services: { web: { port: 80 } } }
 
-export async function upgraded(harness: Harness, version = "0.3.0") {
-  const { cluster, local, store, node, otherNode } = harness
-  for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version } })
+export async function withFiles(harness: Harness) {
+  const { cluster, store } = harness
   const apply = async (networks: ApplyRequest["networks"], more: ApplyRequest = {}) =>
     (await cluster.applyFile({ name: "shop", networks, ...more })).changes.map(changeText)
   /** A dry run meets the same refusal, and neither writes. */
@@ -39,7 +38,7 @@ export async function upgraded(harness: Harness, version = "0.3.0") {
 
 export function applyContract(harness: () => Harness): void {
   test("a file is one revision, a dry run and a second run none, and a refusal at its end leaves nothing", async () => {
-    const { store, apply, refusal } = await upgraded(harness())
+    const { store, apply, refusal } = await withFiles(harness())
     const before = store.revision
     const lines = [
       "+ network red (subnet: 10.1.0.0/24, closed: true)",
@@ -57,7 +56,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test.each(["default", "acme"])("a dry run of tenant %s gives the warnings of the real run", async (tenant) => {
-    const { cluster } = await upgraded(harness())
+    const { cluster } = await withFiles(harness())
     await cluster.createTenant({ name: "acme" })
     const request = { tenant, networks: { red: { rules: [WEB_TO_DB] }, wire: { "allow-spoof": true } } }
     const dry = await cluster.applyFile({ ...request, dryRun: true })
@@ -68,7 +67,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("a replaced network stays secure unless its entry says otherwise", async () => {
-    const { apply, exported } = await upgraded(harness())
+    const { apply, exported } = await withFiles(harness())
     await apply({ red: { secure: true } })
     expect(await apply({ red: { mtu: 1300 } })).toEqual(["-+ network red (mtu: default -> 1300)"])
     expect(exported().red!.secure).toBe(true)
@@ -77,7 +76,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("a refusal names its object once", async () => {
-    const { cluster, refusal } = await upgraded(harness())
+    const { cluster, refusal } = await withFiles(harness())
     const services = { web: { port: 80, publish: ["[::1]:8080:80"] } }
     expect(await refusal({ red: { ...RED, services } })).toBe(
       "usage service_invalid: service web in red: network red has no IPv6 subnet",
@@ -90,7 +89,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("a second run needs the confirmation that the first one needed, from the same nodes", async () => {
-    const { cluster, apply } = await upgraded(harness())
+    const { cluster, apply } = await withFiles(harness())
     const red = { ...RED, services: { web: { port: 80, publish: ["8080:80"] } } }
     await apply({ red })
     const tightened = { name: "shop", networks: { red: { ...red, rules: [] } }, prune: true }
@@ -99,13 +98,8 @@ export function applyContract(harness: () => Harness): void {
     expect((await cluster.applyFile({ name: "shop", networks: { red } })).stopsTraffic).toBe(false)
   })
 
-  test("a file is refused while a node is older, and names it", async () => {
-    const { cluster } = harness()
-    expect(await outcome(cluster.applyFile({ networks: { red: {} } }))).toMatch(/nodes_too_old.*swarm-02 \(0\.1\.0\)/)
-  })
-
   test("what a file drops stays and is reported until it is pruned, and only its own is pruned", async () => {
-    const { cluster, apply, refusal, exported, idOf } = await upgraded(harness())
+    const { cluster, apply, refusal, exported, idOf } = await withFiles(harness())
     await apply({ red: RED, green: {} })
     await apply({ blue: {}, green: { rules: [WEB_TO_DB] } }, { name: "other" })
     const edited = { red: { ...RED, flows: true, rules: [{ ...WEB_TO_DB, port: 5433 }], services: {} } }
@@ -130,7 +124,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("a file that opens its network only by lacking the key gets a warning", async () => {
-    const { cluster, apply } = await upgraded(harness())
+    const { cluster, apply } = await withFiles(harness())
     await apply({ red: { closed: true } })
     const problemsOf = async (red: NetworkEntry) =>
       (await cluster.applyFile({ name: "shop", networks: { red }, dryRun: true })).problems
@@ -142,7 +136,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("an object of another origin is left if it is equal, and is a conflict otherwise", async () => {
-    const { cluster, store, apply, refusal, idOf } = await upgraded(harness())
+    const { cluster, store, apply, refusal, idOf } = await withFiles(harness())
     const labels = { "ovl.created-by": "docker", "com.docker.compose.project": "p" }
     await cluster.createNetwork(networkSpec("red", RED.subnet, { closed: true, labels }))
     await cluster.addRule({ networkId: idOf("red"), from: "web", to: "db", ports: [5432] })
@@ -163,7 +157,7 @@ export function applyContract(harness: () => Harness): void {
 
   /** The network red as commands, Docker, labels and the file `other` have made it. */
   async function madeByOthers() {
-    const all = await upgraded(harness(), "0.4.0")
+    const all = await withFiles(harness())
     const { cluster, apply, idOf } = all
     await cluster.createNetwork(
       networkSpec("red", RED.subnet, { closed: true, labels: { "ovl.created-by": "docker" } }),
@@ -177,7 +171,7 @@ export function applyContract(harness: () => Harness): void {
   }
 
   test("an object of two files passes to the second when the first prunes it, and goes with the last", async () => {
-    const { cluster, apply, exported } = await upgraded(harness(), "0.5.0")
+    const { cluster, apply, exported } = await withFiles(harness())
     const red = { ...RED, routes: [{ to: "10.9.0.0/24", via: "gw" }], names: { "db.test": { to: "10.1.0.9" } } }
     await apply({ red })
     expect(await apply({ red }, { name: "other" })).toEqual([])
@@ -193,7 +187,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("a second file keeps a rule only while it lists that rule, and not against --adopt", async () => {
-    const { store, apply } = await upgraded(harness(), "0.5.0")
+    const { store, apply } = await withFiles(harness())
     const rules = [WEB_TO_DB]
     const pruning = (more?: ApplyRequest) => apply({ red: {} }, { prune: true, dryRun: true, ...more })
     const removal = ["- rule web to db on 5432/tcp in red"]
@@ -212,7 +206,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("a prune keeps a network, with its settings, for as long as a second file lists one of its rules", async () => {
-    const { cluster, apply, exported } = await upgraded(harness())
+    const { cluster, apply, exported } = await withFiles(harness())
     const rules = [WEB_TO_DB]
     await apply({ red: RED })
     await apply({ red: { rules } }, { name: "other" })
@@ -234,7 +228,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("a replaced network loses a second file's rule only if its own file prunes that rule, and says so", async () => {
-    const { apply } = await upgraded(harness())
+    const { apply } = await withFiles(harness())
     const rules = [WEB_TO_DB]
     await apply({ red: { rules } })
     await apply({ red: { rules } }, { name: "other" })
@@ -256,7 +250,7 @@ export function applyContract(harness: () => Harness): void {
   ])(
     "a prune removes a second file's object whose $wanted it needs, and says so",
     async ({ before, after, removed }) => {
-      const { apply, exported } = await upgraded(harness())
+      const { apply, exported } = await withFiles(harness())
       await apply(before)
       await apply(before, { name: "other" })
       const removal = `- ${removed} (the file other has it too: apply that file again)`
@@ -267,7 +261,7 @@ export function applyContract(harness: () => Harness): void {
   )
 
   test("a prune that is refused for another reason leaves a second file's objects", async () => {
-    const { cluster, apply, refusal, exported } = await upgraded(harness())
+    const { cluster, apply, refusal, exported } = await withFiles(harness())
     await cluster.createNetwork(networkSpec("blue", RED.subnet, { vni: 700 }))
     await apply({ red: { rules: [WEB_TO_DB] } })
     await apply({ red: { rules: [WEB_TO_DB] } }, { name: "other" })
@@ -276,7 +270,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("a refused prune names the obstacle that it cannot remove, not a second file's object", async () => {
-    const { apply, refusal } = await upgraded(harness())
+    const { apply, refusal } = await withFiles(harness())
     const services = { web: { port: 80, publish: "6060:80" } }
     await apply({ blue: { services } }, { name: "third" })
     await apply({ old: { vni: 700 } })
@@ -285,7 +279,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("a prune that leaves a second file's rule names that file, and does not claim to have removed the rule", async () => {
-    const { cluster, apply } = await upgraded(harness(), "0.5.0")
+    const { cluster, apply } = await withFiles(harness())
     await apply({ red: { rules: [WEB_TO_DB, { ...WEB_TO_DB, port: 80 }] } })
     await apply({ red: { rules: [WEB_TO_DB] } }, { name: "other" })
     const { problems } = await cluster.applyFile({ name: "shop", networks: { red: {} }, prune: true })
@@ -320,7 +314,7 @@ export function applyContract(harness: () => Harness): void {
     ["after its name", {}, "everything"],
     ["after its first network", { red: { subnet: RED.subnet, closed: true } }, "every rule, route and service"],
   ])("a file that is cut off %s is warned of before and after a prune", async (_, networks, what) => {
-    const { cluster, apply } = await upgraded(harness())
+    const { cluster, apply } = await withFiles(harness())
     await apply({ red: RED })
     const warningOf = async (more: ApplyRequest) => {
       const { problems = [] } = await cluster.applyFile({ name: "shop", networks, ...more })
@@ -340,7 +334,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("--prune is advised outright for an edited rule, but not for a service that the file has lost", async () => {
-    const { cluster, apply } = await upgraded(harness())
+    const { cluster, apply } = await withFiles(harness())
     await apply({ red: RED })
     const hintsFor = async (red: NetworkEntry) => {
       const { problems = [] } = await cluster.applyFile({ name: "shop", networks: { red }, dryRun: true })
@@ -392,13 +386,8 @@ export function applyContract(harness: () => Harness): void {
     expect(await apply({ blue: {} }, { adopt: true })).toContain("~ network blue (origin: other -> shop)")
   })
 
-  test("--adopt is refused while a node is older, and names it", async () => {
-    const { refusal } = await upgraded(harness())
-    expect(await refusal({ red: RED }, { adopt: true })).toMatch(/nodes_too_old: apply --adopt.*swarm-02 \(0\.3\.0\)/)
-  })
-
   test("a network is replaced or removed only while that disconnects nothing", async () => {
-    const { cluster, node, apply, refusal, exported, idOf } = await upgraded(harness())
+    const { cluster, node, apply, refusal, exported, idOf } = await withFiles(harness())
     await apply({ red: RED })
     const moved = { red: { ...RED, subnet: "10.2.0.0/24" } }
     const { endpoints } = await cluster.createEndpoints([endpointSpec(idOf("red"), node, "db")])
@@ -418,7 +407,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("the order of the entries decides no conflict, and services exchange addresses and ports", async () => {
-    const { apply, refusal, exported } = await upgraded(harness())
+    const { apply, refusal, exported } = await withFiles(harness())
     const first = { port: 80, vip: "10.0.1.254", publish: "8001:80" }
     const second = { port: 80, vip: "10.0.1.253", publish: "8002:80" }
     const file = (a: typeof first, b: typeof first) => ({
@@ -435,7 +424,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("concurrent files and commands each see the whole of the other", async () => {
-    const { cluster, apply, exported } = await upgraded(harness())
+    const { cluster, apply, exported } = await withFiles(harness())
     const version = (port: number) => ({
       red: { ...RED, rules: [1, 2, 3].map((at) => ({ from: `w${at}`, to: "db", port })) },
     })
@@ -448,7 +437,7 @@ export function applyContract(harness: () => Harness): void {
   })
 
   test("an export changes nothing in its cluster, and is made again by an empty one", async () => {
-    const { store, apply, exported } = await upgraded(harness())
+    const { store, apply, exported } = await withFiles(harness())
     const labels = { "<<": "1.10", "010": "null", "a b": "x\r\n y ", empty: "", "*": "#" }
     const services = {
       80: { port: ["80:81", "53/udp"], select: "label:a=b: c", publish: ["[::1]:80:80", "53:53/udp"] },

@@ -26,6 +26,7 @@ import {
 } from "./cluster-harness.ts"
 import { type ScriptedServer, ScriptedServers, SERVER_IDS } from "./scripted-servers.ts"
 import { until } from "../support/wait.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 interface Servers {
   all: ScriptedServers
@@ -130,7 +131,7 @@ describe("when the leader changes", () => {
     const { node } = await second.join(await joinRequest(second))
     const { network } = await leading.createNetwork(networkSpec("red"))
     const { revision } = await leading.createEndpoints([endpointSpec(network.id, node.id, "web")])
-    await second.heartbeat({ nodeId: node.id })
+    await second.announceNode(announcementOf(node))
     await until(() => third.nodeOfEndpoint("x") === undefined && all.servers[2]!.store.revision >= revision)
     expect(await third.awaitProgrammed({ networkIds: [network.id], revision, timeoutMs: 50 })).toEqual({
       lagging: ["swarm-02"],
@@ -156,7 +157,7 @@ describe("when the leader changes", () => {
     const { node } = await leading.join(await joinRequest(leading))
     const { network } = await leading.createNetwork(networkSpec("red"))
     const { revision } = await leading.createEndpoints([endpointSpec(network.id, node.id, "web")])
-    await leading.heartbeat({ nodeId: node.id })
+    await leading.announceNode(announcementOf(node))
     await turn()
     const waiting = [leading, second].map((cluster) =>
       cluster.awaitProgrammed({ networkIds: [network.id], revision, timeoutMs: 10_000 }),
@@ -228,7 +229,7 @@ describe("a server whose store is behind", () => {
     )
     await until(() => followed.length > 0)
     expect(followed[0]).toBe("a batch")
-    await client.heartbeat({ nodeId: node.id })
+    await client.announceNode(announcementOf(node))
     expect(await outcome(client.updateEndpoints([{ id: endpoints[0]!.id, state: "failed" }]))).toBe("ok")
     await leading.removeNode({ id: node.id, leave: false })
     all.servers[1]!.member.catchUp()

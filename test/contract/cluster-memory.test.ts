@@ -19,6 +19,7 @@ import {
   SERVER_ID,
   turn,
 } from "./cluster-harness.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 const onMemory = () => localHarness(async (clock) => openMemoryStore({ clock }))
 
@@ -72,7 +73,7 @@ describe("rights of a client", () => {
     expect(await outcome(cluster.updateEndpoints([{ id, state: "failed" }]))).toBe(refused("updateEndpoints"))
     expect(await outcome(cluster.removeEndpoints([id]))).toBe(refused("removeEndpoints"))
     expect(await outcome(cluster.updateNode({ id: otherNode, facts: { version: "9" } }))).toBe(refused("updateNode"))
-    expect(await outcome(cluster.heartbeat({ nodeId: otherNode }))).toBe(refused("heartbeat"))
+    expect(await outcome(cluster.announceNode(announcementOf({ id: otherNode })))).toBe(refused("announceNode"))
     const order = { asker: otherNode, round: "0".repeat(16) }
     expect(await outcome(cluster.probeRound({ ...order, others: [node], timeoutMs: 10 }))).toBe(refused("probeRound"))
     const report = { ...order, asker: node, nodeId: otherNode, small: true, full: true }

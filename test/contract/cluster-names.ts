@@ -4,13 +4,13 @@ import { allRecords } from "../../src/cluster/records.ts"
 import { NETWORK_NAMES_MAX } from "../../src/model/dns/settings.ts"
 import { fileText, readClusterFile } from "../../src/model/file/cluster-file.ts"
 import type { NameEntry } from "../../src/model/file/schema.ts"
-import { upgraded } from "./cluster-apply.ts"
-import { type Harness, joinRequest, outcome } from "./cluster-harness.ts"
+import { withFiles } from "./cluster-apply.ts"
+import { type Harness, outcome } from "./cluster-harness.ts"
 
 const red = (names: Record<string, NameEntry>) => ({ red: { subnet: "10.1.0.0/24", names } })
 
 async function withNames(harness: Harness, names: Record<string, NameEntry> = {}) {
-  const world = await upgraded(harness, "0.5.0")
+  const world = await withFiles(harness)
   await world.apply(red(names))
   const networkId = world.idOf("red")
   const add = async (name: string, ...to: string[]) => (await world.cluster.addName({ networkId, name, to })).record
@@ -32,17 +32,6 @@ export function ownNamesContract(harness: () => Harness): void {
     expect(await outcome(cluster.removeNetwork({ id, force: false, prune: { exceptNode: null } }))).toContain("records")
     await Promise.all([cluster.removeNetwork({ id, force: false }), outcome(add("late.lan", "db"))])
     expect(stored()).toEqual([])
-  })
-
-  test("an older node and a record exclude each other", async () => {
-    const { cluster, local, refusal, add } = await withNames(harness())
-    const old = await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.4.0" })
-    const { id } = await add("nas.lan", "db")
-    expect(await outcome(local.join(old))).toContain("a name")
-    await cluster.removeName({ id })
-    await local.join(old)
-    for (const text of [await outcome(add("nas.lan", "db")), await refusal(red({ lan: { to: "db" } }))])
-      expect(text).toContain("older: old (0.4.0)")
   })
 
   test("an export of records changes nothing, and a file turns a record into a zone in one revision", async () => {

@@ -7,6 +7,7 @@ import type { LogPosition } from "../../src/model/store/log-position.ts"
 import type { Cluster } from "../../src/cluster/cluster.ts"
 import { endpointSpec, type Harness, joinRequest, networkSpec, outcome, turn } from "./cluster-harness.ts"
 import { until } from "../support/wait.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 /** A subscriber with the cluster state that it builds from the changes. */
 function follow(cluster: Cluster, fromRevision = 0, position?: LogPosition) {
@@ -96,7 +97,7 @@ function streamContract(harness: () => Harness): void {
     await store.transact({ operations: [{ op: "put", key: "kv/x", value: new Uint8Array() }] })
     expect(await cluster.removeEndpoints(["d".repeat(64)])).toEqual({ revision })
     expect((await cluster.updateEndpoints([{ id: endpoints[0]!.id, state: "up" }])).revision).toBe(revision)
-    expect((await cluster.updateNode({ id: node, facts: { version: "0.1.0" } })).revision).toBe(revision)
+    expect((await cluster.updateNode({ id: node, facts: { version: "0.7.0" } })).revision).toBe(revision)
   })
 }
 
@@ -120,16 +121,16 @@ function membershipContract(harness: () => Harness): void {
     }
     const seenAs = (expected: boolean) => until(() => clusterState.alive.has(node) === expected)
     expect(await alive()).toBe(false)
-    await cluster.heartbeat({ nodeId: node })
+    await cluster.announceNode(announcementOf({ id: node }))
     await seenAs(true)
     for (let n = 0; n < 5; n++) {
       await clock.pass(NODE_LEASE_TTL_MS * 0.8)
-      await cluster.heartbeat({ nodeId: node })
+      await cluster.announceNode(announcementOf({ id: node }))
     }
     expect(await alive()).toBe(true)
     await clock.pass(NODE_LEASE_TTL_MS * 2)
     await seenAs(false)
-    await cluster.heartbeat({ nodeId: node })
+    await cluster.announceNode(announcementOf({ id: node }))
     await seenAs(true)
     close()
   })
@@ -137,21 +138,33 @@ function membershipContract(harness: () => Harness): void {
   test("a heartbeat's answer has the requested probes, and the reports reach the node that requested them (pain 47)", async () => {
     const { cluster, local, clock, node, otherNode } = harness()
     const probeOrder = { asker: node, round: "0011223344556677" }
-    expect(await local.heartbeat({ nodeId: otherNode })).toEqual({ probes: [], pings: [], captures: [], queries: [] })
+    expect(await local.announceNode(announcementOf({ id: otherNode }))).toEqual({
+      probes: [],
+      pings: [],
+      captures: [],
+      queries: [],
+    })
     const pendingRound = cluster.probeRound({ ...probeOrder, others: [otherNode], timeoutMs: 5_000 })
-    let orders = await local.heartbeat({ nodeId: otherNode })
+    let orders = await local.announceNode(announcementOf({ id: otherNode }))
     for (let n = 0; n < 100 && orders.probes.length === 0; n++) {
       await turn()
-      orders = await local.heartbeat({ nodeId: otherNode })
+      orders = await local.announceNode(announcementOf({ id: otherNode }))
     }
     expect(orders).toEqual({ probes: [probeOrder], pings: [], captures: [], queries: [] })
     const report = { ...probeOrder, nodeId: otherNode, small: true, full: false }
     await local.reportProbe(report)
     expect(await pendingRound).toEqual({ reports: [report] })
-    expect(await local.heartbeat({ nodeId: otherNode })).toEqual({ probes: [], pings: [], captures: [], queries: [] })
+    expect(await local.announceNode(announcementOf({ id: otherNode }))).toEqual({
+      probes: [],
+      pings: [],
+      captures: [],
+      queries: [],
+    })
 
     const ownRound = local.probeRound({ ...probeOrder, asker: otherNode, others: [node], timeoutMs: 5_000 })
-    expect((await cluster.heartbeat({ nodeId: node })).probes).toEqual([{ ...probeOrder, asker: otherNode }])
+    expect((await cluster.announceNode(announcementOf({ id: node }))).probes).toEqual([
+      { ...probeOrder, asker: otherNode },
+    ])
     await cluster.reportProbe({ nodeId: node, asker: otherNode, round: probeOrder.round, small: false, full: false })
     expect((await ownRound).reports).toHaveLength(1)
 
@@ -171,13 +184,13 @@ function membershipContract(harness: () => Harness): void {
       tasks: [{ ...task, nodeId: otherNode }],
       timeoutMs: 5_000,
     })
-    let { pings } = await local.heartbeat({ nodeId: otherNode })
+    let { pings } = await local.announceNode(announcementOf({ id: otherNode }))
     for (let n = 0; n < 100 && pings.length === 0; n++) {
       await turn()
-      ;({ pings } = await local.heartbeat({ nodeId: otherNode }))
+      ;({ pings } = await local.announceNode(announcementOf({ id: otherNode })))
     }
     expect(pings).toEqual([{ asker: node, round, tasks: [task] }])
-    expect((await cluster.heartbeat({ nodeId: node })).pings).toEqual([])
+    expect((await cluster.announceNode(announcementOf({ id: node }))).pings).toEqual([])
     const report = {
       nodeId: otherNode,
       round,
@@ -188,13 +201,13 @@ function membershipContract(harness: () => Harness): void {
     await cluster.reportPing({ ...report, nodeId: node })
     await local.reportPing(report)
     expect(await pendingRound).toEqual({ reports: [report] })
-    expect((await local.heartbeat({ nodeId: otherNode })).pings).toEqual([])
+    expect((await local.announceNode(announcementOf({ id: otherNode }))).pings).toEqual([])
 
     const silent = cluster.pingRound({ asker: node, round, tasks: [{ ...task, nodeId: otherNode }], timeoutMs: 1_000 })
     await turn()
     await clock.pass(1_000)
     expect(await silent).toEqual({ reports: [] })
-    expect((await local.heartbeat({ nodeId: otherNode })).pings).toEqual([])
+    expect((await local.announceNode(announcementOf({ id: otherNode }))).pings).toEqual([])
   })
 
   test("frames that a node asks of another one", async () => {
@@ -202,7 +215,9 @@ function membershipContract(harness: () => Harness): void {
     const round = "0011223344556677"
     const part = { networkIds: ["red"], endpointIds: [], filter: null, outer: false, snaplen: 64 }
     await cluster.openCapture({ asker: node, round, parts: [{ nodeId: otherNode, part }] })
-    expect((await local.heartbeat({ nodeId: otherNode })).captures).toEqual([{ asker: node, round, part }])
+    expect((await local.announceNode(announcementOf({ id: otherNode }))).captures).toEqual([
+      { asker: node, round, part },
+    ])
     const frames = { nodeId: otherNode, round, data: "AAAA", ended: false }
     expect(await local.sendCapture(frames)).toEqual({ wanted: true, taken: true })
     const reading = { asker: node, round, waitMs: 0 }
@@ -223,35 +238,19 @@ function membershipContract(harness: () => Harness): void {
     expect(await pendingRound).toEqual({ reports: [report] })
   })
 
-  test("a node can change its facts, but not take another node's address", async () => {
-    const { cluster, store, node, otherNode } = harness()
+  test("a node can change its facts, but only to a valid address", async () => {
+    const { cluster, store, node } = harness()
     await cluster.updateNode({ id: node, facts: { address: "192.168.1.61", underlayMtu: 9000 } })
     const record = (id: string) => JSON.parse(new TextDecoder().decode(store.get(`ovl/nodes/${id}`)!.value))
-    expect(record(node)).toMatchObject({ address: "192.168.1.61", underlayMtu: 9000, version: "0.1.0" })
-    const { address, name } = record(otherNode)
-    expect(await outcome(cluster.updateNode({ id: node, facts: { address } }))).toBe(
-      `conflict address_taken: address ${address}: in use by node ${name}`,
-    )
+    expect(record(node)).toMatchObject({ address: "192.168.1.61", underlayMtu: 9000, version: "0.7.0" })
     expect(await outcome(cluster.updateNode({ id: node, facts: { address: "x" } }))).toMatch(/^usage address_invalid/)
-  })
-
-  test("VTEPs of different address families are refused", async () => {
-    const { cluster, local, node } = harness()
-    const sixth = await joinRequest(local, { name: "third", address: "fd00:1::53" })
-    expect(await outcome(local.join(sixth))).toMatch(
-      /^conflict address_family: address fd00:1::53: IPv6, but node swarm-0\d has IPv4$/,
-    )
-    expect(await outcome(cluster.updateNode({ id: node, facts: { address: "fd00:1::51" } }))).toMatch(
-      /^conflict address_family/,
-    )
-    expect(await outcome(local.join({ ...sixth, address: "192.168.1.53" }))).toBe("ok")
   })
 
   test("removing a node removes its endpoints, and it can join again as a new node", async () => {
     const { cluster, local, store } = harness()
     const { node } = await local.join(await joinRequest(local, { name: "third", address: "192.168.1.53" }))
     const { network } = await cluster.createNetwork(networkSpec("red"))
-    await local.heartbeat({ nodeId: node.id })
+    await local.announceNode(announcementOf(node))
     await local.createEndpoints([endpointSpec(network.id, node.id, "web")])
     const again = await joinRequest(local, { name: "THIRD", address: "192.168.1.54" })
     expect(await outcome(local.join(again))).toBe("conflict name_taken: node THIRD: the name is taken")
@@ -261,7 +260,7 @@ function membershipContract(harness: () => Harness): void {
     await cluster.removeNode({ id: node.id, leave: false })
     expect([local.isInCluster(node.id), store.leases().length]).toEqual([false, 0])
     expect(store.range("ovl/endpoints/").entries.length).toBe(0)
-    expect(await outcome(local.heartbeat({ nodeId: node.id }))).toMatch(/^not_found node_not_found/)
+    expect(await outcome(local.announceNode(announcementOf(node)))).toMatch(/^not_found node_not_found/)
     expect(await outcome(local.createEndpoints([endpointSpec(network.id, node.id, "web")]))).toMatch(/^not_found/)
     expect(await outcome(cluster.removeNode({ id: node.id, leave: false }))).toMatch(/^not_found node_not_found/)
     expect((await local.join(again)).node.name).toBe("THIRD")
@@ -273,7 +272,7 @@ function membershipContract(harness: () => Harness): void {
     const { node } = await local.join(request)
     await local.removeNode({ id: node.id, leave: true })
     expect(JSON.parse(new TextDecoder().decode(store.get(`ovl/nodes/${node.id}`)!.value)).state).toBe("left")
-    expect(await outcome(local.heartbeat({ nodeId: node.id }))).toBe(
+    expect(await outcome(local.announceNode(announcementOf(node)))).toBe(
       "forbidden not_member: node third: no longer in the cluster",
     )
     const rejoined = await local.join(request)
@@ -349,7 +348,7 @@ function programmedContract(harness: () => Harness): void {
     const { cluster, local, clock, node, otherNode } = harness()
     const { network } = await cluster.createNetwork(networkSpec("red"))
     const { revision } = await cluster.createEndpoints([endpointSpec(network.id, node, "web")])
-    for (const id of [node, otherNode]) await local.heartbeat({ nodeId: id })
+    for (const id of [node, otherNode]) await local.announceNode(announcementOf({ id }))
     expect(await cluster.awaitProgrammed({ networkIds: [network.id], revision, timeoutMs: 1000 })).toEqual({
       lagging: [],
     })
@@ -373,7 +372,7 @@ function programmedContract(harness: () => Harness): void {
     expect(await dead).toEqual({ lagging: [] })
     cluster.reportProgrammed({ nodeId: node, revision: both })
     await turn()
-    await local.heartbeat({ nodeId: node })
+    await local.announceNode(announcementOf({ id: node }))
     expect(
       await local.awaitProgrammed({ networkIds: [network.id], revision: both, timeoutMs: 1000, asker: otherNode }),
     ).toEqual({ lagging: [] })

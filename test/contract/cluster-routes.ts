@@ -5,7 +5,7 @@ import { allRecords, writeRecord } from "../../src/cluster/records.ts"
 import { unlistedText } from "../../src/model/file/apply.ts"
 import type { RouteEntry } from "../../src/model/file/schema.ts"
 import { NETWORK_ROUTES_MAX } from "../../src/model/routing/settings.ts"
-import { upgraded } from "./cluster-apply.ts"
+import { withFiles } from "./cluster-apply.ts"
 import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
 
 const LAN = "192.168.7.0/24"
@@ -13,7 +13,7 @@ const LAN = "192.168.7.0/24"
 const red = (...routes: RouteEntry[]) => ({ red: { subnet: "10.1.0.0/24", routes } })
 
 async function withRoutes(harness: Harness) {
-  const world = await upgraded(harness, "0.4.0")
+  const world = await withFiles(harness)
   const { cluster, store, node } = world
   const add = async (to: string, via = "gw", networkId = world.idOf("red")) =>
     (await cluster.addRoute({ networkId, to, via })).route
@@ -26,8 +26,7 @@ async function withPi(harness: Harness) {
   const world = await withRoutes(harness)
   const { local, store } = world
   const idOfPi = () => allRecords(store, "nodes").find(({ name }) => name === "pi")!.id
-  const join = async () =>
-    local.join(await joinRequest(local, { name: "pi", address: "192.168.1.60", version: "0.4.0" }))
+  const join = async () => local.join(await joinRequest(local, { name: "pi", address: "192.168.1.60" }))
   await join()
   return { ...world, idOfPi, join, remove: (leave = false) => local.removeNode({ id: idOfPi(), leave }) }
 }
@@ -156,33 +155,6 @@ export function routesContract(harness: () => Harness): void {
     expect(await again()).toContain("a workload has the name of its router")
     await cluster.removeEndpoints([squatter.id])
     expect([await again(), await outcome(create(networkId, node, name, { owner }))]).toEqual(["ok", "ok"])
-  })
-
-  test("an older node and a route exclude each other", async () => {
-    const { cluster, local, apply, refusal, add } = await withRoutes(harness())
-    await apply(red())
-    const old = await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.3.0" })
-    const { id } = await add(LAN)
-    expect(await outcome(local.join(old))).toContain("a route")
-    await cluster.removeRoute({ id })
-    await local.join(old)
-    for (const text of [await outcome(add(LAN)), await refusal(red({ to: LAN, via: "gw" }))])
-      expect(text).toContain("older: old (0.3.0)")
-  })
-
-  test("an older node and a rule with net:outside exclude each other", async () => {
-    const { cluster, local, apply, refusal, idOf } = await withRoutes(harness())
-    await apply(red())
-    const old = await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.3.0" })
-    const add = (to: string) => cluster.addRule({ networkId: idOf("red"), from: "app", to })
-    const { rule } = await add("NET:Outside")
-    expect(await outcome(local.join(old))).toContain("a rule with net:outside")
-    await cluster.removeRule({ id: rule.id })
-    await local.join(old)
-    const file = { red: { rules: [{ from: "net:outside", to: "app" }] } }
-    for (const text of [await outcome(add("net:outside")), await refusal(file)])
-      expect(text).toContain("older: old (0.3.0)")
-    await add("outside")
   })
 
   test("a file creates routes, changes a router in one revision, and is what export writes", async () => {

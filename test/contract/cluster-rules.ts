@@ -4,11 +4,10 @@ import { changeCount } from "../../src/cluster/record-limits.ts"
 import { allRecords, writeRecord } from "../../src/cluster/records.ts"
 import { newRule } from "../../src/cluster/rules/rules.ts"
 import { NETWORK_RULES_MAX } from "../../src/model/rules/settings.ts"
-import { type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
+import { type Harness, networkSpec, outcome } from "./cluster-harness.ts"
 
 async function withNetwork(harness: Harness) {
-  const { cluster, local, store, node, otherNode } = harness
-  for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version: "0.3.0" } })
+  const { cluster, local, store } = harness
   const id = (await local.createNetwork({ ...networkSpec("red"), labels: { a: "1", b: "2" } })).network.id
   const add = async (to: string, networkId = id) => (await cluster.addRule({ networkId, from: "web", to })).rule
   return { ...harness, id, add, stored: () => [...allRecords(store, "rules")] }
@@ -81,24 +80,5 @@ export function rulesContract(harness: () => Harness): void {
     expect(await outcome(cluster.createNetwork({ ...spec, closed: true }))).toContain("network_not_closable")
     const { id } = (await cluster.createNetwork(spec)).network
     expect(await outcome(cluster.updateNetwork({ id, closed: true }))).toContain("network_not_closable")
-  })
-
-  test("an older node and a closed network or a rule exclude each other", async () => {
-    const { cluster, local, id, add } = await withNetwork(harness())
-    const old = await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.2.0" })
-    const joinOld = () => outcome(local.join(old))
-    await cluster.updateNetwork({ id, closed: true })
-    expect(await joinOld()).toContain("network red with --closed")
-    await cluster.updateNetwork({ id, closed: false })
-    const rule = await add("db")
-    expect(await joinOld()).toContain("a rule")
-    await cluster.removeRule({ id: rule.id })
-    await joinOld()
-    const refused = [
-      add("db"),
-      cluster.updateNetwork({ id, closed: true }),
-      cluster.createNetwork({ name: "x", flows: true }),
-    ]
-    for (const text of await Promise.all(refused.map(outcome))) expect(text).toContain("old (0.2.0)")
   })
 }

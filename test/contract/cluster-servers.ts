@@ -4,6 +4,7 @@ import type { NodeRecord } from "../../src/model/nodes/node.ts"
 import { raftIdOf } from "../../src/model/nodes/node.ts"
 import type { RaftView } from "../../src/model/store/raft.ts"
 import { type Harness, joinRequest, outcome, SERVER_ID } from "./cluster-harness.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 /** `swarm-01 leader`, `s2 voter failed`, ...; the state `alive` is left out. */
 function shown({ servers }: RaftView): string[] {
@@ -19,7 +20,7 @@ async function joinServer({ local }: Harness, name: string, address: string): Pr
 /** A server that has joined and become a voter. */
 async function addVoter(h: Harness, name: string, address: string): Promise<NodeRecord> {
   const node = await joinServer(h, name, address)
-  await h.local.heartbeat({ nodeId: node.id })
+  await h.local.announceNode(announcementOf(node))
   await h.replication.addLearner(node.id)
   await h.replication.promote(node.id)
   h.replication.setProgress(node.id, { state: "replicate", lag: 0, lastContactMs: 15, match: 42 })
@@ -30,7 +31,7 @@ export function serversContract(harness: () => Harness): void {
   test("a server joins with a server token and is not a voter at first", async () => {
     const h = harness()
     const { cluster, local } = h
-    await local.heartbeat({ nodeId: SERVER_ID })
+    await local.announceNode(announcementOf({ id: SERVER_ID }))
     const request = await joinRequest(local, { role: "server", name: "s2", address: "192.168.1.60", peerPort: 8301 })
     expect(await outcome(local.join(request))).toMatch(/^forbidden token_role/)
     const { token } = await cluster.createToken({ role: "server" })
@@ -56,7 +57,7 @@ export function serversContract(harness: () => Harness): void {
 
   test("raft returns the leader's view of the servers", async () => {
     const h = harness()
-    await h.local.heartbeat({ nodeId: SERVER_ID })
+    await h.local.announceNode(announcementOf({ id: SERVER_ID }))
     const second = await addVoter(h, "s2", "192.168.1.60")
     const third = await addVoter(h, "s3", "192.168.1.61")
     h.replication.setProgress(third.id, { state: "probe", lag: 17, lastContactMs: 9_000, match: 25 })

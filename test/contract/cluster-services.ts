@@ -6,14 +6,14 @@ import type { Params } from "../../src/cluster/rpc/methods.ts"
 import type { NetworkEntry } from "../../src/model/file/schema.ts"
 import { aliveKey } from "../../src/model/store/keys.ts"
 import { parsePortMapping } from "../../src/model/ports/port-mapping.ts"
-import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
+import { endpointSpec, type Harness, networkSpec, outcome } from "./cluster-harness.ts"
 import { until } from "../support/wait.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 const PASSING = { isPassing: true, output: "", netnsId: null }
 
-async function withNetwork(harness: Harness, version = "0.3.0") {
-  const { cluster, local, store, node, otherNode } = harness
-  for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version } })
+async function withNetwork(harness: Harness) {
+  const { cluster, local, store, node } = harness
   const subnets = [{ subnet: "fd00:1::/64" }, { subnet: "10.1.0.0/29" }]
   const red = (await local.createNetwork({ name: "red", subnets })).network.id
   const create = async (name: string, given: Partial<Params<"createService">> = {}) =>
@@ -26,9 +26,9 @@ async function withNetwork(harness: Harness, version = "0.3.0") {
 
 /** Adds the services `blue` and `other`, which wait for their stopped containers. */
 async function withWaiting(harness: Harness) {
-  const world = await withNetwork(harness, "0.5.0")
+  const world = await withNetwork(harness)
   const { cluster, store, node, red, create } = world
-  await cluster.heartbeat({ nodeId: node })
+  await cluster.announceNode(announcementOf({ id: node }))
   const add = ["blue", "other"].map((service, at) => {
     return { id: `${at}`.repeat(32), networkId: red, container: service, addresses: [], fixed: false, service }
   })
@@ -86,27 +86,8 @@ export function servicesContract(harness: () => Harness): void {
     expect(others.map(({ vips }) => vips[0])).toEqual(["10.1.0.4", "10.1.0.3", "10.1.0.2", shop.vips[0]])
   })
 
-  test("the options of 0.4.0 and a node's drain are refused beside an older node", async () => {
-    const { cluster, node, create } = await withNetwork(harness())
-    for (const given of [{ affinity: "client" }, { checkPort: 81 }, { check: "https:/" }] as const)
-      expect(await outcome(create("web", given))).toContain("nodes_too_old")
-    expect(await outcome(cluster.drainNode({ id: node, draining: true }))).toContain("nodes_too_old")
-    const { id } = await create("web")
-    expect((await cluster.updateService({ id, select: "other" })).service.previous).toBeUndefined()
-  })
-
-  test("the options of 0.5.0 are refused beside a node of 0.4.0", async () => {
-    const { cluster, create } = await withNetwork(harness(), "0.4.0")
-    for (const given of [{ checkFailures: 2 }, { checkTimeoutMs: 500 }, { ports: ["80-81"] }])
-      expect(await outcome(create("web", { affinity: "client", ...given }))).toContain("nodes_too_old")
-    const { id } = await create("web")
-    expect(await outcome(cluster.updateService({ id, select: "new", keepConnections: true }))).toContain(
-      "nodes_too_old",
-    )
-  })
-
   test("ranges that are published at different addresses get separate ports between the nodes", async () => {
-    const { create } = await withNetwork(harness(), "0.5.0")
+    const { create } = await withNetwork(harness())
     await create("a", { ports: ["100-199"], publish: ["192.0.2.1:100-199:100-199"] })
     expect(await outcome(create("b", { publish: ["150:80"] }))).toContain("port_taken")
     const { transit } = await create("b", { ports: ["1-100"], publish: ["192.0.2.2:51-150:1-100"] })
@@ -114,7 +95,7 @@ export function servicesContract(harness: () => Harness): void {
   })
 
   test("the ranges of a network's services share one limit", async () => {
-    const { cluster, create } = await withNetwork(harness(), "0.5.0")
+    const { cluster, create } = await withNetwork(harness())
     const { id } = await create("a", { ports: ["1-20000"] })
     await cluster.updateService({ id, ports: ["1-30000"] })
     expect(await outcome(create("b", { ports: ["1-3000"] }))).toContain("at most 32768 ports in ranges")
@@ -211,7 +192,7 @@ export function servicesContract(harness: () => Harness): void {
 
   test("a service from labels stays without members while a reservation names it", async () => {
     const { cluster, clock, node, red, create, stored } = await withNetwork(harness())
-    await cluster.heartbeat({ nodeId: node })
+    await cluster.announceNode(announcementOf({ id: node }))
     const reservation = { id: "a".repeat(32), networkId: red, container: "web-1", addresses: [], fixed: false }
     const reserve = (service?: string) =>
       cluster.reserveAddresses({ nodeId: node, add: [{ ...reservation, service }], remove: [], list: false })
@@ -309,7 +290,7 @@ export function servicesContract(harness: () => Harness): void {
 
   test("the leader marks the passing results of a failed node as stale, until the node reports again", async () => {
     const { cluster, clock, store, node, create, attach, stored } = await withNetwork(harness())
-    await cluster.heartbeat({ nodeId: node })
+    await cluster.announceNode(announcementOf({ id: node }))
     const member = { serviceId: (await create("web")).id, endpointId: (await attach("web")).id }
     await cluster.drainMember({ ...member, draining: true })
     await cluster.reportChecks([{ ...member, result: PASSING }])
@@ -320,19 +301,8 @@ export function servicesContract(harness: () => Harness): void {
     await clock.pass(1_100)
     await until(() => JSON.stringify(stored("members")).includes("isStale"))
     expect(stored("members")).toMatchObject([{ draining: true, result: { ...PASSING, isStale: true } }])
-    await cluster.heartbeat({ nodeId: node })
+    await cluster.announceNode(announcementOf({ id: node }))
     await cluster.reportChecks([{ ...member, result: PASSING }])
     expect(stored("members")[0]).toHaveProperty("result", PASSING)
-  })
-
-  test("a service and an older node exclude each other", async () => {
-    const { cluster, local, create, attach } = await withNetwork(harness())
-    const old = await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.2.0" })
-    const { id } = await create("web")
-    await cluster.reportChecks([{ serviceId: id, endpointId: (await attach("web")).id, result: PASSING }])
-    expect(await outcome(local.join(old))).toContain("the cluster has a service")
-    await cluster.removeService({ id })
-    await local.join(old)
-    expect(await outcome(create("web"))).toContain("older: old (0.2.0)")
   })
 }

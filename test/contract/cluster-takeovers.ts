@@ -7,14 +7,14 @@ import { allRecords, writeRecord } from "../../src/cluster/records.ts"
 import { nodeLease } from "../../src/model/store/keys.ts"
 import { TAKEOVERS_MAX } from "../../src/model/endpoints/takeover.ts"
 import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 const WEB = { ip: "10.1.0.7", takeOver: "web" }
 
 /** The failed node `old` has `web` on a dual-stack network and a second one, and `db` on the first. */
 async function withFailedNode(harness: Harness) {
-  const { cluster, local, store, node, otherNode } = harness
-  for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version: "0.3.0" } })
-  const joined = await local.join(await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.3.0" }))
+  const { cluster, local, store, node } = harness
+  const joined = await local.join(await joinRequest(local, { name: "old", address: "192.168.1.60" }))
   const old = joined.node.id
   await store.revokeLease(nodeLease(old)).catch(ignoreUnknownLease)
   const subnets = [{ subnet: "10.1.0.0/24" }, { subnet: "fd00:1::/64" }]
@@ -55,7 +55,7 @@ export function takeoversContract(harness: () => Harness): void {
     const { cluster, local, store, node, old, red, endpoints, ask } = await withFailedNode(harness())
     const request = { id: "", spec: endpointSpec(red, node, "web", WEB), addresses: [WEB.ip], mac: null }
     const decision = takeover(store, takenByRequests(store, [request])!, "")
-    await local.heartbeat({ nodeId: old })
+    await local.announceNode(announcementOf({ id: old }))
     expect((await store.transact(decision)).succeeded).toBe(false)
     expect(await outcome(ask("web", WEB))).toContain("address_taken")
     expect(await outcome(cluster.freeEndpoints({ ids: [endpoints[0]!.id], by: node }))).toContain("node_not_failed")
@@ -100,11 +100,5 @@ export function takeoversContract(harness: () => Harness): void {
     await store.transact({ compare: [], operations: copies.flatMap((each) => writeRecord("takeovers", each)) })
     expect(await outcome(ask("web", WEB))).toContain("takeovers_exhausted")
     expect(await outcome(cluster.freeEndpoints({ ids: [endpoints[0]!.id], by: node }))).toBe("ok")
-  })
-
-  test("an older member prevents a takeover, and is named", async () => {
-    const { local, old, ask } = await withFailedNode(harness())
-    await local.updateNode({ id: old, facts: { version: "0.2.0" } })
-    expect(await outcome(ask("web", WEB))).toMatch(/nodes_too_old.*old \(0.2.0\)/)
   })
 }

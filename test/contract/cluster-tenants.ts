@@ -6,8 +6,7 @@ import { TAKEOVERS_MAX } from "../../src/model/endpoints/takeover.ts"
 import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
 
 async function withTenants(harness: Harness) {
-  const { cluster, local, node, otherNode } = harness
-  for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version: "0.3.0" } })
+  const { cluster, local, node } = harness
   await cluster.createTenant({ name: "acme", maxNetworks: 3, maxEndpoints: 5 })
   await cluster.createTenant({ name: "Blue" })
   const network = async (name: string, tenant?: string) =>
@@ -20,15 +19,6 @@ async function withTenants(harness: Harness) {
 const successes = (outcomes: string[]) => outcomes.filter((each) => each === "ok").length
 
 export function tenantsContract(harness: () => Harness): void {
-  test("tenants and tokens for the API wait for every node, and then keep older ones out", async () => {
-    const { cluster, local } = harness()
-    expect(await outcome(cluster.createTenant({ name: "acme" }))).toMatch(/nodes_too_old.*swarm-02 \(0\.1\.0\)/)
-    expect(await outcome(cluster.createToken({ access: "read" }))).toContain("nodes_too_old")
-    await withTenants(harness())
-    const older = await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.2.0" })
-    expect(await outcome(local.join(older))).toContain("nodes_too_old")
-  })
-
   test("two tenants have the same names and addresses, and lose them separately", async () => {
     const { cluster, otherNode, network, attach } = await withTenants(harness())
     const own = await network("red")
@@ -140,12 +130,8 @@ export function tenantsContract(harness: () => Harness): void {
     expect([await free(1), await free(2)]).toEqual([expect.stringContaining("takeovers_exhausted"), "ok"])
   })
 
-  test("the quota of services counts all networks and files, waits for every node, and keeps older ones out", async () => {
-    const { cluster, local, network } = await withTenants(harness())
-    expect(await outcome(cluster.updateTenant({ name: "acme", maxServices: 2 }))).toContain("nodes_too_old")
-    expect(await outcome(cluster.createTenant({ name: "new", maxKvBytes: 2 }))).toContain("nodes_too_old")
-    for (const id of local.storedClusterState().nodes.keys())
-      await local.updateNode({ id, facts: { version: "0.4.0" } })
+  test("the quota of services counts all networks and files", async () => {
+    const { cluster, network } = await withTenants(harness())
     await cluster.updateTenant({ name: "acme", maxServices: 2 })
     const networkId = await network("red", "acme")
     const create = (name: string) => outcome(cluster.createService({ name, networkId, ports: [80] }))
@@ -164,29 +150,16 @@ export function tenantsContract(harness: () => Harness): void {
       "ok",
       expect.stringContaining("quota"),
     ])
-    const join = async () =>
-      outcome(local.join(await joinRequest(local, { name: "old", address: "192.168.1.60", version: "0.3.0" })))
-    expect(await join()).toContain("nodes_too_old")
     await cluster.updateTenant({ name: "acme", maxServices: null })
-    expect([await create("d"), await join()]).toEqual(["ok", "ok"])
-  })
-
-  test("force needs every node to know it, and changes nothing before", async () => {
-    const { cluster, network } = await withTenants(harness())
-    await network("red", "acme")
-    await cluster.createToken({ access: "write", tenant: "acme" })
-    const tokens = await cluster.listTokens()
-    expect(await outcome(cluster.removeTenant({ name: "acme", force: true }))).toMatch(/nodes_too_old.*swarm-02/)
-    expect(await cluster.listTokens()).toEqual(tokens)
+    expect(await create("d")).toBe("ok")
   })
 
   test("each kind of token is good for its purpose alone", async () => {
     const { cluster, local } = await withTenants(harness())
     const api = (await cluster.createToken({ access: "write" })).token
     const limited = (await cluster.createToken({ tenants: ["acme"] })).token
-    const request = await joinRequest(local, { name: "new", address: "192.168.1.60", version: "0.3.0", token: api })
+    const request = await joinRequest(local, { name: "new", address: "192.168.1.60", token: api })
     expect(await outcome(local.join(request))).toMatch(/^forbidden token_role.*no node joins/)
-    expect(await outcome(cluster.checkToken({ token: api }))).toMatch(/^forbidden token_role.*too old/)
     expect(await outcome(cluster.checkToken({ token: limited, knowsAccess: true }))).toMatch(/^forbidden token_role/)
     const wrong = [{ tenants: ["acme"], role: "server" }, { access: "read", uses: 1 }, { tenant: "acme" }] as const
     for (const spec of wrong)

@@ -4,47 +4,28 @@ import type { JoinRequest } from "../../src/cluster/cluster.ts"
 import { versionedNodeInCluster } from "../../src/cluster/nodes/nodes.ts"
 import { nodeLease } from "../../src/model/store/keys.ts"
 import { endpointSpec, type Harness, joinRequest, networkSpec, outcome } from "./cluster-harness.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 const key = (byte: number) => Buffer.alloc(32, byte).toString("base64")
 const facts = (now: number, next?: number) => ({ publicKey: key(now), nextKey: next ? key(next) : null, instance: "" })
 
 export function tunnelsContract(harness: () => Harness): void {
-  const upgraded = async () => {
-    const { local, node, otherNode } = harness()
-    for (const id of [otherNode, node]) await local.updateNode({ id, facts: { version: "0.2.0" } })
-    return harness()
-  }
-
-  test("a secure network takes endpoints only from nodes with a tunnel and a version that uses it", async () => {
-    const { cluster, node } = await upgraded()
+  test("a secure network takes endpoints only from nodes with a tunnel", async () => {
+    const { cluster, node } = harness()
     const { network } = await cluster.createNetwork(networkSpec("vault", "10.1.0.0/24", { secure: true }))
     const attach = (name: string) => cluster.createEndpoints([endpointSpec(network.id, node, name)])
     expect(await outcome(attach("a"))).toContain("tunnel_missing")
     await cluster.updateTunnel({ id: node, facts: facts(1) })
     await attach("a")
-    await cluster.updateNode({ id: node, facts: { version: "0.1.0" } })
-    expect(await outcome(attach("b"))).toContain("tunnel_missing")
-    expect(await outcome(cluster.createNetwork({ name: "other", secure: true }))).toContain("nodes_too_old")
-    expect(await outcome(cluster.setSecureByDefault({ enabled: true }))).toContain("nodes_too_old")
-  })
-
-  test("a lost secure network does not return while a node would send it in plain", async () => {
-    const { cluster, node } = await upgraded()
-    const { network } = await cluster.createNetwork(networkSpec("vault", "10.1.0.0/24", { secure: true }))
-    await cluster.removeNetwork({ id: network.id, force: false })
-    await cluster.updateNode({ id: node, facts: { version: "0.1.0" } })
-    expect(await outcome(cluster.restoreNetwork({ network }))).toContain("nodes_too_old")
-    await upgraded()
-    await cluster.restoreNetwork({ network })
   })
 
   test("keys are unique, one live node at a time changes its key, and keeps its address", async () => {
-    const { cluster, local, store, node, otherNode } = await upgraded()
+    const { cluster, local, store, node, otherNode } = harness()
     await local.updateTunnel({ id: otherNode, facts: facts(1) })
     expect(await outcome(cluster.updateTunnel({ id: node, facts: facts(1) }))).toContain("tunnel_key_taken")
     await cluster.updateTunnel({ id: node, facts: facts(2) })
     expect(await outcome(cluster.requestKeyRotation({ id: node }))).toContain("does not respond")
-    for (const nodeId of [otherNode, node]) await local.heartbeat({ nodeId })
+    for (const nodeId of [otherNode, node]) await local.announceNode(announcementOf({ id: nodeId }))
     await cluster.requestKeyRotation({ id: node })
     for (const step of [facts(2), facts(2, 3), facts(3, 3), facts(3)]) {
       expect(await outcome(cluster.requestKeyRotation({ id: otherNode }))).toContain("is changing its key")
@@ -59,10 +40,10 @@ export function tunnelsContract(harness: () => Harness): void {
   })
 
   test("a node that fails in its rotation keeps its step, and holds up no other", async () => {
-    const { cluster, local, store, node, otherNode } = await upgraded()
+    const { cluster, local, store, node, otherNode } = harness()
     await local.updateTunnel({ id: otherNode, facts: facts(1) })
     await local.updateTunnel({ id: node, facts: facts(2) })
-    for (const nodeId of [otherNode, node]) await local.heartbeat({ nodeId })
+    for (const nodeId of [otherNode, node]) await local.announceNode(announcementOf({ id: nodeId }))
     await cluster.requestKeyRotation({ id: otherNode })
     await local.updateTunnel({ id: otherNode, facts: facts(1, 3) })
     await store.revokeLease(nodeLease(otherNode))
@@ -71,7 +52,7 @@ export function tunnelsContract(harness: () => Harness): void {
   })
 
   test("a node is behind NAT if it says so, or calls from an address that it lacks", async () => {
-    const { local } = await upgraded()
+    const { local } = harness()
     const cases: [Partial<JoinRequest>, true | undefined][] = [
       [{ source: "::ffff:203.0.113.1" }, true],
       [{ source: "10.7.0.1" }, undefined],
@@ -80,7 +61,7 @@ export function tunnelsContract(harness: () => Harness): void {
       [{ source: "10.7.0.1", nat: true }, true],
     ]
     for (const [at, [changes, nat]] of cases.entries()) {
-      const own = { name: `n${at}`, address: `10.0.0.${nat ? 1 : at}`, version: "0.2.0", localAddresses: ["10.7.0.1"] }
+      const own = { name: `n${at}`, address: `10.0.0.${nat ? 1 : at}`, localAddresses: ["10.7.0.1"] }
       expect((await local.join(await joinRequest(local, { ...own, ...changes }))).node.nat).toBe(nat)
     }
   })

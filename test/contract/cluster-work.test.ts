@@ -18,7 +18,6 @@ const READS_PER_OBJECT_MAX = 45
 let h: Harness
 beforeEach(async () => {
   h = await localHarness(async (clock) => openMemoryStore({ clock }))
-  for (const id of [h.node, h.otherNode]) await h.local.updateNode({ id, facts: { version: "0.4.0" } })
 })
 afterEach(() => h.close())
 

@@ -57,6 +57,7 @@ function networksContract(harness: () => Harness): void {
       name: "red",
       tenant: "default",
       vni: 256,
+      proxyLabels: "default",
       subnets: [{ subnet: "10.65.10.0/24", gateway: "10.65.10.1" }],
       ipRange: null,
       mtu: 0,
@@ -145,8 +146,7 @@ function networksContract(harness: () => Harness): void {
   })
 
   test("a network without a subnet and a /31 are removed with their endpoints, and restored as they were", async () => {
-    const { cluster, local, node, otherNode } = harness()
-    for (const id of [node, otherNode]) await local.updateNode({ id, facts: { version: "0.3.0" } })
+    const { cluster, node } = harness()
     for (const subnet of ["none", "10.1.0.0/31"]) {
       const { network } = await cluster.createNetwork(networkSpec("link", subnet))
       const specs = ["a", "b"].map((name) => endpointSpec(network.id, node, name))

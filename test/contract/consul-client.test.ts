@@ -3,7 +3,6 @@
  * requests: keys, sessions, transactions, watches, status and the service registry.
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test"
-import { FEATURES } from "../../src/model/versions/features.ts"
 import { aliveKey } from "../../src/model/store/keys.ts"
 import { put } from "../../src/cluster/records.ts"
 import { until } from "../support/wait.ts"
@@ -68,7 +67,7 @@ describe.each(["server", "client"] as const)("the consul client on a %s", (role)
   let fixture: Fixture
   let consul: Consul
   beforeAll(async () => {
-    fixture = await openFixture({ role, version: FEATURES.registry })
+    fixture = await openFixture({ role })
     const { hostname, port } = new URL(fixture.url)
     // A token that is not required, as in the package's own tests.
     consul = new consulClass({ host: hostname, port, defaults: { token: "root" } })

@@ -11,7 +11,6 @@ import { type Harness, localHarness } from "./cluster-harness.ts"
 let h: Harness
 beforeEach(async () => {
   h = await localHarness(async (clock) => openMemoryStore({ clock }))
-  for (const id of [h.node, h.otherNode]) await h.local.updateNode({ id, facts: { version: "0.4.0" } })
 })
 afterEach(() => h.close())
 

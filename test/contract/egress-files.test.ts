@@ -1,6 +1,5 @@
 /** The settings for egress in `apply`, `export` and the history, for an administrator and in a tenant. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { VERSION } from "../../src/base/version.ts"
 import type { NetworkEntry } from "../../src/model/file/schema.ts"
 import { objectText } from "../../src/model/history/object-text.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
@@ -14,7 +13,6 @@ const SETTINGS = { closedEgress: true, egressFlows: true, labelRules: true }
 let h: Harness
 beforeEach(async () => {
   h = await localHarness(async (clock) => openMemoryStore({ clock }))
-  for (const id of [h.node, h.otherNode]) await h.local.updateNode({ id, facts: { version: VERSION } })
 })
 afterEach(() => h.close())
 

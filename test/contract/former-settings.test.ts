@@ -1,6 +1,5 @@
 /** The settings of `network update` pass from a network that Docker removes to Docker's next network of that name. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { VERSION } from "../../src/base/version.ts"
 import { FORMER_SETTINGS_MAX } from "../../src/cluster/networks/former-settings.ts"
 import { entriesWithPrefix } from "../../src/cluster/records.ts"
 import type { NetworkUpdate } from "../../src/model/networks/network.ts"
@@ -23,7 +22,6 @@ const UPDATE = {
 let h: Harness
 beforeEach(async () => {
   h = await localHarness(async (clock) => openMemoryStore({ clock }))
-  for (const id of [h.node, h.otherNode]) await h.local.updateNode({ id, facts: { version: VERSION } })
 })
 afterEach(() => h.close())
 
@@ -104,13 +102,6 @@ test("settings that a leader of 0.5.0 has left behind go with the network that i
   await h.store.transact({ operations: left.map(({ key, value }) => ({ op: "put", key, value })) })
   await down()
   expect((await up()).consul).toBeUndefined()
-})
-
-test("beside a node of 0.5.0, a network that was made secure stays", async () => {
-  await up()
-  await update({ secure: true })
-  await h.local.updateNode({ id: h.otherNode, facts: { version: "0.5.0" } })
-  await expect(down()).rejects.toMatchObject({ code: "network_in_use" })
 })
 
 test("beyond the bound the oldest settings are dropped, but no encryption and none of another tenant", async () => {

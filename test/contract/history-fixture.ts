@@ -16,6 +16,8 @@ import { undoRequest } from "../../src/model/history/undo-request.ts"
 import type { Store } from "../../src/store/store.ts"
 import { SERVER_ID } from "./cluster-harness.ts"
 import { shellWord } from "../../src/base/shell-word.ts"
+import { entriesWithPrefix, put } from "../../src/cluster/records.ts"
+import { tryOr } from "../../src/base/errors.ts"
 
 const textOf = (entries: [string, unknown][]) =>
   fileText(clusterFileSchema.parse({ networks: JSON.parse(JSON.stringify(Object.fromEntries(entries))) }))
@@ -85,4 +87,13 @@ async function removeNames(cluster: LocalCluster, tenant: string, [network, ...w
   const clusterState = cluster.storedClusterState().of(tenant)
   const names = [...clusterState.partsOf("names", clusterState.get("networks", network!).id)]
   for (const word of words) await cluster.removeName({ id: names.find(({ name }) => shellWord(name) === word)!.id })
+}
+
+/** Removes a field from all stored values that have it, as if a release without that field had written them. */
+export async function dropStoredField(store: Store, field: "hasUndoCommand" | "proxyLabels"): Promise<void> {
+  for (const { key, value } of [...entriesWithPrefix(store, "")]) {
+    const stored = tryOr(null, () => JSON.parse(new TextDecoder().decode(value)))
+    if (stored?.[field] !== undefined)
+      await store.transact({ operations: [put(key, { ...stored, [field]: undefined })] })
+  }
 }

@@ -6,7 +6,6 @@ import { entriesWithPrefix } from "../../src/cluster/records.ts"
 import { createNetwork } from "../../src/cluster/networks/creation.ts"
 import { removeNetwork } from "../../src/cluster/networks/removal.ts"
 import { updateNetwork } from "../../src/cluster/networks/update.ts"
-import { callServer } from "../../src/cluster/rpc/remote-cluster.ts"
 import type { ChangeBatch } from "../../src/model/cluster-state.ts"
 import { LATEST_NONCE_KEY, NONCES_PREFIX } from "../../src/model/store/keys.ts"
 import { HISTORY_MAX_BYTES, HISTORY_MAX_CHANGES, REMOVED_TENANTS_KEPT_MAX } from "../../src/model/history/limits.ts"
@@ -14,9 +13,8 @@ import { objectText } from "../../src/model/history/object-text.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
 import { transactionCommand } from "../../src/store/state/commands.ts"
 import type { Transaction } from "../../src/store/store.ts"
-import type { PeerConnection } from "../../src/transport/peer.ts"
 import { type Harness, joinRequest, localHarness, networkSpec, outcome } from "./cluster-harness.ts"
-import { entriesOf, olderLeader, pastFile, presentFile, runUndo } from "./history-fixture.ts"
+import { entriesOf, olderLeader, pastFile, presentFile, runUndo, dropStoredField } from "./history-fixture.ts"
 
 const RED = {
   subnet: "10.1.0.0/24",
@@ -29,7 +27,6 @@ const RED = {
 let h: Harness
 beforeEach(async () => {
   h = await localHarness(async (clock) => openMemoryStore({ clock }))
-  for (const id of [h.node, h.otherNode]) await h.local.updateNode({ id, facts: { version: VERSION } })
 })
 afterEach(() => h.close())
 
@@ -112,12 +109,12 @@ describe("a removal", () => {
     ])
   })
 
-  test("beside a node of 0.5.0 has no undo once that would also take back a later removal", async () => {
-    await h.local.updateNode({ id: h.otherNode, facts: { version: "0.5.0" } })
+  test("that 0.5.0 has stored has no undo once that would also take back a later removal", async () => {
     await applyRed()
     const clusterState = h.local.storedClusterState()
     await h.local.removeRule({ id: [...clusterState.records("rules").keys()][0]! })
     await h.local.addRule({ networkId: idOf("red"), from: "a", to: "b" })
+    await dropStoredField(h.store, "hasUndoCommand")
     const afterAddition = (await entriesOf(h.local))[1]!.undo
     await h.local.removeService({ id: clusterState.get("services", "web").id })
     expect({ afterAddition, afterRemoval: (await entriesOf(h.local))[1]!.undo }).toEqual({
@@ -310,17 +307,6 @@ describe("an older leader", () => {
     const file = await presentFile(h.local)
     await h.local.removeNetwork({ id: network.id, force: false })
     expect(await pastFile(h.local, time)).toBe(file)
-  })
-
-  test("gets a call again without the author, which it refuses", async () => {
-    const sent: unknown[] = []
-    const call: PeerConnection["call"] = async (_method, params) => {
-      sent.push(params)
-      if (sent.length === 1) throw new OvlError("params_invalid", "unknown key")
-      return { revision: 1 }
-    }
-    await callServer({ call } as PeerConnection, "removeRule", { id: "1", author: { node: "a" } })
-    expect(sent).toEqual([{ id: "1", author: { node: "a" } }, { id: "1" }])
   })
 })
 

@@ -76,15 +76,6 @@ test("the routes of an idle host are read once", async () => {
   expect(routedPrefixes).toHaveBeenCalledTimes(1)
 })
 
-test("a node reports only once the servers are upgraded", async () => {
-  const { reporter, clock, server, reports } = await started({ version: "0.5.0" })
-  const before = reports()
-  server.version = "0.6.0"
-  reporter.applyBatch({ changes: [{ type: "node" }] } as unknown as ChangeBatch)
-  await clock.pass(5_000)
-  expect({ before, after: reports() }).toEqual({ before: [], after: [FIRST] })
-})
-
 test.each([
   [32, 32],
   [1_000, 1],

@@ -148,7 +148,7 @@ export async function openWorld(from: Seed, answer = noAnswer): Promise<World> {
     store,
     local,
     clock,
-    handler: withAccessCheck(withForwarding(local, answer), local.usesTenants),
+    handler: withAccessCheck(withForwarding(local, answer)),
     contextOf: (name) => ({
       peer: name && {
         nodeId: name === "removed" ? "d".repeat(32) : from.ids[name],

@@ -23,6 +23,7 @@ import { recordKey } from "../../src/model/resources.ts"
 import type { CallContext, Publisher } from "../../src/transport/peer.ts"
 import { endpointSpec, joinRequest, turn } from "./cluster-harness.ts"
 import { type NodeName, type Objects, openWorld, type Seed, seed, type World } from "./limited-fixture.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
 let base: Seed
 beforeAll(async () => {
@@ -51,7 +52,7 @@ describe("the listener", () => {
   const OF_MEMBERS = ["api/forward/more", "cluster/follow", "api/forward", "tunnel/link", 2]
   const kinds = ["call", "subscribe", "posted"] as const
   const rows = kinds.flatMap((kind) => [...PEER_ACCESS[kind].keys()].map((name) => [kind, name] as const))
-  const handler = withAccessCheck({ call: async () => null, subscribe: () => {}, posted: () => {} }, () => true)
+  const handler = withAccessCheck({ call: async () => null, subscribe: () => {}, posted: () => {} })
   const ask = (kind: (typeof kinds)[number], name: string | number, context: CallContext) =>
     codeOf(() => handler[kind]!(name as never, null as never, context, null as never))
 
@@ -65,14 +66,11 @@ describe("the listener", () => {
     }
   })
 
-  test("what has no row reaches no handler, and neither does a peer of an older version", async () => {
+  test("what has no row reaches no handler", async () => {
     await using world = await openWorld(base)
     const server = world.contextOf("server")
     for (const kind of kinds) expect(await ask(kind, "new", server)).toBe("method_unknown")
     expect(await ask("call", FOLLOW_METHOD, server)).toBe("method_unknown")
-    const callsOfJoin: unknown[] = [wireName("join"), wireName("proveToken")]
-    for (const [kind, name] of rows.filter(([, each]) => !callsOfJoin.includes(each)))
-      expect([name, await ask(kind, name, { peer: server.peer })]).toEqual([name, "nodes_too_old"])
   })
 
   test("a limited node may not make a call whose requirement is unknown", async () => {
@@ -317,7 +315,12 @@ describe("requests between nodes", () => {
     const asking = call(world, from, "queryRound", { asker, round, name, params, nodeIds: [nodeId], timeoutMs: 1_000 })
     const code = codeOf(() => asking)
     await turn()
-    const { queries } = await call(world, to, "heartbeat", { nodeId })
+    const { queries } = await call(
+      world,
+      to,
+      "announceNode",
+      announcementOf(world.local.storedClusterState().get("nodes", nodeId)),
+    )
     await call(world, to, "reportQuery", { nodeId, round, answer, failure: null })
     return { code: await code, wasAsked: queries.length > 0, report: (await asking.catch(() => null))?.reports[0] }
   }
@@ -406,20 +409,22 @@ describe("requests between nodes", () => {
           parts: [{ nodeId, part: { ...settings, ...named } }],
         })
     }
-    const pending = await call(world, "limited", "heartbeat", { nodeId })
+    const pending = await call(
+      world,
+      "limited",
+      "announceNode",
+      announcementOf(world.local.storedClusterState().get("nodes", nodeId)),
+    )
     expect([pending.pings.length, pending.captures.length, world.leaks(pending)]).toEqual([1, 2, []])
   })
 })
 
 describe("the access of a node", () => {
-  test("a limited token makes a limited node, and only of a version that knows tenants", async () => {
+  test("a limited token makes a limited node", async () => {
     await using world = await openWorld(base)
     const { local } = world
-    await local.createNetwork({ name: "zebra-secure", tenant: "zebra", secure: true })
     const { token } = await local.createToken({ tenants: ["acme"] })
     const request = await joinRequest(local, { token, version: VERSION })
-    const refusal = await local.join({ ...request, version: "0.1.0" }).then(() => null, asOvlError)
-    expect([refusal?.code, world.leaks(refusal?.message)]).toEqual(["nodes_too_old", []])
     expect(await codeOf(() => local.join({ ...request, role: "server", peerPort: 8300 }))).toBe("token_role")
     expect((await local.join(request)).node.tenants).toEqual(["acme"])
   })

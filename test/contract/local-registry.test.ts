@@ -52,7 +52,7 @@ function start(mayHaveEntries = true): void {
 
 beforeEach(async () => {
   f = await openFixture()
-  const operations = writeRecord("nodes", { ...readRecord(f.store, "nodes", SELF)!, version: "0.3.0" })
+  const operations = writeRecord("nodes", { ...readRecord(f.store, "nodes", SELF)!, version: "0.7.0" })
   await f.node.waitForRevision((await f.store.transact({ operations })).revision)
   clock = new ManualClock()
   link = (call) => call()

@@ -137,7 +137,6 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
     limited: ["server_only", "server_only"],
   },
   reportsProgrammed: { params: () => ({ reports: [] }), limited: ["server_only", "server_only"] },
-  heartbeat: { params: ({ nodeId }) => ({ nodeId }), limited: OK },
   announceNode: {
     params: ({ nodeId }) => ({ nodeId, instance: "0".repeat(32), address: "", bootId: "" }),
     limited: OK,
@@ -190,7 +189,7 @@ const CASES: { [N in MethodName]: Case<N> | Case<N>[] } = {
   deregisterExternal: { params: () => ({ name: "outside", serviceId: "", checkId: "" }), limited: REFUSED },
   updateNode: [
     { params: ({ nodeId: id }) => ({ id, facts: { version: VERSION, bootId: "new" } }), limited: OK },
-    { params: ({ nodeId: id }) => ({ id, facts: { version: "0.2.0" } }), limited: REFUSED },
+    { params: ({ nodeId: id }) => ({ id, facts: { version: "0.5.0" } }), limited: REFUSED },
     { params: ({ nodeId: id }) => ({ id, facts: { peerAddress: "192.168.1.51:8300" } }), limited: REFUSED },
   ],
   setNodeAccess: { params: ({ nodeId, ids }) => ({ id: ids.limited, tenants: null, by: nodeId }), limited: REFUSED },

@@ -120,8 +120,3 @@ test("the stored hash of an ordinary token proves nothing", async () => {
   const record = readRecord(store, "tokens", (await cluster.createToken({})).id)!
   expect(await outcome(joinAt(trueServer, record))).toContain("it does not have the token")
 })
-
-test("beside an older server, the join is refused with that server's name", async () => {
-  await cluster.updateNode({ id: SERVER_ID, facts: { version: "0.4.0" } })
-  expect(await outcome(joinAt(trueServer))).toMatch(/nodes_too_old.*swarm-01 \(0\.4\.0\)/)
-})

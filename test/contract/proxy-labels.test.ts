@@ -1,25 +1,22 @@
 /** The setting `proxy-labels` of a network: its default, `apply` and the history. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { VERSION } from "../../src/base/version.ts"
 import { entryOfNetwork } from "../../src/model/file/entries.ts"
 import type { NetworkEntry } from "../../src/model/file/schema.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
 import { type Harness, localHarness } from "./cluster-harness.ts"
-import { entriesOf } from "./history-fixture.ts"
+import { entriesOf, dropStoredField } from "./history-fixture.ts"
 
 let h: Harness
 beforeEach(async () => {
   h = await localHarness(async (clock) => openMemoryStore({ clock }))
-  for (const id of [h.node, h.otherNode]) await h.local.updateNode({ id, facts: { version: VERSION } })
 })
 afterEach(() => h.close())
 
 const stored = () => h.local.storedClusterState().get("networks", "red")
 const isOn = () => Boolean(stored().proxyLabels)
 const apply = (red: NetworkEntry) => h.local.applyFile({ name: "shop", networks: { red } })
-const setVersion = (version: string) => h.local.updateNode({ id: h.otherNode, facts: { version } })
 
-test("a new network has it, and its export stays one that 0.5.0 reads", async () => {
+test("a new network has it, and its export leaves the default out", async () => {
   await apply({})
   expect({ isOn: isOn(), exported: entryOfNetwork(stored())["proxy-labels"] }).toEqual({
     isOn: true,
@@ -29,10 +26,8 @@ test("a new network has it, and its export stays one that 0.5.0 reads", async ()
 })
 
 test("a network from before the upgrade gets it only from a file that asks for it", async () => {
-  await setVersion("0.5.0")
   await apply({})
-  await expect(apply({ "proxy-labels": true })).rejects.toMatchObject({ code: "nodes_too_old" })
-  await setVersion(VERSION)
+  await dropStoredField(h.store, "proxyLabels")
   await apply({ flows: true })
   expect(isOn()).toBe(false)
   const { id } = stored()
@@ -42,9 +37,8 @@ test("a network from before the upgrade gets it only from a file that asks for i
 })
 
 test("a network from before the upgrade stays off when a file replaces it, and false is no change for it", async () => {
-  await setVersion("0.5.0")
   await apply({})
-  await setVersion(VERSION)
+  await dropStoredField(h.store, "proxyLabels")
   await apply({ internal: true })
   expect(stored().proxyLabels).toBeUndefined()
   expect((await apply({ internal: true, "proxy-labels": false })).changes).toEqual([])

@@ -16,8 +16,9 @@ import { createKeyAndRequest } from "../../src/transport/tls/certificates.ts"
 import { openFixture } from "./api-fixture.ts"
 import { type Harness, joinRequest, localHarness, outcome, SERVER_ID, turn } from "./cluster-harness.ts"
 import { becomesTrue, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
+import { announcementOf } from "../support/heartbeat.ts"
 
-const VERSION = "0.4.0"
+const VERSION = "0.7.0"
 const OLD_KEY = "1".repeat(64)
 const NEW_KEY = "2".repeat(64)
 
@@ -38,7 +39,7 @@ const rotation = () => readRecord(h.store, "rotations", ROTATION_ID)
 async function begin(without: string[]): Promise<void> {
   const begun = h.local.rotateAuthority({ without, dryRun: false })
   await turn()
-  for (const nodeId of [SERVER_ID, h.otherNode]) await h.local.heartbeat({ nodeId })
+  for (const nodeId of [SERVER_ID, h.otherNode]) await h.local.announceNode(announcementOf({ id: nodeId }))
   await begun
 }
 
@@ -114,7 +115,7 @@ test("the request fails if the store loses the rotation", async () => {
   await node.cluster.reportKey({ nodeId: node.id, key: OLD_KEY, round: null })
   const result = outcome(client.rotateAuthority())
   const hasBegun = async () => {
-    await node.cluster.heartbeat({ nodeId: node.id })
+    await node.cluster.announceNode(announcementOf(node))
     return Boolean(readRecord(store, "rotations", ROTATION_ID))
   }
   expect(await becomesTrue(hasBegun, WAIT_TIMEOUT_MS, 10), "the rotation has begun").toBe(true)

@@ -1,8 +1,6 @@
 /** Results of writes through a follower if the leader changes before, during or after their execution. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
-import { unknownMethod } from "../../src/cluster/rpc/peer-handler.ts"
 import { systemClock } from "../../src/linux/system-clock.ts"
-import { STORE_METHODS } from "../../src/store/forwarding/codec.ts"
 import type { SessionSpec } from "../../src/store/store.ts"
 import type { ScriptedMember } from "./scripted-consensus.ts"
 import { type ScriptedServer, ScriptedServers } from "./scripted-servers.ts"
@@ -218,13 +216,5 @@ describe("verbs that write and read through a follower", () => {
     const result = await writeAndRead(33)
     const intact = result.ok && result.results.filter(({ entry }) => Buffer.compare(entry.value, value) === 0)
     expect(intact).toHaveLength(33)
-  })
-
-  test("run once on a leader that sends no results in pieces", async () => {
-    const connection = await b.link.connection()
-    const call = connection.call.bind(connection)
-    connection.call = (method, ...rest) =>
-      method === STORE_METHODS.kvInPieces ? Promise.reject(unknownMethod(method)) : call(method, ...rest)
-    expect(await writeAndRead(1)).toMatchObject({ ok: true, revision: 1 })
   })
 })

@@ -38,7 +38,7 @@ test("a use is written once an hour", async () => {
 test("a wrong secret is no use", async () => {
   await expect(h.local.checkToken({ token: created.token.slice(0, -32) + "A".repeat(32) })).rejects.toThrow("unknown")
   await h.clock.pass(0)
-  expect(stored()).not.toHaveProperty("lastUsed")
+  expect(stored()).toMatchObject({ lastUsed: null })
 })
 
 test("a use without a leader is written when there is one again", async () => {
@@ -46,7 +46,7 @@ test("a use without a leader is written when there is one again", async () => {
   h.replication.leader = null
   await use()
   await h.clock.pass(60_000)
-  expect(stored()).not.toHaveProperty("lastUsed")
+  expect(stored()).toMatchObject({ lastUsed: null })
   h.replication.leader = SERVER_ID
   await h.clock.pass(60_000)
   expect(stored()?.lastUsed).toBe(time)

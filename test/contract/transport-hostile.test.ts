@@ -11,8 +11,10 @@ import { listenTls } from "../../src/transport/tls/listen-tls.ts"
 import { CLIENT, CLUSTER, SERVER } from "./transport-harness.ts"
 import { credentialsOf } from "./transport-tls-fixture.ts"
 import { seededRandom } from "../support/seed.ts"
+import { VERSION } from "../../src/base/version.ts"
 
-const HELLO = encodeFrame(FrameType.hello, 0, { protocol: PROTOCOL_VERSION, ...CLUSTER }, 1_000)
+const RELEASE = { protocol: PROTOCOL_VERSION, protocolMin: PROTOCOL_VERSION, version: VERSION }
+const HELLO = encodeFrame(FrameType.hello, 0, { ...RELEASE, ...CLUSTER }, 1_000)
 const frame = (type: FrameType, id: number, body: unknown) => encodeFrame(type, id, body, 1_000_000)
 
 describe("a hostile peer", () => {
@@ -115,10 +117,12 @@ describe("a hostile peer", () => {
   test("a missing or malformed greeting", async () => {
     expect(await sendRaw(frame(FrameType.call, 1, { method: "echo" }))).toBe("protocol_violation")
     expect(await sendRaw(frame(FrameType.hello, 0, null))).toBe("protocol_violation")
-    expect(await sendRaw(frame(FrameType.hello, 0, { protocol: 1, ...CLUSTER }))).toBe("wrong_protocol")
-    const newer = { protocol: PROTOCOL_VERSION + 2, protocolMin: PROTOCOL_VERSION + 1 }
+    expect(
+      await sendRaw(frame(FrameType.hello, 0, { protocol: 1, protocolMin: 1, version: VERSION, ...CLUSTER })),
+    ).toBe("wrong_protocol")
+    const newer = { protocol: PROTOCOL_VERSION + 2, protocolMin: PROTOCOL_VERSION + 1, version: VERSION }
     expect(await sendRaw(frame(FrameType.hello, 0, { ...newer, ...CLUSTER }))).toBe("wrong_protocol")
-    const nobody = { protocol: PROTOCOL_VERSION, clusterId: null, recoveryEpoch: null }
+    const nobody = { ...RELEASE, clusterId: null, recoveryEpoch: null }
     expect(await sendRaw(frame(FrameType.hello, 0, nobody))).toBe("wrong_cluster")
   })
 

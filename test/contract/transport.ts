@@ -3,7 +3,6 @@
  * use the memory transport rely on it.
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
-import { VERSION } from "../../src/base/version.ts"
 import { OvlError } from "../../src/base/errors.ts"
 import { CLIENT, closed, CLUSTER, codeOf, OTHER, SERVER, Stage, type TransportHarness } from "./transport-harness.ts"
 import { nextTurn, until, watchForAbsence } from "../support/wait.ts"
@@ -16,7 +15,7 @@ export function transportContract(transport: string, makeHarness: () => Promise<
 
     test("a call is answered, and both sides know the peer's identity", async () => {
       const { connection, address } = await stage.pair()
-      expect(connection.remote).toEqual({ address, identity: SERVER, cluster: CLUSTER, version: VERSION })
+      expect(connection.remote).toEqual({ address, identity: SERVER, cluster: CLUSTER })
       const params = { name: "red", nested: [1, null, "ü", { $bytes: "mine" }], value: new Uint8Array([0, 1, 255]) }
       expect(await connection.call("echo", params)).toEqual(params)
       expect(await connection.call("echo", undefined)).toBeUndefined()

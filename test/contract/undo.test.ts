@@ -1,20 +1,17 @@
 /** One command is one change of the history, and `ovl undo` takes a change back in one step. */
 import { afterEach, beforeEach, expect, test } from "bun:test"
-import { VERSION } from "../../src/base/version.ts"
 import { changeText, FILE_PARTS_MAX } from "../../src/model/file/apply.ts"
 import type { NetworkEntry } from "../../src/model/file/schema.ts"
 import { openMemoryStore } from "../../src/store/open-memory.ts"
 import { type Harness, localHarness } from "./cluster-harness.ts"
-import { entriesOf, presentFile, runUndo, undoChange } from "./history-fixture.ts"
+import { entriesOf, presentFile, runUndo, undoChange, dropStoredField } from "./history-fixture.ts"
 
 let h: Harness
 beforeEach(async () => {
   h = await localHarness(async (clock) => openMemoryStore({ clock }))
-  for (const id of [h.node, h.otherNode]) await setVersion(VERSION, id)
 })
 afterEach(() => h.close())
 
-const setVersion = (version: string, id = h.otherNode) => h.local.updateNode({ id, facts: { version } })
 const apply = (red: NetworkEntry, name = "shop") => h.local.applyFile({ name, networks: { red }, prune: true })
 const red = () => h.local.storedClusterState().get("networks", "red")
 const ruleIds = () => [...h.local.storedClusterState().records("rules").keys()]
@@ -82,9 +79,8 @@ test("after an undo, the file owns its objects as before, and later additions st
 })
 
 test("a removed network returns without the defaults of a new one", async () => {
-  await setVersion("0.5.0")
   await apply({})
-  await setVersion(VERSION)
+  await dropStoredField(h.store, "proxyLabels")
   await h.local.removeNetwork({ id: red().id, force: false })
   await h.local.setSecureByDefault({ enabled: true })
   await undoNewest()
@@ -128,25 +124,22 @@ test("a change is not undone twice", async () => {
   await expect(undoChange(h.local, 2)).rejects.toMatchObject({ code: "undo_refused" })
 })
 
-test("beside a node of 0.5.0, the undo has its commands, and removes a rule after the former one is back", async () => {
-  await setVersion("0.5.0")
+test("the undo of a change that 0.5.0 has stored has several commands, and removes a rule after the former one is back", async () => {
   await apply(toDb(443))
   const before = await presentFile(h.local)
   await apply(toDb(443, 80))
+  await dropStoredField(h.store, "hasUndoCommand")
   const { undo } = await newest()
   expect(undo).toBe(`ovl export red --at 2 | ovl apply - && ovl rule rm ${ruleIds()[0]}`)
   await runUndo(h.local, undo!)
   expect(await presentFile(h.local)).toBe(before)
 })
 
-test("a change from before the upgrade keeps its line, and `ovl undo` takes it back too", async () => {
-  await setVersion("0.5.0")
+test("`ovl undo` also takes back a change that 0.5.0 has stored", async () => {
   await apply(toDb(443))
   const before = await presentFile(h.local)
   await apply(toDb(443, 80))
-  const { undo } = await newest()
-  await setVersion(VERSION)
-  expect((await newest()).undo).toBe(undo)
+  await dropStoredField(h.store, "hasUndoCommand")
   await undoNewest()
   expect(await presentFile(h.local)).toBe(before)
 })

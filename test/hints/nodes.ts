@@ -49,7 +49,6 @@ export const NODE_ROWS: Row<Hosts>[] = [
   },
   {
     text: "frees the endpoint",
-    sites: 2,
     async situation(hosts) {
       const { s1 } = await withFailedClient(hosts)
       return {

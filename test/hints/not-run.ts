@@ -28,7 +28,6 @@ export const NOT_RUN: Excused[] = [
     why: "dockerd must have networks of ovl, and be stopped",
   },
   { text: "says why; then repeat the command", why: "a container engine must fail to remove a container" },
-  { text: "upgrade it, or remove it", source: "raft-peers.ts", why: "a server must run version 0.1" },
   {
     text: "and run `ovl lab up` on the machine",
     codes: ["workload_of_older_lab"],
@@ -64,7 +63,6 @@ export const ONLY_EXPLAINED = ["docker_ipv6_proxied", "store_replaced"]
 
 /** Texts that name a removal, and do not advise it for a problem. */
 export const NO_ADVICE: Excused[] = [
-  { text: '"tenant rm --force")', sites: 2, why: "the name of a feature" },
   { text: '"has removed" : "would remove"', why: "a message" },
   { text: "is not needed", why: "it advises against the removal" },
   { text: "is the switch: only", why: "a message" },

@@ -9,7 +9,8 @@ import { TOKENS_MAX } from "../../src/cluster/nodes/tokens.ts"
 import { checkSameSettings } from "../../src/plugins/docker/networks/network-differences.ts"
 import { createNetwork as createPodmanNetwork } from "../../src/plugins/podman/network-creation.ts"
 import type { Records } from "./records-world.ts"
-import { encryptionProblems } from "../../src/agent/status/cluster-state-problems.ts"
+import { announcementOf } from "../support/heartbeat.ts"
+import { dropStoredField } from "../contract/history-fixture.ts"
 
 async function refusalOf(call: Promise<unknown>): Promise<Printed> {
   return call.then(() => Promise.reject(new Error("the call was not refused")), asOvlError)
@@ -41,9 +42,9 @@ const NETWORK_ROWS: Row<Records>[] = [
     text: " rm ",
     source: "history/undo.ts",
     async situation(world) {
-      // The line `undo` names removals only beside a node that lacks `ovl undo`.
-      await world.join({ version: "0.5.0" })
       await world.run("ovl service create db --network red --port 5432")
+      // The line `undo` names removals only for a change that 0.5.0 has stored.
+      await dropStoredField(world.api.store, "hasUndoCommand")
       return {
         printed: await world.printed("ovl history red", "ovl service rm"),
         follow: (command) => world.run(command("ovl service rm")),
@@ -255,21 +256,6 @@ const APPLY_ROWS: Row<Records>[] = [
 
 const NODE_ROWS: Row<Records>[] = [
   {
-    text: "upgrade it, or remove it",
-    source: "cluster-state-problems.ts",
-    async situation(world) {
-      const far = await world.failedNode()
-      const { clusterState } = world.api.node
-      await world.run("ovl network create vault --secure")
-      await world.rewrite({ ...far, version: "0.1.0" })
-      return {
-        printed: encryptionProblems(clusterState)[0]!,
-        follow: (command) => world.run(command("ovl node rm")),
-        isCured: () => encryptionProblems(clusterState).length === 0,
-      }
-    },
-  },
-  {
     text: "start its daemon, or remove it",
     source: "nodes/tunnels.ts",
     async situation(world) {
@@ -300,7 +286,7 @@ const NODE_ROWS: Row<Records>[] = [
     text: "give each node its own address with --advertise",
     async situation(world) {
       const far = await world.failedNode()
-      await world.api.node.cluster.heartbeat({ nodeId: far.id })
+      await world.api.node.cluster.announceNode(announcementOf(far))
       const again = () => world.join({ name: "other" })
       const printed = await refusalOf(again())
       await world.fail(far)

@@ -31,7 +31,7 @@ import {
   type Identity,
   loadIdentity,
   saveIdentity,
-  withStore,
+  FIRST_FORMAT,
 } from "./identity.ts"
 import { localAddresses } from "./host-facts.ts"
 
@@ -148,7 +148,7 @@ async function createInEtcd(options: BootstrapOptions, name: string, url: string
 }
 
 function saveWithStore({ dataDir }: BootstrapOptions, identity: Identity, url: string): Identity {
-  const saved = withStore(identity, url)
+  const saved = { ...identity, store: url }
   saveIdentity(dataDir, saved)
   return saved
 }
@@ -262,7 +262,7 @@ async function channelByToken(options: BootstrapOptions, name: string, former?: 
 
 function identityOf(answer: Omit<JoinAnswer, "servers">, keyPem: string, address: string, servers: string[]): Identity {
   return {
-    format: 1,
+    format: FIRST_FORMAT,
     nodeId: answer.node.id,
     name: answer.node.name,
     role: answer.node.role,

@@ -11,33 +11,26 @@ import { dataDisk } from "../../linux/disk-thread.ts"
 import { roleSchema } from "../../model/nodes/node.ts"
 import { underlayDeviceSchema } from "../../model/nodes/underlay-device.ts"
 import { recoverySchema } from "../../model/store/recovery.ts"
-import type { ClusterIdentity, NodeCredentials, RecoveryWitness } from "../../transport/peer.ts"
+import type { ClusterIdentity, NodeCredentials } from "../../transport/peer.ts"
 import { fingerprint } from "../../transport/tls/certificates.ts"
 import { replacement } from "./atomic-files.ts"
 import { DATA_FILES } from "./data-files.ts"
 
-/** Bits that keep older versions from starting, which reject a `format` that they do not know. */
+/** The bits of `format`. A release does not start on a data directory whose `format` has a bit that it does not know. */
 const MARKS = {
-  /** The cluster uses the tunnel. Version 0.1 would send the frames of secure networks unencrypted. */
+  /** The kernel may hold objects of the tunnel, whose clean-up has not finished. */
   tunnel: 1,
-  /**
-   * A network, node or service record uses a newer feature. Version 0.2 would program that record wrongly, and damage
-   * it as the leader.
-   */
-  records: 2,
-  /** The store is in etcd. Version 0.2 would continue alone on this server's copy. */
-  etcd: 4,
-  /**
-   * A record needs version 0.4. Version 0.3 would ignore the record, and as the leader would not finish a stage or a
-   * rotation.
-   */
-  newerRecords: 8,
-  /** A record needs version 0.5. Version 0.4 would drop its new settings, or fail on a rule to `net:consul`. */
-  recordsOf05: 16,
-  /** A record needs version 0.6. As a server, version 0.5 would leave the containers of `--proxy-labels` out of the catalog. */
-  recordsOf06: 32,
+  /** The node may have registrations of Consul's agent API. */
+  registrations: 2,
+  /** Always set. Releases before 0.6.0 would misread this node's records and files. */
+  refusesBefore06: 32,
+  /** Set together with `clusterVersion`, which 0.6.0 does not read. */
+  refuses06: 64,
 }
 type Mark = keyof typeof MARKS
+
+/** The `format` of a new node. */
+export const FIRST_FORMAT = 1 + MARKS.refusesBefore06
 
 /** A node remembers the fingerprints of at most this many replaced authorities. */
 const FORMER_AUTHORITIES_MAX = 64
@@ -46,7 +39,9 @@ const certifiedKeySchema = z.object({ certPem: z.string(), keyPem: z.string(), c
 
 const identitySchema = z.object({
   /** The file's format: 1 plus the sum of the `MARKS` that are set. */
-  format: z.int().min(1).max(64),
+  format: z.int().min(1).max(128),
+  /** The version to which the cluster was raised. No earlier release may run this node, or connect to it. */
+  clusterVersion: z.string().optional(),
   nodeId: z.string(),
   name: z.string(),
   role: roleSchema,
@@ -60,11 +55,11 @@ const identitySchema = z.object({
   wasClient: z.boolean().optional(),
   kvPrefix: z.string(),
   address: z.string(),
-  /** The device of the node's address. Older versions drop the field. */
+  /** The device of the node's address. */
   underlay: underlayDeviceSchema.optional(),
   /** `ADDR:PORT` that the servers advertise, as last received. */
   servers: z.array(z.string()),
-  /** `ServerDirectory` keeps its state in `knownServers` and `joinAddresses`. Older versions drop both fields. */
+  /** `ServerDirectory` keeps its state in `knownServers` and `joinAddresses`. */
   knownServers: z
     .array(
       z.object({ id: z.string(), name: z.string(), addresses: z.array(z.string()), working: z.string().nullable() }),
@@ -137,18 +132,23 @@ export function formerAuthoritiesWith({ formerAuthorities = [] }: Identity, repl
   return [...new Set([...formerAuthorities, ...replaced.map(fingerprint)])].slice(-FORMER_AUTHORITIES_MAX)
 }
 
-/** Returns the identity of a server whose store is in etcd at `url`. */
-export function withStore(identity: Identity, url: string): Identity {
-  return { ...identity, format: ((identity.format - 1) | MARKS.etcd) + 1, store: url }
-}
-
 export function hasMark({ format }: Identity, mark: Mark): boolean {
   return ((format - 1) & MARKS[mark]) !== 0
 }
 
 export function setMark(dataDir: string, identity: Identity, mark: Mark, isSet: boolean): void {
-  if (hasMark(identity, mark) === isSet) return
-  changeIdentity(dataDir, identity, { format: identity.format + (isSet ? MARKS[mark] : -MARKS[mark]) })
+  if (hasMark(identity, mark) !== isSet)
+    changeIdentity(dataDir, identity, { format: withMark(identity.format, mark, isSet) })
+}
+
+/** Returns the fields that keep the releases before 0.6.0, and those before `clusterVersion`, from starting. */
+export function versionMarks({ format }: Identity, clusterVersion: string | undefined): Partial<Identity> {
+  const isRaised = clusterVersion !== undefined
+  return { format: withMark(withMark(format, "refusesBefore06", true), "refuses06", isRaised), clusterVersion }
+}
+
+function withMark(format: number, mark: Mark, isSet: boolean): number {
+  return 1 + (isSet ? (format - 1) | MARKS[mark] : (format - 1) & ~MARKS[mark])
 }
 
 /** Creates the directory with mode 0700. Throws `dir_unusable`. */
@@ -194,15 +194,21 @@ export function credentialsOf({ certPem, keyPem, caPem, rotation }: Identity): N
 }
 
 /**
- * Returns the cluster identity for greetings. Its recovery epoch is read at each use, because a recovery may increment
- * it while the daemon is running.
+ * Returns the cluster identity for greetings. Its recovery epoch and version are read at each use, because they may
+ * rise while the daemon is running.
  */
-export function clusterIdentity(identity: Identity, witness?: RecoveryWitness): ClusterIdentity {
+export function clusterIdentity(
+  identity: Identity,
+  witnesses: Pick<ClusterIdentity, "witness" | "versionWitness"> = {},
+): ClusterIdentity {
   return {
-    witness,
+    ...witnesses,
     clusterId: identity.clusterId,
     get recoveryEpoch() {
       return identity.recoveryEpoch
+    },
+    get clusterVersion() {
+      return identity.clusterVersion
     },
   }
 }

@@ -10,6 +10,7 @@ import { Introductions } from "../../transport/tls/introductions.ts"
 import { clusterIdentity, credentialsOf, type Identity } from "../host/identity.ts"
 import { pinnedKeys } from "./key-pins.ts"
 import type { ServerDirectory } from "./server-directory.ts"
+import { OldNodes } from "./old-nodes.ts"
 
 const CONNECT_TIMEOUT_MS = 2_000
 
@@ -32,6 +33,8 @@ export class ServerDialer {
   readonly directory: ServerDirectory
   /** The cluster's identity, whose recovery epoch is current at each use. */
   readonly cluster: ClusterIdentity
+  /** The nodes that were refused for their version, by this dialer or by a listener that uses `cluster`. */
+  readonly oldNodes: OldNodes
   readonly sockets: CheckedSockets
   readonly #options: Required<Omit<ServerDialerOptions, "witness">>
 
@@ -47,7 +50,8 @@ export class ServerDialer {
     this.sockets = sockets
     this.#options = { connect, resolve: resolveHost, ...options }
     this.directory = options.directory
-    this.cluster = clusterIdentity(identity, options.witness)
+    this.oldNodes = new OldNodes(options.clock)
+    this.cluster = clusterIdentity(identity, { witness: options.witness, versionWitness: this.oldNodes })
   }
 
   /**

@@ -2,10 +2,10 @@
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import { type Feature, FEATURES, nodesWithout } from "../../model/versions/features.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
+import { CLUSTER_VERSION, listWithVersions, membersBefore } from "../../model/versions.ts"
 
 type NetworkSubnets = Pick<NetworkRecord, "id" | "name" | "subnets">
 
@@ -61,47 +61,19 @@ function describeOverlap(one: NetworkSubnets, two: NetworkSubnets): string | nul
   return null
 }
 
-/** Maximum number of nodes named in the message. */
-const NAMED_MAX = 5
-
-/**
- * Returns a warning while nodes run different versions, with the features that stay disabled until the older nodes are
- * upgraded.
- */
+/** Returns a warning while nodes run different versions, with the nodes for which this release's features wait. */
 export function versionProblems({ nodes }: Pick<ClusterState, "nodes">): Problem[] {
   const members = [...nodes.values()].filter(({ state }) => state === "member")
   const versions = [...new Set(members.map(({ version }) => version))].sort()
   if (versions.length < 2) return []
-  const isWaiting = (feature: Feature) => ![0, members.length].includes(nodesWithout(members, feature).length)
-  const waiting = (Object.keys(FEATURES) as Feature[]).filter(isWaiting)
-  const old = members.filter((node) => waiting.some((feature) => nodesWithout([node], feature).length > 0))
-  const names = old
-    .map(({ name }) => name)
-    .sort()
-    .slice(0, NAMED_MAX)
-  if (old.length > NAMED_MAX) names.push(`${old.length - NAMED_MAX} more`)
-  const features = waiting.map((feature) => feature.replaceAll("_", " ")).join(", ")
-  const heldBack = waiting.length === 0 ? "" : `; until ${names.join(", ")} are upgraded, not in use: ${features}`
+  const older = membersBefore(members, CLUSTER_VERSION)
+  const waiting = older.length === 0 ? "" : `; the features of ${CLUSTER_VERSION} wait for ${listWithVersions(older)}`
   return [
     {
       code: "versions_differ",
-      message: `nodes run different versions: ${versions.join(", ")}${heldBack}`,
+      message: `nodes run different versions: ${versions.join(", ")}${waiting}`,
       hint: "`ovl version --cluster` shows the version of each node",
       level: "warning",
     },
   ]
-}
-
-/**
- * Reports the nodes that are too old to encrypt, while a secure network exists. A leader of this version refuses their
- * endpoints on secure networks, but an old node might become the leader.
- */
-export function encryptionProblems({ networks, nodes }: ClusterState): Problem[] {
-  if (!networks.values().some(({ secure }) => secure)) return []
-  return nodesWithout(nodes.values(), "tunnel").map(({ name, version }) => ({
-    code: "node_cannot_encrypt",
-    message: `node ${name} has version ${version}, which would send the frames of secure networks unencrypted`,
-    hint: `upgrade it, or remove it with its endpoints: \`ovl node rm ${name}\``,
-    level: "error",
-  }))
 }

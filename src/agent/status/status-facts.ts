@@ -2,7 +2,6 @@
 import type { ComponentName } from "../components.ts"
 import type { OvlError } from "../../base/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
-import type { DowngradeBlocker } from "../../model/versions/downgrade.ts"
 import type { ClockReading } from "./clock-problems.ts"
 import type { CniView, NodeView, PathView, Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
@@ -47,7 +46,6 @@ export interface StatusFacts {
   backup?: { newest: string | null }
   /** The time of the last recorded backup; left out on a client, and if no backup is recorded. */
   lastBackup?: string | undefined
-  downgradeBlockers?: DowngradeBlocker[]
   /** The address of `--dns`. */
   dns?: string
   /** The state of the CNI plugin; left out if the plugin is not installed. */

@@ -10,7 +10,7 @@ import { pathsOfNetwork } from "../../model/tunnel/paths.ts"
 import { EMBEDDED } from "../../model/store/store-url.ts"
 import { narrowestOf, nodeView, overlayMtu, tooNarrowForIpv6 } from "../../model/views.ts"
 import { fingerprint } from "../../transport/tls/certificates.ts"
-import { encryptionProblems, overlapProblems, versionProblems } from "./cluster-state-problems.ts"
+import { overlapProblems, versionProblems } from "./cluster-state-problems.ts"
 import { lostNodeIds, lostNodeTexts } from "./lost-nodes.ts"
 import type { PeerCauses } from "../reachability/peer-causes.ts"
 import type { StatusFacts } from "./status-facts.ts"
@@ -20,6 +20,7 @@ import type { ComponentName, Components } from "../components.ts"
 import type { Identity } from "../host/identity.ts"
 import type { Health, LocalNode } from "../node-api.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
+import { raisedVersion } from "../../model/versions.ts"
 
 /** The sources of problems that `statusView` derives from the facts, beside the components. */
 type DerivedSource = "quorum" | "clocks" | "kernel" | "networkMtus" | "clusterState"
@@ -57,10 +58,7 @@ export interface HealthOptions {
   requests: Pick<NodeRequests, "call">
   peerCauses: Pick<PeerCauses, "searchPaths" | "askPeers" | "searchLost" | "explained" | "lostNode"> | null
   /** Returns the parts of the status document that components fill in. */
-  sections(): Pick<
-    StatusFacts,
-    "kernel" | "tunnel" | "paths" | "backup" | "lastBackup" | "downgradeBlockers" | "dns" | "cni"
-  >
+  sections(): Pick<StatusFacts, "kernel" | "tunnel" | "paths" | "backup" | "lastBackup" | "dns" | "cni">
 }
 
 export function nodeHealth(options: HealthOptions): Health {
@@ -120,7 +118,7 @@ async function askCluster({ cluster }: LocalNode) {
   return { info, atLeader, clocks, refusal: null }
 }
 
-/** Reads the leader's clock. Returns undefined if the leader does not answer, or is too old for the call. */
+/** Reads the leader's clock. Returns undefined if the leader does not answer. */
 async function readClocks(cluster: LocalNode["cluster"]): Promise<ClockReading | undefined> {
   const sent = Date.now()
   const answer = await cluster.leaderTime().catch(() => undefined)
@@ -158,7 +156,6 @@ export function statusView(facts: StatusFacts): StatusView {
       ...overlapProblems(clusterState, facts.nodeId),
       ...(isSuperseded ? [] : nodeProblems(facts)),
       ...versionProblems(clusterState),
-      ...encryptionProblems(clusterState),
     ],
   } satisfies Record<DerivedSource, Problem[]> & StatusFacts["components"])
   const explained = found.map((problem) =>
@@ -167,6 +164,7 @@ export function statusView(facts: StatusFacts): StatusView {
   const problems = faultsOf(attributeCauses(explained)).flatMap(({ head, effects }) => [head, ...effects])
   const leader = info?.leader ? (clusterState.nodes.get(info.leader)?.name ?? null) : null
   const self = clusterState.nodes.get(facts.nodeId)
+  const needs = raisedVersion(clusterState.nodes.values())
   const status: Omit<StatusView, "health" | "problems"> = {
     node: self
       ? nodeView(clusterState, self, info?.leader ?? null)
@@ -195,7 +193,7 @@ export function statusView(facts: StatusFacts): StatusView {
     ...(facts.kernel.fastPaths.size > 0 && { forwarding: forwardingViews(facts) }),
     ...(facts.backup && { backup: facts.backup }),
     ...(facts.lastBackup && { lastBackup: facts.lastBackup }),
-    ...(facts.downgradeBlockers?.length ? { downgradeBlockers: facts.downgradeBlockers } : {}),
+    ...(needs && { downgradeBlockers: [{ needs, what: `features of ${needs} in use`, count: 1, names: [] }] }),
     ...(facts.dns && { dns: facts.dns }),
     ...(facts.cni && { cni: facts.cni }),
     ...(facts.tunnel && { tunnel: facts.tunnel }),

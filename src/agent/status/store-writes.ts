@@ -4,7 +4,6 @@ import type { Cluster } from "../../cluster/cluster.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
-import { serversKnow } from "../../model/versions/features.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { Monitor, type ProbeResult } from "../observations/monitor.ts"
 import { awaitAnswer } from "../observations/probe-timeout.ts"
@@ -80,9 +79,7 @@ export class StoreWrites {
   }
 
   async #probe(): Promise<ProbeResult> {
-    const { cluster, clusterState, clock } = this.#options
-    if (!serversKnow(clusterState.nodes.values(), "store_probes"))
-      return { state: "not_observed", detail: "a server runs a version that answers no probes" }
+    const { cluster, clock } = this.#options
     // The write of the previous idle probe must be too old to answer this one.
     const maxAgeMs = this.#needsNewWrite ? 0 : STORE_IDLE_MS / 2
     this.#needsNewWrite = false

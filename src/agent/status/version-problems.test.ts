@@ -11,11 +11,10 @@ test("nodes of one version are no problem; those that left do not count", () => 
   expect(messages(["a", "0.2.0"], ["b", "0.2.0"], ["c", "0.1.0", "left"])).toEqual([])
 })
 
-test("older nodes are named, with what waits for them", () => {
-  const [message] = messages(["a", "9.0.0"], ["b", "0.1.0"], ["c", "0.1.0"])
-  expect(message).toStartWith(
-    "nodes run different versions: 0.1.0, 9.0.0; until b, c are upgraded, not in use: workload aliases, ",
-  )
+test("the nodes are named for which the features of this release wait", () => {
+  expect(messages(["a", "0.7.0"], ["c", "0.6.0"], ["b", "0.6.1"])).toEqual([
+    "nodes run different versions: 0.6.0, 0.6.1, 0.7.0; the features of 0.7.0 wait for b (0.6.1), c (0.6.0)",
+  ])
 })
 
 test("versions with the same features hold nothing back", () => {

@@ -64,11 +64,6 @@ describe("the store", () => {
     expect(writtenAt.length - before).toBe(4)
   })
 
-  test("an older server is not asked", async () => {
-    const writes = await observed(NEVER, { version: "0.4.0" })
-    expect(writes.observations()).toMatchObject([{ state: "not_observed", detail: expect.stringContaining("version") }])
-  })
-
   test.each([
     ["store_full", "failing"],
     ["no_leader", "failing"],

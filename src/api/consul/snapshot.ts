@@ -7,7 +7,6 @@
 import { OvlError } from "../../base/errors.ts"
 import { allRecords } from "../../cluster/records.ts"
 import { takeTurn } from "../../linux/slices.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { KV_PREFIX, kvKey, protectedPrefix, TENANT_KEYS_FOLDER, tenantKeysPrefix } from "../../model/store/keys.ts"
 import { SERF_HEALTH } from "../../model/registry/records.ts"
 import { checkedChunks } from "../../store/snapshot/check.ts"
@@ -50,7 +49,7 @@ async function restore(call: ConsulCall): Promise<Response> {
   if (!request.body) return consulText(400, "restore: empty body")
   await store.barrier()
   const folders = foldersOfTenants(store)
-  await store.importSnapshot(withSameOwners(call, unpackSnapshot(request.body), folders), {
+  await store.importSnapshot(withSameOwners(unpackSnapshot(request.body), folders), {
     areas: [KV_PREFIX],
     except: [kvKey(protectedPrefix(node.kvPrefix))],
   })
@@ -65,13 +64,11 @@ function foldersOfTenants(store: Store): string[] {
 
 /**
  * Passes a snapshot on, but throws at a key whose tenant would differ from the one that it had when it was saved.
- * Errors: conflict, nodes_too_old, snapshot_invalid.
+ * Errors: conflict, snapshot_invalid.
  */
-async function* withSameOwners({ node }: ConsulCall, file: AsyncIterable<Uint8Array>, present: string[]) {
+async function* withSameOwners(file: AsyncIterable<Uint8Array>, present: string[]) {
   const { header, all } = await snapshotHeader(file)
   const former = new Set([header?.scope?.areas].flat().filter((area) => String(area).startsWith(TENANTS_FOLDER)))
-  // The snapshot's sessions may name tenants, which every node must know.
-  if (former.size > 0) requireFeature(node.clusterState, "tenants", "a snapshot with tenants")
   const differing = former.symmetricDifference(new Set(present))
   if (differing.size === 0) return yield* all
   yield* checkedChunks(all, ({ key }) => {

@@ -4,14 +4,12 @@
  */
 import * as z from "zod"
 import { type UndoScope, undoRequest } from "../../model/history/undo-request.ts"
-import { requireFeature, serversKnow } from "../../model/versions/features.ts"
 import {
   type ApplyRequest,
   applyRequestSchema,
   type ApplyView,
   applyViewSchema,
   checkSize,
-  requireFeatures,
   summaryOf,
 } from "../../model/file/apply.ts"
 import { parsePortMapping } from "../../model/ports/port-mapping.ts"
@@ -26,7 +24,6 @@ import { checkNewPorts, checkSources, lossWarnings } from "./services.ts"
 import { settle, withProblems } from "./settle.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import { requireSecuringFeature } from "../../model/networks/securing.ts"
 import { prepareSecuring, withUnencryptedNodes } from "./securing.ts"
 
 /** The size limit of the body. It allows for JSON being longer than the YAML of the same file. */
@@ -61,7 +58,6 @@ export const applyRoutes: ApiRoute[] = [
     object: ({ body }) => (body.dryRun ? null : `change ${body.change}`),
     async handle({ body: { change, dryRun }, ...call }) {
       const { clusterState, cluster } = call.node
-      requireFeature(clusterState, "undo", "undo", "run the line `undo` of `ovl history`")
       const { entries } = await cluster.listHistory({ tenant: clusterState.tenant, isAdministrator: false })
       return apply(call, { ...undoRequest(entries, change), dryRun })
     },
@@ -69,16 +65,12 @@ export const applyRoutes: ApiRoute[] = [
 ]
 
 async function apply(call: Omit<RouteCall<unknown, unknown>, "body">, body: ApplyRequest & { undo?: UndoScope }) {
-  // The leader checks the features too, but an older leader does not know this call.
-  requireFeatures(call.node.clusterState, body)
   checkOwnHost(call, body)
   if (!body.undo && Object.values(body.networks ?? {}).some(({ subnet }) => !subnet?.length))
     await call.node.hostRanges.refresh({ tenant: call.node.clusterState.tenant, share: call.share })
   const earlier = new Map(call.node.clusterState.records("services"))
   const earlierRoutes = new Map(call.node.clusterState.records("routes"))
-  // An older leader refuses the field `isByTenant`. It does not need the field, because it supports no routes.
-  const isByTenant =
-    call.caller.tenants !== null && serversKnow(call.node.clusterState.nodes.values(), "network_routes")
+  const isByTenant = call.caller.tenants !== null
   const request = { ...body, tenant: call.node.clusterState.tenant, ...(isByTenant && { isByTenant }) }
   await prepareSecuring(call, await networksToSecure(call, request), body.dryRun)
   const {
@@ -112,7 +104,7 @@ async function apply(call: Omit<RouteCall<unknown, unknown>, "body">, body: Appl
   ])
 }
 
-/** Returns the networks that the file makes secure in place. Errors: nodes_too_old, and those of a dry run. */
+/** Returns the networks that the file makes secure in place. Errors: and those of a dry run. */
 async function networksToSecure(
   { node, author }: Omit<RouteCall<unknown, unknown>, "body">,
   request: ApplyRequest & { tenant: string },
@@ -121,10 +113,6 @@ async function networksToSecure(
   if (asked.length > 0) await node.catchUp()
   const plain = asked.flatMap((name) => node.clusterState.findNetwork(name) ?? []).filter(({ secure }) => !secure)
   if (plain.length === 0) return []
-  // An older leader would try to replace a network that is in use, and would not name the outdated nodes.
-  const clusterState = await node.completeClusterState(plain.map(({ id }) => id))
-  const used = plain.find(({ id }) => clusterState.endpointCount(id) > 0)
-  if (used) requireSecuringFeature(node.clusterState, used)
   const { changes } = await node.cluster.applyFile({ ...request, dryRun: true, author: author() })
   const updated = changes.filter(({ kind, action }) => kind === "network" && action === "update")
   return plain.filter((network) => updated.some(({ name }) => foldName(name) === foldName(network.name)))

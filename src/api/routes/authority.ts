@@ -3,7 +3,6 @@ import type { LocalNode } from "../../agent/node-api.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { nodeIsSelf } from "../../cluster/nodes/errors.ts"
 import { rotationRequestSchema, rotationViewSchema } from "../../model/nodes/authority.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { type ApiRoute, route } from "../route.ts"
 
 const POLL_MS = 100
@@ -26,8 +25,6 @@ export const authorityRoutes: ApiRoute[] = [
     change: "authority rotate",
     object: ({ body }) => (body.dryRun ? null : (body.without ?? []).map((name) => `--without ${name}`).join(" ")),
     async handle({ node, body: { dryRun = false, ...body } }) {
-      // The leader checks the feature too, but an older leader does not know this call.
-      requireFeature(node.clusterState, "authority_rotation", "authority rotate")
       const leftOut = [...new Set(body.without?.map((reference) => node.clusterState.get("nodes", reference)))]
       if (leftOut.some(({ id }) => id === node.id)) throw nodeIsSelf(node.name, "leave out")
       const { tokens, from } = await node.cluster.rotateAuthority({ without: leftOut.map(({ id }) => id), dryRun })

@@ -11,7 +11,6 @@ import { refuseDuringRotation } from "../../cluster/authority/rotation-guard.ts"
 import { readRecord } from "../../cluster/records.ts"
 import { withTimeout } from "../../linux/system-clock.ts"
 import { lastBackupSchema } from "../../model/store/last-backup.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import type { Store } from "../../store/store.ts"
 import { bodyOnDemand } from "../body.ts"
 import { forward } from "../forward.ts"
@@ -74,8 +73,6 @@ export const backupRoutes: ApiRoute[] = [
     answer: { status: 200, schema: z.object({ accepted: z.boolean() }) },
     change: "backup accept-loss",
     handle({ node }) {
-      const servers = new Map([...node.clusterState.nodes].filter(([, { role }]) => role === "server"))
-      requireFeature({ nodes: servers }, "lost_changes", "backup accept-loss")
       return node.cluster.acceptLoss()
     },
   }),

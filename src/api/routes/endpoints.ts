@@ -4,7 +4,6 @@
  */
 import * as z from "zod"
 import { attachedViewSchema, attachSpecSchema, type EndpointView } from "../../model/endpoints/endpoint.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { notFound } from "../../model/lookup.ts"
 import { takeoverViewSchema } from "../../model/endpoints/takeover.ts"
 import { endpointView, endpointViews } from "../../model/views.ts"
@@ -127,7 +126,6 @@ export const endpointRoutes: ApiRoute[] = [
         .filter(({ networkId }) => !network || networkId === network.id)
       const reference = network ? `${params.ref} on network ${network.name}` : params.ref!
       if (named.length === 0) throw notFound("endpoint", reference, clusterState.namesOf("endpoints"))
-      requireFeature(clusterState, "takeovers", "endpoint rm")
       const ids = named.map(({ id }) => id)
       const { revision } = await node.cluster.freeEndpoints({ ids, by: node.id })
       await waitFor(revision)

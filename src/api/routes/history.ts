@@ -4,9 +4,8 @@
  */
 import * as z from "zod"
 import type { LocalNode } from "../../agent/node-api.ts"
-import { asOvlError, OvlError } from "../../base/errors.ts"
+import { OvlError } from "../../base/errors.ts"
 import { exportedEntries } from "../../cluster/apply/export.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { fileObjects, withProxyLabelsOff } from "../../model/file/export.ts"
 import { clusterFileSchema } from "../../model/file/schema.ts"
 import { historyViewSchema } from "../../model/history/change.ts"
@@ -41,7 +40,7 @@ export const historyRoutes: ApiRoute[] = [
         at: CHANGE_NUMBER.test(at) ? Number(at) : at,
         networks,
       })
-      return fileResponse((await past.catch(nameOlderServers(node, "export --at"))).networks)
+      return fileResponse((await past).networks)
     },
   }),
   route({
@@ -56,7 +55,7 @@ export const historyRoutes: ApiRoute[] = [
     readsRemovedTenant: () => true,
     async handle({ node, caller, tenant, query }) {
       const listing = node.cluster.listHistory({ tenant, isAdministrator: caller.tenants === null, ...query })
-      return longJsonResponse(await listing.catch(nameOlderServers(node, "history")), 1)
+      return longJsonResponse(await listing, 1)
     },
   }),
 ]
@@ -77,16 +76,4 @@ async function presentEntries(node: LocalNode, references: string[] | undefined)
 
 function fileResponse(entries: [string, unknown][]): Promise<Response> {
   return longJsonResponse({ networks: new Map(entries) }, 1)
-}
-
-/**
- * Returns an error handler that replaces `method_unknown` with an error that names the outdated servers. Any server of
- * this release answers history calls, so the error occurs only on a client whose server is older.
- */
-function nameOlderServers({ clusterState }: LocalNode, what: string): (error: unknown) => never {
-  return (error) => {
-    const servers = new Map([...clusterState.nodes].filter(([, { role }]) => role === "server"))
-    if (asOvlError(error).code === "method_unknown") requireFeature({ nodes: servers }, "history", what)
-    throw error
-  }
 }

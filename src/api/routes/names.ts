@@ -6,7 +6,6 @@ import type { NameRecord } from "../../model/dns/name.ts"
 import { describeName, nameSettings } from "../../model/dns/settings.ts"
 import { nameView, nameWarnings } from "../../model/dns/view.ts"
 import { notFound } from "../../model/lookup.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { type ApiRoute, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
@@ -37,8 +36,6 @@ export const nameRoutes: ApiRoute[] = [
     object: ({ body }) => `${body.network}: ${describeName(nameSettings(body))}`,
     async handle({ body: { network: reference, ...request }, ...call }) {
       const { node } = call
-      // The leader checks the feature too, but an older leader does not know this call.
-      requireFeature(node.clusterState, "network_names", "name add")
       const network = node.clusterState.get("networks", reference)
       const { record, revision } = await node.cluster.addName({
         ...request,

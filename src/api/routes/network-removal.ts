@@ -19,7 +19,6 @@ import { standardRoutes } from "./resource.ts"
 import { settleRemoval } from "./settle.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { nameSchema } from "../../model/names.ts"
-import { serversKnow } from "../../model/versions/features.ts"
 import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import { openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 
@@ -141,7 +140,7 @@ function removedWith(network: string, kind: "rule" | "route" | "name", texts: st
 /** Drops the settings of a network that `compose down` has removed, and resolves to them, or to null. */
 async function forgetSettings({ id, cluster, clusterState }: LocalNode, name: string) {
   const { nodes, tenant } = clusterState
-  const mayAsk = serversKnow(nodes.values(), "former_settings") && !nodes.get(id)?.tenants
+  const mayAsk = !nodes.get(id)?.tenants
   if (!mayAsk || !nameSchema.safeParse(name).success) return null
   return (await cluster.forgetSettings({ name, tenant })).settings
 }

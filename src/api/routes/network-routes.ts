@@ -3,7 +3,6 @@ import * as z from "zod"
 import type { ForwardingFault } from "../../agent/dataplane/forwarding-faults.ts"
 import { askRouters } from "../../agent/reachability/workload-routes.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import type { Obstacles } from "../../model/routing/router-namespace.ts"
 import type { RouteRecord, RouteView } from "../../model/routing/route.ts"
 import { routerOf } from "../../model/routing/routers.ts"
@@ -46,8 +45,6 @@ export const networkRouteRoutes: ApiRoute[] = [
     async handle({ body: { network, ...request }, ...call }) {
       const { node } = call
       if (request.nodes?.length) admit(call.caller, "full", BY_NODE)
-      // The leader checks the feature too, but an older leader does not know this call.
-      requireFeature(node.clusterState, "network_routes", "route add")
       const networkId = node.clusterState.get("networks", network).id
       const before = [...node.clusterState.routesOf(networkId)]
       const { route: added, revision } = await node.cluster.addRoute({ ...request, networkId, author: call.author() })

@@ -16,18 +16,15 @@ import { endpointView, networkProblems, networkView, spoofWithoutMulticast } fro
 import { admit } from "../access.ts"
 import { longJsonResponse } from "../render-json.ts"
 import { type ApiRoute, type RouteCall, route, flagSchema } from "../route.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { networkRemovalRoutes } from "./network-removal.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
 import { validateSubnets, withDefaultSubnet } from "../../model/addresses/network-subnets.ts"
-import { becomesSecure, featureOfNetwork, networkSettings } from "../../model/networks/network-settings.ts"
-import { featureOfConsul, sharedPrefixWarnings } from "../../model/networks/consul-access.ts"
-import { featureOfEgress } from "../../model/networks/egress-settings.ts"
+import { becomesSecure, networkSettings } from "../../model/networks/network-settings.ts"
+import { sharedPrefixWarnings, hasConsulSetting } from "../../model/networks/consul-access.ts"
 import { dockerNotUpdated } from "./docker-warnings.ts"
 import { egressGapWarnings, openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 import { openLanWarnings } from "../../model/routing/reach-warnings.ts"
-import { featureOfProxyLabels } from "../../model/networks/proxy-labels.ts"
 import { prepareSecuring, withUnencryptedNodes } from "./securing.ts"
 
 const { list, create, get } = standardRoutes("networks")
@@ -51,15 +48,9 @@ export const networkRoutes: ApiRoute[] = [
     object: ({ body }) => body.name,
     async handle({ node, caller, localNetworks, tunnel, body, share, author, waitFor }) {
       admitVni({ node, caller }, body.vni)
-      // The leader checks the features too, but an older leader would not name the outdated nodes.
-      const settings = networkSettings(body, validateSubnets(body) ?? withDefaultSubnet(body))
-      const use =
-        featureOfProxyLabels(body) ?? featureOfEgress(body) ?? featureOfConsul(body) ?? featureOfNetwork(settings)
-      if (use) requireFeature(node.clusterState, use.feature, `network ${body.name} with ${use.what}`)
-      if (body.secure) {
-        requireFeature(node.clusterState, "tunnel", "--secure")
-        tunnel?.requireWireguard("--secure")
-      }
+      // Invalid settings are refused before the nodes are asked for their hosts' addresses.
+      networkSettings(body, validateSubnets(body) ?? withDefaultSubnet(body))
+      if (body.secure) tunnel?.requireWireguard("--secure")
       if (!body.subnets?.length) await node.hostRanges.refresh({ tenant: node.clusterState.tenant, share })
       const { network, revision, ...created } = await node.cluster.createNetwork({
         ...body,
@@ -102,17 +93,12 @@ export const networkRoutes: ApiRoute[] = [
     async handle({ body, ...call }) {
       const { node, localNetworks, params } = call
       const { secure, ...settings } = body
-      // The leader checks the feature too, but an older leader does not know this call.
-      requireFeature(node.clusterState, "rules", "network update")
       // A restore may have undone the encryption, which a node that is behind would not set again.
       if (secure) await node.catchUp()
       const before = node.clusterState.get("networks", params.ref!)
       const { id, name, labels, tenant } = before
-      const use = featureOfProxyLabels(body) ?? featureOfEgress(body) ?? featureOfConsul(body)
-      if (use) requireFeature(node.clusterState, use.feature, `network ${name} with ${use.what}`)
       const isSecured = becomesSecure(before, body)
       if (isSecured) await prepareSecuring(call, [before])
-      // An older leader refuses the field `secure`, so the call has it only where it changes the network.
       const update = { id, ...settings, ...(isSecured && { secure }), author: call.author() }
       const { network, revision } = await node.cluster.updateNetwork(update)
       const ifUnconfirmed = hintIfUnconfirmed(body)
@@ -125,7 +111,7 @@ export const networkRoutes: ApiRoute[] = [
       const mayLeaveGaps = network.closedEgress && (body.closedEgress || body.closed === false)
       const clusterState = await node.completeClusterState(mayLeaveGaps ? null : [id])
       if (body.closed === false) problems.push(...openLanWarnings(clusterState, id))
-      if (featureOfConsul(body)) problems.push(...sharedPrefixWarnings(clusterState.networks, network))
+      if (hasConsulSetting(body)) problems.push(...sharedPrefixWarnings(clusterState.networks, network))
       if (mayLeaveGaps) problems.push(...egressGapWarnings(clusterState, network))
       return withProblems(show(localNetworks, clusterState, network), problems)
     },

@@ -21,7 +21,6 @@ import { lastMemberWarning } from "./services.ts"
 import { settle, settleRemoval, withProblems } from "./settle.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { WORKLOADS_END_WAIT_MS } from "../../base/limits.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { keyRotationViewSchema } from "../../model/tunnel/schemas.ts"
 import { notFound } from "../../model/lookup.ts"
@@ -43,7 +42,6 @@ const keyRotationRoute: ApiRoute = route({
   async handle({ node, params, waitFor }) {
     const { clusterState } = node
     const target = node.clusterState.get("nodes", params.ref!)
-    requireFeature(clusterState, "tunnel", "node rotate-key")
     await waitFor((await node.cluster.requestKeyRotation({ id: target.id })).revision)
     const publicKey = await rotatedKey(clusterState, target)
     const failed = [...clusterState.nodes.values()].filter(({ id, tunnel }) => tunnel && !clusterState.alive.has(id))
@@ -88,8 +86,6 @@ const updateRoute: ApiRoute = route({
     [params.ref, body.access, ...(body.tenants ?? []), body.role && "--role server"].filter(Boolean).join(" "),
   async handle({ body, ...call }) {
     const { node, params } = call
-    // The leader checks the feature too, but an older leader does not know this call.
-    if (body.access) requireFeature(node.clusterState, "tenants", "node update")
     const target = node.clusterState.get("nodes", params.ref!)
     const named = call.tenant === ALL_TENANTS ? undefined : call.tenant
     if (body.access !== "limited" && named !== undefined) throw administratorOfTenant(named)
@@ -170,8 +166,6 @@ const drainRoute: ApiRoute = route({
   object: ({ params, body }) => `${params.ref}${body.undo ? " --undo" : ""}`,
   async handle({ body: { undo }, ...call }) {
     const { node, params } = call
-    // The leader checks the feature too, but an older leader does not know this call.
-    requireFeature(node.clusterState, "service_options", "node drain")
     const { id, name } = node.clusterState.get("nodes", params.ref!)
     const { revision } = await node.cluster.drainNode({ id, draining: !undo })
     const ifUnconfirmed = undo ? undefined : "the node stays drained; see `ovl status` there, then repeat the command"

@@ -2,7 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { notMember } from "../../cluster/nodes/errors.ts"
 import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
-import { checkMayBePromoted, promotionUnfinished } from "../../model/nodes/promotion.ts"
+import { checkNotLimited, promotionUnfinished } from "../../model/nodes/promotion.ts"
 import type { RouteCall } from "../route.ts"
 
 type Call = Pick<RouteCall<unknown, unknown>, "node" | "requests">
@@ -13,12 +13,12 @@ const ANSWER_WAIT_MS = 15_000
 const VOTE_WAIT_MS = 20_000
 const POLL_MS = 100
 
-/** Refuses a client that the cluster state shows to be unfit. Errors: those of `checkMayBePromoted`, node_down. */
+/** Refuses a client that the cluster state shows to be unfit. Errors: those of `checkNotLimited`, node_down. */
 export function checkPromotion({ node: { clusterState } }: Call, target: NodeRecord): void {
   const { id, name, state, voter } = target
   if (state !== "member") throw notMember(name)
   if (voter) return
-  checkMayBePromoted(clusterState.nodes.values(), target)
+  checkNotLimited(target)
   if (clusterState.alive.has(id)) return
   throw new OvlError("node_down", `cannot make ${name} a server: it is down`, {
     hint: `start its daemon, then repeat the command; \`ovl status\` on ${name} shows what it lacks`,

@@ -1,8 +1,7 @@
 /** `/api/v1/rules`: lists, adds, shows and removes the rules that allow traffic on closed networks. */
 import * as z from "zod"
-import { requireFeature } from "../../model/versions/features.ts"
 import { sortedRules } from "../../model/rules/resolve.ts"
-import { describeRule, featureOfRule, ruleSettings } from "../../model/rules/settings.ts"
+import { describeRule, ruleSettings } from "../../model/rules/settings.ts"
 import { ruleView, ruleWarnings } from "../../model/rules/view.ts"
 import { longJsonResponse } from "../render-json.ts"
 import { type ApiRoute, route } from "../route.ts"
@@ -34,10 +33,6 @@ export const ruleRoutes: ApiRoute[] = [
     object: ({ body }) => `${body.network}: ${describeRule(ruleSettings(body))}`,
     async handle({ body: { network, ...request }, ...call }) {
       const { node } = call
-      // The leader checks the feature too, but an older leader does not know this call.
-      requireFeature(node.clusterState, "rules", "rule add")
-      const use = featureOfRule(request)
-      if (use) requireFeature(node.clusterState, use.feature, use.what)
       const networkId = node.clusterState.get("networks", network).id
       const { rule, revision } = await node.cluster.addRule({ ...request, networkId, author: call.author() })
       const problems = await settle(call, { what: `rule ${rule.id}`, revision, networkIds: [networkId] })

@@ -10,7 +10,7 @@ import { systemClock } from "../../linux/system-clock.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { REQUEST_NODES_MAX, type RequestParams, type RequestResult } from "../../model/diagnostics/requests.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import { checkMayBeSecure, requireSecuringFeature, sendersOf } from "../../model/networks/securing.ts"
+import { checkMayBeSecure, sendersOf } from "../../model/networks/securing.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { RouteCall } from "../route.ts"
@@ -34,11 +34,10 @@ interface Trial {
 
 /**
  * Resolves when every live node of the networks can carry them encrypted. A dry run starts no tunnel. Errors:
- * nodes_too_old, mtu_too_large, router_unsafe, tunnel_missing, peer_timeout.
+ * mtu_too_large, router_unsafe, tunnel_missing, peer_timeout.
  */
 export async function prepareSecuring(call: Call, networks: readonly NetworkRecord[], isDryRun = false): Promise<void> {
   if (networks.length === 0) return
-  requireSecuringFeature(call.node.clusterState, networks[0]!)
   const clusterState = await call.node.completeClusterState(null)
   checkMayBeSecure(clusterState, networks)
   const trial = trialOf(clusterState, networks)

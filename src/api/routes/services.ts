@@ -7,7 +7,6 @@ import { compareTexts } from "../../base/sort.ts"
 import { forEachInSlices, sortInSlices } from "../../linux/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { foldName } from "../../model/names.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { parsePortMapping, type PortMapping } from "../../model/ports/port-mapping.ts"
@@ -24,12 +23,10 @@ import { formerMembersOf, membersOf, selectedEndpoints, serviceView } from "../.
 import {
   serviceDrainedSchema,
   type ServiceRecord,
-  type ServiceUpdate,
   serviceUpdateSchema,
   type ServiceView,
 } from "../../model/services/service.ts"
 import { memberSettings } from "../../model/services/stages.ts"
-import { featureOfOptions } from "../../model/services/settings.ts"
 import { admit } from "../access.ts"
 import { longJsonResponse } from "../render-json.ts"
 import { type ApiRoute, flagSchema, type RouteCall, route } from "../route.ts"
@@ -79,9 +76,6 @@ export const serviceRoutes: ApiRoute[] = [
     object: ({ body }) => `${body.name}.${body.network}`,
     async handle({ body: { network, ...request }, ...call }) {
       const { clusterState, cluster } = call.node
-      // The leader checks the feature too, but an older leader does not know this call.
-      requireFeature(clusterState, "services", "service create")
-      requireOptions(clusterState, request)
       const networkId = clusterState.get("networks", network).id
       checkNewPorts(call, request.publish)
       const { service, revision } = await cluster.createService({ ...request, networkId, author: call.author() })
@@ -113,9 +107,7 @@ export const serviceRoutes: ApiRoute[] = [
     change: "service update",
     async handle(call) {
       const before = userService(call)
-      requireOptions(call.node.clusterState, call.body)
       const keepConnections = call.body.keepConnections || undefined
-      if (keepConnections) requireFeature(call.node.clusterState, "kept_connections", "--keep-connections")
       checkNewPorts(call, call.body.publish, before.publish)
       if (call.body.publishFrom) checkSources(call, parseSources(call.body.publishFrom), [before])
       const { service, revision } = await call.node.cluster.updateService({
@@ -149,10 +141,9 @@ export const serviceRoutes: ApiRoute[] = [
     answer: { ...get.answer, schema: serviceDrainedSchema },
     change: "service drain",
     object: ({ params, body }) => `${params.ref} ${body.member}`,
-    async handle({ body: { member, undo, counted }, ...call }) {
+    async handle({ body: { member, undo }, ...call }) {
       const { node, params } = call
       const service = node.clusterState.get("services", params.ref!)
-      if (counted) requireFeature(node.clusterState, "connection_counts", "service drain --wait")
       const { id: endpointId, name } = memberNamed(
         await node.completeClusterState([service.networkId]),
         service,
@@ -203,15 +194,6 @@ export function checkSources(
 ): void {
   if (present.some(({ publishFrom }) => accessChanges({ publishFrom }, { publishFrom: sources }).opened.length > 0))
     admit(caller, "full", "widening --publish-from")
-}
-
-/**
- * Refuses service options that some node is too old for. The check runs here because an older leader does not know the
- * fields. Errors: nodes_too_old.
- */
-function requireOptions(clusterState: ClusterState, request: ServiceUpdate): void {
-  const use = featureOfOptions(request)
-  if (use) requireFeature(clusterState, use.feature, use.what)
 }
 
 export function lastMemberWarning({ name, members }: ServiceView, hint: string): Problem[] {

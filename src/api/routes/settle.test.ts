@@ -2,10 +2,11 @@ import { expect, test } from "bun:test"
 import type { LocalNode } from "../../agent/node-api.ts"
 import { clusterStateOf, nodeRecord } from "../../overlay/fixture.ts"
 import { settle } from "./settle.ts"
+import { AWAITED_NODES_MAX } from "../../cluster/nodes/convergence-methods.ts"
 
-test("beside an older server, which waits for all nodes, the warnings name only the listed ones", async () => {
+test("with a very long list, the wait covers all nodes, and the warnings name only the listed ones", async () => {
   const nodes = ["user", "bystander", "dead"].map((name, at) =>
-    nodeRecord(name, `192.168.1.${at + 1}`, { name, role: "server", version: "0.4.0" }),
+    nodeRecord(name, `192.168.1.${at + 1}`, { name, role: "server" }),
   )
   const requests: object[] = []
   const awaitChange = async (request: object) => {
@@ -17,7 +18,8 @@ test("beside an older server, which waits for all nodes, the warnings name only 
     cluster: { awaitChange },
     waitForRevision: async () => {},
   } as unknown as LocalNode
-  const change = { what: "network red", revision: 1, networkIds: null, nodeIds: ["user"] }
+  const nodeIds = Array<string>(AWAITED_NODES_MAX + 1).fill("user")
+  const change = { what: "network red", revision: 1, networkIds: null, nodeIds }
   const problems = await settle({ node, waitFor: async () => {} }, change)
   expect(requests).toEqual([expect.not.objectContaining({ nodeIds: expect.anything() })])
   expect(problems.map(({ message }) => message)).toEqual(["network red: nodes have not confirmed the change: user"])

@@ -2,12 +2,11 @@
  * Delays the response to a change of a network, rule or service until the nodes have the change in their kernels. The
  * response names the nodes that do not have it in time.
  */
-import { asOvlError, OvlError } from "../../base/errors.ts"
+import { OvlError, messageOf } from "../../base/errors.ts"
 import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
 import { AWAITED_NODES_MAX } from "../../cluster/nodes/convergence-methods.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { hasLimitedNodes } from "../../model/tunnel/paths.ts"
-import { serversKnow } from "../../model/versions/features.ts"
 import type { RouteCall } from "../route.ts"
 
 const CHANGE_WAIT_MS = 5_000
@@ -25,7 +24,7 @@ export interface StoredChange {
   networkIds: string[] | null
   /** If `networkIds` is null, only the nodes that may serve this tenant must confirm the change. */
   tenant?: string | undefined
-  /** If set, only these nodes must confirm the change. With an older server or a very long list, the wait covers all. */
+  /** If set, only these nodes must confirm the change. With a very long list, the wait covers all. */
   nodeIds?: string[]
   /** The wait for the nodes also covers the first health checks of the members of these services. */
   serviceIds?: string[]
@@ -47,8 +46,7 @@ export async function settle(
   await waitFor(revision)
   const timeoutMs = ifUnconfirmed ? STOP_WAIT_MS : CHANGE_WAIT_MS
   const { clusterState } = node
-  const isListed =
-    nodeIds && nodeIds.length <= AWAITED_NODES_MAX && serversKnow(clusterState.nodes.values(), "awaited_nodes")
+  const isListed = nodeIds && nodeIds.length <= AWAITED_NODES_MAX
   const nodes = { networkIds, ...(hasLimitedNodes(clusterState) && { tenant }), ...(isListed && { nodeIds }) }
   const seen = await node.cluster.awaitChange({ ...nodes, serviceIds, revision, timeoutMs })
   await node.waitForRevision(seen.revision)
@@ -79,9 +77,7 @@ export async function settleRemoval(
     const { nodes, alive } = call.node.clusterState
     const failed = [...nodes.values()].filter(({ id, state }) => state === "member" && !alive.has(id))
     const named = failed.length > 0 ? `; failed nodes: ${failed.map(({ name }) => name).join(", ")}` : ""
-    const { code, message } = asOvlError(error)
-    const why = code === "method_unknown" ? "a server is older than 0.3.0" : message
-    const text = `${change.what}: removed, but no node has confirmed the change: ${why}${named}`
+    const text = `${change.what}: removed, but no node has confirmed the change: ${messageOf(error)}${named}`
     return [{ code: "nodes_lagging", message: text, hint: "see `ovl status` on each", level: "warning" }]
   })
   return problems.map((problem) => ({ ...problem, hint: `${risk}; ${problem.hint}` }))

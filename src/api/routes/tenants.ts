@@ -5,15 +5,12 @@ import { WORKLOADS_END_WAIT_MS } from "../../base/limits.ts"
 import { limitedNode } from "../../cluster/nodes/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
-import { knowsFeature, requireFeature } from "../../model/versions/features.ts"
 import { foldName } from "../../model/names.ts"
 import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
 import {
   ALL_TENANTS,
   DEFAULT_TENANT,
-  featureOfQuotas,
   mayServe,
-  type Quotas,
   quotasSchema,
   type StoredUsage,
   type TenantRecord,
@@ -44,9 +41,6 @@ export const tenantRoutes: ApiRoute[] = [
     tenancy: "unrelated",
     object: ({ body }) => body.name,
     async handle({ node, body, waitFor }) {
-      // The leader checks the feature too, but an older leader does not know this call.
-      requireFeature(node.clusterState, "tenants", "tenant create")
-      requireQuotas({ node }, body)
       const { tenant, revision } = await node.cluster.createTenant(body)
       await waitFor(revision)
       return { ...withAllQuotas(tenant), ...NO_RECORDS, keys: 0, kvBytes: 0, sessions: 0 }
@@ -72,7 +66,6 @@ export const tenantRoutes: ApiRoute[] = [
     async handle(call) {
       refuseOnLimitedNode(call, "update tenant")
       const { name } = tenantNamed(call, call.params.ref!)
-      requireQuotas(call, call.body)
       await call.waitFor((await call.node.cluster.updateTenant({ name, ...call.body })).revision)
       return tenantView(call, name)
     },
@@ -89,8 +82,6 @@ export const tenantRoutes: ApiRoute[] = [
       const { node, params } = call
       refuseOnLimitedNode(call, "remove tenant")
       const { name } = tenantNamed(call, params.ref!)
-      // The leader checks the feature too, but an older leader does not know the field `force`.
-      if (force) requireFeature(node.clusterState, "tenant_limits", "tenant rm --force")
       const serving = [...node.clusterState.nodes.values()].filter(
         (each) => each.state === "member" && mayServe(each, name),
       )
@@ -115,18 +106,8 @@ function refuseOnLimitedNode({ node }: Pick<Call, "node">, what: string): void {
 }
 
 /**
- * Refuses quotas that some node is too old for. The leader checks them too, but an older leader does not know the
- * fields. Errors: nodes_too_old (conflict).
- */
-function requireQuotas({ node }: Pick<Call, "node">, quotas: Quotas): void {
-  const use = featureOfQuotas(quotas)
-  if (use) requireFeature(node.clusterState, use.feature, use.what)
-}
-
-/**
- * Waits until the nodes have ended the workloads of a removed tenant. Older nodes remove the workloads too, but cannot
- * be asked. Returns a warning for the limited nodes that are down; `settle` leaves them out, because they no longer
- * serve the tenant. Errors: records_not_erased (unavailable).
+ * Waits until the nodes have ended the workloads of a removed tenant. Returns a warning for the limited nodes that are
+ * down; `settle` leaves them out, because they no longer serve the tenant. Errors: records_not_erased (unavailable).
  */
 async function awaitWorkloadsEnd(
   { node, requests }: Call,
@@ -134,10 +115,7 @@ async function awaitWorkloadsEnd(
   serving: NodeRecord[],
 ): Promise<Problem[]> {
   const { clusterState } = node
-  // The version is read from the node's current record, because a downgraded node may report its older version only
-  // after the tenant's removal.
-  const canAnswer = (id: string) => knowsFeature(clusterState.nodes.get(id)?.version ?? "0.0.0", "tenant_limits")
-  const ids = serving.map(({ id }) => id).filter(canAnswer)
+  const ids = serving.map(({ id }) => id)
   const asked = []
   while (ids.length > 0)
     asked.push(
@@ -146,7 +124,7 @@ async function awaitWorkloadsEnd(
   const failures = (await Promise.all(asked))
     .flatMap((results) => [...results])
     .flatMap(([id, result]) =>
-      "failure" in result && clusterState.alive.has(id) && canAnswer(id)
+      "failure" in result && clusterState.alive.has(id)
         ? `${clusterState.nameOf("nodes", id)} (${result.failure})`
         : [],
     )
@@ -210,15 +188,13 @@ function withAllQuotas(tenant: Tenant) {
   return { ...tenant, maxServices: tenant.maxServices ?? null, maxKvBytes: tenant.maxKvBytes ?? null }
 }
 
-/**
- * Returns each tenant's usage of keys and sessions. The map is empty if no server answers, or the server is too old.
- */
+/** Returns each tenant's usage of keys and sessions. The map is empty if no server answers. */
 async function storedUsage({ cluster }: Call["node"], names: string[]): Promise<Map<string, StoredUsage>> {
   try {
     const answer = names.length > 0 ? await cluster.tenantUsage({ names }) : []
     return new Map(answer.map(({ name, ...usage }) => [name, usage]))
   } catch (error) {
-    if (error instanceof OvlError && (error.kind === "unavailable" || error.code === "method_unknown")) return new Map()
+    if (error instanceof OvlError && error.kind === "unavailable") return new Map()
     throw error
   }
 }

@@ -1,9 +1,8 @@
 /** `/api/v1/tokens`: tokens for joining nodes and for API access over TCP. The secret is returned only at creation. */
 import { OvlError } from "../../base/errors.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { type TokenCreated, tokenCreatedSchema, type TokenSpec, type TokenView } from "../../model/nodes/node.ts"
 import { ALL_TENANTS } from "../../model/tenants/tenant.ts"
-import { creatorField, requireJoinOnly, tokenIdOf, tokenViews } from "../../model/nodes/tokens.ts"
+import { tokenIdOf, tokenViews } from "../../model/nodes/tokens.ts"
 import { type ApiRoute, type RouteCall, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settleRemoval } from "./settle.ts"
@@ -26,17 +25,10 @@ export const tokenRoutes: ApiRoute[] = [
     tenancy: "scoped",
     spansTenants: true,
     isRefusedIfLimited: true,
-    handle({ node, body: { joinOnly, ...body }, tenant, isWholeCluster, caller, user }) {
-      // The leader checks the features too, but an older leader would not name the outdated nodes.
-      if (body.access || body.tenants)
-        requireFeature(node.clusterState, "tenants", "token create with --access or --limited")
-      if (body.name !== undefined) requireFeature(node.clusterState, "token_tracking", "token create --name")
-      if (joinOnly) requireJoinOnly(node.clusterState.nodes)
-      // `joinOnly` is sent only if it is true, because an older leader refuses the field whatever its value.
-      const spec = { ...specFor(tenant, isWholeCluster, body), ...(joinOnly && { joinOnly }) }
+    handle({ node, body, tenant, isWholeCluster, caller, user }) {
       const token = caller.grant ? tokenIdOf(caller.grant.token) : undefined
-      const creator = { nodeId: node.id, node: node.name, token, user: user() }
-      return node.cluster.createToken({ ...spec, ...creatorField(node.clusterState.nodes, creator) })
+      const createdBy = { nodeId: node.id, node: node.name, token, user: user() }
+      return node.cluster.createToken({ ...specFor(tenant, isWholeCluster, body), createdBy })
     },
   }),
   route({

@@ -4,7 +4,6 @@ import { OvlError } from "../../base/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord, EndpointView } from "../../model/endpoints/endpoint.ts"
 import { clientView } from "../../model/wireguard/client-view.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import type { RouteCall } from "../route.ts"
 import { limitedNode } from "../../cluster/nodes/errors.ts"
 import { unconfirmedDetach } from "../../model/wireguard/client-access.ts"
@@ -52,8 +51,8 @@ export async function withClients(
 }
 
 /**
- * Ends a client of another node, and waits until that node confirms it. Errors: nodes_too_old, node_limited;
- * wireguard_still_served, after which the client stays detached in the cluster.
+ * Ends a client of another node, and waits until that node confirms it. Errors: node_limited; wireguard_still_served,
+ * after which the client stays detached in the cluster.
  */
 export async function detachRemoteClient(
   { node, endpoints, waitFor }: Pick<RouteCall<unknown, unknown>, "node" | "endpoints" | "waitFor">,
@@ -63,8 +62,6 @@ export async function detachRemoteClient(
   const { id, name, nodeId } = client
   const owner = clusterState.nameOf("nodes", nodeId)
   if (clusterState.nodes.get(node.id)?.tenants) throw limitedNode(node.name, `detach a client of node ${owner}`)
-  const instead = `run the command on ${owner}; if that node has failed: \`ovl endpoint rm ${name}\` frees the endpoint`
-  requireFeature(clusterState, "wireguard_revocation", `detaching ${name} of node ${owner}`, instead)
   const { revision, lacksTakeover } = await node.cluster.revokeClient({ id, by: node.id })
   await waitFor(revision)
   const end = performance.now() + CONFIRMATION_WAIT_MS

@@ -271,9 +271,11 @@ export const CLUSTER_CODES = {
   nodes_too_old: {
     kinds: ["conflict"],
     problem: "error",
-    means: "Some nodes run a version that does not support the request.",
-    causes: "The cluster is being upgraded.",
-    remedy: "Upgrade the nodes that the message names; `ovl node ls` shows the versions.",
+    means: "A node runs a version that is too old for this cluster or for the request.",
+    causes:
+      "A release works only with the release before it, and its new features wait for every node. Once the cluster uses one that the former release would ignore, that release is refused too.",
+    remedy:
+      "Upgrade the nodes that the message names; `ovl node ls` shows the versions. From older releases, upgrade through each release, or stop all daemons and upgrade all nodes at once.",
   },
   node_not_found: {
     kinds: ["not_found"],

@@ -288,7 +288,8 @@ export const HEALTH_CODES = {
   versions_differ: {
     kinds: [],
     problem: "warning",
-    means: "The nodes of the cluster run different versions of ovl. Features that the older ones lack stay disabled.",
+    means:
+      "The nodes of the cluster run different versions of ovl. The features of the newest one wait for the others.",
     causes: "The cluster is being upgraded, or a node was forgotten.",
     remedy: "`ovl version --cluster` shows the version of each node. Install the newest one on all.",
   },

@@ -30,12 +30,6 @@ export const JOINING_CODES = {
     remedy:
       "Take the node out of its old cluster first: `ovl leave`, or `ovl down --all` if that cluster is not needed. Both stop its workloads and delete its data.",
   },
-  address_family: {
-    kinds: ["conflict"],
-    means: "The node's address is IPv4 and the cluster uses IPv6, or the reverse.",
-    causes: "A node is older than version 0.3.0, and needs all VTEPs in one address family.",
-    remedy: "Upgrade the older nodes, or set an address of the other family with --advertise.",
-  },
   address_missing: {
     kinds: ["usage"],
     means: "No address could be chosen for this node.",

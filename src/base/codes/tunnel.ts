@@ -87,13 +87,6 @@ export const TUNNEL_CODES = {
     causes: "`ovl network rm` of a network that was made secure later.",
     remedy: "Ask for encryption where the network is defined.",
   },
-  node_cannot_encrypt: {
-    kinds: ["forbidden"],
-    problem: "error",
-    means: "A node runs a version that would send the frames of secure networks unencrypted.",
-    causes: "It was stopped when the first secure network was created, and then started with version 0.1.",
-    remedy: "Upgrade the node, or remove it.",
-  },
   tunnel_key_taken: {
     kinds: ["conflict"],
     means: "Another node has the same WireGuard key.",

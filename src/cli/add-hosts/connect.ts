@@ -4,7 +4,7 @@ import { OvlError } from "../../base/errors.ts"
 import { parseJson, parseJsonOrNull } from "../../base/json.ts"
 import type { Executable } from "./executable.ts"
 import { connectionLost, type HostShell } from "./host-shell.ts"
-import { ANSWERS, type Answer, failureSchema, INSTALLER_COMMAND, type Installer, type Method } from "./protocol.ts"
+import { ANSWERS, type Answer, failureSchema, type Installer, type Method } from "./protocol.ts"
 import { BECOME_ROOT, DESCRIBE_SYSTEM, runInstaller } from "./scripts.ts"
 
 export interface ConnectOptions {
@@ -57,11 +57,6 @@ function withoutLoader(programs: string): OvlError {
 }
 
 function notStarted(output: string): OvlError {
-  // An older executable reports the installer's command as unknown.
-  if (output.includes(`${INSTALLER_COMMAND}: unknown command`))
-    return new OvlError("executable_older", "the executable of --binary is older than 0.5.0", {
-      hint: "copy it to the host, and run its `ovl install` there",
-    })
   return new OvlError("host_unfit", `cannot run the executable: ${output}`, {
     hint: "a host needs free disk space, a 64-bit glibc 2.34 or later, and arm64 or x86-64-v2",
   })

@@ -1,11 +1,10 @@
 /** Checks one host through its installer, changes it, and waits until its node works. */
-import { asOvlError, messageOf, nullIfCode, nullIfNotFound, OvlError } from "../../base/errors.ts"
+import { asOvlError, messageOf, nullIfNotFound, OvlError } from "../../base/errors.ts"
 import { MEMBER_LAG_MAX_ENTRIES } from "../../base/limits.ts"
 import { listOf } from "../../base/name-list.ts"
 import type { Client } from "../../client/client.ts"
 import type { DoctorCheck } from "../../model/diagnostics/doctor.ts"
-import type { NodeView, Role, TokenCreated } from "../../model/nodes/node.ts"
-import { knowsFeature } from "../../model/versions/features.ts"
+import type { NodeView, Role } from "../../model/nodes/node.ts"
 import { promoteNode } from "../promote-node.ts"
 import { assessNode, type Finding } from "./health.ts"
 import { checkRestart, type Plan, planHost } from "./plan.ts"
@@ -62,16 +61,13 @@ export async function checkHost(rollout: Rollout): Promise<Plan> {
   return plan
 }
 
-function warnOfIgnoredPreference({ preferTunnel, installer, warn }: Rollout, { action }: Plan): void {
-  if (preferTunnel === undefined) return
+function warnOfIgnoredPreference({ preferTunnel, warn }: Rollout, { action }: Plan): void {
+  if (preferTunnel === undefined || action === "join") return
   const option = preferTunnel ? "--prefer-tunnel" : "--no-prefer-tunnel"
-  if (action !== "join")
-    warn({
-      message: `is a node already and keeps its settings, so ${option} does not change it`,
-      hint: `to change it, repeat \`ovl install\` there with the arguments that \`systemctl cat ovl\` shows, and ${option}`,
-    })
-  else if (!knowsFeature(installer.version, "tunnel_preference"))
-    warn({ message: `gets version ${installer.version}, which has no ${option}`, hint: "give a newer --binary" })
+  warn({
+    message: `is a node already and keeps its settings, so ${option} does not change it`,
+    hint: `to change it, repeat \`ovl install\` there with the arguments that \`systemctl cat ovl\` shows, and ${option}`,
+  })
 }
 
 async function runDoctor({ installer, progress, warn }: Rollout, { action }: Plan): Promise<void> {
@@ -128,7 +124,7 @@ async function join(rollout: Rollout, name: string): Promise<void> {
   rollout.progress(`joining as ${rollout.role} ${name}`)
   const route = await findServers(rollout)
   const { role, store } = await roleAtJoin(rollout)
-  const { id, token } = await createToken(client, role)
+  const { id, token } = await client.createToken({ role, uses: 1, ttlMs: TOKEN_TTL_MS, joinOnly: true })
   try {
     await installer.call("join", { ...route, token, role, store, preferTunnel: rollout.preferTunnel })
   } finally {
@@ -138,24 +134,12 @@ async function join(rollout: Rollout, name: string): Promise<void> {
 
 /**
  * A new server joins as a client, so that it gets its vote only when its paths work. It joins as a server if the store
- * is in etcd, where it has no vote, or if it or a server is too old for a promotion.
+ * is in etcd, where it has no vote.
  */
-async function roleAtJoin({ client, installer, role }: Rollout): Promise<{ role: Role; store: string | null }> {
+async function roleAtJoin({ client, role }: Rollout): Promise<{ role: Role; store: string | null }> {
   if (role === "client") return { role, store: null }
-  const [{ servers, store = null }, { node }] = await Promise.all([client.raft(), client.status()])
-  const versions = [installer.version, node.version, ...servers.map(({ version }) => version)]
-  const mayPromote = store === null && versions.every((version) => knowsFeature(version, "promotion"))
-  return { role: mayPromote ? "client" : role, store }
-}
-
-/** A cluster with a node before 0.5.0 has no join-only tokens, and gets an ordinary token for one use. */
-async function createToken(client: Rollout["client"], role: Role): Promise<TokenCreated> {
-  const spec = { role, uses: 1, ttlMs: TOKEN_TTL_MS }
-  // An older daemon would refuse the field as unknown.
-  const knowsField = knowsFeature((await client.status()).node.version, "join_only_tokens")
-  const joinOnly =
-    knowsField && (await client.createToken({ ...spec, joinOnly: true }).catch(nullIfCode("nodes_too_old")))
-  return joinOnly || client.createToken(spec)
+  const { store = null } = await client.raft()
+  return { role: store === null ? "client" : role, store }
 }
 
 async function revokeToken({ client, warn }: Rollout, id: string): Promise<void> {

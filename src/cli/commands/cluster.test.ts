@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
 import type { StatusView } from "../../model/nodes/node.ts"
-import { downgradeBlockers } from "../../model/versions/downgrade.ts"
 import { ovl } from "../testing.ts"
 import { ENDPOINT, line, RED, NODE, STATUS, TOKEN } from "./fixtures.ts"
 
@@ -49,18 +48,10 @@ test("status of a degraded node: exit 7, problems and hints", async () => {
   expect((await ovl(["status", "--json"], { client: { status: () => degraded } })).status).toBe(7)
 })
 
-test("status names what blocks a downgrade, and with -v also what needs an early version", async () => {
-  const blockers = downgradeBlockers([
-    { needs: "0.3.0", what: "a service", name: "web" },
-    { needs: "0.4.0", what: "the drained node edge" },
-    ...[..."abcdefg"].map((name) => ({ needs: "0.4.0", what: "a WireGuard client", name })),
-  ])
-  const client = { status: () => ({ ...STATUS, downgradeBlockers: blockers }) }
-  const recent =
-    "downgrade   below 0.4.0 blocked by a WireGuard client (a, b, c, d, e and 2 more), the drained node edge\n"
-  expect(await ovl(["status"], { client })).toMatchObject({ status: 0, stdout: expect.stringMatching(/edge\n$/) })
-  const { stdout } = await ovl(["status", "-v"], { client })
-  expect(stdout).toEndWith(`${recent}            below 0.3.0 blocked by a service (web)\n`)
+test("status says when the nodes can no longer return to the former release", async () => {
+  const downgradeBlockers = [{ needs: "0.7.0", what: "features of 0.7.0 in use", count: 1, names: [] }]
+  const { stdout } = await ovl(["status"], { client: { status: () => ({ ...STATUS, downgradeBlockers }) } })
+  expect(stdout).toEndWith("downgrade   below 0.7.0 blocked by features of 0.7.0 in use\n")
 })
 
 test("status -v says of each function whether it works, and when that was seen", async () => {
@@ -82,7 +73,6 @@ test("status -v says of each function whether it works, and when that was seen",
     "observed    outside names: not observed (no query yet)",
     "            port 80/tcp of acme: failing, seen x (no\\x1banswer)",
   ])
-  expect(await lines(["status", "-v"], STATUS)).toEqual(["observed    unknown: the daemon is older than 0.5.0"])
 })
 
 test("node ls", async () => {

@@ -59,6 +59,8 @@ export const STATUS: StatusView = {
   networks: 2,
   endpoints: 4,
   kernel: { inSync: true, lastReconcile: "2026-03-01T11:59:57Z", repairs: 0, reconcileCpuMs: 12 },
+  paths: [],
+  observations: [],
   health: "ok",
   problems: [],
 }

@@ -3,7 +3,7 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import { sortedBy } from "../../base/sort.ts"
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
-import { checkNamed, checkSize, requireFeatures, type Unlisted } from "../../model/file/apply.ts"
+import { checkNamed, checkSize, type Unlisted } from "../../model/file/apply.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { PART_PLURALS } from "../../model/resources.ts"
 import { FilePlan, type Step } from "../../model/file/plan.ts"
@@ -38,8 +38,8 @@ import { stagesOf } from "./stages.ts"
 
 /**
  * Plans the file's changes and commits them, unless the request is a dry run. `undoOf` returns the command that undoes
- * the commit. Errors: apply_too_large, origin_missing, nodes_too_old, and the errors of `FilePlan` and of creating,
- * changing and removing each object.
+ * the commit. Errors: apply_too_large, origin_missing, and the errors of `FilePlan` and of creating, changing and
+ * removing each object.
  */
 export async function applyFile(
   context: ClusterContext,
@@ -100,7 +100,6 @@ async function decide(
   removesShared = false,
 ): Promise<Decision<{ steps: Step[]; operations: Operation[]; problems: Problem[] }>> {
   const { store } = context
-  requireFeatures(clusterState, request)
   const draft = new Draft(store)
   const cursor = {
     key: keys.NETWORKS_CURSOR_KEY,

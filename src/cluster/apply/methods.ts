@@ -9,17 +9,14 @@ import { authorField, idSchema as id, method, revisionSchema as revision } from 
 const APPLY_MAX_MS = 60_000
 
 export const APPLY_METHODS = {
-  /**
-   * Applies a file. Needs the feature `rules`. The answer includes the parameters for a following `awaitChange`.
-   * Errors: see `apply/apply.ts`.
-   */
+  /** Applies a file. The answer includes the parameters for a following `awaitChange`. Errors: see `apply/apply.ts`. */
   applyFile: method({
     requires: "admin",
     params: applyRequestSchema.extend({
       tenant: tenantNameSchema.optional(),
-      /** True if the caller is a tenant and not an administrator. Needs the feature `network_routes` on the servers. */
+      /** True if the caller is a tenant and not an administrator. */
       isByTenant: z.boolean().optional(),
-      /** Set if the file takes a change back. Needs the feature `undo`. */
+      /** Set if the file takes a change back. */
       undo: undoScopeSchema.optional(),
       ...authorField,
     }),

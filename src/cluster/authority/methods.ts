@@ -1,4 +1,4 @@
-/** The calls that replace the certificate authority: rows of `METHODS`. They need the feature `authority_rotation`. */
+/** The calls that replace the certificate authority: rows of `METHODS`. */
 import * as z from "zod"
 import { UNAUTHENTICATED_FRAME_MAX_BYTES } from "../../base/limits.ts"
 import { LEFT_OUT_MAX, rotationRecordSchema, rotationViewSchema } from "../../model/nodes/authority.ts"
@@ -19,7 +19,7 @@ const byOwnNode = {
 export const AUTHORITY_METHODS = {
   /**
    * Begins a rotation, or leaves further nodes out of the running rotation. `from` is the fingerprint of the authority
-   * that is being replaced. Errors: nodes_too_old, rotation_refused.
+   * that is being replaced. Errors: rotation_refused.
    */
   rotateAuthority: method({
     requires: "admin",

@@ -6,7 +6,6 @@ import { OvlError } from "../../base/errors.ts"
 import { NODE_CERTIFICATE_DAYS } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
 import { ROTATION_ID, type RotationRecord } from "../../model/nodes/authority.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { AUTHORITY_KEY, NEXT_AUTHORITY_KEY } from "../../model/store/keys.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { recordKey, recordsPrefix } from "../../model/resources.ts"
@@ -14,7 +13,6 @@ import type { Operation, Store } from "../../store/store.ts"
 import { type Authority, createAuthority, fingerprint, signRequest } from "../../transport/tls/certificates.ts"
 import type { ClusterContext } from "../context.ts"
 import type { Heartbeats } from "../nodes/heartbeat.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
 import { nodeInCluster } from "../nodes/nodes.ts"
 import { clusterAuthority, validTokens } from "../nodes/tokens.ts"
 import { nodesInCluster } from "../nodes/tunnels.ts"
@@ -50,11 +48,10 @@ export async function rotateAuthority(
 }
 
 /**
- * Divides the nodes into those that take part in the rotation and those that are left out. Errors: nodes_too_old,
- * node_not_found, not_member, rotation_refused.
+ * Divides the nodes into those that take part in the rotation and those that are left out. Errors: node_not_found,
+ * not_member, rotation_refused.
  */
 function divideNodes({ store, replication, etcd }: ClusterContext, without: readonly string[]) {
-  requireFeature({ nodes: nodeRecords(store) }, "authority_rotation", "authority rotate")
   const leaving = without.map((id) => nodeInCluster(store, id))
   const isRunning = readRecord(store, "rotations", ROTATION_ID) !== undefined
   const staying = (isRunning ? participants(store) : nodesInCluster(store)).filter(({ id }) => !without.includes(id))

@@ -4,10 +4,7 @@ import { lastBackupSchema } from "../../model/store/last-backup.ts"
 import { method, revisionSchema } from "../rpc/schemas.ts"
 
 export const BACKUP_METHODS = {
-  /**
-   * Records a completed backup. The called server writes the record as an ordinary write to the store, so an older
-   * leader need not know this call.
-   */
+  /** Records a completed backup. The called server writes the record as an ordinary write to the store. */
   recordBackup: method({
     requires: "admin",
     params: lastBackupSchema,

@@ -4,7 +4,7 @@ import { nameRecordSchema, nameSpecSchema } from "../../model/dns/name.ts"
 import { authorField, idSchema as id, method, revisionAnswer, revisionSchema as revision } from "../rpc/schemas.ts"
 
 export const NAME_METHODS = {
-  /** Adds a record or a zone. Needs the feature `network_names`. Errors: see `dns/names.ts`. */
+  /** Adds a record or a zone. Errors: see `dns/names.ts`. */
   addName: method({
     requires: "admin",
     params: nameSpecSchema.omit({ network: true }).extend({ networkId: id, ...authorField }),

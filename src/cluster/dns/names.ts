@@ -17,12 +17,11 @@ import * as keys from "../../model/store/keys.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Records } from "../draft.ts"
 import type { Changes } from "../endpoints/removal.ts"
-import { requireOfAllNodes } from "../nodes/node-records.ts"
 import { changeCount, recordsExhausted } from "../record-limits.ts"
 import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
-import { type Decision, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
+import { type Decision, RULES_LOCK } from "../transactions.ts"
 
 /** Builds a name's record. Its id is a hash of the network and the name, so a network has each name only once. */
 export function newName(networkId: string, settings: NameSettings, created: string): NameRecord {
@@ -32,22 +31,18 @@ export function newName(networkId: string, settings: NameSettings, created: stri
 
 /**
  * Adds a name, or returns an equal name that already exists. Errors: network_not_found, name_exists, records_exhausted,
- * nodes_too_old, dns_name_invalid.
+ * dns_name_invalid.
  */
 export async function addName(
   { store, clusterState, transactions, clock }: ClusterContext,
   { networkId, ...request }: Params<"addName">,
 ): Promise<Answer<"addName">> {
   const record = newName(networkId, nameSettings(request), timestamp(clock))
-  // NODES_LOCK keeps an older node from joining between the feature check and the commit.
-  const { result, revision } = await transactions.run([NODES_LOCK, RULES_LOCK], () =>
-    decideName(store, clusterState(), record),
-  )
+  const { result, revision } = await transactions.run([RULES_LOCK], () => decideName(store, clusterState(), record))
   return { record: result, revision }
 }
 
 export function decideName(store: Records, clusterState: ClusterState, record: NameRecord): Decision<NameRecord> {
-  requireOfAllNodes(store, "network_names", "name add")
   const network = readRecord(store, "networks", record.networkId)
   if (!network) throw notFound("network", record.networkId)
   const present = readRecord(store, "names", record.id)

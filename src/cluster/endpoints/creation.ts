@@ -51,8 +51,6 @@ import type { EndpointSpec } from "../cluster.ts"
 import { checkMayJoinNetwork } from "../nodes/tunnels.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
-import { featureOfPorts } from "../../model/ports/sources.ts"
-import { requireOfAllNodes } from "../nodes/node-records.ts"
 
 /** How many MACs are tried for an endpoint without an IPv4 address. The chance of a collision is one in millions. */
 const MAC_ATTEMPTS_MAX = 16
@@ -355,8 +353,6 @@ export class EndpointCreation {
     const { id, nodeId, tenant } = endpoint
     const ports = hostPortsOf(endpoint)
     if (ports.length === 0) return
-    const use = featureOfPorts(ports)
-    if (use) requireOfAllNodes(this.#store, use.feature, use.what)
     checkFreeOnNode(this.#store, ports, nodeId)
     const prefix = keys.portsPrefix(nodeId)
     const taken: { mapping: PortMapping; endpointId: string }[] = [...entriesWithPrefix(this.#store, prefix)]

@@ -7,10 +7,7 @@ import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
 import { canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import { type EndpointRecord, withLabelsAndHealth } from "../../model/endpoints/endpoint.ts"
-import { isHost } from "../../model/endpoints/endpoint-kind.ts"
-import { requireFeature } from "../../model/versions/features.ts"
-import { featureOfHost } from "../../model/endpoints/host-device.ts"
-import { nodeRecords, tenantsOfNode } from "../nodes/node-records.ts"
+import { tenantsOfNode } from "../nodes/node-records.ts"
 import { servesNetwork } from "../nodes/nodes.ts"
 import { parseMac } from "../../model/addresses/mac.ts"
 import { checkIfname, checkName } from "../../model/name-rule.ts"
@@ -24,7 +21,6 @@ import {
   endpointLock,
   networkLock,
   NO_CHANGE,
-  NODES_LOCK,
   tenantLock,
 } from "../transactions.ts"
 import { checkRouterChange } from "../routing/router-claims.ts"
@@ -60,14 +56,7 @@ export async function createEndpoints(
     const tenant = context.clusterState().networks.get(networkId)?.tenant ?? DEFAULT_TENANT
     if (tenant !== DEFAULT_TENANT) locks.add(tenantLock(tenant))
   }
-  const hasHost = specs.some(isHost)
-  // NODES_LOCK keeps an older node from joining between the feature check and the commit.
-  const decided = await context.transactions.run([...(hasHost ? locks.add(NODES_LOCK) : locks)], () => {
-    if (hasHost) requireFeature({ nodes: nodeRecords(store) }, "services", "attach --host")
-    for (const { feature, what } of specs.flatMap(({ host }) => (host ? featureOfHost(host) : [])))
-      requireFeature({ nodes: nodeRecords(store) }, feature, what)
-    return decideCreation(context, requests, created)
-  })
+  const decided = await context.transactions.run([...locks], () => decideCreation(context, requests, created))
   return { endpoints: decided.result, revision: decided.revision }
 }
 

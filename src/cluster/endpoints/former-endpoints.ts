@@ -1,8 +1,7 @@
 /**
  * Remembers the addresses of removed guests (virtual machines behind a tap device) and of removed workloads of
  * `ovl run`, with their MACs. An endpoint of the same kind and name, on any node, gets the values that are
- * still free; nothing is reserved. Servers before 0.5 ignore the list of workloads, and servers of 0.2.0 both lists.
- * They leave such a list behind when they remove its network.
+ * still free; nothing is reserved.
  */
 import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import { macOfAddress } from "../../model/addresses/mac.ts"

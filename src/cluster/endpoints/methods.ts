@@ -57,8 +57,8 @@ export const ENDPOINT_METHODS = {
     endpoints: (updates) => updates.map((update) => update.id),
   }),
   /**
-   * Renames an existing endpoint after its workload, and sets the workload's aliases. It is called only when every node
-   * knows the feature `placed_endpoints`. Errors: endpoint_not_found, name_invalid, name_taken.
+   * Renames an existing endpoint after its workload, and sets the workload's aliases. Errors: endpoint_not_found,
+   * name_invalid, name_taken.
    */
   renameEndpoint: method({
     requires: "tenant",
@@ -84,10 +84,7 @@ export const ENDPOINT_METHODS = {
     repeatable: true,
     endpoints: (ids) => ids,
   }),
-  /**
-   * Takes endpoints away from a failed node. Needs the feature `takeovers`. Errors: endpoint_not_found,
-   * node_not_failed, nodes_too_old, takeovers_exhausted.
-   */
+  /** Takes endpoints away from a failed node. Errors: endpoint_not_found, node_not_failed, takeovers_exhausted. */
   freeEndpoints: method({
     requires: "tenant",
     params: z.strictObject({ ids: z.array(id).min(1).max(NETWORKS_PER_WORKLOAD_MAX), by: id }),
@@ -97,7 +94,7 @@ export const ENDPOINT_METHODS = {
   }),
   /**
    * Confirms that the node no longer sends frames for these endpoints, which were taken from it while it was down.
-   * Idempotent. Needs the feature `takeovers`.
+   * Idempotent.
    */
   acknowledgeTakeovers: method({
     requires: "node",
@@ -110,7 +107,7 @@ export const ENDPOINT_METHODS = {
   /**
    * Changes the address reservations of a node. `refused` has the ids from `add` whose network is gone or belongs to a
    * tenant that the node does not serve, or whose address another node has. If `list` is set, `stored` has the ids of
-   * all the node's reservations. Needs the feature `reservations`.
+   * all the node's reservations.
    */
   reserveAddresses: method({
     requires: "node",
@@ -127,7 +124,7 @@ export const ENDPOINT_METHODS = {
   }),
   /**
    * Lists the reservations of stopped containers, on one network or on all, sorted by id. `next` is the `after` of the
-   * next page. Needs the feature `reservations`.
+   * next page.
    */
   listReservations: method({
     requires: "tenant",

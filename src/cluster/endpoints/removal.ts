@@ -35,8 +35,7 @@ export function endpointRecord(store: Records, id: string): EndpointRecord {
 
 /**
  * The limit on published ports, port ranges and remembered endpoints in one removal, each of which may add one part (a
- * comparison or an operation) to the transaction. Release 0.2.0 accepts 4,096 parts, of which ENDPOINTS_PER_CALL_MAX
- * endpoints leave 1,280.
+ * comparison or an operation) to the transaction.
  */
 const PORTS_PER_REMOVAL_MAX = 1_024
 

@@ -1,11 +1,9 @@
 /**
  * Stores the addresses that are reserved for stopped containers. A reservation is ended only by its own node, unless
  * the node or the network is removed or the address is taken over.
- * Servers of 0.2.0 ignore reservations, and leave them behind when they remove a node or a network. Such leftover
- * reservations have no effect.
+ * A store may hold reservations of a removed node or network, which version 0.2.0 left behind. They have no effect.
  */
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
-import { knowsFeature } from "../../model/versions/features.ts"
 import * as keys from "../../model/store/keys.ts"
 import type { ReservationRecord } from "../../model/endpoints/reservation.ts"
 import { recordKey, recordsPrefix } from "../../model/resources.ts"
@@ -168,11 +166,7 @@ function idsBelow(store: Records, prefix: string): string[] {
   return Array.from(entriesWithPrefix(store, prefix), (entry) => decode<string>(entry))
 }
 
-/**
- * Whether a node's address reservations are in effect. They are not if the node has left, or if it was downgraded to a
- * release that can neither use nor release reservations.
- */
+/** Whether a node's address reservations are in effect. They are not if the node has left. */
 function isHolder(store: Records, nodeId: string): boolean {
-  const node = nodeRecords(store).get(nodeId)
-  return node?.state === "member" && knowsFeature(node.version, "reservations")
+  return nodeRecords(store).get(nodeId)?.state === "member"
 }

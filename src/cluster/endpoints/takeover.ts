@@ -8,7 +8,6 @@ import { macOfAddress } from "../../model/addresses/mac.ts"
 import { addressesOf, type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
 import { isGuest } from "../../model/endpoints/endpoint-kind.ts"
 import { fairShare, isWithinShare } from "../../model/tenants/fair-share.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import * as keys from "../../model/store/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
@@ -20,7 +19,7 @@ import { TAKEOVERS_MAX, type TakeoverRecord } from "../../model/endpoints/takeov
 import type { Store } from "../../store/store.ts"
 import { removalHint } from "../../model/endpoints/removal-hint.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
-import { nodeRecords, tenantsOfNode } from "../nodes/node-records.ts"
+import { tenantsOfNode } from "../nodes/node-records.ts"
 import { hasFailed, versionedNodeInCluster, nodeName } from "../nodes/nodes.ts"
 import { changeCount } from "../record-limits.ts"
 import { allRecords, deleteRecord, read, readRecord, recordByIndex, versionedRecord, writeRecord } from "../records.ts"
@@ -79,15 +78,14 @@ export function withPredecessor(store: Store, taken: Taken | null, request: Endp
   return { ...request, addresses: [...request.addresses, ...addressesOf(former).map(bareIp).filter(isOpen)], mac }
 }
 
-/** Returns the locks that a takeover needs. NODES_LOCK keeps an older node from joining meanwhile. */
+/** Returns the locks that a takeover needs. NODES_LOCK orders the takeover against the failed node's removal. */
 export function takeoverLocks({ endpoints }: Pick<Taken, "endpoints">): string[] {
   return [NODES_LOCK, RESERVATIONS_LOCK, ...endpoints.map(({ networkId }) => networkLock(networkId))]
 }
 
 /**
  * Returns the changes that remove the taken endpoints and reservations, and that record the takeover. The commit fails
- * if the failed node has returned meanwhile. Errors: node_not_failed, nodes_too_old, takeovers_exhausted (all
- * conflict).
+ * if the failed node has returned meanwhile. Errors: node_not_failed, takeovers_exhausted (all conflict).
  */
 export function takeover(store: Store, taken: Taken, created: string): Changes {
   const records = takeoverRecords(store, taken, created)
@@ -97,7 +95,6 @@ export function takeover(store: Store, taken: Taken, created: string): Changes {
       alive,
       taken.endpoints.find(({ id }) => id === alive.id),
     )
-  requireFeature({ nodes: nodeRecords(store) }, "takeovers", `taking over ${records[0]!.workload}`)
   if (!hasRoomFor(store, records)) throw takeoversExhausted(store)
   const { compare, operations } = removal(store, taken.endpoints)
   for (const id of new Set(records.map(({ nodeId }) => nodeId)))

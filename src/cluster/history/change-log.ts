@@ -62,7 +62,7 @@ export interface Summary {
   tenantCreated: string
   /** The number of the same call's first change. Set if the call's commits could not be stored as one change. */
   continues?: number
-  /** Set if every node had `ovl undo` at the time. The other changes keep the undo commands that 0.5.0 lists. */
+  /** Set if `ovl undo` can take the change back. A change that 0.5.0 has stored is undone in several commands. */
   hasUndoCommand?: boolean
   /** The gap between the previous change and this change, if there is one. */
   gap?: Gap

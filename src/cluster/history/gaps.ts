@@ -1,6 +1,6 @@
 /**
- * Finds the gaps, which are periods in which the history lacks changes: changes made by an older leader, changes whose
- * history had no room on the disk, and changes that a restore or a recovery has lost.
+ * Finds the gaps, which are periods in which the history lacks changes: changes that a release before 0.5.0 has stored,
+ * changes whose history had no room on the disk, and changes that a restore or a recovery has lost.
  *
  * Every transaction of this release that writes a record with a history also writes one key, the sentinel. A record
  * that is newer than the sentinel therefore proves a gap, but does not show which tenants' objects changed. To show

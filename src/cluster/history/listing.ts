@@ -10,7 +10,6 @@ import { foldName } from "../../model/names.ts"
 import { withTenant } from "../../model/tenants/tenant-hints.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../../model/tenants/tenant.ts"
 import type { ClusterContext } from "../context.ts"
-import { allNodesKnow } from "../nodes/node-records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { type Gap, objectsOf, storedChanges, storedHead, storedHeads } from "./change-log.ts"
 import type { GapDetector } from "./gaps.ts"
@@ -39,7 +38,7 @@ export async function listHistory(
   let isNetworkKnown = false
   for (const each of tenants) {
     const history = await tenantHistory(context, gaps, { tenant: each, removed })
-    let entries = await entriesOf(history, allNodesKnow(store, "undo"))
+    let entries = await entriesOf(history)
     if (network !== undefined) {
       const present = clusterState().of(each).findNetwork(network)
       entries = onNetwork(entries, present?.name ?? network)
@@ -73,7 +72,7 @@ function onNetwork(entries: HistoryEntry[], name: string): HistoryEntry[] {
     .filter(({ change, objects }) => change === null || objects.length > 0)
 }
 
-async function entriesOf(history: TenantHistory, hasUndoCommand: boolean): Promise<HistoryEntry[]> {
+async function entriesOf(history: TenantHistory): Promise<HistoryEntry[]> {
   const { tenant, created, changes } = history
   const newestFirst = gapEntries(history, history.gap)
   const later = new LaterChanges()
@@ -96,7 +95,7 @@ async function entriesOf(history: TenantHistory, hasUndoCommand: boolean): Promi
     call.objects = objects.concat(call.objects)
     if (continues === number) {
       // `ovl undo` reads the history of an existing tenant, which lacks the changes of a removed one.
-      const isOneStep = hasUndoCommand && stored.hasUndoCommand === true && created !== undefined
+      const isOneStep = stored.hasUndoCommand === true && created !== undefined
       const mayUndo = isExportable && stored.tenantCreated === owner && later.allowUndo(call.objects, isOneStep)
       const undo = mayUndo ? undoCommand(number, call.objects, isOneStep) : null
       for (const each of call.entries) each.undo = undo && forTenant(undo, history)
@@ -136,7 +135,7 @@ export function undoOfCall({ store }: ClusterContext, { changes }: ChangingCall)
   const since = storedChanges(store, head, first)
   if (since.slice(1).some(({ gap }) => gap)) return undefined
   const own = since.filter(({ number, continues = number }) => continues === first)
-  const undo = undoCommand(first, own.flatMap(objectsOf), allNodesKnow(store, "undo"))
+  const undo = undoCommand(first, own.flatMap(objectsOf), true)
   if (undo === null) return undefined
   return tenant === DEFAULT_TENANT ? undo : withTenant(undo, tenant)
 }

@@ -1,4 +1,4 @@
-/** The calls that read the history: rows of `METHODS`. The server that answers needs the feature `history`. */
+/** The calls that read the history: rows of `METHODS`. */
 import * as z from "zod"
 import { historyViewSchema, pointSchema } from "../../model/history/change.ts"
 import { method, textSchema as text } from "../rpc/schemas.ts"

@@ -5,7 +5,6 @@ import { fileRecords } from "../../model/file/export.ts"
 import type { Author } from "../../model/history/change.ts"
 import type { Operation, Store, Transaction, TransactionResult } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
-import { allNodesKnow } from "../nodes/node-records.ts"
 import {
   appendChange,
   changesOfCommand,
@@ -106,8 +105,8 @@ export class HistoryRecorder {
   }
 
   /**
-   * Catches up with the Raft log once in each term. A new leader may not have applied the last changes of a leader of
-   * an older release yet. Marking the history as complete would then hide the gap that those changes left.
+   * Catches up with the Raft log once in each term. A new leader may not have applied the last changes that a release
+   * without a history has logged. Marking the history as complete would then hide the gap that those changes left.
    */
   async #enterTerm(): Promise<void> {
     const { store, replication } = this.#context
@@ -133,8 +132,8 @@ export class HistoryRecorder {
     const digest = isTrusted ? head.digest : await digestWith("0", fileRecords(clusterState().of(tenant)))
     const gap = openGap(head, sentinel, digest, time)
     const own = changes.get(tenant) ?? changesOfCommand(store, head, { command, author })
-    const hasUndoCommand = allNodesKnow(store, "undo")
-    const change = { time, command, author, tenantCreated: created, continues: own?.first, hasUndoCommand, gap }
+    const continues = own?.first
+    const change = { time, command, author, tenantCreated: created, continues, hasUndoCommand: true, gap }
     const next = {
       ...head,
       tenant,

@@ -1,4 +1,4 @@
-/** The calls about changes that the store has lost: rows of `METHODS`. They need the feature `lost_changes`. */
+/** The calls about changes that the store has lost: rows of `METHODS`. */
 import * as z from "zod"
 import { differencesSchema } from "../../model/store/lost-changes.ts"
 import { idSchema, method } from "../rpc/schemas.ts"

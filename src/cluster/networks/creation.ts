@@ -24,12 +24,9 @@ import { absent, type NewFields, put, readRecord, readVersioned, recordByIndex, 
 import { usedRanges } from "./default-subnets.ts"
 import { startCursor } from "./former-cursors.ts"
 import { networkNameTaken, networksExhausted, qualifiedNameTaken, vnisExhausted, vniTaken } from "./errors.ts"
-import { requireTunnelFeature } from "../nodes/tunnels.ts"
 import { nodeRecords } from "../nodes/node-records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { networkSettings } from "../../model/networks/network-settings.ts"
-import { featureOfRecord } from "../../model/resources.ts"
-import { nodesWithout, requireFeature } from "../../model/versions/features.ts"
 import type { Records } from "../draft.ts"
 import { checkConsulPrefix } from "../../model/networks/consul-access.ts"
 import { withFormerClosings } from "./former-closings.ts"
@@ -50,8 +47,8 @@ const [CURSOR_ORIGIN] = rangeOf("10.0.0.0")
 const CURSOR_STEP = rangeSize(4, DEFAULT_PREFIX[4])
 
 /**
- * Creates a network. Errors: network_name_taken, vni_taken, vnis_exhausted, subnet_overlap, mtu_too_large,
- * nodes_too_old, and the errors of checkNetworkSpec.
+ * Creates a network. Errors: network_name_taken, vni_taken, vnis_exhausted, subnet_overlap, mtu_too_large, and the
+ * errors of checkNetworkSpec.
  */
 export async function createNetwork(context: ClusterContext, spec: NetworkSpec): Promise<Answer<"createNetwork">> {
   checkNetworkSpec(spec)
@@ -77,7 +74,6 @@ export function decideNetwork(
 ): Decision<{ network: NetworkRecord; problems?: Problem[] }> {
   const { kvPrefix, secureByDefault = false } = clusterRecord(store)
   const secure = spec.secure ?? secureByDefault
-  if (secure) requireTunnelFeature(store, "--secure")
   const tenant = tenantOf(spec)
   checkNameFree(store, { name: spec.name, tenant })
   const admitted = admitRecord({ store, clusterState, tenant }, "networks")
@@ -92,19 +88,17 @@ export function decideNetwork(
   const settings = networkSettings(spec, addresses)
   checkEgressClash(settings, addresses.subnets, nodes)
   const { vni, last } = chooseVni(store, spec, cursor, nodes, reservedVnis)
-  const listsByDefault = nodesWithout(nodeRecords(store).values(), "proxy_labels").length === 0
   const network = withFormerClosings(store, {
     id,
     name: spec.name,
     tenant,
     vni,
-    ...(listsByDefault && { proxyLabels: "default" as const }),
+    proxyLabels: "default" as const,
     ...settings,
     secure,
     ...fields,
   })
   checkConsulPrefix(network, kvPrefix)
-  requireNetworkFeature(store, network)
   return {
     compare: [...absent("networks", network), ...admitted, { key: keys.NETWORKS_CURSOR_KEY, modRevision }],
     operations: [
@@ -115,15 +109,6 @@ export function decideNetwork(
     ],
     result: { network, ...warnings },
   }
-}
-
-/**
- * Refuses a network whose settings some node is too old for. Call under NODES_LOCK, so that no older node joins
- * meanwhile. Errors: `nodes_too_old` (conflict).
- */
-export function requireNetworkFeature(store: Records, network: NetworkRecord): void {
-  const use = featureOfRecord("networks", network)
-  if (use) requireFeature({ nodes: nodeRecords(store) }, use.feature, use.what)
 }
 
 /** Writes the network's record, its index entries and Docker's record of it. */
@@ -210,8 +195,6 @@ export async function restoreNetwork(
 
 function decideRestoring(store: Records, network: NetworkRecord): Decision<null> {
   if (readRecord(store, "networks", network.id)) return NO_CHANGE
-  if (network.secure) requireTunnelFeature(store, `secure network ${network.name}`)
-  requireNetworkFeature(store, network)
   checkNameFree(store, network)
   if (store.get(keys.vniKey(network.vni))) throw vniTaken(store, network.vni, network.tenant)
   // The tenant's quota is not checked, because the network is in use already.

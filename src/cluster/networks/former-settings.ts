@@ -13,7 +13,6 @@ import { tenantOf } from "../../model/tenants/tenant.ts"
 import type { Operation } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
 import type { Records } from "../draft.ts"
-import { allNodesKnow } from "../nodes/node-records.ts"
 import { decode, entriesWithPrefix, put, read, readRecord, remove } from "../records.ts"
 import { NETWORKS_LOCK } from "../transactions.ts"
 import { networkWasMadeSecure } from "./errors.ts"
@@ -58,7 +57,7 @@ export function rememberSettings(store: Records, network: NetworkRecord): Operat
   const isFull = stored.length >= FORMER_SETTINGS_MAX
   const dropped = isFull ? stored.find((entry) => !decode<FormerSettings>(entry).settings.secure) : undefined
   const hasRoom = !isFull || dropped !== undefined
-  if (settings.secure && !(hasRoom && allNodesKnow(store, "former_settings"))) throw networkWasMadeSecure(network)
+  if (settings.secure && !hasRoom) throw networkWasMadeSecure(network)
   if (!hasRoom) return []
   const former: FormerSettings = { settings, proxyOption: network.labels[PROXY_OPTION] }
   return [...(dropped ? [remove(dropped.key)] : []), put(keyOf(store, network), former)]
@@ -74,7 +73,7 @@ export function inheritedSettings(store: Records, spec: NetworkSpec): NetworkUpd
 
 /**
  * Returns the operations that drop the settings kept for this name. Every creation of a network commits them,
- * and so does a removal that keeps none, because a leader of 0.5.0 leaves them behind.
+ * and so does a removal that keeps none.
  */
 export function settingsRemoval(store: Records, network: Named): Operation[] {
   const key = keyOf(store, network)

@@ -25,10 +25,7 @@ export const NETWORK_METHODS = {
     answer: z.object({ network: networkRecordSchema, revision, problems: z.array(problemSchema).optional() }),
     decidedBy: "leader",
   }),
-  /**
-   * Chooses a subnet for the tenant `default`, and reserves nothing. Needs the feature `host_ranges` on the servers.
-   * Errors: subnets_exhausted.
-   */
+  /** Chooses a subnet for the tenant `default`, and reserves nothing. Errors: subnets_exhausted. */
   chooseSubnet: method({
     requires: "admin",
     params: z.strictObject({ family: z.literal([4, 6]), prefix: z.int().min(0).max(128), from: z.int() }),
@@ -37,8 +34,8 @@ export const NETWORK_METHODS = {
     repeatable: true,
   }),
   /**
-   * Adds a network again, with its id, after the cluster has lost it in a recovery or restore. Idempotent. Servers of
-   * version 0.1 do not know this call. Errors: network_name_taken, vni_taken (conflict).
+   * Adds a network again, with its id, after the cluster has lost it in a recovery or restore. Idempotent. Errors:
+   * network_name_taken, vni_taken (conflict).
    */
   restoreNetwork: method({
     requires: "admin",
@@ -49,8 +46,8 @@ export const NETWORK_METHODS = {
     repeatable: true,
   }),
   /**
-   * Changes a network's settings. Needs the feature `rules`. Errors: network_not_found, network_not_closable,
-   * network_stays_secure, labels_invalid, nodes_too_old.
+   * Changes a network's settings. Errors: network_not_found, network_not_closable, network_stays_secure,
+   * labels_invalid.
    */
   updateNetwork: method({
     requires: "admin",
@@ -68,10 +65,7 @@ export const NETWORK_METHODS = {
     params: z.strictObject({
       id,
       force: z.boolean(),
-      /**
-       * If `prune` is set, a reservation of any node but `exceptNode` also prevents the removal. Needs the feature
-       * `reservations`.
-       */
+      /** If `prune` is set, a reservation of any node but `exceptNode` also prevents the removal. */
       prune: z.strictObject({ exceptNode: id.nullable() }).optional(),
       ...authorField,
     }),
@@ -80,7 +74,7 @@ export const NETWORK_METHODS = {
     decidedBy: "leader",
     durationMs: ({ force }) => (force ? REMOVAL_MAX_MS : 0),
   }),
-  /** Drops the settings that Docker's next network of this name would inherit. Needs the feature `former_settings`. */
+  /** Drops the settings that Docker's next network of this name would inherit. */
   forgetSettings: method({
     requires: "admin",
     params: networkRecordSchema.pick({ name: true, tenant: true }).strict(),

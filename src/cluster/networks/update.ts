@@ -3,27 +3,23 @@ import { OvlError } from "../../base/errors.ts"
 import { COMPOSE_NETWORK_LABEL } from "../../model/labels.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { Records } from "../draft.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { notFound } from "../../model/lookup.ts"
 import { updatedNetwork } from "../../model/networks/network-settings.ts"
 import { recordKey } from "../../model/resources.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
 import { readRecord, versionedRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
-import { type Decision, NETWORKS_LOCK, NODES_LOCK } from "../transactions.ts"
-import { networkOperations, requireNetworkFeature } from "./creation.ts"
+import { type Decision, NETWORKS_LOCK } from "../transactions.ts"
+import { networkOperations } from "./creation.ts"
 import { checkLabels } from "./validate.ts"
 import { checkConsulPrefix } from "../../model/networks/consul-access.ts"
-import { requireSecuringFeature } from "../../model/networks/securing.ts"
 
-/** Updates a network. Errors: network_not_found, labels_invalid, nodes_too_old, and the errors of `updatedNetwork`. */
+/** Updates a network. Errors: network_not_found, labels_invalid, and the errors of `updatedNetwork`. */
 export async function updateNetwork(
   { store, transactions, clock }: ClusterContext,
   params: Params<"updateNetwork">,
 ): Promise<Answer<"updateNetwork">> {
-  // NODES_LOCK keeps an older node from joining between the feature check and the commit.
-  const { result, revision } = await transactions.run([NETWORKS_LOCK, NODES_LOCK], () => {
+  const { result, revision } = await transactions.run([NETWORKS_LOCK], () => {
     const decision = decideNetworkUpdate(store, params, timestamp(clock))
     checkComposeLabels(readRecord(store, "networks", params.id)!, decision.result)
     return decision
@@ -47,16 +43,13 @@ export function decideNetworkUpdate(
   { id, ...update }: Params<"updateNetwork">,
   updated: string,
 ): Decision<NetworkRecord> {
-  requireFeature({ nodes: nodeRecords(store) }, "rules", "network update")
   const { value: before, modRevision } = versionedRecord(store, "networks", id)
   if (!before) throw notFound("network", id)
   const changed = updatedNetwork(before, update)
   if (Bun.deepEquals(changed, before)) return { compare: [], operations: [], result: before }
-  if (changed.secure !== before.secure) requireSecuringFeature({ nodes: nodeRecords(store) }, changed)
   checkLabels(changed)
   const { kvPrefix } = clusterRecord(store)
   checkConsulPrefix(changed, kvPrefix)
-  requireNetworkFeature(store, changed)
   const network = { ...changed, updated }
   const operations = networkOperations(kvPrefix, network)
   return { compare: [{ key: recordKey("networks", id), modRevision }], operations, result: network }

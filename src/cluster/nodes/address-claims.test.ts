@@ -1,7 +1,6 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { aliveKey, nodeAddressKey } from "../../model/store/keys.ts"
-import { featureOfNode } from "../../model/nodes/node-addresses.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import type { Store } from "../../store/store.ts"
@@ -33,7 +32,7 @@ async function join(id: string, address: string, more: Partial<NodeRecord> = {},
     address,
     role: "server",
     state: "member",
-    version: "0.3.0",
+    version: "0.7.0",
     joined: "2026-01-01",
     ...more,
   }
@@ -44,14 +43,13 @@ async function report(id: string, address: string, wantsBack = false): Promise<v
   await commit(claimOfKnownNode(store, recordOf(id), { ...recordOf(id), address }, wantsBack), recordOf(id))
 }
 
-test("two nodes swap their addresses, and older versions are kept out only meanwhile", async () => {
+test("two nodes swap their addresses", async () => {
   await join("a", "10.0.0.1")
   await join("b", "10.0.0.2")
   await report("a", "10.0.0.2")
   expect([holderOf("10.0.0.2"), recordOf("b").displaced]).toEqual(["a", true])
-  expect(featureOfNode(recordOf("b"))?.feature).toBe("paths")
   await report("b", "10.0.0.1")
-  expect([holderOf("10.0.0.1"), holderOf("10.0.0.2"), featureOfNode(recordOf("b"))]).toEqual(["b", "a", undefined])
+  expect([holderOf("10.0.0.1"), holderOf("10.0.0.2")]).toEqual(["b", "a"])
   expect([...entriesWithPrefix(store, nodeAddressKey(""))]).toHaveLength(2)
 })
 
@@ -92,32 +90,12 @@ test("a client beside a server at a second site may have the address of a server
   expect(recordOf("c").displaced).toBe(true)
 })
 
-test("address families are mixed, and the record that mixes them keeps older versions out", async () => {
-  await join("a", "10.0.0.1")
-  await join("b", "2001:db8::2")
-  expect([featureOfNode(recordOf("a")), featureOfNode(recordOf("b"))?.feature]).toEqual([undefined, "paths"])
-  await report("b", "10.0.0.2")
-  expect(featureOfNode(recordOf("b"))).toBeUndefined()
-})
-
-test("beside an older node neither is possible", async () => {
-  await join("a", "10.0.0.1")
-  await join("old", "10.0.0.2", { version: "0.2.0" })
-  await expect(report("a", "10.0.0.2")).rejects.toMatchObject({ code: "address_taken" })
-  await expect(join("b", "10.0.0.1", {}, "203.0.113.2")).rejects.toMatchObject({ code: "address_taken" })
-  await expect(join("b", "2001:db8::2")).rejects.toMatchObject({
-    code: "address_family",
-    hint: expect.stringContaining("old (0.2.0)"),
-  })
-})
-
-test("a limited node takes no address and no family, also when it is narrowed or widened", async () => {
+test("a limited node takes no address, also when it is narrowed or widened", async () => {
   const setTenants = (id: string, tenants: string[] | undefined) =>
     commit(claimOfKnownNode(store, recordOf(id), { ...recordOf(id), tenants }, false), recordOf(id))
   await join("a", "10.0.0.1")
   await join("b", "fd00::1", { role: "client", tenants: ["acme"] })
   await join("c", "10.0.0.3")
-  expect([recordOf("b").mixedFamilies, recordOf("c").mixedFamilies]).toEqual([undefined, undefined])
   await report("b", "10.0.0.1")
   expect([holderOf("10.0.0.1"), recordOf("a").displaced, recordOf("b").address]).toEqual(["a", undefined, "10.0.0.1"])
   await setTenants("b", undefined)

@@ -1,11 +1,9 @@
 /**
- * Decides which node holds a VTEP address that several nodes have reported, and whether nodes may have addresses of
- * different families. Until every node knows the feature `paths`, shared addresses and mixed families are refused.
- * Limited nodes take no part in either decision, because no unencrypted frame is sent to their addresses.
+ * Decides which node holds a VTEP address that several nodes have reported. Limited nodes take no part, because no
+ * unencrypted frame is sent to their addresses.
  */
 import { OvlError } from "../../base/errors.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
-import { nodesWithout } from "../../model/versions/features.ts"
 import * as keys from "../../model/store/keys.ts"
 import { isPrivateAddress, outsideAddresses, unmapped } from "../../model/nodes/node-addresses.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
@@ -14,7 +12,7 @@ import { recordKey } from "../../model/resources.ts"
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { NODE_LEASE_TTL_MS } from "../limits.ts"
 import { recordByIndex, versionedRecord, writeRecord } from "../records.ts"
-import { nodeRecords, serverRecords } from "./node-records.ts"
+import { serverRecords } from "./node-records.ts"
 
 /** The node record to write, and the comparisons and operations that must precede that write in the transaction. */
 export interface Claim {
@@ -26,12 +24,11 @@ export interface Claim {
 /**
  * Decides the address claim of an existing node. A node that reports a new address takes it from its holder, because
  * addresses may have been swapped. If `wantsBack` is set, a displaced node gets its address again if the address is
- * free. Errors: address_taken, address_family, nat_unsupported (conflict).
+ * free. Errors: nat_unsupported (conflict).
  */
-export function claimOfKnownNode(store: Store, before: NodeRecord, reported: NodeRecord, wantsBack: boolean): Claim {
-  const isWidened = before.tenants !== undefined && !reported.tenants
-  const node = withFamilyMark(store, reported, isWidened || familyOf(reported.address) !== familyOf(before.address))
-  const isNewClaimant = isWidened || before.role !== reported.role
+export function claimOfKnownNode(store: Store, before: NodeRecord, node: NodeRecord, wantsBack: boolean): Claim {
+  const isWidened = before.tenants !== undefined && !node.tenants
+  const isNewClaimant = isWidened || before.role !== node.role
   if (isNewClaimant && holderOf(store, node)) return { node: { ...node, displaced: true }, compare: [], operations: [] }
   const claimOf = (each: NodeRecord) => [each.address, Boolean(each.nat), !each.tenants].join()
   const hasMoved = claimOf(node) !== claimOf(before)
@@ -44,13 +41,12 @@ export function claimOfKnownNode(store: Store, before: NodeRecord, reported: Nod
 /**
  * Decides the address claim of a joining node. The node takes the address from a failed holder, and joins as displaced
  * if a live holder may be in another LAN. `source` is the address that the node's connection came from. Errors:
- * address_taken, address_family, nat_unsupported (conflict).
+ * address_taken, nat_unsupported (conflict).
  */
-export function claimOfNewNode(store: Store, joining: NodeRecord, source: string | null, now: number): Claim {
-  const node = withFamilyMark(store, joining, true)
+export function claimOfNewNode(store: Store, node: NodeRecord, source: string | null, now: number): Claim {
   const holder = holderOf(store, node)
   if (!holder || isGone(store, holder, now)) return take(store, node)
-  if (olderNode(store, node) || !mayBeInAnotherLan(store, holder, source)) throw addressTaken(holder)
+  if (!mayBeInAnotherLan(store, holder, source)) throw addressTaken(holder)
   return { node: { ...node, displaced: true }, compare: [], operations: [] }
 }
 
@@ -63,7 +59,6 @@ function take(store: Store, node: NodeRecord): Claim {
   if (isNeverPlain(node)) return { node, compare: [], operations: [] }
   const holder = holderOf(store, node)
   if (!holder) return { node, compare: [{ key: keys.addressKeyOfNode(node), exists: false }], operations: [] }
-  if (olderNode(store, node)) throw addressTaken(holder)
   const { modRevision } = versionedRecord(store, "nodes", holder.id)
   return {
     node,
@@ -98,37 +93,6 @@ function mayBeInAnotherLan(store: Store, holder: NodeRecord, source: string | nu
     .map(outsideAddresses)
     .filter((addresses) => addresses.length > 0)
   return others.some((addresses) => !addresses.some((address) => first.includes(address)))
-}
-
-function otherNodes(store: Store, { id }: NodeRecord): NodeRecord[] {
-  return [...nodeRecords(store).values()].filter((other) => other.state === "member" && other.id !== id)
-}
-
-function olderNode(store: Store, node: NodeRecord): NodeRecord | undefined {
-  return nodesWithout([node, ...otherNodes(store, node)], "paths")[0]
-}
-
-/**
- * Sets `mixedFamilies` on a node whose address family is new and differs from another node's. Clears the mark when the
- * families no longer differ.
- */
-function withFamilyMark(store: Store, node: NodeRecord, isNewFamily: boolean): NodeRecord {
-  if (!isNewFamily && !node.mixedFamilies) return node
-  const { mixedFamilies: _, ...unmarked } = node
-  const differs = ({ address, tenants }: NodeRecord) => !tenants && familyOf(address) !== familyOf(node.address)
-  const other = otherNodes(store, node).find(differs)
-  if (!other || node.tenants) return unmarked
-  const older = isNewFamily ? olderNode(store, node) : undefined
-  if (older) throw familiesDiffer(node, other, older)
-  return { ...node, mixedFamilies: true }
-}
-
-function familiesDiffer({ address }: NodeRecord, other: NodeRecord, older: NodeRecord): OvlError {
-  const expected = familyOf(other.address)
-  const why = `IPv${familyOf(address)}, but node ${other.name} has IPv${expected}`
-  return new OvlError("address_family", `address ${address}: ${why}`, {
-    hint: `upgrade node ${older.name} (${older.version}) and any other older one, or give an IPv${expected} address with --advertise`,
-  })
 }
 
 function natUnsupported({ name }: NodeRecord): OvlError {

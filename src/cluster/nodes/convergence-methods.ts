@@ -16,15 +16,15 @@ export const CONVERGENCE_METHODS = {
   /**
    * Waits like `awaitProgrammed`, but includes the calling node, and waits for all nodes if `networkIds` is null. It
    * also waits briefly for the first checks of the services' members. `failed` names the failed nodes, which are not
-   * waited for. Needs the feature `services`.
+   * waited for.
    */
   awaitChange: method({
     requires: "admin",
     params: z.strictObject({
       networkIds: z.array(id).max(NETWORKS_MAX).nullable(),
-      /** If set, limited nodes that do not serve this tenant are not waited for. Needs the feature `tenants`. */
+      /** If set, limited nodes that do not serve this tenant are not waited for. */
       tenant: z.string().optional(),
-      /** If set, other nodes are not waited for. Needs the feature `awaited_nodes`. */
+      /** If set, other nodes are not waited for. */
       nodeIds: z.array(id).max(AWAITED_NODES_MAX).optional(),
       serviceIds: z.array(id).max(SERVICES_MAX),
       revision,

@@ -24,8 +24,8 @@ export function reportRanges({ store, transactions }: ClusterContext, { id, rang
 }
 
 /**
- * Returns the merged ranges that the nodes have last reported. A node without a report, such as one of an older version,
- * counts as a host with Docker's built-in pools.
+ * Returns the merged ranges that the nodes have last reported. A node without a report counts as a host with Docker's
+ * built-in pools.
  */
 export function reportedRanges(records: Records, nodes: readonly NodeRecord[]): AddressRange[] {
   const store = records instanceof Draft ? records.base : records

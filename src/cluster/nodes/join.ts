@@ -6,13 +6,6 @@ import { createHash } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
 import { NODE_CERTIFICATE_DAYS } from "../../base/limits.ts"
 import { randomHex } from "../../base/random.ts"
-import {
-  type FeatureUse,
-  knowsAllFeatures,
-  knowsFeature,
-  nodesWithout,
-  requireFeature,
-} from "../../model/versions/features.ts"
 import { isTranslated } from "../../model/tunnel/usage.ts"
 import { checkName } from "../../model/names.ts"
 import { type NodeRecord, raftIdOf, type TokenRecord } from "../../model/nodes/node.ts"
@@ -20,7 +13,7 @@ import { EMBEDDED, parseStoreUrl, storeDiffers } from "../../model/store/store-u
 import type { Compare, Operation, Store } from "../../store/store.ts"
 import { formatAddress } from "../../transport/address.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
-import { allRecords, recordByIndex, remove, versionedRecord, writeRecord } from "../records.ts"
+import { recordByIndex, remove, versionedRecord, writeRecord } from "../records.ts"
 import { externalId } from "../../model/registry/keys.ts"
 import { removeAllEntries } from "../registry/stored-entries.ts"
 import { clusterRecord, type ClusterContext, timestamp } from "../context.ts"
@@ -29,13 +22,13 @@ import * as keys from "../../model/store/keys.ts"
 import type { JoinAnswer, JoinRequest } from "../cluster.ts"
 import { type Claim, claimOfNewNode, mayBeBehindNat } from "./address-claims.ts"
 import { checkLimits } from "./node-access.ts"
-import { checkNodeAddress, foundingOf } from "./nodes.ts"
+import { checkNodeAddress, clusterFields } from "./nodes.ts"
 import { readmitted } from "./readmission.ts"
 import { withdrawEndpoints } from "./removal.ts"
 import { clusterAuthority, joinToken } from "./tokens.ts"
-import { checkKnowsTunnel, requireTunnelFeature, nodesInCluster } from "./tunnels.ts"
 import { nodeRecords, serverRecords } from "./node-records.ts"
-import { featureOfRecord, plurals, recordKey, resourceOf } from "../../model/resources.ts"
+import { recordKey } from "../../model/resources.ts"
+import { versionRefusal } from "../../model/versions.ts"
 
 /** How many random ids are tried for a new node. A conflict has never been seen. */
 const NODE_ID_ATTEMPTS_MAX = 8
@@ -43,7 +36,7 @@ const NODE_ID_ATTEMPTS_MAX = 8
 /**
  * Adds a node to the cluster, and returns its record and its signed certificate. Errors: token_malformed,
  * token_unknown, token_expired, token_role (all forbidden), name_invalid, name_taken, address_invalid, address_taken,
- * address_family, store_differs, request_invalid (usage) for a server without its peer port.
+ * store_differs, request_invalid (usage) for a server without its peer port.
  */
 export async function join(context: ClusterContext, request: JoinRequest): Promise<JoinAnswer> {
   const known = joinedBefore(context.store, request)
@@ -71,7 +64,6 @@ async function readmit(context: ClusterContext, request: JoinRequest, returning:
     const { token, modRevision } = checkToken(context, request)
     const result = readmitted(store, request, { ...returning, tenants: token.tenants })
     if (result?.id !== id) throw nameTaken(name)
-    checkKnowsRecords(store, result)
     const compare = [
       { key: recordKey("tokens", token.id), modRevision },
       { key: recordKey("nodes", id), modRevision: versionedRecord(store, "nodes", id).modRevision },
@@ -125,19 +117,16 @@ function newNode(context: ClusterContext, request: JoinRequest): NodeRecord {
     bootId: request.bootId,
     joined: timestamp(context.clock),
     joinHash: joinHash(request),
-    ...foundingOf(context.store),
-    ...(isBehindNat(context.store, request) && { nat: true }),
+    ...clusterFields(context.store),
+    ...(isBehindNat(request) && { nat: true }),
   }
 }
 
-/**
- * Whether a joining node is recorded as behind NAT. Detected NAT is ignored if the tunnel cannot be used; the probes
- * after the join then report the blocked paths.
- */
-function isBehindNat(store: Store, request: JoinRequest): boolean {
+/** Whether a joining node is recorded as behind NAT: by its option, or because its source address is translated. */
+function isBehindNat(request: JoinRequest): boolean {
   if (request.nat != null) return request.nat
   if (!request.localAddresses || !isTranslated(request.source ?? null, request.localAddresses)) return false
-  return mayBeBehindNat(request) && nodesWithout(nodesInCluster(store), "tunnel").length === 0
+  return mayBeBehindNat(request)
 }
 
 /** An id whose Raft id (see `raftIdOf`) belongs to no present server and to no node with a record. */
@@ -183,16 +172,18 @@ export function checkSameStore({ store, etcd }: ClusterContext, { etcd: found }:
   if (isSame) return
   throw storeDiffers(
     `cannot join as a server: the cluster's store is ${etcd?.url ?? EMBEDDED}, and this node has another one`,
-    etcd ? `join with --store ${etcd.url}, which needs version 0.3.0; or join as a client` : "leave out --store",
+    etcd ? `join with --store ${etcd.url}, or join as a client` : "leave out --store",
   )
 }
 
 /**
- * Checks that the node's name and address are free and that its version suffices, and returns its address claim.
- * Errors: name_taken, address_taken, address_family, nodes_too_old, nat_unsupported.
+ * Checks that the node's name and address are free, and returns its address claim. Errors: name_taken, address_taken,
+ * nat_unsupported, nodes_too_old.
  */
 function checkFree({ store, clock }: ClusterContext, { source = null }: JoinRequest, node: NodeRecord): Claim {
-  // The tenant limits are checked first, because the other refusals of an older version would reveal network names.
+  // The server that the node has greeted may not have seen yet that the cluster's version was raised.
+  const tooOld = versionRefusal(`node ${node.name}`, node.version, clusterRecord(store).clusterVersion)
+  if (tooOld) throw tooOld
   const tenantLimits = checkLimits(store, node)
   if (store.get(keys.nodeNameKey(node.name)) && !formerNodeNamed(store, node.name)) throw nameTaken(node.name)
   if (store.get(externalKey(node))) {
@@ -200,9 +191,6 @@ function checkFree({ store, clock }: ClusterContext, { source = null }: JoinRequ
       hint: "choose another with --name, or remove that node with PUT /v1/catalog/deregister",
     })
   }
-  checkKnowsTunnel(store, node)
-  checkKnowsRecords(store, node)
-  if (node.nat) requireTunnelFeature(store, "--nat")
   const claim = claimOfNewNode(store, node, source, clock.now())
   return { ...claim, compare: [...claim.compare, ...tenantLimits] }
 }
@@ -214,31 +202,6 @@ function nameTaken(name: string): OvlError {
 }
 
 const externalKey = ({ name }: NodeRecord): string => recordKey("externals", externalId(name))
-
-/**
- * Refuses a node that is too old for some stored record, and so could not follow the cluster state. Errors:
- * `nodes_too_old` (conflict).
- */
-function checkKnowsRecords(store: Store, node: NodeRecord): void {
-  const use = featureUnknownTo(store, node.version)
-  if (use)
-    requireFeature({ nodes: new Map([[node.id, node]]) }, use.feature, `cannot join: the cluster has ${use.what}`)
-}
-
-/**
- * Returns a feature that some stored record needs and this version lacks. Unless the version knows all features, this
- * reads all networks and endpoints.
- */
-export function featureUnknownTo(store: Store, version: string): FeatureUse | undefined {
-  if (knowsAllFeatures(version)) return undefined
-  const restricted = plurals().filter((plural) => resourceOf(plural).since ?? resourceOf(plural).needs)
-  const uses = restricted.flatMap((plural) =>
-    [...(plural === "nodes" ? nodeRecords(store).values() : allRecords(store, plural))].map((each) =>
-      featureOfRecord(plural, each),
-    ),
-  )
-  return uses.find((use) => use && !knowsFeature(version, use.feature))
-}
 
 /** The record of a node that has left, which is kept until another node takes its name. */
 function formerNodeNamed(store: Store, name: string): NodeRecord | null {

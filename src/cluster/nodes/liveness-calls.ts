@@ -10,7 +10,7 @@ import { Heartbeats } from "./heartbeat.ts"
 import { admitInstance, NodeInstances } from "./instances.ts"
 import type { LeaseGrace } from "./lease-grace.ts"
 
-export interface LivenessCalls extends Pick<Cluster, "heartbeat" | "announceNode" | "rotateAuthority"> {
+export interface LivenessCalls extends Pick<Cluster, "announceNode" | "rotateAuthority"> {
   announceNodes(params: Params<"announceNodes">): Promise<Answer<"announceNodes">>
 }
 
@@ -19,10 +19,6 @@ export function livenessCalls(context: ClusterContext, requests: RequestBroker, 
   const instances = new NodeInstances(context.clock)
   const hasRequests = (nodeId: string) => Object.values(requests.pendingFor(nodeId)).some(({ length }) => length > 0)
   return {
-    heartbeat: async ({ nodeId }) => {
-      await heartbeats.receive(nodeId)
-      return requests.pendingFor(nodeId)
-    },
     announceNode: async (params) => {
       await admitInstance(context, instances, params)
       await heartbeats.receive(params.nodeId)

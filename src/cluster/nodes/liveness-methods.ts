@@ -19,21 +19,10 @@ const announcementSchema = z.strictObject({
 
 export const LIVENESS_METHODS = {
   /**
-   * Keeps the node alive for NODE_LEASE_TTL_MS. The answer has the requests of other nodes that this node has not
-   * answered yet. Errors: node_not_found, not_member.
-   */
-  heartbeat: method({
-    requires: "node",
-    params: z.strictObject({ nodeId: id }),
-    answer: pendingRequestsSchema,
-    decidedBy: "leader",
-    repeatable: true,
-    nodes: ({ nodeId }) => [nodeId],
-  }),
-  /**
-   * A heartbeat that also names the running instance of the daemon. It replaces `heartbeat`, which nodes of version 0.1
-   * use. It refuses a machine that runs with a copy of the node's data while the original sends heartbeats. Errors:
-   * node_not_found, not_member, node_running_elsewhere (conflict).
+   * The heartbeat, which keeps the node alive for NODE_LEASE_TTL_MS. The answer has the requests of other nodes that this
+   * node has not answered yet. The call names the running instance of the daemon, and so refuses a machine that runs
+   * with a copy of the node's data while the original sends heartbeats. Errors: node_not_found, not_member,
+   * node_running_elsewhere (conflict).
    */
   announceNode: method({
     requires: "node",
@@ -46,8 +35,7 @@ export const LIVENESS_METHODS = {
   }),
   /**
    * Passes on the heartbeats that the server `via` has collected, and renews the leases of the nodes that need nothing
-   * else. `declined` lists the other nodes, each of which needs its own `announceNode`. Needs the feature
-   * `big_cluster`.
+   * else. `declined` lists the other nodes, each of which needs its own `announceNode`.
    */
   announceNodes: method({
     requires: "server",

@@ -24,8 +24,7 @@ const addressRange = z.tuple([z.int(), z.int()]).refine(([first, last]) => first
 
 export const NODE_METHODS = {
   /**
-   * Stores the facts that a node reports about itself. Errors: node_not_found, not_member (forbidden), address_taken,
-   * address_family.
+   * Stores the facts that a node reports about itself. Errors: node_not_found, not_member (forbidden), address_taken.
    */
   updateNode: method({
     requires: "tenant",
@@ -35,7 +34,7 @@ export const NODE_METHODS = {
     repeatable: true,
     nodes: (params) => [params.id],
   }),
-  /** Stores the addresses that the node's host uses. Needs the feature `host_ranges` on the servers. */
+  /** Stores the addresses that the node's host uses. */
   reportRanges: method({
     requires: "node",
     params: z.strictObject({ id, ranges: z.array(addressRange).max(2 * HOST_RANGES_PER_FAMILY_MAX) }),
@@ -46,7 +45,7 @@ export const NODE_METHODS = {
   }),
   /**
    * Limits a node to these tenants, and removes its records of other tenants. If `tenants` is null, makes the node an
-   * administrator. `by` is the requesting node. Needs the feature `tenants`. Errors: see `nodes/node-access.ts`.
+   * administrator. `by` is the requesting node. Errors: see `nodes/node-access.ts`.
    */
   setNodeAccess: method({
     requires: "admin",
@@ -59,8 +58,8 @@ export const NODE_METHODS = {
   }),
   /**
    * Records the calling client as a server, and signs a server's certificate for its key, if the leader can connect to
-   * it at one of `addresses` or `allowUnreachable` is set. It requires what the creation of a server's token does. Needs
-   * the feature `promotion`. Errors: see `nodes/promotion.ts`.
+   * it at one of `addresses` or `allowUnreachable` is set. It requires what the creation of a server's token does.
+   * Errors: see `nodes/promotion.ts`.
    */
   promoteNode: method({
     requires: "admin",
@@ -80,8 +79,7 @@ export const NODE_METHODS = {
   }),
   /**
    * Records the node's WireGuard keys, and assigns its tunnel address the first time; null `facts` remove keys and
-   * address. This and the next three calls belong to the feature `tunnel`. Errors: node_not_found, not_member,
-   * tunnel_key_taken.
+   * address. Errors: node_not_found, not_member, tunnel_key_taken.
    */
   updateTunnel: method({
     requires: "node",
@@ -98,7 +96,7 @@ export const NODE_METHODS = {
     answer: revisionAnswer,
     decidedBy: "leader",
   }),
-  /** Sets whether new networks are secure by default. A client node may only switch this on. Errors: nodes_too_old. */
+  /** Sets whether new networks are secure by default. A client node may only switch this on. */
   setSecureByDefault: method({
     requires: "admin",
     params: z.strictObject({ enabled: z.boolean() }),
@@ -129,7 +127,7 @@ export const NODE_METHODS = {
   }),
   /**
    * Adds a node to the cluster. The call needs no certificate, and only a server answers it. A repeated
-   * request gets the same answer. Errors: token_*, name_taken (conflict), address_taken, address_family.
+   * request gets the same answer. Errors: token_*, name_taken (conflict), address_taken.
    */
   join: method({
     requires: "nothing",

@@ -1,11 +1,10 @@
 /** Changes which tenants a node may access, for `ovl node update`. */
 import { OvlError } from "../../base/errors.ts"
-import { type FeatureUse, requireFeature } from "../../model/versions/features.ts"
 import * as keys from "../../model/store/keys.ts"
 import { DEFAULT_TENANT } from "../../model/names.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { RESERVATIONS_PER_CALL_MAX } from "../../model/endpoints/reservation.ts"
-import { recordKey, recordsPrefix } from "../../model/resources.ts"
+import { recordKey } from "../../model/resources.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
 import type { Compare, Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
@@ -26,7 +25,7 @@ import { removeUnusedServerConfigs } from "../wireguard/server-configs.ts"
 /**
  * Sets a node's tenants, then removes its records of other tenants. The access changes first, so that the node cannot
  * create again what the later commits remove. An interrupted call can be repeated. Errors: node_not_found,
- * tenant_not_found, not_member, server_not_limited, nodes_too_old.
+ * tenant_not_found, not_member, server_not_limited.
  */
 export async function setNodeAccess(
   context: ClusterContext,
@@ -78,8 +77,7 @@ function decideTenants(store: Store, id: string, tenants: string[] | null): Deci
 
 /**
  * Checks that a node may be limited to the tenants in its record, and returns comparisons that hold while these tenants
- * exist. Call under NODES_LOCK before the record is written. Errors: server_not_limited, nodes_too_old (conflict),
- * tenant_not_found.
+ * exist. Call under NODES_LOCK before the record is written. Errors: server_not_limited (conflict), tenant_not_found.
  */
 export function checkLimits(store: Store, node: NodeRecord): Compare[] {
   if (!node.tenants) return []
@@ -87,7 +85,6 @@ export function checkLimits(store: Store, node: NodeRecord): Compare[] {
     throw new OvlError("server_not_limited", `node ${node.name}: a server holds all records and cannot be limited`, {
       hint: "let it leave, and join it again as a client with a token of `ovl token create --limited`",
     })
-  requireFeature({ nodes: new Map(nodeRecords(store)).set(node.id, node) }, "tenants", "a limited node")
   return storedTenants(store, node.tenants).compare
 }
 
@@ -111,17 +108,4 @@ async function removeForeignRecords(context: ClusterContext, node: NodeRecord): 
   await removeUnusedServerConfigs(context)
   if (!mayServe(node, DEFAULT_TENANT)) await removeAllEntries(context, node)
   return endpoints.length
-}
-
-export const TENANTS_IN_USE: FeatureUse = { feature: "tenants", what: "a tenant or a limited node" }
-
-/** Whether the cluster has a tenant or a limited node. An older node would ignore both. */
-export function usesTenants(store: Store): boolean {
-  const hasTenant = store.range(recordsPrefix("tenants"), { limit: 1 }).entries.length > 0
-  return (
-    hasTenant ||
-    nodeRecords(store)
-      .values()
-      .some(({ state, tenants }) => state === "member" && tenants)
-  )
 }

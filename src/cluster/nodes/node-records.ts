@@ -2,7 +2,6 @@
  * Caches the node records of a store, decoded once and kept current by a watch. Every call from a node needs that
  * node's record, and every join and every change of a node needs all records.
  */
-import { type Feature, nodesWithout, requireFeature } from "../../model/versions/features.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { Entry, Store } from "../../store/store.ts"
 import { idOf } from "../../model/store/keys.ts"
@@ -33,20 +32,6 @@ export function serverRecords(store: Store): NodeRecord[] {
   return [...cacheOf(store).servers.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
 }
 
-/** Whether every node in the cluster knows the feature. The result is cached until a node record changes. */
-export function allNodesKnow(store: Records, feature: Feature): boolean {
-  const { nodes, isKnown } = cacheOf(store)
-  return isKnown.getOrInsertComputed(feature, () => nodesWithout(nodes.values(), feature).length === 0)
-}
-
-/**
- * Throws unless every node supports the feature, like `requireFeature`, but from a cached result. It suits a check that
- * `ovl apply` repeats for each object.
- */
-export function requireOfAllNodes(store: Records, feature: Feature, what: string): void {
-  if (!allNodesKnow(store, feature)) requireFeature({ nodes: nodeRecords(store) }, feature, what)
-}
-
 function cacheOf(store: Records): NodeCache {
   // An uncommitted transaction (`Draft`) uses the store's cache of node records, because it never changes a node.
   return indexOf(store instanceof Draft ? store.base : store, NodeCache)
@@ -56,7 +41,6 @@ class NodeCache implements Index {
   static readonly prefix = recordsPrefix("nodes")
   readonly nodes = new Map<string, NodeRecord>()
   readonly servers = new Map<string, NodeRecord>()
-  readonly isKnown = new Map<Feature, boolean>()
 
   constructor(store: Records) {
     for (const node of allRecords(store, "nodes")) this.#set(node.id, node)
@@ -64,7 +48,6 @@ class NodeCache implements Index {
 
   update(key: string, entry: Entry | null): void {
     this.#set(idOf(key, NodeCache.prefix), entry && decode<NodeRecord>(entry))
-    this.isKnown.clear()
   }
 
   #set(id: string, node: NodeRecord | null): void {

@@ -61,7 +61,7 @@ export function nodeName(store: Records, nodeId: string): string {
 
 /**
  * Stores the facts that a node reports about itself. Errors: node_not_found, not_member, address_invalid,
- * address_taken, address_family (conflict).
+ * nat_unsupported (conflict).
  */
 export async function updateNode(
   context: ClusterContext,
@@ -76,7 +76,7 @@ function decideUpdate(store: Store, id: string, facts: Params<"updateNode">["fac
   const { node, modRevision } = versionedNodeInCluster(store, id)
   const { displaced, ...others } = facts
   const defined = Object.fromEntries(Object.entries(others).filter(([, value]) => value !== undefined))
-  const claim = claimOfKnownNode(store, node, { ...node, ...defined, ...foundingOf(store) }, displaced === false)
+  const claim = claimOfKnownNode(store, node, { ...node, ...defined, ...clusterFields(store) }, displaced === false)
   if (JSON.stringify(claim.node) === JSON.stringify(node)) return NO_CHANGE
   return {
     compare: [{ key: recordKey("nodes", id), modRevision }, ...claim.compare],
@@ -85,10 +85,10 @@ function decideUpdate(store: Store, id: string, facts: Params<"updateNode">["fac
   }
 }
 
-/** Returns the field of the cluster's record that each node record repeats. A server of 0.5.0 omits it at a join. */
-export function foundingOf(store: Store): Pick<NodeRecord, "foundedBy"> {
-  const { foundedBy } = clusterRecord(store)
-  return foundedBy === undefined ? {} : { foundedBy }
+/** Returns the fields of the cluster's record that each node record repeats. */
+export function clusterFields(store: Store): Pick<NodeRecord, "foundedBy" | "clusterVersion"> {
+  const { foundedBy, clusterVersion } = clusterRecord(store)
+  return { ...(foundedBy && { foundedBy }), ...(clusterVersion && { clusterVersion }) }
 }
 
 /** Checks that a node's address is a plain IP address. Errors: `address_invalid` (usage). */

@@ -5,7 +5,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { NODE_CERTIFICATE_DAYS } from "../../base/limits.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
-import { checkMayBePromoted } from "../../model/nodes/promotion.ts"
+import { checkNotLimited } from "../../model/nodes/promotion.ts"
 import { recordKey } from "../../model/resources.ts"
 import { formatAddress } from "../../transport/address.ts"
 import { signRequest } from "../../transport/tls/certificates.ts"
@@ -18,7 +18,6 @@ import { clusterStateRevision, type Decision, NO_CHANGE, NODES_LOCK } from "../t
 import { claimOfKnownNode } from "./address-claims.ts"
 import { IF_STORE_IS_LOST } from "./errors.ts"
 import { checkSameStore } from "./join.ts"
-import { nodeRecords } from "./node-records.ts"
 import { nodeName, versionedNodeInCluster } from "./nodes.ts"
 import { clusterAuthority } from "./tokens.ts"
 
@@ -26,8 +25,7 @@ type Request = Params<"promoteNode">
 
 /**
  * A node that was interrupted before it saved the certificate repeats the call. Errors: node_not_found, not_member,
- * server_not_limited, nodes_too_old, rotation_unfinished, store_differs, store_missing, nat_unsupported,
- * server_unreachable.
+ * server_not_limited, rotation_unfinished, store_differs, store_missing, nat_unsupported, server_unreachable.
  */
 export async function promoteNode(context: ClusterContext, request: Request): Promise<Answer<"promoteNode">> {
   const { store, transactions, log } = context
@@ -50,7 +48,7 @@ function checkedNode(context: ClusterContext, { id }: Request) {
   const { store, etcd } = context
   const versioned = versionedNodeInCluster(store, id)
   const { node } = versioned
-  checkMayBePromoted(nodeRecords(store).values(), node)
+  checkNotLimited(node)
   refuseDuringRotation(store, `make ${node.name} a server`)
   // A node that has acknowledged entries and runs as a client again has lost them, and its votes with them.
   const member = requireLeader(context).members.find(({ nodeId }) => nodeId === id)

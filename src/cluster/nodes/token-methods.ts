@@ -23,10 +23,7 @@ export const TOKEN_METHODS = {
     decidedBy: "leader",
     repeatable: true,
   }),
-  /**
-   * Returns the time on the leader's clock, by which tokens expire, in milliseconds since the epoch. Servers before 0.5
-   * do not know the call.
-   */
+  /** Returns the time on the leader's clock, by which tokens expire, in milliseconds since the epoch. */
   leaderTime: method({
     requires: "node",
     params: z.null(),
@@ -48,9 +45,8 @@ export const TOKEN_METHODS = {
   /** Revokes a token by deleting its record. Errors: token_unknown (not_found). */
   removeToken: method({ requires: "admin", params: z.strictObject({ id }), answer: z.null(), decidedBy: "leader" }),
   /**
-   * Returns what a valid token may do in the API, without counting a use. A token with `access` is refused unless
-   * `knowsAccess` is set, because an older node would grant access by the token's role. Errors: token_malformed,
-   * token_unknown, token_expired, token_role (forbidden).
+   * Returns what a valid token may do in the API, without counting a use. Only a server of 0.6.0 reads `knowsAccess`.
+   * Errors: token_malformed, token_unknown, token_expired, token_role (forbidden).
    */
   checkToken: method({
     requires: "tenant",

@@ -11,7 +11,7 @@ import {
   type TokenSpec,
   type TokenView,
 } from "../../model/nodes/node.ts"
-import { containsToken, requireJoinOnly } from "../../model/nodes/tokens.ts"
+import { containsToken } from "../../model/nodes/tokens.ts"
 import type { Store } from "../../store/store.ts"
 import type { Authority } from "../../transport/tls/certificates.ts"
 import { hashSecret, joinOnlySecret, makeToken, parseToken, secretMatches } from "../../transport/tls/join-token.ts"
@@ -20,12 +20,10 @@ import { absent, allRecords, deleteRecord, read, readRecord, versionedRecord, wr
 import { type ClusterContext, noCluster, timestamp } from "../context.ts"
 import { type Decision, TOKENS_LOCK } from "../transactions.ts"
 import * as keys from "../../model/store/keys.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import { refuseDuringRotation } from "../authority/rotation-guard.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import type { JoinCredentials } from "../rpc/schemas.ts"
 import { storedTenants } from "../tenants/tenants.ts"
-import { nodeRecords } from "./node-records.ts"
 import type { TokenAges } from "./token-ages.ts"
 import type { TokenUses } from "./token-uses.ts"
 
@@ -61,9 +59,7 @@ export async function createToken(
   checkKind(spec)
   if (name !== undefined) checkTokenName(name)
   const named = name === undefined ? {} : { name }
-  // `lastUsed` starts as null, for "never", only if the request names a creator. A request without a creator means that
-  // an older server may become the leader, and that server would not record uses.
-  const tracking = { ...named, ...(createdBy && { createdBy, lastUsed: null }) }
+  const tracking = { ...named, ...(createdBy && { createdBy }), lastUsed: null }
   const isRestricted = spec.access !== undefined || spec.tenants !== undefined || spec.joinOnly === true
   const { id, secret, token } = makeToken(clusterAuthority(context.store).certPem, context.random, isRestricted)
   const hash = hashSecret(hashedSecret(spec, secret))
@@ -108,11 +104,9 @@ function checkKind({ role, uses, access, tenant, tenants, joinOnly }: TokenSpec)
 
 /**
  * Returns the restrictions of a new token, with tenant names spelt as in their records, and the comparisons for the
- * commit. Errors: nodes_too_old, tenant_not_found.
+ * commit. Errors: tenant_not_found.
  */
 function limitsOf(store: Store, { access, tenant, tenants, joinOnly }: TokenSpec) {
-  if (joinOnly) requireJoinOnly(nodeRecords(store))
-  requireFeature({ nodes: nodeRecords(store) }, "tenants", `token create ${access ? "--access" : "--limited"}`)
   const { names, compare } = storedTenants(store, tenants ?? (tenant === undefined ? [] : [tenant]))
   return {
     compare,
@@ -196,7 +190,6 @@ export function checkApiToken(
   const forApi = "create one for the API: ovl token create --access read"
   if (tenants) throw wrongKind(id, "only joins limited nodes", forApi)
   if (joinOnly) throw wrongKind(id, "only joins nodes", forApi)
-  if (access && !params.knowsAccess) throw wrongKind(id, "this node is too old for it", "upgrade this node")
   uses.record(token)
   return { role, expires, ...(access && { access }), ...(tenant && { tenant }) }
 }

@@ -1,16 +1,14 @@
 /** The tunnel part of node records: addresses, public keys and their rotation, and which nodes may take part. */
 import { OvlError } from "../../base/errors.ts"
-import { nodesWithout, requireFeature } from "../../model/versions/features.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { TUNNEL_NUMBER_MAX, tunnelAddress } from "../../model/tunnel/addresses.ts"
 import type { TunnelFacts } from "../../model/tunnel/schemas.ts"
-import { isInClusterBehindNat } from "../../model/tunnel/usage.ts"
 import type { Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord } from "../context.ts"
 import * as keys from "../../model/store/keys.ts"
 import { type Decision, NODES_LOCK, NO_CHANGE } from "../transactions.ts"
-import { allRecords, put, readVersioned } from "../records.ts"
+import { put, readVersioned } from "../records.ts"
 import type { Params } from "../rpc/methods.ts"
 import { versionedNodeInCluster } from "./nodes.ts"
 import { nodeRecords } from "./node-records.ts"
@@ -21,39 +19,9 @@ export function nodesInCluster(store: Records): NodeRecord[] {
   return [...nodeRecords(store).values()].filter(({ state }) => state === "member")
 }
 
-/**
- * Refuses `what` unless every node knows the feature `tunnel`. Call under NODES_LOCK, so that no older node joins
- * meanwhile. Errors: `nodes_too_old` (conflict).
- */
-export function requireTunnelFeature(store: Records, what: string): void {
-  requireFeature({ nodes: new Map(nodesInCluster(store).map((node) => [node.id, node])) }, "tunnel", what)
-}
-
-/**
- * Refuses a joining node without the feature `tunnel` if the cluster uses the tunnel. Such a node would send the frames
- * of a secure network unencrypted. Errors: `nodes_too_old` (conflict).
- */
-export function checkKnowsTunnel(store: Store, node: NodeRecord): void {
-  if (nodesWithout([node], "tunnel").length === 0) return
-  const use = tunnelUse(store)
-  if (use !== null) requireFeature({ nodes: new Map([[node.id, node]]) }, "tunnel", `cannot join: ${use}`)
-}
-
-export function secureNetworkIn(store: Store): NetworkRecord | undefined {
-  return allRecords(store, "networks").find(({ secure }) => secure)
-}
-
-function tunnelUse(store: Store): string | null {
-  const network = secureNetworkIn(store)
-  if (network) return `secure network ${network.name}`
-  const node = nodesInCluster(store).find(isInClusterBehindNat)
-  if (node) return `node ${node.name} behind NAT`
-  return clusterRecord(store).secureByDefault ? "--secure-by-default" : null
-}
-
 /** Refuses an endpoint on a secure network if its node has no WireGuard tunnel. Errors: `tunnel_missing` (conflict). */
 export function checkMayJoinNetwork(node: NodeRecord, network: NetworkRecord): void {
-  if (!network.secure || (node.tunnel && nodesWithout([node], "tunnel").length === 0)) return
+  if (!network.secure || node.tunnel) return
   throw tunnelMissing(`cannot join secure network ${network.name}`, node)
 }
 
@@ -154,7 +122,6 @@ export function setSecureByDefault(context: ClusterContext, { enabled }: Params<
   return context.transactions.change([NODES_LOCK], () => {
     const record = clusterRecord(store)
     if ((record.secureByDefault ?? false) === enabled) return NO_CHANGE
-    if (enabled) requireTunnelFeature(store, "--secure-by-default")
     const compare = [{ key: keys.CLUSTER_KEY, modRevision: readVersioned(store, keys.CLUSTER_KEY).modRevision }]
     return { compare, operations: [put(keys.CLUSTER_KEY, { ...record, secureByDefault: enabled })], result: null }
   })

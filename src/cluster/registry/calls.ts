@@ -20,7 +20,7 @@ import { decode, put, read, readRecord, recordByIndex, remove, writeRecord } fro
 import type { Answer, Params } from "../rpc/methods.ts"
 import { type Decision, NO_CHANGE } from "../transactions.ts"
 import type { REGISTRY_METHODS } from "./methods.ts"
-import { type Owner, registryLock, removeAllEntries, requireRegistry, StoredEntries } from "./stored-entries.ts"
+import { type Owner, registryLock, removeAllEntries, StoredEntries } from "./stored-entries.ts"
 
 /**
  * The limit on instances, and on checks, in one page. A page of the largest entries fills half of a frame between
@@ -123,7 +123,6 @@ function decideChange(store: Store, { nodeId, from, to, change }: Params<"change
 function decideExternal(store: Store, params: Params<"registerExternal">, version: string): Decision<null> {
   const { node, keepsNode, service, checks } = params
   const { owner, before, compare } = externalNamed(store, node.Node)
-  if (!before) requireRegistry(store)
   const stored = new StoredEntries(store, owner)
   const draft = new Entries(stored)
   if (service) draft.putInstance(service)

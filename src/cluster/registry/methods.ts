@@ -1,4 +1,4 @@
-/** The calls of Consul's service registry: rows of `METHODS`. They belong to the feature `registry`. */
+/** The calls of Consul's service registry: rows of `METHODS`. */
 import * as z from "zod"
 import { entriesChangeSchema } from "./entries.ts"
 import { checkSpecSchema, externalRecordSchema, instanceRecordSchema } from "../../model/registry/records.ts"
@@ -24,7 +24,7 @@ export const REGISTRY_METHODS = {
   listStaleEntries: method({ ...listEntries, decidedBy: "any" }),
   /**
    * Changes a node's registry entries from the version `from` to the version `to`, in one commit. Does nothing if they
-   * are at `to` already. Errors: registry_outdated, registry_full, nodes_too_old, not_member.
+   * are at `to` already. Errors: registry_outdated, registry_full, not_member.
    */
   changeEntries: method({
     requires: "tenant",
@@ -36,7 +36,7 @@ export const REGISTRY_METHODS = {
   }),
   /**
    * Registers an external node of Consul's catalog, with an instance and checks. Errors: registration_invalid,
-   * registration_not_found, registry_full, nodes_too_old.
+   * registration_not_found, registry_full.
    */
   registerExternal: method({
     requires: "tenant",

@@ -4,10 +4,8 @@ import { CHANGE_FULL_ENTRIES, type Counts, Entries, type EntriesReader } from ".
 import { entryId, instanceChecksPrefix, entriesVersionKey, nodeChecksFolder } from "../../model/registry/keys.ts"
 import { type CheckRecord, NODE_ENTRIES_MAX } from "../../model/registry/records.ts"
 import { type RecordOf, recordsPrefix, resourceOf } from "../../model/resources.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import type { Operation, Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
-import { nodeRecords, serverRecords } from "../nodes/node-records.ts"
 import {
   decode,
   deleteRecord,
@@ -71,7 +69,7 @@ export class StoredEntries implements EntriesReader {
   /**
    * Returns the transaction that writes the changed instances and checks in `draft`, whose base must be this object,
    * and that ends the sessions of the checks that are removed or become critical. If `version` is null, the node's
-   * `EntriesVersion` is removed. Errors: nodes_too_old, registry_full, registration_not_found.
+   * `EntriesVersion` is removed. Errors: registry_full, registration_not_found.
    */
   decide(draft: Entries, version: string | null): Decision<null> {
     const { id: nodeId, name } = this.#owner
@@ -85,11 +83,7 @@ export class StoredEntries implements EntriesReader {
       operations.push(...this.#write("checks", id, spec && { id: entryId(nodeId, id), nodeId, serviceName, ...spec }))
       if (this.check(id) && (spec === null || spec.check.Status === "critical")) ended.push(id)
     }
-    if (ended.length > 0) {
-      // All servers must know the feature, because an older server would stop at the operation `endSessions`.
-      requireFeature({ nodes: new Map(serverRecords(this.#store).map((each) => [each.id, each])) }, "registry", WHAT)
-      operations.push({ op: "endSessions", node: name, checks: ended })
-    }
+    if (ended.length > 0) operations.push({ op: "endSessions", node: name, checks: ended })
     const key = entriesVersionKey(nodeId)
     operations.push(version === null ? remove(key) : put(key, { ...draft.counts, version } satisfies EntriesVersion))
     return { compare: [{ key, modRevision: this.#modRevision }], operations, result: null }
@@ -98,7 +92,6 @@ export class StoredEntries implements EntriesReader {
   #checkGrowth({ instances, checks }: Counts): void {
     if (Math.max(instances, checks) > NODE_ENTRIES_MAX)
       throw new OvlError("registry_full", `node ${this.#owner.name}: too many entries`)
-    if (instances > this.counts.instances || checks > this.counts.checks) requireRegistry(this.#store)
   }
 
   #record<P extends "instances" | "checks">(plural: P, id: string): RecordOf<P> | undefined {
@@ -114,13 +107,6 @@ export class StoredEntries implements EntriesReader {
     const touches = resourceOf(plural).indexKeys(record)
     return [...writeRecord(plural, record, before), ...touches.map((key) => ({ ...touch, key }))]
   }
-}
-
-const WHAT = "the service registry"
-
-/** Refuses a registration unless every node knows the feature `registry`. Errors: `nodes_too_old` (conflict). */
-export function requireRegistry(store: Store): void {
-  requireFeature({ nodes: nodeRecords(store) }, "registry", WHAT)
 }
 
 /**

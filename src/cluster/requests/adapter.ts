@@ -1,7 +1,7 @@
 /**
- * Maps requests between nodes to the calls that carry them. Probes, pings and captures have calls of their own, as in
- * the releases; every other request travels as a query. The leader cannot call nodes, so each node long-polls for its
- * requests. Heartbeat responses carry the same requests, and nodes of version 0.1 receive them only that way.
+ * Maps requests between nodes to the calls that carry them. Probes, pings and captures have calls of their own; every
+ * other request travels as a query. The leader cannot call nodes, so each node long-polls for its requests. Heartbeat
+ * responses carry the same requests.
  */
 import type { Clock } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"

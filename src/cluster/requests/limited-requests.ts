@@ -17,8 +17,6 @@ export interface NodeScopes {
   /** Returns the scope of a limited node, or null for a node that is not limited. */
   scopeOf(nodeId: string): TenantScope | null
   nameOf(nodeId: string): string
-  /** Whether every node has the feature `tenant_shares`. */
-  knowsShares(): boolean
 }
 
 /**
@@ -34,9 +32,7 @@ export function withLimitedNodes(calls: RequestCalls, scopes: NodeScopes): Reque
   // concurrent requests, whichever tenant the node itself names.
   const withShare = <Round extends RoundHeader>(round: Round): Round => {
     const scope = scopes.scopeOf(round.asker)
-    if (scope === null) return round
-    const { share: _, ...rest } = round
-    return { ...rest, ...(scopes.knowsShares() && { share: scope.tenants.join() }) } as Round
+    return scope === null ? round : { ...round, share: scope.tenants.join() }
   }
   return {
     ...calls,

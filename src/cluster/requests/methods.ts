@@ -19,13 +19,13 @@ const STREAM_NODES_MAX = 1_024
  * limited to tenants, that name is the list of its tenants, joined by commas.
  */
 const SHARE_MAX_CHARS = 4_096
-/** The longest timeout of a query. A server of version 0.2 accepts only 10 s. */
+/** The longest timeout of a query. */
 const QUERY_TIMEOUT_MAX_MS = 20_000
 
 const round = z.string().regex(/^[0-9a-f]{16}$/)
 /**
  * The fields that every request has. `share` is the name under which the request counts against shared limits (see
- * `base/shares.ts`). It is omitted for administrators, and until every node has the feature `tenant_shares`.
+ * `base/shares.ts`). It is omitted for administrators.
  */
 const header = { asker: id, round, share: z.string().max(SHARE_MAX_CHARS).optional() }
 const upTo = (maxMs: number) => z.number().min(0).max(maxMs)
@@ -35,16 +35,13 @@ const probeReport = z.strictObject({ nodeId: id, ...header, ...probeAnswerSchema
 const pingReport = z.strictObject({ nodeId: id, round, results: REQUESTS.ping.answer })
 const queryReport = z.object({ nodeId: id, round, answer: z.unknown(), failure: z.string().nullable() })
 
-/** The requests of other nodes that a node has not answered yet. Version 0.1 sends null if there are no requests. */
-export const pendingRequestsSchema = z
-  .object({
-    probes: z.array(z.object(header)),
-    pings: z.array(z.strictObject({ ...header, tasks: z.array(pingTaskSchema).max(PING_PAIRS_MAX) })).default([]),
-    captures: z.array(z.object({ ...header, part: capturePartSchema })).default([]),
-    queries: z.array(query).default([]),
-  })
-  .nullable()
-  .transform((pending) => pending ?? { probes: [], pings: [], captures: [], queries: [] })
+/** The requests of other nodes that a node has not answered yet. */
+export const pendingRequestsSchema = z.object({
+  probes: z.array(z.object(header)),
+  pings: z.array(z.strictObject({ ...header, tasks: z.array(pingTaskSchema).max(PING_PAIRS_MAX) })),
+  captures: z.array(z.object({ ...header, part: capturePartSchema })),
+  queries: z.array(query),
+})
 export type PendingRequests = z.infer<typeof pendingRequestsSchema>
 
 // The leader restricts the requests from and to limited nodes: see `limited-requests.ts`.
@@ -62,7 +59,6 @@ export const REQUEST_METHODS = {
   /**
    * Long-polls for requests: answers like a heartbeat, as soon as the node has a new request or after `waitMs`. If
    * `again` is false, the node calls again after its next heartbeat, or after REQUESTS_WAIT_MS if `isFull` is set.
-   * Servers of version 0.1 know neither this call nor the calls for queries and captures.
    */
   awaitOrders: method({
     ...byTarget,

@@ -4,7 +4,7 @@ import { routeRecordSchema, routeSpecSchema } from "../../model/routing/route.ts
 import { authorField, idSchema as id, method, revisionAnswer, revisionSchema as revision } from "../rpc/schemas.ts"
 
 export const ROUTE_METHODS = {
-  /** Adds a route. Needs the feature `network_routes`. Errors: see `routing/routes.ts`. */
+  /** Adds a route. Errors: see `routing/routes.ts`. */
   addRoute: method({
     requires: "admin",
     params: routeSpecSchema.omit({ network: true }).extend({ networkId: id, ...authorField }),

@@ -24,7 +24,6 @@ import { mayServe } from "../../model/tenants/tenant.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Records } from "../draft.ts"
 import type { Changes } from "../endpoints/removal.ts"
-import { requireOfAllNodes } from "../nodes/node-records.ts"
 import { changeCount, recordsExhausted } from "../record-limits.ts"
 import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
@@ -59,15 +58,14 @@ function digest(values: readonly unknown[], chars: number): string {
 
 /**
  * Adds a route, or returns an equal route that already exists, bound to the nodes that have its nodes' names now.
- * Errors: network_not_found, node_not_found, route_exists, records_exhausted, nodes_too_old, and the errors
- * of `routeSettings`.
+ * Errors: network_not_found, node_not_found, route_exists, records_exhausted, and the errors of `routeSettings`.
  */
 export async function addRoute(
   { store, clusterState, transactions, clock }: ClusterContext,
   { networkId, ...request }: Params<"addRoute">,
 ): Promise<Answer<"addRoute">> {
   const settings = routeSettings(request)
-  // NODES_LOCK keeps an older node from joining between the feature check and the commit.
+  // NODES_LOCK orders a route through a node against that node's removal.
   const { result, revision } = await transactions.run([NODES_LOCK, RULES_LOCK], () =>
     decideRoute(store, clusterState(), newRoute(clusterState(), networkId, settings, timestamp(clock))),
   )
@@ -75,7 +73,6 @@ export async function addRoute(
 }
 
 export function decideRoute(store: Records, clusterState: ClusterState, route: RouteRecord): Decision<RouteRecord> {
-  requireOfAllNodes(store, "network_routes", "route add")
   const network = readRecord(store, "networks", route.networkId)
   if (!network) throw notFound("network", route.networkId)
   const present = readRecord(store, "routes", route.id)

@@ -5,8 +5,6 @@
 import type { Clock } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
-import { knowsFeature } from "../../model/versions/features.ts"
-import { isNonce } from "../../model/store/log-position.ts"
 import { packChanges, unpackRun } from "../stream/short-ids.ts"
 import { type FollowMessage, followMessageSchema } from "./schemas.ts"
 
@@ -16,25 +14,10 @@ export const FOLLOW_MESSAGE_MAX_CHANGES = 1_024
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 /**
- * Caches the encoded messages of each batch of changes, by encoding. Subscribers with the same interest receive the
- * same batch object, and so share its messages.
+ * Caches the encoded messages of each batch of changes. Subscribers with the same interest receive the same batch
+ * object, and so share its messages.
  */
-const encoded = {
-  withNonces: new WeakMap<ChangeBatch, Uint8Array[]>(),
-  packed: new WeakMap<ChangeBatch, Uint8Array[]>(),
-  plain: new WeakMap<ChangeBatch, Uint8Array[]>(),
-}
-
-/**
- * The encoding of a subscriber's messages. `packed` uses short node ids. `withNonces` also includes the log positions
- * of `stream/revision-nonces.ts`, which an older node would pass on to a server that refuses them.
- */
-export type Encoding = keyof typeof encoded
-
-export function encodingFor(version: string): Encoding {
-  if (knowsFeature(version, "lost_changes")) return "withNonces"
-  return knowsFeature(version, "big_cluster") ? "packed" : "plain"
-}
+const encoded = new WeakMap<ChangeBatch, Uint8Array[]>()
 
 /**
  * Sends the batches of one subscriber in order. A large batch is encoded one part in each turn of the event loop: the
@@ -43,14 +26,12 @@ export function encodingFor(version: string): Encoding {
 export class BatchSender {
   readonly #clock: Clock
   readonly #send: (message: Uint8Array) => void
-  readonly #encoding: Encoding
   /** The batches that wait to be sent. The queue is empty except while a large batch is being sent. */
   readonly #queue: { batch: ChangeBatch; partsSent: number; onSent: () => void }[] = []
 
-  constructor(clock: Clock, send: (message: Uint8Array) => void, encoding: Encoding = "plain") {
+  constructor(clock: Clock, send: (message: Uint8Array) => void) {
     this.#clock = clock
     this.#send = send
-    this.#encoding = encoding
   }
 
   push(batch: ChangeBatch, onSent: () => void): void {
@@ -70,7 +51,7 @@ export class BatchSender {
       // The timer for the batch's next message is set before this message is encoded, so that the timer's minimum delay
       // passes during the encoding.
       if (!isLast) this.#clock.after(0, () => this.#sendSome())
-      this.#send(encodedPart(batch, index, this.#encoding))
+      this.#send(encodedPart(batch, index))
       if (!isLast) return
       this.#queue.shift()
       onSent()
@@ -82,18 +63,16 @@ function isLastPart({ changes }: ChangeBatch, index: number): boolean {
   return (index + 1) * FOLLOW_MESSAGE_MAX_CHANGES >= changes.length
 }
 
-function encodedPart(batch: ChangeBatch, index: number, encoding: Encoding): Uint8Array {
-  const parts = encoded[encoding].get(batch) ?? []
-  encoded[encoding].set(batch, parts)
-  parts[index] ??= encoder.encode(JSON.stringify(partOf(batch, index, encoding)))
+function encodedPart(batch: ChangeBatch, index: number): Uint8Array {
+  const parts = encoded.getOrInsert(batch, [])
+  parts[index] ??= encoder.encode(JSON.stringify(partOf(batch, index)))
   return parts[index]
 }
 
-function partOf(batch: ChangeBatch, index: number, encoding: Encoding): FollowMessage {
-  const { revision, snapshot, opening } = batch
-  const position = encoding === "withNonces" || !isNonce(batch.position) ? batch.position : undefined
+function partOf(batch: ChangeBatch, index: number): FollowMessage {
+  const { revision, snapshot, opening, position } = batch
   const part = batch.changes.slice(index * FOLLOW_MESSAGE_MAX_CHANGES, (index + 1) * FOLLOW_MESSAGE_MAX_CHANGES)
-  const changes = encoding === "plain" ? part : packChanges(part)
+  const changes = packChanges(part)
   const last = isLastPart(batch, index)
   return { revision, snapshot, changes, last, ...(last && { opening, position }) }
 }

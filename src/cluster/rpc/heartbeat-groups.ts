@@ -1,6 +1,5 @@
 /** In a big cluster, each server collects the heartbeats of its clients and passes them to the leader in one call. */
 import type { Clock } from "../../base/clock.ts"
-import { asOvlError } from "../../base/errors.ts"
 import { HEARTBEATS_PER_CALL_MAX } from "../limits.ts"
 import type { Answer, Params } from "./methods.ts"
 
@@ -51,12 +50,6 @@ export class HeartbeatGroups {
   }
 
   async #send(announcements: Announcement[]): Promise<Set<string>> {
-    try {
-      return new Set((await this.#leader.many(announcements)).declined)
-    } catch (error) {
-      // The leader was downgraded and its record does not say so yet, so each heartbeat is sent in a call of its own.
-      if (asOvlError(error).code === "method_unknown") return new Set(announcements.map(({ nodeId }) => nodeId))
-      throw error
-    }
+    return new Set((await this.#leader.many(announcements)).declined)
   }
 }

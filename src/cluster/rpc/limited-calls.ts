@@ -4,7 +4,6 @@
  */
 import { nullIfNotFound } from "../../base/errors.ts"
 import { sortedBy } from "../../base/sort.ts"
-import { knowsFeature } from "../../model/versions/features.ts"
 import { notFound } from "../../model/lookup.ts"
 import { DEFAULT_TENANT } from "../../model/names.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
@@ -12,6 +11,7 @@ import { ALL_TENANTS } from "../../model/tenants/tenant.ts"
 import { limitedNode } from "../nodes/errors.ts"
 import type { TenantScope } from "../nodes/tenant-scope.ts"
 import type { Answer, MethodName, Params } from "./methods.ts"
+import { isAtLeast, OLDEST_VERSION } from "../../model/versions.ts"
 
 interface LimitedNode {
   name: string
@@ -76,8 +76,8 @@ export const LIMITED_CALLS: { [N in MethodName]?: LimitedCall<N> } = {
   },
   updateNode: (params, { name }, call) => {
     const { version, peerAddress } = params.facts
-    // A limited node may not report an older version, which would make the other nodes stop using newer features.
-    if (version !== undefined && !knowsFeature(version, "tenants")) throw limitedNode(name, `run version ${version}`)
+    // A version that no connected node can have would make nodes of 0.6.0 stop using features, and block their upgrade.
+    if (version !== undefined && !isAtLeast(version, OLDEST_VERSION)) throw limitedNode(name, `run version ${version}`)
     if (peerAddress) throw limitedNode(name, "have a server's address")
     return call(params)
   },

@@ -3,19 +3,16 @@
  * cluster, and `access.ts` decides what the peer may call.
  */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { type Change, type ChangeBatch, featureOf } from "../../model/cluster-state.ts"
-import { creatorField } from "../../model/nodes/tokens.ts"
+import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
 import { hostOf } from "../../transport/address.ts"
 import type { CallContext, PeerHandler, PeerIdentity, Publisher } from "../../transport/peer.ts"
 import { isRecordedCall } from "../history/methods.ts"
 import type { LocalCluster } from "../local-cluster.ts"
 import { notMember } from "../nodes/errors.ts"
 import { runAuthorised } from "./access.ts"
-import { BatchSender, encodingFor } from "./batch-messages.ts"
+import { BatchSender } from "./batch-messages.ts"
 import { FOLLOW_METHOD, METHODS, type MethodName, methodNamed, type Params, wireName } from "./methods.ts"
 import { type FollowParams, followParamsSchema } from "./schemas.ts"
-import { FEATURES, type FeatureUse, knowsFeature, requireFeature } from "../../model/versions/features.ts"
-import { Timer } from "../../base/clock.ts"
 
 /**
  * Returns the handler for other nodes' calls. Besides its method's errors, a call can fail with forbidden,
@@ -23,7 +20,6 @@ import { Timer } from "../../base/clock.ts"
  * (unavailable).
  */
 export function clusterHandler(cluster: LocalCluster): PeerHandler {
-  const outdated: OutdatedNodes = new Map()
   return {
     call: async (method, params, context) => {
       const name = methodNamed(method)
@@ -39,8 +35,6 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
         return isForwarded ? target.join(request) : acceptJoin(cluster, request, context)
       }
       const peer = await admittedPeerAfterCatchUp(cluster, context)
-      const use = outdated.get(peer.nodeId)
-      if (use && !knowsFeature(versionOf(context), use.feature)) throw nodeTooOld(peer, use)
       const answer = runAuthorised(cluster, { name, params: parseParams(name, params), peer }, async (allowed) =>
         name === "sourceAddress" ? { address: sourceOf(context) } : execute(target, name, allowed, peer),
       )
@@ -58,8 +52,7 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
       if (method !== FOLLOW_METHOD) throw unknownMethod(method)
       const parsed = followParamsSchema.safeParse(params)
       if (!parsed.success) throw paramsInvalid(method, parsed.error.issues[0]?.message)
-      const publish = (peer: PeerIdentity) =>
-        publishChanges(cluster, parsed.data, { ...peer, version: versionOf(context) }, publisher, outdated)
+      const publish = (peer: PeerIdentity) => publishChanges(cluster, parsed.data, peer, publisher)
       // A known peer is served synchronously, so that the first batch is sent before `subscribe` returns.
       if (isCurrent(cluster, context)) return publish(admittedPeer(cluster, context))
       admittedPeerAfterCatchUp(cluster, context).then(publish, (error) => publisher.end(asOvlError(error)))
@@ -68,20 +61,8 @@ export function clusterHandler(cluster: LocalCluster): PeerHandler {
 }
 
 /** Handles a join on the server that the host has connected to. Source and binding are never taken from the host. */
-async function acceptJoin(cluster: LocalCluster, params: Params<"join">, context: CallContext) {
-  const request = { ...params, source: sourceOf(context), binding: context.binding }
-  if (request.proof !== undefined) {
-    // The proof is checked first, because the refusal below names servers.
-    await cluster.proveToken(request)
-    const servers = [...cluster.storedClusterState().nodes].filter(([, { role }]) => role === "server")
-    requireFeature({ nodes: new Map(servers) }, "preshared_tokens", "a join with a preshared token")
-  }
-  return cluster.join(request)
-}
-
-/** Returns the peer's version. Releases before 0.3 send no version, and count as 0.2.0. */
-export function versionOf({ version }: Pick<CallContext, "version">): string {
-  return version ?? "0.2.0"
+function acceptJoin(cluster: LocalCluster, params: Params<"join">, context: CallContext) {
+  return cluster.join({ ...params, source: sourceOf(context), binding: context.binding })
 }
 
 function sourceOf({ address }: CallContext): string | null {
@@ -101,16 +82,15 @@ async function execute(cluster: LocalCluster, name: MethodName, params: AnyParam
     return null
   }
   if (name === "setSecureByDefault" && peer.role === "client" && !(params as Params<typeof name>).enabled) {
-    // A client may not switch secure-by-default off. A client of version 0.2 repeats this call until it succeeds, so
-    // the call succeeds if the setting is off already.
+    // A client may not switch secure-by-default off. The call succeeds if the setting is off already, because it then
+    // changes nothing.
     if (!cluster.isSecureByDefault()) return { revision: 0 }
     throw defaultStaysSecure(peer)
   }
   if (name === "createToken" && peer.role === "client") {
     // The token's creator is the node in the certificate, whatever the client claims.
     const { createdBy, ...spec } = params as Params<typeof name>
-    const creator = { ...createdBy, nodeId: peer.nodeId, node: peer.name }
-    return cluster.createToken({ ...spec, ...creatorField(cluster.storedClusterState().nodes, creator) })
+    return cluster.createToken({ ...spec, createdBy: { ...createdBy, nodeId: peer.nodeId, node: peer.name } })
   }
   if (name === "awaitProgrammed") return cluster[name]({ asker: peer.nodeId, ...(params as Params<typeof name>) })
   // The cast is safe: `METHODS` ties the schema that checked the parameters to the method of the same name.
@@ -127,69 +107,28 @@ function withAuthor(name: MethodName, params: AnyParams, peer: PeerIdentity): An
   return { ...params, author: { ...("author" in params && params.author), node: peer.name } }
 }
 
-type Follower = PeerIdentity & { version: string }
-
-/**
- * The nodes whose stream was ended at a record that they are too old for, by node id. Their calls are refused too, so
- * that they count as failed instead of working with an outdated cluster state.
- */
-type OutdatedNodes = Map<string, FeatureUse>
-
-/** How long the refusal of an outdated node's subscription is delayed, because such a node subscribes again at once. */
-const REFUSAL_DELAY_MS = 2_000
-
-/**
- * Sends the stream of changes to one peer. The stream ends when the peer leaves the cluster. It also ends before a
- * record that the peer is too old for, which happens to a node that was downgraded.
- */
-function publishChanges(
-  cluster: LocalCluster,
-  params: FollowParams,
-  peer: Follower,
-  publisher: Publisher,
-  outdated: OutdatedNodes,
-): void {
-  const remaining = outdated.has(peer.nodeId) && cluster.featureUnknownTo(peer.version)
-  if (remaining) {
-    const refusal = new Timer(cluster.clock, () => publisher.end(nodeTooOld(peer, remaining)))
-    refusal.set(REFUSAL_DELAY_MS)
-    return publisher.onClose(() => refusal.close())
-  }
-  // The record that the node is too old for is gone, but is still among the changes since the node's revision. Starting
-  // from revision 0 sends a snapshot, which skips those changes.
-  const fromRevision = outdated.delete(peer.nodeId) ? 0 : params.fromRevision
+/** Sends the stream of changes to one peer. The stream ends when the peer leaves the cluster. */
+function publishChanges(cluster: LocalCluster, params: FollowParams, peer: PeerIdentity, publisher: Publisher): void {
   const removesPeer = (change: Change) =>
     change.type === "node" && change.id === peer.nodeId && change.value?.state !== "member"
-  const encoding = encodingFor(peer.version)
-  const sender = new BatchSender(cluster.clock, (message) => publisher.send(message), encoding)
+  const sender = new BatchSender(cluster.clock, (message) => publisher.send(message))
   const send = (batch: ChangeBatch) => {
     // The peer's own removal is checked separately for a snapshot, which contains no change for a removed node.
     if (batch.snapshot && !cluster.isInCluster(peer.nodeId)) return publisher.end(notMember(peer.name))
-    const unknown = batch.changes.map(featureOf).find((use) => use && !knowsFeature(peer.version, use.feature))
-    if (unknown) {
-      outdated.set(peer.nodeId, unknown)
-      return publisher.end(nodeTooOld(peer, unknown))
-    }
     sender.push(batch, () => {
       if (batch.changes.some(removesPeer)) publisher.end(notMember(peer.name))
     })
   }
   publisher.onClose(() => sender.close())
   const subscription = cluster.follow(
-    fromRevision,
+    params.fromRevision,
     send,
     (error) => publisher.end(error),
     params.interest,
     params.position,
     peer.nodeId,
-    encoding !== "withNonces",
   )
   publisher.onClose(() => subscription.close())
-}
-
-export function nodeTooOld({ name }: PeerIdentity, { feature, what }: FeatureUse): OvlError {
-  const why = `the cluster has ${what}, which needs version ${FEATURES[feature]}`
-  return new OvlError("nodes_too_old", `node ${name}: ${why}`, { hint: `upgrade ${name}` })
 }
 
 /** Returns the peer's identity if the peer is a node of the cluster. Errors: forbidden, not_member. */

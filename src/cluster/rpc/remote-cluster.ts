@@ -5,7 +5,6 @@ import { SERVER_CALL_BUDGET_MS } from "../../base/limits.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { PeerConnection, Subscription } from "../../transport/peer.ts"
 import type { ClusterStateSubscription, Cluster } from "../cluster.ts"
-import { isRecordedCall } from "../history/methods.ts"
 import { type Answer, FOLLOW_METHOD, METHODS, type MethodName, type Params, wireName } from "./methods.ts"
 import { batchAssembler } from "./batch-messages.ts"
 import type { FollowParams } from "./schemas.ts"
@@ -59,21 +58,9 @@ export async function callServer<N extends MethodName>(
   params: Params<N>,
   timeoutMs: number = budgetOf(name, params),
 ): Promise<Answer<N>> {
-  const send = (sent: unknown) => connection.call(wireName(name), sent, { timeoutMs })
-  const answered = isRecordedCall(name) ? sendWithAuthor(send, params) : send(params)
-  const answer = METHODS[name].answer.safeParse(await answered)
+  const answer = METHODS[name].answer.safeParse(await connection.call(wireName(name), params, { timeoutMs }))
   if (answer.success) return answer.data as Answer<N>
   throw answerInvalid(wireName(name), answer.error.issues[0]?.message)
-}
-
-/** A server before 0.5.0 refuses the field `author` before it does anything, so the call is repeated without it. */
-async function sendWithAuthor(send: (params: unknown) => Promise<unknown>, params: unknown): Promise<unknown> {
-  if (typeof params !== "object" || params === null || !("author" in params)) return send(params)
-  const { author, ...others } = params
-  return send(params).catch((error) => {
-    if (asOvlError(error).code === "params_invalid") return send(others)
-    throw error
-  })
 }
 
 /** Returns a call's total time budget in milliseconds, for connecting, the answer, and a retry on another server. */
@@ -138,10 +125,7 @@ function subscribe(
   }
   const onServerEnd = (error?: OvlError) => end(error ?? noServer("the server ended the stream of changes"))
   connectWithin(options, SERVER_CALL_BUDGET_MS).then((connection) => {
-    // A server before 0.3, which reports no version, would refuse the field `position`.
-    const { position: _, ...withoutPosition } = params
-    const known = connection.remote.version === undefined ? withoutPosition : params
-    if (!closed) subscription = connection.subscribe(FOLLOW_METHOD, known, onMessage, onServerEnd)
+    if (!closed) subscription = connection.subscribe(FOLLOW_METHOD, params, onMessage, onServerEnd)
   }, end)
   return {
     close: () => {

@@ -76,10 +76,7 @@ export function method<P extends z.ZodType, A extends z.ZodType>(entry: Method<P
 export const idSchema = z.string().min(1).max(64)
 export const revisionSchema = z.int().min(0)
 export const textSchema = z.string().max(4096)
-/**
- * The field that names the author of one of the `RECORDED_CALLS`. An older server refuses the field, and `callServer`
- * then repeats the call without it.
- */
+/** The field that names the author of one of the `RECORDED_CALLS`. */
 export const authorField = { author: callAuthorSchema.optional() }
 export const revisionAnswer = z.object({ revision: revisionSchema })
 
@@ -101,7 +98,7 @@ export const networkRequestSchema = networkSpecSchema.extend({
 export const tokenRequestSchema = tokenSpecSchema.extend({
   ttlMs: z.number().optional(),
   uses: z.number().nullish(),
-  /** The node, token and user that requested the token. `creatorField` decides whether the field is sent. */
+  /** The node, token and user that requested the token. */
   createdBy: tokenCreatorSchema.optional(),
 })
 
@@ -135,35 +132,31 @@ export const endpointSpecSchema = z.strictObject({
   origin: z.enum(["run", "attach"]),
   /** The endpoint's place on the node's egress bridge, which the node chooses. Null if the endpoint has no egress. */
   egress: egressSchema.nullable(),
-  /** The endpoint's bandwidth limit. An older server rejects a call with this field. */
+  /** The endpoint's bandwidth limit. */
   bandwidth: bandwidthSchema.optional(),
-  /** The endpoint's own routes. Needs the feature `routes`. */
+  /** The endpoint's own routes. */
   routes: routesSchema.optional(),
   /** The ports that the endpoint publishes on its node. */
   ports: z.array(portMappingSchema).optional(),
-  /** Further names of the workload. An older server rejects a call with this field. */
+  /** Further names of the workload. */
   aliases: z
     .array(textSchema)
     .max(WORKLOAD_ALIASES_MAX + 1)
     .optional(),
   moreAliases: moreAliasesSchema.optional(),
-  /** The fields for labels and health need the feature `services`. */
   ...labelsAndHealthSchema.shape,
-  /** The container runtime that requested the endpoint. An older server rejects a call with this field. */
+  /** The container runtime that requested the endpoint. */
   owner: endpointOwnerSchema.optional(),
-  /** The settings of an endpoint that attaches the host itself. Needs the feature `services`. */
+  /** The settings of an endpoint that attaches the host itself. */
   host: hostSettingsSchema.optional(),
   /**
    * The name that a user has given together with `ip` or `ip6`. If a failed node's workload has both this name and that
-   * address, the workload loses its endpoints to this request. Needs the feature `takeovers`.
+   * address, the workload loses its endpoints to this request.
    */
   takeOver: textSchema.optional(),
-  /**
-   * Set if the endpoint already works on its node. No quota then refuses it, unless the node is limited. Needs the
-   * feature `tenants`.
-   */
+  /** Set if the endpoint already works on its node. No quota then refuses it, unless the node is limited. */
   inUse: z.literal(true).optional(),
-  /** When a WireGuard client that is `inUse` was attached. Needs the feature `wireguard_revocation`. */
+  /** When a WireGuard client that is `inUse` was attached. */
   inUseSince: z.iso.datetime().optional(),
 })
 export type EndpointSpec = z.infer<typeof endpointSpecSchema>
@@ -180,15 +173,15 @@ export const endpointUpdateSchema = z.strictObject({
     .array(z.union([z.ipv4(), z.ipv6()]))
     .max(LINK_LOCAL_ADDRESSES_MAX)
     .optional(),
-  /** The endpoint's own routes. Needs the feature `routes`. */
+  /** The endpoint's own routes. */
   routes: routesSchema.optional(),
-  /** Whether the endpoint's node has found it unsafe as the router of a route. Needs the feature `network_routes`. */
+  /** Whether the endpoint's node has found it unsafe as the router of a route. */
   isUnsafeRouter: z.boolean().optional(),
-  /** The endpoint's new MAC. Needs the feature `changed_macs`. */
+  /** The endpoint's new MAC. */
   mac: textSchema.optional(),
-  /** The endpoint's new owner in its container runtime. Needs the feature `followed_renames`. */
+  /** The endpoint's new owner in its container runtime. */
   owner: endpointOwnerSchema.optional(),
-  /** The labels and the health of the endpoint's workload. Needs the feature `services`. */
+  /** The labels and the health of the endpoint's workload. */
   labelsAndHealth: labelsAndHealthSchema.optional(),
   /** Published ports of a removed endpoint that this one takes over. Only for endpoints with an owner. */
   ports: z.array(portMappingSchema).optional(),
@@ -208,9 +201,7 @@ export const nodeFactsSchema = z.strictObject({
   bootId: textSchema.optional(),
   usedVnis: z.array(z.int()).max(USED_VNIS_MAX).optional(),
   nat: z.boolean().optional(),
-  /** Needs the feature `tunnel_preference`. */
   preferTunnel: z.boolean().nullish(),
-  /** An IPv6 `publicAddress`, and all the fields below it, need the feature `paths`. */
   publicAddress: ipSchema.nullish(),
   publicName: z.hostname().nullish(),
   publicPort: z.int().min(1).max(65_535).optional(),
@@ -321,7 +312,7 @@ export const followParamsSchema = z.strictObject({
   fromRevision: revisionSchema,
   /** The networks whose endpoints the subscriber wants. If the field is omitted, the subscriber receives everything. */
   interest: interestSchema.optional(),
-  /** The position of the subscriber's last batch. Servers before 0.3 refuse this field. */
+  /** The position of the subscriber's last batch. */
   position: logPositionSchema.optional(),
 })
 export type FollowParams = z.infer<typeof followParamsSchema>

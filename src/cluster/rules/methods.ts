@@ -4,10 +4,7 @@ import { ruleRecordSchema, ruleSpecSchema } from "../../model/rules/rule.ts"
 import { authorField, idSchema as id, method, revisionAnswer, revisionSchema as revision } from "../rpc/schemas.ts"
 
 export const RULE_METHODS = {
-  /**
-   * Adds a rule to a network. Needs the feature `rules`. Errors: network_not_found, rule_invalid, selector_invalid,
-   * records_exhausted.
-   */
+  /** Adds a rule to a network. Errors: network_not_found, rule_invalid, selector_invalid, records_exhausted. */
   addRule: method({
     requires: "admin",
     params: ruleSpecSchema.omit({ network: true }).extend({ networkId: id, ...authorField }),

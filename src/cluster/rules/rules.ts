@@ -6,23 +6,15 @@ import * as keys from "../../model/store/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { recordKey } from "../../model/resources.ts"
 import { RULE_ID_CHARS, type RuleRecord } from "../../model/rules/rule.ts"
-import {
-  featureOfRule,
-  NETWORK_RULES_MAX,
-  RULES_MAX,
-  ruleKey,
-  type RuleSettings,
-  ruleSettings,
-} from "../../model/rules/settings.ts"
+import { NETWORK_RULES_MAX, RULES_MAX, ruleKey, type RuleSettings, ruleSettings } from "../../model/rules/settings.ts"
 import { DEFAULT_TENANT } from "../../model/tenants/tenant.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
-import { requireOfAllNodes } from "../nodes/node-records.ts"
 import { changeCount, recordsExhausted } from "../record-limits.ts"
 import { deleteRecord, readRecord, recordsByIndex, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
 import { hasRoom } from "../tenants/quotas.ts"
-import { type Decision, NETWORKS_LOCK, NO_CHANGE, NODES_LOCK, RULES_LOCK } from "../transactions.ts"
+import { type Decision, NETWORKS_LOCK, NO_CHANGE, RULES_LOCK } from "../transactions.ts"
 import type { Records } from "../draft.ts"
 import { indexOf } from "../indexes.ts"
 import { portsOf, RuleTotals } from "./rule-totals.ts"
@@ -43,18 +35,15 @@ export function newRule(networkId: string, { from, to, ports }: RuleSettings, cr
 }
 
 /**
- * Adds a rule, or returns an equal rule that already exists. Errors: network_not_found, records_exhausted,
- * nodes_too_old, and the errors of `ruleSettings`.
+ * Adds a rule, or returns an equal rule that already exists. Errors: network_not_found, records_exhausted, and the
+ * errors of `ruleSettings`.
  */
 export async function addRule(
   { store, clusterState, transactions, clock }: ClusterContext,
   { networkId, ...request }: Params<"addRule">,
 ): Promise<Answer<"addRule">> {
   const rule = newRule(networkId, ruleSettings(request), timestamp(clock))
-  // NODES_LOCK keeps an older node from joining between the feature check and the commit.
-  const { result, revision } = await transactions.run([NODES_LOCK, RULES_LOCK], () =>
-    decideRule(store, clusterState(), rule),
-  )
+  const { result, revision } = await transactions.run([RULES_LOCK], () => decideRule(store, clusterState(), rule))
   return { rule: result, revision }
 }
 
@@ -68,7 +57,7 @@ export async function addLabelRules(
   for (const settings of rulesOfLabels(endpoint.labels).rules) {
     const rule: RuleRecord = { ...newRule(endpoint.networkId, settings, timestamp(clock)), fromLabels: true }
     // NETWORKS_LOCK keeps the network from forbidding labels between the check and the commit.
-    await transactions.run([NETWORKS_LOCK, NODES_LOCK, RULES_LOCK], () =>
+    await transactions.run([NETWORKS_LOCK, RULES_LOCK], () =>
       readRecord(store, "networks", rule.networkId)?.labelRules
         ? decideRule(store, clusterState(), rule)
         : { ...NO_CHANGE, result: rule },
@@ -78,9 +67,6 @@ export async function addLabelRules(
 }
 
 export function decideRule(store: Records, clusterState: ClusterState, rule: RuleRecord): Decision<RuleRecord> {
-  requireOfAllNodes(store, "rules", "rule add")
-  const use = featureOfRule(rule)
-  if (use) requireOfAllNodes(store, use.feature, use.what)
   const network = readRecord(store, "networks", rule.networkId)
   if (!network) throw notFound("network", rule.networkId)
   const present = readRecord(store, "rules", rule.id)

@@ -9,8 +9,8 @@ export const SERVER_METHODS = {
   /** The servers, as their leader sees them. */
   raft: method({ requires: "node", params: z.null(), answer: raftViewSchema, decidedBy: "view", repeatable: true }),
   /**
-   * Answers if the store has taken a write within `maxAgeMs`, or takes one now that changes nothing. Needs the feature
-   * `store_probes`. Errors: those of a write.
+   * Answers if the store has taken a write within `maxAgeMs`, or takes one now that changes nothing. Errors: those of a
+   * write.
    */
   probeStore: method({
     requires: "node",

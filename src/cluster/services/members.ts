@@ -2,13 +2,11 @@
  * Writes the records of service members: the check results that their nodes report, and whether a member or its node is
  * drained.
  */
-import { requireFeature } from "../../model/versions/features.ts"
 import { notFound } from "../../model/lookup.ts"
 import { recordKey } from "../../model/resources.ts"
 import { memberId, type MemberRecord } from "../../model/services/service.ts"
 import type { Store } from "../../store/store.ts"
 import type { ClusterContext } from "../context.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
 import { versionedNodeInCluster } from "../nodes/nodes.ts"
 import { put, readRecord, versionedRecord, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
@@ -40,15 +38,12 @@ export function drainMember(
   })
 }
 
-/**
- * Stops or resumes new connections to all service members on a node. Errors: node_not_found, not_member, nodes_too_old.
- */
+/** Stops or resumes new connections to all service members on a node. Errors: node_not_found, not_member. */
 export function drainNode(
   { store, transactions }: ClusterContext,
   { id, draining }: Params<"drainNode">,
 ): Promise<Answer<"drainNode">> {
   return transactions.change([NODES_LOCK], () => {
-    requireFeature({ nodes: nodeRecords(store) }, "service_options", "node drain")
     const { node, modRevision } = versionedNodeInCluster(store, id)
     const wanted = { ...node, drained: draining || undefined }
     const operations = wanted.drained === node.drained ? [] : writeRecord("nodes", wanted, node)

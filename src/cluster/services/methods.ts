@@ -22,9 +22,8 @@ const memberReportSchema = z.strictObject({ serviceId: id, endpointId: id, resul
 
 export const SERVICE_METHODS = {
   /**
-   * Creates a service. This and the next four calls need the feature `services`. Errors: network_not_found,
-   * service_name_taken, service_invalid, selector_invalid, address_invalid, address_taken, addresses_exhausted,
-   * port_taken, nodes_too_old.
+   * Creates a service. Errors: network_not_found, service_name_taken, service_invalid, selector_invalid,
+   * address_invalid, address_taken, addresses_exhausted, port_taken.
    */
   createService: method({
     requires: "tenant",
@@ -72,10 +71,7 @@ export const SERVICE_METHODS = {
     decidedBy: "leader",
     repeatable: true,
   }),
-  /**
-   * Stops or resumes new connections to all service members on a node. Needs the feature `service_options`. Errors:
-   * node_not_found, not_member.
-   */
+  /** Stops or resumes new connections to all service members on a node. Errors: node_not_found, not_member. */
   drainNode: method({
     requires: "admin",
     params: z.strictObject({ id, draining: z.boolean() }),

@@ -11,7 +11,6 @@ import { recordKey } from "../../model/resources.ts"
 import type { ServiceRecord, ServiceUpdate } from "../../model/services/service.ts"
 import {
   changedSettings,
-  featureOfService,
   newSettings,
   RANGED_PORTS_MAX,
   rangedPorts,
@@ -22,7 +21,6 @@ import { keptAfter, staged } from "../../model/services/stages.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Changes } from "../endpoints/removal.ts"
 import { indexOf } from "../indexes.ts"
-import { allNodesKnow, requireOfAllNodes } from "../nodes/node-records.ts"
 import { changeCount, recordsExhausted } from "../record-limits.ts"
 import {
   deleteRecord,
@@ -45,15 +43,15 @@ import { chooseVips, rememberVips } from "./vips.ts"
 import type { Records } from "../draft.ts"
 
 /**
- * Creates a service. Errors: network_not_found, service_name_taken, records_exhausted, quota_exceeded, nodes_too_old,
- * and the errors of `newSettings`, `chooseVips` and `checkPublishable`.
+ * Creates a service. Errors: network_not_found, service_name_taken, records_exhausted, quota_exceeded, and the errors
+ * of `newSettings`, `chooseVips` and `checkPublishable`.
  */
 export async function createService(
   { store, clusterState, transactions, random, clock }: ClusterContext,
   request: Params<"createService">,
 ): Promise<Answer<"createService">> {
   const service = newService(request, { id: randomHex(random, 64), created: timestamp(clock) })
-  // NODES_LOCK keeps an older node from joining between the feature check and the commit.
+  // NODES_LOCK, which the creation of a network also holds, keeps a new network from taking a VNI that the service needs.
   const { result, revision } = await transactions.run([NODES_LOCK, SERVICES_LOCK, networkLock(service.networkId)], () =>
     decideService(store, clusterState(), service, request),
   )
@@ -77,7 +75,6 @@ export function decideService(
   service: ServiceRecord,
   request: ServiceUpdate,
 ): Decision<ServiceRecord> {
-  requireOfAllNodes(store, "services", "service create")
   const key = keys.serviceNameKey(service.networkId, service.name)
   const network = networkOf(store, service)
   const holder = recordByIndex(store, "services", key)
@@ -119,10 +116,7 @@ export function decideServiceUpdate(
   if (!before) throw notFound("service", id)
   const settings = changedSettings(before.name, before, request)
   const changed = { ...before, ...settings, kept: keptAfter(before, settings.select, request.keepConnections), updated }
-  // The service switches to its new members in stages only if all nodes support that. An older node would use the new
-  // members at once, and as the leader it would never end the stages.
-  const service = allNodesKnow(store, "service_options") ? staged(before, changed) : changed
-  const decision = decideWrite(store, service, request, before)
+  const decision = decideWrite(store, staged(before, changed), request, before)
   if (Bun.deepEquals({ ...decision.result, updated: before.updated }, before))
     return { compare: [], operations: [], result: before }
   return { ...decision, compare: [...decision.compare, { key: recordKey("services", id), modRevision }] }
@@ -137,8 +131,6 @@ function decideWrite(
   const network = networkOf(store, wanted)
   if (hasNoSubnet(network))
     throw serviceInvalid(`service ${wanted.name}`, `network ${network.name} has no subnet`, "choose another network")
-  const use = featureOfService(wanted)
-  if (use) requireOfAllNodes(store, use.feature, use.what)
   checkRanges(store, network, wanted)
   checkPublishable(store, network, wanted)
   const service = {

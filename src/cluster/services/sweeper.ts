@@ -81,14 +81,6 @@ export class ServiceSweeper {
   }
 
   /**
-   * Removes the leftover member records at once if no service is left, because they would keep an older node from
-   * joining. Call it after removing a service.
-   */
-  async sweepAfterLast(): Promise<void> {
-    if (this.#clusterState().records("services").size === 0) await this.sweep()
-  }
-
-  /**
    * Removes at once the rules from labels that a change of networks has forbidden. Returns the change's answer with the
    * revision for which the caller has to wait.
    */

@@ -41,7 +41,7 @@ class Follower {
   follow(stream: ClusterStateStream, clock: ManualClock): void {
     this.leave()
     const assemble = batchAssembler((batch) => this.#apply(batch), expect.unreachable)
-    const sender = new BatchSender(clock, assemble, "packed")
+    const sender = new BatchSender(clock, assemble)
     const node = { nodeId: this.id, interest: { networks: [this.networkId], fresh: [] }, isRemote: true }
     this.#subscription = stream.subscribe(
       this.clusterState.revision,

@@ -25,8 +25,6 @@ export interface SubscribingNode {
   interest?: Interest
   /** True if the subscriber is another node than this server. Only such a subscriber's stream is paced. */
   isRemote?: boolean
-  /** True for a node that is too old to keep revision nonces. */
-  getsNoNonces?: boolean
 }
 
 /** The source of snapshots and decoded revisions that all subscribers of a server share. */
@@ -135,8 +133,7 @@ export class Subscriber implements ClusterStateSubscription, Receiver {
    * subscriber's revision belongs to this store's history, and not to one that a reverted disk has lost.
    */
   #lacksNonce(): boolean {
-    const { position, node } = this.#options
-    return position === undefined && !node?.getsNoNonces && isNonce(this.#source.history?.position())
+    return this.#options.position === undefined && isNonce(this.#source.history?.position())
   }
 
   /** Returns the tenants of a limited subscriber, or undefined for a subscriber that sees all tenants. */

@@ -15,7 +15,7 @@ const TENANT_REMOVAL_MAX_MS = 120_000
 const tenantAnswer = z.object({ tenant: tenantRecordSchema, revision })
 
 export const TENANT_METHODS = {
-  /** Creates a tenant. This and the next two calls need the feature `tenants`. Errors: see `tenants/`. */
+  /** Creates a tenant. Errors: see `tenants/`. */
   createTenant: method({ requires: "admin", params: tenantSpecSchema, answer: tenantAnswer, decidedBy: "leader" }),
   updateTenant: method({
     requires: "admin",
@@ -26,13 +26,13 @@ export const TENANT_METHODS = {
   }),
   removeTenant: method({
     requires: "admin",
-    /** `force` also removes everything that the tenant owns, and needs the feature `tenant_limits`. */
+    /** `force` also removes everything that the tenant owns. */
     params: z.strictObject({ name: tenantNameSchema, force: z.boolean().optional(), ...authorField }),
     answer: revisionAnswer,
     decidedBy: "leader",
     durationMs: ({ force }) => (force ? TENANT_REMOVAL_MAX_MS : 0),
   }),
-  /** Returns each tenant's usage of keys and sessions. Servers before 0.4.0 do not know this call. */
+  /** Returns each tenant's usage of keys and sessions. */
   tenantUsage: method({
     requires: "tenant",
     params: z.strictObject({ names: z.array(tenantNameSchema).max(TENANTS_MAX) }),

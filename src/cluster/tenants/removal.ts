@@ -1,6 +1,5 @@
 /** Removes a tenant, and with `force` everything that the tenant owns. */
 import { asOvlError, nullIfCode } from "../../base/errors.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import * as keys from "../../model/store/keys.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { checkOwnsNothing, isTokenOf, refuseDefault } from "../../model/tenants/tenant-removal.ts"
@@ -27,8 +26,7 @@ const FORCE_ROUNDS_MAX = 8
 
 /**
  * Removes a tenant, revokes its tokens and ends its sessions. The tenant's record is deleted in the last transaction,
- * so that an interrupted call can be repeated. Errors: tenant_not_found; tenant_is_default, tenant_in_use,
- * nodes_too_old (conflict).
+ * so that an interrupted call can be repeated. Errors: tenant_not_found; tenant_is_default, tenant_in_use (conflict).
  */
 export async function removeTenant(
   context: ClusterContext,
@@ -52,7 +50,6 @@ export async function removeTenant(
 async function removeOwned(context: ClusterContext, reference: string): Promise<void> {
   const { store, transactions } = context
   await store.barrier()
-  requireFeature({ nodes: nodeRecords(store) }, "tenant_limits", "tenant rm --force")
   const { name } = storedTenant(store, reference).tenant
   while (someRevocations(store, name).operations.length > 0)
     await transactions.change([TOKENS_LOCK], () => ({

@@ -1,13 +1,11 @@
 /** Creates and changes tenants, and reports their usage of the store. */
 import { nullIfCode, OvlError } from "../../base/errors.ts"
-import { requireFeature } from "../../model/versions/features.ts"
 import * as keys from "../../model/store/keys.ts"
 import { notFound } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
 import { recordKey } from "../../model/resources.ts"
 import {
   DEFAULT_TENANT,
-  featureOfQuotas,
   type Quotas,
   type TenantRecord,
   type TenantSpec,
@@ -17,7 +15,6 @@ import { refuseDefault } from "../../model/tenants/tenant-removal.ts"
 import type { Compare, Store } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
 import type { Records } from "../draft.ts"
-import { nodeRecords } from "../nodes/node-records.ts"
 import { changeCount, recordExists, recordsExhausted } from "../record-limits.ts"
 import { absent, put, versionedRecord, writeRecord } from "../records.ts"
 import type { Answer, Params } from "../rpc/methods.ts"
@@ -44,20 +41,14 @@ export function storedTenants(store: Records, names: readonly string[]): { names
   return { names: [...new Set(exact)].sort(), compare: found.map(({ compare }) => compare) }
 }
 
-/**
- * Creates a tenant with its quotas. Errors: nodes_too_old, record_exists, records_exhausted, tenant_keys_exist (all
- * conflict).
- */
+/** Creates a tenant with its quotas. Errors: record_exists, records_exhausted, tenant_keys_exist (all conflict). */
 export async function createTenant(
   { store, transactions, clock }: ClusterContext,
   { name, ...quotas }: TenantSpec,
   created = timestamp(clock),
 ): Promise<Answer<"createTenant">> {
   const tenant = withQuotas({ id: foldName(name), name, maxNetworks: null, maxEndpoints: null, created }, quotas)
-  // NODES_LOCK keeps an older node from joining between the feature check and the commit.
   const { revision } = await transactions.run([NODES_LOCK], () => {
-    requireFeature({ nodes: nodeRecords(store) }, "tenants", "tenant create")
-    requireQuotaFeature(store, tenant)
     if (tenant.id === DEFAULT_TENANT || store.get(recordKey("tenants", tenant.id))) throw recordExists("tenant", name)
     const hasRecords = keys.protectedPrefix(clusterRecord(store).kvPrefix).startsWith(keys.tenantKeysPrefix(name))
     if (hasRecords || hasKeys(store, name)) throw keysExist(name)
@@ -78,7 +69,7 @@ export async function restoreTenant(context: ClusterContext, tenant: TenantRecor
 
 /**
  * Changes a tenant's quotas. A quota below the tenant's current usage removes nothing. Errors: tenant_not_found;
- * tenant_is_default, nodes_too_old (conflict).
+ * tenant_is_default (conflict).
  */
 export async function updateTenant(
   { store, transactions }: ClusterContext,
@@ -88,7 +79,6 @@ export async function updateTenant(
   const { result: tenant, revision } = await transactions.run([NODES_LOCK, tenantLock(name)], () => {
     const { tenant: before, compare } = storedTenant(store, name)
     const result = withQuotas(before, quotas)
-    requireQuotaFeature(store, result)
     return { compare: [compare], operations: writeRecord("tenants", result, before), result }
   })
   return { tenant, revision }
@@ -99,12 +89,6 @@ function withQuotas(tenant: TenantRecord, quotas: Quotas): TenantRecord {
   const { maxServices = tenant.maxServices, maxKvBytes = tenant.maxKvBytes } = quotas
   const newer = { maxServices: maxServices ?? undefined, maxKvBytes: maxKvBytes ?? undefined }
   return { ...tenant, maxNetworks, maxEndpoints, ...newer }
-}
-
-/** Refuses quotas that some node is too old for. Call under NODES_LOCK, so that no older node joins meanwhile. */
-function requireQuotaFeature(store: Records, tenant: TenantRecord): void {
-  const use = featureOfQuotas(tenant)
-  if (use) requireFeature({ nodes: nodeRecords(store) }, use.feature, use.what)
 }
 
 /**

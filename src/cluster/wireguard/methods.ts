@@ -6,7 +6,7 @@ import { idSchema as id, method, revisionAnswer, revisionSchema } from "../rpc/s
 export const WIREGUARD_METHODS = {
   /**
    * Stores a node's key, port and public address for the clients of one network. The called server makes an ordinary
-   * write to the store, so an older leader need not know this call. Errors: network_not_found, also for a tenant that
+   * write to the store. Errors: network_not_found, also for a tenant that
    * the node does not serve; node_not_found, not_member.
    */
   saveServerConfig: method({
@@ -27,9 +27,9 @@ export const WIREGUARD_METHODS = {
     nodes: ({ nodeId }) => [nodeId],
   }),
   /**
-   * Removes a WireGuard client of any node, and ignores a missing one. Needs the feature `wireguard_revocation`.
-   * `lacksTakeover` is true if the limit on takeovers is reached, so that the node cannot confirm the removal.
-   * Errors: forbidden, for an endpoint of another kind.
+   * Removes a WireGuard client of any node, and ignores a missing one. `lacksTakeover` is true if the limit on
+   * takeovers is reached, so that the node cannot confirm the removal. Errors: forbidden, for an endpoint of another
+   * kind.
    */
   revokeClient: method({
     requires: "admin",

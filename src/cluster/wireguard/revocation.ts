@@ -1,7 +1,6 @@
 /** Ends a WireGuard client without the help of its node, which may be down. */
 import { OvlError } from "../../base/errors.ts"
 import { isWireguardClient } from "../../model/endpoints/endpoint-kind.ts"
-import { FEATURES, knowsFeature } from "../../model/versions/features.ts"
 import { type ClusterContext, type ClusterRecord, clusterRecord, timestamp } from "../context.ts"
 import { removal } from "../endpoints/removal.ts"
 import { hasRoomFor, takeoverLocks, takeoverRecords } from "../endpoints/takeover.ts"
@@ -37,16 +36,9 @@ export async function revokeClient({ store, transactions, clock }: ClusterContex
  * a client, so the restore could not end it. Errors: forbidden.
  */
 export function refuseRevokedClient(store: Records, id: string, spec: EndpointSpec): void {
-  if (!isWireguardClient(spec) || !isOlderThanRevocation(clusterRecord(store), spec)) return
+  if (!spec.inUse || !isWireguardClient(spec) || !isOlderThanRevocation(clusterRecord(store), spec)) return
   if (readRecord(store, "endpoints", id) || readRecord(store, "takeovers", id)) return
-  const message = `WireGuard client ${spec.name}: a restore with --revoke-tokens has revoked it`
-  if (spec.inUse) throw new OvlError("forbidden", message)
-  // An older node does not set `inUse` outside tenants. Its report is a request with the client's address and MAC.
-  const node = readRecord(store, "nodes", spec.nodeId)
-  if (node && !knowsFeature(node.version, "wireguard_revocation") && spec.ip !== null && spec.mac !== null)
-    throw new OvlError("forbidden", message, {
-      hint: `if it is a new client, leave out --mac, or upgrade ${node.name} to ${FEATURES.wireguard_revocation}`,
-    })
+  throw new OvlError("forbidden", `WireGuard client ${spec.name}: a restore with --revoke-tokens has revoked it`)
 }
 
 /**

@@ -36,10 +36,7 @@ export async function loadServerConfig({ store }: ClusterContext, { nodeId, netw
   return { config: read<ServerConfig>(store, serverConfigKey(networkId, nodeId)) ?? null }
 }
 
-/**
- * Deletes the configs of nodes that have left or lost the network's tenant, and those that an older leader has left
- * behind when it removed a node or a network.
- */
+/** Deletes the configs whose node has left or lost the network's tenant, or whose network is gone. */
 export async function removeUnusedServerConfigs({ store }: ClusterContext): Promise<void> {
   for (const { key } of [...entriesWithPrefix(store, SERVER_CONFIGS_PREFIX)]) {
     const [networkId = "", nodeId = ""] = key.slice(SERVER_CONFIGS_PREFIX.length).split("/")

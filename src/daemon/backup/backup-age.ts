@@ -9,7 +9,6 @@ import type { ClusterRecord } from "../../cluster/context.ts"
 import { clusterAuthority } from "../../cluster/nodes/tokens.ts"
 import { read } from "../../cluster/records.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
-import { FEATURES, serversKnow } from "../../model/versions/features.ts"
 import { CLUSTER_KEY } from "../../model/store/keys.ts"
 import type { LastBackup } from "../../model/store/last-backup.ts"
 import type { Problem } from "../../model/nodes/node.ts"
@@ -35,10 +34,9 @@ export function backupAge(options: Options): Required<Pick<Component, "problems"
   return { problems: () => backupProblems(options), measures: () => ageMeasures(options) }
 }
 
-function backupProblems({ store, clusterState, clock, isLabHost }: Options): Problem[] {
+function backupProblems({ store, clock, isLabHost }: Options): Problem[] {
   const cluster = read<ClusterRecord>(store, CLUSTER_KEY)
-  // Do not warn while the cluster has an older server, which may save backups without recording them.
-  if (isLabHost || !cluster || !serversKnow(clusterState.nodes.values(), "backup_records")) return []
+  if (isLabHost || !cluster) return []
   const now = clock.now()
   const backup = lastBackup(store)
   const isUsable = backup === null || backup.authority === fingerprint(clusterAuthority(store).certPem)
@@ -46,7 +44,7 @@ function backupProblems({ store, clusterState, clock, isLabHost }: Options): Pro
   // that a wrong clock has put in the future does not suppress the warnings until then.
   if (isUsable && Math.abs(now - Date.parse(cluster.created)) < DAY_MS) return []
   if (backup === null) {
-    const message = `no backup of this cluster is recorded; versions before ${FEATURES.backup_records} recorded none`
+    const message = "no backup of this cluster is recorded"
     return [{ code: "backup_missing", message, hint: HINT, level: "warning" }]
   }
   const why = isUsable ? whyTooOld(backup, now) : OF_FORMER_AUTHORITY

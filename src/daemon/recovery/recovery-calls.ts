@@ -88,11 +88,6 @@ export class RecoveryCalls {
     if (history) watch.report({ ...history, identity: { nodeId, name, role: "server" }, address })
     else if (hasOtherAuthority) watch.reportUnverified(name, otherAuthorityProblem(name, address))
     if (hasOtherAuthority || !ADDRESS_REUSED.has(code ?? "")) this.#pausedUntil.delete(key)
-    if (code !== "not_member") return
-    // The server that answered `not_member` is of an older release, which lists no recoveries. It has the same epoch as
-    // this server, so it was recovered separately.
-    const { recoveryEpoch } = dialer.cluster
-    watch.report({ identity: { nodeId, name, role: "server" }, address, recoveryEpoch, recoveries: [] })
   }
 
   /**

@@ -6,7 +6,7 @@ import { isSuperseded, type Recovery, type RecoveryHistory } from "../../model/s
 import type { MetServer } from "../../transport/peer.ts"
 
 const CHOOSE_A_SIDE =
-  "choose the side that continues, and run `ovl token create --role server` there; on each server of the other side, with version 0.5.0 or later: `ovl install join SERVER --server --token-file FILE`, which keeps its workloads and gives up the other changes of its side"
+  "choose the side that continues, and run `ovl token create --role server` there; on each server of the other side: `ovl install join SERVER --server --token-file FILE`, which keeps its workloads and gives up the other changes of its side"
 const replacedHint = () =>
   `a backup was restored there as this node; if this host has changes that you need, save a backup here with --stale; then ${daemonAction("stop")}`
 
@@ -43,7 +43,7 @@ export function otherAuthorityProblem(name: string, address: string): Problem {
  */
 export function otherSideProblem(other: MetServer, own: RecoveryHistory, address: string): Problem {
   const { name } = other.identity
-  const state = isSuperseded(other) ? "stopped serving" : other.hasLeader === false ? "has no leader" : null
+  const state = isSuperseded(other) ? "stopped serving" : other.hasLeader ? null : "has no leader"
   if (state !== null)
     return {
       code: "former_server",
@@ -61,12 +61,9 @@ export function otherSideProblem(other: MetServer, own: RecoveryHistory, address
       level: "warning",
     }
   const cause = other.recoveryEpoch < own.recoveryEpoch ? "has not followed the recovery" : "was recovered separately"
-  const effect = other.hasLeader
-    ? "runs as"
-    : "has a version before 0.5.0, which does not stop by itself: it may run as"
   return {
     code: "cluster_split",
-    message: `server ${name} ${cause}, and ${effect} a second cluster that gives out the same addresses and locks`,
+    message: `server ${name} ${cause}, and runs as a second cluster that gives out the same addresses and locks`,
     hint: CHOOSE_A_SIDE,
     level: "error",
   }

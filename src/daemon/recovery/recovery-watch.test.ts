@@ -3,7 +3,6 @@ import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { Recovery } from "../../model/store/recovery.ts"
 import type { MetServer } from "../../transport/peer.ts"
-import { decodeError } from "../../transport/session/session-errors.ts"
 import { OTHER_SIDE_SHOWN_MS, RecoveryWatch, type RecoveryWatchOptions } from "./recovery-watch.ts"
 
 const by = (name: string, epoch: number): Recovery => ({ epoch, nodeId: name, name, address: `${name}:8300` })
@@ -47,7 +46,6 @@ test.each([
   ["a removed server that was recovered", [], server("s8", 1, [by("s8", 1)], true), "warning former_server"],
   ["a former server that has stopped", [by("s1", 1)], server("s2", 0, [by("s1", 1)], false), "warning former_server"],
   ["a former server without a leader", [by("s1", 1)], server("s2", 0, [], false), "warning former_server"],
-  ["a former server of an older release", [by("s1", 1)], server("s2", 0, []), "error cluster_split"],
   [
     "a server that was recovered separately",
     [by("s1", 1)],
@@ -84,13 +82,6 @@ test("a stop that the disk refuses holds at once, and is saved later", () => {
   expect(watch.supersededBy).not.toBeNull()
   clock.advance(60_000)
   expect(attempts).toEqual(["save", "save"])
-})
-
-test("the refusal of a release before 0.5.0 tells its epoch", () => {
-  const message = "connection between nodes: the peer has recovery epoch 0, this node 3"
-  expect(decodeError({ code: "wrong_recovery_epoch", kind: "forbidden", message, hint: "" })).toMatchObject({
-    history: { recoveryEpoch: 3, recoveries: [] },
-  })
 })
 
 test("a server that serves again is not stopped by the removed server while its own voters are still outdated", () => {

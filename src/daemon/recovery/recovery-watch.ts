@@ -148,7 +148,7 @@ export class RecoveryWatch implements RecoveryWitness {
     const isVoter = (id: string) => this.#options.isVoter(id) && !this.#removed.has(id)
     const { nodeId, name } = identity
     const isAhead = recoveryEpoch > self.recoveryEpoch
-    // After a restore or an unfinished recovery, and on an older release, the other server lists no recovery.
+    // After a restore or an unfinished recovery, the other server lists no recovery.
     // It then counts as having made the recovery of its own epoch.
     const own = { epoch: recoveryEpoch, nodeId, name, address: address ?? this.#options.addressOf(nodeId) ?? "SERVER" }
     return [own, ...recoveries].find(

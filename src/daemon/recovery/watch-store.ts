@@ -68,7 +68,7 @@ async function greetWithRetiredKey(
   const { certPem: cert, keyPem: key, caPem: ca } = identity.retiredKey
   // The replaced authority's key may be stolen, so the answer must not reach `watch.met`, which can stop this server.
   const witness = { recoveries: () => watch.recoveries(), hasLeader: () => watch.hasLeader(), met: () => {} }
-  const expect = clusterIdentity(identity, witness)
+  const expect = clusterIdentity(identity, { witness })
   try {
     const connection = await connectTls({ ...server, credentials: { cert, key, ca }, expect })
     connection.close()

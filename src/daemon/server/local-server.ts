@@ -48,7 +48,7 @@ export function openLocalServer(options: LocalServerOptions): LocalServer & { pr
     view: () => viewOf(cluster.localRaftView(), options.peers()),
     storedClusterState: cluster.storedClusterState,
     refusal: options.refusal ?? (() => refusalOf(options.peers(), identity.recoveryEpoch)),
-    problems: () => [...storeProblems(options), ...options.peers().flatMap(problemsOf)],
+    problems: () => storeProblems(options),
     measures: () => options.measures(),
     recoveryPreview: () => {
       requireEmbeddedStore(identity)
@@ -84,11 +84,6 @@ export function refusalOf(peers: readonly RaftPeerState[], ownEpoch: number): Ov
 function storeProblems({ replication, replacedError }: LocalServerOptions): Problem[] {
   const error = replication.status().failure ? null : replacedError()
   return error ? [problemOf(error, "error")] : []
-}
-
-function problemsOf({ lastError }: RaftPeerState): Problem[] {
-  if (lastError?.code !== "node_cannot_encrypt" && lastError?.code !== "nodes_too_old") return []
-  return [problemOf(lastError, "error")]
 }
 
 export function peerMetrics(peers: readonly RaftPeerState[]): Measure[] {

@@ -4,12 +4,9 @@
  * particular node may do.
  */
 import { FORWARD_METHOD, FORWARD_MORE_METHOD } from "../../agent/servers/http-forwarding.ts"
-import { VERSION } from "../../base/version.ts"
-import { TENANTS_IN_USE } from "../../cluster/nodes/node-access.ts"
 import { FOLLOW_METHOD, METHODS, type MethodName, wireName } from "../../cluster/rpc/methods.ts"
-import { certificateMissing, nodeTooOld, unknownMethod, versionOf } from "../../cluster/rpc/peer-handler.ts"
+import { certificateMissing, unknownMethod } from "../../cluster/rpc/peer-handler.ts"
 import type { Requirement } from "../../cluster/rpc/schemas.ts"
-import { knowsFeature } from "../../model/versions/features.ts"
 import { STORE_METHODS } from "../../store/forwarding/codec.ts"
 import { LINK_METHOD, LINK_POST_KIND } from "../../transport/links/packet-link.ts"
 import type { CallContext, PeerHandler } from "../../transport/peer.ts"
@@ -47,20 +44,16 @@ export const PEER_ACCESS = {
 }
 
 /**
- * Wraps the handler so that each request is checked against `PEER_ACCESS`. While the cluster uses tenants, a peer whose
- * version does not know tenants is refused: it would mix the tenants, and as the leader treat a limited node as an
- * administrator. Errors: method_unknown (not_found), forbidden, server_only (forbidden), nodes_too_old.
+ * Wraps the handler so that each request is checked against `PEER_ACCESS`. Errors: method_unknown (not_found),
+ * forbidden, server_only (forbidden).
  */
-export function withAccessCheck(handler: PeerHandler, usesTenants: () => boolean): PeerHandler {
+export function withAccessCheck(handler: PeerHandler): PeerHandler {
   const check = (kind: keyof typeof PEER_ACCESS, name: Row[0], context: CallContext) => {
     const requires = PEER_ACCESS[kind].get(name)
     if (requires === undefined) throw unknownMethod(String(name))
     if (requires === "nothing") return
     if (context.peer === null) throw certificateMissing()
     if (requires === "server") serverOf(context)
-    // Every Raft message passes this check, so the version is parsed only if it is not this server's own.
-    const knowsTenants = context.version === VERSION || knowsFeature(versionOf(context), "tenants")
-    if (!knowsTenants && usesTenants()) throw nodeTooOld(context.peer, TENANTS_IN_USE)
   }
   return {
     ...handler,

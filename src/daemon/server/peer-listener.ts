@@ -72,7 +72,7 @@ export function listenForPeers({
     credentials: credentialsOf(identity),
     sockets,
     cluster,
-    handler: withAccessCheck(handler, () => handlers.cluster?.usesTenants() ?? false),
+    handler: withAccessCheck(handler),
     isInCluster: (nodeId, role) => isInCluster(handlers, nodeId, role),
     // Ignore the address that a limited node says it dialled, because all nodes will try an observed address.
     onDialled: (address, peer) => observed.dialled(isLimited(handlers, peer) ? undefined : address, bind.port),

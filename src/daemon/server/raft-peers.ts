@@ -6,26 +6,19 @@
 import { clusterIdentity, type Identity } from "../../agent/host/identity.ts"
 import type { ServerDirectory } from "../../agent/servers/server-directory.ts"
 import { Timer } from "../../base/clock.ts"
-import { asOvlError, messageOf, OvlError } from "../../base/errors.ts"
+import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { secureNetworkIn } from "../../cluster/nodes/tunnels.ts"
-import { TENANTS_IN_USE, usesTenants } from "../../cluster/nodes/node-access.ts"
-import { nodeTooOld, versionOf } from "../../cluster/rpc/peer-handler.ts"
 import { callServer } from "../../cluster/rpc/remote-cluster.ts"
 import { systemClock, systemRandom } from "../../linux/system-clock.ts"
-import { knowsFeature } from "../../model/versions/features.ts"
 import { CLUSTER_KEY } from "../../model/store/keys.ts"
 import { type NodeRecord, raftIdOf } from "../../model/nodes/node.ts"
-import { recordsPrefix } from "../../model/resources.ts"
 import type { NodeId } from "../../raft/types.ts"
 import type { EmbeddedStore } from "../../store/open.ts"
-import type { Store } from "../../store/store.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { RaftTransport } from "../../transport/raft/open-raft-transport.ts"
-import { RAFT_PIECE_METHOD, type RaftPeer } from "../../transport/raft/raft-transport.ts"
+import type { RaftPeer } from "../../transport/raft/raft-transport.ts"
 import { KnownServers } from "./known-servers.ts"
 import type { ServerMesh } from "./server-mesh.ts"
-import { featureUnknownTo } from "../../cluster/nodes/join.ts"
 
 /** Interval at which a new server requests the list of servers, until it has received the store. */
 const RAFT_INTRODUCTION_MS = 500
@@ -43,7 +36,6 @@ export interface RaftPeersOptions {
 export class RaftPeers {
   readonly transport: RaftTransport
   readonly #options: RaftPeersOptions
-  readonly #oldServers: OldServerFilter
   readonly #servers: KnownServers
   #discovered: ReadonlyMap<NodeId, RaftPeer> = new Map()
 
@@ -51,12 +43,11 @@ export class RaftPeers {
     const { identity, embedded, mesh, isStopped, log } = options
     const { replication, transport } = embedded
     this.#options = options
-    this.#oldServers = new OldServerFilter(embedded.store, () => replication.status().leader)
     this.transport = new RaftTransport({
       self: { raftId: transport.self, nodeId: identity.nodeId },
       cluster: clusterIdentity(identity),
       connect: async ({ nodeId = "", timeoutMs, limits }) =>
-        this.#oldServers.admit(mesh.paced(await mesh.connect(nodeId, { timeoutMs, limits }))),
+        mesh.paced(await mesh.connect(nodeId, { timeoutMs, limits })),
       onMessage: (message) => (isStopped() ? undefined : transport.receive(message)),
       onUnreachable: (raftId) => transport.unreachable(raftId),
       onLost: (_, nodeId) => {
@@ -101,7 +92,6 @@ export class RaftPeers {
 
   close(): void {
     this.#servers.close()
-    this.#oldServers.close()
     this.transport.close()
   }
 
@@ -119,7 +109,7 @@ export class RaftPeers {
         const { servers } = await callServer(connection, "raft", null)
         if (timer.isClosed) return
         const known = servers.filter(({ id, address }) => id !== identity.nodeId && address !== "")
-        // A server of an older version does not exchange addresses, so add the listed address if none is known.
+        // The exchange of addresses may not have named a server yet, so its listed address is added.
         for (const { id, address } of known)
           if (directory.candidates(id).length === 0) directory.tell(id, [address], id)
         const added = known.map(({ id, address }) => [raftIdOf(id), { nodeId: id, address }] as const)
@@ -139,77 +129,4 @@ export class RaftPeers {
       this.#discovered = new Map()
     }
   }
-}
-
-/**
- * The error text with which only version 0.1 rejects an empty request for a snapshot piece. It identifies that version,
- * because the greetings of 0.1 and 0.2 are equal and a starting server answers no other call.
- */
-const REJECTION_OF_0_1 = "the question for it makes no sense"
-
-/**
- * Keeps servers of version 0.1 out of Raft while the cluster has a secure network: as the leader, such a server would
- * accept endpoints that send the network's frames unencrypted. Likewise keeps out version 0.2 while the cluster has
- * tenants, which it would send to limited nodes, and any version that does not know a stored record. Each server sends
- * its Raft messages on connections that it opens itself, so closing these leaves the old server without entries and
- * votes. The old server's node record cannot decide this, because it names the version that ran last.
- */
-class OldServerFilter {
-  readonly #store: Store
-  /** Open connections to servers of version 0.1. */
-  readonly #admitted = new Set<PeerConnection>()
-  #wait: { cancel(): void } | null = null
-
-  constructor(
-    store: Store,
-    private readonly leader: () => string | null,
-  ) {
-    this.#store = store
-  }
-
-  /**
-   * Returns a new Raft connection if the other server's version is allowed; otherwise closes it and throws. Errors:
-   * node_cannot_encrypt, nodes_too_old, and the errors of a call.
-   */
-  async admit(connection: PeerConnection): Promise<PeerConnection> {
-    const { remote } = connection
-    if (!knowsFeature(versionOf(remote), "tenants") && usesTenants(this.#store))
-      throw closing(connection, nodeTooOld(remote.identity, TENANTS_IN_USE))
-    // The leader is exempt, because this server may lag and still have a record that was removed for a downgrade.
-    const unknown = remote.identity.nodeId !== this.leader() && featureUnknownTo(this.#store, versionOf(remote))
-    if (unknown) throw closing(connection, nodeTooOld(remote.identity, unknown))
-    const rejection = await connection.call(RAFT_PIECE_METHOD, {}).then(() => null, asOvlError)
-    if (rejection?.kind === "unavailable") throw closing(connection, rejection)
-    if (!rejection?.message.includes(REJECTION_OF_0_1)) return connection
-    if (secureNetworkIn(this.#store)) throw closing(connection, cannotEncrypt(connection.remote.identity.name))
-    this.#admitted.add(connection)
-    connection.onClose(() => this.#admitted.delete(connection))
-    this.#watchNetworks()
-    return connection
-  }
-
-  close(): void {
-    this.#wait?.cancel()
-  }
-
-  #watchNetworks(): void {
-    this.#wait ??= this.#store.waitFor({ prefix: recordsPrefix("networks") }, () => {
-      this.#wait = null
-      if (this.#admitted.size === 0) return
-      if (!secureNetworkIn(this.#store)) return this.#watchNetworks()
-      for (const connection of this.#admitted) connection.close()
-    })
-  }
-}
-
-function closing(connection: PeerConnection, error: OvlError): OvlError {
-  connection.close()
-  return error
-}
-
-function cannotEncrypt(name: string): OvlError {
-  const message = `server ${name} has version 0.1, which would send the frames of secure networks unencrypted, and is kept out of Raft`
-  return new OvlError("node_cannot_encrypt", message, {
-    hint: `upgrade it, or remove it with its endpoints: \`ovl node rm ${name}\``,
-  })
 }

@@ -258,7 +258,7 @@ export class ServerMesh {
 
   /**
    * Exchanges server addresses over a direct connection. Resolves to the address from which the other server sees the
-   * connection come, or to undefined if that server is too old to answer.
+   * connection come, or to undefined if the exchange fails.
    */
   async #exchange(direct: Direct): Promise<string | undefined> {
     const { connection } = direct

@@ -69,8 +69,7 @@ export class ServerRelay {
       const carrier = await dialer.at(address, { nodeId: identity.nodeId })
       adopt(openStream(carrier, { callback: id }, `server ${from.name}`), { ...from, role: "server" })
     }
-    // Errors are ignored: the requesting server notices a failed call-back by its timeout, and a server of an older
-    // version just ends the subscription.
+    // Errors are ignored: the requesting server notices a failed call-back by its timeout.
     const ignore = () => {}
     connection.subscribe(CALLBACKS_METHOD, fallback, (message) => void callBack(message).catch(ignore), ignore)
   }

@@ -2,7 +2,6 @@
 import * as z from "zod"
 import { CAPTURES_MAX, PING_PAIRS_MAX, PING_REQUESTS_PER_NODE_MAX } from "../../base/limits.ts"
 import { eventSchema } from "../event.ts"
-import type { Feature } from "../versions/features.ts"
 import { flowsAnswerSchema, flowsRequestSchema } from "../flows/flow.ts"
 import { networkViewSchema } from "../networks/network.ts"
 import { pathViewSchema, problemSchema } from "../nodes/node.ts"
@@ -64,16 +63,14 @@ const activitySchema = z.object({
   events: z.array(eventSchema),
   /** Problems of the node's own kernel and of the functions that it observes. */
   problems: z.array(problemSchema),
-  /** The worst paths to other nodes, sent together with `traffic`. Version 0.2 leaves them out. */
+  /** The worst paths to other nodes, sent together with `traffic`. */
   paths: z.array(networkPathSchema).optional(),
-  /** What the node has observed of its functions, sent together with `traffic`. Versions before 0.5 leave it out. */
+  /** What the node has observed of its functions, sent together with `traffic`. */
   observations: z.array(observationSchema).optional(),
 })
 export type Activity = z.infer<typeof activitySchema>
 
 export interface RequestRules {
-  /** The feature that a node must have to be asked; null if every release knows the request. */
-  since: Feature | null
   /** The most requests of this name that a node answers at the same time, for each tenant. */
   atOnceMax: number
   /** True if the time limit begins when a leader has the request. Otherwise it includes the search for a leader. */
@@ -130,7 +127,6 @@ export const REQUESTS = {
   /** The node sends probes to the requester, and answers which ones it has received from there. */
   probe: request({
     requires: "tenant",
-    since: null,
     atOnceMax: 32,
     awaitsElection: true,
     params: z.null(),
@@ -140,7 +136,6 @@ export const REQUESTS = {
   /** The node sends probes to published ports of the requester, and answers with their source address. */
   probePorts: request({
     requires: "admin",
-    since: "port_probes",
     atOnceMax: 32,
     params: portProbesSchema,
     answer: z.string(),
@@ -149,7 +144,6 @@ export const REQUESTS = {
   /** The node sends echo requests from its endpoints. The parameters map node ids to their tasks. */
   ping: request({
     requires: "tenant",
-    since: null,
     atOnceMax: PING_REQUESTS_PER_NODE_MAX,
     awaitsElection: true,
     params: z.record(idSchema, z.array(pingTaskSchema)),
@@ -161,21 +155,16 @@ export const REQUESTS = {
     },
   }),
   /** Begins to watch for the packets of a trace. */
-  watchTrace: request({ ...traceRequest, since: "capture" }),
+  watchTrace: request(traceRequest),
   /**
    * Begins to watch for a trace's packets on one segment of a path through routers, which the task's `leg` describes.
-   * It is separate from `watchTrace` because an older node would ignore `leg`.
    */
-  watchLeg: request({ ...traceRequest, since: "routed_traces" }),
-  /**
-   * Begins to watch for the packets of a UDP trace. It is separate from `watchTrace` because an older node would trace
-   * TCP.
-   */
-  watchUdp: request({ ...traceRequest, since: "udp_traces" }),
+  watchLeg: request(traceRequest),
+  /** Begins to watch for the packets of a UDP trace. */
+  watchUdp: request(traceRequest),
   /** Returns the addresses and routes inside the workloads of the requested endpoints that are on the node. */
   inside: request({
     requires: "tenant",
-    since: "routed_traces",
     atOnceMax: 32,
     params: insideRequestSchema,
     answer: z.array(insideSchema),
@@ -184,7 +173,6 @@ export const REQUESTS = {
   /** The node looks a domain name up from inside one of its workloads. */
   lookUp: request({
     requires: "tenant",
-    since: "egress_rules",
     atOnceMax: 32,
     params: lookUpTaskSchema,
     answer: lookUpResultSchema,
@@ -193,7 +181,6 @@ export const REQUESTS = {
   /** Returns what closed egress does with a connection of one of the node's workloads; null if it does not apply. */
   judgeEgress: request({
     requires: "tenant",
-    since: "egress_rules",
     atOnceMax: 32,
     params: egressQuestionSchema,
     answer: verdictSchema.nullable(),
@@ -205,7 +192,6 @@ export const REQUESTS = {
    */
   finishTrace: request({
     requires: "tenant",
-    since: "capture",
     atOnceMax: 32,
     params: traceTokenSchema,
     answer: z.array(traceEndSchema),
@@ -215,7 +201,6 @@ export const REQUESTS = {
   /** Begins to watch for the packets of a trace at the published port of a service. */
   watchPort: request({
     requires: "tenant",
-    since: "port_traces",
     atOnceMax: 32,
     params: portTaskSchema,
     answer: z.null(),
@@ -224,7 +209,6 @@ export const REQUESTS = {
   /** Ends the watch that `watchPort` began. The answer is empty if the watch has already ended. */
   finishPort: request({
     requires: "tenant",
-    since: "port_traces",
     atOnceMax: 32,
     params: traceTokenSchema,
     answer: z.array(portReportSchema).max(1),
@@ -234,7 +218,6 @@ export const REQUESTS = {
   /** Returns the node's kernel objects for the network whose id is the parameter. */
   kernel: request({
     requires: "tenant",
-    since: "capture",
     atOnceMax: 32,
     params: idSchema,
     answer: networkViewSchema.shape.kernel,
@@ -243,7 +226,6 @@ export const REQUESTS = {
   /** The node gives up an address reservation. The answer is false if its container uses the addresses again. */
   release: request({
     requires: "tenant",
-    since: "reservations",
     atOnceMax: 32,
     params: reservationRecordSchema.pick({ id: true, networkId: true, addresses: true }),
     answer: z.boolean(),
@@ -252,7 +234,6 @@ export const REQUESTS = {
   /** A page of the flows that the node has recorded on a network; null if it has recorded none there. */
   flows: request({
     requires: "tenant",
-    since: "rules",
     atOnceMax: 32,
     params: flowsRequestSchema,
     answer: flowsAnswerSchema.nullable(),
@@ -266,7 +247,6 @@ export const REQUESTS = {
    */
   routeRelays: request({
     requires: "tenant",
-    since: "network_routes",
     atOnceMax: 32,
     params: z.object({
       networkIds: z.array(idSchema),
@@ -277,7 +257,7 @@ export const REQUESTS = {
     answer: z.object({
       revision: z.int(),
       obstacles: z.array(obstacleSchema),
-      /** The ids of the routes whose destination the host reaches only by its default route. Version 0.4.0 omits them. */
+      /** The ids of the routes whose destination the host reaches only by its default route. */
       byGateway: z.array(z.string()).optional(),
     }),
     about: ({ networkIds }) => ({ networks: networkIds }),
@@ -285,7 +265,6 @@ export const REQUESTS = {
   /** The node's workloads of a tenant, or of ALL_TENANTS. */
   workloads: request({
     requires: "admin",
-    since: "remote_workloads",
     atOnceMax: 32,
     params: z.object({ tenant: z.string() }),
     answer: z.array(workloadViewSchema),
@@ -294,7 +273,6 @@ export const REQUESTS = {
   /** Starts an action on a workload of the node, or asks for the action's progress. */
   workloadTask: request({
     requires: "admin",
-    since: "remote_workloads",
     atOnceMax: 32,
     params: taskRequestSchema,
     answer: taskStateSchema,
@@ -303,7 +281,6 @@ export const REQUESTS = {
   /** Returns each WireGuard client's last handshake by endpoint id, in milliseconds since the epoch; 0 means none. */
   handshakes: request({
     requires: "tenant",
-    since: "wireguard_clients",
     atOnceMax: 32,
     params: z.array(idSchema),
     answer: z.record(idSchema, z.int().min(0).max(TIME_MAX_MS)),
@@ -312,7 +289,6 @@ export const REQUESTS = {
   /** Returns the number of open connections that the node has translated to each member of a service, by endpoint id. */
   connections: request({
     requires: "tenant",
-    since: "connection_counts",
     atOnceMax: 32,
     params: z.object({ networkId: idSchema, serviceId: idSchema }),
     answer: z.record(idSchema, z.int().min(0)),
@@ -321,7 +297,6 @@ export const REQUESTS = {
   /** Returns the time on the node's clock, in milliseconds since the epoch. */
   time: request({
     requires: "admin",
-    since: "node_clocks",
     atOnceMax: 32,
     params: z.null(),
     answer: z.int().min(0).max(TIME_MAX_MS),
@@ -330,7 +305,6 @@ export const REQUESTS = {
   /** The node reports the addresses that its host uses to the leader, and then answers. */
   reportRanges: request({
     requires: "admin",
-    since: "host_ranges",
     atOnceMax: 32,
     params: z.null(),
     answer: z.null(),
@@ -342,7 +316,6 @@ export const REQUESTS = {
    */
   becomeServer: request({
     requires: "admin",
-    since: "promotion",
     atOnceMax: 32,
     awaitsElection: true,
     params: z.object({ allowUnreachable: z.boolean().optional() }),
@@ -360,7 +333,6 @@ export const REQUESTS = {
    */
   tryTunnel: request({
     requires: "admin",
-    since: "secure_update",
     atOnceMax: 32,
     params: z.object({ networkIds: z.array(idSchema), stage: z.enum(["check", "connect", "end"]) }),
     answer: z.object({
@@ -375,7 +347,6 @@ export const REQUESTS = {
   /** A node limited to tenants erases its data of other tenants. `failure` says why something is left. */
   erase: request({
     requires: "admin",
-    since: "tenants",
     atOnceMax: 32,
     params: z.null(),
     answer: z.object({ failure: z.string().nullable(), hasWireguard: z.boolean() }),
@@ -384,7 +355,6 @@ export const REQUESTS = {
   /** The node answers once it has applied a tenant's removal at this revision, and none of its workloads is left. */
   endTenant: request({
     requires: "admin",
-    since: "tenant_limits",
     atOnceMax: 32,
     params: z.object({ revision: z.int() }),
     answer: z.null(),
@@ -395,7 +365,6 @@ export const REQUESTS = {
    */
   activity: request({
     requires: "tenant",
-    since: "capture",
     atOnceMax: 32,
     /**
      * The query for each node, by node id. `since` is the time of the oldest wanted event, in ms since the epoch. With
@@ -427,7 +396,6 @@ export const STREAMS = {
   /** Streams the frames that the node captures, as pcapng. The parameters say by node id what each node captures. */
   capture: {
     requires: "admin",
-    since: "capture",
     atOnceMax: CAPTURES_MAX,
     params: z.record(idSchema, capturePartSchema),
     about: (parts: Record<string, CapturePart>): Subjects => ({

@@ -124,7 +124,7 @@ export const traceTaskSchema = z.object({
   waitMs: z.number().min(0).max(5_000),
   /** True also follows the packets through the rules of nf_tables. */
   withRules: z.boolean(),
-  /** True keeps the connection out of the network's allowed flows. Versions before 0.5 ignore it. */
+  /** True keeps the connection out of the network's allowed flows. */
   isUnrecorded: z.boolean().optional(),
   /**
    * Set if the task traces one segment of a path through routers. The source and the target are then the ends of that
@@ -188,14 +188,11 @@ export const traceEndSchema = z.object({
   /** The name of each place, and the entries that forward packets from and to the workload there. */
   places: z.record(placeSchema, z.object({ at: z.string(), outbound: z.string(), inbound: z.string() })),
   faults: z.array(faultSchema),
-  /**
-   * Where the workload sends the packet next; null if nothing has arrived, or a guest has sent nothing. Version 0.2
-   * leaves it out.
-   */
+  /** Where the workload sends the packet next; null if nothing has arrived, or a guest has sent nothing. */
   onward: onwardSchema.nullish(),
   /** The member to which the source's node has sent a connection for a service. */
   translated: z.object({ to: addressSchema, port: portSchema }).optional(),
-  /** The path to the node of the other end. Version 0.2 leaves it out. */
+  /** The path to the node of the other end. */
   path: pathViewSchema.nullish(),
 })
 export type TraceEnd = z.infer<typeof traceEndSchema>
@@ -278,7 +275,7 @@ export const insideSchema = z.object({
   otherAddresses: z.array(z.string()),
   /** The destinations whose route leads through this interface to a router, each with its source address. */
   routed: z.array(z.object({ to: z.string(), from: z.string() })),
-  /** The address families in which the interface does not forward. Versions before 0.4.0 leave this out. */
+  /** The address families in which the interface does not forward. */
   notForwarded: z.array(z.literal([4, 6])).optional(),
 })
 export type Inside = z.infer<typeof insideSchema>

@@ -26,7 +26,7 @@ export const nameRecordSchema = z.object({
   ...settings,
   /** The `name` of the `ovl apply` file that created or adopted the record. */
   origin: z.string().optional(),
-  /** The other files that listed the record when they were last applied. Version 0.5.0 ignores the field. */
+  /** The other files that listed the record when they were last applied. */
   otherFiles: z.array(z.string()).optional(),
   created: z.string(),
   /** The time of the last change by `ovl apply`. */

@@ -1,4 +1,4 @@
-/** The aliases of an endpoint. Containers may have more and longer ones than the field `aliases` of 0.2.0 holds. */
+/** The aliases of an endpoint. Containers may have more and longer ones than the field `aliases` holds. */
 import { CONTAINER_ALIASES_MAX, DOMAIN_NAME_MAX_CHARS } from "./endpoint.ts"
 import { NAME_PATTERN } from "../name-rule.ts"
 import { WORKLOAD_ALIASES_MAX } from "../workloads/workload.ts"

@@ -34,24 +34,18 @@ export const endpointOwnerSchema = z.object({
   ifname: z.string().max(15),
   /** The user that may open a guest's tap device. If the field is absent, only root may. */
   uid: z.int().min(0).optional(),
-  /** Whether a guest's tap device was attached with `--no-egress`. A server of 0.2.0 drops the field. */
+  /** Whether a guest's tap device was attached with `--no-egress`. */
   noEgress: z.boolean().optional(),
   /**
    * Whether the endpoint was made by `attach --container`. If so, `id` is the container's name, and the endpoint
    * outlives the container's namespace.
    */
   followed: z.boolean().optional(),
-  /**
-   * The runtime's id of a container of `attach --container` that can be renamed. Only written with the feature
-   * `followed_renames`.
-   */
+  /** The runtime's id of a container of `attach --container` that can be renamed. */
   containerId: z.string().max(256).optional(),
   /** The name that a container of `attach --container` had before its first rename. */
   formerName: z.string().max(256).optional(),
-  /**
-   * The node's side of a WireGuard client's tunnel; `id` is then the client's public key. Needs the feature
-   * `wireguard_clients`.
-   */
+  /** The node's side of a WireGuard client's tunnel; `id` is then the client's public key. */
   server: serverSchema.optional(),
   ...clientSettingsSchema.shape,
 })
@@ -80,10 +74,7 @@ export const CONTAINER_ALIASES_MAX = 1_024
 export const DOMAIN_NAME_MAX_CHARS = 253
 export const moreAliasesSchema = z.array(z.string().max(DOMAIN_NAME_MAX_CHARS)).max(CONTAINER_ALIASES_MAX)
 
-/**
- * The settings of an endpoint that is the host itself: the host's ports that workloads on the network may reach. `last`
- * needs the feature `exposed_ranges`.
- */
+/** The settings of an endpoint that is the host itself: the host's ports that workloads on the network may reach. */
 export const hostSettingsSchema = z.object({
   expose: z
     .array(z.object({ port: z.int(), last: z.int().optional(), protocol: z.enum(["tcp", "udp"]) }))
@@ -118,14 +109,9 @@ export const endpointRecordSchema = z.object({
   ip: z.string().nullable(),
   /** The IPv6 address on a dual-stack network, otherwise null. Old records do not have the field. */
   ip6: z.string().nullish(),
-  /**
-   * Link-local addresses that the runtime has added, without prefix length. Needs the feature `link_local_addresses`.
-   */
+  /** Link-local addresses that the runtime has added, without prefix length. */
   linkLocal: z.array(z.string()).optional(),
-  /**
-   * Set if the endpoint's node has found a `routerConflict`, so that no route uses the endpoint as its router. Needs
-   * the feature `network_routes`.
-   */
+  /** Set if the endpoint's node has found a `routerConflict`, so that no route uses the endpoint as its router. */
   isUnsafeRouter: z.literal(true).optional(),
   mac: z.string(),
   ifname: z.string(),
@@ -136,21 +122,19 @@ export const endpointRecordSchema = z.object({
   /** Which program created the namespace: ovl (`run`) or another one (`attach`). */
   origin: z.enum(["run", "attach"]),
   egress: egressSchema.nullable(),
-  /** The workload's routes through a router on this network. Needs the feature `routes`. */
+  /** The workload's routes through a router on this network. */
   routes: routesSchema.optional(),
-  /** The endpoint's rate limits. Only written when every node supports the feature `bandwidth`. */
+  /** The endpoint's rate limits. */
   bandwidth: bandwidthSchema.optional(),
   /** Published ports. Old records do not have the field. */
   ports: z.array(portMappingSchema).optional(),
-  /** Additional DNS names of the workload. Only written when every node supports aliases. */
+  /** Additional DNS names of the workload. */
   aliases: z.array(nameSchema).optional(),
   /** A container's aliases that `aliases` cannot hold. Needs `container_names`, as does `unhealthy`. */
   moreAliases: moreAliasesSchema.optional(),
   /** Set while the container fails its health check. */
   unhealthy: z.literal(true).optional(),
-  /**
-   * Set while the container has a health check and has not passed it yet. Needs the feature `services`, as do labels.
-   */
+  /** Set while the container has a health check and has not passed it yet. */
   starting: z.literal(true).optional(),
   labels: z.record(z.string(), z.string()).optional(),
   /**
@@ -158,16 +142,13 @@ export const endpointRecordSchema = z.object({
    * `--label`.
    */
   containerLabels: z.array(z.string()).optional(),
-  /** The container's Compose project. Only written with the feature `proxy_labels`; older versions ignore it. */
+  /** The container's Compose project. */
   project: z.string().max(PROXY_NAME_MAX_CHARS).optional(),
-  /** Set while `--proxy-labels` lists the container on this network. Needs the feature `proxy_labels`. */
+  /** Set while `--proxy-labels` lists the container on this network. */
   proxy: proxyEntrySchema.optional(),
-  /**
-   * The container runtime or other owner that asked for the endpoint, if any. Only written when every node supports the
-   * field.
-   */
+  /** The container runtime or other owner that asked for the endpoint, if any. */
   owner: endpointOwnerSchema.optional(),
-  /** The settings of an endpoint of `attach --host`. Needs the feature `services`. */
+  /** The settings of an endpoint of `attach --host`. */
   host: hostSettingsSchema.optional(),
   state: endpointStateSchema,
   created: z.string(),
@@ -176,7 +157,7 @@ export type EndpointRecord = z.infer<typeof endpointRecordSchema>
 
 /**
  * An endpoint's labels and health. An update replaces these fields together: a field that it leaves out is removed,
- * except for `project`, which no call may have while a node is too old for it.
+ * except for `project`.
  */
 export const labelsAndHealthSchema = endpointRecordSchema.pick({
   labels: true,

@@ -4,7 +4,6 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { IFNAME_MAX_CHARS, PORT_MAX, VXLAN_PORT } from "../../base/limits.ts"
-import type { FeatureUse } from "../versions/features.ts"
 import { qualifiedName } from "../name-rule.ts"
 import { isTransitDevice } from "../services/transit.ts"
 import { HELLO_PORT, TUNNEL_PORT } from "../tunnel/addresses.ts"
@@ -84,12 +83,6 @@ function parseExposedPort(text: string): ExposedPort {
 
 export function formatExposedPort({ port, last, protocol }: ExposedPort): string {
   return `${port}${last === undefined ? "" : `-${last}`}/${protocol}`
-}
-
-/** Returns the feature that every node must support before a host is attached with these exposed ports. */
-export function featureOfHost({ expose }: { expose: readonly ExposedPort[] }): FeatureUse {
-  if (expose.some(({ last }) => last !== undefined)) return { feature: "exposed_ranges", what: "a range in --expose" }
-  return { feature: "services", what: "an attached host" }
 }
 
 function invalid(what: string, why: string, hint: string): OvlError {

@@ -1,15 +1,10 @@
 /** The request and the answer of `ovl apply`, and its limits. */
 import * as z from "zod"
 import { OvlError } from "../../base/errors.ts"
-import { requireFeature } from "../versions/features.ts"
 import { problemSchema } from "../nodes/node.ts"
-import { PART_KINDS, PARTS, titleOf } from "./parts.ts"
+import { PART_KINDS, titleOf } from "./parts.ts"
 import { PART_PLURALS } from "../resources.ts"
 import { type ClusterFile, clusterFileSchema } from "./schema.ts"
-import { featureOfConsul } from "../networks/consul-access.ts"
-import { featureOfEgress } from "../networks/egress-settings.ts"
-import { egressOfEntry } from "./entries.ts"
-import { featureOfProxyLabels } from "../networks/proxy-labels.ts"
 
 export const FILE_NETWORKS_MAX = 256
 /** The most rules, routes, services and names in all networks of a file together. */
@@ -82,24 +77,6 @@ export function checkNamed({ name, prune, adopt }: ApplyRequest): void {
   throw new OvlError("origin_missing", `${adopt ? "--adopt" : "--prune"}: the file has no top-level name`, {
     hint: `add the top-level key \`name\`: ${why}`,
   })
-}
-
-/** Checks that every node supports the features that the request uses. Errors: nodes_too_old. */
-export function requireFeatures(
-  clusterState: Parameters<typeof requireFeature>[0],
-  { adopt, networks = {} }: ApplyRequest,
-): void {
-  requireFeature(clusterState, "rules", "apply")
-  if (adopt) requireFeature(clusterState, "adoption", "apply --adopt")
-  const entries = Object.values(networks)
-  const settings = entries.map(
-    (entry) =>
-      featureOfProxyLabels({ proxyLabels: entry["proxy-labels"] }) ??
-      featureOfEgress(egressOfEntry(entry)) ??
-      featureOfConsul({ consul: entry.consul, consulPrefix: entry["consul-prefix"] }),
-  )
-  for (const use of [...settings, ...PART_KINDS.flatMap((kind) => entries.flatMap(PARTS[kind].features))])
-    if (use) requireFeature(clusterState, use.feature, use.what)
 }
 
 const PARTICIPLES = {

@@ -3,7 +3,6 @@ import { sortedBy } from "../../base/sort.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { isEnabled } from "../proxy/traefik-labels.ts"
 import { PART_PLURALS, type Plural, plurals, type RecordOf, resourceOf, RESOURCES } from "../resources.ts"
-import { nodesWithout } from "../versions/features.ts"
 
 /** The settings of an object, with the keys of the file. */
 export type FileEntry = Record<string, unknown>
@@ -70,10 +69,9 @@ export function fileObjects(clusterState: ClusterState): Iterable<FileObject> {
 
 /**
  * Adds `proxy-labels: false` to the networks that are older than this setting and have containers that it would list,
- * because a network that the file creates has it on. The other networks keep an entry that older versions can read.
+ * because a network that the file creates has it on.
  */
 export function withProxyLabelsOff(clusterState: ClusterState, objects: Iterable<FileObject>): Iterable<FileObject> {
-  if (nodesWithout(clusterState.nodes.values(), "proxy_labels").length > 0) return objects
   const older = clusterState.networks.values().filter(({ proxyLabels }) => proxyLabels === undefined)
   const asksForTraefik = (id: string) => [...clusterState.endpointsOf(id)].some(({ labels }) => isEnabled(labels))
   const ids = new Set(older.map(({ id }) => id).filter(asksForTraefik))

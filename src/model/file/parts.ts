@@ -2,15 +2,14 @@
  * The parts of a network are its rules, routes, services and names. This table says how a file lists each kind, and how a
  * requested part is compared with an existing one. `ovl apply` and `ovl lab up` both plan from it.
  */
-import { OvlError, tryOr } from "../../base/errors.ts"
+import { OvlError } from "../../base/errors.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import type { FeatureUse } from "../versions/features.ts"
 import { foldName } from "../names.ts"
 import { type KindOf, PART_PLURALS, type PartPlural, type RecordOf, RESOURCES } from "../resources.ts"
 import { describeRoute, type RouteSettings } from "../routing/settings.ts"
-import { featureOfRule, ruleKey, type RuleSettings } from "../rules/settings.ts"
+import { ruleKey, type RuleSettings } from "../rules/settings.ts"
 import type { ServiceSpec } from "../services/service.ts"
-import { featureOfOptions, type ServiceSettings } from "../services/settings.ts"
+import type { ServiceSettings } from "../services/settings.ts"
 import {
   type Difference,
   type ExistingRoute,
@@ -18,15 +17,7 @@ import {
   routeDifferences,
   serviceDifferences,
 } from "./differences.ts"
-import {
-  entryOfName,
-  entryOfRoute,
-  nameOfEntry,
-  requestOfEntry,
-  routeOfEntry,
-  ruleOfEntry,
-  serviceOfEntry,
-} from "./entries.ts"
+import { entryOfName, entryOfRoute, nameOfEntry, routeOfEntry, ruleOfEntry, serviceOfEntry } from "./entries.ts"
 import type { NetworkEntry } from "./schema.ts"
 import type { NameSettings } from "../dns/name.ts"
 
@@ -67,8 +58,6 @@ interface Part<K extends PartKind> {
   differences?(wanted: RequestedPart<K>, found: ExistingPart<K>, clusterState?: ClusterState): Difference[]
   /** Returns the settings that a plan prints for a new part, beside its name. */
   details(wanted: RequestedPart<K>, entry: NetworkEntry): Record<string, unknown>
-  /** Returns the features that all nodes must have for the parts that a network's entry lists. */
-  features(entry: NetworkEntry): (FeatureUse | undefined)[]
 }
 
 /** How a file lists and compares each kind of part. Plans list the kinds in this order. */
@@ -80,7 +69,6 @@ export const PARTS: { [K in PartKind]: Part<K> } = {
     nameOf: RESOURCES.rules.inFile.name,
     keyOf: (rule) => ruleKey("", rule),
     details: () => ({}),
-    features: ({ rules = [] }) => rules.map(featureOfRule),
   },
   route: {
     plural: "routes",
@@ -93,7 +81,6 @@ export const PARTS: { [K in PartKind]: Part<K> } = {
       const { to, from, ...router } = entryOfRoute(route)
       return router
     },
-    features: ({ routes = [] }) => routes.map(() => ({ feature: "network_routes", what: "a route" })),
   },
   service: {
     plural: "services",
@@ -106,11 +93,6 @@ export const PARTS: { [K in PartKind]: Part<K> } = {
     keyOf: ({ name }) => foldName(name),
     differences: serviceDifferences,
     details: ({ name }, { services = {} }) => services[name] ?? {},
-    features: ({ services = {} }) =>
-      // The checks of the file report a malformed entry, with its place.
-      Object.entries(services).map(([name, entry]) =>
-        tryOr(undefined, () => featureOfOptions(requestOfEntry(name, entry))),
-      ),
   },
   name: {
     plural: "names",
@@ -120,7 +102,6 @@ export const PARTS: { [K in PartKind]: Part<K> } = {
     keyOf: ({ name }) => name,
     differences: nameDifferences,
     details: entryOfName,
-    features: ({ names }) => (names ? [{ feature: "network_names", what: "the key names" }] : []),
   },
 }
 

@@ -26,7 +26,6 @@ import { nameRemovalCommand } from "../dns/settings.ts"
 import { namesSameNodes } from "../routing/route-nodes.ts"
 import { hasLostMembers } from "../services/members.ts"
 import { networkStaysSecure } from "../networks/network-settings.ts"
-import { nodesWithout } from "../versions/features.ts"
 
 interface Match<Kind extends FileChange["kind"], Wanted, Found> extends Pick<FileChange, "network" | "name"> {
   kind: Kind
@@ -226,15 +225,8 @@ export class FilePlan {
     }
     if (kind === "network" && found.wasUnencrypted && wanted.secure === false)
       throw networkStaysSecure(found, "it was made secure: write `secure: true` in its entry")
-    const needsNew = kind === "network" ? this.#needsNewNetwork(differences) : isNetworkReplaced
+    const needsNew = kind === "network" ? !differences.every(changesInPlace) : isNetworkReplaced
     return needsNew ? "replace" : differences.length > 0 ? "update" : "none"
-  }
-
-  /** Beside older nodes, a network becomes secure only by its replacement. */
-  #needsNewNetwork(differences: readonly Difference[]): boolean {
-    if (!differences.every(changesInPlace)) return true
-    const hasOlderNodes = nodesWithout(this.#clusterState.nodes.values(), "secure_update").length > 0
-    return hasOlderNodes && differences.some(({ key }) => key === "secure")
   }
 
   #matchNetwork(name: string, entry: NetworkEntry): AnyMatch & { kind: "network" } {

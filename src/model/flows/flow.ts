@@ -92,7 +92,7 @@ export const flowsRequestSchema = z.object({
   networkId: z.string().max(64),
   /** The verdict of the wanted flows. The default is both verdicts. */
   verdict: verdictSchema.optional(),
-  /** Asks for the egress flows. No network records them while a node lacks the feature `egress_rules`. */
+  /** Asks for the egress flows. */
   egress: z.literal(true).optional(),
   /** How far back flows and losses are wanted. The time is relative, since the clocks of nodes differ. */
   withinMs: z.number(),
@@ -112,7 +112,7 @@ export const flowsAnswerSchema = z.object({
   rows: z.array(flowRowSchema),
   /** The workloads of `rows` that have been removed. */
   removed: z.array(traitsSchema),
-  /** The names of the node's stopped workloads and containers on the network. Versions before 0.5 leave them out. */
+  /** The names of the node's stopped workloads and containers on the network. */
   stopped: z.array(z.string()).optional(),
   /** The cursor of the next page; null on the last page. */
   next: z.int().nullable(),

@@ -17,10 +17,7 @@ export const authorSchema = z.object({
 
 export const COMMAND_ID_MAX_CHARS = 64
 
-/**
- * The author in a call. Calls of one kind with the same author and `commandId` form one change. A server of 0.5.0 drops
- * that field, and records each call by itself.
- */
+/** The author in a call. Calls of one kind with the same author and `commandId` form one change. */
 export const callAuthorSchema = authorSchema.extend({ commandId: z.string().max(COMMAND_ID_MAX_CHARS).optional() })
 export type Author = z.infer<typeof callAuthorSchema>
 
@@ -63,7 +60,7 @@ const historyEntrySchema = z.object({
   isTenantRemoved: z.literal(true).optional(),
   /** The command that made the change, such as `network rm`, or `gap` for a gap. */
   command: z.string(),
-  /** The author of the change. Null if an older server passed the request on, or if the entry is a gap. */
+  /** The author of the change. Null if none was stored, and for a gap. */
   author: authorSchema.nullable(),
   objects: z.array(objectChangeSchema),
   /**

@@ -24,7 +24,7 @@ export function undoCommand(change: number, objects: readonly ObjectChange[], ha
   return hasUndoCommand ? `ovl undo ${change}` : undoInSteps(change, objects)
 }
 
-/** Returns an undo of the commands that 0.5.0 has, or null if it would exceed UNDO_NAMES_MAX. */
+/** Returns an undo in several commands, for a change that `ovl undo` cannot take back, or null if it would exceed UNDO_NAMES_MAX. */
 function undoInSteps(change: number, objects: readonly ObjectChange[]): string | null {
   const created = objects.filter(({ action }) => action === "create")
   const lost = objects.filter(isLoss)

@@ -2,7 +2,6 @@
 import { SubjectError } from "../../base/errors.ts"
 import { DEFAULT_TENANT } from "../names.ts"
 import { protectedPrefix, TENANT_KEYS_FOLDER, tenantKeysPrefix } from "../store/keys.ts"
-import type { FeatureUse } from "../versions/features.ts"
 import { hasGateway, type NetworkRecord, type NetworkUpdate } from "./network.ts"
 import { listOf } from "../../base/name-list.ts"
 import type { Problem } from "../nodes/node.ts"
@@ -51,7 +50,7 @@ export function consulPrefixOf(network: Pick<NetworkRecord, "name" | "tenant" | 
  * consul_access_invalid (usage).
  */
 export function checkConsulPrefix(network: NetworkRecord, kvPrefix: string): void {
-  if (!featureOfConsul(network)) return
+  if (!hasConsulSetting(network)) return
   const { name, tenant } = network
   const prefix = consulPrefixOf(network)
   const hint = "choose another folder with --consul-prefix"
@@ -78,10 +77,9 @@ export function sharedPrefixWarnings(networks: ReadonlyMap<string, NetworkRecord
   return [{ code: "consul_prefix_shared", message, hint, level: "warning" }]
 }
 
-/** Returns the feature that nodes need for a request or a record with one of the settings. */
-export function featureOfConsul({ consul, consulPrefix }: ConsulRequest): FeatureUse | undefined {
-  if (consul !== undefined) return { feature: "workload_consul", what: "--consul" }
-  return consulPrefix === undefined ? undefined : { feature: "workload_consul", what: "--consul-prefix" }
+/** Whether a request or a record has `--consul` or `--consul-prefix`. */
+export function hasConsulSetting({ consul, consulPrefix }: ConsulRequest): boolean {
+  return consul !== undefined || consulPrefix !== undefined
 }
 
 /**

@@ -1,5 +1,4 @@
-/** A network's settings for egress and for rules from labels, which need the feature `egress_rules`. */
-import type { FeatureUse } from "../versions/features.ts"
+/** A network's settings for egress and for rules from labels. */
 import type { NetworkRecord, NetworkSpec } from "./network.ts"
 
 const OPTIONS = {
@@ -15,12 +14,6 @@ export type EgressRequest = Pick<NetworkSpec, Field>
 /** Returns the settings that are on. A setting that the request leaves out keeps its value of `before`. */
 export function egressSettings(request: EgressRequest, before: EgressRequest = {}): Pick<NetworkRecord, Field> {
   return Object.fromEntries(FIELDS.filter((field) => request[field] ?? before[field]).map((field) => [field, true]))
-}
-
-/** Returns the feature that nodes need if the request has one of the settings. An older leader refuses even `false`. */
-export function featureOfEgress(request: EgressRequest): FeatureUse | undefined {
-  const [what] = egressOptions(request)
-  return what === undefined ? undefined : { feature: "egress_rules", what }
 }
 
 /** Returns the update that turns the settings `found` into `wanted`. It has only the settings that differ. */

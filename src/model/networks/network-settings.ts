@@ -1,11 +1,10 @@
 /** The settings that a request gives a network, and the feature that nodes need for them. */
 import { SubjectError } from "../../base/errors.ts"
 import type { SubnetSettings } from "../addresses/network-subnets.ts"
-import type { FeatureUse } from "../versions/features.ts"
 import { hasGateway, hasNoSubnet, type NetworkRecord, type NetworkSpec, type NetworkUpdate } from "./network.ts"
 import { parseRouters } from "../routing/router-routes.ts"
-import { consulSettings, featureOfConsul } from "./consul-access.ts"
-import { egressSettings, featureOfEgress } from "./egress-settings.ts"
+import { consulSettings } from "./consul-access.ts"
+import { egressSettings } from "./egress-settings.ts"
 import { proxyLabelsSetting } from "./proxy-labels.ts"
 
 type NetworkSettings = Omit<NetworkRecord, "id" | "name" | "tenant" | "vni" | "secure" | "created">
@@ -67,21 +66,4 @@ function checkClosable<Settings extends NetworkSettings>(name: string, network: 
   throw new SubjectError("network_not_closable", `network ${name}`, `${closing} and ${option} exclude each other`, {
     hint: `rules identify workloads by their addresses: create a network without ${option}`,
   })
-}
-
-/**
- * Returns the feature that nodes need for this network, or undefined if every release supports it. The checks must list
- * the newest feature first.
- */
-export function featureOfNetwork(network: NetworkSettings): FeatureUse | undefined {
-  const egress = featureOfEgress(network)
-  if (egress) return egress
-  if (network.consul || network.consulPrefix) return featureOfConsul(network)
-  if (network.closed) return { feature: "rules", what: "--closed" }
-  if (network.flows) return { feature: "rules", what: "--flows" }
-  if (hasNoSubnet(network)) return { feature: "plain_segments", what: "--subnet none" }
-  if (!hasGateway(network)) return { feature: "plain_segments", what: "--gateway none" }
-  if (network.routers) return { feature: "routes", what: "--router" }
-  if (network.noDhcp) return { feature: "plain_segments", what: "--no-dhcp" }
-  return undefined
 }

@@ -108,7 +108,7 @@ export const networkRecordSchema = z.object({
   labelRules: z.literal(true).optional(),
   /**
    * Whether the catalog lists the containers with `traefik.enable=true`. `default` is on without a user's choice. The
-   * field is absent, and so off, if a node was too old for it when the network was created.
+   * field is absent, and so off, on a network that was created before every node had 0.6.0.
    */
   proxyLabels: z.literal([true, false, "default"]).optional(),
   /** Set if the workloads may use Consul's API at the gateway addresses. */
@@ -120,7 +120,7 @@ export const networkRecordSchema = z.object({
   formerClosings: z.array(formerClosingSchema).optional(),
   /** The `name` of the file of `ovl apply` that created the network. */
   origin: z.string().optional(),
-  /** The other files that listed the network when they were last applied. Version 0.5.0 ignores the field. */
+  /** The other files that listed the network when they were last applied. */
   otherFiles: z.array(z.string()).optional(),
   created: z.string(),
   updated: z.string().optional(),

@@ -1,18 +1,8 @@
-/**
- * A network's setting `--proxy-labels`. Older versions ignore it without harm, so only the listed containers keep them
- * out of the cluster.
- */
-import type { FeatureUse } from "../versions/features.ts"
+/** A network's setting `--proxy-labels`. */
 import type { NetworkRecord, NetworkSpec } from "./network.ts"
 
 export type ProxyLabelsRequest = Pick<NetworkSpec, "proxyLabels">
 type Stored = Pick<NetworkRecord, "proxyLabels">
-
-/** Returns the feature that nodes need if the request has the setting. An older leader refuses even `false`. */
-export function featureOfProxyLabels(request: ProxyLabelsRequest): FeatureUse | undefined {
-  const [what] = proxyLabelsOptions(request)
-  return what === undefined ? undefined : { feature: "proxy_labels", what }
-}
 
 /** Returns the value that a user has set, or undefined if the network still has the value of its creation. */
 export function chosenProxyLabels({ proxyLabels }: Stored): boolean | undefined {

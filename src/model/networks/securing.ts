@@ -6,14 +6,8 @@ import type { ClusterState } from "../cluster-state.ts"
 import type { NodeRecord } from "../nodes/node.ts"
 import { endpointsBeside, isNamedRouter } from "../routing/router-networks.ts"
 import { commandIn, mayServe } from "../tenants/tenant.ts"
-import { nodesWithout, requireFeature } from "../versions/features.ts"
 import { IPV6_MTU_MIN_BYTES, narrowestNode, overlayMtu, vxlanOverhead } from "../views.ts"
 import type { NetworkRecord } from "./network.ts"
-
-/** Refuses the change while a node is too old to follow it at once. Errors: nodes_too_old. */
-export function requireSecuringFeature(nodes: Parameters<typeof requireFeature>[0], { name }: NetworkRecord): void {
-  requireFeature(nodes, "secure_update", `making network ${name} secure`)
-}
 
 /** Returns the nodes that send the network's frames: those with an endpoint, and those that publish its services. */
 export function sendersOf(clusterState: ClusterState, { id, tenant }: NetworkRecord): NodeRecord[] {
@@ -77,7 +71,7 @@ function checkRouters(clusterState: ClusterState, network: NetworkRecord, togeth
 
 /**
  * Returns the end of a hint that names the commands which make the unencrypted networks between two nodes secure. It is
- * empty if the nodes share no such network, or if a node is too old for the commands.
+ * empty if the nodes share no such network.
  */
 export function securingHint({
   clusterState,
@@ -88,7 +82,6 @@ export function securingHint({
   self: NodeRecord
   peer: NodeRecord
 }): string {
-  if (nodesWithout(clusterState.nodes.values(), "secure_update").length > 0) return ""
   const published = clusterState.publishedNetworks()
   const own = new Set(clusterState.indexOfNode(self.id).byNetwork.keys())
   const isOnPeer = (id: string) => clusterState.indexOfNode(peer.id).byNetwork.count(id) > 0

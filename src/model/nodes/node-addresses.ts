@@ -3,7 +3,6 @@
  * node.
  */
 import { type Family, familyOf, parseIp, parseSubnet, subnetContains } from "../addresses/ip.ts"
-import { type FeatureUse, nodesWithout } from "../versions/features.ts"
 import type { NodeRecord } from "./node.ts"
 
 /** The maximum lengths of a node record's `addresses` and `observed`. */
@@ -23,32 +22,10 @@ export function outsideAddresses({ publicAddress, observed }: NodeRecord): strin
   return [...(publicAddress ? [publicAddress] : []), ...(observed ?? [])]
 }
 
-/**
- * Whether node `selfId` can have a VTEP of this address family: all nodes support the feature `paths`, and another
- * server has an address of the family.
- */
+/** Whether node `selfId` can have a VTEP of this address family, because another server has an address of the family. */
 export function servesFamily(nodes: readonly NodeRecord[], selfId: string, family: Family): boolean {
   const servers = nodes.filter(({ id, role, state }) => id !== selfId && role === "server" && state === "member")
-  const hasFamily = servers.flatMap(candidateAddresses).some((address) => familyOf(address) === family)
-  return hasFamily && nodesWithout(nodes, "paths").length === 0
-}
-
-/** Returns the feature without which an older node would misread this node record, or undefined if it needs none. */
-export function featureOfNode(node: NodeRecord): FeatureUse | undefined {
-  if (node.state === "member" && node.drained)
-    return { feature: "service_options", what: `the drained node ${node.name}` }
-  if (node.state === "member" && node.tenants) return { feature: "tenants", what: `the limited node ${node.name}` }
-  const what = node.state === "member" && newerUse(node)
-  return what ? { feature: "paths", what } : undefined
-}
-
-function newerUse({ name, displaced, mixedFamilies, publicAddress, paths }: NodeRecord): string | null {
-  if (Object.values(paths ?? {}).some(({ tunnel }) => tunnel === "used"))
-    return `node ${name} with a path around blocked VXLAN`
-  if (displaced) return `node ${name} with the address of another node`
-  if (mixedFamilies) return `node ${name} of another address family`
-  if (publicAddress?.includes(":")) return `node ${name} with an IPv6 --public-address`
-  return null
+  return servers.flatMap(candidateAddresses).some((address) => familyOf(address) === family)
 }
 
 /** Strips the prefix with which an IPv6 socket shows an IPv4 peer, as in `::ffff:192.0.2.1`. */

@@ -2,7 +2,6 @@
 import type { ErrorCode } from "../../base/codes/codes.ts"
 import * as z from "zod"
 import { observationSchema } from "./observation.ts"
-import { downgradeBlockerSchema } from "../versions/downgrade.ts"
 import { MTU_MIN_BYTES } from "../../base/limits.ts"
 import { NAME_MAX_CHARS } from "../name-rule.ts"
 import { nameSchema } from "../names.ts"
@@ -18,7 +17,7 @@ export const pathFaultSchema = z.object({
    * without frames, until a probe has passed it, or for a while after plain VXLAN works again.
    */
   tunnel: z.enum(["used", "kept"]).optional(),
-  /** Set if the two nodes prefer the tunnel, but only plain VXLAN works. Needs the feature `tunnel_preference`. */
+  /** Set if the two nodes prefer the tunnel, but only plain VXLAN works. */
   tunnelFails: z.literal(true).optional(),
   /** The largest network MTU whose frames pass the path: `mtu` in plain VXLAN, and `tunnelMtu` in the tunnel. */
   mtu: z.int().min(MTU_MIN_BYTES).optional(),
@@ -58,7 +57,7 @@ export const nodeRecordSchema = z.object({
   /** Subnet of the node's egress bridge, once it has one. Networks with egress must not overlap it. */
   egressSubnet: z.string().nullish(),
   bootId: z.string(),
-  /** VNIs that other programs' devices use on this node. Nodes of version 0.1 do not report them. */
+  /** VNIs that other programs' devices use on this node. */
   usedVnis: z.array(z.int()).nullish(),
   /**
    * Whether the node is behind NAT. Other nodes then cannot reach `address`, which need not be unique, and all of the
@@ -67,17 +66,12 @@ export const nodeRecordSchema = z.object({
   nat: z.boolean().nullish(),
   /** The address at which nodes behind NAT reach this node, if it is not `address`. */
   publicAddress: z.string().nullish(),
-  /**
-   * Further addresses of the node's interfaces, in both families. This field and the fields up to `paths` belong to the
-   * feature `paths`.
-   */
+  /** Further addresses of the node's interfaces, in both families. */
   addresses: z.array(z.string()).nullish(),
   /** Addresses that the host does not have, and at which other nodes have reached or seen this server. */
   observed: z.array(z.string()).nullish(),
   /** Whether another node has since reported the same `address`, so that no plain VXLAN frame is sent there. */
   displaced: z.boolean().nullish(),
-  /** Whether another node had a VTEP of the other address family when this node took `address`. */
-  mixedFamilies: z.boolean().nullish(),
   /** The value of `--public-address`, if it is a DNS name. `publicAddress` then holds what the node has resolved. */
   publicName: z.string().nullish(),
   /** A port of the public and observed addresses that is forwarded to the port of `peerAddress`. */
@@ -86,14 +80,14 @@ export const nodeRecordSchema = z.object({
   paths: z.record(z.string(), pathFaultSchema).nullish(),
   /**
    * True if the node prefers the tunnel to plain VXLAN, by its option or by default. False if its operator has chosen
-   * `--no-prefer-tunnel`. Needs the feature `tunnel_preference`.
+   * `--no-prefer-tunnel`.
    */
   preferTunnel: z.boolean().nullish(),
   /** Present while the node takes part in the WireGuard tunnel. */
   tunnel: tunnelRecordSchema.nullish(),
-  /** Present on a limited node: the tenants whose workloads it runs. Needs the feature `tenants`. */
+  /** Present on a limited node: the tenants whose workloads it runs. */
   tenants: z.array(z.string()).optional(),
-  /** Set if the node's service members get no new connections. Needs the feature `service_options`. */
+  /** Set if the node's service members get no new connections. */
   drained: z.literal(true).optional(),
   joined: z.string(),
   /** SHA-256 of the node's certificate request: a join that is repeated after a lost answer is recognised by it. */
@@ -102,6 +96,8 @@ export const nodeRecordSchema = z.object({
   joinToken: z.string().optional(),
   /** A copy of `foundedBy` of the cluster's record, which only servers have. Read it with `hasNewDefaults`. */
   foundedBy: z.string().optional(),
+  /** A copy of `clusterVersion` of the cluster's record. Read it with `raisedVersion`. */
+  clusterVersion: z.string().optional(),
 })
 export type NodeRecord = z.infer<typeof nodeRecordSchema>
 
@@ -172,7 +168,7 @@ export const problemSchema = z.object({
   tenant: z.string().optional(),
   /** The name of the other node, if the problem concerns the path to that node. */
   peer: z.string().optional(),
-  /** What the problem concerns. Code reads this field, never the message. Versions before 0.6.0 leave it out. */
+  /** What the problem concerns. Code reads this field, never the message. */
   about: z
     .object({ nodes: z.array(z.string()), networkId: z.string(), workload: z.string() })
     .partial()
@@ -231,12 +227,9 @@ export const statusViewSchema = z.object({
     nodes: z.int(),
     /** The cluster's store: `embedded`, or the URL of etcd. Left out while no server answers. */
     store: z.string().optional(),
-    /**
-     * Set if the cluster has more than 1,000 clients and uses the feature `big_cluster`. Left out while no server
-     * answers.
-     */
+    /** Set if the cluster has more than 1,000 clients. Left out while no server answers. */
     big: z.literal(true).optional(),
-    /** SHA-256 of the certificate of the authority that this node trusts. Versions before 0.5 leave it out. */
+    /** SHA-256 of the certificate of the authority that this node trusts. */
     authority: z.string().optional(),
   }),
   networks: z.int(),
@@ -259,21 +252,20 @@ export const statusViewSchema = z.object({
   backup: z.object({ newest: z.string().nullable() }).optional(),
   /** The time of the cluster's last recorded backup, whichever node saved it. Only servers have this field. */
   lastBackup: z.string().optional(),
-  /**
-   * The things in use that older versions do not know, and with which they refuse to start or join. A client's list
-   * lacks the endpoints of networks that it does not follow.
-   */
-  downgradeBlockers: z.array(downgradeBlockerSchema).optional(),
+  /** Has one entry once the cluster's version was raised, after which no node can return to a release before `needs`. */
+  downgradeBlockers: z
+    .array(z.object({ needs: z.string(), what: z.string(), count: z.int(), names: z.array(z.string()) }))
+    .optional(),
   /** The address of `--dns`, if the daemon was started with that option. */
   dns: z.string().optional(),
   /** The state of the CNI plugin, present only after `ovl install cni`. */
   cni: cniViewSchema.optional(),
   /** The state of the WireGuard tunnel, present only while this node has a tunnel. */
   tunnel: tunnelViewSchema.optional(),
-  /** The paths to other nodes, sorted by node name. Older daemons do not send this field. */
-  paths: z.array(pathViewSchema).optional(),
-  /** What the node has observed of its functions. Versions before 0.5 leave it out. */
-  observations: z.array(observationSchema).optional(),
+  /** The paths to other nodes, sorted by node name. */
+  paths: z.array(pathViewSchema),
+  /** What the node has observed of its functions. */
+  observations: z.array(observationSchema),
   health: z.enum(["ok", "degraded"]),
   problems: z.array(problemSchema),
 })
@@ -316,10 +308,7 @@ export type NodeUpdated = z.infer<typeof nodeUpdatedSchema>
 export const nodeDrainedSchema = nodeViewSchema.extend({ problems: z.array(problemSchema).optional() })
 export type NodeDrained = z.infer<typeof nodeDrainedSchema>
 
-/**
- * The fields that restrict a token. Without them, a token joins a node as an administrator and also opens the API. They
- * need the feature `tenants`.
- */
+/** The fields that restrict a token. Without them, a token joins a node as an administrator and also opens the API. */
 const tokenLimitsSchema = z
   .object({
     /** The access of a token that is only for the API. No node can join with such a token. */
@@ -328,7 +317,7 @@ const tokenLimitsSchema = z
     tenant: z.string().max(NAME_MAX_CHARS),
     /** The tenants of the limited nodes that join with this token. Such a token can only join limited nodes. */
     tenants: z.array(z.string().max(NAME_MAX_CHARS)).min(1).max(NODE_TENANTS_MAX),
-    /** True on a token that the API refuses. Needs the feature `join_only_tokens`. */
+    /** True on a token that the API refuses. */
     joinOnly: z.boolean(),
   })
   .partial()
@@ -348,7 +337,7 @@ export const tokenCreatorSchema = z.object({
 export type TokenCreator = z.infer<typeof tokenCreatorSchema>
 
 export const tokenSpecSchema = z.strictObject({
-  /** The token's name, which may be any text and need not be unique. Needs the feature `token_tracking`. */
+  /** The token's name, which may be any text and need not be unique. */
   name: z.string().optional(),
   role: roleSchema.optional(),
   ttlMs: z.int().positive().optional(),
@@ -382,7 +371,7 @@ export type TokenRecord = z.infer<typeof tokenRecordSchema>
 
 /** A token as `token ls` shows it. */
 export const tokenViewSchema = tokenRecordSchema.omit({ hash: true }).extend({
-  /** The names of the nodes that joined with the token and were not removed. Older daemons do not send this field. */
+  /** The names of the nodes that joined with the token and were not removed. */
   nodes: z.array(z.string()).optional(),
   /** Set if further nodes may have joined with the token, through a server that did not record their token. */
   nodesIncomplete: z.literal(true).optional(),

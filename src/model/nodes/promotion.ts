@@ -1,35 +1,9 @@
 /** The conditions under which a client may become a server, as far as the node records show them. */
 import { OvlError } from "../../base/errors.ts"
-import { requireFeature } from "../versions/features.ts"
 import type { Problem } from "./node.ts"
 
-interface Candidate {
-  id: string
-  name: string
-  role: string
-  state: string
-  version: string
-  tenants?: readonly string[] | undefined
-}
-
-/** Takes records or views of nodes. Errors: server_not_limited, nodes_too_old (conflict). */
-export function checkMayBePromoted(nodes: Iterable<Candidate>, node: Candidate): void {
-  checkNotLimited(node)
-  const involved = [...nodes, node].filter(
-    ({ id, role, state }) => state !== "left" && (role === "server" || id === node.id),
-  )
-  const members = new Map(involved.map((each) => [each.id, { ...each, state: "member" as const }]))
-  const hint = "upgrade these nodes first; other clients may stay as they are"
-  requireFeature(
-    { nodes: members },
-    "promotion",
-    `cannot make ${node.name} a server`,
-    hint,
-    "the servers and that node",
-  )
-}
-
-export function checkNotLimited({ name, tenants }: Candidate): void {
+/** Takes the record or the view of a node. Errors: server_not_limited. */
+export function checkNotLimited({ name, tenants }: { name: string; tenants?: readonly string[] | undefined }): void {
   if (!tenants) return
   throw new OvlError(
     "server_not_limited",

@@ -2,8 +2,7 @@
 import { messageOf } from "../../base/errors.ts"
 import { LISTED_MAX, listOf } from "../../base/name-list.ts"
 import { withoutTokens } from "../../base/secrets.ts"
-import { requireFeature, serversKnow } from "../versions/features.ts"
-import type { NodeRecord, NodeView, Problem, TokenCreator, TokenView } from "./node.ts"
+import type { NodeRecord, NodeView, Problem, TokenView } from "./node.ts"
 
 /** The name of the tokens that logins to the web page create. */
 export const LOGIN_TOKEN_NAME = "login of ovl ui"
@@ -30,28 +29,15 @@ export function tokenIdOf(text: string): string {
   return ID_IN_TOKEN.exec(text)?.[1] ?? (text.length < SECRET_CHARS ? text : "REDACTED")
 }
 
-/** Returns the field `createdBy` for a request for a token, or no field while an older server would refuse it. */
-export function creatorField(nodes: ReadonlyMap<string, NodeRecord>, creator: TokenCreator) {
-  return serversKnow(nodes.values(), "token_tracking") ? { createdBy: creator } : {}
-}
-
-/** Throws `nodes_too_old` (conflict) unless every node supports join-only tokens. */
-export function requireJoinOnly(nodes: ReadonlyMap<string, NodeRecord>): void {
-  const hint = "upgrade these nodes first, or leave --join-only out: the token then opens the API too"
-  requireFeature({ nodes }, "join_only_tokens", "token create --join-only", hint)
-}
-
-/** Adds the nodes that joined with each token, and leaves out what an older server may not have recorded. */
+/** Adds the nodes that joined with each token. Nodes that joined before 0.4.0 do not name their token. */
 export function tokenViews(tokens: readonly TokenView[], nodes: ReadonlyMap<string, NodeRecord>): TokenView[] {
   const byToken = Map.groupBy(nodes.values(), ({ joinToken }) => joinToken)
-  const isTracked = serversKnow(nodes.values(), "token_tracking")
-  return tokens.map(({ lastUsed, ...token }) => {
+  return tokens.map((token) => {
     const mayHaveJoined = ({ role, joined }: NodeRecord) => role === token.role && joined > token.created
     const hasUnknownNodes =
       token.access === undefined && !token.preshared && byToken.get(undefined)?.some(mayHaveJoined)
     return {
       ...token,
-      ...((lastUsed || (lastUsed === null && isTracked)) && { lastUsed }),
       nodes: (byToken.get(token.id) ?? []).map(({ name }) => name).sort(),
       ...(hasUnknownNodes && { nodesIncomplete: true as const }),
     }

@@ -10,9 +10,6 @@ const PATTERN = /^(?:([^:[\]]+|\[[^\]]*\]):)?(\d{1,5}(?:-\d{1,5})?):(\d{1,5}(?:-
 const FORM_HINT =
   "write [ADDR:]HOST:PORT[/udp|tcp], such as 8080:80, 127.0.0.1:5300:53/udp, [::1]:8080:80 or 9000-9009:9000-9009"
 
-/** Ranges of more ports than this need the feature `long_port_ranges`. */
-export const SHORT_RANGE_MAX_PORTS = 1_024
-
 /** Parses a value of `-p`. Errors: `port_mapping_invalid` (usage). */
 export function parsePortMapping(text: string): PortMapping {
   const match = PATTERN.exec(text)

@@ -1,7 +1,6 @@
 /** `--publish-from`: the subnets whose clients may use the ports of a workload or service. Undefined admits every client. */
 import { OvlError } from "../../base/errors.ts"
 import { formatSubnet, hostPrefix, parseIp, parseSubnet, subnetContainsSubnet } from "../addresses/ip.ts"
-import type { FeatureUse } from "../versions/features.ts"
 import { parsePortMapping, type PortMapping } from "./port-mapping.ts"
 
 export const ANY_SOURCE = "any"
@@ -49,12 +48,6 @@ export function sourcesWithoutPorts(): OvlError {
   return new OvlError("options_conflict", "--publish-from needs a published port", {
     hint: "add -p HOST:PORT, or leave out --publish-from",
   })
-}
-
-export const RESTRICTED_WORKLOAD: FeatureUse = { feature: "port_sources", what: "a workload with --publish-from" }
-
-export function featureOfPorts(ports: readonly PortMapping[] = []): FeatureUse | undefined {
-  return ports.some(({ publishFrom }) => publishFrom) ? RESTRICTED_WORKLOAD : undefined
 }
 
 /** Returns true if each subnet of `inner` lies within a subnet of `outer`. */

@@ -20,7 +20,7 @@ const serviceSchema = z.object({
   Tags: z.array(z.string()),
   Address: z.string(),
   Port: z.number(),
-  /** The service's named ports; left out if there are none. They need the feature `named_ports`. */
+  /** The service's named ports; left out if there are none. */
   Ports: z.array(z.object({ Name: z.string(), Port: z.number(), Default: z.boolean() })).optional(),
   Meta: texts,
   TaggedAddresses: z.record(z.string(), z.object({ Address: z.string(), Port: z.number() })),

@@ -45,7 +45,7 @@ export const routeRecordSchema = z.object({
   device: z.string().optional(),
   /** The `name` of the `ovl apply` file that created or adopted the route. */
   origin: z.string().optional(),
-  /** The other files that listed the route when they were last applied. Version 0.5.0 ignores the field. */
+  /** The other files that listed the route when they were last applied. */
   otherFiles: z.array(z.string()).optional(),
   created: z.string(),
   /** The time of the last change of its router or origin. */

@@ -31,7 +31,7 @@ export const ruleRecordSchema = z.object({
   fromLabels: z.literal(true).optional(),
   /** The `name` of the `ovl apply` file that created or adopted the rule. */
   origin: z.string().optional(),
-  /** The other files that listed the rule when they were last applied. Version 0.5.0 ignores the field. */
+  /** The other files that listed the rule when they were last applied. */
   otherFiles: z.array(z.string()).optional(),
   created: z.string(),
   /** The time at which an `ovl apply` file last adopted the rule. */

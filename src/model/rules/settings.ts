@@ -2,7 +2,6 @@
 import { type Hint, OvlError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { shellWord } from "../../base/shell-word.ts"
-import type { FeatureUse } from "../versions/features.ts"
 import { foldName } from "../name-rule.ts"
 import {
   CONSUL_SELECTOR,
@@ -74,14 +73,6 @@ export function canonicalSide(text: string): string {
   if (isDnsSelector(text)) return canonicalDnsSelector(text)
   refuseBareDomain(text)
   return RULE_ONLY_SELECTORS.includes(foldName(text)) ? foldName(text) : formatSelector(parseSelector(text))
-}
-
-/** Returns the feature that the rule needs and that an older node would get wrong, if there is one. */
-export function featureOfRule({ from, to }: Pick<RuleSettings, "from" | "to">): FeatureUse | undefined {
-  if (foldName(to) === CONSUL_SELECTOR) return { feature: "workload_consul", what: `a rule to ${CONSUL_SELECTOR}` }
-  if (isDnsSelector(to)) return { feature: "egress_rules", what: "a rule to a dns: name" }
-  const hasOutside = [from, to].some((side) => foldName(side) === OUTSIDE_SELECTOR)
-  return hasOutside ? { feature: "outside_selector", what: `a rule with ${OUTSIDE_SELECTOR}` } : undefined
 }
 
 /** Parses `N[-M][/tcp|udp]` or `icmp`. Errors: rule_invalid (usage). */

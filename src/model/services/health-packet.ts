@@ -43,14 +43,14 @@ export function memberTag(serviceId: string, { mac }: { mac: string }): string {
   return serviceId.slice(0, 2 * TAG_BYTES - digits.length) + digits
 }
 
-/** Returns the tag under which a stalled member is listed. Older nodes ignore it, so the member fails for them. */
+/** Returns the tag under which a stalled member is listed. */
 export function stalledTag(serviceId: string, endpoint: { mac: string }): string {
   return hex(Uint8Array.fromHex(memberTag(serviceId, endpoint)).map((byte) => ~byte))
 }
 
 /**
  * Returns the tag of the entry by which a host says that it does not forward connections of published ports to its
- * members in this family. No member has that tag, so older nodes ignore the entry.
+ * members in this family. No member has that tag.
  */
 export function blockedTag(family: Family): string {
   return `0${family}`.padEnd(2 * TAG_BYTES, "f")

@@ -114,7 +114,7 @@ export const serviceRecordSchema = z.object({
   fromLabels: z.literal(true).optional(),
   /** The `name` of the `ovl apply` file that created the service. */
   origin: z.string().optional(),
-  /** The other files that listed the service when they were last applied. Version 0.5.0 ignores the field. */
+  /** The other files that listed the service when they were last applied. */
   otherFiles: z.array(z.string()).optional(),
   created: z.string(),
   updated: z.string().optional(),

@@ -5,7 +5,6 @@
 import { type Hint, type OvlError, SubjectError } from "../../base/errors.ts"
 import { PORT_MAX } from "../../base/limits.ts"
 import { canonicalIp } from "../addresses/ip.ts"
-import type { FeatureUse } from "../versions/features.ts"
 import { formatPortMapping, formatPortRange, type PortMapping, publishOption } from "../ports/port-mapping-text.ts"
 import { mappingsOverlap, parsePortMapping, parsePortRange } from "../ports/port-mapping.ts"
 import { ANY_SOURCE, parseSources } from "../ports/sources.ts"
@@ -43,21 +42,18 @@ export type ServiceSettings = MemberSettings & Pick<ServiceRecord, "intervalMs" 
 export type ServicePort = ServiceRecord["ports"][number]
 export type SettingsRequest = Omit<ServiceUpdate, "vip" | "vip6" | "keepConnections">
 
-/**
- * The options that services gained after their first release: each one's name on the command line, the value that
- * resets it, and its feature. Older versions refuse a request that has one of the keys. The newest options come first.
- */
-const OPTIONS = {
-  publishFrom: { name: "publish-from", reset: [ANY_SOURCE], feature: "port_sources" },
-  checkTimeoutMs: { name: "check-timeout", reset: 0, feature: "check_limits" },
-  checkFailures: { name: "check-failures", reset: 1, feature: "check_limits" },
-  checkHost: { name: "check-host", reset: "none", feature: "service_options" },
-  checkPort: { name: "check-port", reset: 0, feature: "service_options" },
-  affinity: { name: "affinity", reset: "none", feature: "service_options" },
-  prefer: { name: "prefer", reset: "none", feature: "service_options" },
+/** The options that a service's record has only if they are set, each with the value that resets it. */
+const RESET_VALUES = {
+  publishFrom: [ANY_SOURCE],
+  checkTimeoutMs: 0,
+  checkFailures: 1,
+  checkHost: "none",
+  checkPort: 0,
+  affinity: "none",
+  prefer: "none",
 } as const
-type OptionKey = keyof typeof OPTIONS
-const OPTION_KEYS = Object.keys(OPTIONS) as OptionKey[]
+type OptionKey = keyof typeof RESET_VALUES
+const OPTION_KEYS = Object.keys(RESET_VALUES) as OptionKey[]
 
 /** Completes a request, so that as an update it resets the options that the service has and the request lacks. */
 export function withDefaults<Request extends SettingsRequest>(
@@ -65,7 +61,7 @@ export function withDefaults<Request extends SettingsRequest>(
   service: Pick<SettingsRequest, OptionKey>,
 ): Request {
   const dropped = OPTION_KEYS.filter((key) => request[key] === undefined && service[key] !== undefined)
-  return { ...request, ...Object.fromEntries(dropped.map((key) => [key, OPTIONS[key].reset])) }
+  return { ...request, ...Object.fromEntries(dropped.map((key) => [key, RESET_VALUES[key]])) }
 }
 
 /** A probe of a member's port. */
@@ -98,24 +94,6 @@ export function checkText(settings: CheckSettings): string {
 
 export function checkTimeoutMs(settings: Pick<ServiceSettings, "intervalMs" | "checkTimeoutMs">): number {
   return settings.checkTimeoutMs ?? Math.min(settings.intervalMs, CHECK_TIMEOUT_DEFAULT_MAX_MS)
-}
-
-/** Returns the newest feature that a request or settings need, if version 0.3.0 does not know it. */
-export function featureOfOptions(settings: SettingsRequest | ServiceSettings): FeatureUse | undefined {
-  if (settings.ports?.some((port) => /^\d+-\d/.test(portText(port))))
-    return { feature: "service_ranges", what: "a service with a range of ports" }
-  const key = OPTION_KEYS.find((each) => settings[each] !== undefined)
-  if (key) return { feature: OPTIONS[key].feature, what: `a service with --${OPTIONS[key].name}` }
-  const isHttps = settings.check?.startsWith("https:")
-  return isHttps ? { feature: "service_options", what: "a service with --check https" } : undefined
-}
-
-export function featureOfService(service: ServiceRecord): FeatureUse | undefined {
-  if (service.kept) return { feature: "kept_connections", what: "a service with --keep-connections" }
-  const former = service.previous ?? service.leaving
-  return (
-    featureOfOptions(service) ?? (former && { feature: "service_options", what: "a service that is being changed" })
-  )
 }
 
 /** Returns the settings of a new service. It throws the errors of `changedSettings`. */
@@ -162,12 +140,12 @@ function changedOptions(before: ServiceSettings, request: SettingsRequest) {
   } = request
   const { checkTimeoutMs = kept.checkTimeoutMs, checkFailures = kept.checkFailures } = request
   return {
-    checkHost: checkHost === OPTIONS.checkHost.reset ? undefined : checkHost,
-    checkPort: checkPort === OPTIONS.checkPort.reset ? undefined : checkPort,
-    checkTimeoutMs: checkTimeoutMs === OPTIONS.checkTimeoutMs.reset ? undefined : checkTimeoutMs,
-    checkFailures: checkFailures === OPTIONS.checkFailures.reset ? undefined : checkFailures,
-    affinity: affinity === OPTIONS.affinity.reset ? undefined : affinity,
-    prefer: prefer === OPTIONS.prefer.reset ? undefined : prefer,
+    checkHost: checkHost === RESET_VALUES.checkHost ? undefined : checkHost,
+    checkPort: checkPort === RESET_VALUES.checkPort ? undefined : checkPort,
+    checkTimeoutMs: checkTimeoutMs === RESET_VALUES.checkTimeoutMs ? undefined : checkTimeoutMs,
+    checkFailures: checkFailures === RESET_VALUES.checkFailures ? undefined : checkFailures,
+    affinity: affinity === RESET_VALUES.affinity ? undefined : affinity,
+    prefer: prefer === RESET_VALUES.prefer ? undefined : prefer,
     publishFrom: request.publishFrom ? parseSources(request.publishFrom) : before.publishFrom,
   }
 }

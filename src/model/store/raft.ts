@@ -9,7 +9,7 @@ const raftServerViewSchema = z.object({
    * server advertises.
    */
   address: z.string(),
-  /** The `ADDR:PORT` of the server's public and further addresses, if it has any. Versions before 0.5 leave it out. */
+  /** The `ADDR:PORT` of the server's public and further addresses, if it has any. */
   otherAddresses: z.array(z.string()).optional(),
   /**
    * The addresses that were tried, each with its result. Present only while the server that produced the view cannot

@@ -18,9 +18,7 @@ export const recoveryHistorySchema = z.object({
   recoveryEpoch: z.int(),
   /** The known recoveries. One with an epoch above `recoveryEpoch` has made this server stop serving. */
   recoveries: z.array(recoverySchema).max(RECOVERIES_MAX),
-  /**
-   * Whether the server has a leader, so that its side accepts changes. Releases before 0.5.0 do not send this field.
-   */
+  /** Whether the server has a leader, so that its side accepts changes. */
   hasLeader: z.boolean().optional(),
 })
 export type RecoveryHistory = z.infer<typeof recoveryHistorySchema>

@@ -12,7 +12,7 @@ export function takesTenant(path: readonly string[]): boolean {
  * Adds `--tenant` to the ovl commands that the text suggests. Without that option, such a command would act on another
  * tenant's object of the same name.
  *
- * The text is edited, because a hint arrives as text, also from older nodes, and only its reader knows whether the
+ * The text is edited, because a hint arrives as text, also from other nodes, and only its reader knows whether the
  * tenant must be named. No decision depends on the text.
  */
 export function withTenant(text: string, tenant: string): string {

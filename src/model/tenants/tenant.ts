@@ -1,6 +1,5 @@
 /** A tenant owns networks with all that is on them, and the keys below `tenants/<name>/`. `default` has no record. */
 import * as z from "zod"
-import type { FeatureUse } from "../versions/features.ts"
 import { DEFAULT_TENANT, TENANT_PATTERN, TENANT_RULE } from "../name-rule.ts"
 import type { Problem } from "../nodes/node.ts"
 
@@ -25,15 +24,6 @@ export const quotasSchema = z
   .partial()
 export type Quotas = z.infer<typeof quotasSchema>
 
-/**
- * Returns the feature that nodes must support for these quotas, if any. A request needs the feature even to remove such
- * a quota.
- */
-export function featureOfQuotas({ maxServices, maxKvBytes }: Quotas): FeatureUse | undefined {
-  if (maxServices === undefined && maxKvBytes === undefined) return undefined
-  return { feature: "tenant_limits", what: `a quota of ${maxServices === undefined ? "key bytes" : "services"}` }
-}
-
 export const tenantSpecSchema = quotasSchema.extend({ name: tenantNameSchema })
 export type TenantSpec = z.infer<typeof tenantSpecSchema>
 
@@ -43,7 +33,7 @@ export const tenantRecordSchema = z.object({
   name: z.string(),
   maxNetworks: quotaSchema,
   maxEndpoints: quotaSchema,
-  /** `maxServices` and `maxKvBytes` need the feature `tenant_limits`, so they are absent instead of null. */
+  /** `maxServices` and `maxKvBytes` are absent instead of null if there is no such quota. */
   maxServices: z.int().min(0).optional(),
   maxKvBytes: z.int().min(0).optional(),
   created: z.string(),
@@ -63,14 +53,11 @@ export const tenantViewSchema = tenantRecordSchema.extend({
   endpoints: z.int(),
   services: z.int(),
   rules: z.int(),
-  /** The number of the tenant's routes. A daemon older than version 0.4 omits it. */
+  /** The number of the tenant's routes. */
   routes: z.int().optional(),
-  /** The number of the tenant's DNS records and zones. A daemon older than version 0.5 omits it. */
+  /** The number of the tenant's DNS records and zones. */
   names: z.int().optional(),
-  /**
-   * The usage of keys and sessions is absent for the tenant `default`, and while no server of version 0.4 or later
-   * answers.
-   */
+  /** The usage of keys and sessions is absent for the tenant `default`, and while no server answers. */
   ...storedUsageSchema.partial().shape,
 })
 export type TenantView = z.infer<typeof tenantViewSchema>

@@ -66,8 +66,8 @@ export function slotOf(relayed: string): number {
 }
 
 /**
- * Returns the address range that is routed through the relay numbered `slot`. Relay 0 has the whole range, as in
- * version 0.2; the longer prefixes of the other relays override it.
+ * Returns the address range that is routed through the relay numbered `slot`. Relay 0 has the whole range; the longer
+ * prefixes of the other relays override it.
  */
 export function slotRange(slot: number): string {
   return slot === 0 ? RELAYED_RANGE : `${relayedAddress(tunnelAddress(0), slot)}/19`

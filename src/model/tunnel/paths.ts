@@ -5,7 +5,6 @@
  */
 import { familyOf } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import { nodesWithout } from "../versions/features.ts"
 import type { NetworkRecord } from "../networks/network.ts"
 import { outsideAddresses } from "../nodes/node-addresses.ts"
 import type { NodeRecord, PathFault } from "../nodes/node.ts"
@@ -22,11 +21,7 @@ export const LISTED_PATHS_MAX = 256
 
 interface ClusterPaths {
   nodesVersion: number
-  findsPaths: boolean
-  /** The nodes that lack the feature `tunnel_preference`, by id, and the servers among them. */
-  olderNodes: ReadonlyMap<string, NodeRecord>
-  olderServers: readonly NodeRecord[]
-  /** Whether some node prefers the tunnel, and no server's version prevents that. */
+  /** Whether some node prefers the tunnel. */
   hasPreference: boolean
   /** The first pair for which a record lists that the preferred tunnel fails. Empty if no record does. */
   failingPair: readonly NodeRecord[]
@@ -58,29 +53,23 @@ function clusterPaths(clusterState: Nodes): ClusterPaths {
   const unlimited = all.filter(({ tenants }) => !tenants)
   const limitedTenants = unlimited.length < all.length ? new Set(all.flatMap(({ tenants }) => tenants ?? [])) : null
   const ids = new Set(unlimited.map(({ id }) => id))
-  const findsPaths = nodesWithout(unlimited, "paths").length === 0
   const uses = unlimited.flatMap(({ paths }) =>
     Object.entries(paths ?? {}).map(([id, { tunnel }]) => ids.has(id) && tunnel),
   )
   const isMixed = new Set(unlimited.map(({ address }) => familyOf(address))).size > 1
-  const olderNodes = new Map(nodesWithout(unlimited, "tunnel_preference").map((node) => [node.id, node]))
-  const olderServers = [...olderNodes.values()].filter(({ role }) => role === "server")
-  const hasPreference = olderServers.length === 0 && unlimited.some(({ preferTunnel }) => preferTunnel)
+  const hasPreference = unlimited.some(({ preferTunnel }) => preferTunnel)
   const [failingPair = []] = unlimited.flatMap((node) =>
     Object.entries(node.paths ?? {})
       .filter(([id, { tunnelFails }]) => tunnelFails && ids.has(id))
       .map(([id]) => [node, clusterState.nodes.get(id)!]),
   )
-  const needsTunnel = isMixed || hasPreference || unlimited.some(({ nat }) => nat) || (findsPaths && uses.some(Boolean))
+  const needsTunnel = isMixed || hasPreference || unlimited.some(({ nat }) => nat) || uses.some(Boolean)
   const tunnelsIpv6 =
     isMixed ||
-    (hasPreference && olderNodes.size === 0 && failingPair.length === 0) ||
-    (findsPaths && uses.includes("used") && unlimited.every(({ tunnel }) => tunnel))
+    (hasPreference && failingPair.length === 0) ||
+    (uses.includes("used") && unlimited.every(({ tunnel }) => tunnel))
   const paths = {
     nodesVersion: clusterState.nodesVersion,
-    findsPaths,
-    olderNodes,
-    olderServers,
     hasPreference,
     failingPair,
     hasSeveralPairs: unlimited.length > 2,
@@ -93,21 +82,6 @@ function clusterPaths(clusterState: Nodes): ClusterPaths {
   return paths
 }
 
-/** Whether every node that is not limited to tenants supports the feature `paths`. */
-export function findsPaths(clusterState: Nodes): boolean {
-  return clusterPaths(clusterState).findsPaths
-}
-
-/**
- * Returns the nodes whose version keeps the pair from preferring the tunnel. The feature `tunnel_preference` is needed on
- * the pair and on the servers, which store its facts. A pair with IPv6 VTEPs needs the feature on all nodes.
- */
-export function nodesBlockingPreference(clusterState: Nodes, a: NodeRecord, b: NodeRecord): NodeRecord[] {
-  const { olderNodes, olderServers } = clusterPaths(clusterState)
-  if (familyOf(a.address) === 6) return [...olderNodes.values()]
-  return [...olderServers, ...[a, b].filter(({ id, role }) => role === "client" && olderNodes.has(id))]
-}
-
 /** Whether some node prefers the tunnel to plain VXLAN. */
 export function hasTunnelPreference(clusterState: Nodes): boolean {
   return clusterPaths(clusterState).hasPreference
@@ -118,7 +92,7 @@ export function hasTunnelPreference(clusterState: Nodes): boolean {
  * or none, so the preference of any node holds for them.
  */
 export function prefersTunnel(clusterState: Nodes, a: NodeRecord, b: NodeRecord): boolean {
-  if (!hasTunnelPreference(clusterState) || nodesBlockingPreference(clusterState, a, b).length > 0) return false
+  if (!hasTunnelPreference(clusterState)) return false
   return a.preferTunnel === true || b.preferTunnel === true || familyOf(a.address) === 6
 }
 
@@ -200,8 +174,8 @@ export function mayBePlain(clusterState: Nodes, a: NodeRecord, b: NodeRecord): b
 }
 
 /** Returns the faults that either node has listed for the path between the two. */
-export function faultsBetween(clusterState: Nodes, a: NodeRecord, b: NodeRecord): PathFault[] {
-  if (!(a.paths || b.paths) || !findsPaths(clusterState)) return []
+export function faultsBetween(_clusterState: Nodes, a: NodeRecord, b: NodeRecord): PathFault[] {
+  if (!(a.paths || b.paths)) return []
   return [a.paths?.[b.id], b.paths?.[a.id]].filter((fault) => fault !== undefined)
 }
 
@@ -242,20 +216,16 @@ export function addressingOf(clusterState: Nodes, node: NodeRecord): string {
 
 /**
  * Whether some frames between these nodes of a network use the tunnel, and the MTU of the narrowest listed path. A node
- * that prefers the tunnel counts even while it is alone or its tunnel fails, so that the network's MTU stays the same. It
- * does not count beside an older node, which would compute another MTU; the tunnel then fragments full-size frames.
+ * that prefers the tunnel counts even while it is alone or its tunnel fails, so that the network's MTU stays the same.
  * `isPreferred` says whether such a node counts on a network that is not secure.
  */
 export function pathsAmong(clusterState: Nodes, network: Network, nodes: readonly NodeRecord[]) {
   let usesTunnel = isSecureAmong(clusterState, network, nodes)
   usesTunnel ||= nodes.some((node) => node.state === "member" && usesOnlyTunnel(clusterState, node))
-  const { olderNodes } = clusterPaths(clusterState)
-  const isPreferred =
-    nodes.some((node) => node.state === "member" && triesTunnel(clusterState, node, node)) &&
-    !nodes.some(({ id }) => olderNodes.has(id))
+  const isPreferred = nodes.some((node) => node.state === "member" && triesTunnel(clusterState, node, node))
   usesTunnel ||= isPreferred
   let narrowest = Number.POSITIVE_INFINITY
-  const listing = findsPaths(clusterState) ? nodes.filter(({ paths }) => paths) : []
+  const listing = nodes.filter(({ paths }) => paths)
   const byId = new Map(listing.length > 0 ? nodes.map((node) => [node.id, node]) : [])
   for (const node of listing)
     for (const [id, fault] of Object.entries(node.paths!)) {

@@ -11,9 +11,7 @@ export const tunnelFactsSchema = z.object({
   nextKey: keySchema.nullable(),
   /** An id that changes whenever the device is created again and so loses its sessions. */
   instance: z.string().max(64),
-  /**
-   * An X25519 public key from which each pair of nodes derives the secret of its probes. It needs the feature `paths`.
-   */
+  /** An X25519 public key from which each pair of nodes derives the secret of its probes. */
   probeKey: keySchema.optional(),
 })
 export type TunnelFacts = z.infer<typeof tunnelFactsSchema>

@@ -1,15 +1,6 @@
 /** A WireGuard client as a credential: its name in lists and warnings, and the versions that honour it. */
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
-import type { FeatureUse } from "../versions/features.ts"
-import type { ClientSettings } from "./schemas.ts"
 import type { Problem } from "../nodes/node.ts"
-
-/** Returns the feature that every node needs for a client with these settings. */
-export function featureOfClient({ expires, nameServers, mtu }: ClientSettings): FeatureUse {
-  const option = (expires && "--ttl") || (nameServers && "--dns") || (mtu && "--mtu")
-  if (!option) return { feature: "wireguard_clients", what: "a WireGuard client" }
-  return { feature: "wireguard_settings", what: `a WireGuard client with ${option}` }
-}
 
 /** Describes a client, such as `phone (on vps)` or `phone (tenant acme, on vps)`. */
 export function describeClient({ name, tenant }: Pick<EndpointRecord, "name" | "tenant">, node: string): string {

@@ -16,7 +16,7 @@ const portSchema = z.int().min(1).max(PORT_MAX)
  */
 const hostSchema = z.string().regex(/^[A-Za-z0-9.:-]{1,254}$/)
 
-/** The options of a client that its endpoint stores. Each needs the feature `wireguard_settings`. */
+/** The options of a client that its endpoint stores. */
 export const clientSettingsSchema = z.object({
   /** The addresses of `--dns`. */
   nameServers: z

@@ -9,16 +9,13 @@ import { type Problem, problemSchema } from "../nodes/node.ts"
 import { SIGRTMAX } from "./signals.ts"
 import { workloadViewSchema } from "./workload.ts"
 
-/**
- * An action on a workload. `verb` is the command's name. A new verb needs a feature too, since an older node cannot
- * read it.
- */
+/** An action on a workload. `verb` is the command's name. */
 const workloadActionSchema = z.discriminatedUnion("verb", [
   z.object({ verb: z.literal("logs"), follow: z.boolean(), tail: z.int().min(0).optional() }),
   z.object({
     verb: z.enum(["stop", "restart"]),
     graceMs: z.int().min(0).max(STOP_GRACE_MAX_MS),
-    /** Whether the workload's own stop timeout applies. Version 0.4 ignores this field, and requires `graceMs`. */
+    /** Whether the workload's own stop timeout applies, if it has one, in place of `graceMs`. */
     usesStopTimeout: z.boolean().optional(),
   }),
   z.object({ verb: z.enum(["start", "pause", "unpause"]) }),

@@ -111,7 +111,7 @@ export const workloadViewSchema = z.object({
   networks: z.array(z.string()),
   ports: z.array(portMappingSchema),
   created: z.string(),
-  /** The restart policy. Daemons before 0.2.0 do not send this field and those below. */
+  /** The restart policy. */
   restart: z.string().optional(),
   /** Restarts by the policy since `run`, `start`, `restart` or the start of the node. */
   restartCount: z.int().optional(),
@@ -119,9 +119,9 @@ export const workloadViewSchema = z.object({
   restarting: z.boolean().optional(),
   /** True while the workload gets its endpoints, which may still fail; `status` is `running` meanwhile. */
   starting: z.boolean().optional(),
-  /** True after `ovl pause`; `status` is `running` meanwhile. Daemons before 0.4.0 do not send it. */
+  /** True after `ovl pause`; `status` is `running` meanwhile. */
   paused: z.boolean().optional(),
-  /** True if `ovl stop` or `ovl kill` has ended the workload. Daemons before 0.4.0 do not send it. */
+  /** True if `ovl stop` or `ovl kill` has ended the workload. */
   stopped: z.boolean().optional(),
   /** Why the workload has ended or is waiting: `oom` if the memory limit was reached, or a sentence. */
   reason: z.string().nullish(),
@@ -129,7 +129,7 @@ export const workloadViewSchema = z.object({
   /** The values of `--stop-signal`, such as `SIGINT`, and of `--stop-timeout`. Each is absent unless it was given. */
   stopSignal: z.string().optional(),
   stopTimeoutMs: z.int().optional(),
-  /** True for an `ovl run` without -d. Daemons before 0.3.0 do not send it. */
+  /** True for an `ovl run` without -d. */
   foreground: z.boolean().optional(),
 })
 export type WorkloadView = z.infer<typeof workloadViewSchema>

@@ -63,7 +63,7 @@ export function encodeKv({ command, bytes }: ValidatedCommand, { root = "", quot
   const to = new ByteWriter(bytes + ANSWER_BYTES)
   to.byteString(root)
   to.bytes(encodeCommand(command, bytes))
-  // Without tenants' quotas nothing follows the encoded command, which is the format that older servers expect.
+  // Without tenants' quotas nothing follows the encoded command.
   if (quotas)
     to.list([...quotas], (_, [tenant, maxBytes]) => {
       to.byteString(tenant)

@@ -4,7 +4,7 @@
  * Callers cannot tell which server is the leader.
  */
 import type { Clock } from "../../base/clock.ts"
-import { nullIfCode, OvlError } from "../../base/errors.ts"
+import { OvlError } from "../../base/errors.ts"
 import { FORWARD_READ_BACK_MS } from "../../base/limits.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { grantCommand, kvCommand, openCommand, transactionCommand } from "../state/commands.ts"
@@ -138,8 +138,10 @@ class ForwardedWrites {
       local: () => this.#writable().kv(verbs, options),
       remote: async (connection) => {
         bytes ??= encode()
-        const inPieces = verbs.some(onlyReads) ? await callInPieces(connection, bytes) : null
-        return decodeKvResult(inPieces ?? (await call(connection, STORE_METHODS.kv, bytes)))
+        const result = verbs.some(onlyReads)
+          ? callInPieces(connection, bytes)
+          : call(connection, STORE_METHODS.kv, bytes)
+        return decodeKvResult(await result)
       },
     })
     return result.revision > this.revision ? this.#readBack({ value: result, revision: result.revision }) : result
@@ -247,10 +249,10 @@ class ForwardedWrites {
   }
 }
 
-/** Runs verbs whose result may exceed a frame. Resolves with null, and runs nothing, if the leader is older than 0.6.0. */
+/** Runs verbs whose result may exceed a frame. */
 async function callInPieces(connection: PeerConnection, verbs: Uint8Array): Promise<unknown> {
-  const beginning = await call(connection, STORE_METHODS.kvInPieces, verbs).catch(nullIfCode("method_unknown"))
-  return beginning && fetchResult(beginning, (method, params) => call(connection, method, params))
+  const beginning = await call(connection, STORE_METHODS.kvInPieces, verbs)
+  return fetchResult(beginning, (method, params) => call(connection, method, params))
 }
 
 async function call(connection: PeerConnection, method: string, params: unknown): Promise<unknown> {

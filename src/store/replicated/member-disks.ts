@@ -1,7 +1,7 @@
 /**
  * Tracks on a leader the free disk space of all servers, and decides which commands are refused for lack of space. A
  * committed command cannot be refused any more, so it is admitted only if there is room to apply it. Followers report
- * their room with each answer to a heartbeat; followers of 0.4.0 and before do not, and count as having room.
+ * their room with each answer to a heartbeat; a follower that has not reported yet counts as having room.
  */
 import { hasMajority } from "../../raft/configuration.ts"
 import type { DiskRoom, Message } from "../../raft/messages.ts"

@@ -231,7 +231,7 @@ export class RaftConsensus implements Consensus {
     this.driver.close(storeClosed())
     const error = await this.#disk.close()
     if (!error) return
-    this.#log.error("write-ahead file not emptied: start and stop this version again before a downgrade", {
+    this.#log.error("write-ahead file not emptied: the next start replays it", {
       why: error.message,
     })
   }

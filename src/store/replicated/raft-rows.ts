@@ -13,10 +13,7 @@ import type { IndexesByServer, Members } from "./raft-disk.ts"
 
 export const NUMBERS_KEY = "numbers"
 export const MEMBERS_KEY = "members"
-/**
- * The key of the row with the log index that each server has acknowledged. Version 0.3 and earlier neither read nor
- * change this row. Its indexes stay true meanwhile, as lower bounds.
- */
+/** The key of the row with the log index that each server has acknowledged. Its indexes are lower bounds. */
 export const ACKNOWLEDGED_KEY = "acknowledged"
 
 /** Checksum seeds of the rows of the `raft` table. A log row uses its index as the seed instead. */
@@ -25,15 +22,9 @@ const MEMBERS_CHECKSUM_SEED = 2
 const ACKNOWLEDGED_CHECKSUM_SEED = 3
 
 const VERSION = 1
-/**
- * The version of the row with term, vote and log bounds while the write-ahead file may hold entries: data format 2.
- * Release 0.2 and earlier, which would lose those entries, refuse the row with `log_too_new`.
- */
+/** The version of the row with term, vote and log bounds while the write-ahead file may hold entries: data format 2. */
 const VERSION_WITH_CYCLE = 2
-/**
- * The version of the row `numbers` of the `raft` table on a server whose log is in etcd. Release 0.2 and earlier refuse
- * such a row with `log_too_new`.
- */
+/** The version of the row `numbers` of the `raft` table on a server whose log is in etcd. */
 const VERSION_ON_ETCD = 128
 /**
  * Stored in place of the number that marks the current records of the write-ahead file, to say that the file is not in
@@ -124,10 +115,7 @@ export function readEtcdNumbers(row: Uint8Array): ByteReader | null {
   return verifyRow(row, NUMBERS_CHECKSUM_SEED, "the position in etcd's log", VERSION_ON_ETCD)
 }
 
-/**
- * The stored form of the Raft configuration. The empty lists and `autoLeave` never have another value, but servers of
- * 0.2.0 and before need them.
- */
+/** The stored form of the Raft configuration. The empty lists and `autoLeave` never have another value. */
 interface MembersRow {
   confState: {
     voters: readonly NodeId[]

@@ -29,7 +29,7 @@ const ENTRY_TYPES = ["command", undefined, "memberChange"] as const
 
 const REFUSAL = 1
 const TRANSFER = 2
-/** In a heartbeat, the bit of TRANSFER marks the slow pace. Servers of 0.5.0 and before refuse any further bit. */
+/** In a heartbeat, the bit of TRANSFER marks the slow pace. */
 const SLOW = TRANSFER
 const SNAPSHOT = 4
 const FLAGS_END = 8
@@ -126,15 +126,12 @@ function electionSlots({ acknowledged }: Message): Partial<Slots> {
   return { hint: acknowledged?.server, commit: acknowledged?.index }
 }
 
-/** Decodes the acknowledged index from two header slots. Servers of 0.3.0 and before leave them 0 and ignore them. */
+/** Decodes the acknowledged index from two header slots. */
 function acknowledgedIn(server: NodeId, index: number): Pick<Message, "acknowledged"> {
   return server === NONE ? {} : { acknowledged: { server, index } }
 }
 
-/**
- * Values of the slot `hint` in a heartbeat response that reports disk space. Servers of 0.4.0 and before leave the slot
- * 0, and ignore it.
- */
+/** Values of the slot `hint` in a heartbeat response that reports disk space. */
 const ROOM = 1
 const CROWDED_ROOM = 2
 

@@ -8,7 +8,7 @@ import { PEER_CALL_TIMEOUT_MS } from "../../base/limits.ts"
 import { isHostPort } from "../address.ts"
 import { Channel, type Wire } from "./channel.ts"
 import { type Frame, FrameType } from "./frames.ts"
-import { checkGreeting, checkProtocol, type Greeting, createGreeting, parseGreeting } from "./greeting.ts"
+import { checkGreeting, checkVersion, type Greeting, createGreeting, parseGreeting } from "./greeting.ts"
 import type { ClusterIdentity, PeerConnection, PeerIdentity, PeerLimits, Subscription } from "../peer.ts"
 import { decodeError, HistoryRefusal, peerBusy, peerClosed, protocolViolation } from "./session-errors.ts"
 
@@ -53,7 +53,6 @@ class ClientSession implements PeerConnection {
   readonly #options: ClientSessionOptions
   readonly #welcomed: () => void
   #open = false
-  #changesKeepAlive = false
   #lastId = 0
   readonly #calls = new Map<number, PendingCall>()
   readonly #subscriptions = new Map<number, OpenSubscription>()
@@ -126,7 +125,6 @@ class ClientSession implements PeerConnection {
   }
 
   keepAliveEvery(ms: number): void {
-    if (!this.#changesKeepAlive) return
     this.#channel.send(FrameType.keepAlive, ms, undefined)
     this.#channel.keepAliveEvery(ms)
   }
@@ -167,9 +165,7 @@ class ClientSession implements PeerConnection {
     if (refusal !== null) return this.#channel.close(refusal)
     const { clusterId, recoveryEpoch } = greeting ?? {}
     this.remote.cluster = { clusterId: clusterId ?? "", recoveryEpoch: recoveryEpoch ?? 0 }
-    this.remote.version = greeting?.version
     this.remote.advertised = greeting?.advertised
-    this.#changesKeepAlive = greeting?.changesKeepAlive === true
     this.#open = true
     this.#welcomed()
   }
@@ -177,7 +173,8 @@ class ClientSession implements PeerConnection {
   #refusal(greeting: Greeting | null): OvlError | null {
     if (greeting === null) return protocolViolation("no welcome in response to the greeting")
     const { expect } = this.#options
-    if (!expect) return checkProtocol(greeting)
+    const tooOld = checkVersion(greeting, this.remote.identity, expect ?? null)
+    if (tooOld || !expect) return tooOld
     try {
       // A server accepts only clients with a lower recovery epoch, so a higher one means that this node is a client.
       return checkGreeting(greeting, expect, "higher")

@@ -5,13 +5,13 @@
  * recoveries, and refuse each other if these differ.
  */
 import { OvlError } from "../../base/errors.ts"
-import { epochsText } from "../../base/matched-texts.ts"
 import { areRivals, type Recovery, type RecoveryHistory, recoveryHistorySchema } from "../../model/store/recovery.ts"
 import { HistoryRefusal } from "./session-errors.ts"
 import { PROTOCOL_VERSION, PROTOCOL_VERSION_MIN } from "./frames.ts"
 import { isHostPort } from "../address.ts"
-import type { ClusterIdentity } from "../peer.ts"
+import type { ClusterIdentity, PeerIdentity } from "../peer.ts"
 import { VERSION } from "../../base/version.ts"
+import { versionRefusal } from "../../model/versions.ts"
 
 /** The first message of each side of a connection. `clusterId` and `recoveryEpoch` are null for a joining node. */
 export interface Greeting {
@@ -23,15 +23,15 @@ export interface Greeting {
   recoveryEpoch: number | null
   /** Requests keep-alives from the peer at this interval. The peer ignores an interval longer than its default. */
   keepAliveMs?: number
-  /** In a welcome: the connecting side may change the keep-alive interval later. 0.5.0 and before do not send it. */
+  /** Always true in a welcome. A node of 0.6.0 changes its keep-alive interval only if this field is set. */
   changesKeepAlive?: boolean
-  /** The node's release. 0.1.0 and 0.2.0 do not send it. */
+  /** The node's release. Releases before 0.3.0 do not send it. */
   version?: string
   /** The `HOST:PORT` that the connecting side has dialled, from which a server behind NAT learns its public address. */
   dialled?: string
   /** In a server's welcome to a joining node: the server's advertised `ADDR:PORT`, if 0.6.0 or later founded the cluster. */
   advertised?: string
-  /** A server's disaster recoveries, and whether it has a leader. Releases before 0.5.0 send neither field. */
+  /** A server's disaster recoveries, and whether it has a leader. */
   recoveries?: Recovery[]
   hasLeader?: boolean
 }
@@ -53,8 +53,7 @@ export function createGreeting(cluster: ClusterIdentity | null, keepAliveMs?: nu
 export function parseGreeting(body: unknown): Greeting | null {
   if (typeof body !== "object" || body === null) return null
   const { protocol, clusterId, recoveryEpoch, ...more } = body as Partial<Record<keyof Greeting, unknown>>
-  // A peer of the first protocol version sends no `protocolMin`, and understands only its own protocol.
-  const { protocolMin = protocol, keepAliveMs } = more
+  const { protocolMin, keepAliveMs } = more
   if (typeof protocol !== "number" || typeof protocolMin !== "number") return null
   if (clusterId !== null && typeof clusterId !== "string") return null
   if (recoveryEpoch !== null && !Number.isSafeInteger(recoveryEpoch)) return null
@@ -71,7 +70,6 @@ export function parseGreeting(body: unknown): Greeting | null {
     clusterId,
     recoveryEpoch: epoch,
     keepAliveMs,
-    changesKeepAlive: more.changesKeepAlive === true,
     version,
     dialled,
     advertised,
@@ -95,7 +93,7 @@ export function historyRefusal(why: string, history: RecoveryHistory): HistoryRe
 }
 
 /**
- * Returns the error that refuses the peer's greeting, or null if the greeting matches this cluster. `epochs` says
+ * Returns the error that refuses the peer's greeting, or null if it matches this cluster. Call `checkVersion` first. `epochs` says
  * whether the peer's recovery epoch must be equal, or may be `lower` (the peer is a client) or `higher` (this node is a
  * client).
  */
@@ -104,8 +102,6 @@ export function checkGreeting(
   ours: ClusterIdentity,
   epochs: "equal" | "lower" | "higher",
 ): OvlError | null {
-  const wrongVersion = checkProtocol(greeting)
-  if (wrongVersion) return wrongVersion
   if (greeting.clusterId !== ours.clusterId) {
     return new OvlError("wrong_cluster", "connection between nodes: the peer belongs to another cluster", {
       hint: "check the server's address; to change clusters, run `ovl leave` first",
@@ -116,10 +112,28 @@ export function checkGreeting(
   if (areRivals(history, historyInGreeting(greeting)))
     return historyRefusal(`both servers were recovered separately, to recovery epoch ${ours.recoveryEpoch}`, history)
   if (ahead === 0 || (ahead < 0 && epochs === "lower") || (ahead > 0 && epochs === "higher")) return null
-  return historyRefusal(epochsText(greeting.recoveryEpoch, ours.recoveryEpoch), history)
+  return historyRefusal(
+    `the peer has recovery epoch ${greeting.recoveryEpoch}, this node ${ours.recoveryEpoch}`,
+    history,
+  )
 }
 
-export function checkProtocol(greeting: Greeting): OvlError | null {
+/**
+ * Returns the error that refuses the peer's protocol or release, or null. `peer` is null for a joining node, and `ours`
+ * on a joining node.
+ */
+export function checkVersion(
+  greeting: Greeting,
+  peer: PeerIdentity | null,
+  ours: ClusterIdentity | null,
+): OvlError | null {
+  const node = peer ? `node ${peer.name}` : "the joining node"
+  const refusal = versionRefusal(node, greeting.version, ours?.clusterVersion)
+  if (peer) ours?.versionWitness?.greeted(peer, refusal)
+  return refusal ?? checkProtocol(greeting)
+}
+
+function checkProtocol(greeting: Greeting): OvlError | null {
   if (greeting.protocol >= PROTOCOL_VERSION_MIN && greeting.protocolMin <= PROTOCOL_VERSION) return null
   const peerVersions = rangeText(greeting.protocolMin, greeting.protocol)
   const why = `the peer uses protocol ${peerVersions}, this node ${rangeText(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION)}`

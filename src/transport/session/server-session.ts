@@ -8,7 +8,7 @@ import { Channel, type Wire } from "./channel.ts"
 import { type Frame, FrameType } from "./frames.ts"
 import {
   checkGreeting,
-  checkProtocol,
+  checkVersion,
   type Greeting,
   createGreeting,
   historyInGreeting,
@@ -106,7 +106,6 @@ export class ServerSession {
       return
     }
     this.#open = true
-    this.#context.version = greeting?.version
     this.#keepAliveEvery(greeting?.keepAliveMs)
     const advertised = this.#options.peer === null ? this.#options.listen.advertised?.() : undefined
     const welcome = { ...createGreeting(this.#clusterForPeer()), advertised, changesKeepAlive: true }
@@ -116,14 +115,17 @@ export class ServerSession {
 
   #refusal(greeting: Greeting): OvlError | null {
     const { peer, listen } = this.#options
+    const isInCluster = peer === null || (listen.isInCluster?.(peer.nodeId, peer.role) ?? true)
+    // A removed node is not reported for its version, because no upgrade brings it back.
+    const tooOld = checkVersion(greeting, peer, isInCluster ? listen.cluster : null)
+    if (tooOld) return isInCluster ? tooOld : notMember(peer)
     if (peer?.role === "server" && greeting.clusterId === listen.cluster.clusterId)
       listen.cluster.witness?.met({ ...historyInGreeting(greeting), identity: peer, address: null })
     const stopped = this.#refusalOfStoppedServer()
     if (stopped) return stopped
-    if (peer === null && greeting.clusterId === null) return checkProtocol(greeting)
+    if (peer === null && greeting.clusterId === null) return null
     const mismatch = checkGreeting(greeting, this.#clusterForPeer(), peer?.role === "client" ? "lower" : "equal")
     if (mismatch) return mismatch
-    const isInCluster = peer === null || (listen.isInCluster?.(peer.nodeId, peer.role) ?? true)
     if (isInCluster === "unknown") return serverStarting()
     return isInCluster ? null : notMember(peer)
   }

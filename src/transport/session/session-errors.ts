@@ -1,7 +1,6 @@
 /** Errors of sessions: their encoding in frames, and constructors that several files share. */
 import { type ErrorKind, isErrorKind } from "../../base/error-kind.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
-import { epochOfWriter } from "../../base/matched-texts.ts"
 import { type Recovery, type RecoveryHistory, recoveryHistorySchema } from "../../model/store/recovery.ts"
 
 /** Length of code, message and hint in an error sent to another node; longer texts are truncated. */
@@ -46,13 +45,8 @@ export function decodeError(value: unknown): OvlError {
     hint: text(received.hint, ""),
   })
   if (error.code !== "wrong_recovery_epoch") return error
-  const history = recoveryHistorySchema.safeParse(received.history).data ?? historyInText(error.message)
+  const history = recoveryHistorySchema.safeParse(received.history).data
   return history ? new HistoryRefusal(error.message, error.hint, history) : error
-}
-
-function historyInText(message: string): RecoveryHistory | null {
-  const recoveryEpoch = epochOfWriter(message)
-  return recoveryEpoch === null ? null : { recoveryEpoch, recoveries: [] }
 }
 
 /**

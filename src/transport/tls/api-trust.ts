@@ -54,6 +54,6 @@ async function fetchAuthority(url: string, authority: string): Promise<string> {
   })
   if (found !== null) return found
   throw new OvlError("token_wrong_cluster", `${url} is not of the token's cluster; the token was not sent`, {
-    hint: "check the address and the token: `ovl authority rotate` revokes all earlier tokens; for a proxy or a server before 0.3, name its authority with --api-ca",
+    hint: "check the address and the token: `ovl authority rotate` revokes all earlier tokens; for a proxy, name its authority with --api-ca",
   })
 }

@@ -2,8 +2,7 @@
  * Join tokens: `ovl1.<authority>.<id>.<secret>`. `authority` is the SHA-256 of the authority's certificate in
  * base64url, by which a joining node verifies the cluster before it sends the token. `id` is the token's key in the
  * store, which keeps only a hash of `secret`. Secrets are long and random, so that a plain hash is sufficient. Tokens
- * for the API, for limited nodes and for joins alone begin with `ovl2`, which is part of their hash. A server before
- * 0.3.0 would ignore their restriction and check only their role; the hash makes it refuse them with either prefix.
+ * for the API, for limited nodes and for joins alone begin with `ovl2`, which is part of their hash.
  */
 import { createHash, timingSafeEqual } from "node:crypto"
 import { OvlError } from "../../base/errors.ts"
@@ -57,10 +56,7 @@ export function parseToken(text: string): Token {
   return { authority: Buffer.from(authority, "base64url").toString("hex"), id, secret: hashed }
 }
 
-/**
- * Returns the text that is hashed for a join-only token. A server before 0.5.0 would grant such a token access to the
- * API; with this hash it does not recognise the token, also after a downgrade or a restore.
- */
+/** Returns the text that is hashed for a join-only token. Stored hashes depend on the prefix. */
 export function joinOnlySecret(secret: string): string {
   return `join-only.${secret}`
 }

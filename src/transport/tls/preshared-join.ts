@@ -74,7 +74,6 @@ function connectUnverified(options: ProofOptions): Promise<{ connection: PeerCon
 
 const REFUSALS = new Map([
   ["token_unknown", "it does not have the token, which was revoked or belongs to another cluster"],
-  ["certificate_required", "it is older than version 0.5.0, and supports no preshared token"],
   ["server_starting", "it is starting, or waits to found the cluster"],
 ])
 

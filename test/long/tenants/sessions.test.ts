@@ -9,7 +9,7 @@ const SESSION = { name: "", node: "", behavior: "release" as const, lockDelayMs:
 test("a tenant that has all sessions leaves the others their share once the servers know it, and a snapshot holds them", async () => {
   const world = await World.open({})
   try {
-    const { store, node } = world.fixture
+    const { store } = world.fixture
     for (let count = store.sessions().length; count < SESSIONS_MAX; count += 1_000) {
       const ids = Array.from({ length: Math.min(1_000, SESSIONS_MAX - count) }, (_, at) => `s${count + at}`)
       await Promise.all(ids.map((id) => store.createSession({ ...SESSION, id, tenant: "acme" })))
@@ -17,7 +17,6 @@ test("a tenant that has all sessions leaves the others their share once the serv
     const create = async (tenant: string) =>
       (await world.send("socket", { method: "PUT", target: `/v1/session/create?tenant=${tenant}` })).status
     expect(await create("beta")).toBe(500)
-    await node.waitForRevision((await node.cluster.updateNode({ id: node.id, facts: { version: "0.4.0" } })).revision)
     expect([await create("acme"), await create("beta"), await create("default")]).toEqual([500, 200, 200])
     const { sessions } = await inspectSnapshot(store.exportSnapshot({ areas: ["kv/"] }).chunks)
     expect(sessions).toBe(SESSIONS_MAX + 2)

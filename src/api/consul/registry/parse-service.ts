@@ -9,11 +9,8 @@ const META_KEY = /^[A-Za-z0-9_-]{1,128}$/
 /** The prefix of the IDs that ovl's own services have in the catalog. */
 export const OWN_ID_PREFIX = "ovl:"
 
-/**
- * Parses a service. Requests to the agent have its name in `Name`, and requests to the catalog in `Service`. Without
- * `keepsPorts`, only the default port of `Ports` is kept.
- */
-export function parseService(fields: Fields, nameField: "Name" | "Service", keepsPorts = true): ServiceDefinition {
+/** Parses a service. Requests to the agent have its name in `Name`, and requests to the catalog in `Service`. */
+export function parseService(fields: Fields, nameField: "Name" | "Service"): ServiceDefinition {
   refuseConnect(fields)
   const name = fields.name(nameField)
   if (name === "") throw invalid(`Missing service name: ${nameField} is required`)
@@ -26,7 +23,7 @@ export function parseService(fields: Fields, nameField: "Name" | "Service", keep
     Service: name,
     Tags: fields.list("Tags", readString),
     Address: address,
-    ...parsePorts(fields, keepsPorts),
+    ...parsePorts(fields),
     Meta: parseMeta(fields),
     TaggedAddresses: fields.map("TaggedAddresses", (key, value) => {
       const tagged = fields.child(key, value)
@@ -41,13 +38,13 @@ export function parseService(fields: Fields, nameField: "Name" | "Service", keep
 /**
  * Parses `Port` and `Ports`. `Port` falls back to the default entry of `Ports`, for clients that know only one port.
  */
-function parsePorts(fields: Fields, keepsPorts: boolean): Pick<ServiceDefinition, "Port" | "Ports"> {
+function parsePorts(fields: Fields): Pick<ServiceDefinition, "Port" | "Ports"> {
   const given = fields.integer("Port", UINT16_MAX)
   if (!fields.isSet("Ports")) return { Port: given }
-  // An invalid `Ports` is ignored rather than refused, because earlier releases accepted any value.
+  // An invalid `Ports` is ignored rather than refused, and the answer names it among the ignored fields.
   const Ports = tryOr(null, () => namedPorts(fields))
   const Port = given || (Ports?.find(({ Default }) => Default)?.Port ?? 0)
-  if (Ports && keepsPorts) return { Port, Ports }
+  if (Ports) return { Port, Ports }
   fields.ignore("Ports")
   return { Port }
 }

@@ -1,6 +1,5 @@
 /** The requests that change Consul's service registry. Every node answers them itself. */
-import { asOvlError, OvlError } from "../../../base/errors.ts"
-import { nodesWithout, requireFeature } from "../../../model/versions/features.ts"
+import { OvlError } from "../../../base/errors.ts"
 import { notRegistered } from "../../../cluster/registry/entries.ts"
 import { type CheckFields, type CheckStatus, cutOutput } from "../../../model/registry/records.ts"
 import { consulText, unansweredChange } from "../../errors.ts"
@@ -98,11 +97,10 @@ function booleanParameter({ query }: LocalCall, name: string, bare?: boolean): b
 }
 
 const stored = (fields: Fields) => withIgnoredFields(new Response(null), fields.ignored)
-const keepsPorts = ({ node }: LocalCall) => nodesWithout(node.clusterState.nodes.values(), "named_ports").length === 0
 
 async function registerService(call: LocalCall): Promise<Response> {
   const fields = Fields.of(call.body)
-  const service = parseService(fields, "Name", keepsPorts(call))
+  const service = parseService(fields, "Name")
   const checks = parseEmbeddedChecks(fields, service)
   for (const { check } of checks) notOwn(check.CheckID)
   await call.node.registry.register(service, checks, booleanParameter(call, "replace-existing-checks", true))
@@ -165,11 +163,8 @@ function registerExternal(call: LocalCall): Promise<Response> {
     if (Address === "" && !keepsNode) throw invalid("Must provide address if SkipNodeUpdate is not set")
     const TaggedAddresses = fields.map("TaggedAddresses", readString)
     const node = { ID: fields.name("ID"), Node, Address, TaggedAddresses, Meta: fields.map("NodeMeta", readString) }
-    const service = fields.isSet("Service")
-      ? parseService(fields.object("Service")!, "Service", keepsPorts(call))
-      : null
+    const service = fields.isSet("Service") ? parseService(fields.object("Service")!, "Service") : null
     const checks = parseExternalChecks(fields)
-    requireFeature(call.node.clusterState, "registry", "the service registry")
     return call.node.cluster.registerExternal({ node, keepsNode, service, checks })
   })
 }
@@ -178,9 +173,6 @@ function deregisterExternal(call: LocalCall): Promise<Response> {
   return changeExternal(call, (fields, name) => {
     const serviceId = notOwn(fields.name("ServiceID"))
     const checkId = notOwn(fields.name("CheckID"))
-    return call.node.cluster.deregisterExternal({ name, serviceId, checkId }).catch((error) => {
-      // An older server does not know `deregisterExternal`, and has no external nodes to remove.
-      if (asOvlError(error).code !== "method_unknown") throw error
-    })
+    return call.node.cluster.deregisterExternal({ name, serviceId, checkId })
   })
 }

@@ -120,8 +120,7 @@ function checksOf(fields: JsonObject, isClusterNode: boolean): { checks: string[
   const namesOthers = isClusterNode && requested.length > 0
   const hasDefault = field(fields, "NodeChecks") === undefined && (field(fields, "Checks") === undefined || namesOthers)
   const checks = [...new Set([...(hasDefault ? [SERF_HEALTH] : []), ...requested, ...serviceCheckIds])]
-  // Service checks are listed in `checks` too, because older servers do not know `serviceChecks`. `serfHealth` is never
-  // a service check.
+  // Service checks are listed in `checks` too, by which the store ends a session. `serfHealth` is never a service check.
   return { checks, serviceChecks: [...new Set(serviceCheckIds)].filter((id) => id !== SERF_HEALTH) }
 }
 

@@ -1,7 +1,6 @@
 /** Consul's `/v1/session/`: sessions hold locks on keys, which are released or deleted when the session ends. */
 import { OvlError } from "../../../base/errors.ts"
 import { fairShare } from "../../../model/tenants/fair-share.ts"
-import { serversKnow } from "../../../model/versions/features.ts"
 import { foldName } from "../../../model/names.ts"
 import { SERF_HEALTH } from "../../../model/registry/records.ts"
 import { DEFAULT_TENANT, tenantOf } from "../../../model/tenants/tenant.ts"
@@ -104,13 +103,10 @@ function newSessionId({ store, caller }: ConsulCall): string {
   return prefix + crypto.randomUUID().slice(prefix.length)
 }
 
-/**
- * Returns each tenant's share of the session limit, but only once all servers know the field `share`: an older server
- * restores no snapshot with more than SESSIONS_MAX sessions.
- */
+/** Returns each tenant's share of the session limit. */
 function sessionShare({ node: { clusterState } }: ConsulCall): { share?: number } {
   const share = fairShare(SESSIONS_MAX, clusterState.records("tenants").size)
-  return share > 0 && serversKnow(clusterState.nodes.values(), "tenant_limits") ? { share } : {}
+  return share > 0 ? { share } : {}
 }
 
 /** Whether the caller may see only the sessions of its network or its tenants, because others may have sessions too. */

@@ -1,5 +1,3 @@
-import { listOf } from "../../../base/name-list.ts"
-import type { DowngradeBlocker } from "../../../model/versions/downgrade.ts"
 import type { CniView, PathView, ForwardingView, StatusView } from "../../../model/nodes/node.ts"
 import type { ObservationView } from "../../../model/nodes/observation.ts"
 import { observedText } from "../../../model/nodes/observation-text.ts"
@@ -18,7 +16,7 @@ export const status = defineCommand({
   task: "Inspect and troubleshoot",
   summary: "Show the health of this node and its cluster",
   details:
-    "Exits 0 if healthy, 7 if degraded, 6 if no daemon answers. `ovl wait --for healthy` waits for it. -v lists each function of the node as working, failing or not observed. The line `downgrade` names what keeps an older version from starting; -v adds what needs 0.3.0 or 0.2.0.",
+    "Exits 0 if healthy, 7 if degraded, 6 if no daemon answers. `ovl wait --for healthy` waits for it. -v lists each function of the node as working, failing or not observed. The line `downgrade` appears once the nodes can no longer return to the former release.",
   examples: [
     { what: "Health, problems and facts", line: "ovl status" },
     { what: "In a script: run the checks if something is wrong", line: "ovl status >/dev/null || ovl doctor" },
@@ -62,24 +60,20 @@ export function statusText(view: StatusView, style: Style, nowMs: number, isVerb
   if (kernel.firewall) lines.push(["firewall", "native rules of nf_tables, not iptables"])
   lines.push(...forwardingLines(view.forwarding ?? []))
   if (view.tunnel) lines.push(...tunnelLines(view.tunnel, node.nat === true))
-  lines.push(...pathLines(view.paths ?? []))
+  lines.push(...pathLines(view.paths))
   if (view.dns) lines.push(["dns", `consul. at ${view.dns}`])
   if (view.cni) lines.push(["cni", escapeControls(cniText(view.cni))])
   const saved = view.lastBackup ?? view.backup?.newest
   const flaw = view.problems.some(({ code }) => code === "backup_outdated") ? `, ${style.warn("outdated")}` : ""
   if (saved !== undefined)
     lines.push(["backup", saved === null ? "none yet" : `saved ${relativeTime(saved, nowMs)}${flaw}`])
-  lines.push(...downgradeLines(view.downgradeBlockers ?? [], isVerbose))
+  for (const { needs, what } of view.downgradeBlockers ?? [])
+    lines.push(["downgrade", escapeControls(`below ${needs} blocked by ${what}`)])
   return alignedFacts(lines)
 }
 
 /** Formats one line for each function of the node: its state, the time of the evidence, and the evidence. */
-function observationLines(
-  observations: readonly ObservationView[] | undefined,
-  style: Style,
-  nowMs: number,
-): [string, string][] {
-  if (observations === undefined) return [["observed", "unknown: the daemon is older than 0.5.0"]]
+function observationLines(observations: readonly ObservationView[], style: Style, nowMs: number): [string, string][] {
   const states = { working: style.good("working"), failing: style.bad("failing"), not_observed: "not observed" }
   return observations.map((observation, at) => {
     const { state, observedAt, detail } = observation
@@ -87,29 +81,6 @@ function observationLines(
     const text = `${escapeControls(observedText(observation))}: ${states[state]}${time} (${escapeControls(detail)})`
     return [at === 0 ? "observed" : "", text]
   })
-}
-
-/**
- * Nearly every cluster uses features of these early versions, so `status` lists those features as obstacles to a
- * downgrade only with `-v`.
- */
-const EARLY_VERSIONS = ["0.2.0", "0.3.0"]
-
-/**
- * Formats the features in use that prevent a downgrade, one line for each version that they need. They are not
- * problems: a cluster that uses a feature is healthy.
- */
-function downgradeLines(blockers: readonly DowngradeBlocker[], isVerbose: boolean): [string, string][] {
-  const shown = blockers.filter(({ needs }) => isVerbose || !EARLY_VERSIONS.includes(needs))
-  return [...Map.groupBy(shown, ({ needs }) => needs)].map(([needs, group], at) => [
-    at === 0 ? "downgrade" : "",
-    escapeControls(`below ${needs} blocked by ${listOf(group.map(blockerText))}`),
-  ])
-}
-
-function blockerText({ what, count, names }: DowngradeBlocker): string {
-  if (names.length === 0) return what
-  return `${what} (${names.join(", ")}${count > names.length ? ` and ${count - names.length} more` : ""})`
 }
 
 function cniText({ defaultNetworks, earlierFiles }: CniView): string {

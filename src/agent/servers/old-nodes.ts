@@ -1,0 +1,29 @@
+/** Reports the nodes that this node has refused for their version, whichever side opened the connection. */
+import type { Clock } from "../../base/clock.ts"
+import type { OvlError } from "../../base/errors.ts"
+import { type Problem, problemOf } from "../../model/nodes/node.ts"
+import type { PeerIdentity, VersionWitness } from "../../transport/peer.ts"
+
+/** A refusal is reported for this long. A refused node and this node both try again within a few seconds. */
+export const REFUSAL_SHOWN_MS = 30_000
+/** The most nodes that are reported at a time. */
+export const OLD_NODES_MAX = 64
+
+export class OldNodes implements VersionWitness {
+  /** The last refusal of each node, and its time on the monotonic clock, by node id. */
+  readonly #refusals = new Map<string, { error: OvlError; at: number }>()
+
+  constructor(private readonly clock: Clock) {}
+
+  greeted({ nodeId }: PeerIdentity, error: OvlError | null): void {
+    this.#refusals.delete(nodeId)
+    if (error === null) return
+    this.#refusals.set(nodeId, { error, at: this.clock.monotonic() })
+    if (this.#refusals.size > OLD_NODES_MAX) this.#refusals.delete(this.#refusals.keys().next().value!)
+  }
+
+  problems(): Problem[] {
+    const recent = this.#refusals.values().filter(({ at }) => this.clock.monotonic() - at < REFUSAL_SHOWN_MS)
+    return Array.from(recent, ({ error }) => problemOf(error, "error")).sort((a, b) => (a.message < b.message ? -1 : 1))
+  }
+}
