@@ -21,6 +21,8 @@ import { NOTICES_FILE } from "../notices/notices.ts"
 import { manPages } from "./man-pages.ts"
 import type { Release } from "./release.ts"
 import type { Staging } from "./staging.ts"
+import { CLUSTER_VERSION, OLDEST_VERSION, UPGRADE_WAYS } from "../../src/model/versions.ts"
+import type { PlatformName } from "./platforms.ts"
 
 export const SUMMARY = "overlay networks between Linux hosts"
 export const DESCRIPTION = `Isolated layer-2 networks over VXLAN for namespaces, containers and processes,
@@ -33,6 +35,20 @@ cluster, "ovl install join" a further node. The manual is in
 /** The part of the script after an installation that does not depend on the package manager. */
 export const AFTER_INSTALL = readFileSync(join(import.meta.dir, "after-install.sh"), "utf8").trimEnd()
 export const CHECK_CPU = join(ROOT, "scripts/check-cpu.sh")
+
+const VERSION_TEXTS: Record<string, string> = { OLDEST_VERSION, CLUSTER_VERSION, UPGRADE_WAYS }
+/** Shell commands that exit with status 1 if the cluster of the executable `$program` cannot take this release. */
+export const CHECK_UPGRADE = readFileSync(join(import.meta.dir, "check-upgrade.sh"), "utf8")
+  .replace(/#([A-Z_]+)#/g, (_, name: string) => VERSION_TEXTS[name]!)
+  .trimEnd()
+
+/** Returns the script that a package manager runs before it replaces any file. */
+export function beforeInstall(platform: PlatformName): string {
+  const checkCpu = platform === "x64" ? `(\n${readFileSync(CHECK_CPU, "utf8")}) || exit\n` : ""
+  // dpkg must be able to undo a failed upgrade, and DPKG_ROOT is a system that does not run.
+  const isLive = '[ "$1" != abort-upgrade ] && [ -z "$DPKG_ROOT" ] || exit 0'
+  return `#!/bin/sh\n${checkCpu}${isLive}\nprogram=/usr/bin/ovl\n${CHECK_UPGRADE}\n`
+}
 
 /** The manual, the sample labs and their schema, laid out as in the repository so that links between them hold. */
 export function writeManual(staging: Staging, directory: string): void {

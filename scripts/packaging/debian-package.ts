@@ -7,7 +7,7 @@ import { needrestartText } from "../../src/cli/install/unit-files.ts"
 import { type Notice, noticesText } from "../../src/cli/notices.ts"
 import { ROOT } from "../compile.ts"
 import { standardText } from "../notices/npm-packages.ts"
-import { AFTER_INSTALL, CHECK_CPU, DESCRIPTION, SUMMARY, writeSystemFiles } from "./contents.ts"
+import { AFTER_INSTALL, beforeInstall, DESCRIPTION, SUMMARY, writeSystemFiles } from "./contents.ts"
 import { PLATFORMS, run } from "./platforms.ts"
 import type { Release } from "./release.ts"
 import { Staging } from "./staging.ts"
@@ -27,7 +27,7 @@ export function debianPackage(release: Release, directory: string): string {
     staging.write("DEBIAN/conffiles", `${NEEDRESTART_FILE}\n`)
     staging.write("DEBIAN/control", control(version, PLATFORMS[platform].debian, staging.kilobytes()))
     for (const name of ["postinst", "prerm", "postrm"]) staging.write(`DEBIAN/${name}`, maintainerScript(name), 0o755)
-    if (platform === "x64") staging.write("DEBIAN/preinst", readFileSync(CHECK_CPU), 0o755)
+    staging.write("DEBIAN/preinst", beforeInstall(platform), 0o755)
     staging.setTimes()
     const file = `ovl_${version}_${PLATFORMS[platform].debian}.deb`
     // zstd takes seconds where xz takes minutes, for a tenth more; every system that ovl runs on can read it.

@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { ROOT } from "../compile.ts"
 import { NOTICES_FILE } from "../notices/notices.ts"
-import { AFTER_INSTALL, CHECK_CPU, DESCRIPTION, SUMMARY, writeSystemFiles } from "./contents.ts"
+import { AFTER_INSTALL, beforeInstall, DESCRIPTION, SUMMARY, writeSystemFiles } from "./contents.ts"
 import { PLATFORMS, run } from "./platforms.ts"
 import type { Release } from "./release.ts"
 import { Staging } from "./staging.ts"
@@ -58,6 +58,7 @@ Summary: ${SUMMARY}
 License: Apache-2.0
 AutoReqProv: no
 Requires: glibc >= 2.34, libstdc++ >= 11, coreutils, findutils, gawk
+Requires(pre): coreutils, gawk
 Requires(post): grep
 Recommends: iproute, iptables-nft
 
@@ -68,7 +69,8 @@ ${DESCRIPTION}
 mkdir -p "%{buildroot}"
 cp -al "$STAGED/usr" "%{buildroot}"
 
-${platform === "x64" ? `%pre\n${literal(readFileSync(CHECK_CPU, "utf8"))}` : ""}
+%pre
+${literal(beforeInstall(platform))}
 %post
 # Starts nothing. On an upgrade, a running daemon is replaced; workloads and traffic continue meanwhile.
 ${literal(AFTER_INSTALL)}

@@ -39,6 +39,13 @@ check_processor_level() (
 #CHECK_CPU#
 )
 
+# The packages have this check themselves. Only root may ask the daemon, so the check runs in a shell of its own.
+check_upgrade() {
+  as_root env program="$program" sh -s <<'END_OF_CHECK'
+#CHECK_UPGRADE#
+END_OF_CHECK
+}
+
 # Sets the processor's name in each kind of package, and fails on a host where ovl cannot run.
 identify_host() {
   supported='ovl needs 64-bit Linux on x86-64 or arm64, with glibc 2.34 or later, as in Debian 12, Ubuntu 22.04 or RHEL 9'
@@ -147,6 +154,7 @@ install_rpm() {
 
 # The executable is replaced by a rename, so that a running daemon keeps its file and a full disk leaves the former one.
 install_tarball() {
+  check_upgrade || return
   tar -xzOf "$work/$package" "${package%.tar.gz}/ovl" >"$work/ovl" || return
   if ! as_root install -D -m 755 "$work/ovl" "$program.new"; then
     as_root rm -f "$program.new"

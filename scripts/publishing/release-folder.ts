@@ -2,7 +2,7 @@
 import { chmodSync, constants, copyFileSync, readdirSync, readFileSync, writeFileSync } from "node:fs"
 import { basename, join } from "node:path"
 import { CHECKSUMS_FILE, verifiedFiles, writeChecksums } from "../packaging/checksums.ts"
-import { CHECK_CPU } from "../packaging/contents.ts"
+import { CHECK_CPU, CHECK_UPGRADE } from "../packaging/contents.ts"
 import { SBOM_SUFFIX } from "../packaging/sbom.ts"
 import { PUBLIC_KEY_FILE, writeAptRepository, writeRpmRepository } from "./repositories.ts"
 import type { SigningKey } from "./signing-key.ts"
@@ -50,6 +50,7 @@ function installScript(version: string, url: string, key: SigningKey): string {
     VERSION: version,
     FINGERPRINT: key.fingerprint,
     KEY: keyLines.join("\n"),
+    CHECK_UPGRADE,
     CHECK_CPU: readFileSync(CHECK_CPU, "utf8")
       .replace("#!/bin/sh\n", "")
       .trimEnd()

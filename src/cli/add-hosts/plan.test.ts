@@ -43,6 +43,25 @@ test.each<[string, string, Partial<Inspection>, string]>([
   expect(orCode(() => planHost({ ...HOST, ...host }, goal).action)).toBe(outcome)
 })
 
+test.each<[string, string, { own: string; others: string[]; goal?: string; host?: Partial<Inspection> }]>([
+  ["an upgrade beside a member of 0.5.0", "nodes_too_old", { own: "0.6.0", others: ["0.5.0"] }],
+  ["a new host beside one", "nodes_too_old", { own: "0.6.0", others: ["0.5.0"], host: { ...EMPTY, name: "db" } }],
+  ["an upgrade to 0.6.0 beside one", "upgrade", { own: "0.5.0", others: ["0.5.0"], goal: "0.6.0" }],
+  ["the only member of 0.5.0", "upgrade", { own: "0.5.0", others: ["0.6.0"] }],
+  ["an upgrade that has begun", "upgrade", { own: "0.5.0", others: ["0.5.0", "0.7.0"] }],
+  ["an executable of 0.5.0", "executable_older", { own: "0.4.0", others: [], goal: "0.5.0" }],
+])("%s: %s", (_what, outcome, { own, others, goal = "0.7.0", host }) => {
+  const failed = others.map((version, at) => ({
+    ...NODE,
+    id: `o${at}`,
+    name: `o${at}`,
+    state: "failed" as const,
+    version,
+  }))
+  const cluster = { clusterId: "c", nodes: [{ ...NODE, version: own }, ...failed], version: goal, asServer: false }
+  expect(orCode(() => planHost({ ...HOST, version: own, ...host }, cluster).action)).toBe(outcome)
+})
+
 test("failed and upgraded nodes come first, the leader is upgraded last, and new hosts join after that", () => {
   const host = (name: string, action: Action, node: Partial<NodeView> | null) => ({
     name,

@@ -6,6 +6,7 @@ import type { NodeView } from "../../model/nodes/node.ts"
 import { checkNotLimited } from "../../model/nodes/promotion.ts"
 import type { RaftView } from "../../model/store/raft.ts"
 import type { Inspection } from "./protocol.ts"
+import { checkUpgradePath, CLUSTER_VERSION, isAtLeast, OLDEST_VERSION } from "../../model/versions.ts"
 
 /**
  * The actions, in the order in which hosts get them. A node that an earlier run left unhealthy thus stops this run
@@ -39,10 +40,14 @@ export function isOlder(version: string, than: string): boolean {
   return Bun.semver.order(version, than) < 0
 }
 
-/** Errors, all conflicts: host_in_use, name_taken, executable_older. */
+/** Errors, all conflicts: host_in_use, name_taken, executable_older, nodes_too_old. */
 export function planHost(host: Inspection, goal: Goal): Plan {
   if (host.clusterId !== null && host.clusterId !== goal.clusterId)
     throw inUse(`the host belongs to another cluster, ${host.clusterId}`, LEAVE_HINT)
+  if (!isAtLeast(goal.version, OLDEST_VERSION))
+    throw new OvlError("executable_older", `the executable is ${goal.version}`, {
+      hint: `use ${OLDEST_VERSION} or later`,
+    })
   const members = goal.nodes.filter(({ state }) => state !== "left")
   const node = members.find(({ id }) => id === host.nodeId) ?? null
   const newer = [host.version, node?.version].find((version) => version && isOlder(goal.version, version))
@@ -50,6 +55,7 @@ export function planHost(host: Inspection, goal: Goal): Plan {
     throw new OvlError("executable_older", `the host has ovl ${newer}, and this executable is ${goal.version}`, {
       hint: "use the newer executable; for a downgrade, run the older one's `ovl install` on the host",
     })
+  if (isAtLeast(goal.version, CLUSTER_VERSION)) checkUpgradePath(members, host.name)
   if (node)
     return {
       action: actionForNode(host, node, goal),

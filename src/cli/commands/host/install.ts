@@ -106,6 +106,7 @@ export const install = defineCommand({
     }
     const request = await installRequest(context)
     const { install: installFiles, resumes } = await import("../../install/install.ts")
+    if (request.root === "") await (await import("../../install/upgrade-check.ts")).checkUpgrade(request.runDir)
     const wasNode = request.root === "" && resumes(request.dataDir)
     const done = await installFiles(request)
     const { start, dryRun } = request
