@@ -201,8 +201,7 @@ export const CLUSTER_CODES = {
     problem: "error",
     means:
       "Two groups of servers continue the cluster separately, and both accept changes. On a client node it is a warning.",
-    causes:
-      "Two servers were recovered. Or the former servers have a version before 0.5.0, or have removed the recovered one.",
+    causes: "Two servers were recovered, or the former servers have removed the recovered one.",
     remedy:
       "Choose one side and create a token there. Run `ovl install join SERVER --server --token-file FILE` on each server of the other side.",
   },

@@ -9,9 +9,8 @@ export const CONTAINER_CODES = {
     kinds: [],
     problem: "warning",
     means: "ovl does not resolve some aliases of a container.",
-    causes:
-      "It has more than 1,024, one is no valid DNS name, or a node older than 0.3.0 limits them to 32 short ones.",
-    remedy: "Remove these aliases or upgrade the older nodes, then restart the container.",
+    causes: "The container has more than 1,024 aliases, or one is not a valid DNS name.",
+    remedy: "Remove these aliases, then restart the container.",
   },
   image_label_allowed: {
     kinds: [],
@@ -44,8 +43,8 @@ export const CONTAINER_CODES = {
     problem: "warning",
     means: "Labels of a container that ovl would use are missing from its endpoint.",
     causes:
-      "It has more than 64 of them, one is longer than 1,024 characters, a label `ovl.service*` is that of its image, Docker dropped the image before ovl saw it, or a node is older than 0.3.0.",
-    remedy: "Create the container again, with other labels or another image, or upgrade the older nodes.",
+      "It has more than 64 of them, one is longer than 1,024 characters, a label `ovl.service*` is that of its image, or Docker dropped the image before ovl saw it.",
+    remedy: "Create the container again, with other labels or another image.",
   },
   attach_cancelled: {
     kinds: ["conflict"],

@@ -75,7 +75,7 @@ export const FILE_CODES = {
     kinds: ["not_found"],
     means: "The history cannot tell the state at the point given to `--at`, so no file is written.",
     causes:
-      "The point is older than the history, or in the future. Or it is in or before a gap: a leader before 0.5.0, a full disk, a restore or a recovery.",
+      "The point is older than the history, or in the future. Or it is in or before a gap: a full disk, a restore, a recovery, or a release that recorded no history.",
     remedy:
       "Choose a later point. `ovl history` still shows what the changes before a gap removed; a backup has older states.",
   },

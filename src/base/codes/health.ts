@@ -21,8 +21,8 @@ export const HEALTH_CODES = {
     problem: "warning",
     means: "The MTU of a network is larger than a node supports now.",
     causes:
-      "The MTU of a host's network interface was lowered, a node with a smaller one joined, or a node older than 0.6.0 keeps it above that of a preferred tunnel.",
-    remedy: "Raise that node's MTU, upgrade the older node, or create the network again without --mtu.",
+      "The MTU of a host's network interface was lowered, a node with a smaller one joined, or --mtu is larger than a preferred tunnel carries.",
+    remedy: "Raise that node's MTU, or create the network again without --mtu.",
   },
   path_too_narrow: {
     kinds: [],

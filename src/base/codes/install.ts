@@ -55,7 +55,7 @@ export const INSTALL_CODES = {
   executable_older: {
     kinds: ["conflict"],
     means: "`ovl node add` does not install an older version.",
-    causes: "The host has a newer version than the executable, or --binary names one before 0.5.0.",
+    causes: "The host has a newer version than the executable, or --binary names one before 0.6.0.",
     remedy: "Use the newer executable. For a downgrade, run the older one's `ovl install` on the host.",
   },
   node_unhealthy: {

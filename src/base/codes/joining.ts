@@ -154,7 +154,7 @@ export const JOINING_CODES = {
   server_unproven: {
     kinds: ["unavailable"],
     means: "A server has not proved that it has the preshared token. The host keeps trying.",
-    causes: "The token was revoked, or the server is starting, older than 0.5.0, of another cluster, or false.",
+    causes: "The token was revoked, or the server is starting, of another cluster, or false.",
     remedy: "Check the address, and that `ovl token ls` on that server lists the token.",
   },
   founding_delayed: {

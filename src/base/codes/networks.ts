@@ -177,8 +177,8 @@ export const NETWORK_CODES = {
   capture_empty: {
     kinds: ["conflict"],
     means: "What is to be captured has no interface on any node that can take part.",
-    causes: "The network has no workloads, or its nodes are down or run an older version.",
-    remedy: "`ovl endpoint ls` shows where the workloads are, `ovl node ls` the state and version of the nodes.",
+    causes: "The network has no workloads, or its nodes are down.",
+    remedy: "`ovl endpoint ls` shows where the workloads are, `ovl node ls` the state of the nodes.",
   },
   capture_lost: {
     kinds: ["unavailable"],
@@ -252,8 +252,8 @@ export const NETWORK_CODES = {
     kinds: ["failed"],
     means: "A part of the way cannot be observed.",
     causes:
-      "A node is down, or its version is older; a router sends the packet by an interface that is not ovl's; or a UDP datagram to a guest or to the outside gets no answer.",
-    remedy: "`ovl node ls` shows the state and version of the nodes.",
+      "A node is down; a router sends the packet by an interface that is not ovl's; or a UDP datagram to a guest or to the outside gets no answer.",
+    remedy: "`ovl node ls` shows the state of the nodes.",
   },
   conntrack_full: {
     kinds: ["failed"],

@@ -37,8 +37,7 @@ export const TUNNEL_CODES = {
     kinds: [],
     problem: "warning",
     means: "Workloads' traffic between two nodes is not encrypted, and one of them has a public address.",
-    causes:
-      "Neither node prefers the tunnel, one lacks WireGuard, the tunnel is blocked, or a node is older than 0.6.0.",
+    causes: "Neither node prefers the tunnel, one lacks WireGuard, or the tunnel is blocked.",
     remedy:
       "Follow the hint, or run `ovl network update NET --secure`. To accept clear text, start the daemon with --no-prefer-tunnel.",
   },
@@ -63,7 +62,7 @@ export const TUNNEL_CODES = {
     problem: "warning",
     means: "A node has no WireGuard tunnel. It is an error of the status if a shared network needs one.",
     causes:
-      "It has no WireGuard or an older ovl, or the cluster has neither a secure network nor a node behind NAT. Or the tunnel fails before `network update --secure`.",
+      "It has no WireGuard, or the cluster has neither a secure network nor a node behind NAT. Or the tunnel fails before `network update --secure`.",
     remedy: "`ovl status` on that node names what it lacks.",
   },
   network_not_secure: {

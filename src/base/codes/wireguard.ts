@@ -62,8 +62,8 @@ export const WIREGUARD_CODES = {
     problem: "warning",
     means:
       "A backup has WireGuard clients without the key of their node. If that node's disk is lost, they need new files.",
-    causes: "The node, or the server to which it was connected, ran 0.4.0.",
-    remedy: "Upgrade all nodes, and save a new backup.",
+    causes: "The backup was saved by 0.4.0, or before the node had sent its key to the store.",
+    remedy: "Save a new backup while that node runs.",
   },
   wireguard_still_served: {
     kinds: ["unavailable"],

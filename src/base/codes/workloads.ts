@@ -14,8 +14,8 @@ export const WORKLOAD_CODES = {
     kinds: ["unavailable"],
     problem: "error",
     means: "A node has not answered a request about its workloads.",
-    causes: "Its daemon is down, has restarted or is older than 0.4.0, or no leader passes the request on.",
-    remedy: "`ovl node ls` shows the state and version of each node. Workloads go on while their daemon is down.",
+    causes: "Its daemon is down or has restarted, or no leader passes the request on.",
+    remedy: "`ovl node ls` shows the state of each node. Workloads go on while their daemon is down.",
   },
   workload_tasks_busy: {
     kinds: ["unavailable"],
