@@ -8,7 +8,7 @@ function open() {
   const oldNodes = new OldNodes(clock)
   const greet = (name: string, version: string) =>
     oldNodes.greeted({ nodeId: name, name, role: "client" }, versionRefusal(name, version, undefined))
-  return { clock, greet, named: () => oldNodes.problems().map(({ message }) => message.split(" ")[0]) }
+  return { clock, oldNodes, greet, named: () => oldNodes.problems().map(({ message }) => message.split(" ")[0]) }
 }
 
 test("a refused node is reported once, until it greets with a newer version", () => {
@@ -17,6 +17,13 @@ test("a refused node is reported once, until it greets with a newer version", ()
   const before = named()
   greet("a", "0.6.0")
   expect({ before, after: named() }).toEqual({ before: ["a", "b"], after: ["b"] })
+})
+
+test("a node whose record has changed is no longer reported", () => {
+  const { oldNodes, greet, named } = open()
+  for (const name of ["a", "b"]) greet(name, "0.5.0")
+  oldNodes.applyBatch({ changes: [{ type: "node", id: "a", value: null }] })
+  expect(named()).toEqual(["b"])
 })
 
 test("a node that has stopped calling is no longer reported", () => {

@@ -1,6 +1,7 @@
 /** Reports the nodes that this node has refused for their version, whichever side opened the connection. */
 import type { Clock } from "../../base/clock.ts"
 import type { OvlError } from "../../base/errors.ts"
+import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import type { PeerIdentity, VersionWitness } from "../../transport/peer.ts"
 
@@ -20,6 +21,14 @@ export class OldNodes implements VersionWitness {
     if (error === null) return
     this.#refusals.set(nodeId, { error, at: this.clock.monotonic() })
     if (this.#refusals.size > OLD_NODES_MAX) this.#refusals.delete(this.#refusals.keys().next().value!)
+  }
+
+  /**
+   * Drops the refusal of a node whose record has changed, because an upgraded client may greet only another server.
+   * A node that is still too old is reported again at its next greeting.
+   */
+  applyBatch({ changes }: Pick<ChangeBatch, "changes">): void {
+    for (const { type, id } of changes) if (type === "node") this.#refusals.delete(id)
   }
 
   problems(): Problem[] {
