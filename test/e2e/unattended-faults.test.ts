@@ -50,13 +50,13 @@ describeAsRoot("with a preshared token", () => {
       expect(n1.nodes().map(({ address }) => address)).toEqual([n1.address])
     }))
 
-  test("a server of 0.4.0 at the founder's address does not end the trying", () =>
+  test("a server of 0.5.0 at the founder's address does not end the trying", () =>
     withHosts(2, async ([n1, n2], cluster) => {
       const { start } = unattendedHosts(cluster, [n1.address])
-      n1.program = [requireRelease("0.4.0")]
+      n1.program = [requireRelease("0.5.0")]
       await n1.serve()
       await start(n2)
-      await untilWaits(n2, "it is older than version 0.5.0")
+      await untilWaits(n2, "it has sent no proof of the token")
       await wipe(n1)
       n1.program = n2.program
       await start(n1)

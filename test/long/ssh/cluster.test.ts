@@ -84,11 +84,11 @@ describeAsRoot(`a cluster of ${LAST_RELEASE}`, () => {
       expect(resultsOf(add("host-3 host-2 host-1"))).toEqual(["upgraded", "upgraded", "upgraded"])
     }))
 
-  test("takes a new host of this version, but not one of 0.4.0", () =>
+  test("takes a new host of this version, but not one of 0.5.0", () =>
     withHosts(2, async (hosts) => {
       await installRelease(hosts, [])
-      expect(hosts.add(`host-2 --binary ${shared(hosts.cluster, requireRelease("0.4.0"))}`).stderr).toContain(
-        "older than 0.5.0",
+      expect(hosts.add(`host-2 --binary ${shared(hosts.cluster, requireRelease("0.5.0"))}`).stderr).toContain(
+        "use 0.6.0 or later",
       )
       expect(resultsOf(hosts.add("host-2"))).toEqual(["joined"])
       expect(versions(hosts.first)).toEqual([LAST_RELEASE, version])
