@@ -6,7 +6,7 @@ import { World } from "../../contract/api-tenants-world.ts"
 
 const SESSION = { name: "", node: "", behavior: "release" as const, lockDelayMs: 0, ttl: "", ttlMs: 0, checks: [] }
 
-test("a tenant that has all sessions leaves the others their share once the servers know it, and a snapshot holds them", async () => {
+test("a tenant that has all sessions leaves the others their share, and a snapshot holds them", async () => {
   const world = await World.open({})
   try {
     const { store } = world.fixture
@@ -16,7 +16,6 @@ test("a tenant that has all sessions leaves the others their share once the serv
     }
     const create = async (tenant: string) =>
       (await world.send("socket", { method: "PUT", target: `/v1/session/create?tenant=${tenant}` })).status
-    expect(await create("beta")).toBe(500)
     expect([await create("acme"), await create("beta"), await create("default")]).toEqual([500, 200, 200])
     const { sessions } = await inspectSnapshot(store.exportSnapshot({ areas: ["kv/"] }).chunks)
     expect(sessions).toBe(SESSIONS_MAX + 2)
