@@ -1,7 +1,9 @@
 /** Programs written for the last release find everything that they use in this one. */
 import { expect, test } from "bun:test"
 import { readFileSync } from "node:fs"
+import { join } from "node:path"
 import { ovlCommand } from "../support/cluster.ts"
+import { ROOT } from "../support/environment.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { runSources } from "./command-line.ts"
 import { brokenPromises, REQUIRED } from "./facts.ts"
@@ -11,16 +13,27 @@ import { SURFACE_FILE } from "./fixtures.ts"
 import { LAST_RELEASE } from "./released.ts"
 
 const CONFIG_KEY = "config key "
+/** The error codes that this build has removed on purpose. Empty the list when the next surface is recorded. */
+const REMOVED_CODES = ["address_family", "node_cannot_encrypt"]
+
+const isOfRemovedCode = (fact: string) => REMOVED_CODES.some((code) => fact.split(":")[0] === `code ${code}`)
 
 describeAsRoot("commands, options, configuration, codes, events, metrics, routes and JSON fields", () => {
-  test(`of ${LAST_RELEASE} are all there`, async () => {
+  test(`of ${LAST_RELEASE} are all there, except for the removed codes`, async () => {
     const released = readFileSync(SURFACE_FILE, "utf8").trim().split("\n")
     const configKeys = released
       .filter((fact) => fact.startsWith(CONFIG_KEY))
       .map((fact) => fact.slice(CONFIG_KEY.length))
     const current = await surfaceOf(ovlCommand()[0]!, configKeys, runSources)
-    expect(brokenPromises(released, current)).toEqual([])
+    expect(brokenPromises(released, current)).toEqual(
+      released.filter(isOfRemovedCode).map((fact) => `missing: ${fact}`),
+    )
   }, 300_000)
+})
+
+test("the changelog names each removed code", () => {
+  const unreleased = readFileSync(join(ROOT, "CHANGELOG.md"), "utf8").split(`\n## ${LAST_RELEASE}`)[0]
+  for (const code of REMOVED_CODES) expect(unreleased).toContain(`\`${code}\``)
 })
 
 test("missing, changed and newly required parts are reported, and nothing else", () => {
