@@ -215,7 +215,7 @@ describe("the steps of this project", () => {
       secure: ["check", "secure"],
       docker: ["check", "rare", "old-docker"],
       soak: ["check", "soak"],
-      data: ["check", "quick", "ci", "releases", "tenants"],
+      data: ["check", "quick", "ci", "releases"],
       page: ["check", "manual"],
       readme: ["check", "secure", "applications"],
     })
