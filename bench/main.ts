@@ -14,6 +14,7 @@ import { docker } from "./docker.ts"
 import { egress } from "./egress.ts"
 import { firstPing } from "./first-ping.ts"
 import { idle } from "./idle.ts"
+import { kvCaller } from "./kv/caller.ts"
 import { kvGet } from "./kv/get.ts"
 import { kvLatency } from "./kv/latency.ts"
 import { kvMillion } from "./kv/million.ts"
@@ -72,7 +73,7 @@ const GROUPS: Record<string, Benchmark[]> = {
   "Faults in a lab": [faults],
   "Many endpoints": [scaleHost, scaleStalls, scaleTraffic, scaleJoin, peers, replicatedFollowers],
   "Ten times the usual size": growth,
-  "The store": [kvPut, kvGet, kvLatency, kvWatchers, kvMillion, replicatedPut, replicatedGet],
+  "The store": [kvPut, kvGet, kvCaller, kvLatency, kvWatchers, kvMillion, replicatedPut, replicatedGet],
   "The store in etcd": [storeOnEtcd],
   "The service registry": [registry],
   "Servers that fail or join": [replicatedFailover, replicatedCalm, replicatedDark, replicatedCatchUp],

@@ -1,7 +1,7 @@
 /**
  * Access rules. The Unix socket is protected by its file permissions and allows everything. TCP is reachable by every
  * local process and by web pages in a local browser: it requires a token for everything except what an unsecured Consul
- * allows, and refuses requests that a page of another site could have sent. A gateway address ignores tokens, and
+ * allows, keeps most of that to the users of `local-users.ts`, and refuses requests that a page of another site could have sent. A gateway address ignores tokens, and
  * gives workloads what the setting `--consul` of their network allows.
  */
 import type { LocalNode } from "../agent/node-api.ts"
@@ -11,7 +11,7 @@ import { restartWith } from "../linux/installed-service.ts"
 import { canonicalDomain } from "../model/dns/domain.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenants/tenant.ts"
 import { isRestrictedToken, parseToken } from "../transport/tls/join-token.ts"
-import { type Listener, queryOf } from "./request-context.ts"
+import { type Bindings, type Listener, type LocalUser, queryOf } from "./request-context.ts"
 import { checkToken, type Grant } from "./token-watch.ts"
 import { consulPrefixOf } from "../model/networks/consul-access.ts"
 
@@ -57,6 +57,8 @@ export interface AccessRequest {
   method: string
   target: string
   headers: Headers
+  /** If set, the requirement `open` also needs an admitted user, or else a token. */
+  localUser?: LocalUser | undefined
   /**
    * Called when the token is valid, before its permissions are checked. `tenant` is undefined for a token for all
    * tenants.
@@ -120,7 +122,7 @@ let acceptedHost = "localhost"
 
 /**
  * Checks that a request meets `requirement`, and returns the caller's permissions. Errors: socket_only, token_role,
- * forbidden (all forbidden), token_missing (unauthorized), and the errors of `checkToken`.
+ * forbidden (all forbidden), token_missing, http_user_refused (both unauthorized), and the errors of `checkToken`.
  */
 export async function authorize(
   listener: Listener,
@@ -142,10 +144,27 @@ export async function authorize(
   const needed = requirement !== "open" ? requirement : isReading ? "read" : "write"
   const check = async () => admit(await callerWith(token, asking, node.cluster), needed)
   if (requirement !== "open" || !listener.loopback || isRestrictedToken(token ?? "")) return check()
-  // On an open loopback route, any other invalid token is ignored, as in a Consul without ACLs. A valid join token only
-  // adds access to more tenants, so it is checked only if tenants exist.
-  const mayAdd = token?.startsWith("ovl1.") && node.clusterState.records("tenants").size > 0
-  return mayAdd ? check().catch(unlessUnavailable) : WITHOUT_TOKEN
+  // Earlier releases have made tokens that both join nodes and open the API.
+  const isDualUse = token?.startsWith("ovl1.")
+  const { localUser } = asking
+  const withoutToken = async () => {
+    const refusal = await localUser?.users.refusalOf(localUser.uid())
+    if (refusal) throw refusal
+    return WITHOUT_TOKEN
+  }
+  // On an open loopback route, any other invalid token is ignored, as in a Consul without ACLs. For an admitted user a
+  // valid one only adds access to more tenants, so it is checked only if tenants exist.
+  const mayAdd = isDualUse && (node.clusterState.records("tenants").size > 0 || !isAdmittedNow(localUser))
+  if (!mayAdd) return withoutToken()
+  return check().catch((error) => {
+    // The caller would otherwise mistake the data of `default` for everything that its token can see.
+    if (asOvlError(error).kind === "unavailable") throw error
+    return withoutToken()
+  })
+}
+
+function isAdmittedNow(localUser: LocalUser | undefined): boolean {
+  return localUser?.users.admitsNow(localUser.uid()) ?? true
 }
 
 export function reaches({ tenants }: Pick<Caller, "tenants">, tenant: string): boolean {
@@ -154,13 +173,14 @@ export function reaches({ tenants }: Pick<Caller, "tenants">, tenant: string): b
 
 /** Whether `authorize` admits any `open` request for `default`, whatever the servers say about its token. */
 export function isOpenForDefault(
-  listener: Listener,
+  { listener, localUser }: Pick<Bindings, "listener" | "localUser">,
   asking: Presenting,
   node: Pick<LocalNode, "clusterState">,
 ): boolean {
   if (listener.kind === "gateway" || isOfWorkload(listener, asking.headers)) return false
   if (listener.kind === "peer") return reaches(forwardedCaller(listener.tenants, asking.headers, node), DEFAULT_TENANT)
-  return listener.kind === "unix" || (listener.loopback && !isRestrictedToken(presentedToken(asking) ?? ""))
+  if (listener.kind === "unix") return true
+  return listener.loopback && !isRestrictedToken(presentedToken(asking) ?? "") && isAdmittedNow(localUser)
 }
 
 /**
@@ -221,15 +241,6 @@ function forwardedCaller(
   const named = headers.get("authorization")?.slice(FORWARDED_SCHEME.length) ?? unnamed
   const tenants = named === ALL_TENANTS ? limit : named.split(",").filter((each) => limit?.includes(each) ?? true)
   return { tenants: tenants ?? null, mayWrite: true, grant: null }
-}
-
-/**
- * Treats a caller whose token was refused as a caller without a token. Rethrows if no server could check the token: the
- * caller would otherwise mistake the data of `default` for everything that its token can see.
- */
-function unlessUnavailable(error: unknown): Caller {
-  if (asOvlError(error).kind === "unavailable") throw error
-  return WITHOUT_TOKEN
 }
 
 async function callerWith(token: string | null, asking: AccessRequest, cluster: Cluster): Promise<Caller> {

@@ -25,7 +25,8 @@ export function consulErrorAnswer(thrown: unknown, log: Log): Response {
   const error = asOvlError(thrown)
   reportInternal(error, log)
   const headers = { [ERROR_CODE_HEADER]: error.code }
-  if (error.kind === "unauthorized") return consulText(403, `Permission denied: ${error.message}`, headers)
+  if (error.kind === "unauthorized")
+    return consulText(403, `Permission denied: ${error.message}${error.hint ? `; hint: ${error.hint}` : ""}`, headers)
   if (error.kind === "unavailable")
     return consulText(500, NO_LEADER.has(error.code) ? "No cluster leader" : error.message, headers)
   // An `invalid` error is sent as 400, because Consul never returns 422.

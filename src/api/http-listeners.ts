@@ -8,11 +8,13 @@ import { groupId } from "../linux/group-id.ts"
 import { loopDelay } from "../linux/loop-delay.ts"
 import { userOfSocket } from "../linux/socket-user.ts"
 import { systemClock } from "../linux/system-clock.ts"
+import { clientOwner } from "../netlink/socket-owner.ts"
 import { formatAddress } from "../transport/address.ts"
 import type { HttpAddress } from "./http-address.ts"
-import { type Application, type Listener, targetOf } from "./request-context.ts"
+import { type Application, type Bindings, type Listener, type LocalUser, targetOf } from "./request-context.ts"
 import { consulText } from "./errors.ts"
 import { withKeepAlive } from "./keep-alive.ts"
+import { ADMIN_GROUP, LocalUsers } from "./local-users.ts"
 
 /** The idle timeout of API requests. Blocking queries are exempt. */
 const API_IDLE_TIMEOUT_S = 30
@@ -40,6 +42,8 @@ export interface TcpOptions {
   tls?: TlsIdentity
   /** Whether a token is required even on a loopback address, as it is on any other address. */
   requiresToken: boolean
+  /** The users who need no token otherwise. Default: root, the daemon's user and the group `ovl`. */
+  users?: LocalUsers
   /** Whether a reverse proxy may reach the listener under any host name. Defaults to `requiresToken`. */
   mayBeProxied?: boolean
   /** The option that has set the address, for hints. Default: `--http`. */
@@ -55,9 +59,6 @@ const SERVER_BODY_MAX_BYTES = 2 ** 40
 /** `server.timeout` has no effect on a Unix socket, so the idle timeout is disabled for all its requests. */
 const NEVER_IDLE: object = { idleTimeout: 0 }
 
-/** Users in this group may use the socket, just as users in the group `docker` may use Docker's socket. */
-const SOCKET_GROUP = "ovl"
-
 /**
  * Listens on a Unix socket for root and the group `ovl`, and replaces a stale socket. Errors: socket_in_use (conflict),
  * socket_path_taken (conflict), socket_path_invalid (usage), socket_failed.
@@ -72,7 +73,7 @@ export async function listenUnix(app: Application, path: string): Promise<ApiLis
   // The umask makes sure that nobody else can connect before the group is set.
   const umask = process.umask(0o117)
   try {
-    const options = serveOptions(app, { kind: "unix" }, () => userOfSocket(path))
+    const options = serveOptions(app, { kind: "unix" }, { user: () => userOfSocket(path) })
     const server = Bun.serve({ unix: path, ...NEVER_IDLE, ...options })
     giveToGroup(path)
     return { address: path, close: () => closeServer(server) }
@@ -90,7 +91,13 @@ export async function listenUnix(app: Application, path: string): Promise<ApiLis
 export function listenTcp(
   app: Application,
   address: HttpAddress,
-  { tls, requiresToken, mayBeProxied = requiresToken, option = "--http" }: TcpOptions,
+  {
+    tls,
+    requiresToken,
+    mayBeProxied = requiresToken,
+    option = "--http",
+    users = new LocalUsers([], systemClock),
+  }: TcpOptions,
 ): ApiListener {
   const { hostname, port, loopback } = address
   if (!loopback && !tls) {
@@ -104,11 +111,27 @@ export function listenTcp(
   }
   const scheme = tls ? "https" : "http"
   const listener: Listener = { kind: "tcp", loopback: loopback && !requiresToken, scheme, mayBeProxied }
+  const local = { address: hostname, port }
+  const localUser = (request: Request, server: Bun.Server<undefined>): LocalUser => ({
+    users,
+    uid() {
+      const client = server.requestIP(request)
+      const uid = client && clientOwner(client, local)
+      // If the client has reset the connection meanwhile, the socket that was found may be a new one of another user.
+      // `requestIP` then fails, as getpeername(2) does.
+      return server.requestIP(request) && uid
+    },
+  })
   try {
     // With `development: false`, Bun sets SO_REUSEPORT by default: two daemons could share a port.
-    const shared = { idleTimeout: API_IDLE_TIMEOUT_S, reusePort: false, ...serveOptions(app, listener) }
+    const shared = {
+      idleTimeout: API_IDLE_TIMEOUT_S,
+      reusePort: false,
+      ...serveOptions(app, listener, listener.loopback ? { localUser } : {}),
+    }
     const server = Bun.serve({ hostname, port, ...(tls ? { tls } : {}), ...shared })
-    return { address: formatAddress({ host: hostname, port: server.port ?? port }), close: () => closeServer(server) }
+    local.port = server.port ?? port
+    return { address: formatAddress({ host: hostname, port: local.port }), close: () => closeServer(server) }
   } catch (error) {
     throw listenError(formatAddress({ host: hostname, port }), error, option)
   }
@@ -125,7 +148,12 @@ export function listenForwarded(app: Application, path: string): ApiListener {
   return { address: path, close: () => closeServer(server) }
 }
 
-function serveOptions(app: Application, listener: Listener, user?: () => string | undefined) {
+/** The ways in which a listener identifies its callers. */
+interface Callers extends Pick<Bindings, "user"> {
+  localUser?(request: Request, server: Bun.Server<undefined>): LocalUser
+}
+
+function serveOptions(app: Application, listener: Listener, { user, localUser }: Callers = {}) {
   const served = listener.kind === "tcp" ? withKeepAlive(app, systemClock) : app
   return {
     maxRequestBodySize: SERVER_BODY_MAX_BYTES,
@@ -138,6 +166,7 @@ function serveOptions(app: Application, listener: Listener, user?: () => string 
         target: targetOf(request.url),
         remote: () => remoteOf(server.requestIP(request)),
         user,
+        localUser: localUser?.(request, server),
         disableIdleTimeout: () => server.timeout(request, 0),
       })
     },
@@ -197,7 +226,7 @@ async function hasListener(path: string): Promise<boolean> {
 }
 
 function giveToGroup(path: string): void {
-  const group = process.getuid?.() === 0 ? groupId(SOCKET_GROUP) : null
+  const group = process.getuid?.() === 0 ? groupId(ADMIN_GROUP) : null
   if (group !== null) chownSync(path, 0, group)
 }
 

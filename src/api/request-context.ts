@@ -2,6 +2,7 @@
  * Facts about a request that the listener adds: the listener itself and the undecoded request target. The request cannot
  * influence them otherwise.
  */
+import type { LocalUsers } from "./local-users.ts"
 
 /**
  * The listener that received a request.
@@ -26,8 +27,16 @@ export interface Bindings {
   remote(): string
   /** The user that is connected to the Unix socket, if it is certain; only valid until the response is sent. */
   user?(): string | undefined
+  /** Set on a loopback listener that needs no token. */
+  localUser?: LocalUser | undefined
   /** Allows the request to take longer than the listener's idle timeout. */
   disableIdleTimeout(): void
+}
+
+export interface LocalUser {
+  /** Returns the owner of the client's socket, or null if it is not found; only valid until the response is sent. */
+  uid(): number | null
+  users: LocalUsers
 }
 
 export interface AppEnv {

@@ -19,6 +19,7 @@ import { watchingChanges } from "../api/failed-changes.ts"
 import { answerForwarded } from "../api/forward.ts"
 import type { HttpAddress } from "../api/http-address.ts"
 import { type ApiListener, listenTcp } from "../api/http-listeners.ts"
+import { LocalUsers } from "../api/local-users.ts"
 import type { Application } from "../api/request-context.ts"
 import { serveOtherNodes } from "../api/workload-actions.ts"
 import { dataDisk } from "../linux/disk-thread.ts"
@@ -162,7 +163,8 @@ function addComponents(opened: Opened, agent: Agent): NodeApi {
     publicPort: options.publicPort,
     observed: server?.observed ?? null,
   })
-  const httpListener = opened.http && apiListener(opened, app, opened.http, "--http")
+  const localUsers = new LocalUsers(options.httpUsers, clock)
+  const httpListener = opened.http && apiListener(opened, app, opened.http, "--http", localUsers)
   const httpsListener = opened.https && apiListener(opened, app, opened.https, "--https")
   const socketListener = new ApiSocket(app, socket)
   const movedNotifier = serverMovedNotifier(opened, agent)
@@ -209,6 +211,7 @@ function addComponents(opened: Opened, agent: Agent): NodeApi {
       localNetworks: () => dataplane.networks.ids(),
     }),
     registryDns: opened.dns && listening(() => listenForRegistryNames(app, node.name, opened.dns!)),
+    localUsers,
     // The TCP listeners start before the Unix socket, because the daemon counts as ready once that accepts requests.
     httpListener,
     httpsListener,
@@ -342,13 +345,14 @@ function apiListener(
   app: Application,
   address: HttpAddress,
   option: "--http" | "--https",
+  users?: LocalUsers,
 ) {
   const usesTls = option === "--https" || !address.loopback
   let certPem: string | null = null
   const listener = listening(() => {
     // The chain includes the authority, so that a remote command can find it by the fingerprint in its token.
     const tls = usesTls ? { cert: identity.certPem + identity.caPem, key: identity.keyPem } : undefined
-    const opened = listenTcp(app, address, { tls, requiresToken: usesTls || options.httpRequiresToken, option })
+    const opened = listenTcp(app, address, { tls, requiresToken: usesTls || options.httpRequiresToken, option, users })
     certPem = identity.certPem
     return opened
   })

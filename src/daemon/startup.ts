@@ -39,6 +39,8 @@ export interface DaemonOptions {
   dns?: string
   /** Whether the `http` listener requires a token even on a loopback address. */
   httpRequiresToken: boolean
+  /** The names and uids of further users who otherwise need no token there. */
+  httpUsers: readonly string[]
   bind: string
   kvPrefix: string
   servers: string[]

@@ -8,9 +8,9 @@ import { AF_INET, AF_INET6 } from "./constants.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
 import { NetlinkSocket } from "./socket.ts"
 
-const NETLINK_SOCK_DIAG = 4
-const SOCK_DIAG_BY_FAMILY = 20
-const IPPROTO_TCP = 6
+export const NETLINK_SOCK_DIAG = 4
+export const SOCK_DIAG_BY_FAMILY = 20
+export const IPPROTO_TCP = 6
 const TCP_ESTABLISHED = 1
 const TCP_CLOSE_WAIT = 8
 const TCP_LISTEN = 10

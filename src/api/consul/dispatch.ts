@@ -62,10 +62,12 @@ async function dispatch(
   if (!(endpoint.methods as string[]).includes(method)) {
     return consulText(405, `method ${method} not allowed`, { Allow: allow })
   }
+  const rest = path.slice(endpoint.path.length)
+  const isForAll = method === "GET" && endpoint.isForAllUsers?.(rest, context.node.kvPrefix)
   const caller = await authorize(
     listener,
     requirementOf(endpoint, method),
-    { method, target, headers, onToken: accepted },
+    { method, target, headers, onToken: accepted, localUser: isForAll ? undefined : bindings.localUser },
     context.node,
   )
   if (endpoint.access === "registering" && !reaches(caller, DEFAULT_TENANT))
@@ -86,7 +88,7 @@ async function dispatch(
     queues,
     store: node.store,
     method,
-    rest: path.slice(endpoint.path.length),
+    rest,
     query,
     rawQuery: queryOf(target),
     body: NO_BODY,

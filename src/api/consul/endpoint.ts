@@ -88,6 +88,11 @@ interface Common {
    * - `closed`: the requirement `full`.
    */
   access: "open" | "registering" | "reading" | "closed"
+  /**
+   * Whether every local user may GET the path that ends in `rest`. Other requests without a token are kept to the users
+   * of `local-users.ts`.
+   */
+  isForAllUsers?(rest: string, kvPrefix: string): boolean
   summary: string
   /** The methods that change something, each with how the audit records it. */
   changes?: Partial<Record<ConsulMethod, ConsulChange>>

@@ -83,6 +83,15 @@ export const API_CODES = {
     causes: "The browser sent its Origin header.",
     remedy: "Use a page of the API's own host, or a client that is not a browser.",
   },
+  http_user_refused: {
+    kinds: ["unauthorized"],
+    problem: "warning",
+    means: "A local user without a token has asked for keys, sessions or the catalog.",
+    causes:
+      "A program with a user of its own, such as Patroni, Vault or Prometheus. A kernel without `tcp_diag` cannot tell any user.",
+    remedy:
+      "Add the user to `--http-users`, or give the program a token. The warning clears ten minutes after the last refusal.",
+  },
   socket_only: {
     kinds: ["forbidden"],
     means: "The request is only allowed on the node's Unix socket.",

@@ -24,6 +24,7 @@ function sample(option: Option): [string, string, string] {
 const value = (option: Option, text: string) => {
   if (option.kind === "flag") return true
   if (option.kind === "integer") return Number(text)
+  if (option.kind === "list") return [text]
   return option.kind === "duration" ? Number.parseInt(text, 10) * 1_000 : text
 }
 

@@ -87,6 +87,12 @@ export const DAEMON_OPTIONS = {
     choices: ["optional", "required"],
     description: "Whether a loopback address of --http requires a token for everything, as other addresses do",
   },
+  "http-users": {
+    kind: "list",
+    value: "USER",
+    config: "http-users",
+    description: "Users, by name or uid, who need no token for keys and the catalog, besides root and the group ovl",
+  },
   https: {
     kind: "text",
     value: "ADDR:PORT",
@@ -205,7 +211,7 @@ export const DAEMON_OPTIONS = {
 export const DAEMON_HEADINGS = {
   "Paths between nodes": ["bind", "nat", "fallback", "prefer-tunnel", "secure-by-default"],
   "This host": ["data-dir", "docker", "egress-subnet", "egress-probe", "route-probe"],
-  "API and DNS": ["http", "http-auth", "https", "dns", "kv-max-value", "session-ttl-min"],
+  "API and DNS": ["http", "http-auth", "http-users", "https", "dns", "kv-max-value", "session-ttl-min"],
   Logs: ["log-format", "audit", "audit-log"],
   Backups: [...namesOf(BACKUP_OPTIONS), "stale-backup"],
   "Store in etcd": namesOf(STORE_OPTIONS),
@@ -287,12 +293,19 @@ export function checkDaemonOptions(
   const publicAddress = options["public-address"]
   if (publicAddress !== undefined) parsePublicAddress(sources["public-address"] ?? "--public-address", publicAddress)
   checkDataDir(sources["data-dir"] ?? "--data-dir", options["data-dir"])
+  for (const user of options["http-users"]) checkUser(sources["http-users"] ?? "--http-users", user)
   backupSchedule(options)
   checkStoreOptions(sources.store ?? "--store", options)
   const subnet = options["egress-subnet"]
   if (subnet !== undefined) checkEgressSubnet(sources["egress-subnet"] ?? "--egress-subnet", subnet)
   for (const option of ["egress-probe", "route-probe"] as const)
     probeTargets(options[option], sources[option] ?? `--${option}`)
+}
+
+/** Checks only the form, because a package or a unit with DynamicUser= may create the user later. */
+function checkUser(source: string, user: string): void {
+  if (/^(?!-)[\p{L}\p{N}_.@$\\-]+$/u.test(user)) return
+  throw usageError("option_value_invalid", `${source}: "${user}" is not a user`, "write names or uids: postgres,998")
 }
 
 /** Returns the targets of `--egress-probe` or `--route-probe`. Errors: option_value_invalid. */

@@ -79,6 +79,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
     http: options.http === "off" ? null : options.http,
     https: options.https === "off" ? undefined : options.https,
     httpRequiresToken: options["http-auth"] === "required",
+    httpUsers: options["http-users"],
     dns,
     bind: options.bind,
     kvPrefix: request.kvPrefix,

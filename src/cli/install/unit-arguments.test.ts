@@ -44,6 +44,10 @@ test("both listeners of the API go into the unit", () => {
   )
 })
 
+test("the users of the API go into the unit as one list", () => {
+  expect(start("serve", { line: { "http-users": ["postgres", "998"] } })).toBe("serve --http-users=postgres,998")
+})
+
 test("only a first join has servers and a token file", () => {
   const token = { token: "ovl1.secret", "token-file": "t", server: true }
   const file = "--token-file=/etc/ovl/join-token"

@@ -105,7 +105,7 @@ test("every commented line of the first configuration file is valid", async () =
   const found = await parseConfiguration("c.yaml", lines.join("\n"), configKeys(COMMANDS))
   expect(found.get("network.create.mtu")?.texts).toEqual(["1400"])
   expect(found.get("audit-log")?.texts).toEqual(["/var/log/ovl-audit.log"])
-  expect(found.size).toBe(10)
+  expect(found.size).toBe(11)
 })
 
 test("networkd also ignores the devices of guests and of the tunnel, whatever their driver", () => {

@@ -200,6 +200,7 @@ export function configText(): string {
 # advertise: 192.168.1.51       # address on the underlay; default: that of the default route
 # data-dir: /var/lib/ovl        # the node's identity, and the store of a server
 # http: 127.0.0.1:8500          # TCP address of the API, besides the socket; off for none
+# http-users: postgres,vault    # users who need no token there, besides root and the group ovl
 # https: 0.0.0.0:8501           # a further one for other machines, with TLS and a token
 # bind: 0.0.0.0:8300            # listening address for other nodes
 # log-format: json              # one JSON object per line

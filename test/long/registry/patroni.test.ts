@@ -5,7 +5,7 @@ import type { TestNode } from "../../support/cluster.ts"
 import type { Background } from "../../support/host.ts"
 import { dig } from "../../support/registry.ts"
 import { mountPackages } from "../../support/unpacked-packages.ts"
-import { agentsOfGroup, describeWithPrograms, PACKAGES, SLOW_MS, untilEqual } from "./programs.ts"
+import { AS_SERVICE_USER, agentsOfGroup, describeWithPrograms, PACKAGES, SLOW_MS, untilEqual } from "./programs.ts"
 
 const BIN = "/usr/lib/postgresql/15/bin"
 
@@ -31,7 +31,7 @@ function startPatroni({ machine, name, address }: TestNode): Background {
   }
   machine.run("install -d -o nobody /run/pg")
   writeFileSync(machine.file("/run/pg/patroni.yml"), JSON.stringify(config))
-  return machine.start("setpriv --reuid nobody --regid nogroup --clear-groups patroni /run/pg/patroni.yml")
+  return machine.start(`${AS_SERVICE_USER} patroni /run/pg/patroni.yml`)
 }
 
 describeWithPrograms("Patroni", () => {

@@ -13,6 +13,10 @@ export const PACKAGES = resolve(import.meta.dir, "../../../.cache/registry")
 /** For a program's start, an election or a failover. */
 export const SLOW_MS = 90_000
 
+const DAEMON_OPTIONS = [...DNS_OPTION, "--http-users", "nobody"]
+/** Runs a program under a user of its own, as its package's unit does. */
+export const AS_SERVICE_USER = "setpriv --reuid nobody --regid nogroup --clear-groups"
+
 export const describeWithPrograms = describeUnless(
   NOT_ROOT,
   existsSync(PROGRAMS) && existsSync(PACKAGES) ? null : "needs the programs of `make test SUITE=registry`",
@@ -51,8 +55,8 @@ export function agentsOfGroup(agent = process.env.OVL_TEST_AGENT ?? "ovl"): Agen
     const client = cluster.node("n2")
     Object.assign(agents, { cluster, server, client })
     for (const { machine } of cluster.nodes) addPrograms(machine)
-    await (agent === "consul" ? startConsul(server) : server.serve({ extra: DNS_OPTION }))
-    await (agent === "consul" ? startConsul(client, server) : client.join(server, { extra: DNS_OPTION }))
+    await (agent === "consul" ? startConsul(server) : server.serve({ extra: DAEMON_OPTIONS }))
+    await (agent === "consul" ? startConsul(client, server) : client.join(server, { extra: DAEMON_OPTIONS }))
   })
   afterAll(() => agents.cluster.close())
   return agents

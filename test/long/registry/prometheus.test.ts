@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import { agentRequest, serveFiles } from "../../support/registry.ts"
-import { agentsOfGroup, describeWithPrograms, untilEqual } from "./programs.ts"
+import { AS_SERVICE_USER, agentsOfGroup, describeWithPrograms, untilEqual } from "./programs.ts"
 
 const CONFIG = `global: {scrape_interval: 1s}
 scrape_configs:
@@ -26,8 +26,9 @@ describeWithPrograms("Prometheus", () => {
     agentRequest(server.machine, "agent/service/register", app)
     agentRequest(server.machine, "agent/service/register", { Name: "app", ID: "untagged", Port: 9101 })
     writeFileSync(client.machine.file("/run/prometheus.yml"), CONFIG)
+    client.machine.run("install -d -o nobody /run/tsdb")
     const prometheus = client.machine.start(
-      "prometheus --config.file=/run/prometheus.yml --storage.tsdb.path=/run/tsdb --web.listen-address=127.0.0.1:9090",
+      `${AS_SERVICE_USER} prometheus --config.file=/run/prometheus.yml --storage.tsdb.path=/run/tsdb --web.listen-address=127.0.0.1:9090`,
     )
     const targets = () => {
       const { data }: Targets = JSON.parse(client.machine.try("curl -sf 127.0.0.1:9090/api/v1/targets").stdout || "{}")

@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs"
 import type { TestNode } from "../../support/cluster.ts"
 import type { Background } from "../../support/host.ts"
 import { agentRequest, dig } from "../../support/registry.ts"
-import { agentsOfGroup, describeWithPrograms, SLOW_MS, untilEqual } from "./programs.ts"
+import { AS_SERVICE_USER, agentsOfGroup, describeWithPrograms, SLOW_MS, untilEqual } from "./programs.ts"
 
 async function startVault({ machine, address }: TestNode): Promise<Background> {
   writeFileSync(
@@ -18,7 +18,7 @@ api_addr = "http://${address}:8200"
 disable_mlock = true`,
   )
   machine.env.VAULT_ADDR = `http://${address}:8200`
-  const vault = machine.start("vault server -config /run/vault.hcl")
+  const vault = machine.start(`${AS_SERVICE_USER} vault server -config /run/vault.hcl`)
   await vault.waitForOutput("Vault server started", SLOW_MS)
   return vault
 }

@@ -4,7 +4,13 @@ import type { ConsulEndpoint, LocalCall } from "../endpoint.ts"
 import { raftAddress, servers } from "./members.ts"
 import { consulJson } from "../respond.ts"
 
-const common = { local: true, methods: ["GET"] as "GET"[], access: "reading", bodyMaxBytes: 0 } as const
+const common = {
+  local: true,
+  methods: ["GET"] as "GET"[],
+  access: "reading",
+  isForAllUsers: () => true,
+  bodyMaxBytes: 0,
+} as const
 
 export const statusEndpoints: ConsulEndpoint[] = [
   {

@@ -31,16 +31,17 @@ export function answerSimpleKey(
   { node, settings }: ConsulContext,
   log: Log,
   request: Request,
-  { listener, target }: Bindings,
+  bindings: Bindings,
 ): Response | Promise<Response> | null {
   const { store } = node
+  const { listener, target } = bindings
   if (store === null || !target.startsWith(KV_PATH) || node.server?.isStalled?.()) return null
   const { method, headers } = request
   const key = (method === "GET" ? target.replace(CONSISTENT, "") : target).slice(KV_PATH.length)
   if ((method !== "GET" && method !== "PUT") || key.length > KV_KEY_MAX_BYTES || !PLAIN_KEY.test(key)) return null
   if (headers.has("x-consul-namespace") || headers.has("x-consul-partition")) return null
   if (key.startsWith(TENANT_KEYS_FOLDER) || isProtectedKey(node.kvPrefix, key)) return null
-  if (!isOpenForDefault(listener, { target, headers }, node)) return null
+  if (!isOpenForDefault(bindings, { target, headers }, node)) return null
   try {
     refuseCrossSite(listener, target, headers)
     if (method === "GET")
