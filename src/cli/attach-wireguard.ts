@@ -48,6 +48,7 @@ export async function attachWireguard(
   const endpoint = await withProgress(context, attached, `attaching to ${spec.network}`)
   const privateKey = endpoint.owner?.id === keys.publicKey ? keys.privateKey : null
   const file = clientFile(endpoint, privateKey)
+  context.makePrivate("stdout")
   context.writeResult({ ...endpoint, file }, () => file)
   if (privateKey !== null) showQrCode(context, file)
   else if (givenKey === undefined)

@@ -190,6 +190,7 @@ test("--socket before and after the command, and the default from the run direct
       env: { OVL_CONFIG: "/dev/null", ...env },
       stdout: () => {},
       stderr: () => {},
+      makePrivate: () => {},
       stdoutIsTerminal: false,
       stderrIsTerminal: false,
       stdinIsTerminal: false,

@@ -1,4 +1,5 @@
 /** The context of a running command: its options and arguments, the daemon's client, and functions for output. */
+import { messageOf } from "../base/errors.ts"
 import { jsonText } from "../base/terminal-controls.ts"
 import type { Client, DaemonAddress } from "../client/client.ts"
 import type { LabHosts } from "../lab/list.ts"
@@ -135,6 +136,16 @@ export class BaseContext {
   write(chunk: string | Uint8Array): void {
     this.#hasOutput ||= chunk.length > 0
     this.io.stdout(typeof chunk === "string" && this.io.stdoutIsTerminal ? this.style.escape(chunk) : chunk)
+  }
+
+  /** Call before a secret is written to the stream. If that goes to a regular file, only its owner can then read it. */
+  makePrivate(stream: "stdout" | "stderr"): void {
+    try {
+      this.io.makePrivate(stream)
+    } catch (error) {
+      const why = `its mode cannot be set to 0600: ${messageOf(error)}`
+      this.warn(`others may read the secret in the file of ${stream}, because ${why}`, { evenIfQuiet: true })
+    }
   }
 
   /** Whether anything has been written to stdout. */

@@ -1,5 +1,6 @@
 /** Conditions of the caller's environment that commands check before they change anything. */
 import { OvlError } from "../base/errors.ts"
+import type { BaseContext } from "./context.ts"
 import type { Io } from "./io/io.ts"
 import { usageError } from "./usage-error.ts"
 
@@ -29,13 +30,11 @@ export function requireTerminal(io: Io, command: string, tty: boolean): void {
 
 /**
  * Checks that standard output can take the file of `ovl backup save -` or `ovl snapshot save -`: it must be neither a
- * terminal nor used by `--json`. Errors: stdout_taken (usage).
+ * terminal nor used by `--json`. Then makes its file private. Errors: stdout_taken (usage).
  */
-export function requireFreeStdout(
-  { io, settings }: { io: Io; settings: { json: boolean } },
-  what: "backup" | "snapshot",
-): void {
-  if (!io.stdoutIsTerminal && !settings.json) return
+export function takeStdout(context: BaseContext, what: "backup" | "snapshot"): void {
+  const { io, settings } = context
+  if (!io.stdoutIsTerminal && !settings.json) return context.makePrivate("stdout")
   throw new OvlError("stdout_taken", `${what} save -: standard output is used for the ${what}`, {
     hint: settings.json ? "leave out --json, or name a file" : "pipe it, or name a file",
   })

@@ -74,6 +74,7 @@ export function fakeRuntime(fake: FakeWorld, streams: Partial<Io>): Runtime {
       env: { OVL_CONFIG: "/dev/null", ...fake.env },
       stdout: () => {},
       stderr: () => {},
+      makePrivate: () => {},
       stdoutIsTerminal: fake.terminal ?? false,
       stderrIsTerminal: fake.terminal ?? false,
       stdinIsTerminal: fake.terminal ?? false,

@@ -131,7 +131,8 @@ async function readyLine(
   const createdBy = { nodeId: node.id, node: node.name }
   // Ignore a failure to create the token: a server that failed to start for that reason could cost the quorum, or hold
   // up a rotation of the authority.
-  const { token } = (toTerminal && (await node.cluster.createToken({ createdBy }).catch(() => null))) || {}
+  const { token } =
+    (toTerminal && (await node.cluster.createToken({ joinOnly: true, createdBy }).catch(() => null))) || {}
   const bySsh = `${self}; \`ovl node add USER@HOST...\` adds hosts by SSH`
   if (!token) return `${bySsh}; without SSH, \`ovl token create\` creates a token for \`ovl join ${peerAddress}\``
   return `${bySsh}; or on another host: ovl join ${peerAddress} --token ${token}`

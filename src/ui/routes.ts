@@ -120,7 +120,7 @@ function loginRoutes({ http, https = null, lab, now }: PageOptions): ApiRoute[] 
       async handle({ node, body }) {
         logins.use(body.code)
         const createdBy = { nodeId: node.id, node: node.name }
-        return node.cluster.createToken({ role: "server", ttlMs: SESSION_TTL_MS, name: LOGIN_TOKEN_NAME, createdBy })
+        return node.cluster.createToken({ access: "write", ttlMs: SESSION_TTL_MS, name: LOGIN_TOKEN_NAME, createdBy })
       },
     }),
   ]

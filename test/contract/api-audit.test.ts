@@ -98,7 +98,7 @@ describe("audit of ovl's own API", () => {
   })
 
   test("no line contains a token that was created, used or refused", async () => {
-    const { token, id } = await fixture.client.createToken({ role: "server" })
+    const { token, id } = await fixture.client.createToken({ access: "write" })
     const { tokens } = fixture
     const wrong = `${tokens.server.slice(0, -4)}XXXX`
     await overTcp("POST", "/api/v1/networks", { token, body: '{"name":"a"}' })

@@ -1,4 +1,4 @@
-/** A token of `token create --join-only` joins nodes, and no path of the API accepts it. */
+/** A token without `access` joins nodes, and no path of the API accepts it. */
 import { afterEach, describe, expect, test } from "bun:test"
 import { CONSUL_ENDPOINTS } from "../../src/api/consul/table.ts"
 import { ROUTES } from "../../src/api/routes/table.ts"
@@ -29,7 +29,7 @@ const REQUESTS = [
 describe.each(["server", "client"] as const)("on a %s", (role) => {
   test("every route and every path of Consul refuses it, however it is presented", async () => {
     await open({ role })
-    const { token } = await fixture.client.createToken({ role: "server", joinOnly: true })
+    const { token } = await fixture.client.createToken({ role: "server" })
     const forms: { query: string; headers: Record<string, string> }[] = [
       { query: "", headers: { Authorization: `Bearer ${token}` } },
       { query: "", headers: { "X-Consul-Token": token } },
@@ -54,10 +54,18 @@ test("with the prefix of an ordinary token, it is unknown", async () => {
 
 test("it joins an administrator as often as its uses allow", async () => {
   const cluster = await open()
-  const { token } = await fixture.client.createToken({ joinOnly: true, uses: 1 })
+  const { token } = await fixture.client.createToken({ uses: 1 })
   const { node } = await cluster.join(await joinRequest(cluster, { token }))
   const second = await refusal(cluster.join(await joinRequest(cluster, { token, name: "n3", address: "192.168.1.53" })))
   expect({ tenants: node.tenants, second }).toEqual({ tenants: undefined, second: "403 token_expired" })
+})
+
+test("no request gets a token that does both", async () => {
+  const cluster = await open()
+  const { token } = await fixture.client.createToken({ joinOnly: false })
+  const printed = (await run("token create --no-join-only")).stdout.trim()
+  const refusals = await Promise.all([token, printed].map((each) => refusal(cluster.checkToken({ token: each }))))
+  expect(refusals).toEqual(["403 token_role", "403 token_role"])
 })
 
 test("token ls shows it", async () => {

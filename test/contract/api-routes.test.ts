@@ -162,6 +162,7 @@ test("tokens: shown once, listed without secret, revoked", async () => {
     "createdBy",
     "expires",
     "id",
+    "joinOnly",
     "lastUsed",
     "nodes",
     "role",

@@ -143,7 +143,8 @@ describe("token rm", () => {
   })
 
   test("names the tokens and the nodes that came from the token", async () => {
-    const leaked = await f.client.createToken({ role: "server" })
+    // Only a token of 0.6.0 both joins a node and opens the API.
+    const leaked = await cluster.createToken({ role: "server" })
     const child = await holderOf(leaked).createToken({ access: "write" })
     const grandchild = await holderOf(child).createToken({ name: "second" })
     const other = await f.client.createToken()
@@ -165,7 +166,7 @@ describe("node rm", () => {
       const { problems } = JSON.parse((await run(`${words} --json`)).stdout) as { problems: { message: string }[] }
       expect(problems.map(({ message }) => message).slice(-3)).toEqual([
         `node laptop: tokens that it created stay valid: ${own.id} ("ci", api write)`,
-        `node laptop: tokens that were created with its tokens stay valid: ${derived.id} (client)`,
+        `node laptop: tokens that were created with its tokens stay valid: ${derived.id} (client join-only)`,
         `node laptop: tokens of an unknown creator stay valid, and may be its own: ${unknown.id} (client)`,
       ])
     }

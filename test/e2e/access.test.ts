@@ -18,16 +18,16 @@ describeAsRoot("the API over TCP", () => {
   let cluster: TestCluster
   let one: TestNode
   let two: TestNode
-  let server: string
-  let client: string
+  let writer: string
+  let reader: string
   let red: string
   beforeAll(async () => {
     cluster = await TestCluster.start({ nodes: ["n1", "n2"], serve: ["--kv-prefix", "swarm"] })
     one = cluster.node("n1")
     two = cluster.node("n2")
     red = one.ovl("network create red --subnet 10.65.10.0/24")
-    server = one.ovl("token create --role server")
-    client = one.ovl("token create")
+    writer = one.ovl("token create --access write")
+    reader = one.ovl("token create --access read")
     one.ovl("run -d --network red --name home")
   })
   afterAll(() => cluster.close())
@@ -49,7 +49,7 @@ describeAsRoot("the API over TCP", () => {
   const bearer = (token: string) => ["-H", `Authorization: Bearer ${token}`]
   const put = (value: string) => ["-X", "PUT", "--data-binary", value]
 
-  test("every path, with no token, a client's and a server's, on a server and on a client node", () => {
+  test("every path, with no token, one that reads and one that writes, on a server and on a client node", () => {
     const newNetwork = (name: string) => [
       "-X",
       "POST",
@@ -59,8 +59,8 @@ describeAsRoot("the API over TCP", () => {
       `{"name":"${name}"}`,
     ]
     const table: [string, string[], string][] = [
-      // Method, path, and the status without a token, with a client's and with a server's.
-      ["/v1/kv/plain", put("x"), "200 200 200"],
+      // Method, path, and the status without a token, with one that reads and with one that writes.
+      ["/v1/kv/plain", put("x"), "200 403 200"],
       ["/v1/kv/plain", [], "200 200 200"],
       ["/v1/kv/?recurse", [], "200 200 200"],
       ["/v1/status/leader", [], "200 200 200"],
@@ -84,7 +84,7 @@ describeAsRoot("the API over TCP", () => {
     const failures: string[] = []
     for (const node of [one, two]) {
       for (const [path, options, wanted] of table) {
-        const answers = [[], bearer(client), bearer(server)].map(
+        const answers = [[], bearer(reader), bearer(writer)].map(
           (token) => ask(node, path, ...options, ...token).status,
         )
         if (!new RegExp(`^${wanted}$`).test(answers.join(" ")))
@@ -95,13 +95,13 @@ describeAsRoot("the API over TCP", () => {
   })
 
   test("forged, expired and revoked tokens are refused, in every header", async () => {
-    const last = server.at(-1) === "0" ? "1" : "0"
-    expect(ask(one, "/api/v1/networks", ...bearer(`${server.slice(0, -1)}${last}`)).status).toBe(403)
+    const last = writer.at(-1) === "0" ? "1" : "0"
+    expect(ask(one, "/api/v1/networks", ...bearer(`${writer.slice(0, -1)}${last}`)).status).toBe(403)
     expect(ask(one, "/api/v1/networks", ...bearer("x".repeat(5000))).status).toBe(403)
-    expect(ask(one, "/api/v1/networks", "-H", `X-Consul-Token: ${client}`).status).toBe(200)
-    expect(ask(one, `/api/v1/networks?token=${client}`).status).toBe(200)
-    const short = one.ovl("token create --ttl 1s")
-    const { id, token } = one.json<{ id: string; token: string }>("token create --role server")
+    expect(ask(one, "/api/v1/networks", "-H", `X-Consul-Token: ${reader}`).status).toBe(200)
+    expect(ask(one, `/api/v1/networks?token=${reader}`).status).toBe(200)
+    const short = one.ovl("token create --access read --ttl 1s")
+    const { id, token } = one.json<{ id: string; token: string }>("token create --access write")
     expect(ask(one, "/api/v1/networks", ...bearer(token)).status).toBe(200)
     one.ovl(`token rm ${id}`)
     expect(ask(one, "/api/v1/networks", ...bearer(token)).status).toBe(403)
@@ -110,9 +110,9 @@ describeAsRoot("the API over TCP", () => {
     expect(refused.error).toMatchObject({ code: "token_missing", hint: expect.stringContaining("token create") })
   })
 
-  test("a foreign Host or Origin is refused, whatever the token", () => {
+  test("a foreign Host is refused without a token, and a foreign Origin also with one", () => {
     const status = (...headers: string[]) =>
-      ask(one, "/v1/kv/plain", ...headers.flatMap((header) => ["-H", header]), ...bearer(server)).status
+      ask(one, "/v1/kv/plain", ...headers.flatMap((header) => ["-H", header])).status
     expect(status("Host: evil.example")).toBe(403)
     expect(status("Host: evil.example:8500")).toBe(403)
     expect(status("Host: localhost.evil.example")).toBe(403)
@@ -121,6 +121,7 @@ describeAsRoot("the API over TCP", () => {
     expect(status("Host: [::1]:8500")).toBe(200)
     expect(status("Host: 127.0.0.1:8500")).toBe(200)
     expect(status("Origin: http://evil.example")).toBe(403)
+    expect(status("Origin: http://evil.example", `Authorization: Bearer ${writer}`)).toBe(403)
     expect(status("Origin: null")).toBe(403)
     expect(status("Origin: http://127.0.0.1:9999")).toBe(403)
     expect(status("Origin: http://127.0.0.1:8500")).toBe(200)
@@ -153,7 +154,7 @@ describeAsRoot("the API over TCP", () => {
   test("protected keys cannot be written or deleted; keys beside them can", () => {
     const key = `/v1/kv/swarm/docker/network/v1.0/overlay/network/${red}/`
     for (const node of [one, two]) {
-      for (const token of [[], bearer(server)]) {
+      for (const token of [[], bearer(writer)]) {
         expect(ask(node, key, ...put("{}"), ...token).status).toBe(403)
         expect(ask(node, "/v1/kv/swarm/docker/network/mine", ...put("x"), ...token).status).toBe(403)
         expect(ask(node, key, "-X", "DELETE", ...token).status).toBe(403)
@@ -176,7 +177,7 @@ describeAsRoot("the API over TCP", () => {
   })
 
   test("no secret appears in the KV, events, metrics or lists, whatever the token", () => {
-    const secrets = [server, client, server.split(".").at(-1)!, "PRIVATE KEY"]
+    const secrets = [writer, reader, writer.split(".").at(-1)!, "PRIVATE KEY"]
     const shown = [
       "/v1/kv/?recurse",
       "/v1/kv/?keys",
@@ -187,14 +188,14 @@ describeAsRoot("the API over TCP", () => {
       "/openapi.json",
     ]
     for (const node of [one, two]) {
-      const text = shown.map((path) => ask(node, path, ...bearer(server)).body).join("\n")
+      const text = shown.map((path) => ask(node, path, ...bearer(writer)).body).join("\n")
       for (const secret of secrets) expect(text).not.toContain(secret)
       const keys = JSON.parse(ask(node, "/v1/kv/?keys").body) as string[]
       expect(keys.every((key) => key.startsWith("swarm/docker/"))).toBe(true)
     }
     const stored = one.machine.sh(`cat ${one.dataDir}/store/* | strings -n 20`)
-    expect(stored).not.toContain(server)
-    expect(stored).not.toContain(server.split(".").at(-1)!)
+    expect(stored).not.toContain(writer)
+    expect(stored).not.toContain(writer.split(".").at(-1)!)
   })
 
   test("files are 0600 and directories 0700; the socket belongs to root", () => {
@@ -238,10 +239,10 @@ describeAsRoot("the API over TCP", () => {
     expect(cluster.outside.try(`curl -s --max-time 2 http://${two.address}:8501/healthz`).stdout).toBe("")
     expect(far("/v1/kv/?recurse")).toBe("403")
     expect(far("/v1/kv/far", ...put("x"))).toBe("403")
-    expect(far("/v1/kv/far", ...put("x"), ...bearer(client))).toBe("403")
-    expect(far("/v1/kv/far", ...put("x"), ...bearer(server))).toBe("200")
-    expect(far("/v1/kv/far", ...bearer(client))).toBe("200")
-    expect(far("/api/v1/networks", ...bearer(client))).toBe("200")
+    expect(far("/v1/kv/far", ...put("x"), ...bearer(reader))).toBe("403")
+    expect(far("/v1/kv/far", ...put("x"), ...bearer(writer))).toBe("200")
+    expect(far("/v1/kv/far", ...bearer(reader))).toBe("200")
+    expect(far("/api/v1/networks", ...bearer(reader))).toBe("200")
     expect(far("/api/v1/networks")).toBe("401")
   })
 
@@ -268,7 +269,7 @@ describeAsRoot("the API over TCP", () => {
     expect(atClient).toMatchObject({ status: 5, stderr: expect.stringContaining("not a server") })
     expect(far("status", `https://${one.address}:8502`).status).toBe(6)
     expect(far("status", `https://${one.address}:8300`).stderr).not.toContain("fetch()")
-    const named = ["-k", "-H", "Host: ovl.example.org", ...bearer(server)]
+    const named = ["-k", "-H", "Host: ovl.example.org", ...bearer(writer)]
     expect(ask(one, "https://127.0.0.1:8501/api/v1/networks", ...named).status).toBe(200)
   })
 
@@ -278,6 +279,6 @@ describeAsRoot("the API over TCP", () => {
     const statuses = (...options: string[]) => paths.map((path) => ask(one, path, ...options).status)
     expect(statuses()).toEqual([403, 403, 403, 401, 401])
     expect(statuses(...bearer("of-consul"))).toEqual([403, 403, 403, 403, 403])
-    expect(one.ovl(`--api-url http://localhost:8500 --api-token ${client} kv get far`)).toBe("x")
+    expect(one.ovl(`--api-url http://localhost:8500 --api-token ${reader} kv get far`)).toBe("x")
   })
 })

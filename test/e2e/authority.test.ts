@@ -24,6 +24,7 @@ describeAsRoot("the replacement of the authority", () => {
   let away: TestNode
   let stolen: Authority
   let oldToken: string
+  let oldJoinToken: string
 
   const remote = (token: string) =>
     client.try(["--api-url", `https://${server.address}:8500`, "--api-token", token, "node", "ls", "--json"])
@@ -37,7 +38,8 @@ describeAsRoot("the replacement of the authority", () => {
     server.ovl("network create red")
     client.ovl("run -d --name a --network red -- sleep 1000")
     away.ovl("run -d --name b --network red -- sleep 1000")
-    oldToken = server.ovl("token create --role server")
+    oldToken = server.ovl("token create --access write")
+    oldJoinToken = server.ovl("token create")
     stolen = authorityOnDisk(server)
   })
   afterAll(() => cluster.close())
@@ -60,7 +62,7 @@ describeAsRoot("the replacement of the authority", () => {
       authority: authorityOf(server),
       nodes: ["c1", "s1"],
       without: ["c2"],
-      tokens: 3,
+      tokens: 4,
     })
     expect(remote(oldToken).status).toBe(0)
   })
@@ -113,7 +115,7 @@ describeAsRoot("the replacement of the authority", () => {
   })
 
   test("a token that is left over in a node's command line is ignored, and a second rotation has all nodes", async () => {
-    await client.launch(rejoinWords(client, server, oldToken))
+    await client.launch(rejoinWords(client, server, oldJoinToken))
     expect(client.daemon!.stderr).not.toContain("other_cluster")
     expect(away.json<RotationView>("authority rotate")).toMatchObject({ nodes: ["c1", "c2", "s1"], without: [] })
     await server.serve()

@@ -19,7 +19,7 @@ export const tokenRoutes: ApiRoute[] = [
   route({
     ...create,
     summary:
-      "Create a token; by default for role client, 24 hours and any number of uses. With tenant, it reaches only that tenant; with joinOnly, the API refuses it",
+      "Create a token; by default for role client, 24 hours and any number of uses. With access, it only opens the API; without, it only joins nodes. With tenant, it reaches only that tenant",
     answer: { status: 201, schema: tokenCreatedSchema },
     object: ({ result }) => (result as TokenCreated | null)?.id ?? "",
     tenancy: "scoped",
@@ -28,7 +28,9 @@ export const tokenRoutes: ApiRoute[] = [
     handle({ node, body, tenant, isWholeCluster, caller, user }) {
       const token = caller.grant ? tokenIdOf(caller.grant.token) : undefined
       const createdBy = { nodeId: node.id, node: node.name, token, user: user() }
-      return node.cluster.createToken({ ...specFor(tenant, isWholeCluster, body), createdBy })
+      // The leader cannot add this, because a node of 0.6.0 asks for a server's token to log in to its page.
+      const joinOnly = !body.access && !body.tenants ? true : body.joinOnly
+      return node.cluster.createToken({ ...specFor(tenant, isWholeCluster, body), joinOnly, createdBy })
     },
   }),
   route({

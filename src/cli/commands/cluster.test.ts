@@ -126,8 +126,8 @@ test("token create prints only the token", async () => {
   expect(await ovl(line("token create"), { client })).toEqual({ status: 0, stdout: "ovl1-secret\n", stderr: "" })
   await ovl(line("token create --role server --ttl 90m --uses 3"), { client })
   expect(asked).toEqual([
-    { role: "client", ttlMs: 86_400_000, uses: null },
-    { role: "server", ttlMs: 5_400_000, uses: 3 },
+    { role: "client", ttlMs: 86_400_000, uses: null, joinOnly: true },
+    { role: "server", ttlMs: 5_400_000, uses: 3, joinOnly: true },
   ])
   const json = JSON.parse((await ovl(line("token create --json"), { client })).stdout)
   expect(Object.keys(json)).toEqual(["id", "token", "role", "expires"])

@@ -91,10 +91,10 @@ test("the page of a command", async () => {
   const [before, after] = stdout.split("Options of every command:")
   const examples = `Examples:
   # Join a second host
-  ovl join 192.168.1.51 --token "$(ssh host-1 ovl token create --join-only)"
+  ovl join 192.168.1.51 --token "$(ssh host-1 ovl token create)"
 
   # For one node, within ten minutes
-  ovl token create --join-only --ttl 10m --uses 1
+  ovl token create --ttl 10m --uses 1
 
   # For a team that manages its own networks
   ovl token create --access write --tenant acme --name alice
@@ -107,9 +107,8 @@ test("the page of a command", async () => {
 
 Usage: ovl token create [options]
 
-${examples}It joins nodes and opens the API; with --join-only it does only the first, with
---access only the second. It cannot be shown again, since the cluster stores
-only its hash.
+${examples}It only joins nodes; with --access it only opens the API. It cannot be shown
+again, since the cluster stores only its hash.
 
 Options:
       --name TEXT       Whose it is or what it is for, as \`ovl token ls\` shows
@@ -119,7 +118,7 @@ Options:
       --ttl DURATION    Period of validity [default 24h; OVL_TTL]
       --uses N          Number of nodes that can join with it (default: any)
                         [OVL_USES]
-      --join-only       For a join only; the API refuses it
+      --join-only       For a join only, which is the default without --access
                         [OVL_TOKEN_CREATE_JOIN_ONLY]
       --access ACCESS   For the API only, to read or to write; no node joins
                         with it [OVL_TOKEN_CREATE_ACCESS]

@@ -1,5 +1,5 @@
 /** The process's streams, environment and privileges, as an interface that tests replace. */
-import { closeSync, fstatSync, openSync, readdirSync, readSync, writeSync } from "node:fs"
+import { closeSync, fchmodSync, fstatSync, openSync, readdirSync, readSync, writeSync } from "node:fs"
 import { basename, delimiter, join, relative } from "node:path"
 import { bytesFromText } from "../../base/byte-text.ts"
 import { isDiskFull, OvlError, tryOr } from "../../base/errors.ts"
@@ -11,6 +11,8 @@ export interface Io {
   /** Writes to standard output. Errors: BrokenPipe if the reader has closed the pipe, output_unwritable. */
   stdout(chunk: string | Uint8Array): void
   stderr(text: string): void
+  /** Sets the mode of the stream's file to 0600, if it is a regular file. Throws the errors of fchmod(2). */
+  makePrivate(stream: "stdout" | "stderr"): void
   stdoutIsTerminal: boolean
   stderrIsTerminal: boolean
   stdinIsTerminal: boolean
@@ -45,6 +47,11 @@ export const systemIo: Io = {
     // A failed write to stderr is ignored, because there is nowhere to report it.
     tryOr(null, () => writeAll(2, text))
   },
+  makePrivate: (stream) => {
+    const fd = stream === "stdout" ? 1 : 2
+    const file = fstatSync(fd)
+    if (file.isFile() && (file.mode & 0o777) !== PRIVATE_MODE) fchmodSync(fd, PRIVATE_MODE)
+  },
   get stdoutIsTerminal() {
     return isTerminal(1)
   },
@@ -72,6 +79,8 @@ export const systemIo: Io = {
   cwd: () => process.cwd(),
   isRoot: process.geteuid?.() === 0,
 }
+
+const PRIVATE_MODE = 0o600
 
 /** The width that is assumed for a terminal of unknown width. */
 const COLUMNS_UNKNOWN = 80

@@ -91,9 +91,13 @@ export async function noticeFaults(
 }
 
 /** Ends the output with the address of the lab's page. No port is opened where the address would not be shown. */
-export async function noticePage(context: Pick<Context, "notice" | "io" | "settings">, lab: string): Promise<void> {
+export async function noticePage(
+  context: Pick<Context, "notice" | "makePrivate" | "io" | "settings">,
+  lab: string,
+): Promise<void> {
   if (context.settings.quiet || context.settings.json) return
   const { lessonNotice } = await import("./page.ts")
+  context.makePrivate("stderr")
   context.notice(await lessonNotice(lab, context.io.programName()))
 }
 

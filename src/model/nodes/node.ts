@@ -308,7 +308,7 @@ export type NodeUpdated = z.infer<typeof nodeUpdatedSchema>
 export const nodeDrainedSchema = nodeViewSchema.extend({ problems: z.array(problemSchema).optional() })
 export type NodeDrained = z.infer<typeof nodeDrainedSchema>
 
-/** The fields that restrict a token. Without them, a token joins a node as an administrator and also opens the API. */
+/** The fields that restrict a token. A token without them, as 0.6.0 has created, joins nodes and opens the API. */
 const tokenLimitsSchema = z
   .object({
     /** The access of a token that is only for the API. No node can join with such a token. */
@@ -317,7 +317,7 @@ const tokenLimitsSchema = z
     tenant: z.string().max(NAME_MAX_CHARS),
     /** The tenants of the limited nodes that join with this token. Such a token can only join limited nodes. */
     tenants: z.array(z.string().max(NAME_MAX_CHARS)).min(1).max(NODE_TENANTS_MAX),
-    /** True on a token that the API refuses. */
+    /** True on a token that the API refuses. A request without `access` and `tenants` always gets such a token. */
     joinOnly: z.boolean(),
   })
   .partial()

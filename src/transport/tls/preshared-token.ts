@@ -55,7 +55,7 @@ export function requireUnexpired({ id, expires }: PresharedToken, nowMs: number)
   if (nowMs < Date.parse(expires)) return
   const clock = `this host's clock shows ${new Date(nowMs).toISOString()}`
   throw new OvlError("token_expired", `token ${id}: expired at ${expires}; ${clock}`, {
-    hint: "to join a running cluster, use a token of `ovl token create --join-only`; for a new cluster, one of `ovl token generate`",
+    hint: "to join a running cluster, use a token of `ovl token create`; for a new cluster, one of `ovl token generate`",
   })
 }
 

@@ -15,7 +15,7 @@ const STEPS: Record<string, [advice: string, line: string]> = {
   rule: ["Allow web to connect to db:", "ovl rule add NET --from web --to db --port 5432"],
   route: ["Let workloads reach a LAN through this host:", "ovl route add NET --to 192.168.7.0/24 --node NODE"],
   name: ["Give an address a DNS name:", "ovl name add NET nas.lan --to 192.168.7.20"],
-  token: ["Create a token that joins one host:", "ovl token create --join-only --uses 1"],
+  token: ["Create a token that joins one host:", "ovl token create --uses 1"],
   key: ["Store a value:", "ovl kv put app/greeting hello"],
 }
 

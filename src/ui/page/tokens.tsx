@@ -34,13 +34,13 @@ function purposeOf({
 
 function kindOf({ id, name, role, access, tenants, joinOnly }: TokenView): string {
   if (id === ownTokenId()) return "this login"
-  if (access) return "API"
   if (joinOnly || tenants) return "join"
-  return name === LOGIN_TOKEN_NAME && role === "server" ? "login" : "join and API"
+  if (name === LOGIN_TOKEN_NAME && (access === "write" || role === "server")) return "login"
+  return access ? "API" : "join and API"
 }
 
 const grantOf = (token: TokenView) =>
-  kindOf(token).endsWith("login") ? "administers all tenants, and can join a server" : purposeOf(token)
+  kindOf(token).endsWith("login") && !token.access ? "administers all tenants, and can join a server" : purposeOf(token)
 const lastUse = ({ lastUsed }: TokenView) => (lastUsed ? dateOf(lastUsed) : lastUsed === null ? "never" : "not known")
 
 const COLUMNS: Column<TokenView>[] = [
@@ -127,12 +127,10 @@ function CreateToken({ tenant }: { tenant: string }) {
         uses: { label: "Nodes that can join", placeholder: "any number", pattern: "[1-9][0-9]*" },
       }}
       plan={({ purpose, name, ttl, uses: typed }) => {
-        const chosen = specs.get(purpose)!
-        const spec = chosen.access || chosen.tenants ? chosen : { ...chosen, joinOnly: true as const }
+        const spec = specs.get(purpose)!
         const { role, access, tenants } = spec
         const uses = access ? "" : typed
         const options = {
-          "join-only": spec.joinOnly,
           role,
           access,
           limited: tenants !== undefined,

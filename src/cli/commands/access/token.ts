@@ -21,13 +21,10 @@ export const tokenCreate = defineCommand({
   task: "Nodes",
   summary: "Create a token and print it",
   details:
-    "It joins nodes and opens the API; with --join-only it does only the first, with --access only the second. It cannot be shown again, since the cluster stores only its hash.",
+    "It only joins nodes; with --access it only opens the API. It cannot be shown again, since the cluster stores only its hash.",
   examples: [
-    {
-      what: "Join a second host",
-      line: 'ovl join 192.168.1.51 --token "$(ssh host-1 ovl token create --join-only)"',
-    },
-    { what: "For one node, within ten minutes", line: "ovl token create --join-only --ttl 10m --uses 1" },
+    { what: "Join a second host", line: 'ovl join 192.168.1.51 --token "$(ssh host-1 ovl token create)"' },
+    { what: "For one node, within ten minutes", line: "ovl token create --ttl 10m --uses 1" },
     {
       what: "For a team that manages its own networks",
       line: "ovl token create --access write --tenant acme --name alice",
@@ -61,7 +58,7 @@ export const tokenCreate = defineCommand({
     "join-only": {
       kind: "flag",
       variable: "OVL_TOKEN_CREATE_JOIN_ONLY",
-      description: "For a join only; the API refuses it",
+      description: "For a join only, which is the default without --access",
     },
     access: {
       kind: "text",
@@ -89,7 +86,7 @@ export const tokenCreate = defineCommand({
       throw usageError("token_spec_invalid", "token create: several tenants need --limited", "give --tenant once")
     // With --access, ignore a --join-only that comes from a variable or the configuration file, which may set it for
     // all join tokens of a host.
-    const isForJoin = access === undefined || context.origins["join-only"] === "line"
+    const isAsked = context.origins["join-only"] === "line" && context.options["join-only"]
     const client = await context.client()
     const created = await client.createToken({
       name,
@@ -97,12 +94,14 @@ export const tokenCreate = defineCommand({
       ttlMs: ttl,
       uses: uses ?? null,
       access: access as TokenSpec["access"],
-      joinOnly: (isForJoin && context.options["join-only"]) || undefined,
+      // A daemon of 0.6.0 does not add this by itself.
+      joinOnly: isAsked || (!access && !limited) || undefined,
       ...(limited ? { tenants: tenant.length > 0 ? tenant : [DEFAULT_TENANT] } : { tenant: tenant[0] }),
     })
     const scope = limited ? "the tenant default" : "all tenants"
     const remedy = `if that is not meant: \`ovl token rm ${created.id}\`, and give --tenant with --access or --limited`
     warnOfUnusedTenant(context, `the token is for ${scope}`, remedy)
+    context.makePrivate("stdout")
     context.writeResult(created, () => `${created.token}\n`)
     if (!context.settings.json) await warnOfClockSkew(context)
   },
@@ -134,6 +133,7 @@ export const tokenGenerate = defineCommand({
     const { systemRandom } = await import("../../../linux/system-clock.ts")
     const token = generatePresharedToken(systemRandom, context.now() + context.options.ttl)
     const { id, expires } = parsePresharedToken(token)
+    context.makePrivate("stdout")
     context.writeResult({ id, token, expires }, () => `${token}\n`)
   },
 })

@@ -4,7 +4,7 @@ import { PASSPHRASE_FILE_OPTION, readSeal, requireDistinctFiles } from "../../ba
 import { defineCommand } from "../../command.ts"
 import type { Put } from "../../io/atomic-file.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
-import { requireFreeStdout } from "../../preconditions.ts"
+import { takeStdout } from "../../preconditions.ts"
 import { withProgress } from "../../render/progress.ts"
 import { plural } from "../../render/text.ts"
 
@@ -35,7 +35,7 @@ export const backupSave = defineCommand({
   async run(context) {
     const { file } = context.arguments
     const { options, io, settings } = context
-    if (file === "-") requireFreeStdout(context, "backup")
+    if (file === "-") takeStdout(context, "backup")
     else requireDistinctFiles(file, options["passphrase-file"])
     const seal = await readSeal(io, { recipients: options.recipient, file: options["passphrase-file"] })
     const client = await context.client()

@@ -64,6 +64,7 @@ export const capture = defineCommand({
         "capture -w -: standard output is used for the frames",
         "pipe it, or name a file",
       )
+    if (write === "-") context.makePrivate("stdout")
     const request = { targets, filter, outer, snaplen, count, forMs: context.options.for }
     const { printFrames, saveFrames } = await import("../../capture/run-capture.ts")
     await untilInterrupted((signal) =>

@@ -32,6 +32,7 @@ export const ui = defineCommand({
     const url = `${http}/ui/#login=${code}`
     const { host, port } = new URL(http)
     const tunnel = `ssh -L ${port}:${host} ${await sshTarget(context.io)}`
+    context.makePrivate("stdout")
     context.writeResult({ url, expires, ssh: tunnel }, () => `${url}\n`)
     if (context.settings.json) return
     // In `lab run`, a browser would run as the lab's root, and be killed with the lab.

@@ -70,7 +70,7 @@ export const install = defineCommand({
   examples: [
     { what: "The first host", line: "sudo ovl install serve --advertise 192.168.1.51" },
     {
-      what: "Every other host, with a token that `ovl token create --join-only` printed",
+      what: "Every other host, with a token that `ovl token create` printed",
       line: "sudo ovl install join 192.168.1.51 --token-file token",
     },
     { what: "Show what it would do", line: "ovl install --dry-run" },

@@ -12,16 +12,16 @@ export const join = defineCommand({
   isStream: true,
   examples: [
     {
-      what: "With a token that `ovl token create --join-only` printed on a server",
+      what: "With a token that `ovl token create` printed on a server",
       line: 'ovl join 192.168.1.51 --token "$TOKEN"',
     },
     {
-      what: "As a server, with a token that `ovl token create --join-only --role server` printed",
+      what: "As a server, with a token that `ovl token create --role server` printed",
       line: 'ovl join 192.168.1.51 --server --token "$TOKEN"',
     },
     {
-      what: "Without the token in the process list",
-      line: "ssh host-1 ovl token create --join-only | ovl join 192.168.1.51 --token -",
+      what: "Without the token in the shell's history",
+      line: "ssh host-1 ovl token create | ovl join 192.168.1.51 --token -",
     },
     {
       what: "The same command on all hosts of a new cluster, with a token of `ovl token generate`",

@@ -31,6 +31,7 @@ export const kvExport = defineCommand({
         yield entry
       }
     }
+    context.makePrivate("stdout")
     await context.writeJsonItems(exportItems(checked()))
   },
 })

@@ -5,7 +5,7 @@ import { withProgress } from "../../render/progress.ts"
 import type { Context } from "../../context.ts"
 import { plural } from "../../render/text.ts"
 import { inspect, snapshotDocument } from "../../snapshot-file.ts"
-import { requireFreeStdout } from "../../preconditions.ts"
+import { takeStdout } from "../../preconditions.ts"
 
 export const snapshotSave = defineCommand({
   path: ["snapshot", "save"],
@@ -22,7 +22,7 @@ export const snapshotSave = defineCommand({
   },
   async run(context) {
     const { file } = context.arguments
-    if (file === "-") requireFreeStdout(context, "snapshot")
+    if (file === "-") takeStdout(context, "snapshot")
     const { kv } = await context.client()
     const info =
       file === "-" ? await toStdout(context, kv) : await withProgress(context, toFile(file, kv), "reading the store")
