@@ -9,6 +9,7 @@ async function main(decoded: string[]): Promise<number> {
   const plugin = pluginCall(process.argv0, decoded, process.env)
   if (plugin) return plugin()
   const argv = losslessArguments(decoded)
+  if (argv.some((word) => /ovl\d\./.test(word))) (await import("./cli/io/hide-tokens.ts")).hideTokens()
   const hidden = internalCommand(argv[0])
   if (hidden) return hidden(argv.slice(1))
   const { runProgram } = await import("./cli/program.ts")

@@ -40,6 +40,10 @@ export function withoutTokens(text: string): string {
   return text.replace(TOKEN, "[token:$1]").replace(PRESHARED_TOKEN, "[token]")
 }
 
+export function replaceTokens(text: string, replacement: (token: string) => string): string {
+  return text.replace(TOKEN, replacement).replace(PRESHARED_TOKEN, replacement)
+}
+
 export function fieldsWithoutSecrets<Fields extends object>(fields: Fields): Fields {
   const shown = (value: unknown) => (typeof value === "string" ? withoutSecrets(value) : value)
   return Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, shown(value)])) as Fields

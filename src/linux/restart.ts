@@ -1,6 +1,7 @@
 /** Starts this program again as the same process, so that a service manager or a shell notices no end. */
 import { readFileSync } from "node:fs"
 import { tryOr } from "../base/errors.ts"
+import { replaceTokens } from "../base/secrets.ts"
 import { closeOnExec, tryRestart } from "./exec.ts"
 import { libc } from "./ffi.ts"
 import { watchExit } from "./process.ts"
@@ -8,9 +9,12 @@ import { selfCommand } from "./self-command.ts"
 
 const WNOHANG = 1
 
-/** Uses the arguments and the environment with which the process began. Returns only if that fails. */
+/**
+ * Uses the arguments and the environment with which the process began. A token among the arguments becomes `-`, so that
+ * the process list does not show it again. Returns only if the restart fails.
+ */
 export function restartSelf(): void {
-  const [program, ...args] = selfCommand(process.argv.slice(2))
+  const [program, ...args] = selfCommand(process.argv.slice(2).map((word) => replaceTokens(word, () => "-")))
   const assignments = readFileSync("/proc/self/environ", "utf8").split("\0")
   const env = Object.fromEntries(assignments.flatMap((each) => (each.includes("=") ? [each.split(/=(.*)/s, 2)] : [])))
   closeOnExec()

@@ -14,8 +14,6 @@ export interface TokenSource {
   read(io: Io): string
   /** The token if it can be read without waiting, else null: a node that resumes does not need it. */
   peek(io: Io): string | null
-  /** Whether the token was passed as text. */
-  isText: boolean
 }
 
 /**
@@ -33,13 +31,12 @@ export function tokenSource(
   if (both && rank(option) === rank(`${option}-file`))
     throw usageError("token_twice", `--${option} and --${option}-file: only one can be used`, "leave one of them out")
   if (file !== undefined && !(both && rank(option) < rank(`${option}-file`)))
-    return { read: (io) => tokenOf(readTokenFile(io, file), file), peek: (io) => peekFile(io, file), isText: false }
+    return { read: (io) => tokenOf(readTokenFile(io, file), file), peek: (io) => peekFile(io, file) }
   if (token === undefined) return null
-  if (token !== "-") return { read: () => token, peek: () => token, isText: true }
+  if (token !== "-") return { read: () => token, peek: () => token }
   return {
     read: (io) => tokenOf(io.readStdin(TOKEN_TEXT_MAX_BYTES), "standard input"),
     peek: () => null,
-    isText: false,
   }
 }
 

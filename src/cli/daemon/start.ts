@@ -3,6 +3,7 @@ import { resolve } from "node:path"
 import { setStandardUmask } from "../../linux/umask.ts"
 import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { journalLog, jsonLog, lineLog, type Log } from "../../base/log.ts"
+import { containsToken } from "../../model/nodes/tokens.ts"
 import type { StoreChoice } from "../../agent/host/etcd-store.ts"
 import type { Context } from "../context.ts"
 import type { RestoreRequest } from "../../daemon/restore/restore-backup.ts"
@@ -12,7 +13,7 @@ import type { TokenSource } from "./join-token.ts"
 import { ignoredOnHost, ignoredOptions } from "./ignored-options.ts"
 import { checkDaemonOptions, checkJoin, type DaemonValues, parsePublicAddress, probeTargets } from "./options.ts"
 import { storeChoice } from "./store-options.ts"
-import { fstatSync, rmSync } from "node:fs"
+import { fstatSync, readFileSync, rmSync } from "node:fs"
 
 const STDERR = 2
 
@@ -61,8 +62,8 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   const { log, output } = await openLog(context, options)
   const auditLog = options["audit-log"] ?? "off"
   if (options["audit-log"] === "off") log.info("--audit-log is off: audit lines go to this log only")
-  if (preshared && request.token?.isText && context.origins.token === "line")
-    log.warn("--token shows the token in the process list", { hint: "use --token-file" })
+  if (containsToken(tryOr("", () => readFileSync(`/proc/${process.ppid}/cmdline`, "latin1"))))
+    log.warn("the parent process, such as sudo, shows a token in the process list", { hint: "use --token-file" })
   const isService = await isInstalledService(options["data-dir"])
   const dns = options.dns === "off" ? undefined : options.dns
   const daemon = await startDaemon({
