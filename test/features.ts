@@ -116,9 +116,13 @@ export const FEATURES: readonly Feature[] = [
   feature("Consul's API for workloads", "e2e/workload-consul, contract/api-workloads", { pages: "tasks/database" }),
   feature("backups", "e2e/reverted-server, e2e/backup", { commands: "backup", pages: "operate/backup" }),
   feature("a new authority", "e2e/authority", { commands: "authority", pages: "operate/lost-access" }),
-  feature("access to the API", "e2e/access, e2e/listeners, e2e/tenant-routes, netns/attack", {
-    pages: "integrations/api, operate/security",
-  }),
+  feature(
+    "access to the API",
+    "e2e/access, e2e/listeners, e2e/local-users, e2e/secrets, e2e/tenant-routes, netns/attack",
+    {
+      pages: "integrations/api, operate/security",
+    },
+  ),
   feature("tenants and limited nodes", "e2e/limited-nodes, e2e/tenant-removal", {
     commands: "tenant, node update",
     pages: "tasks/teams",

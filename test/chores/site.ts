@@ -59,7 +59,7 @@ export class Site {
   readonly #powered = new Set<string>()
   /** The time of the last `network rm`. */
   #removedAt = 0
-  /** The token of the latest join with `--join-only`. */
+  /** The token of the latest join, which the API must refuse. */
   joinOnlyToken: string | null = null
   #moves = 0
   #resolvConf: string | null = null

@@ -6,8 +6,9 @@ import { afterAll, beforeAll, expect, test } from "bun:test"
 import { becomesTrue, until } from "../support/wait.ts"
 import type { ProbeView } from "../../src/model/diagnostics/probe.ts"
 import { ovlCommand, TestCluster, type TestNode } from "../support/cluster.ts"
-import type { Background } from "../support/host.ts"
+import { type Background, words } from "../support/host.ts"
 import { allVote, dumpsEqual, joinServer, leaderOf, Load } from "../support/servers.ts"
+import { asUser, NOBODY } from "../support/users.ts"
 import { nodesOf, readCluster } from "./cluster-data.ts"
 import { lostFrom } from "./json-fields.ts"
 import { restartAs } from "./replace-program.ts"
@@ -98,6 +99,26 @@ function mixedCluster(before: readonly string[]): void {
     const { networks, endpoints } = await allAgree()
     expect([networks.length, endpoints.length]).toEqual([5, 10])
   }, 180_000)
+
+  test("under either leader, a new node's plain token only joins, and an old node's keeps opening the API", async () => {
+    const [old, current] = clients
+    const read = ({ machine }: TestNode, token: string) =>
+      machine.run([
+        ...asUser(NOBODY),
+        ...words("curl -qso /dev/null -w %{http_code}"),
+        `127.0.0.1:8500/v1/kv/?keys&token=${token}`,
+      ])
+    for (const leader of [servers[0], servers[1]]) {
+      await lead(leader)
+      const ofOld = old.ovl("token create")
+      const ofNew = current.ovl("token create")
+      expect({
+        withoutToken: read(current, ""),
+        ofOld: read(current, ofOld),
+        ofNew: clients.map((node) => read(node, ofNew)),
+      }).toEqual({ withoutToken: "403", ofOld: "200", ofNew: ["403", "403"] })
+    }
+  }, 60_000)
 
   /** The directions of a probe while the target drops VXLAN from the requester: only the target's report tells them. */
   const probeBlocked = async (requester: TestNode, target: TestNode) => {

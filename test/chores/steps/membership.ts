@@ -51,10 +51,11 @@ export const join: Chore = {
   apply: ({ model, host, step }) => admit(model, host, step.has("server") ? "server" : "client"),
   isAsynchronous: true,
   async perform(site, { model, host, step }) {
-    const server = site.node(servers(model).find(isRunning)!.name)
+    const { name, isOld } = servers(model).find(isRunning)!
+    const server = site.node(name)
     const role = step.has("server") ? ["--server"] : []
     const limits = step.value("tenant") === null ? [] : ["--limited", ...step.words.slice(1)]
-    const kind = ["--role", role.length > 0 ? "server" : "client", "--join-only"]
+    const kind = ["--role", role.length > 0 ? "server" : "client", ...(isOld ? ["--join-only"] : [])]
     const token = server.ovl(["token", "create", ...kind, ...limits])
     site.joinOnlyToken = token
     const node = site.node(host.name)

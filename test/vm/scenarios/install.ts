@@ -43,7 +43,7 @@ export const install: Scenario = {
     "ovl doctor finds the host fit": () => client.sh(typed("ovl doctor")),
     "ovl install serve": () => server.sh(typed("ovl install serve")),
     "ovl install join, which keeps no token": async () => {
-      await server.sh(typed("(umask 077; ovl token create --join-only >"))
+      await server.sh(typed("ovl token create >"))
       await copyFile("token", server, client)
       await client.sh(`${typed("ovl install join 192.168.1.51 --token")}; [ ! -e /etc/ovl/join-token ]`)
     },
