@@ -4,7 +4,8 @@ import { splitPair } from "./option.ts"
 import { usageError } from "./usage-error.ts"
 
 /**
- * Parses `--label` values. Returns undefined if there are none. `what` names the labelled object in errors. Errors: labels_invalid.
+ * Parses `--label` values. Returns undefined if there are none. `what` names the labelled object in errors. Errors:
+ * labels_invalid.
  */
 export function labelsOf(what: string, pairs: readonly string[]): Record<string, string> | undefined {
   if (pairs.length === 0) return undefined

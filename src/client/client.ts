@@ -137,7 +137,7 @@ export class Client {
   }
 
   /** Drains a member of a service. Resolves when no live node sends new connections to the member. */
-  drainMember(service: string, request: { member: string; undo?: boolean; counted?: true }): Promise<ServiceDrained> {
+  drainMember(service: string, request: { member: string; undo?: boolean }): Promise<ServiceDrained> {
     return this.#post(`/api/v1/services/${encode(service)}/drain`, request)
   }
 

@@ -132,10 +132,7 @@ export type KvVerb =
   | { verb: "cas"; key: string; value: Uint8Array; flags: bigint; index: number }
   | { verb: "lock" | "unlock"; key: string; value: Uint8Array; flags: bigint; session: string }
   | { verb: "delete" | "get" | "get-or-empty" | "check-not-exists"; key: string }
-  /**
-   * Reads the keys that begin with `key`, except those that begin with one of `except`. `except` needs the feature
-   * `tenants` on all servers.
-   */
+  /** Reads the keys that begin with `key`, except those that begin with one of `except`. */
   | { verb: "get-tree"; key: string; except?: string[] }
   | { verb: "delete-cas" | "check-index"; key: string; index: number }
   /** Deletes the keys that begin with `key`, except those that begin with one of `except`. */

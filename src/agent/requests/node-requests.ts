@@ -108,8 +108,8 @@ export class NodeRequests {
   }
 
   /**
-   * Opens a stream of captured frames from other nodes. `absent` says why each missing node takes no part, and `reader` is null if no node
-   * takes part. Never rejects.
+   * Opens a stream of captured frames from other nodes. `absent` says why each missing node takes no part, and
+   * `reader` is null if no node takes part. Never rejects.
    */
   async streamCapture(
     nodeIds: readonly string[],

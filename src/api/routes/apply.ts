@@ -104,7 +104,7 @@ async function apply(call: Omit<RouteCall<unknown, unknown>, "body">, body: Appl
   ])
 }
 
-/** Returns the networks that the file makes secure in place. Errors: and those of a dry run. */
+/** Returns the networks that the file makes secure in place. Errors: those of a dry run. */
 async function networksToSecure(
   { node, author }: Omit<RouteCall<unknown, unknown>, "body">,
   request: ApplyRequest & { tenant: string },

@@ -135,7 +135,7 @@ export const serviceRoutes: ApiRoute[] = [
     body: z.strictObject({
       member: z.string(),
       undo: z.boolean().optional(),
-      /** Set by a caller that will wait for the member's connections to end, which every node must be able to count. */
+      /** The command line of 0.6.0 sends this field with `--wait`. It has no effect. */
       counted: z.boolean().optional(),
     }),
     answer: { ...get.answer, schema: serviceDrainedSchema },

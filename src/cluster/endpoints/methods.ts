@@ -34,7 +34,7 @@ export const ENDPOINT_METHODS = {
   }),
   /**
    * Fails as `createEndpoints` would after the removal of the endpoints that these workloads have on their nodes. It
-   * changes nothing. Servers before 0.6.0 lack the call.
+   * changes nothing.
    */
   checkReplacement: method({
     requires: "node",

@@ -130,7 +130,7 @@ export const endpointRecordSchema = z.object({
   ports: z.array(portMappingSchema).optional(),
   /** Additional DNS names of the workload. */
   aliases: z.array(nameSchema).optional(),
-  /** A container's aliases that `aliases` cannot hold. Needs `container_names`, as does `unhealthy`. */
+  /** A container's aliases that `aliases` cannot hold. */
   moreAliases: moreAliasesSchema.optional(),
   /** Set while the container fails its health check. */
   unhealthy: z.literal(true).optional(),

@@ -21,7 +21,7 @@ export const reservationRecordSchema = z.object({
   addresses: z.array(z.string()).max(2),
   /** Whether the user chose the address. Such an address is reclaimed last. */
   fixed: z.boolean(),
-  /** The service from labels that waits for this container while it restarts. Servers before 0.6.0 drop this field. */
+  /** The service from labels that waits for this container while it restarts. */
   service: z.string().max(LABEL_MAX_CHARS).optional(),
 })
 export type ReservationRecord = z.infer<typeof reservationRecordSchema>

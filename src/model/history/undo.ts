@@ -24,7 +24,10 @@ export function undoCommand(change: number, objects: readonly ObjectChange[], ha
   return hasUndoCommand ? `ovl undo ${change}` : undoInSteps(change, objects)
 }
 
-/** Returns an undo in several commands, for a change that `ovl undo` cannot take back, or null if it would exceed UNDO_NAMES_MAX. */
+/**
+ * Returns an undo in several commands, for a change that `ovl undo` cannot take back, or null if it would exceed
+ * UNDO_NAMES_MAX.
+ */
 function undoInSteps(change: number, objects: readonly ObjectChange[]): string | null {
   const created = objects.filter(({ action }) => action === "create")
   const lost = objects.filter(isLoss)

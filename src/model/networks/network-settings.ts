@@ -1,4 +1,4 @@
-/** The settings that a request gives a network, and the feature that nodes need for them. */
+/** The settings that a request gives a network. */
 import { SubjectError } from "../../base/errors.ts"
 import type { SubnetSettings } from "../addresses/network-subnets.ts"
 import { hasGateway, hasNoSubnet, type NetworkRecord, type NetworkSpec, type NetworkUpdate } from "./network.ts"

@@ -334,7 +334,6 @@ export const tokenCreatorSchema = z.object({
   /** The user who called on the node's Unix socket, if that is known for certain. */
   user: z.string().max(256).optional(),
 })
-export type TokenCreator = z.infer<typeof tokenCreatorSchema>
 
 export const tokenSpecSchema = z.strictObject({
   /** The token's name, which may be any text and need not be unique. */

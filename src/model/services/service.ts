@@ -97,7 +97,7 @@ export const serviceRecordSchema = z.object({
   previous: memberSettingsSchema.optional(),
   /** The former settings for some seconds after they were in force, so that their members can finish their requests. */
   leaving: memberSettingsSchema.optional(),
-  /** Former selectors whose endpoints keep their open TCP connections, oldest first. Needs `kept_connections`. */
+  /** Former selectors whose endpoints keep their open TCP connections, oldest first. */
   kept: z.array(z.string()).optional(),
   /** The TCP ports with their earlier targets. On a closed network, open connections to these targets stay allowed. */
   formerTargets: z.array(servicePortSchema).optional(),

@@ -1,16 +1,12 @@
 /** Small facts about the tunnel: its VXLAN port, how a node behind NAT is recognised, and a path as text. */
 import { VXLAN_PORT } from "../../base/limits.ts"
 import type { NetworkRecord } from "../networks/network.ts"
-import type { NodeRecord, PathView } from "../nodes/node.ts"
+import type { PathView } from "../nodes/node.ts"
 import { SECURE_VXLAN_PORT } from "./addresses.ts"
 import { parseIpv4 } from "../addresses/ipv4.ts"
 import type { TunnelPeerView } from "./schemas.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { clusterUsesTunnel } from "./paths.ts"
-
-export function isInClusterBehindNat({ state, nat }: NodeRecord): boolean {
-  return state === "member" && nat === true
-}
 
 /** Whether the node has a tunnel or needs one. Before a network becomes secure, its nodes have a tunnel that nothing needs yet. */
 export function nodeUsesTunnel(clusterState: ClusterState, nodeId: string): boolean {

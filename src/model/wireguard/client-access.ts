@@ -1,4 +1,4 @@
-/** A WireGuard client as a credential: its name in lists and warnings, and the versions that honour it. */
+/** A WireGuard client as a credential: its name in lists and warnings. */
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import type { Problem } from "../nodes/node.ts"
 

@@ -93,9 +93,9 @@ export function historyRefusal(why: string, history: RecoveryHistory): HistoryRe
 }
 
 /**
- * Returns the error that refuses the peer's greeting, or null if it matches this cluster. Call `checkVersion` first. `epochs` says
- * whether the peer's recovery epoch must be equal, or may be `lower` (the peer is a client) or `higher` (this node is a
- * client).
+ * Returns the error that refuses the peer's greeting, or null if it matches this cluster. Call `checkVersion` first.
+ * `epochs` says whether the peer's recovery epoch must be equal, or may be `lower` (the peer is a client) or `higher`
+ * (this node is a client).
  */
 export function checkGreeting(
   greeting: Greeting,

@@ -83,9 +83,7 @@ export const trace = defineCommand({
   },
 })
 
-/**
- * Parses `--port`. For TCP the result omits `protocol`, because the daemon may be of a release that refuses that field.
- */
+/** Parses `--port`. The result omits `protocol` for TCP, which is the default. */
 function parsePort(text: string): Pick<TraceRequest, "port" | "protocol"> {
   // `icmp` is accepted, because `flows` and `rule ls` print it as the port of pings.
   if (text.toLowerCase() === "icmp") return {}

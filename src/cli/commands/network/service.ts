@@ -262,7 +262,7 @@ export const serviceDrain = defineCommand({
     const { undo, wait } = context.options
     if (undo && wait) throw usageError("options_conflict", "--undo and --wait exclude each other", "leave one out")
     const client = await context.client()
-    const request = client.drainMember(name, { member, undo, ...(wait && { counted: true }) })
+    const request = client.drainMember(name, { member, undo })
     const drained = await withProgress(context, request, "waiting for the nodes")
     if (!wait) return context.writeChanged(drained, member)
     const idle = awaitIdleMember(client, drained, (ms) => context.sleep(ms))
