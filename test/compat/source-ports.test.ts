@@ -54,16 +54,6 @@ describeUnless("missing" in released ? released.missing : null)("a VXLAN device 
     })
   })
 
-  test("has all local ports while the daemon is stopped", async () => {
-    const netns = node.hidden("red")
-    const range = () => node.machine.run(`ip netns exec ${netns} sysctl -n net.ipv4.ip_local_port_range`)
-    await node.stop()
-    const whileStopped = range()
-    await node.resume()
-    await until(() => range().includes("49216") && node.status().health === "ok", "the range is narrow again")
-    expect(whileStopped).toContain("60999")
-  })
-
   test("leaves all local ports to the health checks of a service, until it is removed", async () => {
     node.ovl("service create api --network red --select web --port 80")
     await until(() => inNetwork("sysctl -n net.ipv4.ip_local_port_range").includes("60999"), "the range is wide")

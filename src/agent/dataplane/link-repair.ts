@@ -12,7 +12,6 @@ import {
   type EgressState,
   hiddenNamespace,
   HOST_NAMESPACE,
-  LOCAL_PORTS,
   mark,
   type NamespacePath,
   type NetworkState,
@@ -24,7 +23,7 @@ import type { Operation } from "../../model/kernel/operation.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { desiredNetwork, localNetworkIds, type NodeView, overlayPort } from "../../overlay/desired-network.ts"
-import { addEgressPort, addPort, setSysctl } from "../../overlay/operations.ts"
+import { addEgressPort, addPort } from "../../overlay/operations.ts"
 import { planEgress } from "../../overlay/plan-egress.ts"
 import { yieldDefaultRoutes } from "../../overlay/plan-interface.ts"
 import { isPairOutdated, type ObservedInterfaces, type PortBridge, planPorts } from "../../overlay/plan-links.ts"
@@ -73,8 +72,6 @@ export class LinkRepair implements Part {
   #keepsTunnel = false
   /** True from the beginning of a full reconcile until its links are written, also while the reconcile is deferred. */
   #isUnfinished = false
-  /** The namespaces whose VXLAN device is from 0.5.0 or earlier, and whose local ports may therefore be narrowed. */
-  readonly #narrowed = new Set<NamespacePath>()
 
   constructor(private readonly deps: LinkRepairOptions) {}
 
@@ -180,13 +177,6 @@ export class LinkRepair implements Part {
     this.#isUnfinished = false
   }
 
-  /** Widens the local ports again, since the next daemon may be of a release that does not know of the narrow range. */
-  close(): void {
-    const widen = [...this.#narrowed].map((netns) => setSysctl(netns, LOCAL_PORTS.key, LOCAL_PORTS.kernelDefault))
-    // The namespace of a network that this node has left is gone.
-    if (widen.length > 0) tryOr(null, () => this.deps.kernel.apply(widen, "best-effort"))
-  }
-
   /** Compares the ports and interfaces of one endpoint, at a cost that does not grow with its network. */
   isInSync(endpoint: EndpointRecord): boolean {
     const { clusterState, scheduler, programmed, presence, egress } = this.deps
@@ -248,8 +238,6 @@ export class LinkRepair implements Part {
     if (isFiltered && !scheduler.mayRemove) keepBridgeFlags(desired, network.ports)
     const interfaces = this.#observeInterfaces(ports, network?.ports, inspected)
     const operations = planNetwork(desired, network, interfaces)
-    if (network?.vxlan?.usesLocalPorts) this.#narrowed.add(netns)
-    else this.#narrowed.delete(netns)
     // The chains of the fast path are attached to the links.
     if (operations.some(({ op }) => op === "veth-add" || op === "vxlan-add")) fastPaths.remove(networkId)
     scheduler.apply(operations, { network, workloadInterfaces: describe(ports, interfaces) })
