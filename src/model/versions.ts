@@ -84,7 +84,7 @@ export function versionRefusal(node: string, version: string | undefined, raised
   const runs = `${node} runs ${version === undefined ? "a version before 0.3.0" : `version ${version}`}`
   if (needed === OLDEST_VERSION)
     return new OvlError("nodes_too_old", `${runs}, and nodes of ${CLUSTER_VERSION} work only with ${needed} or later`, {
-      hint: UPGRADE_WAYS,
+      hint: `upgrade that node; for a whole cluster of such nodes, ${UPGRADE_WAYS}`,
     })
   return new OvlError("nodes_too_old", `${runs}, but the cluster uses features of ${needed}`, {
     hint: `upgrade that node to ${needed} or later`,

@@ -47,6 +47,16 @@ async function reportOf(refused: string, nodes: readonly TestNode[]) {
   return find()!
 }
 
+/** Waits until the node has a problem with this code, whose remedy is the upgrade. */
+function untilExplained(node: TestNode, code: string) {
+  const find = () =>
+    (JSON.parse(node.try("status --json").stdout) as StatusView).problems.find((each) => each.code === code)
+  return until(
+    () => BOTH_WAYS_OUT.test(find()?.hint ?? ""),
+    () => `${code} has the refusal as its cause: ${node.try("status").stdout}`,
+  )
+}
+
 const pidOf = (node: TestNode) => node.json<{ pid: number }[]>("ps")[0]!.pid
 
 describeWithRelease(TOO_OLD)(`a server and a client of ${TOO_OLD} beside two upgraded servers`, (path) => {
@@ -72,6 +82,8 @@ describeWithRelease(TOO_OLD)(`a server and a client of ${TOO_OLD} beside two upg
   test("are named by status, with both ways out", async () => {
     for (const { name } of refused) expect((await reportOf(name, upgraded)).hint, name).toMatch(BOTH_WAYS_OUT)
   })
+
+  test("are the cause of a lost voter, instead of a firewall", () => untilExplained(upgraded[0], "voter_lost"))
 
   test("neither write nor get what the cluster writes", async () => {
     await succeeds(upgraded[0], "kv put by-upgraded yes")
@@ -119,6 +131,7 @@ describeWithRelease(TOO_OLD)(`this build, started by mistake among nodes of ${TO
       const ping = keepTalking(node, name, addressOf(peer))
       await restartAs(node, ovlCommand())
       expect((await reportOf("s", [node])).hint).toMatch(BOTH_WAYS_OUT)
+      await untilExplained(node, "no_leader")
 
       await expect(restartAs(node, [path])).rejects.toThrow("node.json")
       await restartAs(node, [requireRelease(LAST_RELEASE)])

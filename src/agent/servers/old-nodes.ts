@@ -12,14 +12,14 @@ export const OLD_NODES_MAX = 64
 
 export class OldNodes implements VersionWitness {
   /** The last refusal of each node, and its time on the monotonic clock, by node id. */
-  readonly #refusals = new Map<string, { error: OvlError; at: number }>()
+  readonly #refusals = new Map<string, { name: string; error: OvlError; at: number }>()
 
   constructor(private readonly clock: Clock) {}
 
-  greeted({ nodeId }: PeerIdentity, error: OvlError | null): void {
+  greeted({ nodeId, name }: PeerIdentity, error: OvlError | null): void {
     this.#refusals.delete(nodeId)
     if (error === null) return
-    this.#refusals.set(nodeId, { error, at: this.clock.monotonic() })
+    this.#refusals.set(nodeId, { name, error, at: this.clock.monotonic() })
     if (this.#refusals.size > OLD_NODES_MAX) this.#refusals.delete(this.#refusals.keys().next().value!)
   }
 
@@ -33,6 +33,10 @@ export class OldNodes implements VersionWitness {
 
   problems(): Problem[] {
     const recent = this.#refusals.values().filter(({ at }) => this.clock.monotonic() - at < REFUSAL_SHOWN_MS)
-    return Array.from(recent, ({ error }) => problemOf(error, "error")).sort((a, b) => (a.message < b.message ? -1 : 1))
+    const problems = Array.from(recent, ({ name, error }) => ({
+      ...problemOf(error, "error"),
+      about: { nodes: [name] },
+    }))
+    return problems.sort((a, b) => (a.message < b.message ? -1 : 1))
   }
 }

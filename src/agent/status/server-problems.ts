@@ -235,7 +235,7 @@ function trafficNote({ paths = [] }: ServerFacts): string {
 }
 
 /** Completes the problem `no_leader` by the first lost server with a cause, or else by what all have in common. */
-function lostServerTexts(facts: ServerFacts, symptom: string, ifDown: string): Diagnosis {
+function lostServerTexts(facts: ServerFacts, symptom: string, ifDown: string): Diagnosis & Pick<Problem, "about"> {
   const servers = lostNodeIds(facts).flatMap((id) => {
     const lost = facts.lostNode?.(id)
     return lost ? [{ lost, name: facts.clusterState.nameOf("nodes", id) }] : []
@@ -243,7 +243,8 @@ function lostServerTexts(facts: ServerFacts, symptom: string, ifDown: string): D
   const told = servers.find(({ lost }) => lost.cause) ?? servers.find(({ lost }) => !lost.isRunning) ?? servers[0]
   const texts = lostNodeTexts(told?.lost, { name: told?.name ?? "", symptom, ifDown })
   const note = trafficNote(facts)
-  return { ...texts, hint: texts.cause ? `${texts.hint}; ${note}` : `${note}; ${texts.hint}` }
+  const hint = texts.cause ? `${texts.hint}; ${note}` : `${note}; ${texts.hint}`
+  return { ...texts, hint, ...(told && { about: { nodes: servers.map(({ name }) => name) } }) }
 }
 
 function noLeader(facts: ServerFacts): Problem {

@@ -42,6 +42,14 @@ test("one rule is one fault with the remedies of all its problems, also beside a
   ])
 })
 
+test("a node that is too old stands for its own loss, and for that of no other node", () => {
+  const about = (code: Problem["code"], node: string) => problem(code, { about: { nodes: [node] } })
+  expect(entries(about("node_failed", "c1"), about("no_leader", "s1"), about("nodes_too_old", "c1"))).toEqual([
+    "warning nodes_too_old,node_failed: mend nodes_too_old",
+    "warning no_leader: mend no_leader",
+  ])
+})
+
 test("a lost node stands for the problems that name it, and for no others", () => {
   const about = (code: Problem["code"], node: string) => problem(code, { about: { nodes: [node] } })
   const lost = [about("node_failed", "n1"), about("node_failed", "n2")]

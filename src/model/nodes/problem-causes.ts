@@ -30,6 +30,7 @@ const EFFECTS: Record<string, readonly string[]> = {
   memory_low: [...OF_DAEMON, "voter_stalled"],
   disk_full: OF_WRITES,
   certificate_not_valid: OF_CLUSTER,
+  nodes_too_old: OF_CLUSTER,
   no_leader: ["tokens_outdated", "node_failed", "endpoints_unreported", "handshake_failed", "service_host_silent"],
   voter_lost: OF_PEER,
   node_failed: OF_PEER,
@@ -43,7 +44,7 @@ export function concerns({ peer, about }: Problem, node: string): boolean {
 }
 
 function lostNodeOf({ code, about }: Problem): string | undefined {
-  return code === "node_failed" || code === "voter_lost" ? about?.nodes?.[0] : undefined
+  return ["node_failed", "voter_lost", "nodes_too_old"].includes(code) ? about?.nodes?.[0] : undefined
 }
 
 function explains(root: Problem, effect: Problem): boolean {
