@@ -12,14 +12,6 @@ export const CONTAINER_CODES = {
     causes: "The container has more than 1,024 aliases, or one is not a valid DNS name.",
     remedy: "Remove these aliases, then restart the container.",
   },
-  image_label_allowed: {
-    kinds: [],
-    problem: "warning",
-    means: "A rule gives a container access by a label that comes from its image.",
-    causes: "A service of the network selects the same label, so the container's endpoint stores it.",
-    remedy:
-      "Let the rule select a label that no service selects. If the access is intended, name the service in the rule.",
-  },
   proxy_labels_ignored: {
     kinds: [],
     problem: "warning",
@@ -43,7 +35,7 @@ export const CONTAINER_CODES = {
     problem: "warning",
     means: "Labels of a container that ovl would use are missing from its endpoint.",
     causes:
-      "It has more than 64 of them, one is longer than 1,024 characters, a label `ovl.service*` is that of its image, or Docker dropped the image before ovl saw it.",
+      "It has more than 64 of them, one is longer than 1,024 characters, one comes from its image, or Docker dropped the image before ovl saw it.",
     remedy: "Create the container again, with other labels or another image.",
   },
   attach_cancelled: {

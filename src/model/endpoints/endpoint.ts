@@ -85,7 +85,7 @@ export const hostSettingsSchema = z.object({
 const proxyEntrySchema = z.object({
   name: z.string().min(1).max(PROXY_NAME_MAX_CHARS),
   port: z.int().min(0).max(65_535),
-  /** The keys of the stored labels of Traefik that come from the image, which the catalog leaves out. */
+  /** The keys of an image's labels of Traefik, which the catalog leaves out. Only version 0.6.0 stores such labels. */
   imageLabels: z.array(z.string()).max(LABELS_MAX).optional(),
 })
 export type ProxyEntry = z.infer<typeof proxyEntrySchema>

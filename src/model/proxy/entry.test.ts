@@ -42,7 +42,7 @@ test.each<[string, Labels, Partial<LabelledFacts>]>([
   ["label of its image", ENABLED, { ownKeys: [] }],
   ["is not stored", { ...ENABLED, "traefik.http.routers.a.middlewares": "auth" }, { stored: ENABLED }],
 ])("a container is not listed, and the reason has %j", (why, labels, facts) => {
-  expect(decide(labels, facts)).toEqual({ flaws: [{ why: expect.stringContaining(why), hint: expect.any(String) }] })
+  expect(decide(labels, facts)).toEqual({ flaws: [expect.objectContaining({ why: expect.stringContaining(why), hint: expect.any(String) })] })
 })
 
 test("traefik.docker.network chooses one of the container's networks, and any other value is named and ignored", () => {
@@ -56,7 +56,7 @@ test("traefik.docker.network chooses one of the container's networks, and any ot
 test("a label that only the Docker provider follows is named, and so are the labels of the image", () => {
   const own = { ...ENABLED, "traefik.docker.allownonrunning": "true" }
   const { entry, flaws } = decide({ ...own, ...portOf("a", "81") }, { ownKeys: Object.keys(own) })!
-  expect(entry).toEqual({ name: "my-app", port: 443, imageLabels: Object.keys(portOf("a", "81")) })
+  expect(entry).toEqual({ name: "my-app", port: 443 })
   expect(flaws.map(({ why }) => why)).toEqual([
     expect.stringContaining("allownonrunning"),
     expect.stringContaining("image"),

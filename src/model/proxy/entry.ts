@@ -35,6 +35,8 @@ export interface LabelledFacts {
 export interface Flaw {
   why: string
   hint: string
+  /** Set if the flaw is a label of the image, which the tags of a service's member lack too. */
+  isOfImage?: true
 }
 
 export interface ProxyDecision {
@@ -63,21 +65,20 @@ export function decideProxyEntry(facts: LabelledFacts): ProxyDecision | undefine
       `write ${ENABLE_LABEL}=true, without quotes around the value`,
     )
   if (!isEnabled(all)) return undefined
-  if (!isEnabled(labels))
-    return refused(
-      `${ENABLE_LABEL} counts as a label of its image`,
-      `give the container itself ${ENABLE_LABEL}=1, which differs from the image's value`,
-    )
+  if (!isEnabled(labels)) {
+    const hint = `give the container itself ${ENABLE_LABEL}=1, which differs from the image's value`
+    return { flaws: [{ why: `${ENABLE_LABEL} counts as a label of its image`, hint, isOfImage: true }] }
+  }
   // A route without one of its labels could lack the middleware that protects it.
   const lost = Object.keys(labels).find((key) => !(key in facts.stored))
-  if (lost) return refused(`the label ${lost.slice(0, 100)} is not stored`, "use fewer or shorter labels")
+  if (lost)
+    return refused(`the label ${lost.slice(0, 100)} is not stored`, "follow the hint of the warning labels_omitted")
   const port = portOf(labels, facts.exposedPorts)
   if (port === undefined)
     return refused("it has no port", `add the label traefik.http.services.NAME.${PORT_OPTION}=PORT, or expose a port`)
-  const storedOfImage = imageLabels.filter((key) => key in facts.stored)
   const network = valueAt(labels, NETWORK_LABEL)
   return {
-    entry: { name: nameOf(facts), port, ...(storedOfImage.length > 0 && { imageLabels: storedOfImage }) },
+    entry: { name: nameOf(facts), port },
     ...(network !== undefined && facts.networks.includes(network) && { network }),
     flaws: ignoredLabels(labels, imageLabels, facts.networks),
   }
@@ -103,6 +104,7 @@ function ignoredLabels(labels: Labels, imageLabels: readonly string[], networks:
     flaws.push({
       why: `the labels of its image are left out, such as ${imageLabels[0]!.slice(0, 100)}`,
       hint: "move them from the image to the container",
+      isOfImage: true,
     })
   return flaws
 }
@@ -118,7 +120,8 @@ function portOf(labels: Labels, exposedPorts: readonly number[]): number | undef
 /** The name is that of the Docker provider, so that Traefik's default rule and the names of its services stay. */
 function nameOf({ name, labels, ownKeys }: LabelledFacts): string {
   const project = composeProjectOf(labels, ownKeys)
-  const service = labels[COMPOSE_SERVICE_LABEL]
+  const isOwn = ownKeys.includes(COMPOSE_HASH_LABEL) || ownKeys.includes(COMPOSE_SERVICE_LABEL)
+  const service = isOwn && labels[COMPOSE_SERVICE_LABEL]
   return normalized(project && service ? `${service}_${project}` : name).slice(0, PROXY_NAME_MAX_CHARS)
 }
 

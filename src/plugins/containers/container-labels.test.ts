@@ -127,7 +127,6 @@ test("a label that a rule of the network selects is stored, unless the image has
   }
   const admin = { role: "admin" }
   change(selecting("label:role=web"), ruleOn(GREEN))
-  expect(await fit(admin, "healthy", admin)).toEqual({ labels: admin })
   let catchUps = 0
   labels.onNewSelector(async () => catchUps++)
   change(ruleOn(RED))
@@ -135,30 +134,58 @@ test("a label that a rule of the network selects is stored, unless the image has
   expect(labels.problems()).toMatchObject([{ code: "labels_omitted" }])
 })
 
-test("a rule takes no member from a service that selects a label of the image", async () => {
+test("an image's label is a warning only if a service of the network selects its value", async () => {
   const { labels, change, fit } = world()
-  const value = { id: "r", networkId: RED, from: "any", to: "label:role=web", ports: [], created: "" }
-  const web = { role: "web" }
-  change({ type: "rule", id: value.id, value }, selecting("label:role=db"))
-  let catchUps = 0
-  labels.onNewSelector(async () => catchUps++)
   change(selecting("label:role=web"))
-  expect([catchUps, await fit(web, "healthy", web)]).toEqual([1, { labels: web }])
-  change(selecting("label:role=db"))
-  expect([catchUps, await fit(web, "healthy", web)]).toEqual([2, {}])
+  const outcome = async (role: string) => ({
+    stored: await fit({ role }, "healthy", { role }),
+    codes: labels.problems().map(({ code }) => code),
+  })
+  expect({ web: await outcome("web"), db: await outcome("db") }).toEqual({
+    web: { stored: {}, codes: ["labels_omitted"] },
+    db: { stored: {}, codes: [] },
+  })
 })
 
-test("access by an image's label that a service selects is a warning, unlike access by the container's own", async () => {
-  const { labels, change, fit } = world()
+test("a label that a route selects is stored, unless the image has given it", async () => {
+  const { change, fit } = world()
+  const value = { id: "r", networkId: RED, from: "label:exit=vpn", to: "default", via: "vpn", created: "" }
+  change({ type: "route", id: value.id, value })
+  const exit = { exit: "vpn" }
+  expect({ own: await fit(exit), ofImage: await fit(exit, "healthy", exit) }).toEqual({
+    own: { labels: exit },
+    ofImage: {},
+  })
+})
+
+test("without the image, a label that an earlier release has stored for a service does not count for a rule", async () => {
+  const { change, fit } = world()
   const value = { id: "r", networkId: RED, from: "label:role=web", to: "db", ports: [], created: "" }
-  const web = { role: "web" }
-  change(selecting("label:role=web"))
-  await fit(web, "healthy", web)
-  expect(labels.problems()).toEqual([])
-  change({ type: "rule", id: value.id, value })
-  expect(labels.problems()).toMatchObject([{ code: "image_label_allowed" }])
-  await fit(web)
-  expect(labels.problems()).toEqual([])
+  change({ type: "rule", id: value.id, value }, selecting("label:role=web"))
+  expect(await fit({ role: "web" }, "healthy", null, { role: "web" })).toEqual({})
+})
+
+test("the labels of Traefik are left out if the image has the middlewares of the container's router", async () => {
+  const { fit } = world()
+  const own = { "traefik.enable": "true", "traefik.http.routers.app.rule": "Host(`app.test`)" }
+  const withMiddlewaresOf = async (router: string) => {
+    const ofImage = { [`traefik.http.routers.${router}.middlewares`]: "login" }
+    return (await fit({ ...own, ...ofImage }, "healthy", ofImage)).labels
+  }
+  expect({ app: await withMiddlewaresOf("app"), other: await withMiddlewaresOf("other") }).toEqual({
+    app: undefined,
+    other: own,
+  })
+})
+
+test("a service selects by Compose's project, which a built image has too, only if Compose created the container", async () => {
+  const { change, fit } = world()
+  const project = { "com.docker.compose.project": "shop" }
+  change(selecting("label:com.docker.compose.project=shop"))
+  expect({
+    ofCompose: (await fit({ ...project, ...CREATED_BY_COMPOSE }, "healthy", project)).labels,
+    ofRun: (await fit(project, "healthy", project)).labels,
+  }).toEqual({ ofCompose: project, ofRun: undefined })
 })
 
 test("a rule is left out whole if one of its labels is the image's", async () => {

@@ -11,6 +11,7 @@ import type { EndpointRecord, LabelsAndHealth } from "../../model/endpoints/endp
 import {
   COMPOSE_HASH_LABEL,
   COMPOSE_ONE_OFF_LABEL,
+  COMPOSE_PROJECT_LABEL,
   COMPOSE_SERVICE_LABEL,
   composeServiceOf,
   type Labels,
@@ -42,11 +43,14 @@ import { ProxyEntries, type ProxyEntriesOptions } from "./proxy-entries.ts"
 const CATCH_UP_MAX_MS = 1_000
 /** This name limits ports as an OCI annotation, but has no effect as a label of Docker. */
 const OCI_PUBLISH_FROM = "ovl.publish-from"
+/** The labels that Compose sets on each container, and that an image from Compose has with the same values. */
+const SET_BY_COMPOSE = [COMPOSE_PROJECT_LABEL, COMPOSE_SERVICE_LABEL, COMPOSE_ONE_OFF_LABEL]
+/** Matches the label with a router's middlewares. The group is the beginning of all labels of that router. */
+const MIDDLEWARES_LABEL = /^(traefik\.\w+\.routers\.[^.]+\.)middlewares/
 
 const NOT_LIMITED = `this label does not limit Docker's -p: publish a service with ${PUBLISH_LABEL} and ${PUBLISH_FROM_LABEL}`
 const LIMITS = `an endpoint stores at most ${LABELS_MAX} labels, with keys and values of ${LABEL_MAX_CHARS} characters`
-const OF_IMAGE =
-  "labels ovl.service*, ovl.rule.*, and those that rules select, count only if the container's image lacks them or has other values"
+const OF_IMAGE = "a label counts only if the container's image lacks it or has another value"
 const IMAGE_GONE =
   "Docker dropped the container's image before ovl saw it, so these labels may be the image's: create the container again, as with `docker compose up --force-recreate`"
 
@@ -64,22 +68,17 @@ export class ContainerLabels {
   readonly #listeners = new Set<() => Promise<unknown>>()
   /** The labels that could not be stored, by endpoint id. */
   readonly #omitted = new Map<string, Omitted>()
-  /** The selectors of the stored labels that come from a container's image, by endpoint id. */
-  readonly #ofImage = new Map<string, string[]>()
-  /** The rules that select by a label, by id. `#services` holds such services likewise. */
-  readonly #rules = new Map<string, RuleRecord>()
+  /** The rules and routes that select by a label, by id. `#services` holds such services likewise. */
+  readonly #rules = new Map<string, Pick<RuleRecord, "networkId" | "from" | "to">>()
   readonly #services = new Map<string, ServiceRecord>()
   /**
    * The label keys that services select. They are stored with any value, so changing the selected value causes no gap.
    */
   #selected = new Set<string>()
-  /** `<network id> <key>` for each key that a rule names. */
+  /** `<network id> <key>` for each key that a rule or a route names. */
   #namedByRules = new Set<string>()
-  /**
-   * `<network id> <selector>` for each service whose label key a rule names too. Such a service keeps the members that
-   * have the label from their image.
-   */
-  #sharedKeys = new Set<string>()
+  /** `<network id> <selector>` for each service that selects by a label. */
+  #ofServices = new Set<string>()
   /** Pending while running containers get the labels that a new selector names, and otherwise null. Never rejects. */
   catchingUp: Promise<unknown> | null = null
 
@@ -106,8 +105,7 @@ export class ContainerLabels {
     const { clusterState } = this.#deps
     if (this.#followRecords(batch)) this.#followSelectors()
     if (this.#proxyEntries.applyBatch(batch)) this.#catchUp()
-    for (const byEndpoint of [this.#omitted, this.#ofImage])
-      for (const id of byEndpoint.keys()) if (!clusterState.endpoints.has(id)) byEndpoint.delete(id)
+    for (const id of this.#omitted.keys()) if (!clusterState.endpoints.has(id)) this.#omitted.delete(id)
   }
 
   /** Updates `#rules` and `#services`. Returns true if a record that selects by a label has changed. */
@@ -121,6 +119,7 @@ export class ContainerLabels {
     if (snapshot) for (const records of [this.#rules, this.#services]) records.clear()
     for (const { type, id, value } of changes) {
       if (type === "rule") follow(this.#rules, id, value, value ? [value.from, value.to] : [])
+      if (type === "route") follow(this.#rules, id, value, value ? [value.from] : [])
       if (type === "service") follow(this.#services, id, value, value ? selectorsInUse(value) : [])
     }
     return hasChanged
@@ -128,7 +127,6 @@ export class ContainerLabels {
 
   #followSelectors(): void {
     const before = this.#selected.union(this.#namedByRules)
-    const sharedKeys = this.#sharedKeys
     const rules = [...this.#rules.values()]
     // While a service is being changed, the selectors of all stages count, so that their members keep their labels.
     const services = [...this.#services.values()].flatMap((service) =>
@@ -138,13 +136,9 @@ export class ContainerLabels {
     this.#namedByRules = new Set(
       rules.flatMap(({ networkId, from, to }) => [from, to].flatMap(labelKeyOf).map((key) => `${networkId} ${key}`)),
     )
-    const shared = services.filter(({ networkId, select }) =>
-      labelKeyOf(select).some((key) => this.#namedByRules.has(`${networkId} ${key}`)),
-    )
-    this.#sharedKeys = new Set(shared.map(({ networkId, select }) => `${networkId} ${select}`))
+    this.#ofServices = new Set(services.map(({ networkId, select }) => `${networkId} ${select}`))
     const keys = this.#selected.union(this.#namedByRules)
-    const hasNewKey = keys.values().some((key) => !before.has(key) && !isAlwaysStored(key))
-    if (hasNewKey || this.#sharedKeys.symmetricDifference(sharedKeys).size > 0) this.#catchUp()
+    if (keys.values().some((key) => !before.has(key) && !isAlwaysStored(key))) this.#catchUp()
   }
 
   #catchUp(): void {
@@ -167,18 +161,13 @@ export class ContainerLabels {
   ): LabelsAndHealth {
     const { Id, Name, Config, State } = container
     const all = Config?.Labels ?? {}
-    const isOnlyOfRule = (key: string) =>
-      this.#namedByRules.has(`${networkId} ${key}`) &&
-      !this.#sharedKeys.has(`${networkId} ${labelSelectorText(key, all[key]!)}`)
+    const isOfRule = (key: string) => this.#namedByRules.has(`${networkId} ${key}`)
+    const isOnlyOfRule = (key: string) => isOfRule(key) && !this.#selected.has(key) && !isAlwaysStored(key)
     if (stored && !this.origins.of(Id).isComplete) this.origins.addOwn(Id, acceptedKeys(all, stored, isOnlyOfRule))
-    // Docker gives a container the labels of its image, whose author must not open ports, take names or gain access.
     const origin = this.origins.of(Id)
-    const { kept, omitted } = this.#choose(all, origin, isOnlyOfRule)
+    const { kept, omitted } = this.#choose(networkId, all, origin, isOfRule)
     if (id && omitted.keys.length > 0) this.#omitted.set(id, omitted)
     else if (id) this.#omitted.delete(id)
-    const ofImage = Object.keys(kept).filter((key) => !isOwn(origin, key) && !(key in given))
-    const selectors = ofImage.map((key) => labelSelectorText(key, all[key]!))
-    if (id && origin.isComplete) this.#ofImage.set(id, selectors)
     const name = composeServiceOf(all, origin.ownKeys) || (!origin.isComplete && stored?.[MEMBERSHIP_LABEL]) || Name
     const labels = endpointLabels({ ...kept, ...given }, this.#deps.clusterState.networks.get(networkId), name)
     // The containers of `compose run` have the labels of their service, but do not serve its site.
@@ -194,12 +183,19 @@ export class ContainerLabels {
     }
   }
 
-  /** Chooses the labels to store. Labels that decide about services and rules have priority. */
-  #choose(all: Labels, origin: LabelOrigin, isOfRule: KeyTest): { kept: Labels; omitted: Omitted } {
+  /**
+   * Chooses the labels to store. Labels that decide about services and rules have priority. Docker gives a container
+   * the labels of its image, whose author must not open ports, attract traffic or gain access, so none of them is stored.
+   */
+  #choose(networkId: string, all: Labels, origin: LabelOrigin, isOfRule: KeyTest): { kept: Labels; omitted: Omitted } {
     const keys = Object.keys(all).filter((key) => all[COMPOSE_ONE_OFF_LABEL] !== "True" || !isServiceLabel(key))
-    const inherited = keys.filter((key) => (isDefining(key) || isOfRule(key)) && !isOwn(origin, key))
-    const decisive = keys.filter((key) => this.#selected.has(key) || isDefining(key) || isOfRule(key))
-    const wanted = [...new Set([...inherited, ...decisive, ...keys.filter(isAlwaysStored)])]
+    const { own = [], ofImage = [] } = Object.groupBy(keys, (key) => (isOwn(origin, key) ? "own" : "ofImage"))
+    const isOfService = (key: string) => this.#ofServices.has(`${networkId} ${labelSelectorText(key, all[key]!)}`)
+    const inherited = ofImage.filter(
+      (key) => key.startsWith("ovl.") || isOfRule(key) || isOfService(key) || guardsRouter(key, own),
+    )
+    const decisive = own.filter((key) => this.#selected.has(key) || isDefining(key) || isOfRule(key))
+    const wanted = [...new Set([...inherited, ...decisive, ...own.filter(isAlwaysStored)])]
     const fits = (key: string) =>
       !["__proto__", OCI_PUBLISH_FROM].includes(key) && Math.max(key.length, all[key]!.length) <= LABEL_MAX_CHARS
     const stored = withoutWidened(withinLimit(wanted.slice(inherited.length).filter(fits)), wanted)
@@ -211,22 +207,7 @@ export class ContainerLabels {
   }
 
   problems(): Problem[] {
-    return [...this.#omittedLabels(), ...this.#accessByImages(), ...this.#proxyEntries.problems()]
-  }
-
-  /** Reports the containers that are a rule's clients by a label of their image, which is stored for a service. */
-  #accessByImages(): Problem[] {
-    return [...this.#ofImage].flatMap(([id, selectors]) => {
-      const endpoint = this.#deps.clusterState.endpoints.get(id)
-      if (!endpoint || selectors.length === 0) return []
-      const rule = this.#rules
-        .values()
-        .find((each) => each.networkId === endpoint.networkId && selectors.includes(each.from))
-      if (!rule) return []
-      const message = `endpoint ${endpoint.name}: its image's ${rule.from} gives it access to ${rule.to}, because a service selects that label too`
-      const hint = "let the rule select a label that no service selects"
-      return problemOfTenant({ code: "image_label_allowed", message, hint, level: "warning" }, endpoint.tenant)
-    })
+    return [...this.#omittedLabels(), ...this.#proxyEntries.problems()]
   }
 
   #omittedLabels(): Problem[] {
@@ -266,18 +247,32 @@ function withinLimit(keys: readonly string[]): string[] {
 }
 
 /**
- * Leaves out the labels that would allow more because another one is not kept: those of a rule that has lost one, and a
- * service's published ports without their list of sources.
+ * Leaves out the labels that would allow more because another one is not kept: those of a rule that has lost one, a
+ * service's published ports without their list of sources, and the labels of Traefik if a router has lost its middlewares.
  */
 function withoutWidened(kept: readonly string[], all: readonly string[]): string[] {
   const broken = new Set(all.filter((key) => isRuleLabel(key) && !kept.includes(key)).map(clientLabelOf))
   if (all.includes(PUBLISH_FROM_LABEL) && !kept.includes(PUBLISH_FROM_LABEL)) broken.add(PUBLISH_LABEL)
-  return kept.filter((key) => !broken.has(isRuleLabel(key) ? clientLabelOf(key) : key))
+  const isUnguarded = all.some((key) => !kept.includes(key) && guardsRouter(key, kept))
+  return kept.filter(
+    (key) => !broken.has(isRuleLabel(key) ? clientLabelOf(key) : key) && !(isUnguarded && isTraefikLabel(key)),
+  )
 }
 
+/** Whether the label `key` lists the middlewares of a router that one of the labels `keys` defines. */
+function guardsRouter(key: string, keys: readonly string[]): boolean {
+  const router = MIDDLEWARES_LABEL.exec(key.toLowerCase())?.[1]
+  return router !== undefined && keys.some((each) => each.toLowerCase().startsWith(router))
+}
+
+/**
+ * Whether the container itself has got the label. Compose and Kamal set some labels on both the image and the
+ * container, so other labels that they set only on a container stand for these.
+ */
 function isOwn({ ownKeys }: LabelOrigin, key: string): boolean {
-  // Compose sets the service's name on each container, and the same on the images that it builds.
-  return ownKeys.includes(key) || (key === COMPOSE_SERVICE_LABEL && ownKeys.includes(COMPOSE_HASH_LABEL))
+  if (ownKeys.includes(key)) return true
+  if (key === "service") return ownKeys.includes("role") && ownKeys.includes("destination")
+  return SET_BY_COMPOSE.includes(key) && ownKeys.includes(COMPOSE_HASH_LABEL)
 }
 
 function isDefining(key: string): boolean {

@@ -109,9 +109,10 @@ export class ProxyEntries {
     const isMember = ({ id, labels = {} }: EndpointRecord) => memberIds.has(id) || MEMBERSHIP_LABEL in labels
     return [...Map.groupBy(asking, ({ tenant, workload }) => `${tenant} ${workload}`).values()].flatMap((own) => {
       const first = own[0]!
-      const isListed = own.some(({ proxy }) => proxy)
-      if (!isListed && this.#endpointsOfContainer(first).some(isMember)) return []
-      const flaws = isListed ? (this.#verdicts.get(first.id)?.flaws ?? []) : this.#whyNotListed(own)
+      const hasEntry = own.some(({ proxy }) => proxy)
+      const isListed = hasEntry || this.#endpointsOfContainer(first).some(isMember)
+      const found = (this.#verdicts.get(first.id)?.flaws ?? []).filter(({ isOfImage }) => hasEntry || isOfImage)
+      const flaws = isListed ? found : this.#whyNotListed(own)
       const subject = `${this.#verdicts.has(first.id) ? "container" : "workload"} ${first.workload}${isListed ? "" : " is not listed for Traefik"}`
       return flaws.map(({ why, hint }) =>
         problemOfTenant(
