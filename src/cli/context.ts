@@ -19,7 +19,7 @@ const NEVER_HIDDEN = [
   // A workload stays disconnected from a network that was created again with less protection.
   ...["network_not_closed", "network_not_internal", "network_not_secure"],
   // More traffic passes than before, or than the rules say.
-  ...["network_open", "egress_open", "egress_uncovered", "port_opened", "route_opens_lan", "apply_not_pruned"],
+  ...["network_open", "egress_open", "egress_uncovered", "port_opened", "apply_not_pruned"],
   ...["access_opened", "label_protects_nothing"],
   // Others can read what a network has kept to itself.
   ...["host_unencrypted", "consul_prefix_shared"],

@@ -22,12 +22,6 @@ test("`network disconnect -q` still warns that egress has opened", async () => {
   expect((await ovl(["network", "disconnect", "-q", "red", "web"], { client })).stderr).toContain("about egress_open")
 })
 
-test("`route add -q` still warns that the route opens a LAN", async () => {
-  const client = { "create routes": () => ({ id: "0123abcd", problems: [warning("route_opens_lan")] }) }
-  const words = ["route", "add", "-q", "red", "--to", "default", "--node", "n1"]
-  expect((await ovl(words, { client })).stderr).toContain("about route_opens_lan")
-})
-
 test.each([
   "apply_not_pruned",
   "consul_prefix_shared",

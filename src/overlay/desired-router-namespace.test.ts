@@ -22,6 +22,7 @@ test("a router on a LAN reaches its host's addresses there, as prefixes of both 
       endpoint: endpointRecord(1, RED, NODE_1, "192.168.7.8/24", { egress }),
       carried: ["192.168.7.0/24", "fd00:7::/64"],
       hostAddresses: ["192.168.7.52", "fd00:7::52", "203.0.113.9"],
+      onLink: [],
     },
   )
   expect(state.translated).toEqual(["192.168.7.52/32", "fd00:7::52/128"])

@@ -4,9 +4,11 @@ import type { ClusterState } from "../model/cluster-state.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
 import { isHost, isRouterEndpoint } from "../model/endpoints/endpoint-kind.ts"
 import type { RouterInput } from "../model/kernel/firewall.ts"
+import { NOT_PUBLIC } from "../model/nodes/node-addresses.ts"
 import type { LanState, RouteGroup, RouterNamespaceState } from "../model/routing/router-namespace.ts"
 import { routerOn } from "../model/routing/routers.ts"
 import { DEFAULT_DESTINATION, destinationsOf } from "../model/routing/settings.ts"
+import { publicNodeAddresses } from "../model/rules/outside.ts"
 
 export interface RouterFacts {
   group: RouteGroup
@@ -15,6 +17,8 @@ export interface RouterFacts {
   carried: readonly string[]
   /** The host's addresses, without prefix lengths. */
   hostAddresses: readonly string[]
+  /** The public prefixes on the host's links. */
+  onLink: readonly string[]
 }
 
 export function desiredRouterNamespace(clusterState: ClusterState, facts: RouterFacts): RouterNamespaceState {
@@ -22,11 +26,14 @@ export function desiredRouterNamespace(clusterState: ClusterState, facts: Router
   const families = addressesOf(endpoint).map(familyOf)
   if (group.device === undefined) {
     const refused = [...new Set(group.routes.flatMap(destinationsOf))].filter((prefix) => !carried.includes(prefix))
-    return { ns: group.ns, families, translated: [...carried], refused, lan: null }
+    const notOutside = group.routes.some(({ to }) => to === DEFAULT_DESTINATION)
+      ? [...NOT_PUBLIC, ...facts.onLink, ...publicNodeAddresses(clusterState).values().map(hostPrefix)]
+      : []
+    return { ns: group.ns, families, translated: [...carried], refused, notOutside, lan: null }
   }
   const lan = carried.length > 0 ? desiredLan(clusterState, group.device, facts) : null
   const translated = lan?.hostRoutes.map(({ dst }) => hostPrefix(dst)) ?? []
-  return { ns: group.ns, families, translated, refused: [], lan }
+  return { ns: group.ns, families, translated, refused: [], notOutside: [], lan }
 }
 
 function desiredLan(clusterState: ClusterState, parent: string, facts: RouterFacts): LanState {

@@ -14,7 +14,7 @@ import { LAST_RELEASE } from "./released.ts"
 
 const CONFIG_KEY = "config key "
 /** The error codes that this build has removed on purpose. Empty the list when the next surface is recorded. */
-const REMOVED_CODES = ["address_family", "image_label_allowed", "node_cannot_encrypt"]
+const REMOVED_CODES = ["address_family", "image_label_allowed", "node_cannot_encrypt", "route_opens_lan"]
 
 const isOfRemovedCode = (fact: string) => REMOVED_CODES.some((code) => fact.split(":")[0] === `code ${code}`)
 

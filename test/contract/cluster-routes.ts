@@ -64,18 +64,6 @@ export function routesContract(harness: () => Harness): void {
     ])
   })
 
-  test("a file's default route by a node warns of the LAN, unless the rules keep it closed", async () => {
-    const { cluster, nodeName } = await withRoutes(harness())
-    const routes = [{ to: "default", node: nodeName }]
-    const closed = (to: string) => ({ routes, closed: true, rules: [{ from: "any", to }] })
-    const networks = { open: { routes }, wide: closed("0.0.0.0/0"), tight: closed("net:outside") }
-    const { problems } = await cluster.applyFile({ name: "shop", networks })
-    expect(problems!.filter(({ code }) => code === "route_opens_lan").map(({ hint }) => hint)).toEqual([
-      expect.stringContaining("rule add open --from any --to net:outside`, then `ovl network update open --closed`"),
-      expect.stringContaining("rule add wide --from any --to net:outside`, then narrow rule "),
-    ])
-  })
-
   test("a file's services warn of addresses that can never be members", async () => {
     const { cluster } = await withRoutes(harness())
     const selecting = (select: string) => ({ port: 80, select })

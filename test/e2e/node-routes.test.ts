@@ -109,10 +109,30 @@ describeUnless(NOT_ROOT, notInstalled("python3", "nft"))("a route by a node", ()
     const { state, problems } = one.json<RouteView>("route add red --to default --node n2")
     expect(fromApp(OUTSIDE)).toBe(`outside ${two.address} 1`)
     expect([state, problems?.[0]?.message]).toEqual(["up", expect.stringMatching(/refuses IPv6: node n2 has no IPv6/)])
-    expect(problems?.at(-1)).toMatchObject({ code: "route_opens_lan", hint: expect.stringContaining("net:outside") })
     expect(fromApp("2001:db8::1")).toMatch(/^E(HOST|NET)UNREACH$/)
-    expect(ask(inside(one, "app"), two.address, 80, { waitSeconds: 0.5 })).toBe("timeout")
+    expect(fromApp(two.address)).toBe("EHOSTUNREACH")
     expect(two.status().problems.map(({ code }) => code)).not.toContain("route_down")
+  })
+
+  test("a default route does not lead to the node's LAN, which needs its own route", () => {
+    const byDefault = fromApp(NAS)
+    const { id } = one.json<RouteView>(`route add red --to ${LAN} --node n2`)
+    const byOwnRoute = fromApp(NAS)
+    one.ovl(`route rm ${id}`)
+    expect({ byDefault, byOwnRoute, afterRemoval: fromApp(NAS) }).toEqual({
+      byDefault: "EHOSTUNREACH",
+      byOwnRoute: `nas ${lanAddressOf(two)} 1`,
+      afterRemoval: "EHOSTUNREACH",
+    })
+  })
+
+  test("a default route does not lead to a LAN with public addresses either", async () => {
+    const publicNas = "198.51.100.20"
+    nas.run(`ip addr add ${publicNas}/32 dev lo`)
+    two.machine.run("ip route add 198.51.100.0/24 dev lan")
+    await until(() => fromApp(publicNas) === "EHOSTUNREACH", "the router refuses the LAN's prefix")
+    one.ovl(`route add red --to ${publicNas} --node n2`)
+    expect(fromApp(publicNas)).toBe(`nas ${lanAddressOf(two)} 1`)
   })
 
   test("down removes the router", () => {

@@ -6,6 +6,7 @@ import type { Obstacle, RouteGroup } from "../../model/routing/router-namespace.
 import type { RouteRecord } from "../../model/routing/route.ts"
 import { DEFAULT_DESTINATION, destinationsOf, isWithin } from "../../model/routing/settings.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
+import { publicOnLink } from "../../overlay/on-link.ts"
 import type { OwnRoutes } from "./own-routes.ts"
 
 export interface RouterCapability {
@@ -14,17 +15,21 @@ export interface RouterCapability {
   obstacles: Obstacle[]
   /** The host's addresses on the group's device. */
   hostAddresses: string[]
+  /** The public prefixes on the host's links. They are read only for a group with a default route. */
+  onLink: string[]
 }
 
 export interface RouteObstaclesOptions {
   clusterState: ClusterState
   nodeId: string
-  kernel: Pick<Kernel, "routerNamespaces">
+  kernel: Pick<Kernel, "routerNamespaces" | "hostFacts" | "ipv6Facts">
   ownRoutes: OwnRoutes
 }
 
 export class RouteObstacles {
   readonly #deps: RouteObstaclesOptions
+  /** The public prefixes on the host's links, cached because reading them lists all devices and routes. */
+  #onLink: string[] | null = null
 
   constructor(options: RouteObstaclesOptions) {
     this.#deps = options
@@ -46,13 +51,26 @@ export class RouteObstacles {
       }
     }
     const hostAddresses = device === undefined ? [] : kernel.routerNamespaces.addressesOf(device)
-    return { carried: [...carried], obstacles, hostAddresses }
+    const hasDefault = routes.some(({ to }) => to === DEFAULT_DESTINATION)
+    if (hasDefault) this.#onLink ??= this.#readOnLink()
+    return { carried: [...carried], obstacles, hostAddresses, onLink: this.#onLink ?? [] }
   }
 
   /** Whether the host sends the packets of a route to a subnet by its default route. Throws the kernel's errors. */
   usesDefaultGateway({ id, to, device }: RouteRecord): boolean {
     if (to === DEFAULT_DESTINATION || device !== undefined || this.#deps.ownRoutes.ids.has(id)) return false
     return this.#deps.kernel.routerNamespaces.hostRoute(to)?.isDefault === true
+  }
+
+  /** Makes the next call of `of` read the host's links again. */
+  forgetLinks(): void {
+    this.#onLink = null
+  }
+
+  #readOnLink(): string[] {
+    const { kernel } = this.#deps
+    const { addresses, routes } = kernel.hostFacts()
+    return publicOnLink({ addresses, routes: [...routes, ...kernel.ipv6Facts().routes] })
   }
 
   /**

@@ -38,7 +38,7 @@ export class RouterNamespace {
   readonly #deps: RouterNamespaceOptions
   readonly #host: RouteObstacles
   readonly #placement: RouterPlacement
-  #capability: RouterCapability = { carried: [], obstacles: [], hostAddresses: [] }
+  #capability: RouterCapability = { carried: [], obstacles: [], hostAddresses: [], onLink: [] }
   #written: { endpointId: string; state: RouterNamespaceState } | null = null
   #lease: { endpointId: string; lease: LanLease } | null = null
   #failure: string | null = null

@@ -84,6 +84,7 @@ export class RouterNamespaces {
   /** Reads the host's routes ahead of the next tick, so that a router refuses the packets of a lost route at once. */
   hostChanged(): void {
     if (this.#timer.isClosed) return
+    this.#host.forgetLinks()
     for (const router of this.#routers.values()) {
       router.observe()
       router.program()
@@ -159,8 +160,10 @@ export class RouterNamespaces {
   }
 
   #tick(): void {
+    const compares = ++this.#ticks % TICKS_PER_COMPARISON === 0
+    if (compares) this.#host.forgetLinks()
     for (const router of this.#routers.values()) router.observe()
-    if (++this.#ticks % TICKS_PER_COMPARISON === 0) this.check()
+    if (compares) this.check()
     for (const router of this.#routers.values()) {
       router.program()
       router.renew()

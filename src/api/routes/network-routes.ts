@@ -14,7 +14,6 @@ import { standardRoutes } from "./resource.ts"
 import { askRouterNodes, gatewayWarnings, routerNodeFault, settleRouterNodes, standbyWarnings } from "./router-nodes.ts"
 import { settle, withProblems } from "./settle.ts"
 import { crossingWarning } from "../../model/rules/egress-gaps.ts"
-import { openLanWarning } from "../../model/routing/reach-warnings.ts"
 import { outdatedByRoutes } from "../../model/wireguard/outdated-files.ts"
 
 const { list, create, get, remove } = standardRoutes("routes")
@@ -60,7 +59,6 @@ export const networkRouteRoutes: ApiRoute[] = [
         ...(await standbyWarnings(call, clusterState, added, routerNodes.obstacles)),
         ...gatewayWarnings(clusterState, added, routerNodes.byGateway),
         ...unboundWarnings(clusterState, clusterState.routesOf(networkId)),
-        ...openLanWarning(clusterState, added),
         ...outdatedByRoutes(clusterState, networkId, before),
       ]
       return withProblems(viewOf(clusterState, added, answers), warnings)

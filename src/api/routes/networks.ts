@@ -24,7 +24,6 @@ import { becomesSecure, networkSettings } from "../../model/networks/network-set
 import { sharedPrefixWarnings, hasConsulSetting } from "../../model/networks/consul-access.ts"
 import { dockerNotUpdated } from "./docker-warnings.ts"
 import { egressGapWarnings, openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
-import { openLanWarnings } from "../../model/routing/reach-warnings.ts"
 import { prepareSecuring, withUnencryptedNodes } from "./securing.ts"
 
 const { list, create, get } = standardRoutes("networks")
@@ -110,7 +109,6 @@ export const networkRoutes: ApiRoute[] = [
       problems.push(...absent.map((key) => labelAbsent(name, key)))
       const mayLeaveGaps = network.closedEgress && (body.closedEgress || body.closed === false)
       const clusterState = await node.completeClusterState(mayLeaveGaps ? null : [id])
-      if (body.closed === false) problems.push(...openLanWarnings(clusterState, id))
       if (hasConsulSetting(body)) problems.push(...sharedPrefixWarnings(clusterState.networks, network))
       if (mayLeaveGaps) problems.push(...egressGapWarnings(clusterState, network))
       return withProblems(show(localNetworks, clusterState, network), problems)

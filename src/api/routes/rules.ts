@@ -8,7 +8,6 @@ import { type ApiRoute, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle, withProblems } from "./settle.ts"
 import { OvlError } from "../../base/errors.ts"
-import { allowsEveryAddress, openLanWarnings } from "../../model/routing/reach-warnings.ts"
 
 const { list, create, get, remove } = standardRoutes("rules")
 
@@ -37,7 +36,6 @@ export const ruleRoutes: ApiRoute[] = [
       const { rule, revision } = await node.cluster.addRule({ ...request, networkId, author: call.author() })
       const problems = await settle(call, { what: `rule ${rule.id}`, revision, networkIds: [networkId] })
       const clusterState = await node.completeClusterState([networkId])
-      if (allowsEveryAddress(rule)) problems.push(...openLanWarnings(clusterState, networkId))
       return withProblems(ruleView(clusterState, rule), [...problems, ...ruleWarnings(clusterState, rule)])
     },
   }),

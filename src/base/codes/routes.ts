@@ -63,14 +63,6 @@ export const ROUTE_CODES = {
     causes: "The workload does not exist yet, or the selector is mistyped.",
     remedy: "Start the workload, or remove the route with `ovl route rm`.",
   },
-  route_opens_lan: {
-    kinds: [],
-    problem: "warning",
-    means:
-      "A default route through a node leads to the internet, and also to the private networks that this node reaches.",
-    causes: "The network is open, or one of its rules allows every address.",
-    remedy: "Close the network, and allow the internet by a rule with `--to net:outside`.",
-  },
   route_by_default_gateway: {
     kinds: [],
     problem: "warning",

@@ -1,9 +1,8 @@
-/** The warnings of `ovl apply` about LANs and WireGuard clients, which the single commands give too. */
+/** The warnings of `ovl apply` about routes, services and WireGuard clients, which the single commands give too. */
 import { forEachInSlices } from "../../linux/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { Step } from "../../model/file/plan.ts"
 import type { Problem } from "../../model/nodes/node.ts"
-import { allowsEveryAddress, openLanWarning } from "../../model/routing/reach-warnings.ts"
 import { describeRoute } from "../../model/routing/settings.ts"
 import { unusableMemberWarnings } from "../../model/services/unusable-members.ts"
 import { outdatedByRoutes } from "../../model/wireguard/outdated-files.ts"
@@ -29,25 +28,15 @@ function isChange({ action }: Step): boolean {
   return ["create", "replace", "update", "remove"].includes(action)
 }
 
-function opensNetwork(step: Step): boolean {
-  if (step.kind === "rule") return step.action === "create" && allowsEveryAddress(step.wanted!)
-  return step.kind === "network" && step.action === "update" && step.found!.closed === true && !step.wanted!.closed
-}
-
 function warningsOfRoutes(clusterState: ClusterState, network: string, steps: Step[]): Problem[] {
   const networkId = clusterState.findNetwork(network)?.id
   if (networkId === undefined) return []
   const routeSteps = steps.filter((step) => step.kind === "route").filter(isChange)
   const names = new Set(routeSteps.map(({ name }) => name))
-  const { changed = [], unchanged = [] } = Object.groupBy(clusterState.routesOf(networkId), (route) =>
-    names.has(describeRoute(route)) ? "changed" : "unchanged",
-  )
+  const unchanged = [...clusterState.routesOf(networkId)].filter((route) => !names.has(describeRoute(route)))
   const before = [...unchanged, ...routeSteps.flatMap(({ found }) => found ?? [])]
   return [
     ...unboundWarnings(clusterState, unchanged),
-    ...[...changed, ...(steps.some(opensNetwork) ? unchanged : [])].flatMap((route) =>
-      openLanWarning(clusterState, route),
-    ),
     ...(routeSteps.length > 0 ? outdatedByRoutes(clusterState, networkId, before) : []),
   ]
 }

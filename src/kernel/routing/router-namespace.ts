@@ -12,6 +12,7 @@ import {
   OVERLAY_DEVICE,
   type RouterNamespaceState,
 } from "../../model/routing/router-namespace.ts"
+import { AZURE_PLATFORM } from "../../model/rules/outside.ts"
 import { FORWARDING_KEYS } from "../../model/workloads/sysctls.ts"
 import { IP_PRIORITY, setPayload } from "../../netlink/nft-rules.ts"
 import {
@@ -19,6 +20,7 @@ import {
   CHECKSUM_OFFSETS,
   ctState,
   daddr,
+  dport,
   ICMP,
   icmpType,
   iif,
@@ -48,22 +50,24 @@ export function ensureRouterNamespace(state: RouterNamespaceState): string[] {
   return [...ensureObjects([tableObject(ns, filterTable(state)), ...sysctls]), ...ensureLan(ns, state.lan)]
 }
 
-function filterTable({ families, translated, refused, lan }: RouterNamespaceState): Table {
+function filterTable({ families, translated, refused, notOutside, lan }: RouterNamespaceState): Table {
   const narrowestFirst = [...translated, ...refused].sort((a, b) => parseSubnet(b).prefix - parseSubnet(a).prefix)
   const fromOverlay = iif(OVERLAY_DEVICE)
   const toOverlay = oif(OVERLAY_DEVICE)
+  const leaving = (...matches: Match[]) => [fromOverlay, oif(EGRESS_DEVICE), ...matches]
+  const verdictOn = (prefix: string) =>
+    rule(leaving(destination(prefix)), refused.includes(prefix) ? REJECT_UNREACHABLE : ACCEPT)
+  const toPlatform = AZURE_PLATFORM.tcpPorts.map((port) => leaving(daddr(AZURE_PLATFORM.address), dport("tcp", port)))
+  const closedToDefault = [...notOutside.map((prefix) => leaving(daddr(prefix))), ...toPlatform]
   const forward = [
     ...(mayWritePayload() ? [errorsFromDestination()] : []),
     ...contactRules(families),
     // The router's bridge port may only send from the routes' destinations, so the replies need no test of their
     // source.
     rule([iif(EGRESS_DEVICE), toOverlay, ctState("ESTABLISHED", "RELATED")], ACCEPT),
-    ...narrowestFirst.map((prefix) =>
-      rule(
-        [fromOverlay, oif(EGRESS_DEVICE), destination(prefix)],
-        refused.includes(prefix) ? REJECT_UNREACHABLE : ACCEPT,
-      ),
-    ),
+    ...narrowestFirst.filter((prefix) => !isEverything(prefix)).map(verdictOn),
+    ...closedToDefault.map((matches) => rule(matches, REJECT_UNREACHABLE)),
+    ...narrowestFirst.filter(isEverything).map(verdictOn),
     ...(lan?.prefixes ?? []).flatMap((prefix) => [
       rule([fromOverlay, oif(LAN_DEVICE), daddr(prefix)], ACCEPT),
       rule([iif(LAN_DEVICE), toOverlay, saddr(prefix)], ACCEPT),
@@ -95,5 +99,9 @@ function errorsFromDestination(): FirewallRule {
 }
 
 function destination(prefix: string): Match {
-  return prefix.endsWith("/0") ? network(familyOf(prefix)) : daddr(prefix)
+  return isEverything(prefix) ? network(familyOf(prefix)) : daddr(prefix)
+}
+
+function isEverything(prefix: string): boolean {
+  return prefix.endsWith("/0")
 }

@@ -25,7 +25,6 @@ import type { LabFile } from "./schema.ts"
 import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
 import { nameWarnings } from "../../model/dns/view.ts"
 import { unusableMemberWarnings } from "../../model/services/unusable-members.ts"
-import { openLanWarning } from "../../model/routing/reach-warnings.ts"
 
 /** Hints in terms of the lab file's keys, which replace the hints that name options and commands. */
 const FILE_HINTS: Partial<Record<Problem["code"], string>> = {
@@ -38,7 +37,6 @@ const FILE_HINTS: Partial<Record<Problem["code"], string>> = {
   egress_internal: "give the network `internal: false` if its rules are to let workloads out",
   route_down: "name a workload of that network in `via`",
   route_selects_nothing: "correct `from`",
-  route_opens_lan: "for the internet alone, give the network `closed: true` and a rule to `net:outside`",
   service_selects_nothing: "name a workload of that network in `select`",
   service_cut_off: "add the port to the service",
   zone_unreachable: "add what is missing to the `routes` or `rules` of the network",
@@ -103,7 +101,6 @@ export function addWarnings(topology: Topology, file: LabFile, report: MistakeRe
       path,
       routeWarnings(clusterState, record).filter(({ code }) => record.via || code !== "route_down"),
     )
-  for (const { path, record } of routes) warn(path, openLanWarning(clusterState, record))
   for (const { path, record } of services) warn(path, serviceWarnings(clusterState, record))
   for (const network of networks)
     for (const [name, entry] of Object.entries(file.networks?.[network.name]?.names ?? {}))

@@ -42,7 +42,9 @@ test.each<[string, Labels, Partial<LabelledFacts>]>([
   ["label of its image", ENABLED, { ownKeys: [] }],
   ["is not stored", { ...ENABLED, "traefik.http.routers.a.middlewares": "auth" }, { stored: ENABLED }],
 ])("a container is not listed, and the reason has %j", (why, labels, facts) => {
-  expect(decide(labels, facts)).toEqual({ flaws: [expect.objectContaining({ why: expect.stringContaining(why), hint: expect.any(String) })] })
+  expect(decide(labels, facts)).toEqual({
+    flaws: [expect.objectContaining({ why: expect.stringContaining(why), hint: expect.any(String) })],
+  })
 })
 
 test("traefik.docker.network chooses one of the container's networks, and any other value is named and ignored", () => {

@@ -114,5 +114,7 @@ export interface RouterNamespaceState {
   translated: string[]
   /** Destinations that the host cannot carry now. A wider prefix of `translated` must not take their packets. */
   refused: string[]
+  /** The prefixes to which a default route does not lead. A narrower prefix of `translated` may open them. */
+  notOutside: string[]
   lan: LanState | null
 }

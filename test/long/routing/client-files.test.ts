@@ -168,17 +168,6 @@ describeUnless(NOT_ROOT, NO_WG_QUICK)("the file of a WireGuard client", () => {
     expect(stderr).toContain(`laptop is outdated: AllowedIPs lacks ${OUTSIDE}/32`)
   })
 
-  test("each command that opens the LAN to a full tunnel warns of that", () => {
-    attach()
-    pi.ovl("run -d --network family --name admin")
-    pi.ovl("network update family --closed")
-    const harmless = ["route add family --to default --node pi --from laptop", "rule add family --from admin --to any"]
-    const opening = ["rule add family --from laptop --to any", "network update family --open"]
-    expect([...harmless, ...opening].filter((line) => pi.try(line).stderr.includes("also opens the LAN"))).toEqual(
-      opening,
-    )
-  })
-
   test("the removal of a node, and the binding of one of its routes, name its other routes", async () => {
     const first = await cluster.addNode("box")
     const second = await cluster.addNode("new")
