@@ -181,7 +181,10 @@ export function isRefusal(code: KvProblemCode): boolean {
 export interface KvOptions {
   /** Common prefix of all keys that Consul's messages must not show. */
   root?: string
-  /** The quota of each tenant: the most bytes of the names and values of its keys. */
+  /**
+   * The most bytes of the names and values of keys, by a tenant's name or by a folder such as `networks/red/`. A leader
+   * of 0.6.0 ignores the folders.
+   */
   quotas?: ReadonlyMap<string, number>
 }
 

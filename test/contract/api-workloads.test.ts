@@ -63,6 +63,30 @@ describe.each([
     return ["a", "networks/", "tenants/acme/a", "tenants/beta/a", "swarm/docker/network/", folder, `${folder}x/a`]
   }
 
+  test("fills its prefix up to 64 MiB, whatever another network has", async () => {
+    const value = new Uint8Array(2 ** 19)
+    const keys = Array.from({ length: 126 }, (_, n) => kvKey(`${red.prefix}old/${n}`))
+    for (const key of keys) await fixture.store.kv([{ verb: "set", key, value, flags: 0n }])
+    const write = async ({ send, prefix }: typeof red, name: string) =>
+      (await send(`PUT /v1/kv/${prefix}${name}`, value)).status
+    const statuses = {
+      last: await write(red, "a"),
+      beyond: await write(red, "b"),
+      replaced: await write(red, "a"),
+      otherNetwork: await write(await openNetwork(fixture, { tenant }), "a"),
+      deleted: (await red.send(`DELETE /v1/kv/${red.prefix}old/?recurse`)).status,
+      afterDeletion: await write(red, "b"),
+    }
+    expect(statuses).toEqual({
+      last: 200,
+      beyond: 409,
+      replaced: 200,
+      otherNetwork: 200,
+      deleted: 200,
+      afterDeletion: 200,
+    })
+  })
+
   test("locks and lists the keys below its prefix, and the audit names it", async () => {
     const session = await red.session()
     expect((await red.send(`PUT /v1/kv/${red.prefix}a?acquire=${session}`, "1")).text).toBe("true")

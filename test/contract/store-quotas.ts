@@ -29,6 +29,17 @@ export function quotaContract(at: StoreFixture): void {
       expect(await usage()).toEqual([1, 15, 0])
     })
 
+    test("a folder's quota counts the keys at any depth below it, and no others", async () => {
+      const quotas = new Map([["apps/a/", 100]])
+      const put = (name: string, bytes: number) =>
+        at.store.kv([set(`kv/apps/a/${name}`, "v".repeat(bytes - `apps/a/${name}`.length))], { quotas })
+      await at.store.kv([set("kv/apps/ab/x", "v".repeat(200)), set("kv/apps/x", "v".repeat(200))])
+      for (const name of ["x", "deep/er/x", "deep/", "y"]) await put(name, 25)
+      expect(await codeOf(put("z", 10))).toContain("quota_exceeded")
+      await at.store.kv([tree("kv/apps/a/deep/")])
+      expect(await put("z", 50)).toMatchObject({ ok: true })
+    })
+
     test("a write during the first count is counted once", async () => {
       await at.store.kv(Array.from({ length: 3_000 }, (_, n) => set(`${FOLDER}${1_000 + n}`)))
       await Promise.all([usage(), at.store.kv([simple("delete", `${FOLDER}3999`), sized("0", 20), sized("z", 20)])])

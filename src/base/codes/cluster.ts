@@ -252,7 +252,8 @@ export const CLUSTER_CODES = {
   quota_exceeded: {
     kinds: ["conflict"],
     means: "The tenant has as many networks, endpoints, services or bytes of keys as its quota allows.",
-    causes: "--max-networks, --max-endpoints, --max-services or --max-kv-bytes of the tenant.",
+    causes:
+      "--max-networks, --max-endpoints, --max-services or --max-kv-bytes of the tenant. Without the last, workloads get 64 MiB for their network's prefix.",
     remedy: "`ovl tenant ls` shows quotas and use; `ovl tenant update` changes a quota.",
   },
   record_exists: {

@@ -38,7 +38,7 @@ export interface AppliedCommand {
   events: WatchEvent[]
   /** True if more than WATCH_HISTORY_MAX_EVENTS keys changed. `events` is then empty, and watches must read again. */
   isBulk: boolean
-  /** How much each tenant's keys have grown or shrunk; null if no tenant's key has changed. */
+  /** How much the keys directly in each folder below `kv/` have grown or shrunk; null if none has changed. */
   growth: Map<string, KeySizes> | null
   leaseChanges: LeaseChange[]
   /** Keys released by sessions that ended, with the time for which they cannot be locked. */

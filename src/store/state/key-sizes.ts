@@ -1,4 +1,4 @@
-/** The size of tenants' keys: what a key counts, and how a change alters the sum of its tenant. */
+/** The size of keys: what a key counts against a quota, and how a change alters a sum. */
 import { KV_PREFIX, kvKey, TENANT_KEYS_FOLDER } from "../../model/store/keys.ts"
 import type { Entry } from "../store.ts"
 

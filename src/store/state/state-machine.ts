@@ -4,13 +4,14 @@
  * that changes something creates one revision, which all changed keys get. Applying a validated command never fails; a
  * condition that does not hold or a missing lease is an outcome.
  */
+import { KV_PREFIX } from "../../model/store/keys.ts"
 import { SERF_HEALTH } from "../../model/registry/records.ts"
 import { DELETE_SLICE_KEYS, WATCH_HISTORY_MAX_EVENTS } from "../limits.ts"
 import type { AppliedCommand, LeaseChange, Outcome } from "./applied-command.ts"
 import { encodeEntry, encodeHeader, encodeLease, encodeRevision, encodeSession, type Header } from "./rows.ts"
 import { sliceCounter } from "./slices.ts"
 import type { Command } from "./commands.ts"
-import { countEntry, tenantOfKey } from "./key-sizes.ts"
+import { countEntry } from "./key-sizes.ts"
 import { LongKeyTable } from "../tables/long-keys.ts"
 import type { Compare, Entry, KvVerb, Operation, Session, SessionSpec, WatchEvent } from "../store.ts"
 import { HEADER_KEY, heldPrefix, StateReader, SESSIONS_KEY } from "./state-reader.ts"
@@ -264,10 +265,10 @@ export class StateMachine extends StateReader {
   }
 
   #count(entry: Entry, sign: 1 | -1): void {
-    const tenant = tenantOfKey(entry.key)
-    if (tenant === undefined) return
+    if (!entry.key.startsWith(KV_PREFIX)) return
+    const folder = entry.key.slice(0, entry.key.lastIndexOf("/") + 1)
     this.#growth ??= new Map()
-    countEntry(this.#growth.getOrInsert(tenant, { keys: 0, kvBytes: 0 }), entry, sign)
+    countEntry(this.#growth.getOrInsert(folder, { keys: 0, kvBytes: 0 }), entry, sign)
   }
 
   #event(key: string, entry: Entry | null): void {

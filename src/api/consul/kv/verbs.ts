@@ -23,6 +23,8 @@ import { refuseReadOnlyWorkload } from "../gateway/workload-access.ts"
 export const KV_OPTIONS = { root: KV_PREFIX }
 /** How often a write is attempted while tenants are being created or removed. */
 const WRITE_ATTEMPTS_MAX = 8
+/** The most bytes to which workloads can fill their network's prefix, unless their tenant has a quota of keys. */
+const PREFIX_MAX_BYTES = 64 * 2 ** 20
 
 /** The verbs for the store, and for each the index of the request's verb that it stands for. */
 interface Plan {
@@ -56,15 +58,19 @@ export async function writeVerbs(call: ConsulCall, verbs: KvVerb[]): Promise<KvR
 }
 
 /**
- * Returns the KV quotas of the tenants whose keys the verbs write, whoever the caller is; undefined if there are none.
+ * Returns the KV quotas of the tenants whose keys the verbs write, whoever the caller is. Without any, a workload
+ * gets the quota of its network's prefix, and another caller undefined.
  */
-function quotasOf({ store }: ConsulCall, verbs: KvVerb[]): Map<string, number> | undefined {
+function quotasOf({ store, caller }: ConsulCall, verbs: KvVerb[]): Map<string, number> | undefined {
   const quotas = new Map<string, number>()
   for (const name of new Set(verbs.flatMap((verb) => ("value" in verb && tenantOfKey(verb.key)) || []))) {
     const tenant = readRecord(store, "tenants", foldName(name))
     if (tenant?.name === name && tenant.maxKvBytes !== undefined) quotas.set(name, tenant.maxKvBytes)
   }
-  return quotas.size > 0 ? quotas : undefined
+  if (quotas.size > 0) return quotas
+  return caller.workload && verbs.some((verb) => "value" in verb)
+    ? quotas.set(caller.workload.prefix, PREFIX_MAX_BYTES)
+    : undefined
 }
 
 /** The error for a key that the caller may not access. It is the same whether or not the key exists. */
