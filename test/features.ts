@@ -137,6 +137,7 @@ export const FEATURES: readonly Feature[] = [
     },
   ),
   feature("labels of Traefik", "e2e/docker-proxy-labels, contract/proxy-labels, contract/api-catalog"),
+  feature("labels of an image", "e2e/image-labels"),
   feature("moving a stack", "e2e/docker-moving", { pages: "tasks/move" }),
   feature("Podman", "e2e/podman", { pages: "integrations/podman" }),
   feature("CNI", "e2e/cni", { pages: "integrations/cni" }),
