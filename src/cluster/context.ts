@@ -42,7 +42,7 @@ export interface ClusterRecord {
   revokedInEpoch?: number
   /** If true, a new network is secure unless its request says otherwise. */
   secureByDefault?: boolean
-  /** The version that founded the cluster. Left out if that was older than 0.6.0. */
+  /** The version that founded the cluster, if that was 0.6.0 or later. Nodes of 0.6.0 choose their defaults by it. */
   foundedBy?: string
   /** The version to which `raiseClusterVersion` has last raised the cluster. */
   clusterVersion?: string

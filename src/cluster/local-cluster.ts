@@ -127,10 +127,7 @@ export interface LocalCluster extends Cluster, Pick<LivenessCalls, "announceNode
   ): ClusterStateSubscription
   /** Returns all replicated records, exactly as this server's store has them. */
   storedClusterState(): ClusterState
-  /**
-   * Returns this server's advertised `ADDR:PORT`, by whose route a joining node chooses its own address. A cluster that
-   * was founded before 0.6.0 keeps its former default, and returns undefined.
-   */
+  /** Returns this server's advertised `ADDR:PORT`, by whose route a joining node chooses its own address. */
   addressForJoins(): string | undefined
   /** Returns the servers like `raft`, but from this server's own state, whether or not there is a leader. */
   localRaftView(): RaftView
@@ -240,8 +237,7 @@ export function openCluster(options: OpenClusterOptions): LocalCluster {
       ),
     scopeOf,
     storedClusterState: clusterState,
-    addressForJoins: () =>
-      record.foundedBy === undefined ? undefined : (readRecord(store, "nodes", options.self)?.peerAddress ?? undefined),
+    addressForJoins: () => readRecord(store, "nodes", options.self)?.peerAddress ?? undefined,
     isInCluster: (nodeId) => isInCluster(store, nodeId),
     mayConnect: (nodeId) => {
       const node = readRecord(store, "nodes", nodeId)

@@ -40,8 +40,6 @@ export interface AgentOptions {
   listenForNames: OpenDnsListener | null
   /** Whether two nodes whose path is blocked may switch to the tunnel, a relay or a TLS link. */
   fallback: boolean
-  /** The value of `--prefer-tunnel`, or undefined if the operator has not chosen. */
-  preferTunnel: boolean | undefined
   /** Called when new endpoints are in the kernel. The attach waits for this callback, which must not reject. */
   afterAttach: () => void | Promise<void>
   /** Returns whether a user has cut or impaired links between workloads on purpose, as in a lab. */

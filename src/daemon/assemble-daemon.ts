@@ -98,7 +98,6 @@ export function assembleDaemon(opened: Opened): NodeApi {
       routeProbes,
       isService,
       fallback,
-      preferTunnel: tunnelChoice(opened),
       log,
       store: server?.store ?? null,
       history: server?.history ?? null,
@@ -113,11 +112,6 @@ export function assembleDaemon(opened: Opened): NodeApi {
   components.add({ labFaults })
   server?.serveLinks(agent.tunnel.links)
   return addComponents(opened, agent)
-}
-
-/** Returns the value of `--prefer-tunnel`. A lab's addresses only look public, so its nodes have the option off. */
-function tunnelChoice({ options, isLabHost }: Opened): boolean | undefined {
-  return options.preferTunnel ?? (isLabHost ? false : undefined)
 }
 
 function addComponents(opened: Opened, agent: Agent): NodeApi {
@@ -157,8 +151,8 @@ function addComponents(opened: Opened, agent: Agent): NodeApi {
     address: opened.address,
     peerPort: opened.bind.port,
     nat: options.nat,
-    preferTunnel: tunnelChoice(opened),
-    fallback: options.fallback ?? true,
+    // A lab's addresses only look public.
+    preferTunnel: options.preferTunnel ?? (opened.isLabHost ? false : undefined),
     publicAddress: options.publicAddress,
     publicPort: options.publicPort,
     observed: server?.observed ?? null,

@@ -30,7 +30,7 @@ import { handleQueries } from "./query-handlers.ts"
 import { tenantContext } from "./tenant-context.ts"
 
 interface Dependencies {
-  options: Pick<AgentOptions, "fallback" | "preferTunnel" | "hasInjectedFaults">
+  options: Pick<AgentOptions, "fallback" | "hasInjectedFaults">
   requests: NodeRequests
   causes: CauseSearch
   drops: LocalDrops
@@ -49,7 +49,7 @@ export function assembleDiagnostics(
   context: AgentContext,
   { options, requests, causes, drops, replica, kernel, tunnel, names, services, components }: Dependencies,
 ) {
-  const { fallback, preferTunnel, hasInjectedFaults } = options
+  const { fallback, hasInjectedFaults } = options
   const { dataplane, underlay } = kernel
   const prober = new Prober({
     ...context,
@@ -60,7 +60,7 @@ export function assembleDiagnostics(
     openSocket: (onPacket) => openProbeSocket(onPacket, context.log, { probeLog: context.kernel.probeLog }),
   })
   const framesOf = (networkId: string) => context.kernel.bridgeProber.vxlanFrames(hiddenNamespace(networkId))
-  const paths = new Paths({ ...context, prober, tunnel, fallback, preferTunnel, framesOf })
+  const paths = new Paths({ ...context, prober, tunnel, fallback, framesOf })
   kernel.watch.onForeignChange(() => paths.hostChanged())
   if (tunnel) tunnel.onReconciled = () => paths.checkTunnels()
   const peerCauses = new PeerCauses({
@@ -71,7 +71,7 @@ export function assembleDiagnostics(
     prober,
     conflict: new AddressConflict(context),
   })
-  const probes = new ProbeCalls({ ...context, prober, paths, tunnel, fallback, preferTunnel })
+  const probes = new ProbeCalls({ ...context, prober, paths, tunnel, fallback })
   const pinger = new Pinger({ ...context, replica, requests, echo: sendEchoRequests })
   const capturer = new Capturer({ ...context, replica, requests, tunnel, start: startCaptureProcess })
   const bridges = new BridgeWatch({

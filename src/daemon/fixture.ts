@@ -12,7 +12,6 @@ export const ON_FAKE_KERNEL = {
   routeProbes: [],
   isService: false,
   fallback: true,
-  preferTunnel: undefined,
   storedSubnets: () => [],
   afterAttach: () => {},
   hasInjectedFaults: () => false,

@@ -15,7 +15,7 @@ import { USED_VNIS_MAX } from "../cluster/rpc/schemas.ts"
 import { bootId } from "../linux/process.ts"
 import { formatAddress } from "../transport/address.ts"
 import { mayBeBehindNat } from "../cluster/nodes/address-claims.ts"
-import { hasNewDefaults, type NodeRecord } from "../model/nodes/node.ts"
+import type { NodeRecord } from "../model/nodes/node.ts"
 import { isTranslated } from "../model/tunnel/usage.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import { familyOf, formatSubnet, subnetOfInterface } from "../model/addresses/ip.ts"
@@ -50,8 +50,6 @@ export interface NodeFactsReporterOptions {
   nat: boolean | undefined
   /** The value of `--prefer-tunnel`, or undefined if the user has not chosen. */
   preferTunnel: boolean | undefined
-  /** False with `--no-fallback`, which turns the default preference for the tunnel off. */
-  fallback: boolean
   publicAddress: string | undefined
   publicPort: number | undefined
   kernel: Pick<Kernel, "foreignVnis" | "hostFacts">
@@ -149,10 +147,7 @@ export class NodeFactsReporter {
 
   /** Returns this node's preference for the tunnel, if the record has another one. */
   #preferenceFacts(known: NodeRecord): NodeFacts {
-    const { node, preferTunnel: choice, fallback } = this.#deps
-    const { nodes } = node.clusterState
-    const isDefault = () => fallback && isPublicAddress(this.#address) && hasNewDefaults(nodes.values())
-    const preferTunnel = choice ?? (isDefault() || null)
+    const preferTunnel = this.#deps.preferTunnel ?? (isPublicAddress(this.#address) || null)
     return preferTunnel === (known.preferTunnel ?? null) ? {} : { preferTunnel }
   }
 

@@ -1,7 +1,7 @@
 /** The rules that this node should have: the anti-spoof rules of bridge ports and the host's firewall. */
 import { VXLAN_PORT } from "../base/limits.ts"
 import type { ClusterState } from "../model/cluster-state.ts"
-import { bareIp, type Family, familyOf } from "../model/addresses/ip.ts"
+import { bareIp, familyOf } from "../model/addresses/ip.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
 import { type EgressState, HOST_NAMESPACE, type NetworkState, type PortState } from "../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
@@ -24,11 +24,12 @@ import { portName } from "./port-name.ts"
 import { routerOf } from "../model/routing/routers.ts"
 import { destinationsOf } from "../model/routing/settings.ts"
 import { sortedRoutes } from "../model/routing/view.ts"
-import { clusterUsesTunnel, isNeverPlain, usesOnlyTunnel } from "../model/tunnel/paths.ts"
+import { clusterUsesTunnel, isNeverPlain, usesOnlyTunnel, requiresTunnel } from "../model/tunnel/paths.ts"
 import { checkOf } from "../model/services/settings.ts"
 import { IN_FORCE } from "../model/services/stages.ts"
 import type { ServicePortsState } from "../model/services/ports.ts"
 import { vxlanPortOf } from "../model/tunnel/usage.ts"
+import type { NodeRecord } from "../model/nodes/node.ts"
 
 /** Returns the anti-spoof state of a network, which says what frames its ports may send. */
 export function networkAntiSpoof(
@@ -133,13 +134,13 @@ export function desiredFirewall(
   facts: HostFacts,
   published: readonly PublishedPort[] = [],
   ipv6: NonNullable<FirewallState["egress"]>["ipv6"] = null,
-  /** The address family of this node's VTEP. */
-  family?: Family,
+  self?: NodeRecord,
 ): FirewallState {
   const members = [...clusterState.nodes.values()]
     .filter((node) => node.state === "member" && !usesOnlyTunnel(clusterState, node))
+    .filter((node) => !self || familyOf(node.address) === familyOf(self.address))
+    .filter((node) => !self || node.id === self.id || !requiresTunnel(clusterState, self, node))
     .map((node) => node.address)
-    .filter((address) => family === undefined || familyOf(address) === family)
   const vnis = [...clusterState.networks.values()].map(({ vni }) => vni)
   return {
     vxlan: hasNetworks

@@ -159,7 +159,6 @@ const CASES: Record<string, AlertCase[]> = {
     NODE,
     "The best path between n1 and another node has a fault: CODE",
   ),
-  OvlPathUnencrypted: problems("path_unencrypted", NODE, "Traffic of n1 takes a public path and is not encrypted"),
   OvlBackupFailed: problems("backup_failed", NODE, "The scheduled backup at n1 has failed or does not finish"),
   OvlBackupOld: [
     {

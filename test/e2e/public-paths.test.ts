@@ -1,12 +1,11 @@
-/** Networks without `--secure` between two hosts: when their traffic is encrypted, and when a node warns that it is not. */
+/** Networks without `--secure` between two hosts: when their traffic is encrypted, and when it stops instead. */
 import { expect, test } from "bun:test"
 import { availableImplementation } from "../../src/kernel/tunnel/wireguard.ts"
 import type { DoctorView } from "../../src/model/diagnostics/doctor.ts"
 import { type TestNode, withCluster } from "../support/cluster.ts"
-import { installerOf } from "../support/installer.ts"
 import { describeAsRoot, testUnless } from "../support/needs.ts"
-import { clearTextWarnings, shareNetwork, untilWarned, usePublicAddresses } from "../support/public-hosts.ts"
-import { hideWireguard, pings, SECRET, UnderlayTap, untilPair } from "../support/tunnel.ts"
+import { shareNetwork, untilDegraded, usePublicAddresses } from "../support/public-hosts.ts"
+import { dropInput, hideWireguard, PingStream, pings, SECRET, UnderlayTap, untilPair } from "../support/tunnel.ts"
 
 interface Setup {
   isPublic: boolean
@@ -28,15 +27,17 @@ function withPair(setup: Setup, use: (a: TestNode, b: TestNode, tap: UnderlayTap
   })
 }
 
-/** Sends a marked ping that fills the network's MTU, and returns what the underlay and both nodes show. */
-async function observe(a: TestNode, b: TestNode, tap: UnderlayTap) {
+/** Sends a marked ping that fills the network's MTU, and returns what the underlay shows. */
+async function observe(a: TestNode, _b: TestNode, tap: UnderlayTap) {
   const { mtu } = a.network("red")
   const passes = pings(a, "a", "b", { mtu })
-  return { mtu, passes, isClear: await tap.contains(SECRET), warnings: [a, b].flatMap(clearTextWarnings).length }
+  return { mtu, passes, isClear: await tap.contains(SECRET) }
 }
 
-const ENCRYPTED = { mtu: 1390, passes: true, isClear: false, warnings: 0 }
-const PLAIN = { mtu: 1450, passes: true, isClear: true, warnings: 0 }
+const closeVxlan = ({ machine }: TestNode) => void machine.run("iptables -A INPUT -i eth0 -p udp --dport 4789 -j DROP")
+
+const ENCRYPTED = { mtu: 1390, passes: true, isClear: false }
+const PLAIN = { mtu: 1450, passes: true, isClear: true }
 
 describeAsRoot("a network without --secure", () => {
   test("is encrypted between public addresses from its first packet, and while a daemon restarts", () =>
@@ -57,30 +58,31 @@ describeAsRoot("a network without --secure", () => {
       expect(await observe(a, b, tap)).toMatchObject({ mtu: 1390, passes: true })
     }))
 
-  test("stays plain with --no-fallback, of which status and doctor warn until the operator accepts it", () =>
-    withPair({ isPublic: true, extra: ["--no-fallback"] }, async (a, b, tap) => {
-      expect(await observe(a, b, tap)).toEqual({ ...PLAIN, warnings: 2 })
-      expect(clearTextWarnings(a).join()).toMatch(/^warning: traffic to b .* not encrypted: .* with --prefer-tunnel/)
-      expect({ exit: a.try("status").status, health: a.status().health }).toEqual({ exit: 0, health: "ok" })
+  test("is encrypted with --no-fallback too, and doctor checks the tunnel's port instead of VXLAN's", () =>
+    withPair({ isPublic: true, extra: ["--no-fallback"], prepare: closeVxlan }, async (a, b, tap) => {
+      expect(await observe(a, b, tap)).toEqual(ENCRYPTED)
       const { checks } = JSON.parse(b.try("doctor --json").stdout) as DoctorView
-      expect(checks.filter(({ detail }) => detail.includes("not encrypted"))).toMatchObject([{ level: "warning" }])
-      await b.resume({ extra: ["--no-prefer-tunnel"] })
-      expect(await observe(a, b, tap)).toEqual(PLAIN)
+      expect(checks.filter(({ name }) => /^(way|clock|firewall)\b/.test(name))).toMatchObject([
+        { level: "ok", name: "firewall" },
+        { level: "ok", name: "clock" },
+        { level: "ok", detail: "WireGuard passes on UDP port 4794" },
+      ])
     }))
 
-  test("is the subject of a warning on a server without workloads, until one end prefers the tunnel", () =>
-    withCluster({ nodes: ["hub", "a", "b"], start: false }, async (cluster) => {
-      const [hub, a, b] = cluster.nodes as [TestNode, TestNode, TestNode]
-      usePublicAddresses(cluster)
-      await hub.serve()
-      for (const node of [a, b]) await node.join(hub, { extra: ["--no-fallback"] })
-      await shareNetwork([a, b])
-      expect(clearTextWarnings(hub)).toEqual([
-        expect.stringMatching(/^warning: traffic between a and b .* not encrypted; `ovl status` on a names/),
-      ])
-      await b.resume({ extra: ["--prefer-tunnel"] })
-      await untilPair(a, b, "wireguard")
-      expect(clearTextWarnings(hub)).toEqual([])
+  test("stops while the tunnel has no path, and both nodes name the port", () =>
+    withPair({ isPublic: true, extra: ["--no-fallback"] }, async (a, b, tap) => {
+      expect(await observe(a, b, tap)).toEqual(ENCRYPTED)
+      const stream = new PingStream(a, "a", "b", { perSecond: 10 })
+      const rules = [a, b].map((node) => dropInput(node, "-p udp --dport 4794"))
+      for (const node of [a, b]) await untilDegraded(node, "4794")
+      for (const open of rules) open()
+      expect(await stream.stop()).not.toEqual([])
+      expect(await observe(a, b, tap)).toEqual(ENCRYPTED)
+    }))
+
+  test("is unencrypted between public addresses if both nodes have --no-prefer-tunnel", () =>
+    withPair({ isPublic: true, extra: ["--no-prefer-tunnel"] }, async (a, b, tap) => {
+      expect(await observe(a, b, tap)).toEqual(PLAIN)
     }))
 
   test("is encrypted although one node has --no-prefer-tunnel, if the other prefers the tunnel", () =>
@@ -89,31 +91,13 @@ describeAsRoot("a network without --secure", () => {
       expect(await observe(a, b, tap)).toEqual(ENCRYPTED)
     }))
 
-  test("is encrypted after the step that the warning names on a host whose service has its own configuration file", () =>
-    withCluster({ nodes: ["a", "b"], start: false }, async (cluster) => {
-      const [a, b] = cluster.nodes as [TestNode, TestNode]
-      usePublicAddresses(cluster)
-      const install = installerOf(a, cluster)
-      a.machine.sh("echo 'fallback: false' > /etc/own.yaml")
-      expect(install("serve", "--advertise", a.address, "--config", "/etc/own.yaml").status).toBe(0)
-      await b.join(a, { extra: ["--no-fallback"] })
-      await shareNetwork([a, b])
-      await untilWarned(a, "neither end prefers the tunnel")
-      expect(clearTextWarnings(a).join()).toContain(
-        "on a, set `prefer-tunnel: true` in /etc/own.yaml and run `systemctl restart ovl`",
-      )
-      a.machine.sh("echo 'prefer-tunnel: true' >> /etc/own.yaml; systemctl restart ovl")
-      await untilPair(a, b, "wireguard")
-      expect([a, b].flatMap(clearTextWarnings)).toEqual([])
-    }))
-
   testUnless(availableImplementation() === "kernel" ? "the kernel's WireGuard cannot be hidden" : null)(
-    "carries traffic to a public host without WireGuard, and both nodes name that host",
+    "carries nothing to or from a public host without WireGuard, and both nodes name the package",
     () =>
       withPair({ isPublic: true, prepare: hideWireguard }, async (a, b, tap) => {
-        expect(await observe(a, b, tap)).toMatchObject({ passes: true, isClear: true })
-        for (const node of [a, b]) await untilWarned(node, "install the package wireguard-go on b")
-        expect([a, b].map((node) => node.status().health)).toEqual(["ok", "ok"])
+        const passes = [pings(a, "a", "b", { waitSeconds: 1 }), pings(b, "b", "a", { waitSeconds: 1 })]
+        for (const node of [a, b]) await untilDegraded(node, "wireguard-go")
+        expect({ passes, isClear: await tap.contains(SECRET) }).toEqual({ passes: [false, false], isClear: false })
       }),
   )
 })

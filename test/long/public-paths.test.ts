@@ -1,19 +1,27 @@
-/** Nodes that prefer the tunnel, while firewalls block it, over IPv6, and beside a node of 0.5.0. */
+/** Nodes with public addresses, while firewalls block their tunnel, and over IPv6. */
 import { expect, setDefaultTimeout, test } from "bun:test"
 import { writeFileSync } from "node:fs"
 import type { DoctorView } from "../../src/model/diagnostics/doctor.ts"
 import type { StatusView } from "../../src/model/nodes/node.ts"
-import { releasedProgram } from "../compat/released.ts"
 import { done, LabCommands } from "../netns/lab-commands.ts"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { TestHost } from "../support/host.ts"
-import { describeAsRoot, isRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
+import { describeAsRoot, testUnless } from "../support/needs.ts"
 import { problemCodes } from "../support/private-network.ts"
-import { clearTextWarnings, shareNetwork, untilWarned, usePublicAddresses } from "../support/public-hosts.ts"
+import { shareNetwork, untilDegraded, usePublicAddresses } from "../support/public-hosts.ts"
 import { allVote, joinServer } from "../support/servers.ts"
-import { carriesTcp, dropInput, PingStream, pings, SECRET, UnderlayTap, untilPair } from "../support/tunnel.ts"
+import {
+  carriesTcp,
+  dropInput,
+  hideWireguard,
+  PingStream,
+  pings,
+  SECRET,
+  UnderlayTap,
+  untilPair,
+} from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
-import { upgradeAllAtOnce } from "../compat/replace-program.ts"
+import { availableImplementation } from "../../src/kernel/tunnel/wireguard.ts"
 
 setDefaultTimeout(240_000)
 
@@ -41,15 +49,15 @@ async function expectEncrypted(a: TestNode, b: TestNode, cluster: TestCluster, p
   await untilPair(a, b, path)
   const tap = await UnderlayTap.start(cluster)
   await until(() => pings(a, "a", "b", { mtu: a.network("red").mtu, waitSeconds: 1 }), "a full-size ping passes")
-  const warnings = [a, b].flatMap(clearTextWarnings)
-  expect({ isClear: await tap.contains(SECRET), warnings }).toEqual({ isClear: false, warnings: [] })
+  expect(await tap.contains(SECRET)).toBe(false)
 }
 
-async function expectFallback(a: TestNode, b: TestNode, hint: string): Promise<void> {
-  await untilPair(a, b, "vxlan")
-  for (const node of [a, b]) await untilWarned(node, hint)
-  await until(() => pings(a, "a", "b", { waitSeconds: 1 }), "plain VXLAN carries a ping")
-  await until(() => [a, b].every((node) => node.status().health === "ok"), "both nodes are healthy")
+/** Expects that no ping passes or shows on the underlay, and that both nodes report an error with this text. */
+async function expectCutOff(a: TestNode, b: TestNode, cluster: TestCluster, text: string): Promise<void> {
+  const tap = await UnderlayTap.start(cluster)
+  for (const node of [a, b]) await untilDegraded(node, text)
+  const passes = [pings(a, "a", "b", { waitSeconds: 1 }), pings(b, "b", "a", { waitSeconds: 1 })]
+  expect({ passes, isClear: await tap.contains(SECRET) }).toEqual({ passes: [false, false], isClear: false })
 }
 
 describeAsRoot("nodes with public addresses", () => {
@@ -82,47 +90,34 @@ describeAsRoot("nodes with public addresses", () => {
       })
     }))
 
-  test("use VXLAN and warn where the tunnel's ports are closed, lose nothing on the way, and need no server then", () =>
+  test("take TLS links to a server while the tunnel's ports are closed, and lose nothing when they open", () =>
     withCluster({ nodes: ["a", "b", "hub"], start: false }, async (cluster) => {
       const [a, b, hub] = cluster.nodes as [TestNode, TestNode, TestNode]
       usePublicAddresses(cluster)
+      const tap = await UnderlayTap.start(cluster)
       const rules = cluster.nodes.map((node) => dropInput(node, "-p udp --dport 4794:4795"))
       await hub.serve()
       for (const node of [a, b]) await node.join(hub)
       await shareNetwork([a, b])
+      await untilPair(a, b, "tls hub")
       await until(() => pings(a, "a", "b", { waitSeconds: 1 }), "a first ping passes")
       const stream = new PingStream(a, "a", "b", { perSecond: 20 })
-      await expectFallback(a, b, "allow UDP ports 4794 and 4795")
-      await hub.stop("SIGKILL")
-      await stream.flows(60)
-      await hub.serve()
+      await stream.flows()
       for (const open of rules) open()
       await untilPair(a, b, "wireguard")
-      expect(await stream.stop()).toEqual([])
-      await expectEncrypted(a, b, cluster, "wireguard")
+      expect({ lost: await stream.stop(), isClear: await tap.contains(SECRET) }).toEqual({ lost: [], isClear: false })
     }))
 
-  test("encrypt over a TLS link where VXLAN is closed too, also if that begins later", () =>
+  test("need only TCP 8300 and UDP 4794", () =>
     withPublicPair("198.51.100.", async (a, b, cluster) => {
-      const tap = await UnderlayTap.start(cluster)
-      for (const node of [a, b]) dropInput(node, "-p udp --dport 4794:4795")
-      const closeVxlan = () =>
-        [a, b].map(({ machine }) => {
-          const rule = "INPUT -i eth0 -p udp --dport 4789 -j DROP"
-          machine.run(`iptables -I ${rule}`)
-          return () => machine.run(`iptables -D ${rule}`)
-        })
-      const rules = closeVxlan()
+      for (const node of [a, b]) {
+        for (const match of ["-p udp --dport 4794", "-p tcp --dport 8300", "-m conntrack --ctstate ESTABLISHED"])
+          node.machine.run(`iptables -A INPUT ${match} -j ACCEPT`)
+        dropInput(node, "-i eth0")
+      }
       await form(a, b)
-      await untilPair(a, b, "tls a")
-      await until(() => pings(a, "a", "b", { waitSeconds: 1 }), "a ping passes")
-      expect(await tap.contains(SECRET)).toBe(false)
-      for (const open of rules) open()
-      await expectFallback(a, b, "allow UDP ports 4794 and 4795")
-      closeVxlan()
-      await untilPair(a, b, "tls a")
-      await until(() => pings(a, "a", "b", { waitSeconds: 1 }), "a ping passes again")
-      expect([a, b].flatMap(clearTextWarnings)).toEqual([])
+      await expectEncrypted(a, b, cluster, "wireguard")
+      expect([a, b].flatMap(problemCodes).filter((code) => /^(path|tunnel|handshake)_/.test(code))).toEqual([])
     }))
 
   test("keep IPv6 on a network whose uplinks are too small for it in the tunnel", () =>
@@ -146,12 +141,12 @@ describeAsRoot("nodes with public addresses", () => {
       }).toEqual({ mtu: 1280, carriesTcp: true, isClear: false, problems: [] })
     }))
 
-  test("use VXLAN and warn while a firewall drops VXLAN inside the tunnel, and then return to it", () =>
+  test("stop their traffic while a firewall drops VXLAN inside the tunnel", () =>
     withPublicPair("198.51.100.", async (a, b, cluster) => {
       const chain = 'type filter hook input priority 0; iifname "ovl-wg" udp dport 4789 drop;'
       b.machine.run(`nft add table inet inner { chain c { ${chain} }; }`)
       await form(a, b)
-      await expectFallback(a, b, "allow UDP port 4789 on ovl-wg")
+      await expectCutOff(a, b, cluster, "4789")
       b.machine.run("nft delete table inet inner")
       await expectEncrypted(a, b, cluster, "wireguard")
     }))
@@ -160,85 +155,55 @@ describeAsRoot("nodes with public addresses", () => {
     ["IPv4", "198.51.100.", "iptables"],
     ["IPv6", "2001:db8::", "ip6tables"],
   ] as const)
-    test(`use VXLAN over ${family} and warn while the tunnel has no path, and then return to it`, () =>
+    test(`stop their traffic over ${family} while the tunnel has no path`, () =>
       withPublicPair(prefix, async (a, b, cluster) => {
         // Without the fallback, the nodes open no TLS link.
         await a.serve({ extra: ["--no-fallback"] })
-        await b.join(a, { extra: ["--no-fallback", "--prefer-tunnel"] })
+        await b.join(a, { extra: ["--no-fallback"] })
         await shareNetwork([a, b])
         await expectEncrypted(a, b, cluster, "wireguard")
         const programs = new Set(["iptables", firewall])
         const rules = [...programs].flatMap((each) =>
           [a, b].map((node) => dropInput(node, "-p udp --dport 4794", each)),
         )
-        await expectFallback(a, b, "allow UDP ports 4794 and 4795")
-        await until(() => problemCodes(a).includes("handshake_failed"), "the tunnel counts as down")
+        await expectCutOff(a, b, cluster, "4794")
         const { checks } = JSON.parse(a.try("doctor --json").stdout) as DoctorView
-        expect(checks.filter(({ detail }) => detail.includes("is down"))).toMatchObject([{ level: "warning" }])
+        expect(checks.filter(({ detail }) => detail.includes("4794) is blocked"))).toMatchObject([{ level: "failed" }])
         for (const open of rules) open()
         await expectEncrypted(a, b, cluster, "wireguard")
       }))
 
-  test("go on warning of clear text to a node whose daemon is down", () =>
-    withPublicPair("198.51.100.", async (a, b) => {
-      dropInput(b, "-p udp --dport 4794:4795")
-      await form(a, b)
-      await expectFallback(a, b, "allow UDP ports 4794 and 4795")
-      await b.stop("SIGKILL")
-      await until(() => problemCodes(a).includes("node_failed"), "b counts as failed", 80_000)
-      expect({ passes: pings(a, "a", "b"), warnings: clearTextWarnings(a) }).toEqual({
-        passes: true,
-        warnings: [expect.stringMatching(/traffic to b .* not encrypted: .* start the daemon of b/)],
-      })
-    }))
+  testUnless(availableImplementation() === "kernel" ? "the kernel's WireGuard cannot be hidden" : null)(
+    "cut off a third node without WireGuard alone, over IPv6",
+    () =>
+      withCluster({ nodes: ["a", "b", "c"], start: false }, async (cluster) => {
+        const [a, b, c] = cluster.nodes as [TestNode, TestNode, TestNode]
+        usePublicAddresses(cluster, "2001:db8::")
+        const tap = await UnderlayTap.start(cluster)
+        await form(a, b)
+        const stream = new PingStream(a, "a", "b", { perSecond: 20 })
+        hideWireguard(c)
+        await c.join(a)
+        c.ovl("run -d --network red --name c")
+        await untilDegraded(b, "install the package wireguard-go on c")
+        const passes = [pings(c, "c", "a", { waitSeconds: 1 }), pings(a, "a", "c", { waitSeconds: 1 })]
+        expect({ passes, lost: await stream.stop(), isClear: await tap.contains(SECRET) }).toEqual({
+          passes: [false, false],
+          lost: [],
+          isClear: false,
+        })
+      }),
+  )
 
-  test("name the third node whose closed ports end the encryption of two others over IPv6", () =>
-    withCluster({ nodes: ["a", "b", "c"], start: false }, async (cluster) => {
-      const [a, b, c] = cluster.nodes as [TestNode, TestNode, TestNode]
-      usePublicAddresses(cluster, "2001:db8::")
-      await form(a, b)
-      // Without the fallback, c opens no TLS link.
-      for (const program of ["iptables", "ip6tables"]) dropInput(c, "-p udp --dport 4794:4795", program)
-      await c.join(a, { extra: ["--no-fallback"] })
-      c.ovl("run -d --network red --name c")
-      const toA = () => clearTextWarnings(b).find((text) => text.includes("traffic to a ")) ?? ""
-      await until(
-        () => /fails between (c and .|. and c),/.test(toA()),
-        () => `b names c: ${clearTextWarnings(b)}`,
-        80_000,
-      )
-      await c.stop("SIGKILL")
-      await untilWarned(b, "start the daemon of c, or remove that node")
-      a.ovl("node rm c")
-      await expectEncrypted(a, b, cluster, "wireguard")
-    }))
-
-  test("keep VXLAN in a lab with sites, without a warning", async () => {
+  test("keep VXLAN in a lab with sites", async () => {
     const lab = new LabCommands(await TestHost.start("machine"))
     try {
       writeFileSync(lab.host.file("/run/lab.yaml"), LAB)
       expect(done(await lab.ovl("lab", "up", "-q", "/run/lab.yaml"))).toBe("done")
-      const { paths, problems } = JSON.parse((await lab.on("a", "ovl status --json")).stdout) as StatusView
+      const { paths } = JSON.parse((await lab.on("a", "ovl status --json")).stdout) as StatusView
       expect(paths).toMatchObject([{ node: "b", kind: "vxlan" }])
-      expect(problems.map(({ code }) => code)).not.toContain("path_unencrypted")
     } finally {
       await lab.host.close()
     }
   })
-
-  const released = isRoot ? releasedProgram("0.5.0") : { missing: NOT_ROOT }
-  const before = "path" in released ? [released.path] : []
-  const testWithRelease = testUnless("missing" in released ? released.missing : null)
-
-  testWithRelease("keep VXLAN in a cluster that 0.5.0 founded, and warn until one prefers the tunnel", () =>
-    withPublicPair("198.51.100.", async (a, b, cluster) => {
-      for (const node of [a, b]) node.program = before
-      await form(a, b)
-      await upgradeAllAtOnce([a, b])
-      await untilWarned(b, "restart the daemon of b with --prefer-tunnel")
-      expect(b.network("red").mtu).toBe(1450)
-      await b.resume({ extra: ["--prefer-tunnel"] })
-      await expectEncrypted(a, b, cluster, "wireguard")
-    }),
-  )
 })

@@ -6,7 +6,7 @@ import { installerOf } from "../support/installer.ts"
 import { describeUnless, NOT_ROOT } from "../support/needs.ts"
 import { pageCommand } from "../support/page-commands.ts"
 import { addPrivateNetwork, PRIVATE_ADDRESSES, problemCodes } from "../support/private-network.ts"
-import { clearTextWarnings, shareNetwork, useOnlyPublicAddresses } from "../support/public-hosts.ts"
+import { shareNetwork, useOnlyPublicAddresses } from "../support/public-hosts.ts"
 import { installSsh, NO_OPENSSH, startSshd } from "../support/ssh.ts"
 import { dropInput, SECRET, UnderlayTap, untilPair } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
@@ -32,13 +32,13 @@ function withRentedHosts(count: 2 | 3, use: Use): Promise<void> {
   })
 }
 
-/** Runs `ovl node add`, and returns its warnings of clear text with their hints. */
+/** Runs `ovl node add`, and returns its warnings about the tunnel with their hints. */
 function addWarnings(first: TestNode, args: string): string[] {
   const { hosts } = JSON.parse(first.ovl(`node add --json ${args}`, SLOW)) as {
     hosts: { warnings: { message: string; hint: string }[] }[]
   }
   const warnings = hosts.flatMap((host) => host.warnings).map(({ message, hint }) => `${message}; ${hint}`)
-  return warnings.filter((text) => text.includes("encrypt"))
+  return warnings.filter((text) => text.includes("WireGuard"))
 }
 
 describeUnless(NOT_ROOT, NO_OPENSSH)("hosts with public addresses", () => {
@@ -50,7 +50,7 @@ describeUnless(NOT_ROOT, NO_OPENSSH)("hosts with public addresses", () => {
       const added = first.try([...words("ovl node add"), "host-3"], SLOW)
       expect({ status: added.status, stderr: added.stderr }).toEqual({
         status: 0,
-        stderr: expect.not.stringContaining("encrypt"),
+        stderr: expect.not.stringMatching(/WireGuard|VXLAN/),
       })
       first.ovl("network create shop")
       await second.untilHasNetwork("shop")
@@ -73,7 +73,7 @@ describeUnless(NOT_ROOT, NO_OPENSSH)("hosts with public addresses", () => {
       const open = dropInput(first, "-p udp --dport 4794:4795")
       await first.serve()
       expect(addWarnings(first, "host-2")).toEqual([
-        expect.stringMatching(/^traffic to host-1 will take a public path .* allow UDP ports 4794 and 4795/),
+        expect.stringMatching(/^WireGuard between host-2 and host-1 .* stay encrypted; allow UDP port 4794/),
       ])
       open()
       expect(addWarnings(first, "host-2")).toEqual([])
@@ -81,11 +81,10 @@ describeUnless(NOT_ROOT, NO_OPENSSH)("hosts with public addresses", () => {
 
   test("keep VXLAN without a warning after `node add --no-prefer-tunnel`", () =>
     withRentedHosts(2, async ([first, second]) => {
-      await first.serve({ extra: ["--no-fallback"] })
+      await first.serve({ extra: ["--no-prefer-tunnel"] })
       expect(addWarnings(first, "--no-prefer-tunnel host-2")).toEqual([])
       await shareNetwork([first, second])
       await untilPair(first, second, "vxlan")
-      expect([first, second].flatMap(clearTextWarnings)).toEqual([])
       expect(first.try("node add --prefer-tunnel host-2", SLOW).stderr).toContain("--prefer-tunnel does not change it")
     }))
 

@@ -12,7 +12,6 @@ import { whyNoDocker } from "../support/docker-host.ts"
 import { DOCKER_TEST_MS, startDockerLab } from "../support/docker-lab.ts"
 import { scratchDirectory, TestHost } from "../support/host.ts"
 import { describeAsRoot, testUnless } from "../support/needs.ts"
-import { clearTextWarnings, shareNetwork, untilWarned, usePublicAddresses } from "../support/public-hosts.ts"
 import { NEW_BOOT_ID } from "../support/reboot.ts"
 import { leaderOf, startServers, succeeds } from "../support/servers.ts"
 import { TapGuest } from "../support/tap-guest.ts"
@@ -494,15 +493,4 @@ describeAsRoot("the change", () => {
       scratch.remove()
     }
   })
-
-  test("is named by the warning of clear text, and ends it", () =>
-    withNodes({ ...PAIR, start: false }, async ([a, b], cluster) => {
-      usePublicAddresses(cluster)
-      await a.serve({ extra: ["--no-fallback"] })
-      await b.join(a, { extra: ["--no-fallback"] })
-      await shareNetwork([a, b])
-      await untilWarned(b, `\`ovl ${SECURE}\``)
-      b.ovl(SECURE)
-      await until(() => [a, b].flatMap(clearTextWarnings).length === 0, "the warnings have ended")
-    }))
 })

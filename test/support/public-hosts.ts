@@ -1,4 +1,4 @@
-/** Two hosts with public addresses, and what their nodes say about clear text. */
+/** Hosts with public addresses, and the errors that their nodes report. */
 import type { TestCluster, TestNode } from "./cluster.ts"
 import { until } from "./wait.ts"
 
@@ -28,16 +28,12 @@ export async function shareNetwork(nodes: readonly TestNode[]): Promise<void> {
   }
 }
 
-/** Returns the node's warnings of clear text, each with its hint. */
-export function clearTextWarnings(node: TestNode): string[] {
-  const problems = node.status().problems.filter(({ code }) => code === "path_unencrypted")
-  return problems.map(({ level, message, hint }) => `${level}: ${message}; ${hint}`)
-}
-
-export function untilWarned(node: TestNode, text: string): Promise<void> {
-  return until(
-    () => clearTextWarnings(node).join().includes(text),
-    () => `${node.name} warns of "${text}": ${node.try("status").stdout}`,
-    80_000,
-  )
+/** Waits until the node is degraded by an error whose message or hint contains the text. */
+export function untilDegraded(node: TestNode, text: string): Promise<void> {
+  const isReported = () => {
+    const { health, problems } = node.status()
+    const errors = problems.filter(({ level }) => level === "error")
+    return health === "degraded" && errors.some(({ message, hint }) => `${message}; ${hint}`.includes(text))
+  }
+  return until(isReported, () => `${node.name} reports "${text}": ${node.try("status").stdout}`, 80_000)
 }

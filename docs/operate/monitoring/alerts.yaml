@@ -86,13 +86,6 @@ groups:
         annotations:
           summary: "The best path between {{ $labels.instance }} and another node has a fault: {{ $labels.code }}"
           description: ovl status names the port to open or the MTU, and says whether ovl works around the fault.
-      - alert: OvlPathUnencrypted
-        expr: ovl_problems{code="path_unencrypted"} > 0
-        for: 2m
-        labels: { severity: warning }
-        annotations:
-          summary: "Traffic of {{ $labels.instance }} takes a public path and is not encrypted"
-          description: ovl status names the nodes, and the ports to open or the step that ends it.
       - alert: OvlBackupFailed
         expr: ovl_problems{code="backup_failed"} > 0
         labels: { severity: warning }

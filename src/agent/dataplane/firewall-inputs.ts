@@ -5,7 +5,7 @@
 import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import type { Vpn } from "../../model/routing/vpn.ts"
-import { familyOf, formatSubnet, subnetOfInterface } from "../../model/addresses/ip.ts"
+import { formatSubnet, subnetOfInterface } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { FirewallState, PolicyDefault, PublishedPort, RouterInput } from "../../model/kernel/firewall.ts"
@@ -146,11 +146,12 @@ export class FirewallInputs {
       address === null
         ? null
         : { ...egressIpv6Rules(address, kernel.ipv6Facts(), facts), unguarded: this.#foreignDevices }
-    const nodeAddress = clusterState.nodes.get(nodeId)?.address ?? ""
+    const self = clusterState.nodes.get(nodeId)
+    const nodeAddress = self?.address ?? ""
     const bridge = needs.egress
       ? { address: egress.address(), forwarding: forwardingDevices(facts), sources: egressSources(facts, nodeAddress) }
       : null
-    const base = desiredFirewall(clusterState, needs.networks, bridge, facts, ports, ipv6, familyOf(nodeAddress))
+    const base = desiredFirewall(clusterState, needs.networks, bridge, facts, ports, ipv6, self)
     if (needs.tunnel) base.tunnel = true
     if (base.vxlan?.vnis && needs.unknownVnis?.length)
       base.vxlan.vnis = [...new Set([...base.vxlan.vnis, ...needs.unknownVnis])].sort((a, b) => a - b)

@@ -1,14 +1,12 @@
 /**
  * Lists in this node's record the peers to which plain VXLAN does not pass, and the paths with a low MTU. Both ends
- * then send through the tunnel, as soon as a probe has passed there, and networks lower their MTU. It also lists the peers to which a preferred tunnel fails;
- * both ends then send plain VXLAN.
+ * then send through the tunnel, as soon as a probe has passed there, and networks lower their MTU.
  */
 import { messageOf } from "../../base/errors.ts"
 import { MTU_MIN_BYTES, VXLAN_OVERHEAD_V4_BYTES } from "../../base/limits.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { NodeRecord, PathFault } from "../../model/nodes/node.ts"
-import { familyOf } from "../../model/addresses/ip.ts"
-import { isForwardedTo, isTunnelled, LISTED_PATHS_MAX, prefersTunnel } from "../../model/tunnel/paths.ts"
+import { isForwardedTo, isTunnelled, LISTED_PATHS_MAX } from "../../model/tunnel/paths.ts"
 import { WIREGUARD_OVERHEAD_BYTES, WIREGUARD_PADDING_BYTES } from "../../model/tunnel/addresses.ts"
 import type { AgentContext } from "../components.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
@@ -42,8 +40,6 @@ export interface PathListOptions extends Pick<AgentContext, "nodeId" | "clusterS
   monitor: Pick<PathMonitor, "finding" | "shared" | "hasNeverWorked">
   prober: Pick<Prober, "largestInTunnel" | "answers">
   tunnel: Pick<TunnelManager, "hasWireguard" | "fullSize" | "pairs"> | null
-  /** Returns whether the preferred tunnel to the node works, or null until that or its failure is confirmed. */
-  passesTunnel: (nodeId: string) => boolean | null
   /** If false, no peer is ever listed as needing the tunnel. */
   fallback: boolean
 }
@@ -107,8 +103,7 @@ export class PathList {
       const peer = clusterState.nodes.get(id)
       if (peer?.state !== "member") return []
       this.#history.set(id, before.get(id) ?? { sharedAt: now, neededAt: now })
-      const entry = { ...this.#entry(self, peer, now), tunnelFails: this.#tunnelFails(self, peer, now) || undefined }
-      const fault = Object.entries(entry).filter(([, value]) => value !== undefined)
+      const fault = Object.entries(this.#entry(self, peer, now)).filter(([, value]) => value !== undefined)
       return fault.length > 0 ? [[id, Object.fromEntries(fault)]] : []
     })
     return entries.slice(0, LISTED_PATHS_MAX)
@@ -147,21 +142,6 @@ export class PathList {
     const entersTunnel = isUsed && isTooNarrow && listed.tunnel !== "used"
     const estimate = entersTunnel ? mtuInTunnel(mtu) : undefined
     return { tunnel: isUsed ? "used" : isKept ? "kept" : undefined, mtu, tunnelMtu: tunnelMtu ?? estimate }
-  }
-
-  /** Whether the pair is to use plain VXLAN although it prefers the tunnel. */
-  #tunnelFails(self: NodeRecord, peer: NodeRecord, now: number): boolean {
-    const { clusterState, monitor, passesTunnel } = this.#deps
-    const history = this.#history.get(peer.id)!
-    const isListed = self.paths?.[peer.id]?.tunnelFails === true
-    const lacksTunnel = !self.tunnel || !peer.tunnel
-    // A pair with IPv4 VTEPs of which one has no tunnel uses plain VXLAN without an entry.
-    const applies = prefersTunnel(clusterState, self, peer) && !(lacksTunnel && familyOf(self.address) === 4)
-    const isShared = monitor.shared().get(peer.id)?.plain !== undefined
-    const passes = applies && isShared ? passesTunnel(peer.id) : null
-    if (!applies || passes) return false
-    if (!isShared) return isListed && (lacksTunnel || now - history.sharedAt < UNSHARED_KEPT_MS)
-    return isListed || passes === false
   }
 
   /**

@@ -10,7 +10,7 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import { PROBE_SMALL_BYTES } from "../../model/diagnostics/probe-packet.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { type ProbeFault, probeFaults, type ProbeView } from "../../model/diagnostics/probe.ts"
-import { isForwardedTo, isSecureAmong, isTunnelled, mayBePlain, prefersTunnel } from "../../model/tunnel/paths.ts"
+import { isForwardedTo, isSecureAmong, mayBePlain } from "../../model/tunnel/paths.ts"
 import { sharedNetworks } from "../../model/services/ports.ts"
 import { lowestMtu, unhinderedMtu } from "../../model/views.ts"
 import type { AgentContext } from "../components.ts"
@@ -245,17 +245,10 @@ export class PathMonitor {
     return known?.activity === this.#checking.get(node.id) && this.#deps.clock.monotonic() < (known?.idleUntil ?? 0)
   }
 
-  /** Whether the pair's frames take a preferred tunnel. Plain VXLAN is then only a reserve. */
-  #isReserve(peer: NodeRecord): boolean {
-    const { clusterState, nodeId } = this.#deps
-    const self = clusterState.nodes.get(nodeId)
-    return !!self && prefersTunnel(clusterState, self, peer) && isTunnelled(clusterState, { secure: false }, self, peer)
-  }
-
-  /** Sends small probes on idle paths, except reserves. Returns the paths whose result has changed, for a full check. */
+  /** Sends small probes on idle paths. Returns the paths whose result has changed, for a full check. */
   async #checkIdle(paths: readonly DuePath[]): Promise<DuePath[]> {
     const { prober, clock } = this.#deps
-    const nodes = paths.map(({ node }) => node).filter((node) => !this.#isReserve(node))
+    const nodes = paths.map(({ node }) => node)
     const withoutRound = new Set(nodes.map(({ id }) => id))
     const views = new Map(paired(nodes, await prober.probe(nodes, { full: PROBE_SMALL_BYTES + 1, withoutRound })))
     const now = clock.monotonic()

@@ -52,7 +52,11 @@ export function hasLoweredMtu(facts: PairFacts): boolean {
  * node may use the tunnel in place of plain VXLAN.
  */
 export function assessProbe(view: ProbeView, facts: PairFacts, fallback: boolean): ProbeView {
-  const { there, back } = view
+  const { there, back, tunnel } = view
+  if (tunnel) {
+    const hasDetour = !tunnel.isDirect && tunnel.missingOn === null && (fallback || there.small === true)
+    return hasDetour ? { ...view, workaround: "frames take a slower path through a server, and stay encrypted" } : view
+  }
   if (there.full !== false && back.full !== false) return view
   // A probe that arrived had the sender's own address, so NAT is an explanation only if none arrived.
   if (there.small !== true && back.small !== true && isAcrossNat(facts)) return { ...view, acrossNat: true }

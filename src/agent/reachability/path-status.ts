@@ -5,7 +5,7 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import type { ProbeFault } from "../../model/diagnostics/probe.ts"
 import type { NodeRecord, PathView, Problem } from "../../model/nodes/node.ts"
 import { SECURE_VXLAN_PORT } from "../../model/tunnel/addresses.ts"
-import { faultsBetween, isForwardedTo, isTunnelled, mayBePlain, prefersTunnel } from "../../model/tunnel/paths.ts"
+import { faultsBetween, isForwardedTo, isTunnelled, canBePlain, requiresTunnel } from "../../model/tunnel/paths.ts"
 import { formatEndpoint } from "../../model/tunnel/wireguard.ts"
 import type { TunnelPair } from "../tunnel/peer-status.ts"
 import type { SharedNetworks } from "./path-monitor.ts"
@@ -32,8 +32,6 @@ export const isPlain = ({ clusterState, self, peer }: PairFacts) =>
   !isTunnelled(clusterState, { secure: false }, self, peer)
 export const worksInTunnel = ({ tunnel }: Pick<PairFacts, "tunnel">) =>
   tunnel !== null && !["connecting", "none"].includes(tunnel.view.kind)
-/** Whether the peer answers probes at WireGuard's port without a relay or a TLS link. */
-export const hasDirectTunnel = ({ tunnel }: PairFacts) => tunnel !== null && tunnel.isTranslated !== null
 export const usesTunnel = (facts: PairFacts) => !isPlain(facts) && worksInTunnel(facts)
 
 /** Returns the way on which VXLAN does not pass although the tunnel works, or null. */
@@ -67,8 +65,8 @@ function whyNotPlain(facts: PairFacts): string | null {
   if (behindNat.length > 0) return `${behindNat.join(" and ")} ${behindNat.length > 1 ? "are" : "is"} behind NAT`
   const displaced = [self, peer].find((node) => node.displaced)
   if (displaced) return `another node has ${displaced.name}'s address ${displaced.address} too`
-  if (!mayBePlain(clusterState, self, peer)) return "the nodes of the cluster have addresses of both families"
-  if (prefersTunnel(clusterState, self, peer)) return null
+  if (!canBePlain(clusterState, self, peer)) return "the nodes of the cluster have addresses of both families"
+  if (requiresTunnel(clusterState, self, peer)) return null
   if (isAcrossNat(facts)) return "the nodes do not reach each other at their own addresses"
   if (faults?.length) return faultsText(faults)
   if (faultsBetween(clusterState, self, peer).length > 0)
@@ -102,7 +100,7 @@ function lossProblems({ self, peer, loss }: PairFacts): Problem[] {
 
 function plainProblems(facts: PairFacts): Problem[] {
   const isCarried = usesTunnel(facts)
-  if (isCarried && (isAcrossNat(facts) || prefersTunnel(facts.clusterState, facts.self, facts.peer))) return []
+  if (isCarried && isAcrossNat(facts)) return []
   return (facts.faults ?? []).map(({ code, message, hint }): Problem => {
     if (isCarried) return { code, message: `${message}; frames use WireGuard instead`, hint, level: "warning" }
     if (code === "path_mtu") return { code, message: message + narrowRemedy(facts), hint, level: "warning" }

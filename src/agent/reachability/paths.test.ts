@@ -176,7 +176,7 @@ test.each([
   ["traffic", () => (hasTraffic = true)],
   ["a change of the host", () => watch.hostChanged()],
   ["a full-size hello", () => fullHelloAt++],
-])("VXLAN in and beside an idle preferred tunnel is not probed until %s", async (_, wake) => {
+])("VXLAN in an idle tunnel is not probed until %s", async (_, wake) => {
   await shareIdlyInTunnel()
   const idle = await pass(6 * PATH_CHECK_INTERVAL_MS)
   wake()

@@ -6,31 +6,15 @@ import { sleep } from "../../base/clock.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { PathView, Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
-import {
-  hasTunnelPreference,
-  isForwardedTo,
-  keepsDetour,
-  onlyPrefersTunnel,
-  triesTunnel,
-} from "../../model/tunnel/paths.ts"
+import { isForwardedTo } from "../../model/tunnel/paths.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
-import { clearTextProblems, othersClearTextProblems } from "./clear-text.ts"
 import { PathList, type PathListOptions } from "./path-list.ts"
 import { PathLoss } from "./path-loss.ts"
 import { PathMonitor, type PathMonitorOptions } from "./path-monitor.ts"
-import {
-  hasDirectTunnel,
-  isPlain,
-  type PairFacts,
-  pathProblems,
-  pathView,
-  usesTunnel,
-  worksInTunnel,
-} from "./path-status.ts"
+import { isPlain, type PairFacts, pathProblems, pathView, usesTunnel, worksInTunnel } from "./path-status.ts"
 import type { ProbeWay } from "./probe-attempt.ts"
 import type { Prober } from "./prober.ts"
 import { trafficObservations } from "./traffic-observations.ts"
-import { TunnelFailures } from "./tunnel-failures.ts"
 import { type TunnelledPeer, TunnelledVxlan } from "./tunnelled-vxlan.ts"
 
 /** An attach waits this long for a verdict on plain VXLAN, and for the tunnel of both ends. */
@@ -39,14 +23,9 @@ const WAIT_STEP_MS = 20
 
 export interface PathsOptions
   extends Omit<PathMonitorOptions, "onTurn" | "prober">,
-    Omit<PathListOptions, "monitor" | "prober" | "tunnel" | "passesTunnel"> {
-  prober: Pick<
-    Prober,
-    "probe" | "answers" | "isSilent" | "largestInTunnel" | "passesInTunnel" | "takeGaps" | "measureLoss"
-  >
+    Omit<PathListOptions, "monitor" | "prober" | "tunnel"> {
+  prober: Pick<Prober, "probe" | "answers" | "largestInTunnel" | "passesInTunnel" | "takeGaps" | "measureLoss">
   tunnel: Pick<TunnelManager, "hasWireguard" | "fullSize" | "pairs" | "problems"> | null
-  /** The value of `--prefer-tunnel`, or undefined if the operator has not chosen. */
-  preferTunnel?: boolean | undefined
 }
 
 export class Paths {
@@ -55,42 +34,28 @@ export class Paths {
   readonly #list: PathList
   readonly #tunnelled: Record<Exclude<ProbeWay, "plain">, TunnelledVxlan>
   readonly #loss: PathLoss
-  readonly #failures: TunnelFailures
-  /** Whether the preferred tunnel to each live peer worked when the paths were last listed, by node id. */
-  #tunnelVerdicts = new Map<string, boolean | null>()
   #presenceVersion = 0
 
   constructor(options: PathsOptions) {
     this.#deps = options
     this.#monitor = new PathMonitor({ ...options, onTurn: () => this.#afterTurn() })
-    this.#list = new PathList({
-      ...options,
-      monitor: this.#monitor,
-      passesTunnel: (id) => this.#tunnelVerdicts.get(id) ?? null,
-    })
+    this.#list = new PathList({ ...options, monitor: this.#monitor })
     const { prober, clock } = options
     this.#tunnelled = {
       tunnel: new TunnelledVxlan(prober, clock, "tunnel"),
       secure: new TunnelledVxlan(prober, clock, "secure"),
     }
     this.#loss = new PathLoss(prober, clock)
-    this.#failures = new TunnelFailures({
-      prober,
-      clock,
-      suspects: () => this.#failingTunnels(),
-      onConfirmed: () => this.#listPaths(this.pairs()),
-    })
   }
 
   async #afterTurn(): Promise<void> {
     const pairs = this.pairs()
-    this.#listPaths(pairs)
+    void this.#list.update()
     this.checkTunnels()
     const paths = pairs.flatMap((facts) => probedWays(facts).map((way) => ({ facts, peer: facts.peer, way })))
-    const retried = pairs.filter(isRetryingTunnel).map((facts) => ({ facts, peer: facts.peer, way: "tunnel" }))
     const frames = new Map<string, number>()
     const taking = (way: ProbeWay) =>
-      [...paths, ...retried].flatMap((each) => (each.way === way ? this.#tunnelledPeer(each.facts, frames) : []))
+      paths.flatMap((each) => (each.way === way ? this.#tunnelledPeer(each.facts, frames) : []))
     // The lost full-size probes of a narrow path would start a measurement of loss in every turn.
     const wide = paths.filter(({ peer, way }) => way !== "plain" || !this.#monitor.finding(peer.id)?.largest)
     const { tunnel, secure } = this.#tunnelled
@@ -106,35 +71,9 @@ export class Paths {
     return { peer, helloAt: tunnel?.helloAt ?? null, activity }
   }
 
-  #listPaths(pairs: readonly PairFacts[]): void {
-    this.#tunnelVerdicts = new Map(pairs.map((facts) => [facts.peer.id, this.#tunnelVerdict(facts)]))
-    void this.#list.update()
-  }
-
-  /** Returns whether the preferred tunnel to the peer works, or null until that or its failure is confirmed. */
-  #tunnelVerdict(facts: PairFacts): boolean | null {
-    const { id } = facts.peer
-    if (seemsToFail(facts)) return this.#failures.isConfirmed(id) ? false : null
-    return this.#tunnelled.tunnel.answeredAt(id) === null ? null : true
-  }
-
-  /**
-   * Begins to check the tunnels that are to replace plain VXLAN, and the preferred ones that seem to fail. Call it after
-   * each reconcile of the tunnel.
-   */
+  /** Begins to check the tunnels that are to replace plain VXLAN. Call it after each reconcile of the tunnel. */
   checkTunnels(): void {
     this.#list.tryTunnels()
-    this.#failures.check()
-  }
-
-  #failingTunnels(): PairFacts[] {
-    const { clusterState } = this.#deps
-    if (!hasTunnelPreference(clusterState)) return []
-    const ids = [...this.#monitor.shared()].flatMap(([id, { plain }]) => (plain ? id : []))
-    const isListed = ({ self, peer }: PairFacts) => self.paths?.[peer.id]?.tunnelFails === true
-    return this.pairsWith(ids).filter(
-      (facts) => onlyPrefersTunnel(clusterState, facts.self, facts.peer) && !isListed(facts) && seemsToFail(facts),
-    )
   }
 
   clusterStateSynced(): void {
@@ -147,7 +86,6 @@ export class Paths {
 
   close(): void {
     this.#monitor.close()
-    this.#failures.close()
   }
 
   applyBatch({ changes }: ChangeBatch): void {
@@ -207,11 +145,7 @@ export class Paths {
         peer: this.#deps.clusterState.nameOf("nodes", nodeId),
       }),
     )
-    const { clusterState, nodeId, preferTunnel } = this.#deps
-    // The workloads of a node whose daemon is down go on sending.
-    const own = clearTextProblems(this.pairsWith([...this.#monitor.shared().keys()]), preferTunnel)
-    const clearText = own.length > 0 ? own : othersClearTextProblems(clusterState, nodeId)
-    return [...shared, ...unshared, ...clearText]
+    return [...shared, ...unshared]
   }
 
   observations(): Observation[] {
@@ -269,19 +203,6 @@ export class Paths {
       return { clusterState, self, peer, shared, tunnel: tunnels?.get(id) ?? null, ...found }
     })
   }
-}
-
-/** Whether the tunnel carries no VXLAN to the peer, or only by a detour that needs a running server. */
-function seemsToFail(facts: PairFacts): boolean {
-  const { clusterState, self, tunnel, isBlockedInTunnel } = facts
-  if (tunnel === null || tunnel.view.kind === "none" || isBlockedInTunnel) return true
-  return !hasDirectTunnel(facts) && !keepsDetour(clusterState, self)
-}
-
-/** Whether the pair has left its preferred tunnel, and has a session in which probes can show that it works again. */
-function isRetryingTunnel(facts: PairFacts): boolean {
-  const { clusterState, self, peer, shared } = facts
-  return shared.hasPlain && isPlain(facts) && worksInTunnel(facts) && triesTunnel(clusterState, self, peer)
 }
 
 function hasUnprobedWay(facts: PairFacts): boolean {

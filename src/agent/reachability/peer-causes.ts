@@ -6,7 +6,7 @@ import { sleep, waitAtMost } from "../../base/clock.ts"
 import type { RequestResult } from "../../model/diagnostics/requests.ts"
 import type { FoundCause, SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
 import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
-import { mayBePlain, prefersTunnel } from "../../model/tunnel/paths.ts"
+import { mayBePlain } from "../../model/tunnel/paths.ts"
 import type { AgentContext } from "../components.ts"
 import { type CauseSearch, diagnosis } from "../observations/cause-search.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
@@ -191,8 +191,7 @@ export class PeerCauses {
 
   #find(self: NodeRecord, peer: NodeRecord, packets: SoughtPacket[], send?: () => Promise<unknown>) {
     const { causes, clusterState } = this.#deps
-    const isPlain = mayBePlain(clusterState, self, peer) && !prefersTunnel(clusterState, self, peer)
-    return causes.find([...packets, ...neededPackets(self, peer, isPlain)], send)
+    return causes.find([...packets, ...neededPackets(self, peer, mayBePlain(clusterState, self, peer))], send)
   }
 }
 

@@ -6,22 +6,19 @@ import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { AgentContext } from "../components.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
-import { foreseeClearText } from "./clear-text.ts"
 import { assessProbe } from "./path-reports.ts"
-import type { PairFacts } from "./path-status.ts"
 import type { Paths } from "./paths.ts"
 import type { Prober } from "./prober.ts"
+import { canBePlain, requiresTunnel } from "../../model/tunnel/paths.ts"
 
 /** Maximum number of distinct probe requests that a node serves at the same time. */
 const PROBE_CALLS_MAX = 8
 
 export interface ProbeCallsOptions extends Pick<AgentContext, "nodeId" | "clusterState"> {
-  prober: Pick<Prober, "probe">
+  prober: Pick<Prober, "probe" | "probeInTunnel">
   paths: Pick<Paths, "pairsWith">
-  tunnel: Pick<TunnelManager, "reachesDirectly"> | null
+  tunnel: Pick<TunnelManager, "hasWireguard" | "reachesDirectly"> | null
   fallback: boolean
-  /** The value of `--prefer-tunnel`, or undefined if the operator has not chosen. */
-  preferTunnel: boolean | undefined
 }
 
 export class ProbeCalls {
@@ -48,23 +45,32 @@ export class ProbeCalls {
 
   async #probeAndAssess(peers: readonly NodeRecord[]): Promise<ProbeView[]> {
     const { prober, paths, fallback } = this.#deps
-    const views = await prober.probe(peers, { largest: true })
-    const pairs = new Map(paths.pairsWith(peers.map(({ id }) => id)).map((facts) => [facts.peer.name, facts]))
-    const assess = async (view: ProbeView, facts: PairFacts | undefined) =>
-      facts ? this.#withClearText(assessProbe(view, facts, fallback), facts) : view
-    return Promise.all(views.map((view) => assess(view, pairs.get(view.node))))
+    const pairs = paths.pairsWith(peers.map(({ id }) => id))
+    const tunnelled = pairs.filter(
+      ({ clusterState, self, peer }) =>
+        canBePlain(clusterState, self, peer) && requiresTunnel(clusterState, self, peer),
+    )
+    const [plain, ...inTunnel] = await Promise.all([
+      prober.probe(peers, { largest: true }),
+      ...tunnelled.map(({ peer }) => this.#probeTunnel(peer)),
+    ])
+    const views = new Map([...plain, ...inTunnel].map((view) => [view.node, view]))
+    return paths.pairsWith(peers.map(({ id }) => id)).flatMap((facts) => {
+      const view = views.get(facts.peer.name)
+      return view ? assessProbe(view, facts, fallback) : []
+    })
   }
 
-  async #withClearText(view: ProbeView, facts: PairFacts): Promise<ProbeView> {
-    const { clusterState, tunnel, preferTunnel } = this.#deps
-    if (!view.there.small || !view.back.small) return view
-    const current = (node: NodeRecord) => clusterState.nodes.get(node.id) ?? node
-    const unencrypted = await foreseeClearText(
-      () => ({ ...facts, self: current(facts.self), peer: current(facts.peer) }),
-      preferTunnel,
-      async () => (await tunnel?.reachesDirectly(facts.peer.id)) ?? false,
-    )
-    return unencrypted ? { ...view, unencrypted } : view
+  /** Probes a peer that may be reached only through the tunnel: first WireGuard's port, and then the path inside. */
+  async #probeTunnel(peer: NodeRecord): Promise<ProbeView> {
+    const { clusterState, nodeId, prober, tunnel } = this.#deps
+    const isAlive = clusterState.alive.has(peer.id)
+    const isDirect = isAlive && tunnel?.hasWireguard() === true && (await tunnel.reachesDirectly(peer.id))
+    // A tunnel may have started during the wait.
+    const ends = [nodeId, peer.id].flatMap((id) => clusterState.nodes.get(id) ?? [])
+    const view = await prober.probeInTunnel(ends[1] ?? peer)
+    const missingOn = ends.find((end) => !end.tunnel)?.name ?? null
+    return isAlive ? { ...view, tunnel: { isDirect, missingOn } } : view
   }
 
   #peersFor(reference: string | null): NodeRecord[] {

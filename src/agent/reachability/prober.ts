@@ -151,6 +151,18 @@ export class Prober {
     return views
   }
 
+  /** Probes the node inside the tunnel, which connects on demand. Never rejects. */
+  async probeInTunnel(node: NodeRecord): Promise<ProbeView> {
+    const { clusterState, nodeId, random } = this.#deps
+    const ends = [clusterState.nodes.get(nodeId) ?? node, node]
+    const full = Math.min(PROBE_PAYLOAD_MAX_BYTES, ...ends.map((end) => overlayMtu(end, true)))
+    const { address } = node.tunnel ?? node
+    const attempt = new ProbeAttempt({ ...node, address }, randomHex(random, 16), full, "tunnel")
+    if (ends.every(({ tunnel }) => tunnel)) await this.#ask(this.#begin(attempt), PROBE_TRIES_MAX)
+    this.#attempts.delete(attempt.key)
+    return { ...attempt.view({ small: false, full: false }, null, true), address: node.address }
+  }
+
   /**
    * Returns the largest payload that passes the tunnel to the node. Returns null if `full` passes, or if the size
    * cannot be determined. Never rejects.
@@ -188,15 +200,6 @@ export class Prober {
     await this.#ask(this.#begin(attempt), SEARCH_TRIES)
     this.#attempts.delete(attempt.key)
     return attempt.small
-  }
-
-  /** Returns true only if a small probe is sent and lost, and no frame of a workload arrives on this way. Never rejects. */
-  async isSilent(node: NodeRecord, way: ProbeWay): Promise<boolean> {
-    const attempt = this.#smallAttempt(node, way)
-    if (!attempt) return true
-    await this.#watching([attempt], () => this.#ask(this.#begin(attempt), SEARCH_TRIES))
-    this.#attempts.delete(attempt.key)
-    return !(attempt.small || attempt.frames.small || attempt.isInconclusive)
   }
 
   /** Returns the nodes that have answered only some of their probes since the last call, and the way of these probes. */

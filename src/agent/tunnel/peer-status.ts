@@ -16,6 +16,7 @@ import {
   type TunnelPeer,
 } from "../../overlay/tunnel/topology.ts"
 import { type Path, RANK, rankOf } from "./pair-paths.ts"
+import { installWireguardOn } from "../../model/diagnostics/probe.ts"
 
 /** A peer without a session counts as down after this time, which includes WireGuard's first retry. */
 const CONNECTING_MAX_MS = 6_000
@@ -174,7 +175,7 @@ export function peerProblems(
     (name): Problem => ({
       code: "tunnel_missing",
       message: `node ${name} cannot be reached: it has no WireGuard tunnel`,
-      hint: `\`ovl status\` on ${name} names what it lacks`,
+      hint: installWireguardOn(name),
       level: "error",
       peer: name,
     }),

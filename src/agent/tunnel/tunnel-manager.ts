@@ -357,8 +357,8 @@ export class TunnelManager {
       return [...peerProblems(this.#applied, this.#statuses(), isCutOff), ...this.#tunnel.slowdowns()]
     }
     const code = failure.code === "wireguard_missing" ? failure.code : "tunnel_failed"
-    const { self, peers } = this.#topology
-    const level = self.tenants || peers.some(carriesFrames) ? "error" : "warning"
+    const { self, peers, unreachable } = this.#topology
+    const level = self.tenants || unreachable.length > 0 || peers.some(carriesFrames) ? "error" : "warning"
     return [{ code, message: failure.message, hint: failure.hint || "ovl retries automatically", level }]
   }
 

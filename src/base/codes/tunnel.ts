@@ -33,14 +33,6 @@ export const TUNNEL_CODES = {
     causes: "A firewall drops UDP port 4794 between the nodes or to the server, or a router does not forward it.",
     remedy: "Open the port that the hint names. The direct path is taken up within seconds.",
   },
-  path_unencrypted: {
-    kinds: [],
-    problem: "warning",
-    means: "Workloads' traffic between two nodes is not encrypted, and one of them has a public address.",
-    causes: "Neither node prefers the tunnel, one lacks WireGuard, or the tunnel is blocked.",
-    remedy:
-      "Follow the hint, or run `ovl network update NET --secure`. To accept clear text, start the daemon with --no-prefer-tunnel.",
-  },
   tunnel_mtu: {
     kinds: [],
     problem: "warning",

@@ -1,7 +1,7 @@
 /** Decides from a node's own report and from the cluster's view whether the node works. */
 import { listOf } from "../../base/name-list.ts"
 import { MEMBER_STABLE_FROM_VOTERS } from "../../cluster/servers/membership-plan.ts"
-import { probeFaults, type ProbeView, withWorkaround } from "../../model/diagnostics/probe.ts"
+import { probeFaults, withWorkaround } from "../../model/diagnostics/probe.ts"
 import { healthOf, type NodeView } from "../../model/nodes/node.ts"
 import { STANDBY_PORT, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { NodeReport } from "./protocol.ts"
@@ -32,7 +32,6 @@ export function assessNode(report: NodeReport, nodes: readonly NodeView[], versi
     if (isOfOther) warnings.push(problem)
     else faults.push(problem)
   }
-  warnings.push(...status.problems.filter(({ code }) => code === "path_unencrypted"))
   const fault = (message: string) => faults.push({ message, hint: SEE_STATUS })
   if (listed?.state !== "alive" || listed.unverified) fault("the cluster does not list it as alive")
   else if (version !== null && listed.version !== version) fault(`it runs version ${listed.version}, not ${version}`)
@@ -51,15 +50,6 @@ export function assessNode(report: NodeReport, nodes: readonly NodeView[], versi
   return { faults, warnings }
 }
 
-/** Warns of the clear text of networks to come, since a new node has no workloads of which its status could warn. */
-function clearTextWarnings(probes: readonly ProbeView[]): Finding[] {
-  const exposed = probes.flatMap(({ node, unencrypted }) => (unencrypted ? { node, ...unencrypted } : []))
-  return [...Map.groupBy(exposed, ({ why }) => why)].map(([why, group]) => ({
-    message: `traffic to ${listOf(group.map(({ node }) => node))} will take a public path and not be encrypted, unless its network has --secure: ${why}`,
-    hint: group[0]!.hint,
-  }))
-}
-
 function assessPaths({ status, probes }: NodeReport, peers: readonly string[]): Health {
   const health: Health = { faults: [], warnings: [] }
   const probed = probes.filter(({ node, acrossNat }) => peers.includes(node) && !acrossNat)
@@ -69,7 +59,6 @@ function assessPaths({ status, probes }: NodeReport, peers: readonly string[]): 
       const findings = view.workaround || fault.code === "path_mtu" ? health.warnings : health.faults
       findings.push({ message: withWorkaround(fault, view), hint: fault.hint })
     }
-  health.warnings.push(...clearTextWarnings(probed))
   const paths = (status.paths ?? []).filter(({ node }) => peers.includes(node))
   for (const { node, kind, why } of paths)
     if (kind === "none" || kind === "connecting")
@@ -77,7 +66,7 @@ function assessPaths({ status, probes }: NodeReport, peers: readonly string[]): 
   const tunnels = (status.tunnel?.peers ?? []).filter(({ node, path }) => peers.includes(node) && path !== "idle")
   for (const { node, path, tls } of tunnels) {
     const message = `WireGuard (UDP port ${TUNNEL_PORT}) does not reach ${node}`
-    // Plain VXLAN carries the frames of a pair whose preferred tunnel fails.
+    // Plain VXLAN carries the frames of a pair whose tunnel is only tried or kept.
     const isPlain = paths.some((each) => each.node === node && each.kind === "vxlan")
     const findings = isPlain ? health.warnings : health.faults
     if (path === "connecting" || path === "down") findings.push({ message, hint: OPEN_TUNNEL })

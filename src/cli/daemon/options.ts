@@ -131,7 +131,7 @@ export const DAEMON_OPTIONS = {
   "prefer-tunnel": {
     kind: "flag",
     config: "prefer-tunnel",
-    description: "Try WireGuard before unencrypted VXLAN (default: with a public address; or --no-prefer-tunnel)",
+    description: "Send all traffic through WireGuard (default: with a public address; or --no-prefer-tunnel)",
   },
   "public-address": {
     kind: "text",

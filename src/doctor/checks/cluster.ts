@@ -28,7 +28,7 @@ export const tunnel: Check = {
 }
 
 function tunnelFindings({ node, problems, paths: inUse = [] }: StatusView, view: TunnelView): Finding[] {
-  // Plain VXLAN carries the frames of a pair whose preferred tunnel fails.
+  // Plain VXLAN carries the frames of a pair whose tunnel is only tried or kept.
   const isBypassed = (peer?: string) => inUse.some((path) => path.node === peer && path.kind === "vxlan")
   const paths = view.peers.flatMap((peer) => {
     const name = `tunnel ${node.name} - ${peer.node}`

@@ -5,6 +5,7 @@ import type { PathView, Problem } from "../../model/nodes/node.ts"
 import { explainedPath } from "../../model/tunnel/usage.ts"
 import { type Check, failed, type Finding, ok, skipped, warning, withoutDaemon } from "../check.ts"
 import { firewalldRemedy } from "../firewall/blockages.ts"
+import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 
 /** Checks whether VXLAN passes between this node and every other node, in each direction. */
 export const paths: Check = {
@@ -45,6 +46,10 @@ export function pathFindings(self: string, view: ProbeView, isAlive: boolean, re
   const faults = probeFaults(self, view)
   const [first] = faults
   if (first?.code === "probe_unanswered") return [(isAlive ? failed : warning)(first.message, first.hint, pair)]
+  if (view.tunnel) {
+    if (!first) return [ok(`WireGuard passes on UDP port ${TUNNEL_PORT}`, pair)]
+    return [(view.workaround ? warning : failed)(withWorkaround(first, view), first.hint, pair)]
+  }
   return (["there", "back"] as const).map((direction) => {
     const name = direction === "there" ? `way ${self} -> ${view.node}` : `way ${view.node} -> ${self}`
     const passed = view[direction]

@@ -78,12 +78,14 @@ function nodeFacts({ facts, identity, address: chosen, bind, answers }: KnownHos
   const role = self?.role ?? identity?.role
   const listener = servers.find(({ host }) => host === address) ?? parseAddress(bind)
   const tunnel = answers?.status.tunnel
+  const probes = Array.isArray(answers?.paths) ? answers.paths : []
   const workload = answers?.endpoints.find(({ node, egress }) => node === self?.name && egress)?.egress
   return {
     address,
     device: own?.device ?? null,
     subnet: own ? subnetOfInterface(own.address) : null,
-    peers: troubledFirst(peers, answers?.paths ?? []),
+    peers: troubledFirst(peers, probes),
+    tunnelOnly: new Set(probes.flatMap(({ node, tunnel }) => (tunnel ? node : []))),
     clusterPort: role === "client" ? null : listener.port,
     serversPort: servers.find(({ host }) => host !== address)?.port,
     isBehindNat: self?.nat === true,
@@ -95,8 +97,8 @@ function nodeFacts({ facts, identity, address: chosen, bind, answers }: KnownHos
 }
 
 /** Puts the nodes that have failed or lose probes first, because a large cluster is not followed to its last node. */
-function troubledFirst(peers: readonly NodeView[], paths: readonly ProbeView[] | Error): NodeView[] {
-  const lost = paths instanceof Error ? [] : paths.filter(({ there, back }) => !there.small || !back.small)
+function troubledFirst(peers: readonly NodeView[], paths: readonly ProbeView[]): NodeView[] {
+  const lost = paths.filter(({ there, back }) => !there.small || !back.small)
   const names = new Set(lost.flatMap(({ node, acrossNat }) => (acrossNat ? [] : node)))
   const isTroubled = ({ name, state }: NodeView) => state === "failed" || names.has(name)
   return peers.toSorted((a, b) => Number(isTroubled(b)) - Number(isTroubled(a)))

@@ -12,7 +12,7 @@ import {
   subnetSize,
 } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
-import { isPrivateAddress } from "../../model/nodes/node-addresses.ts"
+import { isPrivateAddress, isPublicAddress } from "../../model/nodes/node-addresses.ts"
 import type { NodeView } from "../../model/nodes/node.ts"
 import {
   HELLO_PORT,
@@ -42,6 +42,8 @@ export interface NodeFacts {
   device: string | null
   subnet: Subnet | null
   peers: readonly Peer[]
+  /** The names of the peers that this node reaches only through the tunnel. */
+  tunnelOnly?: ReadonlySet<string>
   /** The cluster's TCP port on this host; null on a client. */
   clusterPort: number | null
   /** The TCP port of the other servers. */
@@ -86,9 +88,11 @@ export function needsOf(facts: NodeFacts): Need[] {
   const add = (kind: Need["kind"], what: string, ports: Omit<PortOpening, "peers">, others: readonly Peer[]) => {
     if (others.length > 0 || facts.peers.length === 0) needs.push(portNeed(facts, { kind, what }, ports, others))
   }
-  if (!isBehindNat) {
-    add("vxlan", "VXLAN", vxlan, reachable)
-    add("vxlan", "outgoing VXLAN", { ...vxlan, isOutgoing: true }, reachable)
+  const isPublicAndAlone = facts.peers.length === 0 && isPublicAddress(facts.address)
+  if (!isBehindNat && !isPublicAndAlone) {
+    const plain = reachable.filter(({ name }) => !facts.tunnelOnly?.has(name))
+    add("vxlan", "VXLAN", vxlan, plain)
+    add("vxlan", "outgoing VXLAN", { ...vxlan, isOutgoing: true }, plain)
   }
   if (clusterPort !== null)
     add("cluster", `connections to the cluster's TCP port ${clusterPort}`, tcp(clusterPort), peers)

@@ -1,14 +1,12 @@
 /** A probe of the VXLAN path between two nodes: each direction separately, with small and with full-size frames. */
 import * as z from "zod"
+import { TUNNEL_PORT } from "../tunnel/addresses.ts"
 
 /** Whether frames passed; null if that is unknown, because the other node's daemon did not take part. */
 const passedSchema = z.boolean().nullable()
 
 const probeDirectionSchema = z.object({ small: passedSchema, full: passedSchema })
 export type ProbeDirection = z.infer<typeof probeDirectionSchema>
-
-const clearTextCauseSchema = z.object({ why: z.string(), hint: z.string() })
-export type ClearTextCause = z.infer<typeof clearTextCauseSchema>
 
 export const probeViewSchema = z.object({
   /** The other node's name. */
@@ -31,8 +29,11 @@ export const probeViewSchema = z.object({
   acrossNat: z.literal(true).optional(),
   /** How ovl works around the lost frames. It is set only if frames are lost and there is a workaround. */
   workaround: z.string().optional(),
-  /** Set if the nodes share no network without `--secure` yet, and such a network would send clear text on a public path. */
-  unencrypted: clearTextCauseSchema.optional(),
+  /**
+   * Set if the nodes use only the WireGuard tunnel, inside which the frames were probed. `isDirect` says whether the
+   * other node answers at WireGuard's port, and `missingOn` names a node that has no tunnel.
+   */
+  tunnel: z.object({ isDirect: z.boolean(), missingOn: z.string().nullable() }).optional(),
 })
 export type ProbeView = z.infer<typeof probeViewSchema>
 
@@ -50,7 +51,8 @@ export interface ProbeFault {
 
 /** The faults of the path between the node `self` and the other one, for each direction. */
 export function probeFaults(self: string, view: ProbeView): ProbeFault[] {
-  const { there, back } = view
+  const { there, back, tunnel } = view
+  if (tunnel) return tunnel.isDirect ? [] : [tunnelFault(self, view.node, tunnel.missingOn)]
   if (there.small === null && back.small === null) return [unansweredFault(view)]
   return [...directionFaults(self, view, "there"), ...directionFaults(self, view, "back")]
 }
@@ -90,6 +92,22 @@ function pathHint({ largest, address }: ProbeView): string {
     return "raise the MTU of the network between the hosts, or lower the MTU of their network interfaces"
   const underlay = largest + (address.includes(":") ? 70 : 50)
   return `the path carries packets of ${underlay} bytes: set this MTU on the network interface of both hosts, and ovl follows`
+}
+
+function tunnelFault(self: string, peer: string, missingOn: string | null): ProbeFault {
+  const fault = { code: "path_blocked", direction: null } as const
+  if (missingOn !== null) {
+    const message = `traffic between ${self} and ${peer} needs WireGuard, and ${missingOn} has no tunnel`
+    return { ...fault, message, hint: installWireguardOn(missingOn) }
+  }
+  const message = `WireGuard between ${self} and ${peer} (UDP port ${TUNNEL_PORT}) is blocked`
+  const hint = `allow UDP port ${TUNNEL_PORT} between ${self} and ${peer}, in both directions, also in a provider's firewall`
+  return { ...fault, message, hint }
+}
+
+/** Returns the hint for a node that has no tunnel. */
+export function installWireguardOn(node: string): string {
+  return `install the package wireguard-go on ${node}; if it has WireGuard, \`ovl status\` there names the cause`
 }
 
 function unansweredFault({ node, address }: ProbeView): ProbeFault {

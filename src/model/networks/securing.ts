@@ -1,11 +1,10 @@
 /** The change of an unencrypted network into a secure one: the nodes that it concerns, and what forbids it. */
 import { OvlError, SubjectError } from "../../base/errors.ts"
-import { listOf } from "../../base/name-list.ts"
 import { familyOf } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import type { NodeRecord } from "../nodes/node.ts"
 import { endpointsBeside, isNamedRouter } from "../routing/router-networks.ts"
-import { commandIn, mayServe } from "../tenants/tenant.ts"
+import { mayServe } from "../tenants/tenant.ts"
 import { IPV6_MTU_MIN_BYTES, narrowestNode, overlayMtu, vxlanOverhead } from "../views.ts"
 import type { NetworkRecord } from "./network.ts"
 
@@ -67,31 +66,4 @@ function checkRouters(clusterState: ClusterState, network: NetworkRecord, togeth
       hint: "give both networks `secure: true` in one file of `ovl apply`, or make both secure while the route is removed",
     })
   }
-}
-
-/**
- * Returns the end of a hint that names the commands which make the unencrypted networks between two nodes secure. It is
- * empty if the nodes share no such network.
- */
-export function securingHint({
-  clusterState,
-  self,
-  peer,
-}: {
-  clusterState: ClusterState
-  self: NodeRecord
-  peer: NodeRecord
-}): string {
-  const published = clusterState.publishedNetworks()
-  const own = new Set(clusterState.indexOfNode(self.id).byNetwork.keys())
-  const isOnPeer = (id: string) => clusterState.indexOfNode(peer.id).byNetwork.count(id) > 0
-  const shared = [...own.union(published)].filter((id) =>
-    published.has(id) ? own.has(id) || isOnPeer(id) : isOnPeer(id),
-  )
-  const commands = shared
-    .flatMap((id) => clusterState.networks.get(id) ?? [])
-    .flatMap(({ name, tenant, secure }) =>
-      secure ? [] : `\`${commandIn(tenant, `network update ${name} --secure`)}\``,
-    )
-  return commands.length > 0 ? `; or encrypt for good, without a restart: ${listOf(commands.sort())}` : ""
 }

@@ -17,8 +17,6 @@ export const pathFaultSchema = z.object({
    * without frames, until a probe has passed it, or for a while after plain VXLAN works again.
    */
   tunnel: z.enum(["used", "kept"]).optional(),
-  /** Set if the two nodes prefer the tunnel, but only plain VXLAN works. */
-  tunnelFails: z.literal(true).optional(),
   /** The largest network MTU whose frames pass the path: `mtu` in plain VXLAN, and `tunnelMtu` in the tunnel. */
   mtu: z.int().min(MTU_MIN_BYTES).optional(),
   tunnelMtu: z.int().min(MTU_MIN_BYTES).optional(),
@@ -79,8 +77,8 @@ export const nodeRecordSchema = z.object({
   /** The faults that this node has found on its paths to other nodes, by the peer's id. */
   paths: z.record(z.string(), pathFaultSchema).nullish(),
   /**
-   * True if the node prefers the tunnel to plain VXLAN, by its option or by default. False if its operator has chosen
-   * `--no-prefer-tunnel`.
+   * True if the node never uses plain VXLAN, because of its option or its public address. False if its operator has
+   * chosen `--no-prefer-tunnel`.
    */
   preferTunnel: z.boolean().nullish(),
   /** Present while the node takes part in the WireGuard tunnel. */
@@ -94,20 +92,12 @@ export const nodeRecordSchema = z.object({
   joinHash: z.string().nullish(),
   /** The id of the token that the node joined with. Left out for the first server, and by servers before 0.4.0. */
   joinToken: z.string().optional(),
-  /** A copy of `foundedBy` of the cluster's record, which only servers have. Read it with `hasNewDefaults`. */
+  /** A copy of `foundedBy` of the cluster's record. Only nodes of 0.6.0 read it. */
   foundedBy: z.string().optional(),
   /** A copy of `clusterVersion` of the cluster's record. Read it with `raisedVersion`. */
   clusterVersion: z.string().optional(),
 })
 export type NodeRecord = z.infer<typeof nodeRecordSchema>
-
-/**
- * Whether 0.6.0 or later founded the cluster of these nodes. Pass all node records: the record of a node that joined
- * through a server of 0.5.0 does not say so.
- */
-export function hasNewDefaults(nodes: Iterable<NodeRecord>): boolean {
-  return Iterator.from(nodes).some(({ foundedBy }) => foundedBy !== undefined)
-}
 
 export const nodeViewSchema = z.object({
   id: z.string(),

@@ -1,7 +1,7 @@
 /**
  * Decides from the cluster state which frames use the WireGuard tunnel: the frames of a secure network, of a node that
  * is limited to tenants or has no usable VTEP, of a pair of nodes between which plain VXLAN does not pass, and of a pair
- * that prefers the tunnel.
+ * that requires the tunnel.
  */
 import { familyOf } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
@@ -21,12 +21,8 @@ export const LISTED_PATHS_MAX = 256
 
 interface ClusterPaths {
   nodesVersion: number
-  /** Whether some node prefers the tunnel. */
+  /** Whether some node requires the tunnel. */
   hasPreference: boolean
-  /** The first pair for which a record lists that the preferred tunnel fails. Empty if no record does. */
-  failingPair: readonly NodeRecord[]
-  /** Whether more than two nodes are not limited to tenants. */
-  hasSeveralPairs: boolean
   /** Whether the nodes have VTEPs of both address families. */
   isMixed: boolean
   /** Whether a network that is not secure needs the tunnel, or did a moment ago. */
@@ -58,21 +54,11 @@ function clusterPaths(clusterState: Nodes): ClusterPaths {
   )
   const isMixed = new Set(unlimited.map(({ address }) => familyOf(address))).size > 1
   const hasPreference = unlimited.some(({ preferTunnel }) => preferTunnel)
-  const [failingPair = []] = unlimited.flatMap((node) =>
-    Object.entries(node.paths ?? {})
-      .filter(([id, { tunnelFails }]) => tunnelFails && ids.has(id))
-      .map(([id]) => [node, clusterState.nodes.get(id)!]),
-  )
   const needsTunnel = isMixed || hasPreference || unlimited.some(({ nat }) => nat) || uses.some(Boolean)
-  const tunnelsIpv6 =
-    isMixed ||
-    (hasPreference && failingPair.length === 0) ||
-    (uses.includes("used") && unlimited.every(({ tunnel }) => tunnel))
+  const tunnelsIpv6 = isMixed || hasPreference || (uses.includes("used") && unlimited.every(({ tunnel }) => tunnel))
   const paths = {
     nodesVersion: clusterState.nodesVersion,
     hasPreference,
-    failingPair,
-    hasSeveralPairs: unlimited.length > 2,
     isMixed,
     needsTunnel,
     tunnelsIpv6,
@@ -82,44 +68,19 @@ function clusterPaths(clusterState: Nodes): ClusterPaths {
   return paths
 }
 
-/** Whether some node prefers the tunnel to plain VXLAN. */
+/** Whether some node requires the tunnel. */
 export function hasTunnelPreference(clusterState: Nodes): boolean {
   return clusterPaths(clusterState).hasPreference
 }
 
 /**
- * Whether the pair prefers the tunnel to plain VXLAN, because either node does. Nodes with IPv6 VTEPs tunnel all frames
- * or none, so the preference of any node holds for them.
+ * Whether the pair never uses plain VXLAN, because either node has a public address or `--prefer-tunnel`. Its frames
+ * are dropped while it has no tunnel. A node with an IPv6 VTEP and a tunnel sends all frames there or none, so the
+ * choice of any node holds for it.
  */
-export function prefersTunnel(clusterState: Nodes, a: NodeRecord, b: NodeRecord): boolean {
+export function requiresTunnel(clusterState: Nodes, a: NodeRecord, b: NodeRecord): boolean {
   if (!hasTunnelPreference(clusterState)) return false
-  return a.preferTunnel === true || b.preferTunnel === true || familyOf(a.address) === 6
-}
-
-/** Whether the pair prefers the tunnel and both nodes have one. Their session then stays up even while it fails. */
-export function triesTunnel(clusterState: Nodes, a: NodeRecord, b: NodeRecord): boolean {
-  return a.tunnel != null && b.tunnel != null && prefersTunnel(clusterState, a, b)
-}
-
-/** Whether the pair prefers the tunnel, and would use plain VXLAN without that preference. */
-export function onlyPrefersTunnel(clusterState: Nodes, a: NodeRecord, b: NodeRecord): boolean {
-  if (!prefersTunnel(clusterState, a, b) || !mayBePlain(clusterState, a, b)) return false
-  // A pair with IPv4 VTEPs of which one has no tunnel uses plain VXLAN already.
-  if (familyOf(a.address) === 4 && !triesTunnel(clusterState, a, b)) return false
-  return !faultsBetween(clusterState, a, b).some(({ tunnel }) => tunnel === "used")
-}
-
-/**
- * Whether the node's preferred tunnel stays on a relay or a TLS link although plain VXLAN passes. Nodes with IPv6 VTEPs
- * leave the tunnel all together, which would end the encryption of other pairs whose tunnel works.
- */
-export function keepsDetour(clusterState: Nodes, node: NodeRecord): boolean {
-  return familyOf(node.address) === 6 && clusterPaths(clusterState).hasSeveralPairs
-}
-
-/** Returns the pair whose failing tunnel keeps this node with an IPv6 VTEP on plain VXLAN, or an empty list. */
-export function failureAmongIpv6(clusterState: Nodes, node: NodeRecord): readonly NodeRecord[] {
-  return familyOf(node.address) === 6 ? clusterPaths(clusterState).failingPair : []
+  return [a, b].some(({ preferTunnel, address, tunnel }) => preferTunnel || (familyOf(address) === 6 && tunnel))
 }
 
 export function hasLimitedNodes(clusterState: Nodes): boolean {
@@ -167,8 +128,13 @@ export function isSecureAmong(clusterState: Nodes, network: Network, nodes: read
   return nodes.some(({ address, tunnel, tenants }) => !tenants && tunnel != null && familyOf(address) === 6)
 }
 
-/** Whether plain VXLAN between the two nodes is worth a probe. */
+/** Whether plain VXLAN between the two nodes is allowed, and worth a probe. */
 export function mayBePlain(clusterState: Nodes, a: NodeRecord, b: NodeRecord): boolean {
+  return canBePlain(clusterState, a, b) && !requiresTunnel(clusterState, a, b)
+}
+
+/** Whether the addresses and limits of the two nodes leave room for plain VXLAN. */
+export function canBePlain(clusterState: Nodes, a: NodeRecord, b: NodeRecord): boolean {
   if (isNeverPlain(a) || isNeverPlain(b) || familyOf(a.address) !== familyOf(b.address)) return false
   return !clusterPaths(clusterState).isMixed || familyOf(a.address) === 4 || !(a.tunnel || b.tunnel)
 }
@@ -188,10 +154,9 @@ export function isTunnelled(clusterState: Nodes, network: Network, a: NodeRecord
     return true
   if (a.id === b.id) return false
   if (a.displaced || b.displaced || familyOf(a.address) !== familyOf(b.address)) return true
+  if (requiresTunnel(clusterState, a, b)) return true
   if (a.tunnel == null || b.tunnel == null || familyOf(a.address) === 6) return false
-  const faults = faultsBetween(clusterState, a, b)
-  if (faults.some(({ tunnel }) => tunnel === "used")) return true
-  return prefersTunnel(clusterState, a, b) && !faults.some(({ tunnelFails }) => tunnelFails)
+  return faultsBetween(clusterState, a, b).some(({ tunnel }) => tunnel === "used")
 }
 
 /**
@@ -211,18 +176,18 @@ export function vtepOf(clusterState: Nodes, network: Network, from: NodeRecord, 
 export function addressingOf(clusterState: Nodes, node: NodeRecord): string {
   if (usesOnlyTunnel(clusterState, node)) return `${node.state} tunnel`
   const tunnelled = familyOf(node.address) === 6 && node.tunnel ? clusterPaths(clusterState).limitedTenants : null
-  return [node.state, node.address, ...(tunnelled ?? [])].join(" ")
+  return [node.state, node.address, node.preferTunnel === true, ...(tunnelled ?? [])].join(" ")
 }
 
 /**
  * Whether some frames between these nodes of a network use the tunnel, and the MTU of the narrowest listed path. A node
- * that prefers the tunnel counts even while it is alone or its tunnel fails, so that the network's MTU stays the same.
+ * that requires the tunnel counts even while it is alone or has no tunnel yet, so that the network's MTU stays the same.
  * `isPreferred` says whether such a node counts on a network that is not secure.
  */
 export function pathsAmong(clusterState: Nodes, network: Network, nodes: readonly NodeRecord[]) {
   let usesTunnel = isSecureAmong(clusterState, network, nodes)
   usesTunnel ||= nodes.some((node) => node.state === "member" && usesOnlyTunnel(clusterState, node))
-  const isPreferred = nodes.some((node) => node.state === "member" && triesTunnel(clusterState, node, node))
+  const isPreferred = nodes.some((node) => node.state === "member" && requiresTunnel(clusterState, node, node))
   usesTunnel ||= isPreferred
   let narrowest = Number.POSITIVE_INFINITY
   const listing = nodes.filter(({ paths }) => paths)

@@ -5,7 +5,7 @@ import { familyOf } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import { candidateAddresses } from "../../model/nodes/node-addresses.ts"
-import { faultsBetween, isTunnelled, triesTunnel, usesOnlyTunnel } from "../../model/tunnel/paths.ts"
+import { faultsBetween, isTunnelled, usesOnlyTunnel } from "../../model/tunnel/paths.ts"
 import { sharedNetworks } from "../../model/services/ports.ts"
 import { isInTunnelRange, RELAYS_MAX, slotOf, TUNNEL_NUMBER_MAX, tunnelNumber } from "../../model/tunnel/addresses.ts"
 import { passthroughPort } from "../../model/tunnel/passthrough.ts"
@@ -36,7 +36,7 @@ export interface TunnelPeer {
   sendsFromAddress: boolean
   /** The largest MTU of the shared networks that use or try the tunnel; 0 without such a network. */
   mtu: number
-  /** Set if all shared networks use plain VXLAN until the preferred tunnel works again. */
+  /** Set if all shared networks use plain VXLAN, and the session is only tried or kept. */
   isBypassed?: true
   /**
    * The largest network MTU that the path to the peer carries, if it is smaller than the shared networks need;
@@ -139,10 +139,7 @@ function peerOf(clusterState: ClusterState, own: OwnFacts, node: NodeRecord, sha
   const mtu = Math.min(sharedMtu, overlayMtu(self, true), overlayMtu(node, true))
   const narrowest = Math.min(mtu, ...faults.map(({ tunnelMtu }) => tunnelMtu ?? mtu))
   const isLimited = node.tenants != null
-  const isDetoured =
-    faults.some((fault) => fault.tunnel) ||
-    triesTunnel(clusterState, self, node) ||
-    isTunnelled(clusterState, { secure: false }, self, node)
+  const isDetoured = faults.some((fault) => fault.tunnel) || isTunnelled(clusterState, { secure: false }, self, node)
   return {
     id,
     name,
@@ -180,7 +177,7 @@ function sharedMtus(clusterState: ClusterState, self: NodeRecord, tried?: Readon
       if (!node || id === self.id) continue
       const isUsed = isTunnelled(clusterState, network, self, node)
       const isKept = faultsBetween(clusterState, self, node).some(({ tunnel }) => tunnel)
-      if (!isUsed && !isKept && !triesTunnel(clusterState, self, node) && !tried?.has(network.id)) continue
+      if (!isUsed && !isKept && !tried?.has(network.id)) continue
       const before = mtus.get(id) ?? { mtu, isUsed }
       mtus.set(id, { mtu: Math.max(mtu, before.mtu), isUsed: isUsed || before.isUsed })
     }

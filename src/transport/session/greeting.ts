@@ -29,7 +29,7 @@ export interface Greeting {
   version?: string
   /** The `HOST:PORT` that the connecting side has dialled, from which a server behind NAT learns its public address. */
   dialled?: string
-  /** In a server's welcome to a joining node: the server's advertised `ADDR:PORT`, if 0.6.0 or later founded the cluster. */
+  /** In a server's welcome to a joining node: the server's advertised `ADDR:PORT`. */
   advertised?: string
   /** A server's disaster recoveries, and whether it has a leader. */
   recoveries?: Recovery[]

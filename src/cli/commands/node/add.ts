@@ -34,7 +34,7 @@ export const nodeAdd = defineCommand({
     "prefer-tunnel": {
       kind: "flag",
       variable: "OVL_NODE_ADD_PREFER_TUNNEL",
-      description: "New nodes try WireGuard before unencrypted VXLAN (default: as `ovl join`; or --no-prefer-tunnel)",
+      description: "New nodes send all traffic through WireGuard (default: as `ovl join`; or --no-prefer-tunnel)",
     },
     binary: {
       kind: "text",
