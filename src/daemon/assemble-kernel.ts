@@ -47,6 +47,7 @@ export function assembleKernel(
     storedSubnets: options.storedSubnets,
     restartAdvice: () => daemonAction("restart"),
     ownRoutes: ownRoutes.ids,
+    keepSidePrefixes: (found, peers) => ownRoutes.keepSidePrefixes(found, peers),
     onReconciled,
     onRenamed,
     onAttached,

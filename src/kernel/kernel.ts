@@ -183,6 +183,11 @@ export interface Kernel {
   foreignIpv6Devices(): string[]
   /** Returns the VPN that has taken the host's default route of this family, or null. */
   vpn(family: Family): Vpn | null
+  /**
+   * Returns the prefixes of the routes by which this host reaches these peers on a device without a default route. If
+   * `source` is a single address on such a device, as with Tailscale, it returns the prefix of all addresses.
+   */
+  sidePrefixes(source: string, peers: readonly string[]): string[]
   /** Returns the number of packets that a device of the host has received; 0 if the device is missing. */
   receivedPackets(device: string): number
   /**

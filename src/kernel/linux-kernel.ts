@@ -122,6 +122,7 @@ import { LinuxKernelWatch } from "./watch/linux-kernel-watch.ts"
 import type { TableContext } from "./tables/owned-table.ts"
 import { linuxClientNamespaces } from "./wireguard/client-device.ts"
 import { moveToSecureTransit } from "./services/ports/moved-connections.ts"
+import { readSidePrefixes } from "./routing/side-routes.ts"
 
 export interface LinuxKernelOptions {
   /** File below the run directory that keeps the host's original settings. */
@@ -314,6 +315,10 @@ export class LinuxKernel implements Kernel {
 
   vpn(family: Family): Vpn | null {
     return readVpn(this.namespaces.host, family)
+  }
+
+  sidePrefixes(source: string, peers: readonly string[]): string[] {
+    return readSidePrefixes(this.namespaces.host, source, peers)
   }
 
   receivedPackets(device: string): number {

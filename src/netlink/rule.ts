@@ -29,6 +29,7 @@ const FRA_FWMASK = 16
 const FRA_PROTOCOL = 21
 const FRA_IP_PROTO = 22
 const FRA_SPORT_RANGE = 23
+const FRA_DPORT_RANGE = 24
 const NO_SUPPRESSION = 0xffff_ffff
 const IPPROTO_UDP = 17
 /**
@@ -71,9 +72,12 @@ export interface FamilyRule {
   priority: number
 }
 
-/** UDP packets from these ports, both included, use `table`. */
+/** A range of ports that includes both ends. */
+type PortRange = readonly [first: number, last: number]
+
+/** UDP packets from these ports use `table`. */
 export interface PortRule {
-  udpSourcePorts: readonly [first: number, last: number]
+  udpSourcePorts: PortRange
   table: number
   priority: number
 }
@@ -90,6 +94,8 @@ export interface SourceRule {
 }
 
 interface RuleOptions {
+  /** Only UDP packets to these ports match. The decoder does not check that the rule's IP protocol is UDP. */
+  udpDestinationPorts?: PortRange
   /** Results with a prefix of at most this length are ignored. */
   suppressPrefix?: number
   /** The number that identifies which program added the rule. The default is 0, as with `ip`. */
@@ -108,7 +114,7 @@ export interface Rule extends Omit<MarkRule, "device">, RuleOptions {
   /** The destination prefix that the rule matches; omitted for any. */
   dst?: string
   /** The rule's range of source ports. The decoder does not check that the rule's IP protocol is UDP. */
-  udpSourcePorts?: PortRule["udpSourcePorts"]
+  udpSourcePorts?: PortRange
   /** True if the source prefix is the rule's only condition. */
   bySourceOnly: boolean
 }
@@ -138,12 +144,12 @@ function put(target: RequestTarget, type: number, flags: number, spec: RuleSpec)
     writer.attributeU32(FRA_FWMARK, spec.mark)
     writer.attributeU32(FRA_FWMASK, spec.mask)
   }
-  if ("udpSourcePorts" in spec) {
-    const [first, last] = spec.udpSourcePorts
-    writer.attributeU8(FRA_IP_PROTO, IPPROTO_UDP)
-    // The two ports form a `struct fib_rule_port_range`, in little-endian order.
-    writer.attributeU32(FRA_SPORT_RANGE, last * 0x1_0000 + first)
-  }
+  const sourcePorts = "udpSourcePorts" in spec ? spec.udpSourcePorts : undefined
+  if (sourcePorts || spec.udpDestinationPorts) writer.attributeU8(FRA_IP_PROTO, IPPROTO_UDP)
+  // The two ports form a `struct fib_rule_port_range`, in little-endian order.
+  const rangeOf = ([first, last]: PortRange) => last * 0x1_0000 + first
+  if (sourcePorts) writer.attributeU32(FRA_SPORT_RANGE, rangeOf(sourcePorts))
+  if (spec.udpDestinationPorts) writer.attributeU32(FRA_DPORT_RANGE, rangeOf(spec.udpDestinationPorts))
   if (spec.suppressPrefix !== undefined) writer.attributeU32(FRA_SUPPRESS_PREFIXLEN, spec.suppressPrefix)
   if (spec.protocol !== undefined) writer.attributeU8(FRA_PROTOCOL, spec.protocol)
   writer.attributeU32(FRA_TABLE, table)
@@ -177,13 +183,12 @@ export interface AnyRule extends Rule {
   /** True if the rule selects only packets with a TOS, a tunnel id, a bound device, a VRF or a user other than root. */
   isForOthers: boolean
   ipProtocol?: number
-  destinationPorts?: readonly [first: number, last: number]
 }
 
 /** The actions of rules, by their numbers FR_ACT_*. */
 const ACTIONS = ["nop", "lookup", "goto", "nop", "nop", "nop", "blackhole", "unreachable", "prohibit"] as const
 const FIB_RULE_INVERT = 2
-const SELECTORS = { goto: 4, tunnelId: 12, oifname: 17, l3mdev: 19, uidRange: 20, destinationPorts: 24 } as const
+const SELECTORS = { goto: 4, tunnelId: 12, oifname: 17, l3mdev: 19, uidRange: 20 } as const
 
 /** All rules of a family, by priority. A kernel without rules looks up the tables `local` and `main`. */
 export function listAll(socket: QuerySocket, family: Family): AnyRule[] {
@@ -208,8 +213,6 @@ function decodeAny(message: ReceivedMessage): AnyRule {
     const { type } = attributes
     if (type === SELECTORS.goto) rule.target = attributes.u32()
     else if (type === FRA_IP_PROTO) rule.ipProtocol = attributes.u8()
-    else if (type === SELECTORS.destinationPorts)
-      rule.destinationPorts = [attributes.u32() & 0xffff, attributes.u32() >>> 16]
     else if (type === SELECTORS.uidRange) rule.isForOthers ||= view.getUint32(attributes.start, true) !== 0
     else if (type === SELECTORS.tunnelId || type === SELECTORS.oifname || type === SELECTORS.l3mdev)
       rule.isForOthers = true
@@ -246,6 +249,8 @@ function decodeSelectors(message: ReceivedMessage): Rule {
     else if (attributes.type === FRA_FWMASK) rule.mask = attributes.u32()
     else if (attributes.type === FRA_SPORT_RANGE)
       rule.udpSourcePorts = [attributes.u32() & 0xffff, attributes.u32() >>> 16]
+    else if (attributes.type === FRA_DPORT_RANGE)
+      rule.udpDestinationPorts = [attributes.u32() & 0xffff, attributes.u32() >>> 16]
     else if (attributes.type === FRA_PROTOCOL && attributes.u8() !== 0) rule.protocol = attributes.u8()
     else if (attributes.type === FRA_SUPPRESS_PREFIXLEN && attributes.u32() !== NO_SUPPRESSION)
       rule.suppressPrefix = attributes.u32()

@@ -27,6 +27,7 @@ import {
 import { addressOf, dropInput, pings, SECRET, UnderlayTap } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
 import { NO_WG_QUICK, WireguardDevice } from "../support/wireguard-device.ts"
+import { shareNetwork } from "../support/public-hosts.ts"
 
 setDefaultTimeout(DOCKER_TEST_MS)
 

@@ -9,7 +9,7 @@ import { formatSubnet, subnetOfInterface } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { FirewallState, PolicyDefault, PublishedPort, RouterInput } from "../../model/kernel/firewall.ts"
-import { addressingOf } from "../../model/tunnel/paths.ts"
+import { addressingOf, mayBePlain } from "../../model/tunnel/paths.ts"
 import { nodeUsesTunnel } from "../../model/tunnel/usage.ts"
 import type { ServicePortsState } from "../../model/services/ports.ts"
 import { publishedPorts } from "../../overlay/desired-egress.ts"
@@ -41,6 +41,8 @@ export interface FirewallInputsOptions extends Pick<AgentContext, "nodeId" | "cl
   ports: Pick<ServicePorts, "state" | "version" | "transitIds">
   /** The ids of the routes for whose destination the host has had a route of its own. */
   ownRoutes: ReadonlySet<string>
+  /** Remembers the prefixes of side routes, and returns all those remembered that still contain one of the peers. */
+  keepSidePrefixes: (found: readonly string[], peers: readonly string[]) => readonly string[]
 }
 
 /** The inputs from which the firewall rules are computed, as they were at one moment. */
@@ -82,6 +84,7 @@ export class FirewallInputs {
   #policyDefaults: PolicyDefault[] = []
   /** The VPNs that have taken the default route, as `readForeignDevices` has last found them. */
   #vpns: Vpn[] = []
+  #sideRoutes: FirewallState["sideRoutes"]
 
   constructor(private readonly deps: FirewallInputsOptions) {}
 
@@ -90,11 +93,12 @@ export class FirewallInputs {
    * have changed. Call this when the host's devices, addresses or routes may have changed.
    */
   readForeignDevices(): boolean {
-    const before = [this.#foreignDevices, this.#policyDefaults, this.#vpns]
+    const before = [this.#foreignDevices, this.#policyDefaults, this.#vpns, this.#sideRoutes]
     this.#foreignDevices = this.deps.kernel.foreignIpv6Devices()
     this.#policyDefaults = this.#readRouterInputs().flatMap(({ policyDefault }) => policyDefault ?? [])
     this.#vpns = ([4, 6] as const).flatMap((family) => this.deps.kernel.vpn(family) ?? [])
-    return !Bun.deepEquals(before, [this.#foreignDevices, this.#policyDefaults, this.#vpns])
+    this.#sideRoutes = this.#readSideRoutes()
+    return !Bun.deepEquals(before, [this.#foreignDevices, this.#policyDefaults, this.#vpns, this.#sideRoutes])
   }
 
   /** Returns the present inputs of rules that cover all of these needs. */
@@ -155,10 +159,23 @@ export class FirewallInputs {
     if (needs.tunnel) base.tunnel = true
     if (base.vxlan?.vnis && needs.unknownVnis?.length)
       base.vxlan.vnis = [...new Set([...base.vxlan.vnis, ...needs.unknownVnis])].sort((a, b) => a - b)
+    const sideRoutes = needs.networks && this.#readSideRoutes()
+    if (sideRoutes) base.sideRoutes = sideRoutes
     const features = this.#featureRules(needs)
     features.routerInputs &&= this.#readRouterInputs()
     const state = { ...(servicePorts ? withServicePorts(base, servicePorts, facts) : base), ...features }
     return this.#vpns.length > 0 ? { ...state, vpns: this.#vpns, localSubnets: localSubnets(state, facts) } : state
+  }
+
+  #readSideRoutes(): FirewallState["sideRoutes"] {
+    const { clusterState, nodeId, kernel, keepSidePrefixes } = this.deps
+    const self = clusterState.nodes.get(nodeId)
+    if (!self) return undefined
+    const peers = [...clusterState.nodes.values()]
+      .filter((node) => node !== self && node.state === "member" && mayBePlain(clusterState, self, node))
+      .map(({ address }) => address)
+    const prefixes = keepSidePrefixes(kernel.sidePrefixes(self.address, peers), peers)
+    return prefixes.length > 0 ? { source: self.address, prefixes } : undefined
   }
 
   #readRouterInputs(): RouterInput[] {

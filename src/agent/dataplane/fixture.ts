@@ -20,6 +20,7 @@ export const WITHOUT_DAEMON = {
   storedSubnets: () => [],
   restartAdvice: () => "restart the daemon",
   ownRoutes: new Set<string>(),
+  keepSidePrefixes: (found: readonly string[]) => found,
   repairsOff: false,
   fastPathOffBecause: null,
   onPublished() {},

@@ -24,7 +24,7 @@ import { WorkloadRouting } from "./workload-routing.ts"
 /** The settings and callbacks that single parts of the data plane take from the daemon. */
 export interface PartsOptions
   extends Pick<EgressBridgeOptions, "egressSubnet" | "storedSubnets" | "restartAdvice">,
-    Pick<HostFirewallOptions, "ownRoutes" | "onPublished">,
+    Pick<HostFirewallOptions, "ownRoutes" | "keepSidePrefixes" | "onPublished">,
     Pick<LinkRepairOptions, "onRenamed">,
     Pick<ServicePortsOptions, "cluster">,
     Pick<FastPathsOptions, "fastPathOffBecause"> {}

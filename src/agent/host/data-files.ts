@@ -141,7 +141,7 @@ export const STATE_FILES = {
   ownRoutes: {
     path: "own-routes.json",
     lifetime: "host",
-    lost: "to which destinations of routes this host has had a route of its own",
+    lost: "to which destinations of routes, and to which nodes, this host has had a route of its own",
     safeSide: "the node finds those again that it has now, and sends to the others by its default route",
     remedy: "compare `ip route` with the routes by this node in `ovl route ls`",
     hasEntries: true,

@@ -1,6 +1,6 @@
 /**
- * Warns while a node has chosen an address on another interface than the one by which it reaches the servers. That is
- * the default in a cluster that was founded before 0.6.0, and it sends frames past a private network or a VPN.
+ * Warns while a node has chosen an address on another interface than the one by which it reaches the servers. Its
+ * frames then go past a private network or a VPN.
  */
 import { aligned, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"

@@ -64,7 +64,7 @@ function selects(rule: AnyRule, query: RouteQuery): boolean {
     ((rule.mark ^ query.mark) & rule.mask) === 0 &&
     (rule.ipProtocol ?? query.protocol) === query.protocol &&
     isInRange(rule.udpSourcePorts, query.sourcePort) &&
-    isInRange(rule.destinationPorts, query.port)
+    isInRange(rule.udpDestinationPorts, query.port)
   )
 }
 

@@ -161,6 +161,10 @@ export class FakeKernel extends FakeObserver implements Kernel {
     return null
   }
 
+  sidePrefixes(): string[] {
+    return []
+  }
+
   receivedPackets(): number {
     return 0
   }

@@ -30,7 +30,8 @@ import {
   LOCAL_FIRST,
   type RuleChanges,
 } from "../routing/host-routing-rules.ts"
-import { compareUplinkTable, type RouteChanges } from "../routing/vpns.ts"
+import { compareUplinkTable, type RouteChanges, EVERYTHING } from "../routing/vpns.ts"
+import { VXLAN_PORT } from "../../base/limits.ts"
 
 /** The uplink rules precede the main table's rule (32766) and the rules that other programs add just before it. */
 const PRIORITY = 30_000
@@ -40,8 +41,8 @@ const TRANSIT_PRIORITIES = { request: 102, reply: 103, range: 104 }
 const TRANSIT_MARK_MASK = 0x3fff
 
 /**
- * The rules for router namespaces come last before the main table's rule, so that the tables of VPN clients apply
- * first.
+ * The rules for router namespaces and for VXLAN come last before the main table's rule, so that the tables of VPN
+ * clients apply first.
  */
 const ROUTER_PRIORITIES = { local: 32_763, ownRoutes: 32_764, refusal: 32_765 }
 /** Routes with a prefix up to this length count as default routes, because two /1 routes cover all addresses. */
@@ -49,7 +50,7 @@ const DEFAULT_PREFIX_MAX = 1
 
 type RoutedState = Pick<
   FirewallState,
-  "egress" | "servicePorts" | "routerInputs" | "gatewayBridge" | "vpns" | "localSubnets"
+  "egress" | "servicePorts" | "routerInputs" | "gatewayBridge" | "vpns" | "localSubnets" | "sideRoutes"
 >
 
 export interface ReplyRouteChanges extends RuleChanges {
@@ -58,7 +59,7 @@ export interface ReplyRouteChanges extends RuleChanges {
 
 /** Returns the rules and routes to add and to delete for `state`. A null `egress` without other fields wants none. */
 export function compareReplyRoutes(socket: NetlinkSocket, state: RoutedState): ReplyRouteChanges {
-  const wanted = [...uplinkRules(state), ...vpnRules(state), ...transitRules(state), ...routerRules(state)]
+  const wanted = [uplinkRules, vpnRules, transitRules, routerRules, sideRouteRules].flatMap((rulesOf) => rulesOf(state))
   const changes = compareHostRules(socket, [4, 6], wanted, isOwnRule)
   // A dump of all routes is slow, and the table has routes only while a rule leads to it.
   const toTable = [...wanted, ...changes.surplus].filter(({ table }) => table === UPLINK_TABLE)
@@ -163,9 +164,31 @@ function routerRules({ routerInputs = [] }: RoutedState): OwnRule[] {
     })
 }
 
+/** Returns the rules that refuse VXLAN to these prefixes unless a specific route takes it. */
+function sideRouteRules({ sideRoutes }: RoutedState): OwnRule[] {
+  if (!sideRoutes) return []
+  const family = familyOf(sideRoutes.source)
+  const match = {
+    family,
+    source: hostPrefix(sideRoutes.source),
+    udpDestinationPorts: [VXLAN_PORT, VXLAN_PORT],
+  } as const
+  const { ownRoutes, refusal } = ROUTER_PRIORITIES
+  const specific = { ...match, table: RT_TABLE_MAIN, priority: ownRoutes, suppressPrefix: 0 }
+  const refusals = sideRoutes.prefixes.map((dst) => ({
+    ...match,
+    // The kernel lists a rule for all destinations without one.
+    ...(dst !== EVERYTHING[family] && { dst }),
+    table: rule.UNREACHABLE,
+    priority: refusal,
+  }))
+  return [specific, ...refusals]
+}
+
 function isOwnRule(found: rule.Rule): boolean {
   const { device, dst, mark, mask, priority } = found
   if (isRuleOfVersion04(found)) return true
+  if (found.udpDestinationPorts?.[0] === VXLAN_PORT) return found.protocol === RTPROT_KERNEL
   if (mask === REPLY_MARK_MASK)
     return device === EGRESS_BRIDGE_NAME || device === DOCKER_GATEWAY_BRIDGE || isTransitDevice(device)
   if (dst && found.suppressPrefix === CATCH_ALL_PREFIXES[familyOf(dst)]) return found.protocol === RTPROT_KERNEL

@@ -94,6 +94,7 @@ export function ruleSpecOf(found: rule.Rule, family: Family): OwnRule {
     ...(dst && { dst }),
     ...(mask !== 0 && { mark, mask }),
     ...(udpSourcePorts && { udpSourcePorts }),
+    ...(found.udpDestinationPorts && { udpDestinationPorts: found.udpDestinationPorts }),
     ...(suppressPrefix !== undefined && { suppressPrefix }),
     ...(protocol !== undefined && { protocol }),
   }

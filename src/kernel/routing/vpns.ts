@@ -11,12 +11,12 @@ import { devicesOf, prefixLength } from "../causes/route-walk.ts"
 
 /** The actions of routing rules, and the types of routes, that refuse a packet. */
 const REFUSALS = ["blackhole", "unreachable", "prohibit"]
-const EVERYTHING = { 4: "0.0.0.0/0", 6: "::/0" } as const
+export const EVERYTHING = { 4: "0.0.0.0/0", 6: "::/0" } as const
 
 /** Implements `Kernel.vpn`. On a host without a VPN it costs one lookup of a route. */
 export function readVpn(host: NetlinkSocket, family: Family): Vpn | null {
   const taken = route.match(host, OUTSIDE_ADDRESSES[family])
-  if (taken?.type !== "unicast" || prefixLength(taken) > CATCH_ALL_PREFIXES[family]) return null
+  if (taken?.type !== "unicast" || !isCatchAll(taken)) return null
   const isInMain = taken.table === RT_TABLE_MAIN
   if (isInMain && taken.dst === "default") return null
   const rules = isInMain ? null : rulesTo(host, family, taken.table)
@@ -39,7 +39,9 @@ function refusingRule(host: NetlinkSocket, family: Family, rules: Vpn["rules"]):
     .listAll(host, family)
     .filter(({ priority }) => priority >= rules.toTable && priority < MAIN_RULE_PRIORITY)
     .filter(({ device }) => [null, EGRESS_BRIDGE_NAME, DOCKER_GATEWAY_BRIDGE].includes(device))
+    .filter(({ udpDestinationPorts }) => udpDestinationPorts === undefined)
     .find((each) => REFUSALS.includes(each.action) && !each.isForOthers && (each.mask === 0 || each.isInverted))
+
   return found && `the routing rule ${found.priority}`
 }
 
@@ -54,6 +56,16 @@ function rulesTo(host: NetlinkSocket, family: Family, table: number): Vpn["rules
   if (toTable === undefined || toTable >= MAIN_RULE_PRIORITY) return null
   const suppressing = forAll.find(({ suppressPrefix }) => suppressPrefix !== undefined)
   return { first: Math.min(toTable, suppressing?.priority ?? toTable), toTable }
+}
+
+/** Whether the route covers so many addresses that it stands for a default route. */
+export function isCatchAll(found: route.KernelRoute): boolean {
+  return prefixLength(found) <= CATCH_ALL_PREFIXES[found.family]
+}
+
+/** Returns the indexes of the devices of the main table's default routes. */
+export function defaultDevices(host: NetlinkSocket, family: Family): number[] {
+  return defaultRoutes(host, family, RT_TABLE_MAIN).flatMap(devicesOf)
 }
 
 /** Returns the default routes of a table, the preferred one first. */

@@ -196,6 +196,8 @@ export interface FirewallState {
   vpns?: readonly Vpn[]
   /** The subnets of the host's bridges and interfaces of ovl, which bypass the routing rules of `vpns`. Default: none. */
   localSubnets?: readonly string[]
+  /** The prefixes to which VXLAN from `source` never follows the default route. Default: none. */
+  sideRoutes?: { source: string; prefixes: readonly string[] }
   /** The published ports of services. They need `vxlan` and `egress`. Default: none. */
   servicePorts?: ServicePortsState
   /**
