@@ -128,7 +128,7 @@ export const SUITES: readonly Suite[] = [
       ...named(
         "test/compat",
         `all-at-once closed-networks containers data earlier-tenant-data routing-data firewall idle-servers mixed-cluster
-        mixed-names names-data option-forms refused-nodes settings-data source-ports upgrade-check`,
+        mixed-names names-data option-forms public-upgrade refused-nodes settings-data source-ports upgrade-check`,
       ),
       ...named(
         "test/netns",

@@ -23,6 +23,8 @@ import type { Release } from "./release.ts"
 import type { Staging } from "./staging.ts"
 import { CLUSTER_VERSION, OLDEST_VERSION, UPGRADE_WAYS } from "../../src/model/versions.ts"
 import type { PlatformName } from "./platforms.ts"
+import { TUNNEL_PORT } from "../../src/model/tunnel/addresses.ts"
+import { CONFIG_PATH } from "../../src/linux/installed-service.ts"
 
 export const SUMMARY = "overlay networks between Linux hosts"
 export const DESCRIPTION = `Isolated layer-2 networks over VXLAN for namespaces, containers and processes,
@@ -36,10 +38,16 @@ cluster, "ovl install join" a further node. The manual is in
 export const AFTER_INSTALL = readFileSync(join(import.meta.dir, "after-install.sh"), "utf8").trimEnd()
 export const CHECK_CPU = join(ROOT, "scripts/check-cpu.sh")
 
-const VERSION_TEXTS: Record<string, string> = { OLDEST_VERSION, CLUSTER_VERSION, UPGRADE_WAYS }
+const CHECK_VALUES: Record<string, string | number> = {
+  OLDEST_VERSION,
+  CLUSTER_VERSION,
+  UPGRADE_WAYS,
+  TUNNEL_PORT,
+  CONFIG_PATH,
+}
 /** Shell commands that exit with status 1 if the cluster of the executable `$program` cannot take this release. */
 export const CHECK_UPGRADE = readFileSync(join(import.meta.dir, "check-upgrade.sh"), "utf8")
-  .replace(/#([A-Z_]+)#/g, (_, name: string) => VERSION_TEXTS[name]!)
+  .replace(/#([A-Z_]+)#/g, (_, name: string) => String(CHECK_VALUES[name]))
   .trimEnd()
 
 /** Returns the script that a package manager runs before it replaces any file. */

@@ -13,21 +13,23 @@ import { SURFACE_FILE } from "./fixtures.ts"
 import { LAST_RELEASE } from "./released.ts"
 
 const CONFIG_KEY = "config key "
-/** The error codes that this build has removed on purpose. Empty the list when the next surface is recorded. */
-const REMOVED_CODES = ["address_family", "image_label_allowed", "node_cannot_encrypt", "route_opens_lan"]
+/** The error codes and fields that this build has removed on purpose. Empty the lists when the next surface is recorded. */
+const REMOVED_CODES = ["address_family", "image_label_allowed", "node_cannot_encrypt", "path_unencrypted", "route_opens_lan"]
+const REMOVED_FIELDS = ["POST /api/v1/probe: response 200 [].unencrypted"]
 
-const isOfRemovedCode = (fact: string) => REMOVED_CODES.some((code) => fact.split(":")[0] === `code ${code}`)
+function isRemoved(fact: string): boolean {
+  const isOfCode = REMOVED_CODES.some((code) => fact.split(":")[0] === `code ${code}`)
+  return isOfCode || REMOVED_FIELDS.some((field) => fact.startsWith(field))
+}
 
 describeAsRoot("commands, options, configuration, codes, events, metrics, routes and JSON fields", () => {
-  test(`of ${LAST_RELEASE} are all there, except for the removed codes`, async () => {
+  test(`of ${LAST_RELEASE} are all there, except for those removed on purpose`, async () => {
     const released = readFileSync(SURFACE_FILE, "utf8").trim().split("\n")
     const configKeys = released
       .filter((fact) => fact.startsWith(CONFIG_KEY))
       .map((fact) => fact.slice(CONFIG_KEY.length))
     const current = await surfaceOf(ovlCommand()[0]!, configKeys, runSources)
-    expect(brokenPromises(released, current)).toEqual(
-      released.filter(isOfRemovedCode).map((fact) => `missing: ${fact}`),
-    )
+    expect(brokenPromises(released, current)).toEqual(released.filter(isRemoved).map((fact) => `missing: ${fact}`))
   }, 300_000)
 })
 

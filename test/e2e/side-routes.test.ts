@@ -3,7 +3,7 @@ import { expect, test } from "bun:test"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { shareNetwork } from "../support/public-hosts.ts"
-import { pings, SECRET, UnderlayTap } from "../support/tunnel.ts"
+import { pings, SECRET, UnderlayTap, addressOf } from "../support/tunnel.ts"
 import { until } from "../support/wait.ts"
 
 /** Without the fallback, nothing but the routing rules keeps a blocked path's frames off the uplink. */
@@ -22,23 +22,15 @@ function withVpn(use: (a: TestNode, b: TestNode, cluster: TestCluster) => Promis
 async function form(a: TestNode, b: TestNode, [ofA, ofB]: readonly [string, string]): Promise<void> {
   await a.launch(["serve", "--name", "a", "--advertise", ofA, ...NO_FALLBACK])
   const token = ["--token", a.ovl("token create")]
-  await b.launch([
-    "join",
-    ofA.includes(":") ? `[${ofA}]` : ofA,
-    ...token,
-    "--name",
-    "b",
-    "--advertise",
-    ofB,
-    ...NO_FALLBACK,
-  ])
+  await b.launch(["join", ofA, ...token, "--name", "b", "--advertise", ofB, ...NO_FALLBACK])
   await shareNetwork([a, b])
   expect(pings(a, "a", "b")).toBe(true)
 }
 
-async function expectStopped(a: TestNode, tap: UnderlayTap): Promise<void> {
-  const passes = pings(a, "a", "b", { waitSeconds: 1 })
-  expect({ passes, isClear: await tap.contains(SECRET) }).toEqual({ passes: false, isClear: false })
+/** Returns a function that pings from the first workload to the second, and needs no daemon. */
+function pingerOf(a: TestNode): () => boolean {
+  const ping = `ping -n -c1 -W1 -p ${Buffer.from(SECRET).toString("hex")} ${addressOf(a, "b")}`
+  return () => a.machine.try(`ip netns exec ovl-a ${ping}`).status === 0
 }
 
 describeAsRoot("VXLAN by a side route", () => {
@@ -57,11 +49,12 @@ describeAsRoot("VXLAN by a side route", () => {
         const rulesBefore = a.machine.run(`ip -${family} rule`)
         const tap = await UnderlayTap.start(cluster)
         await form(a, b, addresses)
+        const passes = pingerOf(a)
         await a.stop()
         a.machine.run(`ip route del ${routeTo(1)}`)
-        await expectStopped(a, tap)
+        expect({ passes: passes(), isClear: await tap.contains(SECRET) }).toEqual({ passes: false, isClear: false })
         a.machine.run(`ip route add ${routeTo(1)}`)
-        expect(pings(a, "a", "b")).toBe(true)
+        await until(passes, "a ping passes again")
         a.ovl("down")
         expect(a.machine.run(`ip -${family} rule`)).toBe(rulesBefore)
       }))
@@ -73,13 +66,14 @@ describeAsRoot("VXLAN by a side route", () => {
       b.machine.sh(`ip addr add 10.8.0.2/24 dev vpn; ip route add ${a.address} dev vpn`)
       const tap = await UnderlayTap.start(cluster)
       await form(a, b, [a.address, "10.8.0.2"])
+      const passes = pingerOf(a)
       await a.stop()
       a.machine.sh(`ip route del ${site}; ip rule del pref 32765; ip rule del pref 32764`)
       await a.launch(["serve", "--name", "a", "--advertise", a.address, ...NO_FALLBACK])
       await until(() => a.machine.run("ip rule").includes("unreachable"), "the rule is back")
-      await expectStopped(a, tap)
+      expect({ passes: passes(), isClear: await tap.contains(SECRET) }).toEqual({ passes: false, isClear: false })
       a.machine.run(`ip route add ${site}`)
-      expect(pings(a, "a", "b")).toBe(true)
+      await until(passes, "a ping passes again")
     }))
 
   test("does not concern a host whose address is on a loopback device, and whose peers are behind its uplink", () =>

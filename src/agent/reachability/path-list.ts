@@ -6,13 +6,14 @@ import { messageOf } from "../../base/errors.ts"
 import { MTU_MIN_BYTES, VXLAN_OVERHEAD_V4_BYTES } from "../../base/limits.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { NodeRecord, PathFault } from "../../model/nodes/node.ts"
-import { isForwardedTo, isTunnelled, LISTED_PATHS_MAX } from "../../model/tunnel/paths.ts"
+import { isForwardedTo, isTunnelled, LISTED_PATHS_MAX, requiresTunnel } from "../../model/tunnel/paths.ts"
 import { WIREGUARD_OVERHEAD_BYTES, WIREGUARD_PADDING_BYTES } from "../../model/tunnel/addresses.ts"
 import type { AgentContext } from "../components.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 import type { PathMonitor } from "./path-monitor.ts"
 import { worksInTunnel } from "./path-status.ts"
 import type { Prober } from "./prober.ts"
+import { isAtLeast } from "../../model/versions.ts"
 
 /** How long the tunnel to a peer is kept after its last use, for frames in flight and in case the path flaps. */
 export const TUNNEL_KEPT_MS = 10_000
@@ -126,6 +127,9 @@ export class PathList {
     }
     history.sharedAt = now
     const tunnelMtu = this.#tunnelMtu(peer, listed.tunnelMtu, now)
+    // A node of 0.6.0 leaves a failing tunnel for plain VXLAN, unless the other end lists VXLAN as blocked.
+    if (requiresTunnel(clusterState, self, peer) && !isAtLeast(peer.version, "0.7.0"))
+      return { tunnel: "used", tunnelMtu }
     const found = shared.plain ? monitor.finding(peer.id) : { isBlocked: false, largest: undefined }
     if (!found) return { ...listed, tunnelMtu }
     const mtu = found.largest === null ? listed.mtu : found.largest

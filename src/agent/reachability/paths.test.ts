@@ -163,7 +163,7 @@ test.each([
 
 async function shareIdlyInTunnel(): Promise<void> {
   const tunnel = { address: "247.110.0.1", publicKey: "key", nextKey: null, instance: "", rotating: false }
-  for (const id of [NODE_1, NODE_2]) changeNode(id, { version: "0.6.0", preferTunnel: true, tunnel })
+  for (const id of [NODE_1, NODE_2]) changeNode(id, { version: "0.7.0", preferTunnel: true, tunnel })
   options.prober.passesInTunnel = async () => {
     probed.push("in tunnel")
     return new Map([[NODE_2, tunnelAnswers]])

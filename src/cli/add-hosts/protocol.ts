@@ -40,7 +40,7 @@ export type JoinRoute = z.infer<typeof joinRouteSchema>
 const reportSchema = z.object({
   status: statusViewSchema,
   probes: z.array(probeViewSchema),
-  /** What `ovl install` has left undone during this connection. An installer before 0.6.0 does not send it. */
+  /** What `ovl install` has left undone during this connection. */
   remarks: z.array(z.string()).optional(),
 })
 export type NodeReport = z.infer<typeof reportSchema>
@@ -52,7 +52,9 @@ export interface Requests {
   findServers: { advertised: string[]; others: string[] }
   /** `store` is the URL of etcd for a new server, or null. `preferTunnel` overrides the host's own setting. */
   join: JoinRoute & { token: string; role: Role; store: string | null; preferTunnel?: boolean | undefined }
-  upgrade: null
+  /** Checks an upgrade, and changes nothing. The installer of 0.6.0 lacks this method. */
+  tryUpgrade: Requests["upgrade"]
+  upgrade: { preferTunnel?: boolean | undefined }
   start: null
   report: null
 }
@@ -63,6 +65,7 @@ export const ANSWERS = {
   doctor: z.array(doctorCheckSchema),
   findServers: joinRouteSchema,
   join: z.null(),
+  tryUpgrade: z.array(z.object({ message: z.string(), hint: z.string() })),
   upgrade: z.null(),
   start: z.null(),
   report: reportSchema,

@@ -9,6 +9,7 @@ import { promoteNode } from "../promote-node.ts"
 import { assessNode, type Finding } from "./health.ts"
 import { checkRestart, type Plan, planHost } from "./plan.ts"
 import type { Installer, JoinRoute } from "./protocol.ts"
+import { CLUSTER_VERSION, isAtLeast } from "../../model/versions.ts"
 
 /** What the steps for one host need. */
 export interface Rollout {
@@ -16,7 +17,7 @@ export interface Rollout {
   installer: Installer
   /** The role of a new node. With `server`, a client becomes a server too. */
   role: Role
-  /** The `--prefer-tunnel` of a new node, or undefined for the host's own setting. */
+  /** The `--prefer-tunnel` of a new or upgraded node, or undefined for the host's own setting. */
   preferTunnel?: boolean | undefined
   timeoutMs: number
   now(): number
@@ -58,11 +59,14 @@ export async function checkHost(rollout: Rollout): Promise<Plan> {
   if (plan.action === "none" || plan.action === "package" || plan.action === "promote") return plan
   await runDoctor(rollout, plan)
   if (plan.action === "join") await findServers(rollout)
+  if (plan.action === "upgrade" && isAtLeast(installer.version, CLUSTER_VERSION))
+    for (const warning of await installer.call("tryUpgrade", { preferTunnel: rollout.preferTunnel }))
+      rollout.warn(warning)
   return plan
 }
 
 function warnOfIgnoredPreference({ preferTunnel, warn }: Rollout, { action }: Plan): void {
-  if (preferTunnel === undefined || action === "join") return
+  if (preferTunnel === undefined || action === "join" || action === "upgrade") return
   const option = preferTunnel ? "--prefer-tunnel" : "--no-prefer-tunnel"
   warn({
     message: `is a node already and keeps its settings, so ${option} does not change it`,
@@ -163,7 +167,7 @@ async function upgrade(rollout: Rollout, node: NodeView, isDown: boolean): Promi
     await client.transferLeader()
   }
   progress(`upgrading from ${node.version} to ${installer.version}`)
-  await installer.call("upgrade", null)
+  await installer.call("upgrade", { preferTunnel: rollout.preferTunnel })
 }
 
 /** Waits until the node works, and changes nothing. Errors: node_unhealthy. */

@@ -1,5 +1,5 @@
 /** `ovl install`: writes the program, its unit and its configuration files, then starts the service. */
-import { existsSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs"
+import { existsSync, readlinkSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs"
 import { CONFIG_PATH, UNIT_NAME, UNIT_PATH } from "../../linux/installed-service.ts"
 import { setStandardUmask } from "../../linux/umask.ts"
 import { basename, dirname, join } from "node:path"
@@ -230,6 +230,11 @@ function expectedState({ systemd, startNow }: InstallOptions): ServiceState {
   return startNow ? "started" : "enabled"
 }
 
+/** Whether the daemon's executable was replaced while it ran, as `make install` does. */
+function runsReplacedProgram(pid: number | null): boolean {
+  return pid !== null && tryOr("", () => readlinkSync(`/proc/${pid}/exe`)).endsWith(" (deleted)")
+}
+
 async function startService(options: InstallOptions, notices: string[]): Promise<ServiceState> {
   const { systemd, startNow, runDir } = options
   await runChecked(systemd, "systemctl", "daemon-reload")
@@ -238,7 +243,8 @@ async function startService(options: InstallOptions, notices: string[]): Promise
   const active = await isActive(systemd)
   if (!startNow) return active ? "running" : "enabled"
   // A running daemon is restarted if a token is given, because it reads a token only at its start.
-  if (active && options.token === null && !existsSync(RESTART_NEEDED_PATH)) return "running"
+  const isCurrent = !existsSync(RESTART_NEEDED_PATH) && !runsReplacedProgram(options.runningDaemon())
+  if (active && options.token === null && isCurrent) return "running"
   const pid = active ? null : options.runningDaemon()
   if (pid !== null) {
     notices.push(`another daemon uses ${runDir} (pid ${pid}): stop it, then run systemctl start ovl`)

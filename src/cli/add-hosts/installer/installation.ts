@@ -12,8 +12,9 @@ import { readManifest } from "../../install/manifest.ts"
 import { PASSED_OPTIONS } from "../../install/unit-arguments.ts"
 import type { Inspection } from "../protocol.ts"
 import { OWN_PROGRAM, ovlJson } from "./programs.ts"
+import type { Finding } from "../health.ts"
 
-type InstallResult = Pick<Installed, "files" | "service"> & { remarks?: string[] }
+type InstallResult = Pick<Installed, "files" | "service"> & { remarks?: string[]; warnings?: Finding[] }
 
 export interface Installation {
   /** The installed program, or the path at which it would be installed. */

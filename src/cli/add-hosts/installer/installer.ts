@@ -12,7 +12,7 @@ import { type Answer, MARK, type Method, type Requests } from "../protocol.ts"
 import { findServers } from "./find-servers.ts"
 import { type Installation, inspect, optionWords, readInstallation } from "./installation.ts"
 import { OWN_PROGRAM, ovlJson } from "./programs.ts"
-import { join, start, upgrade } from "./service.ts"
+import { join, start, upgrade, tryUpgrade } from "./service.ts"
 
 /** The daemon's options that `ovl doctor` takes too. */
 const DOCTOR_OPTIONS = ["config", "run-dir", "data-dir", "advertise", "http", "https", "bind"]
@@ -30,8 +30,9 @@ const HANDLERS: Handlers = {
     ovlJson<DoctorView>(OWN_PROGRAM, ["doctor", ...optionWords(unitOptions, DOCTOR_OPTIONS)]).checks,
   findServers: ({ runDir }, addresses) => findServers(runDir, addresses),
   join,
+  tryUpgrade,
   upgrade,
-  start: () => start("start"),
+  start,
   async report({ runDir, remarks }) {
     const client = createClient({ socket: socketPath(runDir) })
     return { probes: await client.probe(), status: await client.status(), remarks }

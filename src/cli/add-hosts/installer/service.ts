@@ -4,7 +4,7 @@ import { asOvlError, OvlError } from "../../../base/errors.ts"
 import { MANIFEST_PATH } from "../../install/manifest.ts"
 import { JOIN_TOKEN_PATH, RESTART_NEEDED_PATH } from "../../install/unit-files.ts"
 import { CONFIG_PATH, UNIT_NAME, UNIT_PATH } from "../../../linux/installed-service.ts"
-import type { Requests } from "../protocol.ts"
+import type { Requests, Answer } from "../protocol.ts"
 import { type Installation, optionWords, runInstall } from "./installation.ts"
 import { run } from "./programs.ts"
 import { saveFiles } from "./saved-files.ts"
@@ -27,7 +27,7 @@ export function join(installation: Installation, request: Requests["join"]): voi
     // Only a stopped daemon cannot join between the check and the restoration.
     systemctl("stop")
     if (loadIdentity(dataDir) !== null) {
-      start("start")
+      start()
       return
     }
     const { code, message, hint } = explained(thrown, startedMs)
@@ -63,23 +63,32 @@ function filesToChange(installation: Installation, args: readonly string[]): str
   return files.filter(({ action }) => action !== "kept" && action !== "unchanged").map(({ path }) => path)
 }
 
-/** Replaces the program and restarts the service, which keeps its arguments. */
-export function upgrade(installation: Installation): void {
+/** Returns the warnings of an upgrade, and changes nothing. Errors: those of `checkUpgrade`. */
+export function tryUpgrade(installation: Installation, request: Requests["upgrade"]): Answer<"tryUpgrade"> {
+  return runInstall(installation, [...upgradeArguments(installation, request), "--dry-run"]).warnings ?? []
+}
+
+/** Replaces the program and restarts the service. */
+export function upgrade(installation: Installation, request: Requests["upgrade"]): void {
   const startedMs = Date.now()
   try {
-    // `ovl install` restarts nothing if the program was already replaced by hand.
-    if (runInstall(installation, []).service === "running") start("restart")
+    runInstall(installation, upgradeArguments(installation, request))
   } catch (thrown) {
     throw explained(thrown, startedMs)
   }
 }
 
-export function start(verb: "start" | "restart"): void {
+/** Without arguments, `ovl install` keeps those of the service. With any, it needs them all again. */
+function upgradeArguments({ unitOptions }: Installation, { preferTunnel }: Requests["upgrade"]): string[] {
+  return preferTunnel === undefined ? [] : optionWords(new Map(unitOptions).set("prefer-tunnel", String(preferTunnel)))
+}
+
+export function start(): void {
   const startedMs = Date.now()
-  const { isOk, stderr } = systemctl(verb)
+  const { isOk, stderr } = systemctl("start")
   if (isOk) return
   const hint = "`journalctl -u ovl -n 50` on that host shows why"
-  throw explained(new OvlError("service_failed", `cannot ${verb} the service: ${stderr}`, { hint }), startedMs)
+  throw explained(new OvlError("service_failed", `cannot start the service: ${stderr}`, { hint }), startedMs)
 }
 
 /** Replaces systemd's report of a failed start by the daemon's own error, if the journal has one since `sinceMs`. */

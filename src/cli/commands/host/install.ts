@@ -22,6 +22,9 @@ import { fileLines, rootOf } from "../../install/file-lines.ts"
 import type { Installed, InstallOptions, ServiceState } from "../../install/install.ts"
 import type { Start } from "../../install/unit-arguments.ts"
 import { usageError } from "../../usage-error.ts"
+import { isPublicAddress } from "../../../model/nodes/node-addresses.ts"
+import { PEER_PORT } from "../../../base/limits.ts"
+import { STANDBY_PORT, TUNNEL_PORT } from "../../../model/tunnel/addresses.ts"
 
 const OPTIONS = {
   "dry-run": { kind: "flag", config: NO_CONFIG_KEY, description: "Show what would be done, and change nothing" },
@@ -106,18 +109,47 @@ export const install = defineCommand({
     }
     const request = await installRequest(context)
     const { install: installFiles, resumes } = await import("../../install/install.ts")
-    if (request.root === "") await (await import("../../install/upgrade-check.ts")).checkUpgrade(request.runDir)
+    const warnings = request.root === "" ? await upgradeWarnings(context, request) : []
+    for (const { message, hint } of warnings) context.warn(`${message}; ${hint}`)
     const wasNode = request.root === "" && resumes(request.dataDir)
     const done = await installFiles(request)
     const { start, dryRun } = request
     const { files, service, notices: remarks } = done
-    context.writeResult({ files, service, remarks, start, dryRun }, () => fileLines(done.files, dryRun))
+    context.writeResult({ files, service, remarks, warnings, start, dryRun }, () => fileLines(done.files, dryRun))
     for (const notice of [...done.notices, ...serviceNotices(done, start, dryRun)]) context.notice(notice)
     if (service !== "started" || start[0] !== "serve" || dryRun) return
     if (!wasNode && context.options.advertise === undefined) await noteFirstAddress(context, request)
+    if (!wasNode) await noteClosedPorts(context, request)
     context.notice("next: `ovl node add [--server] USER@HOST...` installs ovl on more hosts by SSH, and joins them")
   },
 })
+
+/** Errors: those of `checkUpgrade`. */
+async function upgradeWarnings({ options, origins }: InstallContext, { start, runDir }: InstallOptions) {
+  const { checkUpgrade } = await import("../../install/upgrade-check.ts")
+  // An argument of the unit overrides the configuration file.
+  const isOff = (name: "prefer-tunnel" | "fallback") =>
+    start.includes(`--${name}=false`) ||
+    (origins[name] === "file" && !options[name] && !start.includes(`--${name}=true`))
+  return checkUpgrade({ runDir, acceptsClearText: isOff("prefer-tunnel"), lacksFallback: isOff("fallback") })
+}
+
+/** Prints the commands that open the host's firewall to other nodes, and the ports that a public host needs. */
+async function noteClosedPorts(
+  context: InstallContext & Pick<Context, "client" | "notice">,
+  { dataDir, runDir }: InstallOptions,
+): Promise<void> {
+  const { loadIdentity } = await import("../../../agent/host/identity.ts")
+  const { DoctorContext } = await import("../../../doctor/context.ts")
+  const daemon = { isRoot: true, runDir, dataDir, http: null, https: null, bind: context.options.bind, advertise: null }
+  const doctor = new DoctorContext({ ...daemon, now: context.now(), client: await context.client() })
+  for (const { need, obstacle, remedy } of await doctor.blockages().catch(() => []))
+    if (need.kind !== "egress") context.notice(`${obstacle.name} drops ${need.what}; to let other nodes in: ${remedy}`)
+  if (isPublicAddress(loadIdentity(dataDir)?.address ?? ""))
+    context.notice(
+      `other nodes need TCP port ${PEER_PORT}, and UDP ports ${TUNNEL_PORT} and ${STANDBY_PORT}: open them in a provider's firewall`,
+    )
+}
 
 /** Repeats what a first server has logged about its address, because the service's log is not on the terminal. */
 async function noteFirstAddress(context: Pick<Context, "notice">, { dataDir }: InstallOptions): Promise<void> {

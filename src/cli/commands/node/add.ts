@@ -34,7 +34,8 @@ export const nodeAdd = defineCommand({
     "prefer-tunnel": {
       kind: "flag",
       variable: "OVL_NODE_ADD_PREFER_TUNNEL",
-      description: "New nodes send all traffic through WireGuard (default: as `ovl join`; or --no-prefer-tunnel)",
+      description:
+        "New and upgraded nodes send all traffic through WireGuard (default: as `ovl join`; or --no-prefer-tunnel)",
     },
     binary: {
       kind: "text",
