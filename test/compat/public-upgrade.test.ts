@@ -56,7 +56,7 @@ describeWithRelease(LAST_RELEASE)(`public hosts of ${LAST_RELEASE} that send cle
       await stream.flows()
       if (node === b) await tap.forget()
     }
-    console.log(wanted, (await stream.stop()).length)
+    await stream.stop()
     expect({ isClear: await tap.contains(SECRET), mtu: a.network("red").mtu }).toEqual({ isClear: false, mtu: 1390 })
   }
 

@@ -108,15 +108,19 @@ describeAsRoot("nodes with public addresses", () => {
       expect({ lost: await stream.stop(), isClear: await tap.contains(SECRET) }).toEqual({ lost: [], isClear: false })
     }))
 
-  test("need only TCP 8300 and UDP 4794", () =>
+  test("need only TCP 8300 and UDP 4794 in a stateful firewall, also for the change of a key", () =>
     withPublicPair("198.51.100.", async (a, b, cluster) => {
       for (const node of [a, b]) {
         for (const match of ["-p udp --dport 4794", "-p tcp --dport 8300", "-m conntrack --ctstate ESTABLISHED"])
           node.machine.run(`iptables -A INPUT ${match} -j ACCEPT`)
-        dropInput(node, "-i eth0")
+        node.machine.run("iptables -A INPUT -i eth0 -j DROP")
       }
       await form(a, b)
       await expectEncrypted(a, b, cluster, "wireguard")
+      const stream = new PingStream(a, "a", "b")
+      await stream.flows()
+      a.ovl("node rotate-key a")
+      expect(await stream.stop()).toEqual([])
       expect([a, b].flatMap(problemCodes).filter((code) => /^(path|tunnel|handshake)_/.test(code))).toEqual([])
     }))
 

@@ -33,8 +33,8 @@ export function watchFrames(socket: Pick<ProbeSocket, "watchFrames">, path: Watc
   return () => ({ small: end(small), full: end(full) })
 }
 
-export function isListedNarrow({ clusterState, self, peer }: Omit<WatchedPath, "way" | "full">): boolean {
-  return faultsBetween(clusterState, self, peer).some(({ mtu }) => mtu !== undefined)
+export function isListedNarrow({ self, peer }: Omit<WatchedPath, "way" | "full">): boolean {
+  return faultsBetween(self, peer).some(({ mtu }) => mtu !== undefined)
 }
 
 function end(watch: ReturnType<ProbeSocket["watchFrames"]>): boolean {

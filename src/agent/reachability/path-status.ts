@@ -69,8 +69,7 @@ function whyNotPlain(facts: PairFacts): string | null {
   if (requiresTunnel(clusterState, self, peer)) return null
   if (isAcrossNat(facts)) return "the nodes do not reach each other at their own addresses"
   if (faults?.length) return faultsText(faults)
-  if (faultsBetween(clusterState, self, peer).length > 0)
-    return `UDP port ${VXLAN_PORT} did not pass, and is checked again`
+  if (faultsBetween(self, peer).length > 0) return `UDP port ${VXLAN_PORT} did not pass, and is checked again`
   return familyOf(self.address) === 6 && !isPlain(facts)
     ? "unencrypted VXLAN fails between other nodes with IPv6 addresses"
     : null
@@ -120,8 +119,8 @@ function tunnelFault(facts: PairFacts): Problem {
 }
 
 /** Returns the lowest MTU that either node's record lists for their plain path, or infinity if neither lists an MTU. */
-export function listedMtu({ clusterState, self, peer }: PairFacts): number {
-  return Math.min(...faultsBetween(clusterState, self, peer).map((fault) => fault.mtu ?? Number.POSITIVE_INFINITY))
+export function listedMtu({ self, peer }: PairFacts): number {
+  return Math.min(...faultsBetween(self, peer).map((fault) => fault.mtu ?? Number.POSITIVE_INFINITY))
 }
 
 function narrowRemedy(facts: PairFacts): string {
@@ -133,8 +132,8 @@ function narrowRemedy(facts: PairFacts): string {
     : "; their networks have that MTU now"
 }
 
-function missingWireguard({ clusterState, self, peer }: PairFacts): string {
-  const isListed = faultsBetween(clusterState, self, peer).some(({ tunnel }) => tunnel)
+function missingWireguard({ self, peer }: PairFacts): string {
+  const isListed = faultsBetween(self, peer).some(({ tunnel }) => tunnel)
   const lacking = [self, peer].find(({ tunnel }) => !tunnel)
   return isListed && lacking ? `; with WireGuard on ${lacking.name}, ovl would use that instead` : ""
 }

@@ -140,7 +140,7 @@ export function canBePlain(clusterState: Nodes, a: NodeRecord, b: NodeRecord): b
 }
 
 /** Returns the faults that either node has listed for the path between the two. */
-export function faultsBetween(_clusterState: Nodes, a: NodeRecord, b: NodeRecord): PathFault[] {
+export function faultsBetween(a: NodeRecord, b: NodeRecord): PathFault[] {
   if (!(a.paths || b.paths)) return []
   return [a.paths?.[b.id], b.paths?.[a.id]].filter((fault) => fault !== undefined)
 }
@@ -156,7 +156,7 @@ export function isTunnelled(clusterState: Nodes, network: Network, a: NodeRecord
   if (a.displaced || b.displaced || familyOf(a.address) !== familyOf(b.address)) return true
   if (requiresTunnel(clusterState, a, b)) return true
   if (a.tunnel == null || b.tunnel == null || familyOf(a.address) === 6) return false
-  return faultsBetween(clusterState, a, b).some(({ tunnel }) => tunnel === "used")
+  return faultsBetween(a, b).some(({ tunnel }) => tunnel === "used")
 }
 
 /**

@@ -135,7 +135,7 @@ function peerOf(clusterState: ClusterState, own: OwnFacts, node: NodeRecord, sha
   const guess = (self.nat && node.publicAddress) || address
   const isServer = node.role === "server"
   const isLeg = (isServer && own.needsRelays) || (self.role === "server" && needsRelays(clusterState, node))
-  const faults = faultsBetween(clusterState, self, node)
+  const faults = faultsBetween(self, node)
   const mtu = Math.min(sharedMtu, overlayMtu(self, true), overlayMtu(node, true))
   const narrowest = Math.min(mtu, ...faults.map(({ tunnelMtu }) => tunnelMtu ?? mtu))
   const isLimited = node.tenants != null
@@ -176,7 +176,7 @@ function sharedMtus(clusterState: ClusterState, self: NodeRecord, tried?: Readon
       const node = clusterState.nodes.get(id)
       if (!node || id === self.id) continue
       const isUsed = isTunnelled(clusterState, network, self, node)
-      const isKept = faultsBetween(clusterState, self, node).some(({ tunnel }) => tunnel)
+      const isKept = faultsBetween(self, node).some(({ tunnel }) => tunnel)
       if (!isUsed && !isKept && !tried?.has(network.id)) continue
       const before = mtus.get(id) ?? { mtu, isUsed }
       mtus.set(id, { mtu: Math.max(mtu, before.mtu), isUsed: isUsed || before.isUsed })
