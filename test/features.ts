@@ -76,7 +76,7 @@ export const FEATURES: readonly Feature[] = [
     commands: "node rotate-key",
     pages: "topics/encryption",
   }),
-  feature("NAT and paths between nodes", "e2e/nat, e2e/paths, e2e/public-paths, e2e/starved-node", {
+  feature("NAT and paths between nodes", "e2e/nat, e2e/paths, e2e/public-paths, e2e/side-routes, e2e/starved-node", {
     pages: "tasks/home-and-cloud, tasks/vps, labs/sites",
   }),
   feature("trace and capture", "e2e/trace, e2e/capture", { commands: "trace, capture", pages: "topics/trace" }),

@@ -14,7 +14,13 @@ import { LAST_RELEASE } from "./released.ts"
 
 const CONFIG_KEY = "config key "
 /** The error codes and fields that this build has removed on purpose. Empty the lists when the next surface is recorded. */
-const REMOVED_CODES = ["address_family", "image_label_allowed", "node_cannot_encrypt", "path_unencrypted", "route_opens_lan"]
+const REMOVED_CODES = [
+  "address_family",
+  "image_label_allowed",
+  "node_cannot_encrypt",
+  "path_unencrypted",
+  "route_opens_lan",
+]
 const REMOVED_FIELDS = ["POST /api/v1/probe: response 200 [].unencrypted"]
 
 function isRemoved(fact: string): boolean {
