@@ -1,7 +1,7 @@
 /** A TLS listener with misbehaving peers: no TLS, malformed frames, silence. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { connect as tcpConnect } from "node:net"
-import { connect as tlsConnect } from "node:tls"
+import { connect as tlsConnect, type TLSSocket } from "node:tls"
 import { asOvlError, OvlError } from "../../src/base/errors.ts"
 import { ManualClock } from "../../src/base/manual-clock.ts"
 import { encodeFrame, FrameDecoder, FrameType, PROTOCOL_VERSION } from "../../src/transport/session/frames.ts"
@@ -12,6 +12,7 @@ import { CLIENT, CLUSTER, SERVER } from "./transport-harness.ts"
 import { credentialsOf } from "./transport-tls-fixture.ts"
 import { seededRandom } from "../support/seed.ts"
 import { VERSION } from "../../src/base/version.ts"
+import { until } from "../support/wait.ts"
 
 const RELEASE = { protocol: PROTOCOL_VERSION, protocolMin: PROTOCOL_VERSION, version: VERSION }
 const HELLO = encodeFrame(FrameType.hello, 0, { ...RELEASE, ...CLUSTER }, 1_000)
@@ -20,10 +21,16 @@ const frame = (type: FrameType, id: number, body: unknown) => encodeFrame(type, 
 describe("a hostile peer", () => {
   let listener: PeerListener
   let posted: number[]
-  const limits: Partial<PeerLimits> = { frameMaxBytes: 10_000, unauthenticatedTimeoutMs: 300, unauthenticatedMax: 4 }
+  let listenerClock: ManualClock
+  const limits = {
+    frameMaxBytes: 10_000,
+    unauthenticatedTimeoutMs: 300,
+    unauthenticatedMax: 4,
+  } satisfies Partial<PeerLimits>
 
   beforeEach(async () => {
     posted = []
+    listenerClock = new ManualClock()
     listener = await listenTls({
       host: "127.0.0.1",
       port: 0,
@@ -36,6 +43,7 @@ describe("a hostile peer", () => {
         },
       },
       limits,
+      clock: listenerClock,
       credentials: await credentialsOf(SERVER, "ours"),
     })
   })
@@ -70,7 +78,13 @@ describe("a hostile peer", () => {
   }
 
   /** Sends bytes as a member with a valid certificate. Returns the reason for the close, or "closed". */
-  async function sendRaw(...messages: Uint8Array[]): Promise<string> {
+  function sendRaw(...messages: Uint8Array[]): Promise<string> {
+    return afterHandshake((socket) => {
+      for (const message of messages) socket.write(message)
+    })
+  }
+
+  async function afterHandshake(act: (socket: TLSSocket) => void): Promise<string> {
     const { cert, key, ca } = await credentialsOf(CLIENT, "ours")
     const socket = tlsConnect({
       host: "127.0.0.1",
@@ -88,9 +102,7 @@ describe("a hostile peer", () => {
       }
     })
     socket.on("error", () => {})
-    socket.once("secureConnect", () => {
-      for (const message of messages) socket.write(message)
-    })
+    socket.once("secureConnect", () => act(socket))
     await new Promise((resolve) => socket.once("close", resolve))
     return code
   }
@@ -104,14 +116,23 @@ describe("a hostile peer", () => {
     await new Promise((resolve) => socket.once("close", resolve))
   }
 
+  /** Lets the listener's time pass until the connections have closed. */
+  async function timeOut(connections: Promise<unknown>[]): Promise<void> {
+    const closed = Promise.all(connections)
+    await until(() => {
+      listenerClock.advance(limits.unauthenticatedTimeoutMs)
+      return Bun.peek.status(closed) !== "pending"
+    }, "the connections have closed")
+  }
+
   test("connections without TLS, and silent ones, are closed", async () => {
-    await Promise.all([rawTcp("GET / HTTP/1.1\r\n\r\n"), rawTcp(""), rawTcp("\x16\x03\x01\xff\xff")])
+    await timeOut([rawTcp("GET / HTTP/1.1\r\n\r\n"), rawTcp(""), rawTcp("\x16\x03\x01\xff\xff")])
   })
 
   test("silent connections do not lock out nodes", async () => {
     const silent = Array.from({ length: 20 }, () => rawTcp(""))
     await stillWorks()
-    await Promise.all(silent)
+    await timeOut(silent)
   })
 
   test("a missing or malformed greeting", async () => {
@@ -127,7 +148,13 @@ describe("a hostile peer", () => {
   })
 
   test("silence after the handshake", async () => {
-    expect(await sendRaw()).toBe("peer_closed")
+    const secured = Promise.withResolvers<unknown>()
+    const reason = afterHandshake(secured.resolve)
+    await secured.promise
+    // The listener has read the end of that handshake when it has served a later connection.
+    await stillWorks()
+    await timeOut([reason])
+    expect(await reason).toBe("peer_closed")
   })
 
   test("malformed frames", async () => {
