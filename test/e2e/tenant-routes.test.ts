@@ -31,12 +31,15 @@ const CALLERS = [
 ] as const
 type Caller = (typeof CALLERS)[number]
 
+/** The other tokens only join nodes. */
+const API_TOKENS = ["acme read", "acme write", "all read", "all write"] as const
+
 const ADMITTED = {
-  anybody: CALLERS.filter((each) => each !== "limited join"),
-  read: CALLERS.slice(2),
-  write: ["acme write", "all write", "server"],
-  readAll: ["all read", "client", "all write", "server"],
-  administrator: ["all write", "server"],
+  anybody: ["nobody", ...API_TOKENS],
+  read: API_TOKENS,
+  write: ["acme write", "all write"],
+  readAll: ["all read", "all write"],
+  administrator: ["all write"],
   socket: [],
 } satisfies Record<string, readonly Caller[]>
 
@@ -303,7 +306,7 @@ describeAsRoot("the routes, for two tenants", () => {
   test("without a token, metrics have nothing of a tenant; an administrator's name it", async () => {
     expect((await ask("nobody", "GET", "/metrics")).body).not.toContain("tenant=")
     expect((await ask("nobody", "GET", "/metrics?tenant=acme")).status).toBe(404)
-    for (const caller of ["socket", "client", "all read"] as const)
+    for (const caller of ["socket", "all write", "all read"] as const)
       expect((await ask(caller, "GET", "/metrics")).body).toContain(`network="red",tenant="${MARKER}"`)
     expect((await ask("acme read", "GET", "/metrics")).body).toContain('network="red",tenant="acme"')
   })
