@@ -86,7 +86,7 @@ export const API_CODES = {
   http_user_refused: {
     kinds: ["unauthorized"],
     problem: "warning",
-    means: "A local user without a token has asked for keys, sessions or the catalog.",
+    means: "A local user without a token has asked for keys, sessions or Consul's catalog.",
     causes:
       "A program with a user of its own, such as Patroni, Vault or Prometheus. A kernel without `tcp_diag` cannot tell any user.",
     remedy:

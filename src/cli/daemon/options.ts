@@ -91,7 +91,8 @@ export const DAEMON_OPTIONS = {
     kind: "list",
     value: "USER",
     config: "http-users",
-    description: "Users, by name or uid, who need no token for keys and the catalog, besides root and the group ovl",
+    description:
+      "Users, by name or uid, who need no token for keys and Consul's catalog, besides root and the group ovl",
   },
   https: {
     kind: "text",
