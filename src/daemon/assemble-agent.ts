@@ -314,7 +314,6 @@ function addComponents(agent: Agent, { identity, listenForNames }: AgentOptions)
     hostProber: agent.hostProber,
     forwarding: forwarding.monitor,
     userRules: forwarding.userRules,
-    dockerFilters: forwarding.dockerFilters,
     peerCauses: diagnostics.peerCauses,
     serviceReporter: services.reporter,
     unusedTaps: listenForNames && { clusterStateSynced: () => guests.removeUnused() },

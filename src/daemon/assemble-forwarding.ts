@@ -1,8 +1,6 @@
 /** Creates the parts of the agent that observe this host's forwarding, and keep the operator's own rules for it. */
 import type { AgentContext } from "../agent/components.ts"
-import { DockerFilters } from "../agent/forwarding/docker-filters.ts"
 import { ForwardingMonitor } from "../agent/forwarding/forwarding-monitor.ts"
-import type { ObservedPort } from "../agent/forwarding/observed-ports.ts"
 import type { ProbeIds } from "../agent/forwarding/probe-tools.ts"
 import { UserRules } from "../agent/forwarding/user-rules.ts"
 import type { StateFiles } from "../agent/host/state-file.ts"
@@ -29,8 +27,8 @@ export function assembleForwarding(
 ) {
   const { dataplane, watch } = kernel
   const { outsideTargets } = options
-  const dockerFilters = new DockerFilters((): ObservedPort[] => monitor.publishedPorts())
-  const hasDockerFilters = (family: Family) => dockerFilters.has(family)
+  const dockerFilters = { 4: false, 6: false }
+  const hasDockerFilters = (family: Family) => dockerFilters[family]
   const monitor = new ForwardingMonitor({
     ...context,
     requests,
@@ -44,7 +42,7 @@ export function assembleForwarding(
   const userRules = new UserRules(stateFiles)
   context.kernel.watchUserRules((reading) => {
     userRules.follow(reading)
-    dockerFilters.follow(reading)
+    dockerFilters[reading.family] = reading.hasDockerFilters
   })
-  return { monitor, userRules, dockerFilters }
+  return { monitor, userRules }
 }

@@ -31,31 +31,26 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("a host with one c
     })
   })
 
-  testUnless(whyNoDockerIptables())("a ban in DOCKER-USER is a warning until OVL-USER has it too", async () => {
-    const { machine } = lab.node
-    const warnings = () => lab.problems("docker_user_bypassed")
-    machine.sh(
-      `iptables -N banned; iptables -A banned -s ${OUTSIDE_UNDERLAY} -j DROP; iptables -I DOCKER-USER -j banned`,
-    )
-    lab.node.ovl("service create web --network shop --port 80 --check none -p 8090:80")
-    const server = await lab.listen("web", "0.0.0.0", 80)
-    await lab.untilAnswered(lab.outside, 8090)
-    await until(() => warnings().length > 0, "status warns")
-    const warned = warnings()
-    machine.run("iptables -I OVL-USER -j banned")
-    await until(() => warnings().length === 0, "the warning ends")
-    const call = lab.call(lab.outside, 8090)
-    server.signal("SIGKILL")
-    lab.node.ovl("service rm web")
-    machine.sh("iptables -F OVL-USER; iptables -D DOCKER-USER -j banned")
-    await until(() => lab.node.status().problems.every(({ code }) => code !== "docker_user_bypassed"), "nothing warns")
-    expect({ warned, call }).toEqual({
-      warned: [
-        "your IPv4 rules in DOCKER-USER may not guard the ports that ovl publishes: 0.0.0.0:8090/tcp of service web",
-      ],
-      call: "dropped",
-    })
-  })
+  testUnless(whyNoDockerIptables())(
+    "a ban in DOCKER-USER closes a service's port, ahead of ovl's jump or after it",
+    async () => {
+      const { machine } = lab.node
+      machine.sh(`iptables -N banned; iptables -A banned -s ${OUTSIDE_UNDERLAY} -j DROP`)
+      lab.node.ovl("service create web --network shop --port 80 --check none -p 8090:80")
+      const server = await lab.listen("web", "0.0.0.0", 80)
+      await lab.untilAnswered(lab.outside, 8090)
+      const calls = ["1", "2"].map((position) => {
+        machine.run(`iptables -I DOCKER-USER ${position} -j banned`)
+        const call = lab.call(lab.outside, 8090)
+        machine.run("iptables -D DOCKER-USER -j banned")
+        return call
+      })
+      await lab.untilAnswered(lab.outside, 8090)
+      server.signal("SIGKILL")
+      lab.node.ovl("service rm web")
+      expect(calls).toEqual(["dropped", "dropped"])
+    },
+  )
 
   test("after a flush, status and trace name Docker's NAT, and their hint mends it", async () => {
     await until(() => lab.egressOfContainers()?.detail.startsWith("this host forwards") ?? false, "a probe has passed")

@@ -180,10 +180,13 @@ describeAsRoot("published ports", () => {
     const reaches = () => fromMachine(cluster.outside, one.address, 8080) !== ""
     one.machine.sh("iptables -P FORWARD DROP; iptables -N DOCKER-USER; iptables -I FORWARD -j DOCKER-USER")
     expect(reaches()).toBe(true)
-    // As after a restart of Docker: its chains come first and drop unknown packets.
-    one.machine.sh("iptables -A DOCKER-USER -j RETURN; iptables -I FORWARD 2 -i eth0 -j DROP")
+    // As after a restart of Docker, its chain comes first.
+    one.machine.run("iptables -A DOCKER-USER -j RETURN")
     await until(() => one.machine.run("iptables -S DOCKER-USER").includes("OVL-FORWARD"), "the jump from DOCKER-USER")
+    await until(() => one.machine.run("iptables -S FORWARD").includes("OVL-PUBLISHED"), "the jump from FORWARD")
     expect(reaches()).toBe(true)
+    one.machine.run(`iptables -I DOCKER-USER 2 -s ${OUTSIDE_UNDERLAY} -j DROP`)
+    expect(reaches()).toBe(false)
     one.machine.run("iptables -F")
     await until(reaches, "it is reached again after iptables -F")
     one.machine.run(FLUSH_RULESET)

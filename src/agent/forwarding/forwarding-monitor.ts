@@ -276,7 +276,7 @@ export class ForwardingMonitor implements Component {
       isTableFull: () => conntrackFull(kernel.diagnostics.trackedConnections()) !== null,
       // The ports that fail together share one reading of the firewall.
       hasUserRules: async () => {
-        if (isDockers) return hasDockerFilters(family)
+        if (isDockers || hasDockerFilters(family)) return hasDockerFilters(family)
         this.#userRules[family] ??= kernel.forwarding.hasUserRules(family).catch(() => false)
         return this.#userRules[family]
       },

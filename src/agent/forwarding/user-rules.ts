@@ -32,7 +32,7 @@ export class UserRules implements Component {
   }
 
   /** Rules that go while ovl's own stay in place were deleted on purpose, and are not missed. */
-  follow({ family, fingerprints, wasReloaded }: Omit<UserRulesReading, "dockerFilters">): void {
+  follow({ family, fingerprints, wasReloaded }: Omit<UserRulesReading, "hasDockerFilters">): void {
     this.#acceptIfRemoved()
     const before = this.#present[family]
     const found = new Set(fingerprints)

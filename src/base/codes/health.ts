@@ -130,14 +130,6 @@ export const HEALTH_CODES = {
     remedy:
       "Add them again, or use `--publish-from`. To accept the present rules, delete the file that the hint names.",
   },
-  docker_user_bypassed: {
-    kinds: [],
-    problem: "warning",
-    means:
-      "Rules of yours in `DOCKER-USER` may drop clients, but connections to the ports that ovl publishes can bypass them.",
-    causes: "fail2ban, CrowdSec or ufw-docker beside a published port of a service or of `ovl run`.",
-    remedy: "Copy them to `OVL-USER` in their order, with `RETURN` in place of `ACCEPT`.",
-  },
   egress_failing: {
     kinds: [],
     problem: "error",

@@ -172,7 +172,7 @@ export function tablesOf(saveText: string): InstalledTables {
     tables.set(name, found)
     const mayDrop = (target: string) =>
       ["DROP", "REJECT"].includes(target) || (table.chains.has(target) && !target.startsWith(CHAIN_PREFIX))
-    found.dockerFilters = table.chains.get(DOCKER_USER_CHAIN)?.filter((rule) => mayDrop(targetOf(rule))) ?? []
+    found.hasDockerFilters = table.chains.get(DOCKER_USER_CHAIN)?.some((rule) => mayDrop(targetOf(rule))) ?? false
     for (const [chain, rules] of table.chains) {
       if (chain.startsWith(CHAIN_PREFIX)) {
         found.chains.set(chain, rules)

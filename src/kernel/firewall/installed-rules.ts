@@ -150,8 +150,8 @@ export interface InstalledTable {
   jumps: InstalledJump[]
   /** The names of the table's chains that are not ovl's. */
   otherChains: Set<string>
-  /** Fingerprints of the rules in DOCKER-USER that drop or reject, or that jump to a chain which is not ovl's. */
-  dockerFilters: string[]
+  /** Whether a rule in DOCKER-USER drops or rejects, or jumps to a chain which is not ovl's. */
+  hasDockerFilters: boolean
   /**
    * Set if the table has rules that are not ovl's, including those in OVL-USER, or a policy that drops. Only the
    * nf_tables back end sets it.
@@ -190,5 +190,5 @@ export interface RulesPlace {
 }
 
 export function emptyTable(): InstalledTable {
-  return { chains: new Map(), jumps: [], otherChains: new Set(), dockerFilters: [] }
+  return { chains: new Map(), jumps: [], otherChains: new Set(), hasDockerFilters: false }
 }

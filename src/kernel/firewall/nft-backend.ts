@@ -203,7 +203,7 @@ function readRules(rules: readonly Map<number, Buffer>[], found: InstalledTable)
       own?.push(fingerprint(rule, expressionsOf(rule)))
       found.jumps.push(...jumps)
       if (chain === DOCKER_USER_CHAIN && jumps.length === 0 && expressionsOf(rule).some(mayDrop))
-        found.dockerFilters.push(fingerprint(rule, expressionsOf(rule)))
+        found.hasDockerFilters = true
       if (own ? chain === USER_CHAIN : jumps.length === 0) found.hasOthers = true
     }
   }

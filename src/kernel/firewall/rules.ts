@@ -56,6 +56,7 @@ import {
   rule,
   setConnectionMark,
   snat,
+  type Action,
 } from "./rule.ts"
 import { bypassDevice } from "../../model/routing/vpn.ts"
 import { isTransitDevice, TRANSIT_DEVICE_PREFIX } from "../../model/services/transit.ts"
@@ -64,6 +65,7 @@ import { memberChains, vniMatches } from "./vxlan-filter.ts"
 
 export const SOURCE_NAT_CHAIN = "OVL-POSTROUTING"
 export const GUARD_CHAIN = "OVL-GUARD"
+const DOCKER_PORTS_CHAIN = "OVL-PUBLISHED"
 const ROUTES_CHAIN = "OVL-ROUTES"
 /** A jump to a chain of ovl from another one. */
 export interface Hook {
@@ -250,8 +252,10 @@ function filterTable(
     const ofRouters = policyDefaultRules(egress.routers)
     if (ofRouters.length > 0) chains.set(ROUTES_CHAIN, ofRouters)
     const toRouters = ofRouters.length > 0 ? [rule([FROM_BRIDGE], jump(ROUTES_CHAIN))] : []
-    chains.set("OVL-FORWARD", [...toRouters, ...forwardRules(egress)])
-    hooks.push(hook("FORWARD", "OVL-FORWARD", "first"))
+    const ofPorts = hasDockerUser ? dockerUserRules(egress) : []
+    chains.set("OVL-FORWARD", [...toRouters, ...forwardRules(egress, hasDockerUser ? RETURN : ACCEPT)])
+    if (ofPorts.length > 0) chains.set(DOCKER_PORTS_CHAIN, [rule([], jump("OVL-FORWARD")), ...ofPorts])
+    hooks.push(hook("FORWARD", ofPorts.length > 0 ? DOCKER_PORTS_CHAIN : "OVL-FORWARD", "first"))
     if (egress.published.length > 0) {
       const redirect = icmpType(family, ICMP[family].redirect)
       chains.set("OVL-OUTPUT", [rule([TO_BRIDGE, redirect], DROP, "no ICMP redirects to workloads")])
@@ -390,28 +394,37 @@ function inputRules(vxlan: Vxlan | null, egress: EgressRules | null, family: Fam
 }
 
 /**
- * Accepts translated connections on the transit interfaces. The table `inet ovl-ingress` has dropped all their other
- * packets.
+ * Builds the rules that accept connections to published ports after DOCKER-USER, where fail2ban and ufw-docker keep
+ * their bans. That chain jumps to OVL-FORWARD, which therefore cannot jump back, and leaves these packets undecided.
  */
-const TRANSIT_RULES = [FROM_TRANSIT, TO_TRANSIT].flatMap((match) => [
-  rule([match], jump(USER_CHAIN)),
-  rule([match, ctState("DNAT")], ACCEPT, "port of a service"),
-])
+function dockerUserRules({ published, hasTransit }: EgressRules): FirewallRule[] {
+  const devices = [...(hasTransit ? [FROM_TRANSIT, TO_TRANSIT] : []), ...(published.length > 0 ? [TO_BRIDGE] : [])]
+  return devices.flatMap((device) => [
+    rule([device, ctState("DNAT")], jump(DOCKER_USER_CHAIN)),
+    rule([device, ctState("DNAT")], ACCEPT, "published"),
+  ])
+}
 
 /**
  * Builds the chain OVL-FORWARD. Its first drops precede OVL-USER, so that an ACCEPT there does not bypass them. A
  * workload's VXLAN packet would leave with this node's address, and other nodes would accept it. An INVALID packet,
- * such as the FIN of a connection that the kernel has forgotten, would leave without source NAT.
+ * such as the FIN of a connection that the kernel has forgotten, would leave without source NAT. `toPorts` is the
+ * verdict for connections to published ports.
  */
-function forwardRules({ subnet, vxlanPort, published, hasTransit }: EgressRules): FirewallRule[] {
+function forwardRules({ subnet, vxlanPort, published, hasTransit }: EgressRules, toPorts: Action): FirewallRule[] {
+  // The table `inet ovl-ingress` has dropped all untranslated packets of the transit interfaces.
+  const ofTransit = (match: Match) => [
+    rule([match], jump(USER_CHAIN)),
+    rule([match, ctState("DNAT")], toPorts, "port of a service"),
+  ]
   return [
     rule([FROM_BRIDGE, dport("udp", vxlanPort)], DROP, "no VXLAN from workloads"),
     rule([not(saddr(subnet)), FROM_BRIDGE], DROP, "no spoofed source address"),
     rule([FROM_BRIDGE, ctState("INVALID")], DROP, "untracked, without source NAT"),
-    ...(hasTransit ? TRANSIT_RULES : []),
+    ...(hasTransit ? [FROM_TRANSIT, TO_TRANSIT].flatMap(ofTransit) : []),
     rule([FROM_BRIDGE], jump(USER_CHAIN)),
     rule([TO_BRIDGE], jump(USER_CHAIN)),
-    ...(published.length === 0 ? [] : [rule([TO_BRIDGE, ctState("DNAT")], ACCEPT, "published")]),
+    ...(published.length === 0 ? [] : [rule([TO_BRIDGE, ctState("DNAT")], toPorts, "published")]),
     rule([FROM_BRIDGE, TO_BRIDGE], DROP, "workloads are isolated"),
     rule([TO_BRIDGE, ctState("RELATED", "ESTABLISHED")], ACCEPT, "replies"),
     rule([TO_BRIDGE], DROP, "no new connections from outside"),

@@ -72,9 +72,7 @@ export class UserRulesReader {
     const wasReloaded = !isMoving && (filter?.handle === undefined || handles !== this.#handles.get(family))
     this.#handles.set(family, handles)
     const fingerprints = filter?.chains.get(USER_CHAIN) ?? []
-    const ofDocker = new Set(filter?.dockerFilters)
-    const dockerFilters = { all: ofDocker.size, onlyThere: ofDocker.difference(new Set(fingerprints)).size }
-    this.listener({ family, fingerprints, wasReloaded, dockerFilters })
+    this.listener({ family, fingerprints, wasReloaded, hasDockerFilters: filter?.hasDockerFilters === true })
   }
 }
 

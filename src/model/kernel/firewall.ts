@@ -169,8 +169,8 @@ export interface UserRulesReading {
   fingerprints: readonly string[]
   /** True for a daemon's first reading, and if ovl's own rules may have been flushed or loaded since the last one. */
   wasReloaded: boolean
-  /** The number of rules in DOCKER-USER that may drop a packet, and of those among them that OVL-USER lacks. */
-  dockerFilters: { all: number; onlyThere: number }
+  /** Whether a rule in DOCKER-USER may drop a packet. */
+  hasDockerFilters: boolean
 }
 
 export interface GuardResult {

@@ -138,29 +138,4 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("a host with one c
       trace: true,
     })
   })
-
-  for (const [backEnd, prepare] of BACK_ENDS)
-    testWithIptables(`with ${backEnd}, only rules of DOCKER-USER that may drop are a warning`, async () => {
-      await start({ prepare })
-      const { machine } = lab.node
-      lab.node.ovl("run -d --network shop --name local -p 127.0.0.1:8081:80")
-      lab.node.ovl("run -d --network shop --name public -p 8080:80")
-      machine.sh("iptables -I DOCKER-USER -s 192.0.2.1 -j ACCEPT; iptables -I DOCKER-USER -s 192.0.2.2 -j LOG")
-      for (const target of ["DROP", "REJECT"]) {
-        machine.run(`iptables -I DOCKER-USER -s 192.0.2.3 -j ${target}`)
-        expect((await problem("docker_user_bypassed")).message).toEndWith("publishes: 0.0.0.0:8080/tcp of public")
-        machine.run(`iptables -I OVL-USER -s 192.0.2.3 -j ${target}`)
-        await untilNo("docker_user_bypassed")
-      }
-    })
-
-  testWithIptables("a jump in OVL-USER that matches less does not end the warning", async () => {
-    await start()
-    const { machine } = lab.node
-    lab.node.ovl("run -d --network shop --name public -p 8080:80")
-    machine.sh(
-      "iptables -N banned; iptables -I OVL-USER -p tcp --dport 9999 -j banned; iptables -I DOCKER-USER -j banned",
-    )
-    expect((await problem("docker_user_bypassed")).level).toBe("warning")
-  })
 })
