@@ -68,7 +68,7 @@ import { setWorkloadSysctls } from "./default-sysctls.ts"
 import { LinuxFirewall } from "./firewall/linux-firewall.ts"
 import { guardMembers, subnetsContainedByGuard } from "./firewall/member-guard.ts"
 import { RulesetCache } from "./firewall/ruleset-cache.ts"
-import { hasPublishedPorts, KeptTable, removeUnmarkTable } from "./firewall/kept-table.ts"
+import { hasPublishedPorts, KeptTable } from "./firewall/kept-table.ts"
 import { LinuxProbeLog } from "./firewall/probe-log.ts"
 import { UntrackedVxlan } from "./firewall/untracked-vxlan.ts"
 import {
@@ -123,6 +123,7 @@ import type { TableContext } from "./tables/owned-table.ts"
 import { linuxClientNamespaces } from "./wireguard/client-device.ts"
 import { moveToSecureTransit } from "./services/ports/moved-connections.ts"
 import { readSidePrefixes } from "./routing/side-routes.ts"
+import { Keeper } from "./firewall/keeper.ts"
 
 export interface LinuxKernelOptions {
   /** File below the run directory that keeps the host's original settings. */
@@ -190,7 +191,8 @@ export class LinuxKernel implements Kernel {
   private readonly owned: OwnedObjects
   private readonly firewall: LinuxFirewall
   private readonly untracked = new UntrackedVxlan()
-  private readonly kept = new KeptTable()
+  private readonly keeper = new Keeper()
+  private readonly kept = new KeptTable(this.keeper)
   private readonly inherited = new InheritedForwarding()
   private readonly spare = new SpareNamespace(() => {
     setLoopbackUp()
@@ -209,7 +211,7 @@ export class LinuxKernel implements Kernel {
       namespaces: this.namespaces,
       duringWrite: (ns, write) => (this.watching ? this.watching.duringTableWrite(ns, write) : write()),
     }
-    this.#senders = new SenderFilter(this.tables)
+    this.#senders = new SenderFilter(this.keeper, this.tables)
     this.#segmentLimit = new SegmentLimit(this.tables)
     this.bridgeProber = new LinuxBridgeProber(this.namespaces, () => this.watching)
     this.services = linuxServices(this.tables)
@@ -466,10 +468,9 @@ export class LinuxKernel implements Kernel {
   purge(): string[] {
     this.untracked.set(null)
     this.probeLog.setWanted(false)
-    this.kept.remove()
-    removeUnmarkTable()
     const removed = this.owned.purge((operations) => this.apply(operations, "best-effort"))
     this.#senders.setCopy(null)
+    this.kept.remove()
     return [...removed, ...this.routes.removeAll()]
   }
 
@@ -499,7 +500,7 @@ export class LinuxKernel implements Kernel {
     this.watching?.close()
     this.untracked.set(null)
     this.probeLog.setWanted(false)
-    this.kept.remove()
+    this.keeper.leave()
     this.spare.close()
     this.inherited.close()
     this.namespaces.close()

@@ -11,12 +11,19 @@ import { closeWhenReadable } from "./readable.ts"
 import { setPropagation } from "./mounts.ts"
 import { check, lastErrno, libc } from "./ffi.ts"
 
-/** The system call number of pidfd_open(2), for which older C libraries have no wrapper. */
+/** The system call numbers of pidfd_open(2) and pidfd_getfd(2), for which older C libraries have no wrappers. */
 const SYS_PIDFD_OPEN = 434
+const SYS_PIDFD_GETFD = 438
 
 /** A descriptor that refers to the process itself, so that a reused pid cannot be confused with it. */
 export function pidfdOpen(pid: number): number {
   return check(Number(libc().calls.syscall(SYS_PIDFD_OPEN, pid, 0, 0, 0, 0)), `pidfd_open ${pid}`)
+}
+
+/** Returns a copy of another process's descriptor, as pidfd_getfd(2) does. */
+export function copyDescriptor(pid: number, fd: number): number {
+  const copy = (pidfd: number) => Number(libc().calls.syscall(SYS_PIDFD_GETFD, pidfd, fd, 0, 0, 0))
+  return closeAfter(pidfdOpen(pid), (pidfd) => check(copy(pidfd), `pidfd_getfd ${pid}`))
 }
 
 export const SIGKILL = 9

@@ -231,6 +231,15 @@ export class NetfilterSocket {
     this.#fd = fd
   }
 
+  /** Takes over the descriptor of a netfilter socket that another process has opened. */
+  static adopt(fd: number): NetfilterSocket {
+    return new NetfilterSocket(fd)
+  }
+
+  get fd(): number {
+    return this.#fd
+  }
+
   /**
    * Runs `run` with a socket in `namespace`; `""` is this thread's own. Throws `LinuxError` EPROTONOSUPPORT if the
    * kernel has no netfilter over netlink.

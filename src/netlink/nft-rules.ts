@@ -354,6 +354,11 @@ export function setMark(mark: number): Attribute[] {
   return [immediate(REGISTER_0, hostOrder(mark)), storeMark()]
 }
 
+/** Sets the bits of `mask` in the packet's mark, and keeps its other bits. */
+export function setMarkBits(mark: number, mask: number): Attribute[] {
+  return [load({ meta: "mark" }, REGISTER_0), bitwise(hostOrder(~mask), hostOrder(mark)), storeMark()]
+}
+
 /** Sets the connection mark. It does nothing to an untracked packet. */
 export function setConnectionMark(mark: number): Attribute[] {
   return [immediate(REGISTER_0, hostOrder(mark)), expression("ct", [number(2, CT_KEYS.mark), number(4, REGISTER_0)])]

@@ -50,7 +50,7 @@ describeUnless(NOT_ROOT, notInstalled("nft"))("a boot without a server", () => {
     node.machine.sh(`cp ${node.dataDir}/catalog.json /run/earlier.json`)
     node.ovl("network create late")
     node.ovl("run -d --network late --name job")
-    const filter = () => node.machine.sh("iptables -S OVL-INPUT | grep OVL-VXLAN")
+    const filter = () => node.machine.run("nft list chain inet ovl from-nodes")
     const before = filter()
     await node.stop("SIGKILL")
     await cluster.node("n1").stop()

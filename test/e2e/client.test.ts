@@ -76,7 +76,7 @@ describeAsRoot("clients without a server", () => {
     await c1.stop("SIGKILL")
     for (const name of hiddenNamespaces(c1)) c1.machine.run(`ip netns del ${name}`)
     c1.machine.run("ip link del ovl_gwbridge")
-    c1.machine.run("iptables -F OVL-VXLAN")
+    c1.machine.run("nft flush chain inet ovl from-nodes")
     await c1.resume()
     expect(kernelText(c1)).toBe(before)
     c1.exec("w1", "ping -c1 -W1 w2")

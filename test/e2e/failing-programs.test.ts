@@ -5,12 +5,6 @@ import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { until } from "../support/wait.ts"
 import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"
 
-/** Refuses rules with `-m bpf` as often as /run/refusals says. */
-const IPTABLES_RESTORE = `#!/bin/sh
-rules=$(cat) left=$(cat /run/refusals)
-if [ $left -gt 0 ] && echo "$rules" | grep -q 'm bpf'; then echo $((left - 1)) > /run/refusals; exit 4; fi
-echo "$rules" | /usr/sbin/iptables-restore "$@"`
-
 /** Counts its runs in /run/runs, and waits while /run/closed exists. */
 const SLOW_IPTABLES_RESTORE = `#!/bin/sh
 echo >> /run/runs
@@ -25,24 +19,6 @@ describeAsRoot("failing programs", () => {
     node = cluster.node("n1")
   })
   afterEach(() => cluster.close())
-
-  async function vxlanRuleAfter(refusals: number): Promise<string> {
-    const install = `mkdir /run/bin; cat > /run/bin/iptables-restore; chmod +x /run/bin/*; echo ${refusals} > /run/refusals`
-    node.machine.sh(install, { input: IPTABLES_RESTORE })
-    await node.serve({ env: { PATH: `/run/bin:${process.env.PATH}` } })
-    node.ovl("network create red")
-    node.ovl("run -d --network red")
-    expect(Number(node.machine.read("/run/refusals"))).toBeLessThan(refusals)
-    return node.machine.sh("iptables -S OVL-INPUT | grep 'j OVL-VXLAN'")
-  }
-
-  test("one failure of iptables does not extend the filter to the VXLAN of other programs", async () => {
-    expect(await vxlanRuleAfter(1)).toContain("-m bpf")
-  })
-
-  test("without the match bpf, all VXLAN is filtered", async () => {
-    expect(await vxlanRuleAfter(1_000)).not.toContain("-m bpf")
-  })
 
   test("the daemon answers while iptables runs, the attach waits for it, and a further port needs no run", async () => {
     const { machine } = node

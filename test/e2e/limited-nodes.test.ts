@@ -235,7 +235,7 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
       expect(server.try("node update bare --access limited").stderr).toContain("bare has no WireGuard")
       const pings = () => node.try("exec one ping -c1 -W1 two").status === 0
       expect(pings()).toBe(true)
-      expect(node.machine.run("iptables -S OVL-INPUT")).toContain("VXLAN only from members")
+      expect(node.machine.run("nft list chain inet ovl from-nodes")).toContain("drop")
       server.ovl("network update island --closed")
       expect(pings()).toBe(false)
       node.ovl("leave")

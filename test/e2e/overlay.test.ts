@@ -171,11 +171,11 @@ describeAsRoot("the red/green networks on two nodes", () => {
     m.try("ping -c3 -i 0.05 -W1 10.65.10.2")
     expect(received()).toBe(before)
     // The same frames arrive without the filter, so the filter drops them.
-    one.machine.run("iptables -I OVL-VXLAN -j RETURN")
+    one.machine.run("nft flush chain inet ovl from-nodes")
     m.try("ping -c3 -i 0.05 -W1 10.65.10.2")
     expect(received()).toBe(before + 3)
-    one.machine.run("iptables -D OVL-VXLAN 1")
     one.daemon?.signal("SIGCONT")
+    await until(() => one.machine.run("nft list chain inet ovl from-nodes").includes("drop"), "the filter is back")
   })
 
   test("removing the last endpoint removes the network's objects, and its rows on other nodes", () => {

@@ -72,7 +72,7 @@ describeAsRoot("a killed daemon", () => {
     one.machine.run("ip -n ovl-red_n1 link del eth0")
     one.machine.run("ip -n ovl-red_n1 link del eth1")
     one.machine.run("iptables -D FORWARD 1")
-    one.machine.run("iptables -F OVL-VXLAN")
+    one.machine.run("nft flush chain inet ovl from-nodes")
     one.machine.run("ip addr del 172.18.0.1/16 dev ovl_gwbridge")
     // Proves that the trace shows writes, in the node's namespace and in a hidden one.
     const writes = (await restartTraced(one)).join("\n")

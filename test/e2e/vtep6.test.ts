@@ -35,7 +35,7 @@ describeAsRoot("two nodes with IPv6 VTEPs", () => {
     expect(one.network("red").mtu).toBe(1430)
     expect(one.endpoint("b").vtep).toBe("fd00:1::52")
     expect(one.exec("a", "ping -n -c1 -W2 -M do -s 1402 10.65.10.3")).toContain(" 0% packet loss")
-    expect(one.machine.run("ip6tables-save")).toContain("-A OVL-VXLAN -s fd00:1::52/128 -j RETURN")
+    expect(one.machine.run("nft list set inet ovl nodes6")).toContain("fd00:1::52")
     const rows = one.machine.run(`bridge -n ${one.hidden("red")} fdb show dev vxlan1`)
     expect(rows).toContain("02:42:0a:41:0a:03 dst fd00:1::52")
     for (const node of [one, two]) expect(node.status()).toMatchObject({ health: "ok", kernel: { inSync: true } })

@@ -105,7 +105,7 @@ describeFirewalls("the firewall", ({ prepare, either }) => {
     expect(await inject("10.1.7.10", "from its neighbour", { patienceMs: DROPPED_AFTER_MS })).toBe(false)
     expect(await inject("192.168.1.99", "from a stranger", { patienceMs: DROPPED_AFTER_MS })).toBe(false)
     await lab.h1.reconcile(NODE_1, parts(2))
-    expect(await lab.h1.shell("nft list ruleset 2>&1 | grep -c 'OVL-VXLAN-'")).toBe("0\n")
+    expect(await lab.h1.shell("nft list set inet ovl nodes4")).not.toContain("10.1.7.9")
   })
 
   test("a non-empty OVL-USER chain is kept by purge", async () => {

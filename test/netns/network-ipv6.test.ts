@@ -142,7 +142,7 @@ describeAsRoot("IPv6 in a network", () => {
     expect(await ping(0, "w1", "10.65.10.4")).toContain(" 0% packet loss")
     expect(await ping(0, "w1", "fd00:65:10::4", "-M do -s 1382")).toContain(" 0% packet loss")
     expect(await ping(0, "w1", "fd00:65:10::4", "-M do -s 1383")).toContain("mtu")
-    expect(await row.hosts[0]!.shell("ip6tables-save | grep -c 'OVL-VXLAN -s fd00:1::5'")).toBe("2\n")
+    expect(await row.hosts[0]!.shell("nft list set inet ovl nodes6 | grep -o fd00:1::5 | wc -l")).toBe("2\n")
     const rows = await row.hosts[0]!.shell(`bridge -n ${RED_NS} fdb show dev vxlan1 | grep self`)
     expect(rows.replace(/ link-netnsid \d+/, "").trim()).toBe("02:42:0a:41:0a:04 dst fd00:1::52 self permanent")
     await row.reconcile(parts([], (host) => `fd00:1::${host}`))

@@ -185,7 +185,7 @@ describeAsRoot("changes by others in the kernel", () => {
     ["the first jump (pain 38)", () => "iptables -D FORWARD 1", "iptables rules: expected as ovl made them"],
     [
       "all rules of the filter table (pain 38)",
-      () => "iptables -F; iptables -X OVL-VXLAN",
+      () => "iptables -F; iptables -X OVL-INPUT",
       "iptables rules: expected as ovl made them",
     ],
     ["the nat table itself (pain 38)", () => `${FLUSH} nat`, "iptables rules: expected as ovl made them"],

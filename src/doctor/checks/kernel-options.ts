@@ -12,7 +12,7 @@ import { tryServices } from "../../kernel/services/addresses/linux-services.ts"
 import { tryRules } from "../../kernel/rules/linux-rules.ts"
 import { hasIptables, restoreRules } from "../../kernel/firewall/iptables.ts"
 import { tryNativeRules } from "../../kernel/firewall/native-probe.ts"
-import { vniMatches } from "../../kernel/firewall/vxlan-filter.ts"
+import { HostTable } from "../../kernel/firewall/host-table.ts"
 import { tryServicePorts } from "../../kernel/services/ports/probe.ts"
 import { runBlocking } from "../../base/steps.ts"
 import { createTap } from "../../linux/interfaces.ts"
@@ -100,6 +100,14 @@ const NEEDED: readonly KernelOption[] = [
       writeAntiSpoofTable(HOST_NAMESPACE, { place: "overlay", gateways: [], allowSpoof: false, ports: [] }),
   },
   {
+    name: "nf_tables for the host",
+    consequence: "any host can send VXLAN into the networks",
+    required: true,
+    config: ["NF_TABLES_INET"],
+    modules: ["nf_tables"],
+    attempt: () => void new HostTable().apply({ vxlan: { port: VXLAN_PORT, vnis: [1], members: [] }, egress: null }),
+  },
+  {
     name: "br_netfilter",
     consequence: "no workload can be attached to a network that has services, is closed or records flows",
     required: false,
@@ -185,16 +193,12 @@ const IPTABLES: readonly KernelOption[] = [
     attempt: rule(4, "raw", "PREROUTING -d 127.0.0.0/8 ! -i lo -j DROP"),
   },
   {
-    name: "iptables bpf",
-    consequence: `VXLAN of other programs on UDP port ${VXLAN_PORT} is dropped unless a node of the cluster sends it`,
+    name: "iptables MARK",
+    consequence: WRITES_NATIVELY,
     required: false,
-    config: ["NETFILTER_XT_MATCH_BPF"],
-    modules: ["xt_bpf"],
-    attempt: rule(
-      4,
-      "filter",
-      `INPUT -p udp -m udp --dport ${VXLAN_PORT} ${vniMatches([1], 4)[0]!.iptables!.join(" ")} -j DROP`,
-    ),
+    config: ["NETFILTER_XT_MARK"],
+    modules: ["xt_mark"],
+    attempt: rule(4, "filter", "INPUT -j MARK --set-xmark 1/1"),
   },
   {
     name: "iptables addrtype and DNAT",

@@ -84,12 +84,6 @@ export class HostRules {
   /** The problems for the administrator that the last search of the other back ends' tables found, for each family. */
   private readonly apart = new Map<Family, Problem[]>()
 
-  /**
-   * False on a kernel without xt_bpf. The rules then cannot match VNIs, so other programs' VXLAN packets are also
-   * accepted only from cluster nodes.
-   */
-  private matchesVnis = true
-
   /** True if the IPv4 rules were last compared or written without iptables. */
   isNative = false
 
@@ -177,11 +171,11 @@ export class HostRules {
   }
 
   /**
-   * Returns the families to compare. IPv6 is included only if a VTEP, the egress bridge or an endpoint of the host has
+   * Returns the families to compare. IPv6 is included only if the egress bridge or an endpoint of the host has
    * an IPv6 address, if WireGuard clients or `docker_gwbridge` use IPv6, or if ovl has written IPv6 rules before.
    */
   private familiesOf(state: FirewallState): Family[] {
-    const addresses = [...(state.vxlan?.members ?? []), ...(state.hostMembers ?? []).flatMap((each) => each.addresses)]
+    const addresses = (state.hostMembers ?? []).flatMap((each) => each.addresses)
     const wantsIpv6 =
       state.wireguard?.ipv6 || state.gatewayBridge?.includes(6) || addresses.some((address) => address.includes(":"))
     return wantsIpv6 || state.egress?.ipv6 || this.saved.read().ipv6Rules ? [4, 6] : [4]
@@ -211,8 +205,7 @@ export class HostRules {
     const installed = yield* backend.place.read(family)
     const hasDockerUser = installed.get("filter")?.otherChains.has(DOCKER_USER_CHAIN) ?? false
     const written = this.saved.read().rules
-    const usable = this.matchesVnis || backend.isNative ? state : withoutVnis(state)
-    const wanted = wantedTables(usable, family, hasDockerUser, hasPortMap)
+    const wanted = wantedTables(state, family, hasDockerUser, hasPortMap)
     if (state.gatewayBridge?.includes(family) && installed.get("filter")?.otherChains.has(DOCKER_CHAIN))
       wanted.filter = withHairpin(wanted.filter, family)
     const changes = new Map(
@@ -229,8 +222,8 @@ export class HostRules {
    * Writes the rules of one family. After a change of back end it writes them to the new tables before it removes them
    * from the former tables, so that every packet passes them.
    */
-  private *applyFamily(rules: FamilyRules, isRetry = false): Steps<Applied> {
-    const { family, state } = rules
+  private *applyFamily(rules: FamilyRules): Steps<Applied> {
+    const { family } = rules
     const backend = yield* this.backendFor(rules)
     const change = yield* this.compare(backend, rules)
     const differs = [...change.changes.values()].some(({ differences }) => differences.length > 0)
@@ -243,8 +236,7 @@ export class HostRules {
         if (backend.isNative || !(error instanceof OvlError) || error.code !== "iptables_failed") throw error
         // The messages of iptables do not distinguish a missing module from a transient fault, such as a held lock.
         if (yield* this.choice.refuses(family, probeText(rules))) return yield* this.applyFamily(rules)
-        if (!this.matchesVnis || !state.vxlan?.vnis?.length) throw error
-        return yield* isRetry ? this.applyWithoutVnis(rules) : this.applyFamily(rules, true)
+        throw error
       }
       yield* this.cleanUp(backend, family, change)
     }
@@ -254,17 +246,6 @@ export class HostRules {
     this.apart.set(family, apart)
     if (!differs && former.length === 0) return null
     return hadSourceNat ? "source-nat" : "no-source-nat"
-  }
-
-  private *applyWithoutVnis(rules: FamilyRules): Steps<Applied> {
-    this.matchesVnis = false
-    try {
-      return yield* this.applyFamily(rules)
-    } catch (error) {
-      // The VNI match was not the cause of the failure.
-      this.matchesVnis = true
-      throw error
-    }
   }
 
   /** Returns true if ovl's source NAT rules are in place, and false if another program has changed or removed them. */
@@ -398,17 +379,13 @@ export class HostRules {
   }
 }
 
-function wantsNoRules({ vxlan, egress, tunnel, hostMembers, wireguard, gatewayBridge }: FirewallState): boolean {
-  return vxlan === null && egress === null && !tunnel && !hostMembers?.length && !wireguard && !gatewayBridge
+function wantsNoRules({ egress, tunnel, hostMembers, wireguard, gatewayBridge }: FirewallState): boolean {
+  return egress === null && !tunnel && !hostMembers?.length && !wireguard && !gatewayBridge
 }
 
-function withoutVnis(state: FirewallState): FirewallState {
-  return { ...state, vxlan: state.vxlan && { ...state.vxlan, vnis: null } }
-}
-
-/** Returns the input of iptables for a host without rules. The input omits the VNI match, which ovl can do without. */
+/** Returns the input of iptables for a host without rules. */
 function probeText({ state, family, hasPortMap }: FamilyRules): string {
-  return restoreText(wantedTables(withoutVnis(state), family, false, hasPortMap))
+  return restoreText(wantedTables(state, family, false, hasPortMap))
 }
 
 function removalLine(place: RulesPlace, family: Family): string {

@@ -1,27 +1,28 @@
 /**
- * The table `inet ovl-keep`, which has what must hold between an `nft flush ruleset` and the repair of ovl's rules. A
- * flush skips a table that belongs to a socket (Linux 5.12), so the table lasts as long as the daemon.
+ * The table `inet ovl-keep`, which has what must hold between an `nft flush ruleset` and the repair of ovl's rules. It
+ * belongs to the keeper's socket, so it also lasts while no daemon runs.
  */
 import { tryOr } from "../../base/errors.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
-import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
+import { FAMILY_INET } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { transitMarkChains } from "../services/ports/rules.ts"
 import { compareContents, contentChanges, type Contents, NO_CONTENTS } from "../tables/contents.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
 import { type Chain, creationOf, deletionOf, hasTable, type Table } from "../tables/table.ts"
-import { fallbackChains, NODE_SETS, nodeElements, UNMARK_TABLE } from "./fallback-filter.ts"
+import { fallbackChains, UNMARK_TABLE } from "./fallback-filter.ts"
+import { type Keeper, KEPT_SENDERS_TABLE } from "./keeper.ts"
 import { LAST_PRIORITY } from "./forwarding-records.ts"
 import { ctState } from "./matches.ts"
 import { guardTable } from "./member-guard.ts"
 import { ACCEPT, rule, toText } from "./rule.ts"
 import { LOOPBACK_GUARD } from "./rules.ts"
 import { sourceFilterChain } from "./source-filter.ts"
+import { NODE_SETS, nodeElements } from "./vxlan-filter.ts"
 
 const TABLE = { family: "inet", name: "ovl-keep" } as const
-const DELETION = deletionOf(TABLE)
 /**
  * This chain changes no packet, and keeps the open connections of published ports alive. The kernel unregisters the
  * conntrack hooks with the last rule that uses them, and the NAT hooks with the last NAT chain. A client's next packet
@@ -63,11 +64,6 @@ export function hasPublishedPorts({ servicePorts, egress }: FirewallState): bool
   return servicePorts !== undefined || (egress?.published.length ?? 0) > 0
 }
 
-/** Removes the table `inet ovl-unmark`, which a killed daemon leaves behind. Without `inet ovl-keep` it has no effect. */
-export function removeUnmarkTable(): void {
-  new OwnedTable(HOST_NAMESPACE, UNMARK_TABLE).ensure(null)
-}
-
 /** `Kernel.keepThroughFlush` describes the first two fields. */
 export interface KeepOptions {
   closedBridges: readonly string[]
@@ -77,24 +73,24 @@ export interface KeepOptions {
 }
 
 export class KeptTable {
-  #installed: { text: string; nodes: Contents; owner: NetfilterSocket } | null = null
+  #installed: { text: string; nodes: Contents } | null = null
   /** The rules that this kernel does not support. They are not sent again, because a refused transaction is slow. */
   #refusedText: string | null = null
+
+  constructor(private readonly keeper: Keeper) {}
 
   /** Writes the table, or removes it if it would be empty. A kernel that refuses the table causes no error. */
   set(state: FirewallState, { closedBridges, areRulesWritten, usesOnlyLegacy }: KeepOptions): void {
     const hasClosedEgress = closedBridges.length > 0
-    const flushable = usesOnlyLegacy ? { ...state, vxlan: null, egress: null } : state
+    const flushable = usesOnlyLegacy ? { ...state, egress: null } : state
     // The fallback keeps connections tracked, so it must keep them translated too.
     const hooks = hasPublishedPorts(state) || flushable.egress || hasClosedEgress ? [HOOKS_CHAIN] : []
     const chains = [...hooks, ...keptChains(state, hasClosedEgress), ...fallbackChains(flushable, closedBridges)]
     const text = JSON.stringify([state.servicePorts?.transits, chains.map(({ rules }) => rules.map(toText))])
-    if (text === this.#refusedText) return this.remove()
+    if (text === this.#refusedText) return
     try {
-      const table = { ...TABLE, chains, sets: NODE_SETS }
-      if (chains.length > 0) return this.#write(table, text, nodeElements(flushable), areRulesWritten)
-      this.remove()
-      removeUnmarkTable()
+      if (chains.length === 0) this.remove()
+      else this.#write({ ...TABLE, chains, sets: NODE_SETS }, text, nodeElements(state.vxlan), areRulesWritten)
     } catch (error) {
       this.remove()
       if (!(error instanceof LinuxError)) throw error
@@ -104,26 +100,27 @@ export class KeptTable {
 
   #write(table: Table, text: string, nodes: Contents, areRulesWritten: boolean): void {
     const before = this.#installed
-    const owner = before?.owner ?? NetfilterSocket.open(HOST_NAMESPACE)
-    this.#installed = { text, nodes, owner }
+    const owner = this.keeper.socket()
+    this.#installed = { text, nodes }
+    const deletion = (each: Table) => (hasTable(owner, each) ? [deletionOf(each)] : [])
     const changes =
       text === before?.text
         ? contentChanges(table, before.nodes, nodes)
-        : [...(before ? [DELETION] : []), ...creationOf(table, true), ...contentChanges(table, NO_CONTENTS, nodes)]
+        : [...deletion(table), ...creationOf(table, true), ...contentChanges(table, NO_CONTENTS, nodes)]
     // Both tables share a transaction, so that a kernel which refuses the kept table gets neither.
     const mayEndDrops = areRulesWritten || before === null
     if (mayEndDrops && compareContents(owner, UNMARK_TABLE, NO_CONTENTS)?.chains.length !== 0)
-      changes.unshift(...(hasTable(owner, UNMARK_TABLE) ? [deletionOf(UNMARK_TABLE)] : []), ...creationOf(UNMARK_TABLE))
+      changes.unshift(...deletion(UNMARK_TABLE), ...creationOf(UNMARK_TABLE))
     if (changes.length > 0) owner.commit(changes, FAMILY_INET)
   }
 
+  /** Removes the table, also that of a former daemon, and ends the keeper unless it has another table. */
   remove(): void {
-    if (this.#installed === null) return
-    const { owner } = this.#installed
     this.#installed = null
-    // Closing the socket would remove the table too, but only after a grace period.
-    tryOr(undefined, () => owner.commit([DELETION], FAMILY_INET))
-    tryOr(undefined, () => owner.commit([deletionOf(UNMARK_TABLE)], FAMILY_INET))
-    owner.release()
+    const owner = this.keeper.existingSocket()
+    // The end of the keeper would remove the table too, but only after a grace period.
+    if (owner) tryOr(undefined, () => owner.commit([deletionOf(TABLE)], FAMILY_INET))
+    if (owner && !hasTable(owner, { family: "inet", name: KEPT_SENDERS_TABLE })) this.keeper.end()
+    new OwnedTable(HOST_NAMESPACE, UNMARK_TABLE).ensure(null)
   }
 }

@@ -80,7 +80,7 @@ export class LinuxFirewall {
   }
 
   /**
-   * Writes the firewall in a safe order. The first published port is translated only once iptables admits and
+   * Writes the firewall in a safe order. The table's filters come first. The first published port is translated only once iptables admits and
    * masquerades its connections. Ports that move between iptables rules and the maps are written to their new place
    * first.
    */
@@ -88,10 +88,11 @@ export class LinuxFirewall {
     const jumps = yield* this.rules.portJumps(state)
     const mayMap = mayMapPorts(jumps)
     const isTableFirst = mayMap && jumps.length > 0
-    let changedTable = isTableFirst && this.table.apply(state)
+    let changedTable = this.table.apply(isTableFirst ? state : withoutPorts(state))
     const { hasPortMap } = this.table
     const { wrote, sourceNatWasMissing } = yield* this.rules.apply(state, mayMap && hasPortMap)
-    if (!isTableFirst) changedTable = this.table.apply(mayMap ? state : withoutPorts(state))
+    if (!isTableFirst && mayMap && portFamilies(state).length > 0)
+      changedTable = this.table.apply(state) || changedTable
     const fellBack = hasPortMap !== this.table.hasPortMap
     if (fellBack) yield* this.rules.apply(state, false)
     const routingRules = compareReplyRoutes(this.host, state)

@@ -258,15 +258,6 @@ export function vniRange(first: number, last: number): Match {
   }
 }
 
-/**
- * Returns expressions that match a VNI in any of these ascending ranges: within their outer bounds, and in none of the
- * gaps.
- */
-export function inVniRanges(ranges: readonly (readonly [first: number, last: number])[]): Attribute[] {
-  const gaps = ranges.slice(1).map(([first], at) => vniRange(ranges[at]![1] + 1, first - 1))
-  return [...vniRange(ranges[0]![0], ranges.at(-1)![1]).netlink!(false), ...gaps.flatMap((gap) => gap.netlink!(true))]
-}
-
 function vniBytes(vni: number): number[] {
   return [vni >> 16, (vni >> 8) & 0xff, vni & 0xff]
 }
@@ -316,6 +307,14 @@ export function fromTime(time: string): Match {
 
 export function metaMark(mark: number): Match {
   return { text: ["meta mark", hex(mark)], netlink: (not) => equals({ meta: "mark" }, hostOrder(mark), not) }
+}
+
+/** Matches if the packet's mark has any of these bits. */
+export function markBits(bits: number): Match {
+  return {
+    text: [`meta mark & ${hex(bits)}`, hex(bits)],
+    netlink: (not) => hasBits({ meta: "mark" }, hostOrder(bits), not),
+  }
 }
 
 export function metaPriority(priority: number): Match {

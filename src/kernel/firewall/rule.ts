@@ -182,6 +182,14 @@ export function setMark(mark: number): Action {
   return { text: `meta mark set ${mark}`, netlink: () => nft.setMark(mark) }
 }
 
+export function setMarkBits(mark: number, mask: number): Action {
+  return {
+    text: `meta mark set meta mark & ${hex(~mask >>> 0)} | ${hex(mark)}`,
+    iptables: `-j MARK --set-xmark ${hex(mark)}/${hex(mask)}`,
+    netlink: () => nft.setMarkBits(mark, mask),
+  }
+}
+
 export function setPriority(priority: number): Action {
   return { text: `meta priority set ${priorityText(priority)}`, netlink: () => nft.setPriority(priority) }
 }

@@ -3,9 +3,7 @@ import { type FirewallState, TABLES } from "../../model/kernel/firewall.ts"
 import { parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { tablesOf } from "./backends.ts"
 import { compareTable, emptyTable, tableText } from "./installed-rules.ts"
-import { DROP, type FirewallRule, toIptables } from "./rule.ts"
 import { wantedTables } from "./rules.ts"
-import { memberChains } from "./vxlan-filter.ts"
 
 const STATE: FirewallState = {
   vxlan: { port: 4789, vnis: [256], members: ["192.168.1.51", "192.168.1.52"] },
@@ -42,22 +40,19 @@ describe("iptables rules", () => {
       "COMMIT",
       "*filter",
       ":OVL-INPUT - [0:0]",
-      ":OVL-VXLAN - [0:0]",
       ":OVL-FORWARD - [0:0]",
       ":OVL-GUARD - [0:0]",
       ":OVL-USER - [0:0]",
       '-A OVL-INPUT -i ovl_gwbridge -p udp -m udp --dport 4789 -m comment --comment "ovl: no VXLAN from workloads" -j DROP',
-      '-A OVL-INPUT -p udp -m udp --dport 4789 -m bpf --bytecode "7,177 0 0 0,64 0 0 12,116 0 0 8,37 1 0 256,53 1 0 256,6 0 0 0,6 0 0 65535" -m comment --comment "ovl: VXLAN only from members" -j OVL-VXLAN',
       '-A OVL-INPUT ! -s 172.18.0.0/16 -i ovl_gwbridge -m comment --comment "ovl: no spoofed source address" -j DROP',
       '-A OVL-INPUT -i ovl_gwbridge -m conntrack --ctstate RELATED,ESTABLISHED -m comment --comment "ovl: replies to this host" -j RETURN',
+      '-A OVL-INPUT -i ovl_gwbridge -m comment --comment "ovl: judged here" -j MARK --set-xmark 0x8000000/0x8000000',
       '-A OVL-INPUT -i ovl_gwbridge -m comment --comment "ovl: rules of the administrator" -j OVL-USER',
       '-A OVL-INPUT -i ovl_gwbridge -m comment --comment "ovl: this host is closed to workloads" -j DROP',
-      "-A OVL-VXLAN -s 192.168.1.51/32 -j RETURN",
-      "-A OVL-VXLAN -s 192.168.1.52/32 -j RETURN",
-      "-A OVL-VXLAN -j DROP",
       '-A OVL-FORWARD -i ovl_gwbridge -p udp -m udp --dport 4789 -m comment --comment "ovl: no VXLAN from workloads" -j DROP',
       '-A OVL-FORWARD ! -s 172.18.0.0/16 -i ovl_gwbridge -m comment --comment "ovl: no spoofed source address" -j DROP',
       '-A OVL-FORWARD -i ovl_gwbridge -m conntrack --ctstate INVALID -m comment --comment "ovl: untracked, without source NAT" -j DROP',
+      '-A OVL-FORWARD -o ovl_gwbridge -m conntrack ! --ctstate RELATED,ESTABLISHED -m comment --comment "ovl: judged here" -j MARK --set-xmark 0x8000000/0x8000000',
       "-A OVL-FORWARD -i ovl_gwbridge -j OVL-USER",
       "-A OVL-FORWARD -o ovl_gwbridge -j OVL-USER",
       '-A OVL-FORWARD -i ovl_gwbridge -o ovl_gwbridge -m comment --comment "ovl: workloads are isolated" -j DROP',
@@ -99,10 +94,9 @@ describe("iptables rules", () => {
     ])
   })
 
-  test("nothing without networks, and only the VXLAN filter without egress", () => {
+  test("nothing without egress", () => {
     expect(change(NOTHING, "*filter\n:INPUT ACCEPT [0:0]\n-A INPUT -j DROP\nCOMMIT\n")).toEqual([])
-    const chains = change({ ...STATE, egress: null }, "").filter((line) => line.startsWith(":"))
-    expect(chains).toEqual([":OVL-INPUT - [0:0]", ":OVL-VXLAN - [0:0]"])
+    expect(change({ ...STATE, egress: null }, "")).toEqual([])
   })
 
   test("hosts whose address is not on their links", () => {
@@ -149,64 +143,5 @@ describe("iptables rules", () => {
       "-D FORWARD -j OVL-OLD",
       "-X OVL-OLD",
     ])
-  })
-
-  test("IPv6 rules exist only with an IPv6 VTEP", () => {
-    expect(wantedTables(STATE, 6, false).filter.chains.size).toBe(0)
-    const mixed = { ...STATE, vxlan: { port: 4789, vnis: [256], members: ["192.168.1.51", "fd00::2"] } }
-    expect(wantedTables(mixed, 6, false).filter.chains.get("OVL-VXLAN")?.map(toIptables)).toEqual([
-      "-s fd00::2/128 -j RETURN",
-      "-j DROP",
-    ])
-    expect(wantedTables(mixed, 4, false).filter.chains.get("OVL-VXLAN")?.map(toIptables)).toEqual([
-      "-s 192.168.1.51/32 -j RETURN",
-      "-j DROP",
-    ])
-  })
-})
-
-/** Evaluates the chains as the kernel does. Returns the number of evaluated rules, or null if the packet is dropped. */
-function pass(chains: ReadonlyMap<string, readonly FirewallRule[]>, source: string): number | null {
-  const number = (address: string) => address.split(".").reduce((sum, octet) => sum * 256 + Number(octet), 0)
-  let chain = "OVL-VXLAN"
-  for (let looked = 0; ;) {
-    let next = ""
-    for (const rule of chains.get(chain)?.map(toIptables) ?? []) {
-      looked++
-      const [, network = "0.0.0.0", prefix = "0"] = /-s (\S+)\/(\d+)/.exec(rule) ?? []
-      const size = 2 ** (32 - Number(prefix))
-      if (Math.floor(number(source) / size) !== Math.floor(number(network) / size)) continue
-      if (rule.endsWith("RETURN")) return looked
-      if (rule.endsWith("DROP")) return null
-      next = rule.split("-g ")[1] ?? ""
-      break
-    }
-    if (next === "") throw new Error(`fell out of ${chain}`)
-    chain = next
-  }
-}
-
-describe("the list of members", () => {
-  test.each([
-    ["one", ["10.0.0.1"]],
-    ["a full rack", Array.from({ length: 250 }, (_, i) => `192.168.1.${i + 1}`)],
-    [
-      "a thousand, here and there",
-      Array.from({ length: 1000 }, (_, i) => `10.${(i * 7) % 200}.${(i * 13) % 250}.${i % 250}`),
-    ],
-    ["the ends of the world", ["0.0.0.1", "255.255.255.254", ...Array.from({ length: 30 }, (_, i) => `128.0.0.${i}`)]],
-  ])("%s: members pass after few rules, others do not", (_, members) => {
-    const chains = memberChains(members, 4)
-    const looked = members.map((member) => pass(chains, member))
-    expect(looked).not.toContain(null)
-    expect(Math.max(...looked.map(Number))).toBeLessThan(60)
-    for (const stranger of ["10.0.0.2", "192.168.2.1", "1.2.3.4", "255.255.255.255"]) {
-      expect(pass(chains, stranger)).toBe(members.includes(stranger) ? expect.any(Number) : null)
-    }
-    for (const name of chains.keys()) expect(name.length).toBeLessThan(29)
-  })
-
-  test("no members: nothing passes", () => {
-    expect(memberChains([], 4)).toEqual(new Map([["OVL-VXLAN", [{ matches: [], action: DROP }]]]))
   })
 })

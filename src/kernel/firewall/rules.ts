@@ -2,15 +2,7 @@
  * The host's rules, in the terms of iptables: ovl's chains with their rules, and the jumps to them from other chains.
  * All chains are named OVL-*. OVL-USER belongs to the administrator: it is created and never written to. Pure.
  */
-import {
-  type Family,
-  familyOf,
-  formatSubnet,
-  hostPrefix,
-  parseSubnet,
-  type Subnet,
-  subnetSize,
-} from "../../model/addresses/ip.ts"
+import { type Family, familyOf, formatSubnet, hostPrefix, parseSubnet, subnetSize } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import {
   DOCKER_USER_CHAIN,
@@ -57,11 +49,11 @@ import {
   setConnectionMark,
   snat,
   type Action,
+  setMarkBits,
 } from "./rule.ts"
 import { bypassDevice } from "../../model/routing/vpn.ts"
 import { isTransitDevice, TRANSIT_DEVICE_PREFIX } from "../../model/services/transit.ts"
 import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
-import { memberChains, vniMatches } from "./vxlan-filter.ts"
 
 export const SOURCE_NAT_CHAIN = "OVL-POSTROUTING"
 export const GUARD_CHAIN = "OVL-GUARD"
@@ -100,20 +92,14 @@ export function wantedTables(
   hasDockerUser: boolean,
   hasPortMap = false,
 ): Record<TableName, WantedTable> {
-  const members = state.vxlan?.members.filter((member) => member.includes(":") === (family === 6)) ?? []
-  const vxlan = state.vxlan !== null && (family === 4 || members.length > 0) ? { ...state.vxlan, members } : null
   const egress = egressOf(state, family)
   const hasTunnel = state.tunnel === true && family === 4
   const own = state.hostMembers?.filter(({ addresses }) => addresses.some((each) => familyOf(each) === family)) ?? []
   const openPorts = family === 4 || state.wireguard?.ipv6 ? (state.wireguard?.ports ?? []) : []
   const mangle = mangleTable(state, egress, family)
-  if (vxlan === null && egress === null && !hasTunnel && own.length + openPorts.length === 0)
+  if (egress === null && !hasTunnel && own.length + openPorts.length === 0)
     return { raw: EMPTY_TABLE, mangle, filter: EMPTY_TABLE, nat: EMPTY_TABLE }
-  const filter = withHostMembers(
-    withOpenPorts(filterTable(vxlan, egress, family, hasDockerUser), openPorts),
-    own,
-    family,
-  )
+  const filter = withHostMembers(withOpenPorts(filterTable(egress, family, hasDockerUser), openPorts), own, family)
   return {
     raw: rawTable(egress),
     mangle,
@@ -121,8 +107,6 @@ export function wantedTables(
     nat: natTable(egress, state.tunnel === true, hasPortMap),
   }
 }
-
-type Vxlan = NonNullable<FirewallState["vxlan"]>
 
 /** The inputs of the egress bridge's rules in one family. */
 interface EgressRules {
@@ -164,8 +148,7 @@ function egressOf(
   const { subnet, unguarded = [] } = ipv6
   const ofOthers = unguarded.flatMap((device) => [iif(device), oif(device)])
   const exemptions = [...ofOthers.map((match) => rule([match], RETURN, "device of another program")), ...bridged]
-  // `egressIpv6OfId` gives out the upper half of the /64.
-  const containers = hasIpv6OnlyPorts && formatSubnet(upperHalf(parseSubnet(subnet)))
+  const containers = containerRange({ egress: state, hasIpv6OnlyPorts })
   return {
     family,
     subnet,
@@ -181,8 +164,11 @@ function egressOf(
   }
 }
 
-function upperHalf(subnet: Subnet): Subnet {
-  return { ...subnet, address: subnet.address + subnetSize(subnet) / 2n, prefix: subnet.prefix + 1 }
+/** Returns the IPv6 addresses of Docker's containers. `egressIpv6OfId` gives out the upper half of the /64. */
+export function containerRange({ egress, hasIpv6OnlyPorts }: Pick<FirewallState, "egress" | "hasIpv6OnlyPorts">) {
+  if (!egress?.ipv6 || !hasIpv6OnlyPorts) return undefined
+  const subnet = parseSubnet(egress.ipv6.subnet)
+  return formatSubnet({ ...subnet, address: subnet.address + subnetSize(subnet) / 2n, prefix: subnet.prefix + 1 })
 }
 
 export const LOOPBACK_GUARD = rule([daddr("127.0.0.0/8"), not(iif("lo"))], DROP, "127.0.0.1 only from this host")
@@ -238,15 +224,9 @@ function mangleTable(state: FirewallState, egress: EgressRules | null, family: F
   return { chains, hooks, userChain: false }
 }
 
-function filterTable(
-  vxlan: Vxlan | null,
-  egress: EgressRules | null,
-  family: Family,
-  hasDockerUser: boolean,
-): WantedTable {
+function filterTable(egress: EgressRules | null, family: Family, hasDockerUser: boolean): WantedTable {
   const chains = new Map<string, readonly FirewallRule[]>()
-  chains.set("OVL-INPUT", inputRules(vxlan, egress, family))
-  if (vxlan) for (const [name, rules] of memberChains(vxlan.members, family)) chains.set(name, rules)
+  chains.set("OVL-INPUT", egress ? inputRules(egress) : [])
   const hooks: Hook[] = [hook("INPUT", "OVL-INPUT", "first")]
   if (egress) {
     const ofRouters = policyDefaultRules(egress.routers)
@@ -312,7 +292,7 @@ function withHostMembers(table: WantedTable, members: readonly HostMember[], fam
 
 /**
  * Adds rules that accept packets from the tunnel's devices. WireGuard has authenticated these packets, so they bypass
- * the list of cluster nodes and a policy of DROP.
+ * a policy of DROP.
  */
 function withTunnel({ chains, hooks, userChain }: WantedTable): WantedTable {
   const devices = { prefix: TUNNEL_DEVICE }
@@ -369,21 +349,20 @@ export const NEIGHBOUR_DISCOVERY = [ICMP[6].neighbourSolicit, ICMP[6].neighbourA
   rule([FROM_BRIDGE, icmpType(6, type)], ACCEPT, "neighbour discovery of the gateway"),
 )
 
-function inputRules(vxlan: Vxlan | null, egress: EgressRules | null, family: Family): FirewallRule[] {
-  const rules: FirewallRule[] = []
-  // This rule precedes the list of cluster nodes, since a workload can use a node's address as its source.
-  if (egress) rules.push(rule([FROM_BRIDGE, dport("udp", egress.vxlanPort)], DROP, "no VXLAN from workloads"))
-  if (vxlan) {
-    const conditions = vxlan.vnis === null ? [[]] : vniMatches(vxlan.vnis, family).map((match) => [match])
-    for (const vnis of conditions)
-      rules.push(rule([dport("udp", vxlan.port), ...vnis], jump("OVL-VXLAN"), "VXLAN only from members"))
-  }
-  if (!egress) return rules
+/** The bit of a packet's mark by which `bridge-guard.ts` knows that OVL-INPUT or OVL-FORWARD has judged the packet. */
+export const JUDGED_BIT = 0x0800_0000
+
+function judged(matches: readonly Match[]): FirewallRule {
+  return rule(matches, setMarkBits(JUDGED_BIT, JUDGED_BIT), "judged here")
+}
+
+function inputRules(egress: EgressRules): FirewallRule[] {
   return [
-    ...rules,
+    rule([FROM_BRIDGE, dport("udp", egress.vxlanPort)], DROP, "no VXLAN from workloads"),
     ...(egress.family === 6 ? NEIGHBOUR_DISCOVERY : []),
     rule([not(saddr(egress.subnet)), FROM_BRIDGE], DROP, "no spoofed source address"),
     rule([FROM_BRIDGE, ctState("RELATED", "ESTABLISHED")], RETURN, "replies to this host"),
+    judged([FROM_BRIDGE]),
     rule([FROM_BRIDGE], jump(USER_CHAIN), "rules of the administrator"),
     ...egress.routers.map(({ from, to }) =>
       rule([saddr(hostPrefix(from)), daddr(to), FROM_BRIDGE], RETURN, "destination of a route"),
@@ -422,6 +401,7 @@ function forwardRules({ subnet, vxlanPort, published, hasTransit }: EgressRules,
     rule([not(saddr(subnet)), FROM_BRIDGE], DROP, "no spoofed source address"),
     rule([FROM_BRIDGE, ctState("INVALID")], DROP, "untracked, without source NAT"),
     ...(hasTransit ? [FROM_TRANSIT, TO_TRANSIT].flatMap(ofTransit) : []),
+    judged([TO_BRIDGE, not(ctState("RELATED", "ESTABLISHED"))]),
     rule([FROM_BRIDGE], jump(USER_CHAIN)),
     rule([TO_BRIDGE], jump(USER_CHAIN)),
     ...(published.length === 0 ? [] : [rule([TO_BRIDGE, ctState("DNAT")], toPorts, "published")]),

@@ -23,6 +23,8 @@ export interface TableContext {
 export interface TableOptions {
   /** The daemon's open sockets and its watch. Without a context, each call opens a socket of its own. */
   context?: TableContext
+  /** Returns the socket that owns a table with `endsWithProcess`. Default: a socket of `context`. */
+  owner?: () => NetfilterSocket
   /** Set this option to use `isVerified`. Each write in the namespace then reads the nf_tables generation twice. */
   tracksGeneration?: true
   /** The error for a write that the kernel refuses. Default: its `LinuxError`. */
@@ -195,7 +197,10 @@ export class OwnedTable {
   }
 
   #commit(ruleset: RulesetHandle, changes: readonly NftChange[]): void {
-    const commit = () => ruleset.commit(changes, FAMILY_NUMBERS[this.base.family], this.base.endsWithProcess)
+    const { owner } = this.options
+    const family = FAMILY_NUMBERS[this.base.family]
+    const commit = () =>
+      owner ? owner().commit(changes, family) : ruleset.commit(changes, family, this.base.endsWithProcess)
     if (this.options.context) this.options.context.duringWrite(this.ns, commit)
     else commit()
   }

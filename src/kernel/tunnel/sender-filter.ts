@@ -3,7 +3,7 @@
  * limited node only the frames of its tenants. An unknown address counts as a limited node without tenants.
  * The copy `inet ovl-keep-limited` belongs to the daemon's socket, so it outlasts `nft flush ruleset` (Linux 5.12).
  */
-import { OvlError } from "../../base/errors.ts"
+import { OvlError, tryOr } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
@@ -39,6 +39,7 @@ import type { Table } from "../tables/table.ts"
 import { ACCEPT, DROP, jumpBy, type FirewallRule, rule } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
+import { type Keeper, KEPT_SENDERS_TABLE } from "../firewall/keeper.ts"
 
 const NAME = `nf_tables inet ${SENDERS_TABLE}`
 /** The chains run before those of the table `inet ovl-wg`. */
@@ -83,7 +84,7 @@ const TABLE: Table = {
 /** The copy runs after the original, so it drops packets only while the original is missing. */
 const COPY: Table = {
   ...TABLE,
-  name: "ovl-keep-limited",
+  name: KEPT_SENDERS_TABLE,
   chains: TABLE.chains.map((chain) => ({ ...chain, priority: PRIORITY + 1 })),
   endsWithProcess: true,
 }
@@ -93,8 +94,8 @@ export class SenderFilter {
   /** Null without a socket that could own the copy, and on a kernel that has no such tables. */
   #copy: OwnedTable | null
 
-  constructor(context?: TableContext) {
-    this.#copy = context ? new OwnedTable(HOST_NAMESPACE, COPY, { context }) : null
+  constructor(keeper?: Keeper, context?: TableContext) {
+    this.#copy = keeper ? new OwnedTable(HOST_NAMESPACE, COPY, { context, owner: () => keeper.socket() }) : null
   }
 
   /** Implements `TunnelDriver.filterSenders`. */
@@ -107,14 +108,14 @@ export class SenderFilter {
   }
 
   /**
-   * Writes the copy, or with null removes it. A refused write is no error. It closes the socket that owns the copy, so
-   * no outdated copy stays.
+   * Writes the copy, or with null removes it. A refused write is no error, and removes the outdated copy.
    */
   setCopy(contents: Contents | null): void {
     try {
       this.#copy?.ensure(contents)
     } catch (error) {
       if (!(error instanceof LinuxError)) throw error
+      tryOr(false, () => this.#copy?.ensure(null))
       if (isErrno(error, "EINVAL", "EOPNOTSUPP")) this.#copy = null
     }
   }

@@ -17,7 +17,7 @@ function plain(lines: readonly string[]): string[] {
 test("firewall rules, networks and endpoints of one daemon of the built-in lab", () => {
   const lines = plain(previewKernelCommands(builtInLab()).get("swarm-02")!)
   for (const line of [
-    "iptables -t filter -A OVL-VXLAN -s 192.168.1.51/32 -j RETURN",
+    "nft 'add element inet ovl nodes4 { 192.168.1.51 }'",
     'iptables -t nat -I POSTROUTING -m comment --comment "ovl: overlay networks" -j OVL-POSTROUTING',
     "ip netns add 1-ID",
     "ip -n 1-ID addr add 10.65.10.1/24 dev br0",

@@ -1,8 +1,8 @@
-import { hostTable } from "../../kernel/firewall/host-table.ts"
+import { hostTable, hostChains } from "../../kernel/firewall/host-table.ts"
 import { restoreText } from "../../kernel/firewall/installed-rules.ts"
 import { isMappable, mapName } from "../../kernel/firewall/port-map.ts"
 import { wantedTables } from "../../kernel/firewall/rules.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
+import { bareIp, familyOf } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { type FirewallState, portsOfFamily } from "../../model/kernel/firewall.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
@@ -59,15 +59,17 @@ function factsOf(topology: Topology, { address, mtu }: LabHost): HostFacts {
 
 /** Returns the `nft` commands that create the table `inet ovl`, with a map element for each published port. */
 function nftLines(firewall: FirewallState): string[] {
-  if (firewall.egress === null) return []
-  const ports = portsOfFamily(firewall.egress.published.filter(isMappable), 4)
+  const ports = portsOfFamily(firewall.egress?.published.filter(isMappable) ?? [], 4)
   const elements = ports.flatMap(({ address, protocol, hostPort, to, port, count }) =>
     Array.from({ length: count }, (_, at) => {
       const key = [...(address === null ? [] : [address]), protocol, hostPort + at].join(" . ")
       return `'add element inet ovl ${mapName(4, address !== null)} { ${key} : ${to} . ${port + at} }'`
     }),
   )
-  return [...tableCommands(hostTable(firewall, true)), ...elements].map((words) => `nft ${words}`)
+  const nodes = firewall.vxlan?.members.map((node) => `'add element inet ovl nodes${familyOf(node)} { ${node} }'`) ?? []
+  const table = hostTable(firewall, true)
+  if (table.chains.length === 0) return []
+  return [...tableCommands(table, hostChains(firewall)), ...nodes, ...elements].map((words) => `nft ${words}`)
 }
 
 /** Converts the input of `iptables-restore` to `iptables` commands. */

@@ -6,6 +6,7 @@ import { bareIp } from "../../model/addresses/ip.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import type { LabHost } from "../topology.ts"
 import { LAN_LINK, type LabSite, type Traffic } from "./site.ts"
+import type { Contents } from "../../kernel/tables/contents.ts"
 
 export const ROUTER_TABLE = { family: "ip", name: "ovl-lab" } as const
 
@@ -57,17 +58,21 @@ function matchOf({ protocol, ports }: Traffic) {
 }
 
 /** Returns the arguments of the nft(8) commands that replace the nf_tables table of a site's router. */
-export function tableCommands({ family, name: table, chains, maps = {} }: Table): string[] {
+export function tableCommands(
+  { family, name: table, chains, sets = {}, maps = {} }: Table,
+  rulesByChain: Contents["chains"] = new Map(),
+): string[] {
   const add = (what: string, rest = "") => `add ${what} ${family} ${table} ${rest}`.trim()
   return [
     add("table"),
     `flush table ${family} ${table}`,
+    ...Object.entries(sets).map(([name, key]) => `'${add("set", `${name} { type ${key.join(" . ")}; }`)}'`),
     ...Object.entries(maps).map(
       ([name, { key, value }]) => `'${add("map", `${name} { type ${key.join(" . ")} : ${value.join(" . ")}; }`)}'`,
     ),
     ...chains.flatMap(({ name, type = "filter", hook, priority, rules }) => [
       `'${add("chain", `${name} { type ${type} hook ${hook} priority ${priority}; }`)}'`,
-      ...rules.map((each) => add("rule", `${name} ${toText(each)}`)),
+      ...(rulesByChain.get(name) ?? rules).map((each) => add("rule", `${name} ${toText(each)}`)),
     ]),
   ]
 }

@@ -106,7 +106,7 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("after a flush of the r
     expect(answering(outside, [], targets)).toEqual([])
   })
 
-  test.each(["OVL-USER", "INPUT FORWARD"])("an ACCEPT in %s holds after the repair", async (chains) => {
+  test("an ACCEPT in OVL-USER holds after the repair", async () => {
     using app = runApp()
     const targets = await serveOnEgress(app)
     const { repairs } = node.status().kernel
@@ -114,7 +114,7 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("after a flush of the r
     await until(() => node.status().kernel.repairs > repairs, "the rules are back")
     expect(answering(node, targets)).toEqual(targets)
     node.daemon!.signal("SIGSTOP")
-    node.machine.sh(`for chain in ${chains}; do iptables -I $chain -j ACCEPT; ip6tables -I $chain -j ACCEPT; done`)
+    node.machine.sh("iptables -I OVL-USER -j ACCEPT; ip6tables -I OVL-USER -j ACCEPT")
     const answers = { host: answering(app, HOST), app: answering(outside, targets) }
     flush()
     expect(answers).toEqual({ host: HOST, app: targets })

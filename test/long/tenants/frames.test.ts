@@ -122,7 +122,7 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("a limited node", (
   })
 
   test("gets no plain frame through", async () => {
-    expect(peer.machine.run("iptables -S OVL-VXLAN")).not.toContain(laptop.address)
+    expect(peer.machine.run("nft list set inet ovl nodes4")).not.toContain(laptop.address)
     for (const tenant of ["acme", "beta"]) expect(await arrives(tenant, [laptop.address, peer.address])).toBe(false)
   })
 
@@ -150,11 +150,11 @@ describeUnless(NOT_ROOT, notInstalled("python3", "tcpdump"))("a limited node", (
     hub.ovl("node update laptop --access limited --tenant acme")
     expect(await arrives("beta")).toBe(false)
     hub.ovl("node update laptop --access admin")
-    expect(peer.machine.run("iptables -S OVL-VXLAN")).toContain(laptop.address)
+    expect(peer.machine.run("nft list set inet ovl nodes4")).toContain(laptop.address)
     expect(ask(onLaptop, "10.65.1.2", 80, LARGE)).toBe("acme-peer 10.65.1.3 10")
     await untilPair(laptop, peer, "vxlan")
     hub.ovl("node update laptop --access limited --tenant acme")
-    expect(peer.machine.run("iptables -S OVL-VXLAN")).not.toContain(laptop.address)
+    expect(peer.machine.run("nft list set inet ovl nodes4")).not.toContain(laptop.address)
     await untilPair(laptop, peer, "wireguard")
     expect([await arrives("beta"), await arrives("acme", [laptop.address, peer.address])]).toEqual([false, false])
   })

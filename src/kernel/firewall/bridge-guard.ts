@@ -1,0 +1,61 @@
+/**
+ * Builds the chains of `inet ovl` that keep the host and its workloads closed after `iptables -F`. Plain copies of
+ * OVL-INPUT and OVL-FORWARD would override an ACCEPT in OVL-USER. So these two chains set a bit in the mark of the new
+ * connections that they judge, and a connection without that bit is dropped after iptables. This file does no I/O.
+ */
+import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
+import type { FirewallState } from "../../model/kernel/firewall.ts"
+import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import type { Chain } from "../tables/table.ts"
+import { ctState, daddr, dport, iif, markBits, not, oif, saddr } from "./matches.ts"
+import { ACCEPT, type Action, DROP, type FirewallRule, rule, setMarkBits } from "./rule.ts"
+import { containerRange, JUDGED_BIT, NEIGHBOUR_DISCOVERY } from "./rules.ts"
+
+const FROM_BRIDGE = iif(EGRESS_BRIDGE_NAME)
+const TO_BRIDGE = oif(EGRESS_BRIDGE_NAME)
+const IS_OPEN = ctState("RELATED", "ESTABLISHED")
+const IS_JUDGED = rule([markBits(JUDGED_BIT)], ACCEPT)
+
+type GuardedState = Pick<FirewallState, "egress" | "routerInputs" | "hasIpv6OnlyPorts">
+
+/** Returns the chains. The rules that depend on more than the bridge are in `bridgeGuardContents`. */
+export function bridgeGuardChains({ vxlanPort }: NonNullable<FirewallState["egress"]>): Chain[] {
+  const around = (hook: "input" | "forward", device: typeof FROM_BRIDGE, rules: FirewallRule[]): Chain[] => [
+    {
+      name: `before-${hook}`,
+      hook,
+      priority: IP_PRIORITY.filter - 1,
+      rules: [rule([device, not(IS_OPEN)], setMarkBits(0, JUDGED_BIT))],
+    },
+    { name: `after-${hook}`, hook, priority: IP_PRIORITY.filter + 1, rules },
+  ]
+  const [noVxlan, ...toWorkloads] = forwardGuardRules(vxlanPort, DROP)
+  return [...around("input", FROM_BRIDGE, []), ...around("forward", TO_BRIDGE, [noVxlan!, IS_JUDGED, ...toWorkloads])]
+}
+
+export function bridgeGuardContents(state: GuardedState): [string, FirewallRule[]][] {
+  if (!state.egress) return []
+  return [["after-input", [rule([not(FROM_BRIDGE)], ACCEPT), IS_JUDGED, ...inputGuardRules(state, DROP)]]]
+}
+
+/** Returns what OVL-INPUT decides on packets from the egress bridge while OVL-USER is empty. */
+export function inputGuardRules(state: GuardedState, refusal: Action): FirewallRule[] {
+  const containers = containerRange(state)
+  return [
+    rule([IS_OPEN], ACCEPT),
+    ...NEIGHBOUR_DISCOVERY,
+    ...(state.routerInputs ?? []).map(({ from, to }) => rule([saddr(from), daddr(to)], ACCEPT)),
+    ...(containers ? [rule([saddr(containers)], ACCEPT)] : []),
+    rule([], refusal, "this host is closed to workloads"),
+  ]
+}
+
+/** Returns what OVL-FORWARD decides while OVL-USER is empty. */
+export function forwardGuardRules(vxlanPort: number, refusal: Action): FirewallRule[] {
+  return [
+    rule([FROM_BRIDGE, dport("udp", vxlanPort)], refusal, "no VXLAN from workloads"),
+    rule([IS_OPEN], ACCEPT),
+    rule([ctState("DNAT")], ACCEPT),
+    rule([TO_BRIDGE], refusal, "no new connections from outside"),
+  ]
+}
