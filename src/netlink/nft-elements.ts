@@ -18,7 +18,6 @@ import {
   wideNumber,
 } from "./nfnetlink.ts"
 import { hostOrder, LIST_ELEMENT, NFT_JUMP } from "./nft-rules.ts"
-import { ANONYMOUS_MAP, newPortMap } from "./nft-sets.ts"
 
 /** The elements of sets and maps, by the name of the set or map and then by the element's key. */
 export type MapElements = Map<string, Map<string, string>>
@@ -28,7 +27,6 @@ export type MapElements = Map<string, Map<string, string>>
  * (include/uapi/linux/netfilter/nf_tables.h).
  */
 const ELEMENT = { list: 3, key: 1, value: 2, expiration: 5, expression: 7 } as const
-const ELEMENT_SET_ID = 4
 /** The size of `struct nlattr`, which has a length and a type. */
 const HEADER_BYTES = 4
 const NOTHING = Buffer.alloc(0)
@@ -71,18 +69,6 @@ export function changeMapElements(
     type,
     attributes: [text(1, table), text(2, map), nested(ELEMENT.list, part)],
   }))
-}
-
-/** The changes that create the map of `newPortMap` with its elements. */
-export function portMapCreation(table: string, id: number, ports: readonly (readonly [number, number])[]): NftChange[] {
-  const hex = (port: number) => port.toString(16).padStart(4, "0")
-  const elements = ports.map(([from, to]) => [hex(from), hex(to)] as const)
-  const additions = changeMapElements(NEW_ELEMENT, table, ANONYMOUS_MAP, elements)
-  const withId = ({ type, attributes }: NftChange) => ({
-    type,
-    attributes: [...attributes, number(ELEMENT_SET_ID, id)],
-  })
-  return [newPortMap(table, id), ...additions.map(withId)]
 }
 
 /** Reads the elements of a set or map. The result is empty if the set or map does not exist. */

@@ -15,7 +15,6 @@ import {
   text,
   wideNumber,
 } from "./nfnetlink.ts"
-import { ANONYMOUS_MAP } from "./nft-sets.ts"
 
 /** What a rule reads of a packet. */
 export type Field =
@@ -465,16 +464,6 @@ export function dnat(address: Uint8Array | Field, port?: number): Attribute[] {
   const family = ("length" in address ? address.length : widthOf(address)) === 4 ? 4 : 6
   const toPort = port === undefined ? [] : [immediate(PORT_REGISTER[family], [port >> 8, port & 0xff])]
   return [...loadValue(address), ...toPort, nat(NFT_NAT_DNAT, family, port !== undefined)]
-}
-
-/**
- * Translates the destination to `address`, and to the port that the `newPortMap` with this id has for the field `port`.
- */
-export function dnatByPortMap(address: Uint8Array, port: Field, id: number): Attribute[] {
-  const family = address.length === 4 ? 4 : 6
-  const register = PORT_REGISTER[family]
-  const lookup = expression("lookup", [text(1, ANONYMOUS_MAP), number(2, register), number(3, register), number(4, id)])
-  return [immediate(REGISTER_0, address), load(port, register), lookup, nat(NFT_NAT_DNAT, family, true)]
 }
 
 export function expression(name: string, attributes: readonly Attribute[]): Attribute {

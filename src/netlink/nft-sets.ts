@@ -1,7 +1,7 @@
 /** Encodes the steps of an nf_tables transaction that create sets and maps. */
 import { bytes, nested, NEW_SET, type NftChange, number, text, wideNumber } from "./nfnetlink.ts"
+import { typeofNote } from "./nft-typeof.ts"
 
-const NFT_SET_ANONYMOUS_CONSTANT = 0x3
 const NFT_SET_MAP = 0x8
 const NFT_SET_TIMEOUT = 0x10
 const NFT_SET_EVAL = 0x20
@@ -12,6 +12,10 @@ const NFT_SET_EVAL = 0x20
  */
 const KEY_TYPES = {
   nf_proto: { id: 2, paddedBytes: 4 },
+  /** A number in host byte order, such as a choice by turns or by a hash. */
+  number: { id: 4, paddedBytes: 4 },
+  /** Eight bytes of a packet that are no field that `nft` knows. */
+  raw64: { id: 4, paddedBytes: 8 },
   ipv4_addr: { id: 7, paddedBytes: 4 },
   ipv6_addr: { id: 8, paddedBytes: 16 },
   ether_addr: { id: 9, paddedBytes: 8 },
@@ -47,6 +51,7 @@ export function newSet(table: string, name: string, key: SetKey, id: number): Nf
   const attributes = [text(1, table), text(2, name), number(3, 0), number(4, type), number(5, length), number(10, id)]
   // Without a note of the byte order, nft prints a key that is only an interface name as an empty string.
   if (key.join() === "ifname") attributes.push(bytes(13, HOST_BYTE_ORDER))
+  if (key.includes("raw64")) attributes.push(bytes(13, typeofNote(key)))
   return { type: NEW_SET, attributes }
 }
 
@@ -69,25 +74,12 @@ export function newMap(table: string, name: string, type: MapType, id: number): 
   if (type.value.join() === "inet_service") value.length = 2
   const types = [number(4, key.type), number(5, key.length), number(6, value.type), number(7, value.length)]
   const byteOrder = type.key.join() === "mark" ? [bytes(13, HOST_BYTE_ORDER)] : []
+  if (type.key.includes("number")) byteOrder.push(bytes(13, typeofNote(type.key, type.value)))
   if (type.value.join() === "iface_index") byteOrder.push(bytes(13, VALUES_IN_HOST_BYTE_ORDER))
   return {
     type: NEW_SET,
     attributes: [text(1, table), text(2, name), number(3, NFT_SET_MAP), ...types, number(10, id), ...byteOrder],
   }
-}
-
-/**
- * The name of an anonymous map, in which the kernel replaces `%d` by a number. Within its transaction, the map is
- * referred to by its id.
- */
-export const ANONYMOUS_MAP = "__map%d"
-
-/** A map from port to port that belongs to one rule, and ends with it. */
-export function newPortMap(table: string, id: number): NftChange {
-  const { id: type } = KEY_TYPES.inet_service
-  const types = [number(4, type), number(5, 2), number(6, type), number(7, 2)]
-  const flags = number(3, NFT_SET_ANONYMOUS_CONSTANT | NFT_SET_MAP)
-  return { type: NEW_SET, attributes: [text(1, table), text(2, ANONYMOUS_MAP), flags, ...types, number(10, id)] }
 }
 
 /**

@@ -15,7 +15,8 @@ import { LAST_RELEASE } from "./released.ts"
 const CONFIG_KEY = "config key "
 /** The error codes and fields that this build has removed on purpose. Empty the lists when the next surface is recorded. */
 const REMOVED_CODES = [
-  "address_family", "docker_user_bypassed",
+  "address_family",
+  "docker_user_bypassed",
   "image_label_allowed",
   "node_cannot_encrypt",
   "path_unencrypted",

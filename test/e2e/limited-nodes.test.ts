@@ -228,7 +228,7 @@ describeAsRoot("a node that is limited to one of two tenants", () => {
       const node = await cluster.addNode("bare")
       hideWireguard(node)
       await node.join(server)
-      const vniFilter = () => server.machine.run("iptables -S OVL-INPUT")
+      const vniFilter = () => server.machine.run("nft list chain inet ovl from-nodes")
       const before = vniFilter()
       server.ovl("network create island --subnet 10.65.90.0/24")
       for (const name of ["one", "two"]) node.ovl(`run -d --network island --name ${name}`)

@@ -5,8 +5,8 @@ import { join } from "node:path"
 import { savedRulesetFindings } from "./saved-ruleset.ts"
 
 test.each([
-  ["ovl's chains of iptables", 1, "table ip filter {\n\tchain OVL-INPUT {\n\t}\n}"],
-  ["a table of ovl", 1, "flush ruleset\ntable bridge ovl {\n}"],
+  ["the chains of an earlier release", 1, "table ip filter {\n\tchain OVL-VXLAN {\n\t}\n}"],
+  ["the rules of this release", 0, "table ip filter {\n\tchain OVL-INPUT {\n\t}\n}\ntable bridge ovl {\n}"],
   ["only the administrator's rules", 0, "# table inet ovl {\ntable ip ovl-filter {\n\tchain OVL-USER {\n\t}\n}"],
 ])("a saved rule set with %s has %d warnings", (_, count, text) => {
   const dir = mkdtempSync(join(tmpdir(), "ovl-ruleset-"))

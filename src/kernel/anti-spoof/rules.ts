@@ -41,7 +41,7 @@ export const PORT_SETS: Readonly<Record<string, SetKey>> = {
   ports: ["ifname"],
   macs: ["ifname", "ether_addr"],
   ipv4: ["ifname", "ether_addr", "ipv4_addr"],
-  ipv6: ["ifname", "ether_addr", "ipv6_addr"],
+  ipv6: ["ifname", "ether_addr", "raw64", "raw64"],
 }
 
 export function setsOf(state: AntiSpoofState): Readonly<Record<string, SetKey>> {
@@ -62,7 +62,16 @@ const ARP_FOR_IPV4 = payload("network", 0, [0, 1, 8, 0, 6, 4])
 const ARP_MAC: Field = { base: "network", offset: 8, bytes: 6 }
 const ARP_REQUEST = payload("network", 6, [0, 1])
 /** The target address of a neighbour advertisement, which is the address that it is about (RFC 4861, 4.4). */
-const ND_TARGET: Field = { base: "transport", offset: 8, bytes: 16 }
+const ND_TARGET = { base: "transport", offset: 8 } as const
+const IPV6_SOURCE = { base: "network", offset: 8 } as const
+
+/**
+ * Returns an IPv6 address as two fields. Only some versions of `nft` know that `ND_TARGET` is an address, and none loads
+ * a saved rule whose field has another type than its set.
+ */
+function halves({ base, offset }: typeof ND_TARGET | typeof IPV6_SOURCE): Field[] {
+  return [0, 8].map((half) => ({ base, offset: offset + half, bytes: 8 }))
+}
 
 const ARP = network("arp")
 const ND_SOLICIT = icmpType(6, ICMP[6].neighbourSolicit)
@@ -101,11 +110,11 @@ const ownAddresses = (routers: readonly RouterPort[] = []): FirewallRule[] => [
   drop("ip, of another", network(4)),
   drop("icmpv6 nd-router-advert", icmpType(6, ICMP[6].routerAdvert)),
   drop("icmpv6 nd-redirect", icmpType(6, ICMP[6].redirect)),
-  drop("icmpv6 nd-neighbor-advert taddr != @ipv6", ND_ADVERT, not(own("ipv6", ETHER_SOURCE, ND_TARGET))),
+  drop("icmpv6 nd-neighbor-advert taddr != @ipv6", ND_ADVERT, not(own("ipv6", ETHER_SOURCE, ...halves(ND_TARGET)))),
   accept("ip6 saddr :: nd-neighbor-solicit", saddr("::"), ND_SOLICIT),
   accept("ip6 saddr :: mld2-listener-report", saddr("::"), icmpType(6, ICMP[6].listenerReport)),
   ...routers.flatMap((port) => routerRules(port, 6)),
-  drop("iifname . ip6 saddr != @ipv6", network(6), not(own("ipv6", ETHER_SOURCE, SOURCE[6]))),
+  drop("iifname . ip6 saddr != @ipv6", network(6), not(own("ipv6", ETHER_SOURCE, ...halves(IPV6_SOURCE)))),
 ]
 
 /**

@@ -18,6 +18,7 @@ import { dport, not, l4proto } from "./matches.ts"
 import { NODE_SETS, nodeElements, vxlanRules } from "./vxlan-filter.ts"
 import { bridgeGuardChains, bridgeGuardContents } from "./bridge-guard.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
+import { bridgedMarking } from "./bridged-mark.ts"
 
 export const HOST_TABLE = "ovl"
 
@@ -39,14 +40,16 @@ export function hostTable(state: TableState, hasPortMap: boolean, mayRecord = tr
   const families = hasPortMap ? portFamilies(state) : []
   const isRecording = mayRecord && hasWayOut(state)
   const ofEgress = isRecording ? forwardingChains(state) : egress && [sourceFilterChain(egress)]
+  const bridged = bridgedMarking(state)
   const chains = [
+    ...bridged.chains,
     ...(ofEgress ?? []),
     ...(vxlan ? [VXLAN_CHAIN] : []),
     ...(egress ? bridgeGuardChains(egress) : []),
     ...takeoverChains(state.formerOwners),
     ...portMapChains(families, state.tunnel === true),
   ]
-  const expiringSets = isRecording ? forwardingSets(state) : {}
+  const expiringSets = { ...(isRecording && forwardingSets(state)), ...bridged.expiringSets }
   return {
     family: "inet",
     name: HOST_TABLE,

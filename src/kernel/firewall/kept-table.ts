@@ -21,6 +21,7 @@ import { ACCEPT, rule, toText } from "./rule.ts"
 import { LOOPBACK_GUARD } from "./rules.ts"
 import { sourceFilterChain } from "./source-filter.ts"
 import { NODE_SETS, nodeElements } from "./vxlan-filter.ts"
+import { bridgedMarking } from "./bridged-mark.ts"
 
 const TABLE = { family: "inet", name: "ovl-keep" } as const
 /**
@@ -85,12 +86,20 @@ export class KeptTable {
     const flushable = usesOnlyLegacy ? { ...state, egress: null } : state
     // The fallback keeps connections tracked, so it must keep them translated too.
     const hooks = hasPublishedPorts(state) || flushable.egress || hasClosedEgress ? [HOOKS_CHAIN] : []
-    const chains = [...hooks, ...keptChains(state, hasClosedEgress), ...fallbackChains(flushable, closedBridges)]
+    // OVL-GUARD outlasts a flush in iptables-legacy, and would drop bridged packets without their mark.
+    const bridged = bridgedMarking({ egress: usesOnlyLegacy ? state.egress : null })
+    const chains = [
+      ...bridged.chains,
+      ...hooks,
+      ...keptChains(state, hasClosedEgress),
+      ...fallbackChains(flushable, closedBridges),
+    ]
     const text = JSON.stringify([state.servicePorts?.transits, chains.map(({ rules }) => rules.map(toText))])
     if (text === this.#refusedText) return
     try {
       if (chains.length === 0) this.remove()
-      else this.#write({ ...TABLE, chains, sets: NODE_SETS }, text, nodeElements(state.vxlan), areRulesWritten)
+      else
+        this.#write({ ...TABLE, ...bridged, chains, sets: NODE_SETS }, text, nodeElements(state.vxlan), areRulesWritten)
     } catch (error) {
       this.remove()
       if (!(error instanceof LinuxError)) throw error

@@ -28,7 +28,6 @@ import {
   outsideRange,
   updateSet,
 } from "../../netlink/nft-rules.ts"
-import { newExpiringSet } from "../../netlink/nft-sets.ts"
 import { hasLength, hasReachedTime } from "../../netlink/nft-thresholds.ts"
 import { type Bytes, macBytes, uint16, PROTOCOL } from "../../packets/fields.ts"
 import { DESTINATION_PORT, ETHER_TYPE, hex, type Match, type Network, priorityText } from "./rule.ts"
@@ -309,11 +308,12 @@ export function metaMark(mark: number): Match {
   return { text: ["meta mark", hex(mark)], netlink: (not) => equals({ meta: "mark" }, hostOrder(mark), not) }
 }
 
-/** Matches if the packet's mark has any of these bits. */
-export function markBits(bits: number): Match {
+/** Matches if the packet's mark has this bit. */
+export function markBit(bit: number): Match {
   return {
-    text: [`meta mark & ${hex(bits)}`, hex(bits)],
-    netlink: (not) => hasBits({ meta: "mark" }, hostOrder(bits), not),
+    text: [`meta mark & ${hex(bit)}`, hex(bit)],
+    iptables: ["-m mark", `--mark ${hex(bit)}/${hex(bit)}`],
+    netlink: (not) => hasBits({ meta: "mark" }, hostOrder(bit), not),
   }
 }
 
@@ -368,13 +368,12 @@ const IIFNAME = { meta: "iifname" } as const
 const OIFNAME = { meta: "oifname" } as const
 
 /**
- * Matches a packet that passes between two ports of a bridge. In nf_tables that means that the packet leaves by the
+ * Matches a packet that passes between two ports of a bridge. That means that the packet leaves by the
  * bridge that it came from. nf_tables cannot compare two fields, so the rule first adds the input device, paired with
  * itself, to a set.
  */
 export const IS_BRIDGED: Match = {
   text: ["physdev", "bridged"],
-  iptables: ["-m physdev", "--physdev-is-bridged"],
   netlink(not) {
     assert(!not, "IS_BRIDGED cannot be negated")
     return [
@@ -383,10 +382,10 @@ export const IS_BRIDGED: Match = {
       ...inSet([IIFNAME, OIFNAME], BRIDGES_SET, false),
     ]
   },
-  sets: ({ table, setId }) => [
-    newExpiringSet(table, BRIDGES_SET, { key: ["ifname", "ifname"], timeoutMs: BRIDGES_TIMEOUT_MS }, setId),
-  ],
 }
+
+/** The set that a table with `IS_BRIDGED` needs. */
+export const BRIDGED_SETS = { [BRIDGES_SET]: { key: ["ifname", "ifname"], timeoutMs: BRIDGES_TIMEOUT_MS } } as const
 
 /** A port range that contains the default ephemeral ports of Linux, macOS and Windows. */
 export const CLIENT_PORTS = [32_768, PORT_MAX] as const

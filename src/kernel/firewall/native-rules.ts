@@ -8,7 +8,7 @@ import { DELETE_RULE, NEW_CHAIN, type NftChange } from "../../netlink/nfnetlink.
 import * as nft from "../../netlink/nft-rules.ts"
 import { changeOfChain } from "../tables/contents.ts"
 import type { InstalledTable, TableChange } from "./installed-rules.ts"
-import { type FirewallRule, type RulePlace, toNetlink } from "./rule.ts"
+import { type FirewallRule, toNetlink } from "./rule.ts"
 import type { WantedTable } from "./rules.ts"
 
 export interface NativeTable {
@@ -24,33 +24,21 @@ export interface TableWrite {
   change: TableChange
 }
 
-/**
- * Returns the changes for one table, or none if nothing is to be written. `setIds` returns numbers that are unique in
- * the transaction.
- */
-export function nativeChanges(
-  table: NativeTable,
-  { wanted, installed, change }: TableWrite,
-  setIds: () => number,
-): NftChange[] {
+/** Returns the changes for one table, or none if nothing is to be written. */
+export function nativeChanges(table: NativeTable, { wanted, installed, change }: TableWrite): NftChange[] {
   const chains = [...change.chains, ...(change.createUserChain ? [USER_CHAIN] : [])]
   if (chains.length + change.hooks.length === 0) return []
   const missingBases = new Set(change.hooks.map(({ chain }) => chain)).difference(installed.otherChains)
-  const add = (chain: string, rule: FirewallRule, atStart = false): NftChange[] => {
-    const place: RulePlace = { table: table.name, setId: setIds() }
-    const expressions = toNetlink(rule, table.family === 4 ? "ip" : "ip6", place)
-    const sets = [...rule.matches, rule.action].flatMap((part) => part.sets?.(place) ?? [])
-    return [
-      ...sets,
-      { ...nft.newRule(table.name, chain, expressions, rule.comment && `ovl: ${rule.comment}`), atStart },
-    ]
+  const add = (chain: string, rule: FirewallRule, atStart = false): NftChange => {
+    const expressions = toNetlink(rule, table.family === 4 ? "ip" : "ip6")
+    return { ...nft.newRule(table.name, chain, expressions, rule.comment && `ovl: ${rule.comment}`), atStart }
   }
   return [
     nft.newTable(table.name, false),
     ...[...missingBases].map((chain) => nft.newChain(table.name, baseChain(table, chain))),
     ...chains.map((chain) => changeOfChain(installed.chains.has(chain) ? DELETE_RULE : NEW_CHAIN, table, chain)),
-    ...change.chains.flatMap((chain) => wanted.chains.get(chain)!.flatMap((rule) => add(chain, rule))),
-    ...change.hooks.flatMap(({ chain, rule, at }) => add(chain, rule, at === "first")),
+    ...change.chains.flatMap((chain) => wanted.chains.get(chain)!.map((rule) => add(chain, rule))),
+    ...change.hooks.map(({ chain, rule, at }) => add(chain, rule, at === "first")),
   ]
 }
 

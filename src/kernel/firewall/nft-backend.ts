@@ -107,10 +107,9 @@ function commit(family: Family, changes: readonly NftChange[]): void {
 
 /** Implements `RulesBackend.write` with one nf_tables transaction. Errors: firewall_refused. */
 export function writeNatively(family: Family, prefix: string, { installed, wanted, changes }: FamilyChange): void {
-  let setId = 0
   const transaction = TABLES.flatMap((role) => {
     const write = { wanted: wanted[role], installed: installed.get(role) ?? emptyTable(), change: changes.get(role)! }
-    return nativeChanges({ family, role, name: prefix + role }, write, () => ++setId)
+    return nativeChanges({ family, role, name: prefix + role }, write)
   })
   try {
     commit(family, transaction)

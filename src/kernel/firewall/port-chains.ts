@@ -5,7 +5,7 @@
  */
 import type { PublishedPort } from "../../model/kernel/firewall.ts"
 import { daddr, dport } from "./matches.ts"
-import { dnat, dnatRange, jump, type FirewallRule, rule } from "./rule.ts"
+import { dnat, jump, type FirewallRule, rule } from "./rule.ts"
 
 export const PORTS_CHAIN = "OVL-PORTS"
 /** The maximum number of ports in one chain. A chain with more ports is divided into about this many branches. */
@@ -21,8 +21,15 @@ export function portChains(ports: readonly PublishedPort[]): Map<string, Firewal
     else for (const group of divide(members)) rules.push(branch(group, add(`${PORTS_CHAIN}-${chains.size}`, group)))
     return name
   }
-  add(PORTS_CHAIN, ports)
+  add(PORTS_CHAIN, ports.flatMap(unshifted))
   return chains
+}
+
+/** Splits a range whose ports change into single ports, because `nft list ruleset` cannot print iptables' shift. */
+function unshifted(range: PublishedPort): PublishedPort[] {
+  const { hostPort, port, count } = range
+  if (port === hostPort) return [range]
+  return Array.from({ length: count }, (_, at) => ({ ...range, hostPort: hostPort + at, port: port + at, count: 1 }))
 }
 
 /** Divides the ports into groups, each with one protocol and ascending port numbers. */
@@ -45,7 +52,6 @@ function branch(group: readonly PublishedPort[], chain: string): FirewallRule {
 
 function publishRule({ protocol, address, hostPort, port, count, to }: PublishedPort): FirewallRule {
   const where = address === null ? [] : [daddr(`${address}/${address.includes(":") ? 128 : 32}`)]
-  const ofRange = () => (port === hostPort ? dnat(to) : dnatRange(to, [port, port + count - 1], hostPort))
-  const action = count === 1 ? dnat(to, port) : ofRange()
+  const action = count === 1 ? dnat(to, port) : dnat(to)
   return rule([...where, dport(protocol, hostPort, hostPort + count - 1)], action, "published")
 }

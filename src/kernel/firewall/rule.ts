@@ -4,8 +4,7 @@
  */
 import { assert } from "../../base/assert.ts"
 import { type Family, familyOf, ipBytes } from "../../model/addresses/ip.ts"
-import { type Attribute, FAMILY_IPV4, FAMILY_IPV6, type NftChange } from "../../netlink/nfnetlink.ts"
-import { portMapCreation } from "../../netlink/nft-elements.ts"
+import { type Attribute, FAMILY_IPV4, FAMILY_IPV6 } from "../../netlink/nfnetlink.ts"
 import * as nft from "../../netlink/nft-rules.ts"
 import { uint16, ETHERTYPE } from "../../packets/fields.ts"
 
@@ -13,13 +12,6 @@ import { uint16, ETHERTYPE } from "../../packets/fields.ts"
 export type TableFamily = "inet" | "ip" | "ip6" | "bridge" | "netdev"
 /** The protocol behind the Ethernet header. */
 export type Network = keyof typeof ETHERTYPE
-
-/** The table and set id for a rule that creates a set of its own. */
-export interface RulePlace {
-  table: string
-  /** The set's id, which is unique in the transaction. */
-  setId: number
-}
 
 /** A condition of a rule. It needs a form only for the back ends that it is used with. */
 export interface Match {
@@ -30,8 +22,6 @@ export interface Match {
   text: [selector: string, value: string]
   iptables?: [module: string, option: string]
   netlink?: (not: boolean) => Attribute[]
-  /** Creates the sets that `netlink` uses. Only `native-rules.ts` calls it; a `Table` declares its sets itself. */
-  sets?: (place: RulePlace) => NftChange[]
   /** The match reads a header of this protocol. `toNetlink` tests for it first, as nft(8) does. */
   network?: Network
   not?: boolean
@@ -40,9 +30,8 @@ export interface Match {
 export interface Action {
   text: string
   iptables?: string
-  netlink?: (place?: RulePlace) => Attribute[]
-  /** `sets` and `network` mean the same as in `Match`. */
-  sets?: Match["sets"]
+  netlink?: () => Attribute[]
+  /** `network` means the same as in `Match`. */
   network?: Network
 }
 
@@ -82,14 +71,14 @@ export function toIptables({ matches, action, comment }: FirewallRule): string {
 }
 
 /** The expressions of the rule in a table of this family. */
-export function toNetlink({ matches, action }: FirewallRule, family: TableFamily, place?: RulePlace): Attribute[] {
+export function toNetlink({ matches, action }: FirewallRule, family: TableFamily): Attribute[] {
   const parts: readonly (Match | Action)[] = [...matches, action]
   return parts.flatMap((part, at) => {
     const { text, network } = part
     assert(part.netlink !== undefined, `no nf_tables form: ${text}`)
     const isFirst = network !== undefined && parts.findIndex((each) => each.network === network) === at
     const match = matches[at]
-    const own = match ? match.netlink!(match.not ?? false) : action.netlink!(place)
+    const own = match ? match.netlink!(match.not ?? false) : action.netlink!()
     return [...(isFirst ? networkTest(network, family) : []), ...own]
   })
 }
@@ -149,19 +138,6 @@ export function dnat(address: string, port?: number): Action {
   const to = port === undefined ? address : `${bracketed(address)}:${port}`
   const netlink = () => nft.dnat(ipBytes(address), port)
   return { text: `dnat to ${to}`, iptables: `-j DNAT --to-destination ${to}`, netlink, network: familyOf(address) }
-}
-
-/** Shifts a range of ports: `base` becomes `first`. */
-export function dnatRange(address: string, [first, last]: [number, number], base: number): Action {
-  const to = `${bracketed(address)}:${first}-${last}/${base}`
-  // The rule maps each port separately, because nf_tables cannot add an offset to a port.
-  const ports = () => Array.from({ length: last - first + 1 }, (_, at) => [base + at, first + at] as const)
-  return {
-    text: `dnat to ${to}`,
-    iptables: `-j DNAT --to-destination ${to}`,
-    netlink: (place) => nft.dnatByPortMap(ipBytes(address), DESTINATION_PORT, place!.setId),
-    sets: ({ table, setId }) => portMapCreation(table, setId, ports()),
-  }
 }
 
 function bracketed(address: string): string {

@@ -63,7 +63,7 @@ describe("ip6tables rules", () => {
 
   test("the guard lets bridged packets pass", () => {
     expect(change({ ipv6: { ...IPV6, bridgesFiltered: true } })).toContain(
-      '-A OVL-GUARD -m physdev --physdev-is-bridged -m comment --comment "ovl: bridged, not forwarded" -j RETURN',
+      '-A OVL-GUARD -m mark --mark 0x4000000/0x4000000 -m comment --comment "ovl: bridged, not forwarded" -j RETURN',
     )
   })
 

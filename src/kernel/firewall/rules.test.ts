@@ -73,7 +73,7 @@ describe("iptables rules", () => {
   })
 
   test("published ports", () => {
-    const ports = ["127.0.0.1:8080:80", "9000:9000/udp", "7000-7009:7000-7009", "6000-6009:1000-1009/udp"]
+    const ports = ["127.0.0.1:8080:80", "9000:9000/udp", "7000-7009:7000-7009", "6000-6001:1000-1001/udp"]
     const published = ports.map((text) => ({ ...parsePortMapping(text), to: "172.18.0.2" }))
     const before = change(STATE, "")
     const more = change({ ...STATE, egress: { ...STATE.egress!, published } }, "").filter((l) => !before.includes(l))
@@ -88,7 +88,8 @@ describe("iptables rules", () => {
       '-A OVL-PORTS -d 127.0.0.1/32 -p tcp -m tcp --dport 8080 -m comment --comment "ovl: published" -j DNAT --to-destination 172.18.0.2:80',
       '-A OVL-PORTS -p udp -m udp --dport 9000 -m comment --comment "ovl: published" -j DNAT --to-destination 172.18.0.2:9000',
       '-A OVL-PORTS -p tcp -m tcp --dport 7000:7009 -m comment --comment "ovl: published" -j DNAT --to-destination 172.18.0.2',
-      '-A OVL-PORTS -p udp -m udp --dport 6000:6009 -m comment --comment "ovl: published" -j DNAT --to-destination 172.18.0.2:1000-1009/6000',
+      '-A OVL-PORTS -p udp -m udp --dport 6000 -m comment --comment "ovl: published" -j DNAT --to-destination 172.18.0.2:1000',
+      '-A OVL-PORTS -p udp -m udp --dport 6001 -m comment --comment "ovl: published" -j DNAT --to-destination 172.18.0.2:1001',
       `-I PREROUTING -m addrtype --dst-type LOCAL ${OURS} OVL-PORTS`,
       `-I OUTPUT -m addrtype --dst-type LOCAL ${OURS} OVL-PORTS`,
     ])

@@ -25,7 +25,7 @@ import {
   ICMP,
   icmpType,
   iif,
-  IS_BRIDGED,
+  markBit,
   not,
   oif,
   saddr,
@@ -54,6 +54,7 @@ import {
 import { bypassDevice } from "../../model/routing/vpn.ts"
 import { isTransitDevice, TRANSIT_DEVICE_PREFIX } from "../../model/services/transit.ts"
 import { HELLO_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import { BRIDGED_BIT } from "./bridged-mark.ts"
 
 export const SOURCE_NAT_CHAIN = "OVL-POSTROUTING"
 export const GUARD_CHAIN = "OVL-GUARD"
@@ -143,7 +144,7 @@ function egressOf(
   }
   if (!ipv6) return null
   // IPv6 forwarding has one switch for all devices. Bridged packets did not need it before, and still must pass.
-  const bridged = ipv6.bridgesFiltered ? [rule([IS_BRIDGED], RETURN, "bridged, not forwarded")] : []
+  const bridged = ipv6.bridgesFiltered ? [rule([markBit(BRIDGED_BIT)], RETURN, "bridged, not forwarded")] : []
   const guards = ipv6.guarded ? [[not(FROM_BRIDGE)]] : []
   const { subnet, unguarded = [] } = ipv6
   const ofOthers = unguarded.flatMap((device) => [iif(device), oif(device)])

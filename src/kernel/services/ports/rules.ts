@@ -75,8 +75,8 @@ export function baseTable({ transits, limited }: Pick<ServicePortsState, "transi
     maps[`entries${family}`] = { key: port, value: ["verdict"] }
     maps[`address-entries${family}`] = { key: [address, ...port], value: ["verdict"] }
     maps[`slots${family}`] = { key: ["ifname", ...port], value: ["verdict"] }
-    maps[`targets${family}`] = { key: ["mark"], value: [address, "inet_service"] }
-    maps[`range-targets${family}`] = { key: ["mark"], value: [address] }
+    maps[`targets${family}`] = { key: ["number"], value: [address, "inet_service"] }
+    maps[`range-targets${family}`] = { key: ["number"], value: [address] }
     maps[`range-ports${family}`] = { key: ["mark", "inet_service"], value: ["inet_service"] }
     if (!limited) continue
     sets[`limited${family}`] = [address]
@@ -251,7 +251,7 @@ export function rangeChains(ranges: readonly PortJumps[]): Chain[] {
   const fromOthers = [...arrivals, TO_IPV4_LOOPBACK, ...entries]
   const refused = [
     rule([ctState("ESTABLISHED")], ACCEPT),
-    ...ranges.flatMap(({ port }) => openParts(port).flatMap(refusals)),
+    ...ranges.flatMap(({ port }) => openParts(port).flatMap((part) => refusals(part, [port.protocol]))),
   ]
   const { dnat, filter } = PRIORITIES
   return [
@@ -305,10 +305,10 @@ function untranslated(family: Family): FirewallRule[] {
  * Rejects new connections and silently drops invalid packets. A packet outside TCP's window is not translated, and a
  * reset for it would end its connection.
  */
-function refusals(matches: readonly Match[]): FirewallRule[] {
+function refusals(matches: readonly Match[], protocols: readonly ("tcp" | "udp")[] = ["tcp", "udp"]): FirewallRule[] {
+  const rejections = { tcp: REJECT_TCP, udp: REJECT_UDP }
   return [
-    rule([ctState("NEW"), l4proto("tcp"), ...matches], REJECT_TCP),
-    rule([ctState("NEW"), l4proto("udp"), ...matches], REJECT_UDP),
+    ...protocols.map((protocol) => rule([ctState("NEW"), l4proto(protocol), ...matches], rejections[protocol])),
     rule([ctState("INVALID"), ...matches], DROP),
   ]
 }

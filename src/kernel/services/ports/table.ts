@@ -14,7 +14,7 @@ import { jumpValue, keyPart, markPart, portValue } from "../../../netlink/nft-el
 import { deviceNameBytes, dnatByChoice, type Hash, type PortSource, type Turns } from "../../../netlink/nft-rules.ts"
 import { PROTOCOL } from "../../../packets/fields.ts"
 import { addressHex, nextTurn } from "../../firewall/conntrack.ts"
-import { DESTINATION_PORT } from "../../firewall/matches.ts"
+import { DESTINATION_PORT, l4proto } from "../../firewall/matches.ts"
 import { DROP, type FirewallRule, rule } from "../../firewall/rule.ts"
 import { type Contents, setOf } from "../../tables/contents.ts"
 import { clientHash } from "../client-hash.ts"
@@ -230,7 +230,8 @@ function choose(contents: Contents, port: ServicePortState, targets: Targets): F
   const portText = typeof source === "object" ? ` : ${offset} . dport map @${source.map}` : ""
   const translate = (choice: Turns | Hash, text: string) => {
     const netlink = () => dnatByChoice(choice, map, family, source)
-    return rule([], { text: `dnat to ${text} map @${map}${portText}`, netlink, network: family })
+    // `nft` loads a saved translation of ports only after a match of the protocol.
+    return rule([l4proto(protocol)], { text: `dnat to ${text} map @${map}${portText}`, netlink, network: family })
   }
   if (hasAffinity) {
     const { hash, text } = clientHash(family, offset)
