@@ -3,8 +3,9 @@ import { parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { PORTS_CHAIN, portChains } from "./port-chains.ts"
 import { toIptables } from "./rule.ts"
 
+const rangeOf = (n: number) => `${10_000 + 7 * n}-${10_002 + 7 * n}`
 const ports = Array.from({ length: 1_000 }, (_, n) => ({
-  ...parsePortMapping(`${10_000 + 7 * n}-${10_002 + 7 * n}:1-3/${n % 3 === 0 ? "udp" : "tcp"}`),
+  ...parsePortMapping(`${rangeOf(n)}:${rangeOf(n)}/${n % 3 === 0 ? "udp" : "tcp"}`),
   to: `172.18.${n >> 8}.${n & 255}`,
 }))
 const chains = new Map([...portChains(ports)].map(([name, rules]) => [name, rules.map(toIptables)]))

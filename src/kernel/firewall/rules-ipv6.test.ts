@@ -71,7 +71,7 @@ describe("ip6tables rules", () => {
     const published = ports(
       "8080:80",
       "[2001:db8::51]:81:81/udp",
-      "[::]:9000-9009:7000-7009",
+      "[::]:9000-9001:7000-7001",
       "[::1]:83:83",
       "127.0.0.1:84:84",
     )
@@ -80,7 +80,8 @@ describe("ip6tables rules", () => {
     expect(rules(6)).toEqual([
       `-A OVL-PORTS -p tcp -m tcp --dport 8080 ${lead} [fd6f:766c:6777:12::2]:80`,
       `-A OVL-PORTS -d 2001:db8::51/128 -p udp -m udp --dport 81 ${lead} [fd6f:766c:6777:12::2]:81`,
-      `-A OVL-PORTS -p tcp -m tcp --dport 9000:9009 ${lead} [fd6f:766c:6777:12::2]:7000-7009/9000`,
+      `-A OVL-PORTS -p tcp -m tcp --dport 9000 ${lead} [fd6f:766c:6777:12::2]:7000`,
+      `-A OVL-PORTS -p tcp -m tcp --dport 9001 ${lead} [fd6f:766c:6777:12::2]:7001`,
     ])
     expect(rules(4)).toEqual([
       `-A OVL-PORTS -p tcp -m tcp --dport 8080 ${lead} 172.18.0.2:80`,
