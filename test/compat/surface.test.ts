@@ -22,7 +22,7 @@ const REMOVED_CODES = [
   "path_unencrypted",
   "route_opens_lan",
 ]
-const REMOVED_FIELDS = ["POST /api/v1/probe: response 200 [].unencrypted"]
+const REMOVED_FIELDS = ["POST /api/v1/probe: response 200 [].unencrypted", "ovl doctor: check kernel: iptables bpf"]
 
 function isRemoved(fact: string): boolean {
   const isOfCode = REMOVED_CODES.some((code) => fact.split(":")[0] === `code ${code}`)

@@ -6,6 +6,7 @@ import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { addressesIn, ask } from "../support/dns.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { until } from "../support/wait.ts"
+import { keepersOf } from "../support/keeper.ts"
 
 /** The host `two` on red, and its member `far` on `one`. */
 const OWN = { 4: "10.65.10.9", 6: "fd00:65::9" }
@@ -175,7 +176,9 @@ describeAsRoot("the host as a member", () => {
         ip addr add ${FORGED[family]} dev lo`,
     )
     one.machine.run(["ip", "netns", "exec", "ovl-far", "sh", "-ec", routes.join("\n")])
-    // Only the table is tested: iptables repeats a part of it.
+    // Only the table is tested: the keeper has a copy, and iptables repeats a part of it.
+    two.machine.run(["kill", ...keepersOf(two.machine)])
+    await until(() => !two.machine.run("nft list tables").includes("ovl-keep"), "the copy is gone")
     two.machine.sh("iptables -F OVL-INPUT; ip6tables -F OVL-INPUT")
     const closed = [...closedPaths(4), ...closedPaths(6)]
     const from = namespaceOf(one, "far")

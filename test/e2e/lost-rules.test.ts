@@ -4,6 +4,7 @@ import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { describeUnless, NOT_ROOT, notInstalled } from "../support/needs.ts"
 import { answering, inNamespace, NAS, Outside, type Place, startServer, WATCHED } from "../support/outside.ts"
 import { until } from "../support/wait.ts"
+import { keepersOf } from "../support/keeper.ts"
 
 const HOST = ["172.18.0.1:80"]
 const WORKLOAD = ["172.18.0.2:80"]
@@ -38,7 +39,7 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("a host that loses ovl'
   })
   afterAll(() => cluster.close())
 
-  const keepers = () => node.machine.try(["pgrep", "-fx", "sleep 1870031979"]).stdout.split("\n").filter(Boolean)
+  const keepers = () => keepersOf(node.machine)
 
   test.each(Object.entries(LOSSES))("stays closed through %s without a daemon, and is repaired", async (_, loss) => {
     const before = keepers()

@@ -195,18 +195,19 @@ describeAsRoot("published ports", () => {
     one.machine.sh("iptables -P FORWARD ACCEPT")
   })
 
-  test("add no rule each, and a long range is one rule", () => {
+  test("add no rule each, and a long range that is not shifted is one rule", () => {
     const rules = () => one.machine.sh("iptables -t nat -S").split("\n")
     const before = rules()
     const many = Array.from({ length: 40 }, (_, n) => `${10_000 + 7 * n}:80`)
     serve(one, "many", `-p ${many},${one.address}:11000-11099:1-100`)
-    expect(rules()).toEqual(before)
     serve(one, "long", "-p 20000-29999:1-10000")
+    expect(rules()).toEqual(before)
+    serve(one, "unshifted", "-p 30000-31999:30000-31999")
     expect(rules().filter((rule) => rule.includes("-j DNAT"))).toHaveLength(1)
     for (const name of ["many", "long"]) listen(one, name, 80)
     const reaches = (port: number) => fromMachine(cluster.outside, one.address, port) !== ""
     expect([10_000, 10_273, 11_079, 20_079, 10_001].map(reaches)).toEqual([true, true, true, true, false])
-    one.ovl("rm --force many long")
+    one.ovl("rm --force many long unshifted")
     expect(rules()).toEqual(before)
     expect([10_000, 8080].map(reaches)).toEqual([false, true])
   })

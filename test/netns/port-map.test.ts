@@ -101,7 +101,7 @@ describeAsRoot("the port map", () => {
     })
     apply([])
     apply(PORTS)
-    expect([natRules(), difference(PORTS)]).toEqual([PORTS.length, []])
+    expect([natRules(), difference(PORTS)]).toEqual([PORTS.length * 100, []])
     expect(change(PORTS.slice(1), PORTS.slice(0, 1), [])).toBe(false)
   })
 })

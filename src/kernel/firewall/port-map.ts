@@ -14,8 +14,8 @@ import type { Chain } from "../tables/table.ts"
 import { ACCEPT, type FirewallRule, rule } from "./rule.ts"
 
 /**
- * The longest range of published ports that the nf_tables maps hold. Each port of a range is an element, since
- * nf_tables cannot shift a range. A longer range becomes an iptables rule.
+ * Each port of a range is an element of the nf_tables maps. A longer range than this becomes one iptables rule, unless
+ * it is shifted, which would take a rule for each port there.
  */
 export const MAPPED_RANGE_MAX_PORTS = 256
 /**
@@ -23,8 +23,8 @@ export const MAPPED_RANGE_MAX_PORTS = 256
  */
 const PRIORITY = IP_PRIORITY.dnat - 1
 
-export function isMappable({ count }: PublishedPort): boolean {
-  return count <= MAPPED_RANGE_MAX_PORTS
+export function isMappable({ count, hostPort, port }: PublishedPort): boolean {
+  return count <= MAPPED_RANGE_MAX_PORTS || hostPort !== port
 }
 
 /** The families in which this host translates ports. */
