@@ -22,7 +22,7 @@ const IS_OPEN = ctState("RELATED", "ESTABLISHED")
 /** This table is not a part of `inet ovl`, because a packet may miss a table while that table is replaced. */
 export const UNMARK_TABLE: Table = {
   family: "inet",
-  name: "ovl-unmark",
+  name: "ovl-intact",
   chains: HOOKS.map((hook) => chain("unmark", hook, [rule([metaPriority(MARK)], setPriority(0))])),
 }
 

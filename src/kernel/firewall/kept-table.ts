@@ -25,6 +25,11 @@ import { bridgedMarking } from "./bridged-mark.ts"
 
 const TABLE = { family: "inet", name: "ovl-keep" } as const
 /**
+ * A killed daemon of 0.6.0 leaves this table. After a downgrade that release deletes it, so `UNMARK_TABLE` has another
+ * name: without it, the keeper's table would drop packets.
+ */
+const FORMER_UNMARK_TABLE: Table = { family: "inet", name: "ovl-unmark", chains: [] }
+/**
  * This chain changes no packet, and keeps the open connections of published ports alive. The kernel unregisters the
  * conntrack hooks with the last rule that uses them, and the NAT hooks with the last NAT chain. A client's next packet
  * would then reach the host's own stack, which resets the connection. A single NAT chain registers NAT at all hooks of
@@ -120,6 +125,7 @@ export class KeptTable {
     const mayEndDrops = areRulesWritten || before === null
     if (mayEndDrops && compareContents(owner, UNMARK_TABLE, NO_CONTENTS)?.chains.length !== 0)
       changes.unshift(...deletion(UNMARK_TABLE), ...creationOf(UNMARK_TABLE))
+    if (before === null) changes.unshift(...deletion(FORMER_UNMARK_TABLE))
     if (changes.length > 0) owner.commit(changes, FAMILY_INET)
   }
 
@@ -130,6 +136,6 @@ export class KeptTable {
     // The end of the keeper would remove the table too, but only after a grace period.
     if (owner) tryOr(undefined, () => owner.commit([deletionOf(TABLE)], FAMILY_INET))
     if (owner && !hasTable(owner, { family: "inet", name: KEPT_SENDERS_TABLE })) this.keeper.end()
-    new OwnedTable(HOST_NAMESPACE, UNMARK_TABLE).ensure(null)
+    for (const table of [UNMARK_TABLE, FORMER_UNMARK_TABLE]) new OwnedTable(HOST_NAMESPACE, table).ensure(null)
   }
 }

@@ -120,11 +120,11 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("after a flush of the r
     expect(answers).toEqual({ host: HOST, app: targets })
   })
 
-  test.each(["delete", "flush"])("`nft %s table inet ovl-unmark` is repaired", async (verb) => {
+  test.each(["delete", "flush"])("`nft %s table inet ovl-intact` is repaired", async (verb) => {
     using _app = runApp()
-    const listed = () => node.machine.try("nft list table inet ovl-unmark").stdout
-    const before = node.machine.run("nft list table inet ovl-unmark")
-    node.machine.run(`nft ${verb} table inet ovl-unmark`)
+    const listed = () => node.machine.try("nft list table inet ovl-intact").stdout
+    const before = node.machine.run("nft list table inet ovl-intact")
+    node.machine.run(`nft ${verb} table inet ovl-intact`)
     await until(() => listed() === before, "the table is back")
   })
 
