@@ -110,11 +110,15 @@ const ownAddresses = (routers: readonly RouterPort[] = []): FirewallRule[] => [
   drop("ip, of another", network(4)),
   drop("icmpv6 nd-router-advert", icmpType(6, ICMP[6].routerAdvert)),
   drop("icmpv6 nd-redirect", icmpType(6, ICMP[6].redirect)),
-  drop("icmpv6 nd-neighbor-advert taddr != @ipv6", ND_ADVERT, not(own("ipv6", ETHER_SOURCE, ...halves(ND_TARGET)))),
+  drop(
+    "icmpv6 nd-neighbor-advert taddr halves != @ipv6",
+    ND_ADVERT,
+    not(own("ipv6", ETHER_SOURCE, ...halves(ND_TARGET))),
+  ),
   accept("ip6 saddr :: nd-neighbor-solicit", saddr("::"), ND_SOLICIT),
   accept("ip6 saddr :: mld2-listener-report", saddr("::"), icmpType(6, ICMP[6].listenerReport)),
   ...routers.flatMap((port) => routerRules(port, 6)),
-  drop("iifname . ip6 saddr != @ipv6", network(6), not(own("ipv6", ETHER_SOURCE, ...halves(IPV6_SOURCE)))),
+  drop("iifname . ip6 saddr halves != @ipv6", network(6), not(own("ipv6", ETHER_SOURCE, ...halves(IPV6_SOURCE)))),
 ]
 
 /**
