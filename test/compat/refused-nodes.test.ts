@@ -157,7 +157,9 @@ for (const release of ["0.1.0", TOO_OLD] as const)
         cluster.node(older).program = [path]
         await server.serve()
         const { error } = JSON.parse(tryToJoin(joining, server).stderr.trim().split("\n").at(-1)!)
-        expect(error).toMatchObject({ code: "nodes_too_old", hint: expect.stringMatching(BOTH_WAYS_OUT) })
+        const tooOld = { code: "nodes_too_old", hint: expect.stringMatching(BOTH_WAYS_OUT) }
+        // 0.1.0 cannot read a token that only joins, and so does not get as far as the server.
+        expect(error).toMatchObject(release === "0.1.0" && older === "joining" ? { code: "token_malformed" } : tooOld)
         expect(server.nodes().map(({ name }) => name)).toEqual(["server"])
       }),
     )
