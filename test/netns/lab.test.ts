@@ -194,10 +194,10 @@ const BREAKAGES = [
   {
     name: "egress ports not isolated, no rules for forwarding and input",
     on: "swarm-02",
-    harm: `iptables-save > /run/saved
+    harm: `iptables-save > /run/saved; nft list table inet ovl > /run/saved.nft; nft delete table inet ovl
            for port in $(ls /sys/class/net/ovl_gwbridge/brif); do bridge link set dev $port isolated off; done
            iptables -F OVL-FORWARD; iptables -F OVL-GUARD; iptables -F OVL-INPUT`,
-    undo: `iptables-restore < /run/saved; rm /run/saved
+    undo: `iptables-restore < /run/saved; nft -f /run/saved.nft; rm /run/saved /run/saved.nft
            for port in $(ls /sys/class/net/ovl_gwbridge/brif); do bridge link set dev $port isolated on; done`,
     fails: [
       "forged VXLAN is dropped",
