@@ -12,6 +12,7 @@ import { echoRequest, ethernet, ipv4, tcpSyn, udp } from "../support/frames.ts"
 import { links } from "../support/kernel-view.ts"
 import { becomesTrue, eventually, until, WAIT_TIMEOUT_MS } from "../support/wait.ts"
 import { describeFirewalls } from "../support/firewalls.ts"
+import { keepersOf } from "../support/keeper.ts"
 
 /** MAC of the egress bridge: 02:42 and its address. */
 const HOST = "02:42:ac:12:00:01"
@@ -246,6 +247,10 @@ describeFirewalls("a workload that looks for a way into its node", ({ prepare, e
 
   test("would be seen to do all that, with the first rules passed by while no daemon repairs them", async () => {
     await one.stop()
+    one.machine.run(["kill", ...keepersOf(one.machine)])
+    await until(() => !one.machine.run("nft list tables").includes("ovl-keep"), "the keeper's copies are gone")
+    for (const chain of ["from-nodes", "after-input", "after-forward"])
+      one.machine.run(`nft flush chain inet ovl ${chain}`)
     for (const chain of ["OVL-INPUT", "OVL-FORWARD"])
       one.machine.run(either(`iptables -I ${chain} -j ACCEPT`, `nft insert rule ip ovl-filter ${chain} accept`))
     expect([await comesOut(one, "b", "third"), await comesOut(two, "c", "fourth")]).toEqual([true, true])
