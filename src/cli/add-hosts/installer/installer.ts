@@ -32,7 +32,7 @@ const HANDLERS: Handlers = {
   join,
   tryUpgrade,
   upgrade,
-  start,
+  start: () => start("start"),
   async report({ runDir, remarks }) {
     const client = createClient({ socket: socketPath(runDir) })
     return { probes: await client.probe(), status: await client.status(), remarks }

@@ -27,7 +27,7 @@ export function join(installation: Installation, request: Requests["join"]): voi
     // Only a stopped daemon cannot join between the check and the restoration.
     systemctl("stop")
     if (loadIdentity(dataDir) !== null) {
-      start()
+      start("start")
       return
     }
     const { code, message, hint } = explained(thrown, startedMs)
@@ -72,7 +72,8 @@ export function tryUpgrade(installation: Installation, request: Requests["upgrad
 export function upgrade(installation: Installation, request: Requests["upgrade"]): void {
   const startedMs = Date.now()
   try {
-    runInstall(installation, upgradeArguments(installation, request))
+    // `ovl install` restarts nothing if the former program was moved aside by hand.
+    if (runInstall(installation, upgradeArguments(installation, request)).service === "running") start("restart")
   } catch (thrown) {
     throw explained(thrown, startedMs)
   }
@@ -83,12 +84,12 @@ function upgradeArguments({ unitOptions }: Installation, { preferTunnel }: Reque
   return preferTunnel === undefined ? [] : optionWords(new Map(unitOptions).set("prefer-tunnel", String(preferTunnel)))
 }
 
-export function start(): void {
+export function start(verb: "start" | "restart"): void {
   const startedMs = Date.now()
-  const { isOk, stderr } = systemctl("start")
+  const { isOk, stderr } = systemctl(verb)
   if (isOk) return
   const hint = "`journalctl -u ovl -n 50` on that host shows why"
-  throw explained(new OvlError("service_failed", `cannot start the service: ${stderr}`, { hint }), startedMs)
+  throw explained(new OvlError("service_failed", `cannot ${verb} the service: ${stderr}`, { hint }), startedMs)
 }
 
 /** Replaces systemd's report of a failed start by the daemon's own error, if the journal has one since `sinceMs`. */
