@@ -100,7 +100,7 @@ export class KeptTable {
       ...fallbackChains(flushable, closedBridges),
     ]
     const text = JSON.stringify([state.servicePorts?.transits, chains.map(({ rules }) => rules.map(toText))])
-    if (text === this.#refusedText) return
+    if (text === this.#refusedText) return this.remove()
     try {
       if (chains.length === 0) this.remove()
       else
