@@ -169,7 +169,7 @@ export function withServicePorts(
 ): FirewallState {
   const vxlan = rules.vxlan!
   const egress = rules.egress!
-  const vnis = new Set([...(vxlan.vnis ?? []), ...servicePorts.transits.map(({ vni }) => vni)])
+  const vnis = new Set([...vxlan.vnis, ...servicePorts.transits.map(({ vni }) => vni)])
   return {
     ...rules,
     vxlan: { ...vxlan, vnis: [...vnis].sort((a, b) => a - b) },
@@ -180,6 +180,6 @@ export function withServicePorts(
 
 /** Describes the VXLAN packets of this node, whose address is `local`. Returns null while the node has no network. */
 export function ownVxlan({ vxlan }: FirewallState, local: string | undefined): OwnVxlan | null {
-  if (!vxlan?.vnis?.length || local === undefined) return null
+  if (!vxlan?.vnis.length || local === undefined) return null
   return { local, port: vxlan.port, firstVni: vxlan.vnis[0]!, lastVni: vxlan.vnis.at(-1)! }
 }

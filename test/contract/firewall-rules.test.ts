@@ -42,7 +42,6 @@ const MAPPINGS = [
 const EGRESS = { subnet: "172.18.0.0/16", guarded: [], vxlanPort: 4789, published: [] }
 const IPV6 = { subnet: "fd6f:766c:6777:12::/64", guarded: true, bridgesFiltered: false }
 const HOSTS: Record<string, FirewallState> = {
-  "all VNIs": { vxlan: { port: 4789, vnis: null, members: ["192.168.1.51", "fd00::2"] }, egress: null },
   "many members and VNIs": {
     vxlan: {
       port: 4789,

@@ -157,7 +157,7 @@ export class FirewallInputs {
       : null
     const base = desiredFirewall(clusterState, needs.networks, bridge, facts, ports, ipv6, self)
     if (needs.tunnel) base.tunnel = true
-    if (base.vxlan?.vnis && needs.unknownVnis?.length)
+    if (base.vxlan && needs.unknownVnis?.length)
       base.vxlan.vnis = [...new Set([...base.vxlan.vnis, ...needs.unknownVnis])].sort((a, b) => a - b)
     const sideRoutes = needs.networks && this.#readSideRoutes()
     if (sideRoutes) base.sideRoutes = sideRoutes

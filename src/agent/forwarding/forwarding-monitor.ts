@@ -114,12 +114,6 @@ export class ForwardingMonitor implements Component {
     return [...ofEgress, ...portProblems(ofPorts)]
   }
 
-  /** Returns the ports that this node has published for its workloads and for services. */
-  publishedPorts(): ObservedPort[] {
-    this.#follow()
-    return Array.from(this.#ports.values(), ({ port }) => port)
-  }
-
   close(): void {
     this.#timer.close()
     for (const path of this.#paths()) path.close()

@@ -80,9 +80,9 @@ export class LinuxFirewall {
   }
 
   /**
-   * Writes the firewall in a safe order. The table's filters come first. The first published port is translated only once iptables admits and
-   * masquerades its connections. Ports that move between iptables rules and the maps are written to their new place
-   * first.
+   * Writes the firewall in a safe order. The filters of the table `inet ovl` come first. The first published port is
+   * translated only once iptables admits and masquerades its connections. Ports that move between iptables rules and
+   * the maps are written to their new place first.
    */
   *apply(state: FirewallState): Steps<boolean> {
     const jumps = yield* this.rules.portJumps(state)

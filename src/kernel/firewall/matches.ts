@@ -368,7 +368,7 @@ const IIFNAME = { meta: "iifname" } as const
 const OIFNAME = { meta: "oifname" } as const
 
 /**
- * Matches a packet that passes between two ports of a bridge. That means that the packet leaves by the
+ * Matches a packet that passes between two ports of a bridge. Such a packet leaves by the
  * bridge that it came from. nf_tables cannot compare two fields, so the rule first adds the input device, paired with
  * itself, to a set.
  */

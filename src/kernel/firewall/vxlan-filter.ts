@@ -33,11 +33,11 @@ export function vxlanRules({ port, vnis, members }: Vxlan, refusal: Action): Fir
   })
   // Without a node that uses IPv6, no device of ovl listens there.
   const families = members.some((node) => familyOf(node) === 6) ? [] : [network(4)]
-  const conditions = vnis === null ? [[]] : rangesOf(vnis).map(([first, last]) => [vniRange(first, last)])
+  const conditions = rangesOf(vnis).map(([first, last]) => vniRange(first, last))
   return [
     ...fromNodes,
     rule([iif({ prefix: TUNNEL_DEVICE })], ACCEPT),
-    ...conditions.map((ofVnis) => rule([toPort, ...families, ...ofVnis], refusal)),
+    ...conditions.map((ofVnis) => rule([toPort, ...families, ofVnis], refusal)),
   ]
 }
 

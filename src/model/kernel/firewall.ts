@@ -180,8 +180,8 @@ export interface GuardResult {
 
 /** The desired firewall rules of the host. No chains are created for a field that is null. */
 export interface FirewallState {
-  /** The VXLAN filter: packets with these VNIs (null: all) are accepted only from the VTEPs in `members`. */
-  vxlan: { port: number; vnis: readonly number[] | null; members: readonly string[] } | null
+  /** The VXLAN filter: packets with these VNIs are accepted only from the VTEPs in `members`. */
+  vxlan: { port: number; vnis: readonly number[]; members: readonly string[] } | null
   /** True accepts packets from the WireGuard devices; the table `inet ovl-wg` restricts them. */
   tunnel?: boolean
   /** The VXLAN packets to drop, because their endpoints were taken from the sending node. Default: none. */
