@@ -1,7 +1,7 @@
 /** Consul's service registry beside Consul itself, whose development agent keeps its state in memory only. */
 import { existsSync } from "node:fs"
 import { join } from "node:path"
-import { raiseOpenFilesLimit } from "../src/linux/process.ts"
+import { raiseOpenFilesLimit } from "../src/linux/process/process.ts"
 import { ROOT } from "../test/support/environment.ts"
 import { HttpConnection, type ServerAddress } from "../test/support/http-connection.ts"
 import { checkId, registerInstances, Watcher } from "../test/support/registry-load.ts"

@@ -2,7 +2,7 @@
 import { spawnSync } from "node:child_process"
 import { readFileSync, readlinkSync, realpathSync, statSync } from "node:fs"
 import { basename, join } from "node:path"
-import { withDescendants } from "../src/linux/descriptors.ts"
+import { withDescendants } from "../src/linux/process/descriptors.ts"
 import { nullOnErrno } from "../src/linux/errno.ts"
 import { ROOT } from "../test/support/environment.ts"
 

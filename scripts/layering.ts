@@ -99,7 +99,7 @@ const BEHIND_KERNEL: { from: RegExp; target: RegExp }[] = [
   { from: /^agent\//, target: /^(netlink\/|kernel\/(?!kernel\.ts$))/ },
   {
     from: /^agent\/(dataplane|namespaces|routing|guests|wireguard|trace|tunnel)\//,
-    target: /^linux\/(?!(errno|process)\.ts$)/,
+    target: /^linux\/(?!(errno|process\/process)\.ts$)/,
   },
 ]
 

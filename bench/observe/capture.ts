@@ -1,5 +1,5 @@
 /** `ovl capture` beside tcpdump at the same port of the bridge. Both write into a pipe, as for Wireshark. */
-import { PacketSocket } from "../../src/linux/packet-socket.ts"
+import { PacketSocket } from "../../src/linux/net/packet-socket.ts"
 import type { TestNode } from "../../test/support/cluster.ts"
 import { until } from "../../test/support/wait.ts"
 import type { Benchmark, Row } from "../benchmark.ts"

@@ -24,7 +24,7 @@ import type { Staging } from "./staging.ts"
 import { CLUSTER_VERSION, OLDEST_VERSION, UPGRADE_WAYS } from "../../src/model/versions.ts"
 import type { PlatformName } from "./platforms.ts"
 import { TUNNEL_PORT } from "../../src/model/tunnel/addresses.ts"
-import { CONFIG_PATH } from "../../src/linux/installed-service.ts"
+import { CONFIG_PATH } from "../../src/linux/host/installed-service.ts"
 
 export const SUMMARY = "overlay networks between Linux hosts"
 export const DESCRIPTION = `Isolated layer-2 networks over VXLAN for namespaces, containers and processes,

@@ -7,7 +7,7 @@
 import type { LocalNode } from "../agent/node-api.ts"
 import { asOvlError, OvlError } from "../base/errors.ts"
 import type { Cluster } from "../cluster/cluster.ts"
-import { restartWith } from "../linux/installed-service.ts"
+import { restartWith } from "../linux/host/installed-service.ts"
 import { canonicalDomain } from "../model/dns/domain.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenants/tenant.ts"
 import { isRestrictedToken, parseToken } from "../transport/tls/join-token.ts"

@@ -2,7 +2,7 @@
 import type { LocalNode } from "../agent/node-api.ts"
 import { OvlError } from "../base/errors.ts"
 import { ADMINISTRATORS, Shares } from "../base/shares.ts"
-import { takeSliceOf } from "../linux/slices.ts"
+import { takeSliceOf } from "../linux/runtime/slices.ts"
 import type { Caller } from "./access.ts"
 
 /** The limit on tenants' concurrent writes of keys and sessions. It is far below what the store queues for the disk. */

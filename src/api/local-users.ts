@@ -6,8 +6,8 @@
 import type { Clock } from "../base/clock.ts"
 import { OvlError } from "../base/errors.ts"
 import { listOf } from "../base/name-list.ts"
-import * as systemAccounts from "../linux/accounts.ts"
-import { daemonAction, restartWith } from "../linux/installed-service.ts"
+import * as systemAccounts from "../linux/host/accounts.ts"
+import { daemonAction, restartWith } from "../linux/host/installed-service.ts"
 import type { Problem } from "../model/nodes/node.ts"
 
 /** Users in this group may use the Unix socket, just as users in the group `docker` may use Docker's socket. */

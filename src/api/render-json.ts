@@ -1,5 +1,5 @@
 /** Renders long responses as JSON in time slices, so that they do not block the event loop. */
-import { forEachInSlices } from "../linux/slices.ts"
+import { forEachInSlices } from "../linux/runtime/slices.ts"
 import { indentJson, isObject } from "./consul/json.ts"
 
 /** The number of characters that are collected before they are encoded as one chunk. */

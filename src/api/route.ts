@@ -5,7 +5,7 @@
 import * as z from "zod"
 import type { NodeApi } from "../agent/node-api.ts"
 import type { Log } from "../base/log.ts"
-import { dataDisk } from "../linux/disk-thread.ts"
+import { dataDisk } from "../linux/files/disk-thread.ts"
 import { type Author, COMMAND_ID_MAX_CHARS } from "../model/history/change.ts"
 import { tokenIdOf } from "../model/nodes/tokens.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenants/tenant.ts"

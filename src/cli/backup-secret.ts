@@ -5,7 +5,7 @@
 import { accessSync, constants, statSync } from "node:fs"
 import type { Seal, Secret } from "../backup/keys.ts"
 import { decodeTextFile } from "../base/text-file.ts"
-import { fileId } from "../linux/file-id.ts"
+import { fileId } from "../linux/files/file-id.ts"
 import type { Io } from "./io/io.ts"
 import { fileError, readInput, sourceName } from "./io/read-input.ts"
 import { usageError } from "./usage-error.ts"

@@ -3,7 +3,7 @@ import { OvlError } from "../base/errors.ts"
 import { isUnknownField } from "../base/matched-texts.ts"
 import { VERSION } from "../base/version.ts"
 import type { Context } from "./context.ts"
-import { daemonAction } from "../linux/installed-service.ts"
+import { daemonAction } from "../linux/host/installed-service.ts"
 
 /** Replaces an error's hint with advice to upgrade, if the daemon lacks a route or a field and runs another version. */
 export async function withVersionHint(thrown: unknown, context: Pick<Context, "client">): Promise<unknown> {

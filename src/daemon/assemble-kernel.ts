@@ -7,7 +7,7 @@ import { emitRepairEvents } from "../agent/events/event-bus.ts"
 import type { StateFiles } from "../agent/host/state-file.ts"
 import { OwnRoutes } from "../agent/routing/own-routes.ts"
 import { MtuMonitor } from "../agent/underlay/mtu-monitor.ts"
-import { daemonAction } from "../linux/installed-service.ts"
+import { daemonAction } from "../linux/host/installed-service.ts"
 import { nodeUsesTunnel } from "../model/tunnel/usage.ts"
 import type { AgentOptions } from "./agent-options.ts"
 

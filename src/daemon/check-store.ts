@@ -1,7 +1,7 @@
 /** Proves that this executable can keep data. The build runs it on its result; it needs neither root nor a network. */
 import { assert } from "../base/assert.ts"
 import { silentLog } from "../base/log.ts"
-import { systemClock } from "../linux/system-clock.ts"
+import { systemClock } from "../linux/runtime/system-clock.ts"
 import { openStandaloneStore } from "../store/open.ts"
 
 const KEY = "check"

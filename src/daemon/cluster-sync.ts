@@ -9,7 +9,7 @@ import { Job } from "../base/job.ts"
 import type { Log } from "../base/log.ts"
 import { NODE_LEASE_TTL_MS } from "../cluster/limits.ts"
 import { LEASE_GRACE_MAX_MS } from "../store/leases/lease-timers.ts"
-import { systemClock } from "../linux/system-clock.ts"
+import { systemClock } from "../linux/runtime/system-clock.ts"
 import type { Agent } from "./assemble-agent.ts"
 import type { NodeFactsReporter } from "./node-facts-reporter.ts"
 

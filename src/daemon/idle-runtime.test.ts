@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../base/manual-clock.ts"
-import { bunRuntime } from "../linux/runtime.ts"
+import { bunRuntime } from "../linux/runtime/runtime.ts"
 import { endpointRecord, NODE_1, NODE_2, RED } from "../overlay/fixture.ts"
 import { IDLE_AFTER_MS, IdleRuntime, LOAD_MS, SHRINK_GAIN_MIN_BYTES, SHRINK_HEAP_MAX_BYTES } from "./idle-runtime.ts"
 
@@ -82,7 +82,7 @@ test("the runtime reports what its process uses", () => {
   const bytes = 4 * SHRINK_GAIN_MIN_BYTES
   // The growth is measured in a new process, because this one may reuse or release the memory of earlier tests.
   const script = `
-    import { bunRuntime } from ${JSON.stringify(import.meta.resolve("../linux/runtime.ts"))}
+    import { bunRuntime } from ${JSON.stringify(import.meta.resolve("../linux/runtime/runtime.ts"))}
     const before = bunRuntime.anonymousBytes()
     globalThis.kept = new Uint8Array(${bytes}).fill(1)
     console.log(String(bunRuntime.anonymousBytes() - before))`

@@ -1,7 +1,7 @@
 /** Keeps an idle daemon small: it stops compiling the code of its timers, and returns the memory of earlier work. */
 import type { Component } from "../agent/components.ts"
 import { type Clock, Timer } from "../base/clock.ts"
-import type { Runtime } from "../linux/runtime.ts"
+import type { Runtime } from "../linux/runtime/runtime.ts"
 import type { ChangeBatch } from "../model/cluster-state.ts"
 
 const SAMPLE_MS = 1_000

@@ -25,8 +25,8 @@ import type { Family } from "../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../model/kernel/dataplane.ts"
 import { type Blockage, findBlockages } from "./firewall/blockages.ts"
 import { HostFirewall } from "./firewall/host-firewall.ts"
-import { isStopped } from "../linux/process.ts"
-import { withTimeout } from "../linux/system-clock.ts"
+import { isStopped } from "../linux/process/process.ts"
+import { withTimeout } from "../linux/runtime/system-clock.ts"
 import { ALL_TENANTS } from "../model/tenants/tenant.ts"
 
 export interface DoctorContextOptions {

@@ -1,7 +1,7 @@
 /** Runs programs of the host, and finds out whether a program is running. */
 import { existsSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
-import { programOf } from "../linux/descriptors.ts"
+import { programOf } from "../linux/process/descriptors.ts"
 import { processesIn } from "../linux/namespaces.ts"
 
 const PROGRAM_TIMEOUT_MS = 20_000

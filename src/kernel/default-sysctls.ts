@@ -4,7 +4,7 @@
  * (`addrconf_init_net`), and TCP's buffer sizes and congestion control (`tcp_sk_init`).
  */
 import { tryOr } from "../base/errors.ts"
-import { outerId } from "../linux/user-namespace.ts"
+import { outerId } from "../linux/host/user-namespace.ts"
 import { HOST_NAMESPACE } from "../model/kernel/dataplane.ts"
 import { BRIDGE_FILTER_KEYS, readSysctl, writeSysctl } from "./sysctl.ts"
 

@@ -1,8 +1,8 @@
 /** Implements `Diagnostics` for the real kernel. */
 import { existsSync, readFileSync } from "node:fs"
 import { LinuxError } from "../linux/errno.ts"
-import { watchDelivery } from "../linux/ip-sockets.ts"
-import { listeningProcesses } from "../linux/listening-sockets.ts"
+import { watchDelivery } from "../linux/net/ip-sockets.ts"
+import { listeningProcesses } from "../linux/net/listening-sockets.ts"
 import { withNamespace } from "../linux/namespaces.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../model/kernel/dataplane.ts"
 import { link, NetlinkSocket, neigh, route } from "../netlink/index.ts"

@@ -1,6 +1,6 @@
 /** Implements `BridgeProber` for the real kernel. */
 import { LinuxError } from "../linux/errno.ts"
-import { PacketSocket } from "../linux/packet-socket.ts"
+import { PacketSocket } from "../linux/net/packet-socket.ts"
 import { HOST_NAMESPACE, type NamespacePath, VXLAN_NAME } from "../model/kernel/dataplane.ts"
 import type { Operation } from "../model/kernel/operation.ts"
 import { fdb, type Link, link, type NetlinkSocket, stats } from "../netlink/index.ts"

@@ -1,7 +1,7 @@
 /** Implements `ForwardingObserver` for the real kernel. */
 import { runInBackground } from "../base/steps.ts"
 import { nullOnErrno } from "../linux/errno.ts"
-import { PacketSocket } from "../linux/packet-socket.ts"
+import { PacketSocket } from "../linux/net/packet-socket.ts"
 import { familyOf, ipText } from "../model/addresses/ip.ts"
 import { egressSet, FORWARDING_RECORD_MS } from "../model/diagnostics/forwarding.ts"
 import { HOST_NAMESPACE } from "../model/kernel/dataplane.ts"

@@ -37,8 +37,8 @@ import {
   WorkloadInterfaces,
 } from "./observe/workload-interfaces.ts"
 import { nullOnErrno } from "../linux/errno.ts"
-import { readInterfaceCounters } from "../linux/interfaces.ts"
-import { listPids } from "../linux/descriptors.ts"
+import { readInterfaceCounters } from "../linux/net/interfaces.ts"
+import { listPids } from "../linux/process/descriptors.ts"
 import {
   deleteNamespace,
   pinNamespaceOf,

@@ -1,7 +1,7 @@
 /** The parts of `Kernel` that diagnose the host, and that send and capture packets. */
-import type { DeliveryWatch, PacketPattern, UdpCapture, UdpCaptureOptions } from "../linux/ip-sockets.ts"
-import type { ListeningPort, ListeningProcess } from "../linux/listening-sockets.ts"
-import type { PacketSocket, ReceivedFrame } from "../linux/packet-socket.ts"
+import type { DeliveryWatch, PacketPattern, UdpCapture, UdpCaptureOptions } from "../linux/net/ip-sockets.ts"
+import type { ListeningPort, ListeningProcess } from "../linux/net/listening-sockets.ts"
+import type { PacketSocket, ReceivedFrame } from "../linux/net/packet-socket.ts"
 import type { FoundCause, SoughtPacket } from "../model/diagnostics/sought-packet.ts"
 import type { ExitBridge, ForwardingRecord, ForwardingSet, ProbeSet } from "../model/diagnostics/forwarding.ts"
 import type { NamespacePath } from "../model/kernel/dataplane.ts"

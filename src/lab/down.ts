@@ -1,5 +1,5 @@
 /** `ovl lab down`: removes a lab completely, including one that is only partly created. */
-import { isMountPoint } from "../linux/mounts.ts"
+import { isMountPoint } from "../linux/files/mounts.ts"
 import { listedWorkloads } from "./cluster/observe.ts"
 import { runOnHost, stopDaemon } from "./host/daemon.ts"
 import { HOST_NAMESPACES } from "./host/enter.ts"

@@ -1,10 +1,10 @@
 /** One process at a time creates, verifies or removes a lab: flock(2) on the lab's run directory. */
 import { existsSync, fstatSync, statSync } from "node:fs"
 import { OvlError } from "../base/errors.ts"
-import { lockHolder } from "../linux/descriptors.ts"
-import { HOST_MARKER_FILE } from "../linux/installed-service.ts"
+import { lockHolder } from "../linux/process/descriptors.ts"
+import { HOST_MARKER_FILE } from "../linux/host/installed-service.ts"
 import { close, O_RDONLY, open, tryLock } from "../linux/libc.ts"
-import { isStopped, kill, SIGCONT, SIGSTOP } from "../linux/process.ts"
+import { isStopped, kill, SIGCONT, SIGSTOP } from "../linux/process/process.ts"
 import { FAULTS_POLL_MS } from "./limits.ts"
 import type { LabPaths } from "./paths.ts"
 

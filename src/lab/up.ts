@@ -1,7 +1,7 @@
 /** `ovl lab up`: creates a lab, repairs it, or applies a changed file to it. */
 import { rmSync } from "node:fs"
 import { tryOr } from "../base/errors.ts"
-import { setStandardUmask } from "../linux/umask.ts"
+import { setStandardUmask } from "../linux/files/umask.ts"
 import { checkName } from "../model/names.ts"
 import type { Problem } from "../model/nodes/node.ts"
 import { applyCluster, removeNode } from "./cluster/apply.ts"

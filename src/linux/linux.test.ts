@@ -3,8 +3,8 @@ import { describe, expect, spyOn, test } from "bun:test"
 import { join } from "node:path"
 import { errnoText, isErrno, LinuxError } from "./errno.ts"
 import { close, O_RDONLY, open, tryLock } from "./libc.ts"
-import { bootId, pidAlive, pidfdOpen, processStartTime, watchExit } from "./process.ts"
-import { isMountPoint, parseMountinfo } from "./mounts.ts"
+import { bootId, pidAlive, pidfdOpen, processStartTime, watchExit } from "./process/process.ts"
+import { isMountPoint, parseMountinfo } from "./files/mounts.ts"
 import { isNamespace, namespaceId, openNamespace, sameNamespace } from "./namespaces.ts"
 
 const OWN = "/proc/self/ns/net"
@@ -112,7 +112,7 @@ describe("execProgram", () => {
   /** Runs `execProgram(argv, env)` in another Bun process. */
   function runExec(argv: string[], env: Record<string, string> = { PATH: "/usr/bin:/bin" }) {
     const script = `
-      import { execProgram } from ${JSON.stringify(join(import.meta.dir, "exec.ts"))}
+      import { execProgram } from ${JSON.stringify(join(import.meta.dir, "process/exec.ts"))}
       try { execProgram(${JSON.stringify(argv)}, ${JSON.stringify(env)}) }
       catch (error) { process.stderr.write(error.message); process.exit(error.exitStatus) }`
     const done = Bun.spawnSync([process.execPath, "-e", script])

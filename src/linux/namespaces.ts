@@ -8,9 +8,9 @@ import { join } from "node:path"
 import { tryOr } from "../base/errors.ts"
 import { isErrno, LinuxError, nullOnErrno } from "./errno.ts"
 import { close, closeAfter, ioctl, O_CREAT, O_EXCL, O_RDONLY, open, statfs } from "./libc.ts"
-import { MNT_DETACH, mount, MS_BIND, MS_REC, MS_SHARED, umount2, UMOUNT_NOFOLLOW } from "./mounts.ts"
+import { MNT_DETACH, mount, MS_BIND, MS_REC, MS_SHARED, umount2, UMOUNT_NOFOLLOW } from "./files/mounts.ts"
 import { check, libc } from "./ffi.ts"
-import { listPids, threadsOf } from "./descriptors.ts"
+import { listPids, threadsOf } from "./process/descriptors.ts"
 
 const CLONE_FS = 0x200
 export const CLONE_NEWNS = 0x20000

@@ -1,6 +1,6 @@
 /** Sends many requests in as few system calls as possible: ten thousand peers take milliseconds. */
 import { assert } from "../base/assert.ts"
-import { writeInBackground, writeInParallel } from "../linux/parallel-write.ts"
+import { writeInBackground, writeInParallel } from "../linux/files/parallel-write.ts"
 import { NLM_F_REQUEST } from "./constants.ts"
 import { MessageWriter, NETLINK_REQUEST_MAX_BYTES } from "./message.ts"
 import type { NetlinkError, RequestTarget } from "./request.ts"

@@ -3,7 +3,7 @@
  * given by index or name. `namespace` is always an open descriptor, which must stay open until the request is sent.
  */
 import { assert } from "../base/assert.ts"
-import { interfaceIndex } from "../linux/interfaces.ts"
+import { interfaceIndex } from "../linux/net/interfaces.ts"
 import {
   AF_INET6,
   AF_UNSPEC,

@@ -3,8 +3,8 @@
  * states give equal bytes, so a caller that checks a thousand namespaces decodes only those that changed.
  */
 import { close } from "../linux/libc.ts"
-import { AF_NETLINK, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_RAW, send, socket } from "../linux/sockets.ts"
-import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
+import { AF_NETLINK, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_RAW, send, socket } from "../linux/net/sockets.ts"
+import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/net/recvmmsg.ts"
 import { withNamespace } from "../linux/namespaces.ts"
 import { type Address, decodeAddress } from "./addr.ts"
 import {

@@ -7,7 +7,7 @@ import { close as closeInThread, read, write } from "node:fs"
 import { assert } from "../base/assert.ts"
 import { LinuxError, nullOnErrno } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
-import { type DatagramHandlers, type DatagramReader, readDatagrams } from "../linux/readable.ts"
+import { type DatagramHandlers, type DatagramReader, readDatagrams } from "../linux/runtime/readable.ts"
 import {
   forceReceiveBuffer,
   forceSendBuffer,
@@ -17,7 +17,7 @@ import {
   setsockopt,
   SO_RCVBUF,
   SOL_SOCKET,
-} from "../linux/sockets.ts"
+} from "../linux/net/sockets.ts"
 import { slowCall, type Steps } from "../base/steps.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {

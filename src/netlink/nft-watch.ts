@@ -1,6 +1,6 @@
 /** Reports changes of this namespace's nf_tables at once, as `nft monitor` does. */
-import { readDatagrams } from "../linux/readable.ts"
-import { setsockopt } from "../linux/sockets.ts"
+import { readDatagrams } from "../linux/runtime/readable.ts"
+import { setsockopt } from "../linux/net/sockets.ts"
 import { NETLINK_ADD_MEMBERSHIP, NETLINK_NETFILTER, NFNLGRP_NFTABLES, SOL_NETLINK } from "./constants.ts"
 import { forEachMessage } from "./message.ts"
 import { DELETE_RULE, LINGER_MS } from "./nfnetlink.ts"

@@ -5,8 +5,8 @@
  */
 import { LinuxError } from "../linux/errno.ts"
 import { close } from "../linux/libc.ts"
-import { forceReceiveBuffer, MSG_DONTWAIT, setsockopt, trySetsockopt } from "../linux/sockets.ts"
-import { mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
+import { forceReceiveBuffer, MSG_DONTWAIT, setsockopt, trySetsockopt } from "../linux/net/sockets.ts"
+import { mmsgHeaders, recvmmsg } from "../linux/net/recvmmsg.ts"
 import {
   AF_BRIDGE,
   NETLINK_ADD_MEMBERSHIP,

@@ -3,7 +3,7 @@
  * kernel need not walk its table of connections.
  */
 import { nullOnErrno } from "../linux/errno.ts"
-import { listeningAddress, type ListeningPort, readListeningSockets } from "../linux/listening-sockets.ts"
+import { listeningAddress, type ListeningPort, readListeningSockets } from "../linux/net/listening-sockets.ts"
 import { AF_INET, AF_INET6 } from "./constants.ts"
 import { attributesAfter, type MessageWriter, type ReceivedMessage } from "./message.ts"
 import { NetlinkSocket } from "./socket.ts"

@@ -3,7 +3,7 @@
  * file reuses two fixed buffers in place of `NetlinkSocket`'s general requests.
  */
 import { LinuxError } from "../linux/errno.ts"
-import { MSG_DONTWAIT, recv, send } from "../linux/sockets.ts"
+import { MSG_DONTWAIT, recv, send } from "../linux/net/sockets.ts"
 import { writeAddress } from "./address-bytes.ts"
 import { AF_INET, AF_INET6, NLM_F_REQUEST } from "./constants.ts"
 import { IPPROTO_TCP, NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY } from "./sock-diag.ts"

@@ -27,8 +27,8 @@ import {
   send,
   setsockopt,
   SOCK_RAW,
-} from "../linux/sockets.ts"
-import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/recvmmsg.ts"
+} from "../linux/net/sockets.ts"
+import { type MmsgHeaders, mmsgHeaders, recvmmsg } from "../linux/net/recvmmsg.ts"
 import type { NamespaceRef } from "../linux/namespaces.ts"
 import {
   NETLINK_CAP_ACK,

@@ -1,5 +1,5 @@
 /** The kernel's WireGuard over generic netlink, as `wg show` and `wg set` use it (include/uapi/linux/wireguard.h). */
-import { socketAddress } from "../linux/ip-sockets.ts"
+import { socketAddress } from "../linux/net/ip-sockets.ts"
 import { ipBytes } from "../model/addresses/ip.ts"
 import {
   type DeviceChange,

@@ -6,7 +6,7 @@
 import { OvlError } from "../base/errors.ts"
 import { KEY_QUOTA } from "../base/matched-texts.ts"
 import { KeyedQueue } from "../base/keyed-queue.ts"
-import { forEachInSlices } from "../linux/slices.ts"
+import { forEachInSlices } from "../linux/runtime/slices.ts"
 import { kvKey, tenantKeysPrefix } from "../model/store/keys.ts"
 import type { AppliedCommand } from "./state/applied-command.ts"
 import { bytesOf, countEntry, type KeySizes } from "./state/key-sizes.ts"

@@ -4,9 +4,9 @@
  */
 import { LinuxError } from "../../src/linux/errno.ts"
 import { libc as library } from "../../src/linux/ffi.ts"
-import { AF_INET6, socketAddress } from "../../src/linux/ip-sockets.ts"
+import { AF_INET6, socketAddress } from "../../src/linux/net/ip-sockets.ts"
 import { close } from "../../src/linux/libc.ts"
-import * as libc from "../../src/linux/sockets.ts"
+import * as libc from "../../src/linux/net/sockets.ts"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { address4, address6 } from "../support/frames.ts"
 import { SECRET } from "../support/tunnel.ts"

@@ -1,7 +1,7 @@
 /** `/api/v1/backup`: which callers get the cluster's private key, and how recent the content is. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
 import { inspectContents } from "../../src/backup/contents.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 import { ScriptedServers } from "./scripted-servers.ts"
 

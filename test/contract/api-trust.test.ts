@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test"
 import { asOvlError } from "../../src/base/errors.ts"
 import { createClient } from "../../src/client/client.ts"
-import { systemRandom } from "../../src/linux/system-clock.ts"
+import { systemRandom } from "../../src/linux/runtime/system-clock.ts"
 import { apiTrust } from "../../src/transport/tls/api-trust.ts"
 import {
   type Authority,

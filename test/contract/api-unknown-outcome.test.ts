@@ -7,7 +7,7 @@ import type { ErrorCode } from "../../src/base/codes/codes.ts"
 import { OvlError } from "../../src/base/errors.ts"
 import { createClient } from "../../src/client/client.ts"
 import { send } from "../../src/client/http.ts"
-import { dataDisk } from "../../src/linux/disk-thread.ts"
+import { dataDisk } from "../../src/linux/files/disk-thread.ts"
 import { type Fixture, openFixture } from "./api-fixture.ts"
 import { PLAIN_APP } from "./app-options.ts"
 

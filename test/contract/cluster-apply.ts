@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test"
 import { sortedBy } from "../../src/base/sort.ts"
 import { allRecords } from "../../src/cluster/records.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import { ClusterStateStream } from "../../src/cluster/stream/cluster-state-stream.ts"
 import { type ApplyRequest, changeText, unlistedText } from "../../src/model/file/apply.ts"
 import { fileText, readClusterFile } from "../../src/model/file/cluster-file.ts"

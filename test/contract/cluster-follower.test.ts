@@ -5,7 +5,7 @@
 import { describe, expect, test } from "bun:test"
 import type { Clock } from "../../src/base/clock.ts"
 import { silentLog } from "../../src/base/log.ts"
-import { systemClock, systemRandom } from "../../src/linux/system-clock.ts"
+import { systemClock, systemRandom } from "../../src/linux/runtime/system-clock.ts"
 import type { ChangeBatch } from "../../src/model/cluster-state.ts"
 import { type LocalCluster, openCluster } from "../../src/cluster/local-cluster.ts"
 import { leaderCluster } from "../../src/cluster/rpc/leader-cluster.ts"

@@ -1,7 +1,7 @@
 /** The contract of `Cluster` on a store in memory: on the server itself, and by a client over a network in memory. */
 import { describe, expect, test } from "bun:test"
 import { OvlError } from "../../src/base/errors.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import { entriesWithPrefix } from "../../src/cluster/records.ts"
 import { clusterHandler } from "../../src/cluster/rpc/peer-handler.ts"
 import { remoteCluster } from "../../src/cluster/rpc/remote-cluster.ts"

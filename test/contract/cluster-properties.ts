@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test"
 import * as fc from "fast-check"
 import { silentLog } from "../../src/base/log.ts"
-import { systemRandom } from "../../src/linux/system-clock.ts"
+import { systemRandom } from "../../src/linux/runtime/system-clock.ts"
 import type { EndpointRecord } from "../../src/model/endpoints/endpoint.ts"
 import { type LocalCluster, openCluster } from "../../src/cluster/local-cluster.ts"
 import { FakeReplication } from "../../src/cluster/servers/replication-fake.ts"

@@ -4,7 +4,7 @@
  */
 import type { Clock } from "../../src/base/clock.ts"
 import { silentLog } from "../../src/base/log.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import { LeaderConnection } from "../../src/cluster/rpc/leader-connection.ts"
 import { forwardingStore } from "../../src/store/forwarding/forwarding-store.ts"
 import { storeHandler } from "../../src/store/forwarding/handler.ts"

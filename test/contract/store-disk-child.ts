@@ -7,7 +7,7 @@ import { appendFileSync, rmSync, statfsSync, statSync, truncateSync, unlinkSync,
 import { join } from "node:path"
 import { OvlError } from "../../src/base/errors.ts"
 import { silentLog } from "../../src/base/log.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import { REGISTRY_PREFIX } from "../../src/model/registry/keys.ts"
 import { openStandaloneStore } from "../../src/store/open.ts"
 import type { Operation, Store } from "../../src/store/store.ts"

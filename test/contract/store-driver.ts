@@ -1,7 +1,7 @@
 /** A driver on a disk whose writes complete when the test allows it. Records what it sends and does. */
 import type { OvlError } from "../../src/base/errors.ts"
 import { silentLog } from "../../src/base/log.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import type { Message } from "../../src/raft/messages.ts"
 import type { Backend } from "../../src/store/tables/backend.ts"
 import { type ValidatedCommand, transactionCommand } from "../../src/store/state/commands.ts"

@@ -1,7 +1,7 @@
 /** The store on a real etcd, in short. test/long/etcd has the whole contract and the faults. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "bun:test"
 import { silentLog } from "../../src/base/log.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import { claimPrefix, inspectPrefix } from "../../src/store/etcd/prefix.ts"
 import { openStandaloneStore } from "../../src/store/open.ts"
 import { NO_ETCD, TestEtcd } from "../support/etcd.ts"

@@ -5,7 +5,7 @@
  */
 import { writeSync } from "node:fs"
 import { silentLog } from "../../src/base/log.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import { openStandaloneStore } from "../../src/store/open.ts"
 
 const store = await openStandaloneStore({ dir: process.argv[2]!, clock: systemClock, log: silentLog })

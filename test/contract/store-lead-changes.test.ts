@@ -1,6 +1,6 @@
 /** Results of writes through a follower if the leader changes before, during or after their execution. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import type { SessionSpec } from "../../src/store/store.ts"
 import type { ScriptedMember } from "./scripted-consensus.ts"
 import { type ScriptedServer, ScriptedServers } from "./scripted-servers.ts"

@@ -1,7 +1,7 @@
 /** A server for tests of the Raft transport: a listener, the transport, and a record of everything it received. */
 import type { Message } from "../../src/raft/messages.ts"
 import { lineLog } from "../../src/base/log.ts"
-import { systemClock, systemRandom } from "../../src/linux/system-clock.ts"
+import { systemClock, systemRandom } from "../../src/linux/runtime/system-clock.ts"
 import { raftIdOf } from "../../src/model/nodes/node.ts"
 import type { PeerHandler, PeerIdentity, PeerListener } from "../../src/transport/peer.ts"
 import {

@@ -1,7 +1,7 @@
 /** IPv6 egress and published ports of workloads, and that nothing else is reachable. */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { resolve } from "node:path"
-import { PacketSocket } from "../../src/linux/packet-socket.ts"
+import { PacketSocket } from "../../src/linux/net/packet-socket.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { ethernet, routerAdvertisement } from "../support/frames.ts"
 import type { TestHost } from "../support/host.ts"

@@ -3,7 +3,7 @@
  * assigned.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { PacketSocket } from "../../src/linux/packet-socket.ts"
+import { PacketSocket } from "../../src/linux/net/packet-socket.ts"
 import type { NetworkView } from "../../src/model/networks/network.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"
 import { ethernet, routerAdvertisement, tagged } from "../support/frames.ts"

@@ -6,7 +6,7 @@ import {
   removeAntiSpoofTable,
   writeAntiSpoofTable,
 } from "../../src/kernel/anti-spoof/table.ts"
-import { PacketSocket } from "../../src/linux/packet-socket.ts"
+import { PacketSocket } from "../../src/linux/net/packet-socket.ts"
 import type { AntiSpoofPort, AntiSpoofState } from "../../src/model/kernel/firewall.ts"
 import { ethernet, ipv4, tagged, udp } from "../support/frames.ts"
 import { describeAsRoot, notInstalled, testUnless } from "../support/needs.ts"

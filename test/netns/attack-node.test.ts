@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
 import { removeAntiSpoofTable } from "../../src/kernel/anti-spoof/table.ts"
-import { type Frame, PacketSocket } from "../../src/linux/packet-socket.ts"
+import { type Frame, PacketSocket } from "../../src/linux/net/packet-socket.ts"
 import { isBridgeProbeMac } from "../../src/packets/bridge-probe.ts"
 import { readMacText } from "../../src/packets/fields.ts"
 import { TestCluster, type TestNode } from "../support/cluster.ts"

@@ -3,7 +3,7 @@
  * same frames pass where spoofing is allowed or the rules are removed, which shows that the test would detect them.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test"
-import { PacketSocket } from "../../src/linux/packet-socket.ts"
+import { PacketSocket } from "../../src/linux/net/packet-socket.ts"
 import { isBridgeProbeMac } from "../../src/packets/bridge-probe.ts"
 import { readMacText } from "../../src/packets/fields.ts"
 import { removeAntiSpoofTable } from "../../src/kernel/anti-spoof/table.ts"

@@ -4,8 +4,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, readlinkSync, writeFi
 import { stat } from "node:fs/promises"
 import { join } from "node:path"
 import { tryOr } from "../../src/base/errors.ts"
-import { WAITING_CLOSES_MAX } from "../../src/linux/background-close.ts"
-import { listMounts, mount, mountTmpfs, MS_BIND, setPropagation, unmount } from "../../src/linux/mounts.ts"
+import { WAITING_CLOSES_MAX } from "../../src/linux/files/background-close.ts"
+import { listMounts, mount, mountTmpfs, MS_BIND, setPropagation, unmount } from "../../src/linux/files/mounts.ts"
 import {
   createPinnedNamespace,
   deleteNamespace,
@@ -17,7 +17,7 @@ import {
   sameNamespace,
   withNamespace,
 } from "../../src/linux/namespaces.ts"
-import { PacketSocket } from "../../src/linux/packet-socket.ts"
+import { PacketSocket } from "../../src/linux/net/packet-socket.ts"
 import { link } from "../../src/netlink/index.ts"
 import { describeAsRoot } from "../support/needs.ts"
 import { hostsOfGroup, run, scratchDirectory } from "../support/host.ts"
@@ -135,9 +135,9 @@ describeAsRoot("entering a workload", () => {
   /** Runs a script in a separate Bun process, because entering a namespace is permanent. */
   function script(body: string): Bun.Subprocess<"ignore", "pipe", "pipe"> {
     const imports = `
-      import { enterProcess, newNamespaces } from ${source("process.ts")}
-      import { execProgram } from ${source("exec.ts")}
-      import { MS_BIND, mount } from ${source("mounts.ts")}
+      import { enterProcess, newNamespaces } from ${source("process/process.ts")}
+      import { execProgram } from ${source("process/exec.ts")}
+      import { MS_BIND, mount } from ${source("files/mounts.ts")}
       import { enterNetwork, sethostname } from ${source("namespaces.ts")}
       const env = { PATH: "/usr/sbin:/usr/bin:/sbin:/bin" }\n`
     const child = Bun.spawn([process.execPath, "-e", imports + body], {

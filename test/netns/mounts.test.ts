@@ -9,7 +9,7 @@ import { describeAsRoot } from "../support/needs.ts"
 function inMountNamespace(script: string): string {
   const dir = mkdtempSync(join(tmpdir(), "ovl-mounts-"))
   try {
-    const source = `import { isMountPoint, mountTmpfs, mount, MS_BIND } from ${JSON.stringify(join(import.meta.dir, "../../src/linux/mounts.ts"))}
+    const source = `import { isMountPoint, mountTmpfs, mount, MS_BIND } from ${JSON.stringify(join(import.meta.dir, "../../src/linux/files/mounts.ts"))}
 import { mkdirSync, writeFileSync } from "node:fs"
 const dir = ${JSON.stringify(dir)}
 ${script}`

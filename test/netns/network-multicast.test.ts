@@ -3,7 +3,7 @@
  * and a unicast frame reaches only its endpoint.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test"
-import { PacketSocket } from "../../src/linux/packet-socket.ts"
+import { PacketSocket } from "../../src/linux/net/packet-socket.ts"
 import type { EndpointRecord } from "../../src/model/endpoints/endpoint.ts"
 import { endpointRecord, GREEN, networkRecord, nodeRecord, RED } from "../../src/overlay/fixture.ts"
 import { describeAsRoot } from "../support/needs.ts"

@@ -1,7 +1,7 @@
 /** Test hosts that reconcile a cluster state without a daemon, and what was seen on a wire. */
 import { join } from "node:path"
 import { close } from "../../src/linux/libc.ts"
-import { AF_PACKET, MSG_DONTWAIT, recv, SOCK_CLOEXEC, SOCK_RAW, socket } from "../../src/linux/sockets.ts"
+import { AF_PACKET, MSG_DONTWAIT, recv, SOCK_CLOEXEC, SOCK_RAW, socket } from "../../src/linux/net/sockets.ts"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { type Background, TestHost } from "../support/host.ts"
 import { until } from "../support/wait.ts"

@@ -4,7 +4,7 @@
  */
 import { silentLog } from "../../src/base/log.ts"
 import type { Random } from "../../src/base/random.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import { openEmbeddedStore } from "../../src/store/open.ts"
 import type { Store } from "../../src/store/store.ts"
 import { StateReader } from "../../src/store/state/state-reader.ts"

@@ -14,7 +14,7 @@ import {
   number,
   SUBSYSTEM_CONNTRACK,
 } from "../../src/netlink/nfnetlink.ts"
-import { forceReceiveBuffer, MSG_DONTWAIT, recv, send } from "../../src/linux/sockets.ts"
+import { forceReceiveBuffer, MSG_DONTWAIT, recv, send } from "../../src/linux/net/sockets.ts"
 import { NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_REQUEST } from "../../src/netlink/constants.ts"
 import { openNetlink } from "../../src/netlink/socket.ts"
 

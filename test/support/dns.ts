@@ -5,7 +5,7 @@ import { withLengthPrefix, TcpMessageReader } from "../../src/dns/tcp-framing.ts
 import { type QuestionOptions, question, readable, type TypeName } from "../../src/dns/test-messages.ts"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { waitAtMost } from "../../src/base/clock.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 import type { TestHost } from "./host.ts"
 
 export interface AskOptions extends QuestionOptions {

@@ -1,6 +1,6 @@
 /** `flood-program.ts ADDRESS BYTES SECONDS`: sends UDP packets to the discard port as fast as it can. */
-import { sendto, SOCK_DGRAM, socket } from "../../src/linux/sockets.ts"
-import { AF_INET, socketAddress } from "../../src/linux/ip-sockets.ts"
+import { sendto, SOCK_DGRAM, socket } from "../../src/linux/net/sockets.ts"
+import { AF_INET, socketAddress } from "../../src/linux/net/ip-sockets.ts"
 import { ipBytes } from "../../src/model/addresses/ip.ts"
 
 const DISCARD_PORT = 9

@@ -1,6 +1,6 @@
 /** `bun flush-ruleset.ts [TABLE]`: `nft flush ruleset`, or `nft delete table ip TABLE`, for machines without nft. */
 import { close } from "../../src/linux/libc.ts"
-import { AF_NETLINK, bind, recv, SOCK_RAW, send, socket } from "../../src/linux/sockets.ts"
+import { AF_NETLINK, bind, recv, SOCK_RAW, send, socket } from "../../src/linux/net/sockets.ts"
 
 /** include/uapi/linux/netlink.h, netfilter/nfnetlink.h and netfilter/nf_tables.h */
 const NETLINK_NETFILTER = 12

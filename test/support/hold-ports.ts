@@ -1,7 +1,7 @@
 /** `hold-ports.ts FIRST LAST` holds these TCP and UDP ports until its standard input closes, also those that become free later. */
-import { AF_INET6, socketAddress } from "../../src/linux/ip-sockets.ts"
+import { AF_INET6, socketAddress } from "../../src/linux/net/ip-sockets.ts"
 import { tryOr } from "../../src/base/errors.ts"
-import { bind, openSocket, SOCK_DGRAM } from "../../src/linux/sockets.ts"
+import { bind, openSocket, SOCK_DGRAM } from "../../src/linux/net/sockets.ts"
 
 const SOCK_STREAM = 1
 const RETRY_MS = 100

@@ -10,7 +10,7 @@ import {
   sendto,
   setsockopt,
   socket,
-} from "../../src/linux/sockets.ts"
+} from "../../src/linux/net/sockets.ts"
 import { withNamespace } from "../../src/linux/namespaces.ts"
 import { echoRequest } from "./frames.ts"
 

@@ -6,7 +6,7 @@
  */
 import { HostResolvers } from "../../src/agent/dns/host-resolvers.ts"
 import { TcpMessageReader, withLengthPrefix } from "../../src/dns/tcp-framing.ts"
-import { systemClock } from "../../src/linux/system-clock.ts"
+import { systemClock } from "../../src/linux/runtime/system-clock.ts"
 
 const PORT = 53
 await Bun.udpSocket({

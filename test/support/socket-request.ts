@@ -5,7 +5,7 @@
 import { dlopen, ptr } from "bun:ffi"
 import { type HttpResponse, parseResponse } from "./http-connection.ts"
 import { close } from "../../src/linux/libc.ts"
-import { AF_UNIX, recv, send, setsockopt, SOCK_CLOEXEC, SOL_SOCKET, socket } from "../../src/linux/sockets.ts"
+import { AF_UNIX, recv, send, setsockopt, SOCK_CLOEXEC, SOL_SOCKET, socket } from "../../src/linux/net/sockets.ts"
 
 const SOCK_STREAM = 1
 const SO_RCVTIMEO = 20

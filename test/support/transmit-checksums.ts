@@ -4,7 +4,7 @@
  */
 import { ptr } from "bun:ffi"
 import { close, ioctl } from "../../src/linux/libc.ts"
-import { AF_PACKET, SOCK_DGRAM, socket } from "../../src/linux/sockets.ts"
+import { AF_PACKET, SOCK_DGRAM, socket } from "../../src/linux/net/sockets.ts"
 
 /** include/uapi/linux/sockios.h and ethtool.h */
 const SIOCETHTOOL = 0x8946

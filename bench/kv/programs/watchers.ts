@@ -2,7 +2,7 @@
  * `bun watchers.ts PORT ROUNDS WATCHERS`: writes of one client, alternately without watchers and with many on other keys, each a
  * blocking query on a connection of its own. Prints all durations in ms, as pairs of with and without.
  */
-import { raiseOpenFilesLimit } from "../../../src/linux/process.ts"
+import { raiseOpenFilesLimit } from "../../../src/linux/process/process.ts"
 import { HttpConnection } from "../../../test/support/http-connection.ts"
 import { timeEach } from "../../../test/support/statistics.ts"
 

@@ -4,8 +4,8 @@
  * it, and the time of the last one in ms since 1970.
  */
 import { loadIdentity } from "../../../src/agent/host/identity.ts"
-import { raiseOpenFilesLimit } from "../../../src/linux/process.ts"
-import { systemClock } from "../../../src/linux/system-clock.ts"
+import { raiseOpenFilesLimit } from "../../../src/linux/process/process.ts"
+import { systemClock } from "../../../src/linux/runtime/system-clock.ts"
 import type { ChangeBatch } from "../../../src/model/cluster-state.ts"
 import { remoteCluster } from "../../../src/cluster/rpc/remote-cluster.ts"
 import { connectTls } from "../../../src/transport/tls/connect-tls.ts"

@@ -3,7 +3,7 @@
  * network, without kernel objects. Prints `crowded` at the end.
  */
 import { VERSION } from "../../../src/base/version.ts"
-import { systemClock } from "../../../src/linux/system-clock.ts"
+import { systemClock } from "../../../src/linux/runtime/system-clock.ts"
 import type { JoinAnswer } from "../../../src/cluster/cluster.ts"
 import { remoteCluster } from "../../../src/cluster/rpc/remote-cluster.ts"
 import { createKeyAndRequest } from "../../../src/transport/tls/certificates.ts"

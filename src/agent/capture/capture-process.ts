@@ -1,5 +1,5 @@
 /** Runs the capture program as a child process. */
-import { selfCommand } from "../../linux/self-command.ts"
+import { selfCommand } from "../../linux/process/self-command.ts"
 import type { CaptureInput, CaptureTask } from "./program/task.ts"
 
 export interface CaptureProcess {

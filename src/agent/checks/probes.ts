@@ -2,7 +2,7 @@
 import { connect as connectTls } from "node:tls"
 import { messageOf } from "../../base/errors.ts"
 import { errnoText, isErrno, isShortage, LinuxError } from "../../linux/errno.ts"
-import { TcpClient } from "../../linux/tcp-client.ts"
+import { TcpClient } from "../../linux/net/tcp-client.ts"
 import { familyOf, ipBytes, parseIp } from "../../model/addresses/ip.ts"
 import type { LocalDrops } from "../observations/local-drops.ts"
 import type { ProbeResult } from "./checker.ts"

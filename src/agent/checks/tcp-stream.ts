@@ -1,6 +1,6 @@
 /** A probe's connection as a stream, which TLS needs. */
 import { Duplex } from "node:stream"
-import type { TcpClient } from "../../linux/tcp-client.ts"
+import type { TcpClient } from "../../linux/net/tcp-client.ts"
 
 /** Wraps the TCP client in a duplex stream. Destroying the stream closes the client. */
 export function streamOf(client: TcpClient, signal: AbortSignal): Duplex {

@@ -4,7 +4,7 @@
  */
 import { messageOf } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
-import { dataDisk } from "../../linux/disk-thread.ts"
+import { dataDisk } from "../../linux/files/disk-thread.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import type { AgentContext, Component } from "../components.ts"

@@ -6,7 +6,7 @@ import { DNS_FORWARDS_PER_CLIENT_MAX } from "../../dns/pending-queries.ts"
 import { parseQuery, type Query, queryFor, RCODE, TYPE, u16 } from "../../dns/message.ts"
 import { FAILURES_KEPT_MS } from "../../dns/resolver-record.ts"
 import { rcodeOf } from "../../dns/response.ts"
-import { systemRandom } from "../../linux/system-clock.ts"
+import { systemRandom } from "../../linux/runtime/system-clock.ts"
 import { ForwardedZones } from "./forwarded-zones.ts"
 
 const FIRST = "192.168.1.2"

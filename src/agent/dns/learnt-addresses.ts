@@ -12,7 +12,7 @@ import {
   AnsweredNames,
   NAMES_PER_ADDRESS_MAX,
 } from "../../dns/answered-names.ts"
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import { LEARNT_LIFETIME_MS, type LearntAddress } from "../../model/kernel/edge.ts"
 import { judgeName } from "../../model/rules/egress.ts"
 import type { EdgeWorkload } from "../../overlay/edge-workloads.ts"

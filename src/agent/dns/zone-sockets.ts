@@ -4,8 +4,8 @@
  */
 import type { DnsTransport } from "../../dns/answer.ts"
 import { TcpMessageReader, withLengthPrefix } from "../../dns/tcp-framing.ts"
-import { AF_INET, AF_INET6, socketAddress } from "../../linux/ip-sockets.ts"
-import { readDatagrams } from "../../linux/readable.ts"
+import { AF_INET, AF_INET6, socketAddress } from "../../linux/net/ip-sockets.ts"
+import { readDatagrams } from "../../linux/runtime/readable.ts"
 import {
   bind,
   connect,
@@ -17,8 +17,8 @@ import {
   SOCK_DGRAM,
   SOCK_NONBLOCK,
   SOL_SOCKET,
-} from "../../linux/sockets.ts"
-import { TcpClient } from "../../linux/tcp-client.ts"
+} from "../../linux/net/sockets.ts"
+import { TcpClient } from "../../linux/net/tcp-client.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { DNS_PORT, ZONE_QUERY_MARK } from "../../model/dns/queries.ts"
 import { cancellable, type OnAnswer } from "./host-resolvers.ts"

@@ -1,7 +1,7 @@
 /** Assigns addresses on this node's egress bridge, and reassigns them when the bridge gets another subnet. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
-import { daemonAction } from "../../linux/installed-service.ts"
+import { daemonAction } from "../../linux/host/installed-service.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { endpointsOfKind } from "../../model/endpoints/endpoint-kind.ts"
 import { formatCidr, parseInterfaceAddress, subnetOf } from "../../model/addresses/ipv4.ts"

@@ -6,7 +6,7 @@
 import { sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { SharedTasks } from "../../base/keyed-queue.ts"
-import { takeTurn } from "../../linux/slices.ts"
+import { takeTurn } from "../../linux/runtime/slices.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { kindOf, lifecycleOf } from "../../model/endpoints/endpoint-kind.ts"
 import type { EndpointSpec } from "../../cluster/cluster.ts"

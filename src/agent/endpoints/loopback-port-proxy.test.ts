@@ -4,7 +4,7 @@ import { connect, createServer } from "node:net"
 import { afterEach, expect, test } from "bun:test"
 import { LOOPBACK_PORTS_MAX } from "./loopback-port-proxy.ts"
 import { lineLog, silentLog } from "../../base/log.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { LoopbackPortProxy } from "./loopback-port-proxy.ts"
 
 const HOST = "::1"

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test"
-import type { ListeningPort } from "../../linux/listening-sockets.ts"
+import type { ListeningPort } from "../../linux/net/listening-sockets.ts"
 import { parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { endpointRecord, NODE_1, RED } from "../../overlay/fixture.ts"
 import { PortReservations } from "./port-reservations.ts"

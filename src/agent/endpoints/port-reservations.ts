@@ -3,7 +3,7 @@
  * progress may use the port.
  */
 import { OvlError } from "../../base/errors.ts"
-import type { ListeningPort } from "../../linux/listening-sockets.ts"
+import type { ListeningPort } from "../../linux/net/listening-sockets.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import {

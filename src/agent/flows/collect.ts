@@ -1,6 +1,6 @@
 /** Asks all nodes for the flows of a network, sums them, and finds what may be missing. */
 import { OvlError } from "../../base/errors.ts"
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import {

@@ -1,6 +1,6 @@
 /** Moves the flows of one kernel table into the recordings that it serves, and deletes idle flows from the kernel. */
 import { messageOf } from "../../base/errors.ts"
-import { forEachInSlices, takeTurn } from "../../linux/slices.ts"
+import { forEachInSlices, takeTurn } from "../../linux/runtime/slices.ts"
 import { fastPathOf, FLOWS_MAX, type KernelFlow, type KernelFlows } from "../../model/flows/flow.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { EGRESS_FLOWS_MAX } from "../../model/kernel/edge.ts"

@@ -1,7 +1,7 @@
 /** The history of one network's flows on this node, with its file and its gaps. */
 import type * as z from "zod"
 import { steadyTime } from "../../base/clock.ts"
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import {

@@ -1,6 +1,6 @@
 /** The flows of a network as the API shows them. */
 import { compareTexts } from "../../base/sort.ts"
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { addressesOf } from "../../model/endpoints/endpoint.ts"
 import { EndsWithComposeRuns } from "../../model/flows/compose-runs.ts"

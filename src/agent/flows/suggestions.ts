@@ -1,5 +1,5 @@
 /** The rules that would allow a network's flows. The flows are replayed against the rules before these are returned. */
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import { ChangingPortFinder, type ChangingPorts } from "../../model/flows/changing-ports.ts"
 import { EndsWithComposeRuns } from "../../model/flows/compose-runs.ts"
 import { EgressEnds, withoutUsedLookups } from "../../model/flows/egress-ends.ts"

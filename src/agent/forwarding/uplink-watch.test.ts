@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { FakeKernel } from "../../kernel/fake/fake-kernel.ts"
-import { systemRandom } from "../../linux/system-clock.ts"
+import { systemRandom } from "../../linux/runtime/system-clock.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { readProbe } from "../../packets/forwarding-probe.ts"
 import { READING_MS } from "./forwarding-monitor.ts"

@@ -1,5 +1,5 @@
 /** Replaces a file atomically without blocking the event loop. */
-import { dataDisk } from "../../linux/disk-thread.ts"
+import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { removal, replacement } from "./atomic-files.ts"
 
 interface Write {

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs"
 import { aligned, Timer } from "../../base/clock.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
-import { FileReplacements } from "../../linux/file-replacements.ts"
+import { FileReplacements } from "../../linux/files/file-replacements.ts"
 import type { AgentContext } from "../components.ts"
 import { type DaemonLock, dataDirFile, pidFile, prepareRunDir, recordDataDir, workloadsDir } from "./run-dir.ts"
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { close } from "../../linux/libc.ts"
-import { AF_UNIX, bind, MSG_DONTWAIT, recv, SOCK_CLOEXEC, SOCK_DGRAM, socket } from "../../linux/sockets.ts"
+import { AF_UNIX, bind, MSG_DONTWAIT, recv, SOCK_CLOEXEC, SOCK_DGRAM, socket } from "../../linux/net/sockets.ts"
 import { serviceManager } from "./sd-notify.ts"
 
 const PID = 4_711

@@ -4,8 +4,8 @@
  */
 import { type Clock, Timer } from "../../base/clock.ts"
 import { close } from "../../linux/libc.ts"
-import { AF_UNIX, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_DGRAM, sendto, socket } from "../../linux/sockets.ts"
-import { isShuttingDown } from "../../linux/shutdown.ts"
+import { AF_UNIX, MSG_DONTWAIT, SOCK_CLOEXEC, SOCK_DGRAM, sendto, socket } from "../../linux/net/sockets.ts"
+import { isShuttingDown } from "../../linux/host/shutdown.ts"
 
 const US_PER_MS = 1_000
 /** How long systemd may take to tell its state. It is busy during a shutdown. */

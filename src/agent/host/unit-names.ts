@@ -1,5 +1,5 @@
 /** Names by which systemd knows an installed daemon. */
-import { UNIT_NAME } from "../../linux/installed-service.ts"
+import { UNIT_NAME } from "../../linux/host/installed-service.ts"
 
 /** The drop-in file that ovl's systemd generator writes, relative to the directory of generated units. */
 export const ORDER_DROP_IN = `${UNIT_NAME}.d/order.conf`

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { PING_ANSWER_WAIT_MS } from "./limits.ts"
-import type { IcmpOptions } from "../../linux/icmp-socket.ts"
+import type { IcmpOptions } from "../../linux/net/icmp-socket.ts"
 import { type EchoOptions, sendEchoRequests, type OpenIcmp } from "./icmp-echo.ts"
 
 /** A network that answers under the test's control. */

@@ -2,7 +2,7 @@
 import type { Clock } from "../../base/clock.ts"
 import { PING_ANSWER_WAIT_MS, PROBE_BUFFER_BYTES } from "./limits.ts"
 import type { Random } from "../../base/random.ts"
-import { type IcmpOptions, type IcmpSocket, openIcmp } from "../../linux/icmp-socket.ts"
+import { type IcmpOptions, type IcmpSocket, openIcmp } from "../../linux/net/icmp-socket.ts"
 import { type Family, ipBytes } from "../../model/addresses/ip.ts"
 import { decodeEcho, ECHO_TOKEN_BYTES, encodeEcho } from "../../model/diagnostics/icmp-echo.ts"
 import type { PingReply } from "../../model/diagnostics/ping.ts"

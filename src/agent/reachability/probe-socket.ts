@@ -11,7 +11,7 @@ import {
   type UdpCapture,
   type UdpCaptureOptions,
   watchVxlan,
-} from "../../linux/ip-sockets.ts"
+} from "../../linux/net/ip-sockets.ts"
 import { PROBE_BUFFER_BYTES } from "./limits.ts"
 import type { Log } from "../../base/log.ts"
 import { type Family, familyOf, ipBytes, ipText } from "../../model/addresses/ip.ts"

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import { OvlError } from "../../base/errors.ts"
-import { systemRandom } from "../../linux/system-clock.ts"
+import { systemRandom } from "../../linux/runtime/system-clock.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import type { Identity } from "../host/identity.ts"
 import { NodeAnnouncement, requireOnlyInstance } from "./node-announcement.ts"

@@ -4,7 +4,7 @@
  */
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
-import { dataDisk } from "../../linux/disk-thread.ts"
+import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { ROTATION_ID, type RotationRecord } from "../../model/nodes/authority.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { type Problem, problemOf } from "../../model/nodes/node.ts"

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { askForServers, isClientAt } from "../../transport/server-referral.ts"
 import { requestJoin } from "../../transport/tls/request-join.ts"
 import { listenForMovedServers, candidateAddresses } from "./server-moved-listener.ts"

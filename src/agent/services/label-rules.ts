@@ -5,7 +5,7 @@
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { Problem } from "../../model/nodes/node.ts"

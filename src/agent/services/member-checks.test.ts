@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import type { Log } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import type { ListeningPort } from "../../linux/listening-sockets.ts"
+import type { ListeningPort } from "../../linux/net/listening-sockets.ts"
 import { ClusterState, type Change } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import {

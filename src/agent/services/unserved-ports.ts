@@ -5,7 +5,7 @@
 import type { Clock } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { Diagnostics } from "../../kernel/kernel.ts"
-import type { ListeningPort } from "../../linux/listening-sockets.ts"
+import type { ListeningPort } from "../../linux/net/listening-sockets.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { isBehindNamespace } from "../../model/endpoints/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"

@@ -4,7 +4,7 @@
 import { listOf } from "../../base/name-list.ts"
 import { MEMBER_LAG_MAX_ENTRIES } from "../../base/limits.ts"
 import { isOfOtherAuthority } from "../../base/matched-texts.ts"
-import { joinCommand, startOnceAs } from "../../linux/installed-service.ts"
+import { joinCommand, startOnceAs } from "../../linux/host/installed-service.ts"
 import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
 import type { RaftServerView, RaftView } from "../../model/store/raft.ts"
 import { HistoryRefusal } from "../../transport/session/session-errors.ts"

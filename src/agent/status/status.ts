@@ -1,6 +1,6 @@
 /** `ovl status`: this node's and the cluster's health first, then facts. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
-import { daemonAction } from "../../linux/installed-service.ts"
+import { daemonAction } from "../../linux/host/installed-service.ts"
 import { type ForwardingView, healthOf, type Problem, type StatusView } from "../../model/nodes/node.ts"
 import { sortedObservations } from "../../model/nodes/observation.ts"
 import { attributeCauses, faultsOf, withPeerCause } from "../../model/nodes/problem-causes.ts"

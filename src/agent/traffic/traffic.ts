@@ -2,7 +2,7 @@
  * Bytes, packets and drops of this node's networks and endpoints. The kernel counts; ovl reads only when it is asked.
  */
 import type { Labels, Measure } from "../../base/measures.ts"
-import { type InterfaceCounters, readInterfaceCounters } from "../../linux/interfaces.ts"
+import { type InterfaceCounters, readInterfaceCounters } from "../../linux/net/interfaces.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { egressDevice, HOST_NAMESPACE, hiddenNamespace, VXLAN_NAME } from "../../model/kernel/dataplane.ts"

@@ -1,6 +1,6 @@
 /** The running tunnel of a node: each reconcile brings its devices in step with the topology and checks the paths. */
 import type { Kernel } from "../../kernel/kernel.ts"
-import { bootId } from "../../linux/process.ts"
+import { bootId } from "../../linux/process/process.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { isRelayed, STANDBY_DEVICE, STANDBY_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { PASSTHROUGH_PORTS } from "../../model/tunnel/passthrough.ts"

@@ -4,7 +4,7 @@
  */
 import { aligned, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
-import { restartWith } from "../../linux/installed-service.ts"
+import { restartWith } from "../../linux/host/installed-service.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import type { AgentContext } from "../components.ts"

@@ -5,7 +5,7 @@
  */
 import { Timer } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
-import { restartWith } from "../../linux/installed-service.ts"
+import { restartWith } from "../../linux/host/installed-service.ts"
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import type { AgentContext } from "../components.ts"

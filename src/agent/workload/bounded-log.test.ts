@@ -3,7 +3,7 @@ import * as fs from "node:fs"
 import { mkdtempSync, readFileSync, renameSync, rmSync, statSync, truncateSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { freeSpaceOf } from "../../linux/free-space.ts"
+import { freeSpaceOf } from "../../linux/files/free-space.ts"
 import { BoundedLog } from "./bounded-log.ts"
 
 let dir: string

@@ -7,10 +7,10 @@ import { existsSync, mkdirSync, openSync, readFileSync, rmdirSync, writeFileSync
 import { basename, dirname, join } from "node:path"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { kill, SIGKILL } from "../../linux/process.ts"
+import { kill, SIGKILL } from "../../linux/process/process.ts"
 import type { WorkloadLimits } from "../../model/workloads/workload-options.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
-import { INHERITED_FD } from "../../linux/exec.ts"
+import { INHERITED_FD } from "../../linux/process/exec.ts"
 
 const PARENT = "ovl"
 /** A scope has two groups: one for the workload, and one for the placeholder process. */

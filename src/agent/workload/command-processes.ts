@@ -3,7 +3,7 @@
  */
 import { type Clock, sleep } from "../../base/clock.ts"
 import { STOP_GRACE_MS } from "../../base/limits.ts"
-import { withDescendants } from "../../linux/descriptors.ts"
+import { withDescendants } from "../../linux/process/descriptors.ts"
 import { processesIn } from "../../linux/namespaces.ts"
 import {
   isStopped,
@@ -16,7 +16,7 @@ import {
   SIGKILL,
   SIGSTOP,
   SIGTERM,
-} from "../../linux/process.ts"
+} from "../../linux/process/process.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { processesInCgroups } from "./cgroup.ts"
 import { type FinalExit, readCommandState, readExit, readFinalExit, type WorkloadRecord } from "./record.ts"

@@ -1,7 +1,7 @@
 import { existsSync, statSync } from "node:fs"
 import { join } from "node:path"
 import { randomHex } from "../../base/random.ts"
-import { processStartTime } from "../../linux/process.ts"
+import { processStartTime } from "../../linux/process/process.ts"
 import { CONTAINER_EGRESS_IFNAME, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import { DEFAULT_TENANT, foldName } from "../../model/names.ts"
 import { parseWorkloadPorts } from "../../model/ports/sources.ts"

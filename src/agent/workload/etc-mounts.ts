@@ -8,7 +8,7 @@ import { constants, existsSync, fstatSync, lstatSync, statSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { close, O_CLOEXEC, O_PATH, open } from "../../linux/libc.ts"
-import { MNT_DETACH, mountTmpfs, moveMount, openTree, umount2 } from "../../linux/mounts.ts"
+import { MNT_DETACH, mountTmpfs, moveMount, openTree, umount2 } from "../../linux/files/mounts.ts"
 import type { EnterSpec } from "../../model/workloads/workload.ts"
 
 export type EtcSources = Pick<EnterSpec, "hosts" | "hostnameFile" | "resolvConf">

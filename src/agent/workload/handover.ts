@@ -3,7 +3,7 @@
  * input without a task ends the process, so it never outlives the parent that could have used it.
  */
 import { readFileSync } from "node:fs"
-import { pidAlive } from "../../linux/process.ts"
+import { pidAlive } from "../../linux/process/process.ts"
 
 /** The argument of `ovl __supervise` and `ovl __enter` for a task from standard input. */
 export const WAIT_ARGUMENT = "-"

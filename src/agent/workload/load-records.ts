@@ -1,7 +1,7 @@
 /** Loads the records of the run directory. A damaged one is rebuilt, so that its workload can be stopped and removed. */
 import { existsSync } from "node:fs"
 import { join } from "node:path"
-import { listPids } from "../../linux/descriptors.ts"
+import { listPids } from "../../linux/process/descriptors.ts"
 import { isProcessIn } from "../../linux/namespaces.ts"
 import { NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import { localName, WORKLOAD_NETNS_PREFIX, type WorkloadName } from "../../model/workloads/workload-name.ts"
@@ -9,7 +9,7 @@ import { turnForSlice } from "../dataplane/jobs.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
 import { WORKLOAD_RECORD } from "../host/data-files.ts"
 import { StateFiles } from "../host/state-file.ts"
-import { fileId } from "../../linux/file-id.ts"
+import { fileId } from "../../linux/files/file-id.ts"
 import { refreshCommand } from "./command-processes.ts"
 import { identifyProcess } from "./create-record.ts"
 import {

@@ -5,7 +5,7 @@
 import { fstatSync, ftruncateSync, lstatSync, openSync, readdirSync, readSync, writeSync } from "node:fs"
 import { join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
-import { freeSpaceOf } from "../../linux/free-space.ts"
+import { freeSpaceOf } from "../../linux/files/free-space.ts"
 import { closeAfter, tryLock } from "../../linux/libc.ts"
 
 /** The logs may take this part of the space that other files leave on their file system. */

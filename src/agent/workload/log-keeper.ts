@@ -1,7 +1,7 @@
 /** Enforces the budget of the logs for supervisors before 0.6, which run on after an upgrade and know no budget. */
 import { join } from "node:path"
 import { type Clock, Timer } from "../../base/clock.ts"
-import { FileReplacements, IN_MODIFY } from "../../linux/file-replacements.ts"
+import { FileReplacements, IN_MODIFY } from "../../linux/files/file-replacements.ts"
 import { trimLogs } from "./log-budget.ts"
 
 /** The time from a write to the check. While nothing is written, there is no check. */

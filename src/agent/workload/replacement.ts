@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs"
 import { resolve } from "node:path"
 import { asOvlError, messageOf, OvlError, tryOr } from "../../base/errors.ts"
-import { checkProgram, ExecError } from "../../linux/exec.ts"
+import { checkProgram, ExecError } from "../../linux/process/exec.ts"
 import { type Access, accessChanges, accessWarnings } from "../../model/access.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { accessOfLabels } from "../../model/services/from-labels.ts"

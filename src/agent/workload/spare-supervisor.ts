@@ -5,7 +5,7 @@
 import { Timer, waitAtMost } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { HELPER_MEMORY } from "../../base/runtime-memory.ts"
-import { isOwnProgramInstalled, selfCommand } from "../../linux/self-command.ts"
+import { isOwnProgramInstalled, selfCommand } from "../../linux/process/self-command.ts"
 import type { AgentContext } from "../components.ts"
 import { dismiss, isWaiting, WAIT_ARGUMENT, type WaitingProcess } from "./handover.ts"
 

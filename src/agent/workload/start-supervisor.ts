@@ -2,7 +2,7 @@
 import { closeSync, openSync, readFileSync, statSync } from "node:fs"
 import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { HELPER_MEMORY } from "../../base/runtime-memory.ts"
-import { daemonAction } from "../../linux/installed-service.ts"
+import { daemonAction } from "../../linux/host/installed-service.ts"
 import type { EnterSpec } from "../../model/workloads/workload.ts"
 import { writeFileAtomic } from "../host/atomic-files.ts"
 import type { EnterTask, StartFailure } from "./enter.ts"
@@ -10,9 +10,9 @@ import { identifyProcess } from "./create-record.ts"
 import { handOver } from "./handover.ts"
 import { deleteCommandFiles, WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import type { SpareSupervisor } from "./spare-supervisor.ts"
-import { selfCommand } from "../../linux/self-command.ts"
+import { selfCommand } from "../../linux/process/self-command.ts"
 import { NO_IMAGES } from "../../model/workloads/workload-options.ts"
-import { inheritedUmask } from "../../linux/umask.ts"
+import { inheritedUmask } from "../../linux/files/umask.ts"
 
 /** Input of the supervisor, `start.json` in the workload's folder. */
 export interface SupervisorTask extends EnterTask {

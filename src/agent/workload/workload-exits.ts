@@ -2,7 +2,7 @@
 import { sleep } from "../../base/clock.ts"
 import { asOvlError } from "../../base/errors.ts"
 import { processesInSlices } from "../../linux/namespaces.ts"
-import { watchExit } from "../../linux/process.ts"
+import { watchExit } from "../../linux/process/process.ts"
 import { localName } from "../../model/workloads/workload-name.ts"
 import { processesInCgroups, removeCgroups } from "./cgroup.ts"
 import { CommandProcesses, killProcesses, lastProcess, refreshCommand } from "./command-processes.ts"

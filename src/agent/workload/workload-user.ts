@@ -2,7 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import type { WorkloadUser } from "../../model/workloads/workload.ts"
 import { readTextIfExists } from "../host/atomic-files.ts"
-import { outerId } from "../../linux/user-namespace.ts"
+import { outerId } from "../../linux/host/user-namespace.ts"
 
 export interface UserFiles {
   passwd: string

@@ -15,7 +15,7 @@ import {
   writeMessage,
 } from "../../dns/message.ts"
 import { aliasOf, recordsOf, type Subject, soaRecord, subjectOf, type Target, ZONE } from "../../dns/registry-zone.ts"
-import { takeTurn } from "../../linux/slices.ts"
+import { takeTurn } from "../../linux/runtime/slices.ts"
 import { worstStatus } from "../../model/registry/records.ts"
 import type { CatalogLookup } from "./catalog/lookup.ts"
 import { DATACENTER } from "./cluster/members.ts"

@@ -6,7 +6,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { allRecords } from "../../cluster/records.ts"
-import { takeTurn } from "../../linux/slices.ts"
+import { takeTurn } from "../../linux/runtime/slices.ts"
 import { KV_PREFIX, kvKey, protectedPrefix, TENANT_KEYS_FOLDER, tenantKeysPrefix } from "../../model/store/keys.ts"
 import { SERF_HEALTH } from "../../model/registry/records.ts"
 import { checkedChunks } from "../../store/snapshot/check.ts"

@@ -4,7 +4,7 @@
  */
 import * as z from "zod"
 import type { Events } from "../../agent/node-api.ts"
-import { takeSliceOf } from "../../linux/slices.ts"
+import { takeSliceOf } from "../../linux/runtime/slices.ts"
 import type { EventView } from "../../model/event.ts"
 import { type ApiRoute, route } from "../route.ts"
 import { maySeeEvent, shownEvent, type Viewer } from "../visibility.ts"

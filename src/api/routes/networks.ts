@@ -1,7 +1,7 @@
 /** `/api/v1/networks`: networks with the endpoints of all nodes, and connecting workloads to them. */
 import * as z from "zod"
 import type { NodeApi } from "../../agent/node-api.ts"
-import { forEachInSlices, sortInSlices } from "../../linux/slices.ts"
+import { forEachInSlices, sortInSlices } from "../../linux/runtime/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { attachedViewSchema, connectSpecSchema } from "../../model/endpoints/endpoint.ts"
 import { nameSchema } from "../../model/names.ts"

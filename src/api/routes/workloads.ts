@@ -7,7 +7,7 @@ import type { LocalNode } from "../../agent/node-api.ts"
 import { waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { STOP_GRACE_MAX_MS, STOP_GRACE_MS } from "../../base/limits.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { parseSignal } from "../../model/workloads/signals.ts"
 import { type WorkloadName, workloadsNamed } from "../../model/workloads/workload-name.ts"
 import {

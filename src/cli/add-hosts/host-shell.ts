@@ -2,7 +2,7 @@
 import { waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { splitStream } from "../../client/http.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { MARK } from "./protocol.ts"
 import type { ShellCommand } from "./shell-command.ts"
 

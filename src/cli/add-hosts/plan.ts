@@ -1,6 +1,6 @@
 /** Decides what `ovl node add` does with each host, and in which order. */
 import { OvlError } from "../../base/errors.ts"
-import { CONFIG_PATH } from "../../linux/installed-service.ts"
+import { CONFIG_PATH } from "../../linux/host/installed-service.ts"
 import { foldName } from "../../model/names.ts"
 import type { NodeView } from "../../model/nodes/node.ts"
 import { checkNotLimited } from "../../model/nodes/promotion.ts"

@@ -4,8 +4,8 @@
  */
 import { rmSync } from "node:fs"
 import { randomHex } from "../../base/random.ts"
-import { sendDescriptor } from "../../linux/descriptor-passing.ts"
-import { systemRandom } from "../../linux/system-clock.ts"
+import { sendDescriptor } from "../../linux/net/descriptor-passing.ts"
+import { systemRandom } from "../../linux/runtime/system-clock.ts"
 import { type HandoverOutcome, handoverSocket } from "../../model/diagnostics/capture-handover.ts"
 
 export class Handover {

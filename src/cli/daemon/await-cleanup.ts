@@ -6,7 +6,7 @@ import { existsSync } from "node:fs"
 import { readTextIfExists } from "../../agent/host/atomic-files.ts"
 import { cleanUpFailureFile, pidFile, runningDaemon } from "../../agent/host/run-dir.ts"
 import { OvlError } from "../../base/errors.ts"
-import { pidAlive } from "../../linux/process.ts"
+import { pidAlive } from "../../linux/process/process.ts"
 
 const CLEANUP_TIMEOUT_MS = 120_000
 const POLL_MS = 20

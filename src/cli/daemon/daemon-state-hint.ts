@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from "node:fs"
 import { dirname } from "node:path"
 import { runningDaemon, socketPath, waitReasonFile } from "../../agent/host/run-dir.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
-import { obstacleOf } from "../../linux/process-obstacle.ts"
+import { obstacleOf } from "../../linux/process/process-obstacle.ts"
 import { socketBehind } from "./chosen-node.ts"
 
 /**

@@ -1,10 +1,10 @@
 /** Gives a daemon the settings of `DAEMON_SWEEPS` and `DAEMON_MEMORY`, which Bun reads only at the start of a program. */
 import { tryOr } from "../../base/errors.ts"
 import { DAEMON_MEMORY, DAEMON_SWEEPS } from "../../base/runtime-memory.ts"
-import { descriptorsOf } from "../../linux/descriptors.ts"
-import { tryRestart } from "../../linux/exec.ts"
-import { hasDataLimit, isOvercommitStrict } from "../../linux/overcommit.ts"
-import { compiledProgram } from "../../linux/self-command.ts"
+import { descriptorsOf } from "../../linux/process/descriptors.ts"
+import { tryRestart } from "../../linux/process/exec.ts"
+import { hasDataLimit, isOvercommitStrict } from "../../linux/host/overcommit.ts"
+import { compiledProgram } from "../../linux/process/self-command.ts"
 
 /** What Bun opens for itself. Other descriptors are the caller's, such as that of `--token-file <(...)`. */
 const RUNTIME_FILES = /^(anon_inode:|\/proc\/|\/dev\/urandom$)/

@@ -2,8 +2,8 @@
 import { fstatSync, readlinkSync, writeSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
 import { POLLOUT, poll } from "../../linux/libc.ts"
-import { type RunningWrites, startAppend } from "../../linux/parallel-write.ts"
-import { writeBegan, writeEnded } from "../../linux/stalled-writes.ts"
+import { type RunningWrites, startAppend } from "../../linux/files/parallel-write.ts"
+import { writeBegan, writeEnded } from "../../linux/files/stalled-writes.ts"
 
 const QUEUE_MAX_BYTES = 1_048_576
 /**

@@ -4,7 +4,7 @@ import { join } from "node:path"
 import { socketPath } from "../../agent/host/run-dir.ts"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { START_BY_HAND } from "../../base/matched-texts.ts"
-import { hasService } from "../../linux/installed-service.ts"
+import { hasService } from "../../linux/host/installed-service.ts"
 import { DEFAULT_RUN_DIR } from "../global-options.ts"
 import type { Manifest } from "../install/manifest.ts"
 

@@ -1,6 +1,6 @@
 /** Starts the daemon for `serve` and `join`. Everything large is imported after the options have been checked. */
 import { resolve } from "node:path"
-import { setStandardUmask } from "../../linux/umask.ts"
+import { setStandardUmask } from "../../linux/files/umask.ts"
 import { messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { journalLog, jsonLog, lineLog, type Log } from "../../base/log.ts"
 import { containsToken } from "../../model/nodes/tokens.ts"
@@ -41,7 +41,7 @@ export async function runDaemon(context: DaemonContext, request: DaemonRequest):
   checkDaemonOptions(context, options)
   requireRoot(context.io, mode, "to create namespaces and interfaces")
   setStandardUmask()
-  const { reapInheritedChildren, restartSelf } = await import("../../linux/restart.ts")
+  const { reapInheritedChildren, restartSelf } = await import("../../linux/process/restart.ts")
   reapInheritedChildren()
   const { compactSchemas } = await import("../../daemon/compact-schemas.ts")
   const modulesLoaded = compactSchemas()

@@ -5,7 +5,7 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs"
 import { join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
-import { UNIT_PATH } from "../../linux/installed-service.ts"
+import { UNIT_PATH } from "../../linux/host/installed-service.ts"
 
 export interface ProgramUsers {
   root: string

@@ -1,6 +1,6 @@
 /** `ovl install cni|podman` and its reversal: the link by which a runtime finds ovl, and a file for each network. */
 import { lstatSync, mkdirSync, readlinkSync, rmSync } from "node:fs"
-import { setStandardUmask } from "../../linux/umask.ts"
+import { setStandardUmask } from "../../linux/files/umask.ts"
 import { dirname, join } from "node:path"
 import { writeLinkAtomic } from "../../agent/host/atomic-files.ts"
 import { OvlError } from "../../base/errors.ts"

@@ -6,10 +6,10 @@
 import { lstatSync, readdirSync, readFileSync, statSync } from "node:fs"
 import { basename, join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
-import { listPids, programOf } from "../../linux/descriptors.ts"
-import { fileId } from "../../linux/file-id.ts"
+import { listPids, programOf } from "../../linux/process/descriptors.ts"
+import { fileId } from "../../linux/files/file-id.ts"
 import { OWN_NETWORK } from "../../linux/namespaces.ts"
-import { processStartTime } from "../../linux/process.ts"
+import { processStartTime } from "../../linux/process/process.ts"
 import { NETWORKD_PATH, SAMPLE_DEVICES } from "./unit-files.ts"
 
 /** The directories of systemd.network(5). */

@@ -6,7 +6,7 @@
  */
 import { BOOT_GUARD_PATH, BOOT_GUARD_UNIT, ORDER_DROP_IN } from "../../agent/host/unit-names.ts"
 import { shellWord } from "../../base/shell-word.ts"
-import { UNIT_NAME } from "../../linux/installed-service.ts"
+import { UNIT_NAME } from "../../linux/host/installed-service.ts"
 import { HEAD, unitWord } from "./unit-files.ts"
 
 export const GENERATOR_PATH = "/etc/systemd/system-generators/ovl-order"

@@ -1,7 +1,7 @@
 /** systemd, controlled by its own programs such as `systemctl`. Most containers run without it. */
 import { existsSync, readFileSync } from "node:fs"
 import type { Io } from "../io/io.ts"
-import { UNIT_NAME } from "../../linux/installed-service.ts"
+import { UNIT_NAME } from "../../linux/host/installed-service.ts"
 import { planNetworkdReload, readNetworkdFiles } from "./networkd-reload.ts"
 import { LINK_PATH, NETWORK_MANAGER_PATH, NETWORKD_PATH } from "./unit-files.ts"
 

@@ -3,7 +3,7 @@ import { existsSync, rmSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { whileGoingDown } from "../../agent/host/run-dir.ts"
 import { SERVICE_CLUSTER_PATH } from "../../agent/host/service-cluster.ts"
-import { UNIT_NAME } from "../../linux/installed-service.ts"
+import { UNIT_NAME } from "../../linux/host/installed-service.ts"
 import type { ChangedFile } from "../../plugins/containers/network-files.ts"
 import { uninstallAllIntegrations } from "./integrations.ts"
 import {

@@ -10,7 +10,7 @@
  */
 import { kernelStateFile, pidFile } from "../../agent/host/run-dir.ts"
 import { shellWord } from "../../base/shell-word.ts"
-import { UNIT_NAME } from "../../linux/installed-service.ts"
+import { UNIT_NAME } from "../../linux/host/installed-service.ts"
 import { EGRESS_BRIDGE_NAME, egressDevice } from "../../model/kernel/dataplane.ts"
 import { guestVethName, TAP_ALTNAME_PREFIX } from "../../model/endpoints/guest.ts"
 import { HOST_DEVICE_PREFIX } from "../../model/endpoints/host-device.ts"

@@ -11,7 +11,7 @@ import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { checkUpgradePath } from "../../model/versions.ts"
 import type { Finding } from "../add-hosts/health.ts"
 import { listOf } from "../../base/name-list.ts"
-import { restartWith } from "../../linux/installed-service.ts"
+import { restartWith } from "../../linux/host/installed-service.ts"
 
 /** A host limits the rate of its ICMP errors to one in a second, so a probe is repeated after that time. */
 const PORT_PROBE = { tries: 3, waitMs: 1_100 }

@@ -3,7 +3,7 @@ import { delimiter, dirname } from "node:path"
 import type { CallersCommand } from "../../lab/run/run-command.ts"
 import { ownIdsPrefix } from "../../lab/user/entry.ts"
 import { isUserLab } from "../../lab/user/keeper-record.ts"
-import { checkProgram, DEFAULT_PATH } from "../../linux/exec.ts"
+import { checkProgram, DEFAULT_PATH } from "../../linux/process/exec.ts"
 import { userBeforeSudo, variablesOf } from "../sudo-user.ts"
 
 type Variables = Record<string, string>

@@ -4,10 +4,10 @@ import { attachEtcMounts, openEtcMounts } from "../../agent/workload/etc-mounts.
 import { withHost } from "../../lab/host/enter.ts"
 import { LabPaths } from "../../lab/paths.ts"
 import { type EnteredWorkload, takeCommandTask } from "../../lab/run/run-command.ts"
-import { becomeUser, execProgram } from "../../linux/exec.ts"
-import { mount, mountTmpfs } from "../../linux/mounts.ts"
+import { becomeUser, execProgram } from "../../linux/process/exec.ts"
+import { mount, mountTmpfs } from "../../linux/files/mounts.ts"
 import { sethostname } from "../../linux/namespaces.ts"
-import { newNamespaces } from "../../linux/process.ts"
+import { newNamespaces } from "../../linux/process/process.ts"
 
 /**
  * systemd-resolved replaces the target of /etc/resolv.conf in this directory, which would remove a mount over it. No

@@ -1,7 +1,7 @@
 /** Applies a file of networks, rules, routes and services in one transaction. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { sortedBy } from "../../base/sort.ts"
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { checkNamed, checkSize, type Unlisted } from "../../model/file/apply.ts"
 import type { Problem } from "../../model/nodes/node.ts"

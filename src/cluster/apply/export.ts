@@ -1,6 +1,6 @@
 /** Assembles stored objects into the network entries of a file for `ovl apply`, in time slices. */
 import { compareTexts } from "../../base/sort.ts"
-import { forEachInSlices, sortInSlices } from "../../linux/slices.ts"
+import { forEachInSlices, sortInSlices } from "../../linux/runtime/slices.ts"
 import { type FileEntry, type FileObject, networkEntry } from "../../model/file/export.ts"
 import { foldName } from "../../model/names.ts"
 

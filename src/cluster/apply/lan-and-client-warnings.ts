@@ -1,5 +1,5 @@
 /** The warnings of `ovl apply` about routes, services and WireGuard clients, which the single commands give too. */
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { Step } from "../../model/file/plan.ts"
 import type { Problem } from "../../model/nodes/node.ts"

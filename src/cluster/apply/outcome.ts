@@ -1,5 +1,5 @@
 /** Builds the changes and warnings that the answer to `ovl apply` reports from the steps of the plan. */
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { ApplyRequest, FileChange, Unlisted } from "../../model/file/apply.ts"
 import type { ClusterFile, NetworkEntry } from "../../model/file/schema.ts"

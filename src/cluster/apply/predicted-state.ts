@@ -1,4 +1,4 @@
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import { ClusterState } from "../../model/cluster-state.ts"
 import type { Operation } from "../../store/store.ts"
 import { changeAt } from "../stream/cluster-state-stream.ts"

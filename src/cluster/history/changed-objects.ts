@@ -1,5 +1,5 @@
 /** Derives from a transaction's operations how the transaction changes the objects that have a history. */
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import { fileObject, type FileRecord, isInFile, networkIdOf } from "../../model/file/export.ts"
 import { type ObjectChange, unexportedSchema } from "../../model/history/change.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"

@@ -6,7 +6,7 @@
  * that is newer than the sentinel therefore proves a gap, but does not show which tenants' objects changed. To show
  * that, each tenant's head holds a digest of the tenant's objects.
  */
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { FILE_PLURALS, type FileRecord } from "../../model/file/export.ts"
 import { HISTORY_PREFIX, NETWORKS_CURSOR_KEY } from "../../model/store/keys.ts"

@@ -1,7 +1,7 @@
 /** Lists the changes and gaps of a history, each change with the command that undoes it. */
 import { OvlError } from "../../base/errors.ts"
 import { sortedBy } from "../../base/sort.ts"
-import { forEachInSlices, takeTurn } from "../../linux/slices.ts"
+import { forEachInSlices, takeTurn } from "../../linux/runtime/slices.ts"
 import { authorSchema, type HistoryEntry, type HistoryView, type ObjectChange } from "../../model/history/change.ts"
 import { HISTORY_MAX_BYTES } from "../../model/history/limits.ts"
 import { LaterChanges, undoCommand } from "../../model/history/undo.ts"

@@ -1,6 +1,6 @@
 /** Computes the export file as of an earlier point, by taking back every later change from the present objects. */
 import { OvlError } from "../../base/errors.ts"
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import { type FileObject, fileObjects } from "../../model/file/export.ts"
 import type { Point } from "../../model/history/change.ts"
 import { foldName } from "../../model/names.ts"

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import type { Change } from "../../model/cluster-state.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { Entry, Store } from "../../store/store.ts"

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { systemRandom as random } from "../../linux/system-clock.ts"
+import { systemRandom as random } from "../../linux/runtime/system-clock.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import type { Store } from "../../store/store.ts"
 import { createClusterIfNew } from "../bootstrap.ts"

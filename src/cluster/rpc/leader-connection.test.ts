@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import type { LeaderLink } from "../../store/forwarding/leader-route.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import { LeaderConnection } from "./leader-connection.ts"

@@ -7,7 +7,7 @@
 import { sleep, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { ClusterState, ChangeBatch } from "../../model/cluster-state.ts"
 import { foldName } from "../../model/name-rule.ts"
 import { type Identified, recordKey } from "../../model/resources.ts"

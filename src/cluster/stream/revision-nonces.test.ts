@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { systemRandom } from "../../linux/system-clock.ts"
+import { systemRandom } from "../../linux/runtime/system-clock.ts"
 import { NONCES_PREFIX } from "../../model/store/keys.ts"
 import { openMemoryStore } from "../../store/open-memory.ts"
 import type { Store } from "../../store/store.ts"

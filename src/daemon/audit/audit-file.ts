@@ -8,7 +8,7 @@ import { dirname } from "node:path"
 import type { AuditLine, AuditSink } from "../../api/audit.ts"
 import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { DiskThread, type Step } from "../../linux/disk-thread.ts"
+import { DiskThread, type Step } from "../../linux/files/disk-thread.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 

@@ -7,7 +7,7 @@ import { resolve } from "node:path"
 import type { Clock } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { selfCommand } from "../../linux/self-command.ts"
+import { selfCommand } from "../../linux/process/self-command.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { BackupFiles } from "./backup-files.ts"
 

@@ -1,6 +1,6 @@
 /** The problems that `status` shows when a recovered server and a server left out of the recovery have connected. */
 import { rejoinHint } from "../../agent/status/server-problems.ts"
-import { daemonAction } from "../../linux/installed-service.ts"
+import { daemonAction } from "../../linux/host/installed-service.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { isSuperseded, type Recovery, type RecoveryHistory } from "../../model/store/recovery.ts"
 import type { MetServer } from "../../transport/peer.ts"

@@ -5,7 +5,7 @@
  */
 import type { Clock } from "../../base/clock.ts"
 import { listOf } from "../../base/name-list.ts"
-import { daemonAction } from "../../linux/installed-service.ts"
+import { daemonAction } from "../../linux/host/installed-service.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { hostOf } from "../../transport/address.ts"
 import type { PeerIdentity } from "../../transport/peer.ts"

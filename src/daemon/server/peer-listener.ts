@@ -12,7 +12,7 @@ import {
 import type { TlsLinkManager } from "../../agent/tunnel/tls-link-manager.ts"
 import type { Audit } from "../../api/audit.ts"
 import type { Log } from "../../base/log.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import type { Role } from "../../model/nodes/node.ts"
 import type { LocalCluster } from "../../cluster/local-cluster.ts"
 import { clusterHandler } from "../../cluster/rpc/peer-handler.ts"

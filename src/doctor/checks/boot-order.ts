@@ -4,7 +4,7 @@ import { readTextIfExists } from "../../agent/host/atomic-files.ts"
 import { BOOT_GUARD_PATH, BOOT_GUARD_UNIT, ORDER_DROP_IN } from "../../agent/host/unit-names.ts"
 import { type Check, ok, skipped, warning } from "../check.ts"
 import { outputOf } from "../host-programs.ts"
-import { ENABLED_UNIT_PATH, UNIT_NAME } from "../../linux/installed-service.ts"
+import { ENABLED_UNIT_PATH, UNIT_NAME } from "../../linux/host/installed-service.ts"
 
 const GENERATED = "/run/systemd/generator"
 

@@ -1,7 +1,7 @@
 /** Checks whether the kernel charges the memory that ovl's processes map without using it. */
 import { readFileSync } from "node:fs"
 import { DAEMON_MEMORY } from "../../base/runtime-memory.ts"
-import { isOvercommitStrict } from "../../linux/overcommit.ts"
+import { isOvercommitStrict } from "../../linux/host/overcommit.ts"
 import { type Check, type Finding, ok, warning } from "../check.ts"
 
 export const overcommit: Check = {

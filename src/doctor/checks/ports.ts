@@ -1,6 +1,6 @@
 /** Checks whether the node's ports are free, and which program uses them if not. */
 import { VXLAN_PORT } from "../../base/limits.ts"
-import { type ListeningProcess, listeningProcesses } from "../../linux/listening-sockets.ts"
+import { type ListeningProcess, listeningProcesses } from "../../linux/net/listening-sockets.ts"
 import { parseHttpAddress } from "../../api/http-address.ts"
 import {
   HELLO_PORT,

@@ -5,8 +5,8 @@
 import { readlinkSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
-import { listMounts } from "../../linux/mounts.ts"
-import { dockerEngines } from "../../linux/process-root.ts"
+import { listMounts } from "../../linux/files/mounts.ts"
+import { dockerEngines } from "../../linux/process/process-root.ts"
 import {
   listNamespaces,
   namespaceId,
@@ -18,7 +18,7 @@ import {
 import { closeAfter } from "../../linux/libc.ts"
 import { isHiddenName, markedId, NETNS_DIRECTORY } from "../../model/kernel/dataplane.ts"
 import { type Link, link, NetlinkSocket, nsid } from "../../netlink/index.ts"
-import { listPids } from "../../linux/descriptors.ts"
+import { listPids } from "../../linux/process/descriptors.ts"
 
 /** The maximum number of namespaces that are searched for the device with a VNI. */
 const NAMESPACE_SEARCH_MAX = 4_096

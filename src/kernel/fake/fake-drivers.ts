@@ -4,7 +4,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { LinuxError } from "../../linux/errno.ts"
-import type { ReceivedFrame } from "../../linux/packet-socket.ts"
+import type { ReceivedFrame } from "../../linux/net/packet-socket.ts"
 import { bareIp, parseIp } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { GUEST_DEVICE, GUEST_MARK, guestVethName, tapNamespace, tapTaken } from "../../model/endpoints/guest.ts"

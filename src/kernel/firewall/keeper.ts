@@ -5,7 +5,7 @@
 import { readFileSync, statSync } from "node:fs"
 import { tryOr } from "../../base/errors.ts"
 import { processesIn } from "../../linux/namespaces.ts"
-import { copyDescriptor, kill, pidAlive, processStartTime, SIGKILL } from "../../linux/process.ts"
+import { copyDescriptor, kill, pidAlive, processStartTime, SIGKILL } from "../../linux/process/process.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 

@@ -10,7 +10,7 @@
 import { tryOr } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
 import { isShortage, LinuxError } from "../../linux/errno.ts"
-import type { DatagramReader } from "../../linux/readable.ts"
+import type { DatagramReader } from "../../linux/runtime/readable.ts"
 import { PROBE_WORDS } from "../../model/diagnostics/probe-packet.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"

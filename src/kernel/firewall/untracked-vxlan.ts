@@ -9,7 +9,7 @@
 import { Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import { isShortage, LinuxError } from "../../linux/errno.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { PROBE_VNI } from "../../model/diagnostics/probe-packet.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"

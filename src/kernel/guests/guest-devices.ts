@@ -7,7 +7,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { ETHERNET_MTU_BYTES } from "../../base/limits.ts"
-import { createTap } from "../../linux/interfaces.ts"
+import { createTap } from "../../linux/net/interfaces.ts"
 import { closeAfter } from "../../linux/libc.ts"
 import { isNamespace, openNamespace } from "../../linux/namespaces.ts"
 import { deviceSysctl, HOST_NAMESPACE, type LinkName } from "../../model/kernel/dataplane.ts"

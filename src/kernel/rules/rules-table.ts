@@ -7,7 +7,7 @@
 import { randomInt } from "node:crypto"
 import { tryOr } from "../../base/errors.ts"
 import type { Steps } from "../../base/steps.ts"
-import { endOfSlice } from "../../linux/slices.ts"
+import { endOfSlice } from "../../linux/runtime/slices.ts"
 import type { RulesChange, RulesState } from "../../model/rules/tables.ts"
 import {
   DELETE_CHAIN,

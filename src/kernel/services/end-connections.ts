@@ -5,7 +5,7 @@
  */
 import { tryOr } from "../../base/errors.ts"
 import type { Steps } from "../../base/steps.ts"
-import { sendIpPackets, sendRaw } from "../../linux/ip-sockets.ts"
+import { sendIpPackets, sendRaw } from "../../linux/net/ip-sockets.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
 import { TCP_FLAGS, tcpPacket } from "../../packets/tcp-segment.ts"
 import { type ConnectionFilter, deleteConnections, nextTurn, type TrackedConnection } from "../firewall/conntrack.ts"

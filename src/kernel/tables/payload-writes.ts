@@ -3,7 +3,7 @@
  * (nft_payload_set_init in net/netfilter/nft_payload.c), where ovl uses NAT instead.
  */
 import { isErrno } from "../../linux/errno.ts"
-import { hasAllIds } from "../../linux/user-namespace.ts"
+import { hasAllIds } from "../../linux/host/user-namespace.ts"
 import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { setPayload } from "../../netlink/nft-rules.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"

@@ -10,7 +10,7 @@
 import { release } from "node:os"
 import { OvlError } from "../../base/errors.ts"
 import { VXLAN_PORT } from "../../base/limits.ts"
-import { type Features, hasFeatures, setFeatures } from "../../linux/device-features.ts"
+import { type Features, hasFeatures, setFeatures } from "../../linux/net/device-features.ts"
 import { isShortage, LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import { withNewNamespace } from "../../linux/namespaces.ts"
 import { ipBytes } from "../../model/addresses/ip.ts"

@@ -3,7 +3,7 @@ import { existsSync, rmdirSync, rmSync } from "node:fs"
 import { connect } from "node:net"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { LinuxError } from "../../linux/errno.ts"
-import { openTunTap } from "../../linux/interfaces.ts"
+import { openTunTap } from "../../linux/net/interfaces.ts"
 import { close } from "../../linux/libc.ts"
 import {
   type DeviceChange,

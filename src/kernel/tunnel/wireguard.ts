@@ -15,8 +15,8 @@ import { writeSysctl } from "../sysctl.ts"
 import { deleteLinksInBackground } from "../apply/delete-links.ts"
 import { canMerge, ensureMerger, removeMerger } from "./merger.ts"
 import * as userspace from "./wireguard-go.ts"
-import { isTunClosed } from "../../linux/interfaces.ts"
-import { maySetGroups } from "../../linux/user-namespace.ts"
+import { isTunClosed } from "../../linux/net/interfaces.ts"
+import { maySetGroups } from "../../linux/host/user-namespace.ts"
 
 export function availableImplementation(): WireguardImplementation | null {
   if (kernelFamily() !== null) return "kernel"

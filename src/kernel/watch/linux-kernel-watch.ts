@@ -5,9 +5,9 @@
  */
 import { nullOnErrno } from "../../linux/errno.ts"
 import { closeAfter } from "../../linux/libc.ts"
-import { MountChanges } from "../../linux/mounts.ts"
+import { MountChanges } from "../../linux/files/mounts.ts"
 import { namespaceInode, OWN_NETWORK, tryOpenNamespace } from "../../linux/namespaces.ts"
-import { whenReadable } from "../../linux/readable.ts"
+import { whenReadable } from "../../linux/runtime/readable.ts"
 import {
   EGRESS_PORT_INDEX_BASE,
   HOST_NAMESPACE,

@@ -1,9 +1,9 @@
 /** Creates the mount and UTS namespaces of a lab host: its own /run, /sys and host name. */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs"
 import { isErrno } from "../../linux/errno.ts"
-import { HOST_MARKER_FILE } from "../../linux/installed-service.ts"
+import { HOST_MARKER_FILE } from "../../linux/host/installed-service.ts"
 import { close, ioctl, O_RDONLY, open } from "../../linux/libc.ts"
-import { mount, mountTmpfs, setPropagation, unmount } from "../../linux/mounts.ts"
+import { mount, mountTmpfs, setPropagation, unmount } from "../../linux/files/mounts.ts"
 import {
   CLONE_NEWNET,
   CLONE_NEWNS,

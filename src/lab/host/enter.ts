@@ -4,12 +4,12 @@
  */
 import { statSync } from "node:fs"
 import { OvlError, tryOr } from "../../base/errors.ts"
-import { listPids } from "../../linux/descriptors.ts"
+import { listPids } from "../../linux/process/descriptors.ts"
 import { close, O_RDONLY, open } from "../../linux/libc.ts"
 import { CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUTS, setns } from "../../linux/namespaces.ts"
 import { HOST_RUN_DIR, type LabPaths, type NamespaceKind } from "../paths.ts"
 import { delimiter, dirname } from "node:path"
-import { DEFAULT_PATH } from "../../linux/exec.ts"
+import { DEFAULT_PATH } from "../../linux/process/exec.ts"
 import { isUserLab, namespaceOf } from "../user/keeper-record.ts"
 
 const FLAGS: Record<NamespaceKind, number> = { net: CLONE_NEWNET, uts: CLONE_NEWUTS, mnt: CLONE_NEWNS }

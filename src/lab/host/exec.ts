@@ -4,9 +4,9 @@
  */
 import { isatty } from "node:tty"
 import { OvlError } from "../../base/errors.ts"
-import { isMountPoint } from "../../linux/mounts.ts"
-import { execProgram } from "../../linux/exec.ts"
-import { selfCommand } from "../../linux/self-command.ts"
+import { isMountPoint } from "../../linux/files/mounts.ts"
+import { execProgram } from "../../linux/process/exec.ts"
+import { selfCommand } from "../../linux/process/self-command.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { describeExit, observeWorkloads } from "../cluster/startup-state.ts"
 import { ownName } from "../tenants.ts"

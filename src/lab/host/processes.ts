@@ -2,11 +2,11 @@
 import { statSync } from "node:fs"
 import { OvlError, tryOr } from "../../base/errors.ts"
 import { POLL_MS, STOP_TIMEOUT_MS } from "../limits.ts"
-import { kill, SIGKILL } from "../../linux/process.ts"
-import { isMountPoint } from "../../linux/mounts.ts"
+import { kill, SIGKILL } from "../../linux/process/process.ts"
+import { isMountPoint } from "../../linux/files/mounts.ts"
 import { networkNamespacesInside } from "./namespaces.ts"
 import type { LabPaths, NamespaceKind } from "../paths.ts"
-import { listPids } from "../../linux/descriptors.ts"
+import { listPids } from "../../linux/process/descriptors.ts"
 
 /**
  * A process belongs to a host if any of these namespaces matches: a workload has its own network namespace, and a

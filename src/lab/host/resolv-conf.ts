@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, readlinkSync, writeFileSync } from "node:fs"
 import { dirname, resolve } from "node:path"
 import { tryOr } from "../../base/errors.ts"
-import { mount, MS_BIND } from "../../linux/mounts.ts"
+import { mount, MS_BIND } from "../../linux/files/mounts.ts"
 import type { LabPaths } from "../paths.ts"
 import { withHost } from "./enter.ts"
 

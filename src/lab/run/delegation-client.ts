@@ -5,10 +5,10 @@
  */
 import { readFileSync, writeFileSync } from "node:fs"
 import { OvlError, tryOr } from "../../base/errors.ts"
-import { connectUnix, sendDescriptor } from "../../linux/descriptor-passing.ts"
+import { connectUnix, sendDescriptor } from "../../linux/net/descriptor-passing.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
-import { parentOf } from "../../linux/process.ts"
-import { readDatagrams } from "../../linux/readable.ts"
+import { parentOf } from "../../linux/process/process.ts"
+import { readDatagrams } from "../../linux/runtime/readable.ts"
 import { RUN_SOCKET_VARIABLE } from "../../base/lab-run-variables.ts"
 
 export interface DelegatedCommand {

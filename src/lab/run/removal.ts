@@ -1,9 +1,9 @@
 /** Removes the lab of `ovl lab run`, however that process ends. */
 import { asOvlError, nullIfNotFound } from "../../base/errors.ts"
-import { execProgram } from "../../linux/exec.ts"
+import { execProgram } from "../../linux/process/exec.ts"
 import { close, pipe } from "../../linux/libc.ts"
-import { kill, parentOf, SIGKILL } from "../../linux/process.ts"
-import { selfCommand } from "../../linux/self-command.ts"
+import { kill, parentOf, SIGKILL } from "../../linux/process/process.ts"
+import { selfCommand } from "../../linux/process/self-command.ts"
 import { labDown } from "../down.ts"
 import { killProcesses } from "../host/processes.ts"
 import { LabPaths, listLabNames, RUN_NAMESPACE } from "../paths.ts"

@@ -1,9 +1,9 @@
 /** Runs the command of `ovl lab run` in a lab that is up. */
 import { readFileSync, rmSync } from "node:fs"
 import { isatty } from "node:tty"
-import { exitStatusOf, spawnInForeground } from "../../linux/foreground.ts"
+import { exitStatusOf, spawnInForeground } from "../../linux/process/foreground.ts"
 import { withNamespace } from "../../linux/namespaces.ts"
-import { selfCommand } from "../../linux/self-command.ts"
+import { selfCommand } from "../../linux/process/self-command.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import type { EnterSpec, WorkloadUser } from "../../model/workloads/workload.ts"
 import { clientOf, pathInsideHost } from "../host/daemon.ts"

@@ -1,5 +1,5 @@
 import { expect, spyOn, test } from "bun:test"
-import * as processes from "../../linux/process.ts"
+import * as processes from "../../linux/process/process.ts"
 import { STOP_TIMEOUT_MS } from "../limits.ts"
 import { killMembers } from "./end.ts"
 import * as records from "./keeper-record.ts"

@@ -2,7 +2,7 @@
 import { unlinkSync } from "node:fs"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { closeAfter, O_RDONLY, open, tryLock } from "../../linux/libc.ts"
-import { kill, SIGKILL } from "../../linux/process.ts"
+import { kill, SIGKILL } from "../../linux/process/process.ts"
 import { POLL_MS, STOP_TIMEOUT_MS } from "../limits.ts"
 import { listLabNames } from "../paths.ts"
 import { ENTRY_FILE, type KeeperRecord, namespaceOf, ownProcesses, recordOf } from "./keeper-record.ts"

@@ -6,7 +6,7 @@
 import { existsSync, readFileSync, readlinkSync, statSync } from "node:fs"
 import * as z from "zod"
 import { tryOr } from "../../base/errors.ts"
-import { listPids } from "../../linux/descriptors.ts"
+import { listPids } from "../../linux/process/descriptors.ts"
 
 export const KEEPER_DIR = "/var/lib/ovl-lab/.keeper"
 export const RECORD_FILE = `${KEEPER_DIR}/record.json`

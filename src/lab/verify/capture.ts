@@ -3,7 +3,7 @@
  * tell them from other traffic.
  */
 import { REPLY_TIMEOUT_MS, SETTLE_MS } from "../limits.ts"
-import { type Frame, PacketSocket } from "../../linux/packet-socket.ts"
+import { type Frame, PacketSocket } from "../../linux/net/packet-socket.ts"
 
 /** The most frames that one capture stores. */
 const CAPTURE_MAX_FRAMES = 16_384

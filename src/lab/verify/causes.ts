@@ -1,6 +1,6 @@
 /** Asks the trace of the sender's node why a packet of a check was lost. */
 import { waitAtMost } from "../../base/clock.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { hopText, remedyOf } from "../../model/diagnostics/broken-hop.ts"
 import type { TraceHop, TraceProtocol, TraceRequest } from "../../model/diagnostics/trace.ts"

@@ -1,7 +1,7 @@
 /** Repeats the expectations of a lab while their result may still change, and no longer. */
 import { readFileSync } from "node:fs"
 import { uptime } from "node:os"
-import { processStartTime } from "../../linux/process.ts"
+import { processStartTime } from "../../linux/process/process.ts"
 import { tryOr } from "../../base/errors.ts"
 import { processesIn } from "../../linux/namespaces.ts"
 import type { Expectation } from "../expectation.ts"

@@ -1,6 +1,6 @@
 /** Sends one ping from a network namespace. */
 import { randomBytes } from "node:crypto"
-import { openIcmp } from "../../linux/icmp-socket.ts"
+import { openIcmp } from "../../linux/net/icmp-socket.ts"
 import { familyOf, ipBytes } from "../../model/addresses/ip.ts"
 import { decodeEcho, ECHO_TOKEN_BYTES, encodeEcho } from "../../model/diagnostics/icmp-echo.ts"
 import { waitUntil } from "../wait-until.ts"

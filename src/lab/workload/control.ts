@@ -4,7 +4,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
-import { SIGKILL, SIGTERM } from "../../linux/process.ts"
+import { SIGKILL, SIGTERM } from "../../linux/process/process.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { parseSignal } from "../../model/workloads/signals.ts"

@@ -15,10 +15,10 @@ import {
   nearestExisting,
   openTree,
   replaceRoot,
-} from "../../linux/mounts.ts"
+} from "../../linux/files/mounts.ts"
 import type { LabWorkloadFile } from "../topology.ts"
 import type { WorkloadDir } from "./workload-dir.ts"
-import { mappedOwner } from "../../linux/user-namespace.ts"
+import { mappedOwner } from "../../linux/host/user-namespace.ts"
 
 /** A file system that belongs to the lab's host and not to the machine, so mount points can be created in it. */
 const HOST_RUN = "/run"

@@ -3,9 +3,9 @@
  * `after` or an image. It prepares the workload at each start, also at one by its restart policy or by `ovl restart`.
  */
 import { OvlError } from "../../base/errors.ts"
-import { execProgram } from "../../linux/exec.ts"
+import { execProgram } from "../../linux/process/exec.ts"
 import { OWN_NETWORK } from "../../linux/namespaces.ts"
-import { selfCommand } from "../../linux/self-command.ts"
+import { selfCommand } from "../../linux/process/self-command.ts"
 import { HOLD_SCRIPT, START_WORD } from "../../model/workloads/lab-start.ts"
 import { applySetting, missingSettings } from "../cluster/settings.ts"
 import { IDLE_COMMAND } from "../cluster/steps.ts"

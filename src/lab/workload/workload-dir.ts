@@ -23,7 +23,7 @@ import { type LabPaths, saveJson } from "../paths.ts"
 import type { LabWorkload, LabWorkloadFile } from "../topology.ts"
 import { type Engine, type EngineCall, engineEnvironment, ensureImage } from "./engines.ts"
 import { copySource } from "./sources.ts"
-import { mappedOwner } from "../../linux/user-namespace.ts"
+import { mappedOwner } from "../../linux/host/user-namespace.ts"
 
 /** An empty directory is writable for all, like /tmp, because daemons create sockets there as users of their own. */
 const EMPTY_DIRECTORY_MODE = 0o1777

@@ -4,7 +4,16 @@
  */
 import { afterAll, expect, test } from "bun:test"
 import { close } from "../../linux/libc.ts"
-import { AF_UNIX, bind, MSG_DONTWAIT, recv, sendto, setSocketFilter, SOCK_DGRAM, socket } from "../../linux/sockets.ts"
+import {
+  AF_UNIX,
+  bind,
+  MSG_DONTWAIT,
+  recv,
+  sendto,
+  setSocketFilter,
+  SOCK_DGRAM,
+  socket,
+} from "../../linux/net/sockets.ts"
 import { type Ip, ipBytes, parseIp, subnetContains } from "../../model/addresses/ip.ts"
 import { PROBE_MARKS, probeFrame } from "../forwarding-probe.ts"
 import { compileFilter } from "./compile.ts"

@@ -4,8 +4,8 @@
  */
 import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
-import { dataDisk } from "../../linux/disk-thread.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { dataDisk } from "../../linux/files/disk-thread.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { Timer } from "../../base/clock.ts"
 import type { Component } from "../../agent/components.ts"
 import { readTextIfExists, removal, replacement } from "../../agent/host/atomic-files.ts"

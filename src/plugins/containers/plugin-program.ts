@@ -1,8 +1,8 @@
 /** Input and daemon calls shared by the plugin programs. Keep imports small: runtimes start a process per call. */
 import { OvlError } from "../../base/errors.ts"
 import { type DaemonAddress, request } from "../../client/http.ts"
-import { withTimeout } from "../../linux/system-clock.ts"
-import { isShuttingDown } from "../../linux/shutdown.ts"
+import { withTimeout } from "../../linux/runtime/system-clock.ts"
+import { isShuttingDown } from "../../linux/host/shutdown.ts"
 
 /** The API socket in the default run directory. */
 export const DEFAULT_SOCKET = "/run/ovl/ovl.sock"

@@ -1,8 +1,8 @@
 /** Remembers the runtimes whose containers have network namespaces that ovl cannot open, for `ovl status`. */
 import { OvlError, tryOr } from "../../base/errors.ts"
-import { listPids } from "../../linux/descriptors.ts"
+import { listPids } from "../../linux/process/descriptors.ts"
 import { isNamespace } from "../../linux/namespaces.ts"
-import { pathInRootOf } from "../../linux/process-root.ts"
+import { pathInRootOf } from "../../linux/process/process-root.ts"
 import { type Problem, problemOf } from "../../model/nodes/node.ts"
 
 /** A report ends after this time, because its runtime may be gone for good. */

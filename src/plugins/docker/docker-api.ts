@@ -5,7 +5,7 @@ import * as z from "zod"
 import { asOvlError, messageOf, OvlError, tryOr } from "../../base/errors.ts"
 import { parseSignal } from "../../model/workloads/signals.ts"
 import { parseJson, parseJsonOrNull } from "../../base/json.ts"
-import { ActivatedSocket } from "../../linux/activated-socket.ts"
+import { ActivatedSocket } from "../../linux/net/activated-socket.ts"
 import type { Labels } from "../../model/labels.ts"
 
 export const DRIVER = "ovl"

@@ -5,7 +5,7 @@
 import { networkNotSecure, plainSuccessor } from "../../agent/endpoints/secure-successor.ts"
 import { Timer } from "../../base/clock.ts"
 import { messageOf, nullIfNotFound } from "../../base/errors.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { type Problem, problemOf } from "../../model/nodes/node.ts"

@@ -1,7 +1,7 @@
 /** The dockerd that calls the driver. Its paths are those of its own mount namespace, as in Ubuntu's snap. */
-import { programOf } from "../../linux/descriptors.ts"
-import { hasSameFiles, pathInRootOf } from "../../linux/process-root.ts"
-import { clientPids } from "../../linux/socket-user.ts"
+import { programOf } from "../../linux/process/descriptors.ts"
+import { hasSameFiles, pathInRootOf } from "../../linux/process/process-root.ts"
+import { clientPids } from "../../linux/net/socket-user.ts"
 import { listeningPath, PLUGIN_SOCKET } from "./plugin-socket.ts"
 
 export class EngineProcess {

@@ -9,8 +9,8 @@ import { basename, dirname, join } from "node:path"
 import * as z from "zod"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import { dataDisk } from "../../linux/disk-thread.ts"
-import { withTimeout } from "../../linux/system-clock.ts"
+import { dataDisk } from "../../linux/files/disk-thread.ts"
+import { withTimeout } from "../../linux/runtime/system-clock.ts"
 
 export const PLUGIN_SOCKET = "/run/docker/plugins/ovl.sock"
 /** Marks errors that a retry may resolve. Docker stores the text as the container's error. */

@@ -1,7 +1,7 @@
 /** Brings the local copy up to the end of the log in etcd, and refuses a log that does not continue it. */
 import { asOvlError, messageOf, type OvlError } from "../../base/errors.ts"
 import { Job } from "../../base/job.ts"
-import { forEachInSlices } from "../../linux/slices.ts"
+import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { EtcdContext } from "./context.ts"
 import { damaged, prefixUsed, rewound } from "./errors.ts"
 import { type KeyValue, put, revisionIs } from "./gateway.ts"

@@ -4,8 +4,8 @@
  */
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
-import { takeTurn } from "../../linux/slices.ts"
-import { systemRandom } from "../../linux/system-clock.ts"
+import { takeTurn } from "../../linux/runtime/slices.ts"
+import { systemRandom } from "../../linux/runtime/system-clock.ts"
 import { leaderChanged } from "../errors.ts"
 import { exportStateChunkInSlices, STATE_PIECE_MAX_BYTES, type StateChunk } from "../replicated/state-chunks.ts"
 import type { EtcdContext } from "./context.ts"

@@ -1,6 +1,6 @@
 /** Opens the store of a server whose log is in etcd. Importing this file loads LMDB's native addon. */
 import type { Measure } from "../../base/measures.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import type { Problem } from "../../model/nodes/node.ts"
 import { StoreEngine } from "../engine.ts"
 import type { EmbeddedStore, StandaloneStoreOptions } from "../open.ts"

@@ -1,7 +1,7 @@
 /** Finds out and sets which cluster a prefix of etcd belongs to. It needs no local store. */
 import { OvlError } from "../../base/errors.ts"
 import { randomHex } from "../../base/random.ts"
-import { systemRandom } from "../../linux/system-clock.ts"
+import { systemRandom } from "../../linux/runtime/system-clock.ts"
 import { damaged, prefixUsed } from "./errors.ts"
 import { Gateway, put, remove, revisionIs } from "./gateway.ts"
 import { FORMAT, firstPosition, headValue, type Keys, keysOf, readOverview, sealed } from "./layout.ts"

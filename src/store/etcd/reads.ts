@@ -1,5 +1,5 @@
 /** Reads records and snapshots from etcd, and verifies them. */
-import { takeTurn } from "../../linux/slices.ts"
+import { takeTurn } from "../../linux/runtime/slices.ts"
 import type { EtcdContext } from "./context.ts"
 import { damaged, rewound } from "./errors.ts"
 import { BYTES_PER_NUMBER, decodeChunk, decodeRecord, type RecordId, type Snapshot } from "./layout.ts"

@@ -3,7 +3,7 @@ import type { ErrorCode } from "../../base/codes/codes.ts"
 import { OvlError } from "../../base/errors.ts"
 import { LEADER_GRACE_MS } from "../../base/limits.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import type { Replication } from "../replication.ts"
 import { type LeaderLink, LeaderRoute } from "./leader-route.ts"
 

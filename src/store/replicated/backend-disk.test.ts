@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import type { OvlError } from "../../base/errors.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import type { Entry } from "../../raft/types.ts"
 import { memoryBackend } from "../tables/memory-backend.ts"
 import { BackendDisk } from "./backend-disk.ts"

@@ -1,7 +1,7 @@
 /** Tests opening a server's store: a new store, one whose first start was interrupted, and one without a Raft log. */
 import { expect, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { transactionCommand } from "../state/commands.ts"
 import { StateMachine } from "../state/state-machine.ts"
 import { memoryBackend } from "../tables/memory-backend.ts"

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { OvlError } from "../../base/errors.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import type { AppliedCommand } from "../state/applied-command.ts"
 import type { ValidatedCommand } from "../state/commands.ts"
 import { StateMachine } from "../state/state-machine.ts"

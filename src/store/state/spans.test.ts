@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import * as fc from "fast-check"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { openMemoryStore } from "../open-memory.ts"
 import { inScope } from "../snapshot/restore.ts"
 

@@ -1,6 +1,6 @@
 /** A backend stores the tables, on disk or in memory, and changes them by atomic commits. */
 import { OvlError } from "../../base/errors.ts"
-import { daemonAction } from "../../linux/installed-service.ts"
+import { daemonAction } from "../../linux/host/installed-service.ts"
 import type { DiskRoom } from "../../raft/messages.ts"
 import type { CommitTables, DurableTables, ReadTables, Tables } from "./tables.ts"
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { silentLog } from "../../base/log.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { openStandaloneStore } from "../open.ts"
 import { openLmdbBackend } from "./lmdb-backend.ts"
 

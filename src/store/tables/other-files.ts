@@ -5,7 +5,7 @@
 import { readFileSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { tryOr } from "../../base/errors.ts"
-import { dataDisk } from "../../linux/disk-thread.ts"
+import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { type DiskUse, isRoomy, otherBytesOf } from "./disk-room.ts"
 
 export class OtherFiles {

@@ -4,8 +4,8 @@
  */
 import { type Clock, Timer } from "../../base/clock.ts"
 import { isErrno, LinuxError } from "../../linux/errno.ts"
-import { DATAGRAMS_MAX, LoopbackSocket } from "../../linux/loopback-socket.ts"
-import { whenReadable } from "../../linux/readable.ts"
+import { DATAGRAMS_MAX, LoopbackSocket } from "../../linux/net/loopback-socket.ts"
+import { whenReadable } from "../../linux/runtime/readable.ts"
 import type { LinkPump } from "./link-pump.ts"
 import { type Device, isDevice } from "./packet-batch.ts"
 import { type LinkCarrier, PacketLink } from "./packet-link.ts"

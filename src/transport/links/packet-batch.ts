@@ -7,7 +7,7 @@
  * The last packet of a run may be shorter, so that one system call sends the run. A batch without a run only
  * acknowledges, and is not acknowledged.
  */
-import { DATAGRAMS_MAX, UDP_PAYLOAD_MAX_BYTES } from "../../linux/loopback-socket.ts"
+import { DATAGRAMS_MAX, UDP_PAYLOAD_MAX_BYTES } from "../../linux/net/loopback-socket.ts"
 import { protocolViolation } from "../session/session-errors.ts"
 
 /**

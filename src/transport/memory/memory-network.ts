@@ -4,7 +4,7 @@
  * objects, which are not verified, replace certificates.
  */
 import type { Clock } from "../../base/clock.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { formatAddress } from "../address.ts"
 import type { Wire } from "../session/channel.ts"
 import { openSession } from "../session/client-session.ts"

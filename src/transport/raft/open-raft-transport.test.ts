@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
 import { silentLog } from "../../base/log.ts"
-import { systemClock, systemRandom } from "../../linux/system-clock.ts"
+import { systemClock, systemRandom } from "../../linux/runtime/system-clock.ts"
 import { RaftTransport } from "./open-raft-transport.ts"
 
 test("a snapshot for a non-member is reported as lost asynchronously, other messages are not", async () => {

@@ -5,7 +5,7 @@
  */
 import { checkServerIdentity, type PeerCertificate } from "node:tls"
 import { asOvlError, OvlError, tryOr } from "../../base/errors.ts"
-import { systemClock as clock } from "../../linux/system-clock.ts"
+import { systemClock as clock } from "../../linux/runtime/system-clock.ts"
 import { PEER_CONNECT_TIMEOUT_MS as timeoutMs } from "../session/peer-limits.ts"
 import { fingerprint, identityOf } from "./certificates.ts"
 import { dial } from "./connect-tls.ts"

@@ -5,7 +5,7 @@
 import type { LookupFunction } from "node:net"
 import { type ConnectionOptions, connect, type TLSSocket } from "node:tls"
 import { type Clock, Timer } from "../../base/clock.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import { parseAddress } from "../address.ts"
 import { resolveHost } from "../resolve.ts"

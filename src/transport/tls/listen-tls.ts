@@ -5,8 +5,8 @@
  */
 import { createServer, type Server, type TLSSocket } from "node:tls"
 import { OvlError } from "../../base/errors.ts"
-import { setsockopt } from "../../linux/sockets.ts"
-import { systemClock } from "../../linux/system-clock.ts"
+import { setsockopt } from "../../linux/net/sockets.ts"
+import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { unmapped } from "../../model/nodes/node-addresses.ts"
 import { formatAddress } from "../address.ts"
 import { type AdoptingListener, type IncomingConnection, ConnectionManager } from "../session/connection-manager.ts"

@@ -3,7 +3,7 @@ import { join } from "node:path"
 import { Host } from "../host.ts"
 
 const ADAPTERS = {
-  "linux/system-clock.ts": "clock.ts",
+  "linux/runtime/system-clock.ts": "clock.ts",
   "transport/tls/connect-tls.ts": "tls.ts",
   "transport/tls/request-join.ts": "tls.ts",
   "transport/tls/listen-tls.ts": "tls.ts",

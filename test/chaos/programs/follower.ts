@@ -3,7 +3,7 @@
  * connection breaks it continues at the next server from the last revision. Prints each batch as a line of JSON.
  */
 import { loadIdentity } from "../../../src/agent/host/identity.ts"
-import { systemClock } from "../../../src/linux/system-clock.ts"
+import { systemClock } from "../../../src/linux/runtime/system-clock.ts"
 import type { ChangeBatch } from "../../../src/model/cluster-state.ts"
 import type { LogPosition } from "../../../src/model/store/log-position.ts"
 import { remoteCluster } from "../../../src/cluster/rpc/remote-cluster.ts"

@@ -1,7 +1,7 @@
 /**
  * A frame with a foreign EtherType and foreign MACs reaches every other endpoint of its network, and none of another.
  */
-import { PacketSocket } from "../../../src/linux/packet-socket.ts"
+import { PacketSocket } from "../../../src/linux/net/packet-socket.ts"
 import { ethernet } from "../../support/frames.ts"
 import { SECRET } from "../../support/tunnel.ts"
 import { endpointsOf, liveWorkloads } from "../model.ts"

@@ -1,7 +1,7 @@
 /** `make test SUITE=registry`: the catalog's reads on three servers and a client, also with 10,000 instances and 1,000 watchers. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import type { HealthJson } from "../../../src/api/consul/catalog/formats.ts"
-import { raiseOpenFilesLimit } from "../../../src/linux/process.ts"
+import { raiseOpenFilesLimit } from "../../../src/linux/process/process.ts"
 import type { TestCluster, TestNode } from "../../support/cluster.ts"
 import { HttpConnection } from "../../support/http-connection.ts"
 import { describeAsRoot } from "../../support/needs.ts"

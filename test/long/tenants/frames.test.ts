@@ -1,7 +1,7 @@
 /** What other nodes accept from a limited one, with real WireGuard. Two tenants have a network `red` with the same subnet. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { availableImplementation } from "../../../src/kernel/tunnel/wireguard.ts"
-import { PacketSocket } from "../../../src/linux/packet-socket.ts"
+import { PacketSocket } from "../../../src/linux/net/packet-socket.ts"
 import type { NetworkView } from "../../../src/model/networks/network.ts"
 import { relayedAddress } from "../../../src/model/tunnel/addresses.ts"
 import { OUTSIDE, TestCluster, type TestNode, withCluster } from "../../support/cluster.ts"

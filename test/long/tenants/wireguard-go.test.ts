@@ -1,6 +1,6 @@
 /** The filter for limited nodes with a current wireguard-go, which merges the UDP packets of a flow where it can. */
 import { expect, setDefaultTimeout, test } from "bun:test"
-import { PacketSocket } from "../../../src/linux/packet-socket.ts"
+import { PacketSocket } from "../../../src/linux/net/packet-socket.ts"
 import type { NetworkView } from "../../../src/model/networks/network.ts"
 import { releasedProgram } from "../../compat/released.ts"
 import { ovlCommand, type TestNode, withCluster } from "../../support/cluster.ts"

@@ -1,12 +1,12 @@
 /** Where the blocks of a capture go: to the daemon, or to a file that the caller has handed over. */
 import { writeSync } from "node:fs"
-import { connectUnix, receiveDescriptor } from "../../../linux/descriptor-passing.ts"
+import { connectUnix, receiveDescriptor } from "../../../linux/net/descriptor-passing.ts"
 import { nullOnErrno } from "../../../linux/errno.ts"
 import { poll, POLLOUT } from "../../../linux/libc.ts"
-import { MSG_DONTWAIT, recv } from "../../../linux/sockets.ts"
+import { MSG_DONTWAIT, recv } from "../../../linux/net/sockets.ts"
 import { type HandoverOutcome, OUTPUT_FULL } from "../../../model/diagnostics/capture-handover.ts"
 import type { CaptureTask } from "./task.ts"
-import { enlargePipe } from "../../../linux/descriptors.ts"
+import { enlargePipe } from "../../../linux/process/descriptors.ts"
 import { interfaceBlock, statisticsBlock } from "../../../packets/pcapng/blocks.ts"
 
 const STDOUT = 1

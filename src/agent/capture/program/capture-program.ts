@@ -4,7 +4,7 @@
  * when the task is done, when its reader is gone, and when the daemon closes its standard input.
  */
 import { pollReadable } from "../../../linux/libc.ts"
-import { PacketRing, RING_DELAY_MS } from "../../../linux/packet-ring.ts"
+import { PacketRing, RING_DELAY_MS } from "../../../linux/net/packet-ring.ts"
 import { VXLAN_NAME } from "../../../model/kernel/dataplane.ts"
 import { MISSING_POINT_PREFIX, sectionBlock } from "../../../packets/pcapng/blocks.ts"
 import { FrameMerger } from "./frame-merger.ts"

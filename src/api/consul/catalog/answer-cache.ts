@@ -1,7 +1,7 @@
 /**
  * Caches the catalog's answers as bytes. Each is rendered once per index, in slices, and shared by all its requests.
  */
-import { takeTurn } from "../../../linux/slices.ts"
+import { takeTurn } from "../../../linux/runtime/slices.ts"
 
 const CACHE_MAX_BYTES = 33_554_432
 /**

@@ -1,5 +1,5 @@
 /** Answers a read of Consul's catalog. A blocking query first waits for a change of the part that it reads. */
-import { takeTurn } from "../../../linux/slices.ts"
+import { takeTurn } from "../../../linux/runtime/slices.ts"
 import { fairTurn, shareOf } from "../../fair-use.ts"
 import type { ConsulCall } from "../endpoint.ts"
 import { afterWaiting, beforeReading, freshness } from "../read-options.ts"

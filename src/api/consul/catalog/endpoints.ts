@@ -1,6 +1,6 @@
 /** The reads of Consul's `/v1/catalog/` and `/v1/health/`. */
 import { compareTexts, sortedBy } from "../../../base/sort.ts"
-import { forEachInSlices, sortInSlices } from "../../../linux/slices.ts"
+import { forEachInSlices, sortInSlices } from "../../../linux/runtime/slices.ts"
 import { foldName } from "../../../model/names.ts"
 import { CHECK_STATUSES } from "../../../model/registry/records.ts"
 import { consulText } from "../../errors.ts"

@@ -3,7 +3,7 @@
  * cluster's records for the host that asks.
  */
 import { sortedBy } from "../../../base/sort.ts"
-import { forEachInSlices } from "../../../linux/slices.ts"
+import { forEachInSlices } from "../../../linux/runtime/slices.ts"
 import { bareIp } from "../../../model/addresses/ip.ts"
 import type { ClusterState, ChangeBatch } from "../../../model/cluster-state.ts"
 import { isHost } from "../../../model/endpoints/endpoint-kind.ts"

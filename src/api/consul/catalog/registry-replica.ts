@@ -3,7 +3,7 @@
  * replaced when it changes, never modified, so a reader may keep it across turns of the event loop.
  */
 import { decode } from "../../../cluster/records.ts"
-import { takeTurn } from "../../../linux/slices.ts"
+import { takeTurn } from "../../../linux/runtime/slices.ts"
 import { RecordIndex } from "../../../model/endpoints/endpoint-index.ts"
 import { foldName } from "../../../model/names.ts"
 import { entryId, REGISTRY_PREFIX } from "../../../model/registry/keys.ts"

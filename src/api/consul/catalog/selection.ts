@@ -5,7 +5,7 @@
  */
 import { compareTexts } from "../../../base/sort.ts"
 import { decode } from "../../../cluster/records.ts"
-import { sortInSlices } from "../../../linux/slices.ts"
+import { sortInSlices } from "../../../linux/runtime/slices.ts"
 import { ALIVE_PREFIX, namedServicesPrefix, PROXIED_PREFIX, proxiedPrefix } from "../../../model/store/keys.ts"
 import { foldName } from "../../../model/names.ts"
 import {

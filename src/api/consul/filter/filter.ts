@@ -2,7 +2,7 @@
  * `?filter=`: checks an expression against the shape of an answer's elements, and selects the elements for which it
  * holds. Reading needs no token, so the work is bounded and done in slices.
  */
-import { SLICE_MS, takeTurn } from "../../../linux/slices.ts"
+import { SLICE_MS, takeTurn } from "../../../linux/runtime/slices.ts"
 import { type Condition, compileMatch, type Test } from "./match.ts"
 import { type Expression, filterInvalid, parseFilter } from "./parse.ts"
 import type { Shape } from "./shapes.ts"

@@ -3,7 +3,7 @@
  * streamed from a consistent view of the store, page by page and only as fast as the client reads, so that memory does
  * not depend on the number of keys. Other requests are answered between its pieces.
  */
-import { takeSliceOf } from "../../../linux/slices.ts"
+import { takeSliceOf } from "../../../linux/runtime/slices.ts"
 import { kvKey } from "../../../model/store/keys.ts"
 import type { KeyScope, StoreReads, Store, View } from "../../../store/store.ts"
 import { toLosslessText, toText } from "../decode.ts"

@@ -12,7 +12,7 @@ import {
   type ServiceDefinition,
 } from "../../../model/registry/records.ts"
 import { hostOfUrl, whyNotProbed } from "../../../model/registry/targets.ts"
-import { tcpPortNamed } from "../../../linux/port-names.ts"
+import { tcpPortNamed } from "../../../linux/net/port-names.ts"
 import { isHostPort, parseAddress } from "../../../transport/address.ts"
 import { formatDuration } from "../decode.ts"
 import { Fields, invalid, listOf, readString } from "./fields.ts"

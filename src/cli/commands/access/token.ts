@@ -130,7 +130,7 @@ export const tokenGenerate = defineCommand({
   },
   async run(context) {
     const { generatePresharedToken, parsePresharedToken } = await import("../../../transport/tls/preshared-token.ts")
-    const { systemRandom } = await import("../../../linux/system-clock.ts")
+    const { systemRandom } = await import("../../../linux/runtime/system-clock.ts")
     const token = generatePresharedToken(systemRandom, context.now() + context.options.ttl)
     const { id, expires } = parsePresharedToken(token)
     context.makePrivate("stdout")

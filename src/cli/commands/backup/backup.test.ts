@@ -9,7 +9,7 @@ import { sealBackup } from "../../../backup/encryption.ts"
 import { OvlError } from "../../../base/errors.ts"
 import { createClusterIfNew } from "../../../cluster/bootstrap.ts"
 import { put } from "../../../cluster/records.ts"
-import { systemClock, systemRandom } from "../../../linux/system-clock.ts"
+import { systemClock, systemRandom } from "../../../linux/runtime/system-clock.ts"
 import { openMemoryStore } from "../../../store/open-memory.ts"
 import { ovl, ovlBytes } from "../../testing.ts"
 

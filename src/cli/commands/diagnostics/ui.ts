@@ -2,7 +2,7 @@ import { hostname } from "node:os"
 import { OvlError } from "../../../base/errors.ts"
 import { RUN_LAB_VARIABLE } from "../../../base/lab-run-variables.ts"
 import { defineCommand } from "../../command.ts"
-import { restartWith } from "../../../linux/installed-service.ts"
+import { restartWith } from "../../../linux/host/installed-service.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import type { PageLogin } from "../../../client/client.ts"
 import type { Context } from "../../context.ts"
@@ -63,7 +63,7 @@ async function login(
  * else the host name.
  */
 async function sshTarget({ env }: Io): Promise<string> {
-  const { userName } = await import("../../../linux/socket-user.ts")
+  const { userName } = await import("../../../linux/net/socket-user.ts")
   const address = env.SSH_CONNECTION?.split(" ")[2] ?? hostname()
   return `${env.SUDO_USER ?? env.USER ?? userName(process.getuid?.() ?? 0)}@${address}`
 }

@@ -1,6 +1,6 @@
 /** Loads br_netfilter, the one module of ovl's that the kernel does not load on demand. */
 import { OvlError, tryOr } from "../../../base/errors.ts"
-import { modulePackages } from "../../../linux/kernel-modules.ts"
+import { modulePackages } from "../../../linux/host/kernel-modules.ts"
 import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
 import { otherNamespaces } from "../../apply/vni-owner.ts"
 import { findProgram } from "../../firewall/iptables.ts"

@@ -11,7 +11,7 @@ import { PendingQueries, type QuerySender } from "../../../dns/pending-queries.t
 import { runInBackground } from "../../../base/steps.ts"
 import { deleteConnections, type TrackedConnection } from "../../../kernel/firewall/conntrack.ts"
 import { isNamespace } from "../../../linux/namespaces.ts"
-import { systemClock } from "../../../linux/system-clock.ts"
+import { systemClock } from "../../../linux/runtime/system-clock.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
 import type { Observation } from "../../../model/nodes/observation.ts"
 import type { DnsRedirects } from "./dns-redirects.ts"

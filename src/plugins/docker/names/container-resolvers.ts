@@ -12,7 +12,7 @@ import { RULES_APPLY_WITHIN_MS } from "../../../agent/cluster-state/pending-rule
 import { waitAtMost } from "../../../base/clock.ts"
 import { tryOr } from "../../../base/errors.ts"
 import { lastAddress, type Query } from "../../../dns/message.ts"
-import { systemClock } from "../../../linux/system-clock.ts"
+import { systemClock } from "../../../linux/runtime/system-clock.ts"
 import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
 import type { Observation } from "../../../model/nodes/observation.ts"

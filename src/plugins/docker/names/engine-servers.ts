@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs"
 import * as z from "zod"
 import { tryOr } from "../../../base/errors.ts"
 import { parseJson } from "../../../base/json.ts"
-import { dockerEngines, pathInRootOf } from "../../../linux/process-root.ts"
+import { dockerEngines, pathInRootOf } from "../../../linux/process/process-root.ts"
 
 const DEFAULT_SETTINGS = "/etc/docker/daemon.json"
 const settingsSchema = z.object({ dns: z.array(z.string()) })

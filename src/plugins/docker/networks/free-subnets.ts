@@ -2,7 +2,7 @@
 import { OvlError } from "../../../base/errors.ts"
 import { KeyedQueue } from "../../../base/keyed-queue.ts"
 import { randomHex } from "../../../base/random.ts"
-import { systemRandom } from "../../../linux/system-clock.ts"
+import { systemRandom } from "../../../linux/runtime/system-clock.ts"
 import { findOverlap, mergeRanges, rangeOf } from "../../../model/addresses/address-ranges.ts"
 import { type Family, familyOf, parseSubnet } from "../../../model/addresses/ip.ts"
 import {

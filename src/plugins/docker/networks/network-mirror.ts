@@ -1,5 +1,5 @@
 import { asOvlError, messageOf, nullIfNotFound, OvlError } from "../../../base/errors.ts"
-import { systemClock } from "../../../linux/system-clock.ts"
+import { systemClock } from "../../../linux/runtime/system-clock.ts"
 import { COMPOSE_NETWORK_LABEL } from "../../../model/labels.ts"
 import { hasGateway, type NetworkRecord } from "../../../model/networks/network.ts"
 import type { Problem } from "../../../model/nodes/node.ts"
