@@ -31,6 +31,13 @@ describeAsRoot("a killed daemon", () => {
     await node.daemon.waitForOutput("is ready")
     return tracedWrites(node.machine, TRACE)
   }
+  /** The daemon gives a new namespace an id shortly after the attach. A daemon that is killed earlier leaves that to the next. */
+  const watchesAll = (node: TestNode) =>
+    node.machine
+      .run("ip netns list")
+      .trim()
+      .split("\n")
+      .every((line) => line.includes("(id: "))
   /** Stops strace with the daemon, and starts the daemon without it. */
   const endTraced = async (node: TestNode) => {
     node.machine.run(["sh", "-c", "kill -9 $(cat /run/ovl/ovl.pid)"])
@@ -41,6 +48,7 @@ describeAsRoot("a killed daemon", () => {
   test("loses no ping when it restarts on both sides, and writes nothing to the kernel (pain 9)", async () => {
     const ping = pinging(one, "ovl-red_n1", "10.65.10.3", 400)
     await ping.waitForOutput("bytes from")
+    for (const node of cluster.nodes) await until(() => watchesAll(node))
     await two.stop("SIGKILL")
     await one.stop("SIGKILL")
     await holdFault(300)
