@@ -13,7 +13,7 @@ import { featureProblems } from "./feature-coverage.ts"
 import { checkTree } from "./layering.ts"
 import { lockfileProblems, readLockfile } from "./lockfile.ts"
 import { projectFiles } from "./project-files.ts"
-import { staleKinds, staleReference } from "./reference.ts"
+import { staleCodeTables, staleReference } from "./reference.ts"
 import { allTestFiles, suiteProblems } from "./suite-files.ts"
 
 export interface Check {
@@ -59,7 +59,7 @@ const CHECKS: Check[] = [
   { name: "suites", findings: () => suiteProblems(SUITES, allTestFiles(ROOT)).join("\n") },
   { name: "features in CI", findings: () => featureProblems(ROOT).join("\n") },
   { name: "lockfile", findings: () => lockfileProblems(readLockfile(ROOT)).join("\n") },
-  { name: "reference", findings: () => [...staleReference(ROOT), ...staleKinds(ROOT)].join("\n") },
+  { name: "reference", findings: () => [...staleReference(ROOT), ...staleCodeTables(ROOT)].join("\n") },
   { name: "documentation", findings: () => [...docProblems(ROOT), ...contentsProblems(ROOT)].join("\n") },
   { name: "no local paths", findings: () => localPaths(ROOT).join("\n") },
 ]

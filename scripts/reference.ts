@@ -8,7 +8,7 @@ import { ROOT } from "./compile.ts"
 import { commandPages, indexPage } from "./reference/commands.ts"
 import { configurationPage } from "./reference/configuration.ts"
 import { containerOptionsPage } from "./reference/container-options.ts"
-import { ONLY_KINDS_FILE, onlyKindsText } from "./reference/only-kinds.ts"
+import { codeTables } from "./reference/code-tables.ts"
 import { errorsPage, eventsPage } from "./reference/tables.ts"
 import { versionsPage } from "./reference/versions.ts"
 
@@ -47,10 +47,10 @@ function leftOver(folder: string, pages: ReadonlyMap<string, string>): string[] 
   return files.map((file) => `${COMMANDS}/${file}`).filter((name) => !pages.has(name))
 }
 
-/** A line if the kinds that errors get differ from those in the rows of their codes. */
-export function staleKinds(root: string): string[] {
-  const isCurrent = readFileSync(join(root, ONLY_KINDS_FILE), "utf8") === onlyKindsText()
-  return isCurrent ? [] : [`${ONLY_KINDS_FILE}: not up to date; run \`make reference\``]
+/** Returns a line for each generated table of codes that differs from the codes' rows. */
+export function staleCodeTables(root: string): string[] {
+  const stale = [...codeTables()].filter(([path, text]) => readFileSync(join(root, path), "utf8") !== text)
+  return stale.map(([path]) => `${path}: not up to date; run \`make reference\``)
 }
 
 function writeReference(root: string): void {
@@ -59,7 +59,7 @@ function writeReference(root: string): void {
   mkdirSync(join(folder, COMMANDS), { recursive: true })
   for (const name of leftOver(folder, pages)) rmSync(join(folder, name))
   for (const [name, text] of pages) writeFileSync(join(folder, name), text)
-  writeFileSync(join(root, ONLY_KINDS_FILE), onlyKindsText())
+  for (const [path, text] of codeTables()) writeFileSync(join(root, path), text)
   console.log(`${FOLDER}: ${pages.size} pages`)
 }
 

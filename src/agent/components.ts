@@ -10,10 +10,10 @@ import type { Random } from "../base/random.ts"
 import type { Cluster } from "../cluster/cluster.ts"
 import type { Kernel } from "../kernel/kernel.ts"
 import type { ClusterState, ChangeBatch } from "../model/cluster-state.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import type { Observation } from "../model/nodes/observation.ts"
 import type { ServiceTracker } from "../model/services/tracker.ts"
 import type { EventBus } from "./events/event-bus.ts"
+import type { Problem } from "../model/problem.ts"
 
 /**
  * What all parts of the agent are made from. A part picks the fields that it uses, so that its tests need no others.

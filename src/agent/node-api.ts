@@ -6,7 +6,7 @@ import type { ClusterState } from "../model/cluster-state.ts"
 import type { TraceRequest, TraceScope, TraceView } from "../model/diagnostics/trace.ts"
 import type { AttachSpec, EndpointRecord } from "../model/endpoints/endpoint.ts"
 import type { FlowQuery, FlowReport, Suggestion, SuggestionQuery } from "../model/flows/flow.ts"
-import type { Problem, Role, StatusView } from "../model/nodes/node.ts"
+import type { Role, StatusView } from "../model/nodes/node.ts"
 import type { RaftView, RecoveryPreview } from "../model/store/raft.ts"
 import type { Findings } from "../model/services/findings.ts"
 import type { Replication, ReplicationStatus } from "../store/replication.ts"
@@ -26,6 +26,7 @@ import type { ForwardRequest } from "./servers/monotonic-reads.ts"
 import type { TunnelManager } from "./tunnel/tunnel-manager.ts"
 import type { RemoteWorkloads } from "./workload/remote-workloads.ts"
 import type { WorkloadManager } from "./workload/workload-manager.ts"
+import type { Problem } from "../model/problem.ts"
 
 export interface NodeApi {
   node: LocalNode

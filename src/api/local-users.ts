@@ -8,7 +8,7 @@ import { OvlError } from "../base/errors.ts"
 import { listOf } from "../base/name-list.ts"
 import * as systemAccounts from "../linux/host/accounts.ts"
 import { daemonAction, restartWith } from "../linux/host/installed-service.ts"
-import type { Problem } from "../model/nodes/node.ts"
+import { newProblem, type Problem } from "../model/problem.ts"
 
 /** Users in this group may use the Unix socket, just as users in the group `docker` may use Docker's socket. */
 export const ADMIN_GROUP = "ovl"
@@ -73,7 +73,7 @@ export class LocalUsers {
       ? `set OVL_HTTP_USERS=${users} for the daemon, and ${daemonAction("restart")}`
       : restartWith("http-users", users)
     const hint = `if you trust a user with all keys and the catalog, ${step}`
-    return [{ code: "http_user_refused", message, hint, level: "warning" }]
+    return [newProblem("http_user_refused", { message, hint })]
   }
 
   #current(uid: number): Rights | undefined {

@@ -5,12 +5,13 @@
 import type { Labels } from "../base/measures.ts"
 import { fieldsWithoutSecrets, withoutSecrets } from "../base/secrets.ts"
 import type { EventView } from "../model/event.ts"
-import { healthOf, type Problem, type StatusView } from "../model/nodes/node.ts"
+import { healthOf, type StatusView } from "../model/nodes/node.ts"
 import type { ObservationView } from "../model/nodes/observation.ts"
 import { sharedNetworks } from "../model/services/ports.ts"
 import { withTenant } from "../model/tenants/tenant-hints.ts"
 import { ALL_TENANTS, DEFAULT_TENANT } from "../model/tenants/tenant.ts"
 import type { RouteCall } from "./route.ts"
+import type { Problem } from "../model/problem.ts"
 
 export type Viewer = Pick<RouteCall<unknown, unknown>, "node" | "caller" | "tenant">
 

@@ -1,10 +1,10 @@
 /** Says what may keep nodes and WireGuard clients from following a server that is restored from a backup. */
 import { X509Certificate } from "node:crypto"
 import { CHECK_CLOCKS, CLOCK_SKEW_MAX_MS } from "../model/nodes/wall-clock.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import type { BackupInfo } from "./contents.ts"
 import { listOf } from "../base/name-list.ts"
 import { describeClient } from "../model/wireguard/client-access.ts"
+import { newProblem, type Problem, type WarningCode } from "../model/problem.ts"
 
 /** A running cluster, with the fingerprint of its certificate authority if the node that was asked reports it. */
 export interface RunningCluster {
@@ -23,8 +23,7 @@ export function backupProblems(
 ): Problem[] {
   const { cluster, time, authority, authorityPem, wireguardClients } = info
   const problems: Problem[] = []
-  const warn = (code: Problem["code"], message: string, hint: string) =>
-    problems.push({ code, message, hint, level: "warning" })
+  const warn = (code: WarningCode, message: string, hint: string) => problems.push(newProblem(code, { message, hint }))
   const here = `this host's clock shows ${new Date(now).toISOString()}`
   if (time - now >= CLOCK_SKEW_MAX_MS)
     warn(

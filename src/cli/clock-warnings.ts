@@ -1,8 +1,9 @@
 /** Warns of wrong clocks in the commands whose results depend on the leader's clock. */
 import { listOf } from "../base/name-list.ts"
-import type { Problem, TokenView } from "../model/nodes/node.ts"
+import type { TokenView } from "../model/nodes/node.ts"
 import { CLOCK_SKEW_MAX_MS } from "../model/nodes/wall-clock.ts"
 import type { Context } from "./context.ts"
+import { newProblem, type Problem } from "../model/problem.ts"
 
 /**
  * Prints the `clock_skew` problems of the node's status as warnings, unless `--quiet` is given. Never rejects, because
@@ -23,5 +24,5 @@ export function tokensFromFuture(tokens: readonly TokenView[], nowMs: number): P
   if (future.length === 0) return []
   const message = `by this host's clock, these tokens were created in the future, and outlast their --ttl: ${listOf(future.map(({ id }) => id))}`
   const hint = "correct the clocks; then revoke the tokens with `ovl token rm ID`, and create new ones"
-  return [{ code: "clock_skew", message, hint, level: "warning" }]
+  return [newProblem("clock_skew", { message, hint })]
 }

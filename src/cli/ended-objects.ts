@@ -3,9 +3,9 @@
  * prompt, because scripts call them.
  */
 import { listOf } from "../base/name-list.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import type { Context } from "./context.ts"
 import { NO_CONFIG_KEY } from "./option.ts"
+import type { Problem } from "../model/problem.ts"
 
 export const DRY_RUN_OPTION = {
   kind: "flag",

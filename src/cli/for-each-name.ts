@@ -1,11 +1,11 @@
 /** Runs a command for several names. A failure does not stop the others; the exit status is that of the first failure. */
 import { asOvlError, type OvlError } from "../base/errors.ts"
 import { withoutTokens } from "../base/secrets.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import type { Context } from "./context.ts"
 import { errorJson } from "./render/error.ts"
 import { withProgress } from "./render/progress.ts"
 import { withVersionHint } from "./version-hint.ts"
+import type { Problem } from "../model/problem.ts"
 
 /** The most requests that `detach` and `rm` send in parallel. The daemon combines them into few transactions. */
 export const NAMES_AT_ONCE_MAX = 128

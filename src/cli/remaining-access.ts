@@ -3,8 +3,9 @@
  * command.
  */
 import type { Client } from "../client/client.ts"
-import type { NodeView, Problem } from "../model/nodes/node.ts"
+import type { NodeView } from "../model/nodes/node.ts"
 import { accessFromTokens, authorityExposed, tokensOfNode, tokensUnknown } from "../model/nodes/tokens.ts"
+import type { Problem } from "../model/problem.ts"
 
 /** Returns warnings about the access that remains from nodes that were removed or limited to tenants. */
 export async function accessOfNodes(client: Client, nodes: readonly NodeView[]): Promise<Problem[]> {

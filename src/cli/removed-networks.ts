@@ -2,12 +2,12 @@
 import { asOvlError, nullIfNotFound, type OvlError } from "../base/errors.ts"
 import type { Client } from "../client/client.ts"
 import type { NetworkRemoval } from "../model/networks/network-removal.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import type { Context } from "./context.ts"
 import { forEachName } from "./for-each-name.ts"
 import { plural } from "./render/text.ts"
 import { pointToUndo } from "./undo-notice.ts"
 import { withVersionHint } from "./version-hint.ts"
+import { newProblem, type Problem, type WarningCode } from "../model/problem.ts"
 
 type RemovalContext = Omit<Context, "options" | "arguments">
 
@@ -63,9 +63,9 @@ function objectsOf(removal: NetworkRemoval): string[] {
 async function forcedLosses(client: Client, name: string): Promise<Problem[]> {
   const removal = await client.networkRemoval(name, { force: true }).catch(nullIfNotFound)
   if (!removal) return []
-  const warning = (code: Problem["code"], kind: string, texts: string[], hint: string): Problem[] => {
+  const warning = (code: WarningCode, kind: string, texts: string[], hint: string): Problem[] => {
     const message = `network ${removal.network}: ${plural(texts.length, kind)} removed with it: ${texts.join("; ")}`
-    return texts.length > 0 ? [{ code, message, hint, level: "warning" }] : []
+    return texts.length > 0 ? [newProblem(code, { message, hint })] : []
   }
   return [
     ...warning(

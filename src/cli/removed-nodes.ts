@@ -7,12 +7,13 @@ import { announceEnd } from "./ended-objects.ts"
 import { forEachName } from "./for-each-name.ts"
 import { notFound } from "../model/lookup.ts"
 import { ALL_TENANTS } from "../model/name-rule.ts"
-import type { NodeView, Problem } from "../model/nodes/node.ts"
+import type { NodeView } from "../model/nodes/node.ts"
 import { accessOfNodes } from "./remaining-access.ts"
 import { tokensUnknown } from "../model/nodes/tokens.ts"
 import { localName } from "../model/workloads/workload-name.ts"
 import { listOf } from "../base/name-list.ts"
 import type { EndpointView } from "../model/endpoints/endpoint.ts"
+import { newProblem, type Problem } from "../model/problem.ts"
 
 type Kind = "node" | "server"
 
@@ -101,5 +102,5 @@ function stillServed({ name }: NodeView, clients: readonly EndpointView[]): Prob
   if (hasAnswered) return []
   const message = `node ${name}: until its daemon reaches a server, these WireGuard clients may still reach that node's workloads and routes: ${listOf(own.map(localName))}`
   const hint = `switch ${name} off, or block the clients' UDP port in front of it`
-  return [{ code: "wireguard_still_served", message, hint, level: "warning" }]
+  return [newProblem("wireguard_still_served", { message, hint })]
 }

@@ -9,15 +9,7 @@ import type { NetworkUpdate, NetworkView } from "../model/networks/network.ts"
 import type { LastBackup } from "../model/store/last-backup.ts"
 import type { NetworkRemoval } from "../model/networks/network-removal.ts"
 import type { AttachedView, AttachSpec, ConnectSpec } from "../model/endpoints/endpoint.ts"
-import type {
-  NodeUpdate,
-  NodeDrained,
-  NodeUpdated,
-  Problem,
-  StatusView,
-  TokenCreated,
-  TokenSpec,
-} from "../model/nodes/node.ts"
+import type { NodeUpdate, NodeDrained, NodeUpdated, StatusView, TokenCreated, TokenSpec } from "../model/nodes/node.ts"
 import type { PingLine, PingNetworkView, PingNetworkOptions, PingView, PingOptions } from "../model/diagnostics/ping.ts"
 import type { CaptureOptions } from "../model/diagnostics/capture.ts"
 import type { TraceRequest, TraceView } from "../model/diagnostics/trace.ts"
@@ -33,6 +25,7 @@ import type { KeyRotationView } from "../model/tunnel/schemas.ts"
 import type { Plural, SpecOf, ViewOf } from "../model/resources.ts"
 import type { ServiceDrained, ServiceUpdate, ServiceView } from "../model/services/service.ts"
 import type { Quotas, TenantView } from "../model/tenants/tenant.ts"
+import type { Problem } from "../model/problem.ts"
 
 export type { DaemonAddress } from "./http.ts"
 

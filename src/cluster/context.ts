@@ -7,12 +7,12 @@ import type { Replication } from "../store/replication.ts"
 import type { Store } from "../store/store.ts"
 import type { ClusterState } from "../model/cluster-state.ts"
 import { CLUSTER_KEY } from "../model/store/keys.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import type { ServerReach } from "../model/store/raft.ts"
 import type { FormerServer, Recovery } from "../model/store/recovery.ts"
 import { read } from "./records.ts"
 import type { OptimisticTransactions } from "./transactions.ts"
 import type { Records } from "./draft.ts"
+import type { Problem } from "../model/problem.ts"
 
 export interface ClusterContext {
   store: Store

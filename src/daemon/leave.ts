@@ -1,11 +1,11 @@
 /** `ovl leave`: ends this node's workloads and takes it out of the cluster. */
 import { asOvlError, OvlError } from "../base/errors.ts"
 import { checkQuorumWithout } from "../cluster/servers/servers.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import type { EndpointManager } from "../agent/endpoints/endpoint-manager.ts"
 import type { LocalNode } from "../agent/node-api.ts"
 import type { MemberWithdrawals } from "../agent/services/withdrawal.ts"
 import type { WorkloadManager } from "../agent/workload/workload-manager.ts"
+import type { Problem } from "../model/problem.ts"
 
 interface Parts {
   workloads: Pick<WorkloadManager, "removeAll">

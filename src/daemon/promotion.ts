@@ -16,11 +16,12 @@ import { Job } from "../base/job.ts"
 import { daemonAction } from "../linux/host/installed-service.ts"
 import type { ChangeBatch } from "../model/cluster-state.ts"
 import { unmapped } from "../model/nodes/node-addresses.ts"
-import type { NodeUpdate, Problem } from "../model/nodes/node.ts"
+import type { NodeUpdate } from "../model/nodes/node.ts"
 import { etcdUrl } from "../model/store/store-url.ts"
 import { formatAddress } from "../transport/address.ts"
 import { requestForKey } from "../transport/tls/certificates.ts"
 import type { Opened } from "./opened.ts"
+import { newProblem, type Problem } from "../model/problem.ts"
 
 const RETRY_MS = 2_000
 /** The daemon runs this long after it has saved the role, to answer the request that asked for the role. */
@@ -65,7 +66,7 @@ export class Promotion implements Component {
     if (!this.#failure || !this.#isUnfinished()) return []
     const { message, hint } = this.#failure
     const what = "this node is recorded as a server, but runs as a client"
-    return [{ code: "promotion_unfinished", message: `${what}: ${message}`, hint, level: "error" }]
+    return [newProblem("promotion_unfinished", { message: `${what}: ${message}`, hint })]
   }
 
   close(): void {

@@ -1,6 +1,5 @@
 /** This node's answers to the requests of traces and of the web page. */
 import type { EventView } from "../model/event.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import { type Observation, sortedObservations } from "../model/nodes/observation.ts"
 import type { LocalNetworks } from "../agent/dataplane/local-networks.ts"
 import type { EventBus } from "../agent/events/event-bus.ts"
@@ -10,6 +9,7 @@ import type { TraceHost } from "../agent/trace/local-end.ts"
 import type { TraceWatches } from "../agent/trace/trace-watches.ts"
 import { readTraffic, type TrafficSources } from "../agent/traffic/traffic.ts"
 import type { NodeRequests } from "../agent/requests/node-requests.ts"
+import type { Problem } from "../model/problem.ts"
 
 /** One answer has at most this many events of each tenant, the newest. */
 const EVENTS_MAX = 50

@@ -16,7 +16,6 @@ import type {
   UserRulesReading,
 } from "../model/kernel/firewall.ts"
 import type { Vpn } from "../model/routing/vpn.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import type {
   HostFacts,
   Ipv6Facts,
@@ -46,6 +45,7 @@ import type {
   FlowDriver,
 } from "./drivers.ts"
 import type { BridgeProber, Diagnostics, ForwardingObserver, PacketSockets, ProbeLog } from "./probes.ts"
+import type { Problem } from "../model/problem.ts"
 
 export type * from "./drivers.ts"
 export type * from "./probes.ts"

@@ -11,7 +11,6 @@ import type {
   PublishedPort,
   UserRulesReading,
 } from "../model/kernel/firewall.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import type {
   HostFacts,
   Ipv6Facts,
@@ -124,6 +123,7 @@ import { linuxClientNamespaces } from "./wireguard/client-device.ts"
 import { moveToSecureTransit } from "./services/ports/moved-connections.ts"
 import { readSidePrefixes } from "./routing/side-routes.ts"
 import { Keeper } from "./firewall/keeper.ts"
+import type { Problem } from "../model/problem.ts"
 
 export interface LinuxKernelOptions {
   /** File below the run directory that keeps the host's original settings. */

@@ -7,7 +7,6 @@ import { join } from "node:path"
 import { OvlError } from "../base/errors.ts"
 import { deleteNamespace } from "../linux/namespaces.ts"
 import { setStandardUmask } from "../linux/files/umask.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import { assignAddresses } from "./cluster/addresses.ts"
 import { restoreWorkload, waitForEndpoints } from "./cluster/apply.ts"
 import { resumeNode, waitForNodes } from "./cluster/start-nodes.ts"
@@ -30,6 +29,7 @@ import { desiredUnderlay } from "./underlay/desired.ts"
 import { makeHosts } from "./up.ts"
 import { keepLog } from "./workload/kept-logs.ts"
 import { WorkloadDir } from "./workload/workload-dir.ts"
+import { newProblem, type Problem } from "../model/problem.ts"
 
 /** Cuts the power of the hosts. Errors: lab_run_inside, lab_processes_left. */
 export async function powerOff(paths: LabPaths, hosts: string[]): Promise<void> {
@@ -85,12 +85,12 @@ export async function powerOn(
   const continued = [...finished, ...hosts.filter((host) => !stranded.includes(host))]
   const workloads = topology.workloads.filter(({ host }) => continued.includes(host))
   await finishWorkloads(paths, { workloads: waits ? workloads : withoutFinalWaits(workloads) }, started, progress)
-  return stranded.map((host) => ({
-    code: "lab_not_ready",
-    level: "warning",
-    message: `the workloads of ${host} have not started: it reaches no majority of the servers`,
-    hint: `power on the servers, or end the faults and repeat \`ovl lab power on --name ${paths.lab} ${host}\``,
-  }))
+  return stranded.map((host) =>
+    newProblem("lab_not_ready", {
+      message: `the workloads of ${host} have not started: it reaches no majority of the servers`,
+      hint: `power on the servers, or end the faults and repeat \`ovl lab power on --name ${paths.lab} ${host}\``,
+    }),
+  )
 }
 
 async function bootHosts(paths: LabPaths, topology: Topology, hosts: readonly string[]): Promise<void> {

@@ -1,5 +1,5 @@
-import type { Problem } from "../model/nodes/node.ts"
 import type { LabCheck } from "./verify/check.ts"
+import type { Problem } from "../model/problem.ts"
 
 /** Reports the current step. Shown on a terminal only. */
 export type Progress = (step: string) => void

@@ -3,7 +3,6 @@ import { rmSync } from "node:fs"
 import { tryOr } from "../base/errors.ts"
 import { setStandardUmask } from "../linux/files/umask.ts"
 import { checkName } from "../model/names.ts"
-import type { Problem } from "../model/nodes/node.ts"
 import { applyCluster, removeNode } from "./cluster/apply.ts"
 import { startNodes, waitForNodes } from "./cluster/start-nodes.ts"
 import { type Clients, observeCluster } from "./cluster/observe.ts"
@@ -40,6 +39,7 @@ import { namesIn } from "./expectation.ts"
 import { requireNamespaces } from "./host/create-namespaces.ts"
 import { isUserLab } from "./user/keeper-record.ts"
 import { refuseObstacles } from "./user/obstacles.ts"
+import { newProblem, type Problem } from "../model/problem.ts"
 
 /** How long the nodes that should have a leader despite the faults may take to find it. */
 const LEADER_WAIT_MS = 10_000
@@ -101,7 +101,7 @@ export async function labUp(topology: Topology, progress: UpProgress): Promise<L
 
 function endedWarning(lab: string, fault: Fault): Problem {
   const message = `${faultText(fault)}: has ended, since \`lab up\` sets links to their state in the file`
-  return { code: "lab_fault", level: "warning", message, hint: `to set it again: ${faultCommand(lab, fault)}` }
+  return newProblem("lab_fault", { message, hint: `to set it again: ${faultCommand(lab, fault)}` })
 }
 
 /** Returns the file's faults that `up` sets again after a command, or their duration, had ended them. */

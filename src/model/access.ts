@@ -4,12 +4,12 @@
  */
 import { listOf } from "../base/name-list.ts"
 import type { NetworkSpec } from "./networks/network.ts"
-import type { Problem } from "./nodes/node.ts"
 import { coversAddress, coversMapping, mappingsOverlap } from "./ports/port-mapping.ts"
 import { formatPortMapping, type PortMapping } from "./ports/port-mapping-text.ts"
 import { coversSources } from "./ports/sources.ts"
 import { describeRoute, type RouteSettings } from "./routing/settings.ts"
 import { describeRule, mergePorts, parseRulePort, type RulePort, type RuleSettings } from "./rules/settings.ts"
+import { newProblem, type Problem } from "./problem.ts"
 
 /** The settings of a network that allow access when they are `opensIf`. `key` is the name in a file, and the option. */
 const FLAGS = [
@@ -133,7 +133,7 @@ export function accessWarnings(clause: string, changes: readonly AccessChange[],
     Map.groupBy(changes, ({ code }) => code),
     ([code, own]): Problem => {
       const message = `${clause} ${listOf(own.map(({ what }) => what))}`
-      return { code, message, hint: hintFor(own[0]!.key), level: "warning" }
+      return newProblem(code, { message, hint: hintFor(own[0]!.key), level: "warning" })
     },
   )
 }

@@ -9,13 +9,14 @@ import { familyOf, parseIp, parseSubnet, subnetContains } from "./addresses/ip.t
 import { isIpv6 } from "./addresses/ipv4.ts"
 import type { Egress, EndpointRecord, EndpointView } from "./endpoints/endpoint.ts"
 import type { NetworkRecord, NetworkView } from "./networks/network.ts"
-import type { NodeRecord, NodeView, Problem } from "./nodes/node.ts"
+import type { NodeRecord, NodeView } from "./nodes/node.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "./tunnel/addresses.ts"
 import { pathsAmong, pathsOfNetwork } from "./tunnel/paths.ts"
 import { mayServe } from "./tenants/tenant.ts"
 import { isTransitId } from "./services/transit.ts"
 import { consulPrefixOf } from "./networks/consul-access.ts"
 import { egressSettings } from "./networks/egress-settings.ts"
+import { newProblem, type Problem } from "./problem.ts"
 
 const VLAN_TAG_BYTES = 4
 /** The smallest MTU that IPv6 allows (RFC 8200, section 5), and the smallest that DHCP needs (RFC 2131, section 2). */
@@ -280,14 +281,12 @@ export function tooNarrowForIpv6(clusterState: ClusterState, network: NetworkRec
   const needed = IPV6_MTU_MIN_BYTES + vxlanOverhead(narrowest, isTunnelled)
   const otherRemedy = network.mtu ? "without its fixed MTU" : `raise the MTU of the hosts' network to ${needed}`
   return [
-    {
-      code: "network_too_narrow",
+    newProblem("network_too_narrow", {
       message: `network ${name} cannot carry workloads${where}: IPv6 needs an MTU of ${IPV6_MTU_MIN_BYTES}, and ${cause}`,
       hint: `create the network again without its IPv6 subnet, or ${otherRemedy}`,
-      level: "warning",
       about: { networkId: network.id },
       tenant,
-    },
+    }),
   ]
 }
 
@@ -306,12 +305,10 @@ function hostsInSubnet(inCluster: readonly NodeRecord[], { name, subnets, intern
     if (inside.length === 0) return []
     const hosts = formatList(inside.map((node) => `${node.name} (${node.address})`))
     return [
-      {
-        code: "subnet_of_hosts",
+      newProblem("subnet_of_hosts", {
         message: `network ${name}: subnet ${text} contains the addresses of ${hosts}: its workloads cannot reach them`,
         hint: "create the network again with another --subnet, unless that is intended",
-        level: "warning",
-      },
+      }),
     ]
   })
 }
@@ -320,12 +317,10 @@ function vniInUse(inCluster: readonly NodeRecord[], { name, vni }: NetworkRecord
   const nodes = inCluster.filter(({ usedVnis }) => usedVnis?.includes(vni))
   if (nodes.length === 0) return []
   return [
-    {
-      code: "vni_used_on_node",
+    newProblem("vni_used_on_node", {
       message: `network ${name}: another program uses VNI ${vni} on ${formatList(nodes.map((node) => node.name))}`,
       hint: "create the network again without --vni, or it cannot be used there",
-      level: "warning",
-    },
+    }),
   ]
 }
 
@@ -336,12 +331,10 @@ function vniInUse(inCluster: readonly NodeRecord[], { name, vni }: NetworkRecord
 export function spoofWithoutMulticast({ name, allowSpoof, multicast }: NetworkRecord): Problem[] {
   if (!allowSpoof || multicast) return []
   return [
-    {
-      code: "spoof_without_multicast",
+    newProblem("spoof_without_multicast", {
       message: `network ${name}: addresses that move between workloads, and additional MACs, reach other hosts only with --multicast`,
       hint: "create the network again with --multicast if it needs them; routing itself works without",
-      level: "warning",
-    },
+    }),
   ]
 }
 

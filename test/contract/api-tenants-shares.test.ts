@@ -6,13 +6,13 @@ import { NO_READ_OPTIONS } from "../../src/api/consul/read-options.ts"
 import { ROUTES } from "../../src/api/routes/table.ts"
 import { ADMINISTRATORS } from "../../src/base/shares.ts"
 import { writeRecord } from "../../src/cluster/records.ts"
-import type { Problem } from "../../src/model/nodes/node.ts"
 import type { ObservationView } from "../../src/model/nodes/observation.ts"
 import { attributeCauses } from "../../src/model/nodes/problem-causes.ts"
 import type { KvVerb } from "../../src/store/store.ts"
 import { until } from "../support/wait.ts"
 import { openRequest, SELF } from "./api-fixture.ts"
 import { World } from "./api-tenants-world.ts"
+import type { Problem } from "../../src/model/problem.ts"
 
 let world: World
 let acme: string

@@ -2,13 +2,13 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test"
 import { existsSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import type { Problem } from "../../src/model/nodes/node.ts"
 import { type TestCluster, type TestNode, withCluster } from "../support/cluster.ts"
 import { describeAsRoot, NOT_ROOT, testUnless } from "../support/needs.ts"
 import { cutOff, problemOf, reconnect, recoverAlone } from "../support/recovery.ts"
 import { allVote, joinServer, leaderOf, startServers, succeeds } from "../support/servers.ts"
 import { replaceSystemctl } from "../support/systemctl.ts"
 import { until } from "../support/wait.ts"
+import type { Problem } from "../../src/model/problem.ts"
 
 setDefaultTimeout(120_000)
 

@@ -1,8 +1,8 @@
 /** The stack that the tests of docs/tasks/move.md move, and the programs that they run on its hosts. */
 import { expect } from "bun:test"
-import type { Problem } from "../../src/model/nodes/node.ts"
 import { type DockerHost, engineVersion, whyNoDocker } from "./docker-host.ts"
 import { DOCKER_TEST_MS } from "./docker-lab.ts"
+import type { Problem } from "../../src/model/problem.ts"
 
 const APP = `#!/bin/sh
 price=$(echo GET price | nc -w 2 db 6379 | tail -1 | tr -d '\\r')

@@ -1,9 +1,10 @@
 /** Waits for what a node reports about its egress and published ports. */
 import { IDLE_PROBE_MS } from "../../src/agent/forwarding/forwarded-path.ts"
-import type { Problem, StatusView } from "../../src/model/nodes/node.ts"
+import type { StatusView } from "../../src/model/nodes/node.ts"
 import type { ObservationView } from "../../src/model/nodes/observation.ts"
 import type { TestNode } from "./cluster.ts"
 import { backOff } from "./wait.ts"
+import type { Problem } from "../../src/model/problem.ts"
 
 const WAIT_MS = 60_000
 /** Each look starts a process, and the states change within seconds. */

@@ -1,7 +1,7 @@
 /** Splits a cluster, recovers one server, and waits for what the sides report. */
-import type { Problem } from "../../src/model/nodes/node.ts"
 import type { TestNode } from "./cluster.ts"
 import { until, WAIT_TIMEOUT_MS } from "./wait.ts"
+import type { Problem } from "../../src/model/problem.ts"
 
 /** Drops all packets between the node and the others, until `reconnect`. */
 export function cutOff(node: TestNode, others: readonly TestNode[]): void {

@@ -6,8 +6,8 @@ import { messageOf } from "../../base/errors.ts"
 import { Job, type JobResult } from "../../base/job.ts"
 import { dataDisk } from "../../linux/files/disk-thread.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { AgentContext, Component } from "../components.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const RETRY_MS = 10_000
 
@@ -55,7 +55,7 @@ export class ForeignRecords implements Component {
     if (this.#failure === null) return []
     const message = `this node may still have records or workloads of other tenants: ${this.#failure}`
     const hint = "repair the disk of the data directory; the daemon tries again by itself"
-    return [{ code: "records_not_erased", level: "warning", message, hint }]
+    return [newProblem("records_not_erased", { message, hint })]
   }
 
   close(): void {

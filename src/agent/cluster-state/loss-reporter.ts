@@ -21,11 +21,11 @@ import {
   widenedServices,
 } from "../../model/store/lost-changes.ts"
 import { qualifiedName } from "../../model/name-rule.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { ruleRecordSchema } from "../../model/rules/rule.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
+import type { Problem } from "../../model/problem.ts"
 
 export const LOSS_RETRY_MS = 1_000
 

@@ -6,8 +6,8 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isWireguardClient, kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant, tenantOf } from "../../model/tenants/tenant.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 export const REFUSAL_SHOWN_MS = 86_400_000
 /** At most this many refusals are kept for `status`; the oldest are dropped. The log has all refusals. */
@@ -57,13 +57,11 @@ function problemOf({ endpoint, network, why }: Refusal): Problem {
   const connect = `ovl network connect ${network} ${workload}${tenant === undefined ? "" : ` --tenant ${tenant}`}`
   const remedy =
     kindOf(endpoint) === "workload" ? `\`${connect}\` gives it a free address` : "connect or start it again"
-  const problem: Problem = {
-    code: "endpoint_refused",
+  const problem: Problem = newProblem("endpoint_refused", {
     message: `${workload} has lost its endpoint${ip === null ? "" : ` ${ip}`} on network ${network}, which the cluster refused: ${why}`,
     hint: isWireguardClient(endpoint)
       ? "its file no longer works; attach it again if it should have access"
       : `it still runs; once its name is free and the network exists, ${remedy}`,
-    level: "warning",
-  }
+  })
   return problemOfTenant(problem, tenantOf(endpoint))
 }

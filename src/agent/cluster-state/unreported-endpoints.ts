@@ -18,8 +18,7 @@ import { isWireguardClient, kindOf } from "../../model/endpoints/endpoint-kind.t
 import { NAME_MAX_CHARS } from "../../model/name-rule.ts"
 import { foldName } from "../../model/names.ts"
 import { networkRecordSchema } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
-import { problemOfTenant, tenantOf, tenantRecordSchema } from "../../model/tenants/tenant.ts"
+import { tenantOf, tenantRecordSchema } from "../../model/tenants/tenant.ts"
 import { workloadKey, workloadOf } from "../../model/workloads/workload-name.ts"
 import { WORKLOAD_ALIASES_MAX } from "../../model/workloads/workload.ts"
 import type { AgentContext } from "../components.ts"
@@ -29,6 +28,7 @@ import type { PendingRemovals } from "./pending-removals.ts"
 import type { RefusedEndpoints } from "./refused-endpoints.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
 import { type KeptRecords, presenceOf } from "./kept-records.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /**
  * How long a report is retried while its name or address is taken. After a restore, the name or address may belong to
@@ -149,7 +149,7 @@ export class UnreportedEndpoints {
       const listed = `${names.slice(0, 3).join(", ")}${names.length > 3 ? `, and ${names.length - 3} more` : ""}`
       const message = `no server knows these endpoints as they are now, so other hosts may not reach them: ${listed}`
       const hint = "ovl reports them when a server answers"
-      return problemOfTenant({ code: "endpoints_unreported", level: "warning", message, hint }, tenant)
+      return newProblem("endpoints_unreported", { message, hint, tenant })
     })
     return [...unreported, ...this.#deps.refusals.problems()]
   }

@@ -1,8 +1,8 @@
 /** Builds the warning and the error for a change that this node's disk has refused, and that a boot would undo. */
 import { OvlError } from "../../base/errors.ts"
-import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import { dataDirError } from "../host/identity.ts"
 import type { ClusterStateCache } from "./cache.ts"
+import { type Problem, problemFromError } from "../../model/problem.ts"
 
 const HINT = "remove the cause; the daemon then saves the change"
 
@@ -17,7 +17,7 @@ export class UnsavedChanges {
   attachProblems(workload: string): Problem[] {
     if (!this.cache?.failure) return []
     return [
-      problemOf(
+      problemFromError(
         this.#error(`the attach of ${workload} is not saved, so a boot without a server would lack it`),
         "warning",
       ),

@@ -4,7 +4,6 @@
  * through the fields of `DataPlane`, and each caller takes the fields that it uses.
  */
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import type { Repair } from "../events/repair.ts"
@@ -23,6 +22,7 @@ import { Reconciler } from "./reconciler.ts"
 import { Removals } from "./removals.ts"
 import { Scheduler } from "./scheduler.ts"
 import { Scrubber } from "./scrubber.ts"
+import type { Problem } from "../../model/problem.ts"
 
 export interface DataPlaneOptions
   extends Pick<AgentContext, "nodeId" | "clusterState" | "serviceTracker" | "kernel" | "clock" | "log">,

@@ -5,7 +5,6 @@ import type { Family } from "../../model/addresses/ip.ts"
 import type { EgressState, NamespacePath, PortState } from "../../model/kernel/dataplane.ts"
 import type { ObservedEgress } from "../../model/kernel/observed.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { isOnLoopback } from "../../model/ports/port-mapping.ts"
 import {
   desiredEgress,
@@ -27,6 +26,7 @@ import {
 import { isIpv6Text } from "../../overlay/operations.ts"
 import { egressConflicts, ipv6Conflicts, noIpv6Egress } from "./egress-problems.ts"
 import type { PartContext } from "./part.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 export interface EgressBridgeOptions extends PartContext {
   /** The egress subnet that the user has asked for. Without one, the bridge takes the first free subnet. */
@@ -188,7 +188,7 @@ export class EgressBridge {
     if (state === null) {
       if (this.#nameTaken === null) return []
       const { message, hint } = this.#nameTaken
-      return [{ code: "egress_bridge_taken", message, hint, level: "warning" }]
+      return [newProblem("egress_bridge_taken", { message, hint })]
     }
     const { kernel, clusterState } = this.deps
     const candidates = this.#hasIpv6Network() ? this.#own() : []

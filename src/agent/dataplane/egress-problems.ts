@@ -2,10 +2,10 @@
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import { formatCidr, overlaps, parseInterfaceAddress, subnetOf } from "../../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { HostFacts, Ipv6Facts } from "../../model/kernel/observed.ts"
 import { CATCH_ALL_PREFIX_MAX, subnetsIn } from "../../overlay/egress-ipv4.ts"
 import { egressIpv6Subnet } from "../../overlay/egress-ipv6.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The hint for a route that overlaps the egress subnet. The route has to stay, because another program needs it. */
 export const MOVE_EGRESS_HINT =
@@ -19,12 +19,10 @@ export function egressConflicts(facts: Pick<HostFacts, "routes" | "egressDiverte
 
 function divertedReplies(device: string, address: string): Problem {
   const subnet = formatCidr(subnetOf(parseInterfaceAddress(address)))
-  return {
-    code: "egress_subnet_clash",
+  return newProblem("egress_subnet_clash", {
     message: `a routing rule sends packets for the egress subnet ${subnet} to ${device}: workloads get no replies`,
     hint: `exempt the subnet: \`ip rule add to ${subnet} lookup main priority 1\``,
-    level: "warning",
-  }
+  })
 }
 
 function overlappingRoutes(facts: Pick<HostFacts, "routes">, address: string): Problem[] {
@@ -49,7 +47,7 @@ function routeConflicts(routes: HostFacts["routes"], address: string, isInSubnet
     if (device === EGRESS_BRIDGE_NAME || !isInSubnet(dst)) return []
     const route = `${dst}${via === null ? "" : ` via ${via}`}${device === null ? "" : ` dev ${device}`}`
     const message = `the route ${route} overlaps the egress subnet of ${EGRESS_BRIDGE_NAME}, ${address}`
-    return [{ code: "egress_subnet_clash", message, hint: MOVE_EGRESS_HINT, level: "warning" }]
+    return [newProblem("egress_subnet_clash", { message, hint: MOVE_EGRESS_HINT })]
   })
 }
 
@@ -59,12 +57,10 @@ function routeConflicts(routes: HostFacts["routes"], address: string, isInSubnet
  */
 export function noIpv6Egress(endpoints: readonly string[], missing: string | null, restart: string): Problem {
   const names = endpoints.length > 3 ? `${endpoints.length} endpoints` : endpoints.join(", ")
-  return {
-    code: "no_ipv6_egress",
+  return newProblem("no_ipv6_egress", {
     message: `${names}: no IPv6 egress: ${missing ?? "this host had none when they were attached"}`,
     hint: missing === null ? `attach them again, or ${restart}` : ipv6Hint(restart),
-    level: "warning",
-  }
+  })
 }
 
 /** Returns the hint that says what a host needs for IPv6 egress. */

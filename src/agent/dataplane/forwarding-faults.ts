@@ -5,10 +5,10 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isGuest } from "../../model/endpoints/endpoint-kind.ts"
 import { deviceSysctl } from "../../model/kernel/dataplane.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { RouteRecord } from "../../model/routing/route.ts"
 import { describeRoute, destinationsOf } from "../../model/routing/settings.ts"
 import { FORWARDING_KEYS } from "../../model/workloads/sysctls.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 export interface ForwardingFault {
   reason: string
@@ -44,6 +44,6 @@ export function routerFault(
   const network = clusterState.nameOf("networks", route.networkId)
   const message = `route ${route.id} of network ${network} ${describeRoute(route)}: ${reason}`
   const hint = `start it with ${missing.map((family) => `--sysctl ${FORWARDING_KEYS[family]}=1`).join(" ")}`
-  const problem: Problem = { code: "route_down", message, hint, level: "warning" }
+  const problem: Problem = newProblem("route_down", { message, hint })
   return { reason, isDown: missing.length === needed.length, problem }
 }

@@ -1,7 +1,7 @@
 /** Defines what the data plane reports to `ovl status` and the metrics. */
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { DEFAULT_TENANT, tenantOf } from "../../model/name-rule.ts"
-import type { Problem } from "../../model/nodes/node.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** A part of the data plane whose kernel state is not in step with the cluster state. */
 export interface KernelFailure {

@@ -20,7 +20,6 @@ import {
 } from "../../model/kernel/dataplane.ts"
 import type { ObservedEgress, ObservedInterface, ObservedPort } from "../../model/kernel/observed.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import { desiredNetwork, localNetworkIds, type NodeView, overlayPort } from "../../overlay/desired-network.ts"
 import { addEgressPort, addPort } from "../../overlay/operations.ts"
@@ -38,6 +37,7 @@ import type { ServiceAddresses } from "./services/service-addresses.ts"
 import type { ServicePorts } from "./services/service-ports.ts"
 import type { UnusableInterfaces } from "./unusable-interfaces.ts"
 import type { FastPaths } from "./fast-paths.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** An egress bridge with up to this many ports is compared whole after any change on the host. */
 export const ALWAYS_READ_PORTS_MAX = 16

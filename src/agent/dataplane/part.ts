@@ -8,13 +8,13 @@ import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { EgressState, NamespacePath, NetworkState } from "../../model/kernel/dataplane.ts"
 import type { KernelRow } from "../../model/kernel/kernel-view.ts"
 import type { Operation } from "../../model/kernel/operation.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { AgentContext } from "../components.ts"
 import type { EndpointPresence } from "./endpoint-presence.ts"
 import type { ProgrammedState } from "./programmed-state.ts"
 import type { ReconcileTimer } from "./reconcile-timer.ts"
 import type { Removals } from "./removals.ts"
 import type { Scheduler } from "./scheduler.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /**
  * The hooks of a part of the data plane, which keeps one kind of kernel state, such as the firewall. All hooks are

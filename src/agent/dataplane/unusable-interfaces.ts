@@ -11,12 +11,12 @@ import { isBehindNamespace, isHost, kindOf, lifecycleOf } from "../../model/endp
 import { egressDevice, type InterfaceState, type PortState } from "../../model/kernel/dataplane.ts"
 import { commandIn } from "../../model/kernel/namespace-command.ts"
 import type { ObservedInterface } from "../../model/kernel/observed.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant, qualifiedName } from "../../model/tenants/tenant.ts"
 import { IPV6_MTU_MIN_BYTES } from "../../model/views.ts"
 import { isIpv6Text } from "../../overlay/operations.ts"
 import type { EgressBridge } from "./egress-bridge.ts"
 import type { Part, PartContext, Pass } from "./part.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** An interface is reported after this time, so that a program may reconfigure it without a warning. */
 export const UNUSABLE_AFTER_MS = 10_000
@@ -176,10 +176,7 @@ export class UnusableInterfaces implements Part {
     const message = `endpoint ${name} of network ${network}: ${defects.map(({ text }) => text).join("; ")}`
     const commands = defects.flatMap((each) => each.commands).join("; ")
     const hint = `if that is not intended, run as root on ${clusterState.nameOf("nodes", nodeId)}: \`${commands}\``
-    return problemOfTenant(
-      { code: "interface_unusable", message, hint, level: "warning", about: { networkId } },
-      tenant,
-    )
+    return problemOfTenant(newProblem("interface_unusable", { message, hint, about: { networkId } }), tenant)
   }
 }
 

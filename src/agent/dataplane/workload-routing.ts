@@ -2,7 +2,6 @@
 import { tryOr } from "../../base/errors.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { isDaemonNamespace } from "../../model/endpoints/daemon-namespaces.ts"
 import type { RouteRecord } from "../../model/routing/route.ts"
 import { routerOf } from "../../model/routing/routers.ts"
@@ -12,6 +11,7 @@ import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { AntiSpoofing } from "./anti-spoof.ts"
 import { familiesNotForwarded, routerFault } from "./forwarding-faults.ts"
 import type { Attach, Part, PartContext, Pass, Update } from "./part.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const PART = "routes"
 

@@ -5,14 +5,13 @@ import { inLowerCase, type Query, RCODE, withQuestionOf } from "../../dns/messag
 import { answeredAddresses, askedName, hasAnswer, rcodeOf } from "../../dns/response.ts"
 import { SearchNoise } from "../../dns/search-noise.ts"
 import type { Verdict } from "../../model/flows/flow.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { closingNetworks, judgeName } from "../../model/rules/egress.ts"
-import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { EdgeWorkload } from "../../overlay/edge-workloads.ts"
 import type { AgentContext, Component } from "../components.ts"
 import type { Edge } from "../dataplane/edge/edge.ts"
 import type { PendingRules } from "../cluster-state/pending-rules.ts"
 import type { LearntAddresses } from "./learnt-addresses.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** `ovl status` shows a failure to learn an answer for this time, unless the same lookup succeeds before. */
 const FAILURE_SHOWN_MS = 60_000
@@ -87,7 +86,7 @@ export class EgressLookups implements Component {
     const { workload, tenant } = failure.workload.endpoints[0]!
     const message = `workload ${workload}: got SERVFAIL for ${failure.name}, whose addresses cannot be allowed: ${failure.why}`
     const hint = "ovl tries again at the next lookup; the daemon's log has details"
-    return [problemOfTenant({ code: "names_not_served", message, hint, level: "error" }, tenant)]
+    return [newProblem("names_not_served", { message, hint, tenant })]
   }
 
   #isUndecided({ endpointIds, query }: Lookup): boolean {

@@ -14,13 +14,13 @@ import type { NameRecord } from "../../model/dns/name.ts"
 import { GUEST_QUERY_PORTS } from "../../model/dns/queries.ts"
 import { isGuest, isHost } from "../../model/endpoints/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { selectedEndpoints } from "../../model/services/members.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { namespaceSource } from "../../model/wireguard/client-namespace.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { SYMPTOMS } from "./outside-names.ts"
 import type { askZoneServer } from "./zone-sockets.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The most pairs of workload and zone whose forwarder is kept while it has no pending query. */
 const PATHS_MAX = 2 * DNS_FORWARDS_MAX
@@ -180,7 +180,7 @@ export class ForwardedZones implements Component {
 function zoneFailing(zone: string, network: string, { server, outcome, workload }: ZoneFailure): Problem {
   const warning = (symptom: string, hint: string): Problem => {
     const message = `zone ${zone} of ${network}: the server ${server} ${symptom}`
-    return { code: "zone_failing", message, hint, level: "warning" }
+    return newProblem("zone_failing", { message, hint })
   }
   const keepLocal = `make the server answer all of the zone itself; in dnsmasq, that is local=/${zone}/`
   if (outcome === "loop") return warning("sends queries of the zone back to ovl, which is a loop", keepLocal)

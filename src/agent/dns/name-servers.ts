@@ -24,7 +24,6 @@ import { type DnsClient, WorkloadNames } from "../../dns/workload-names.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import type { AgentContext } from "../components.ts"
 import type { AnswerQuery, OpenDnsListener } from "./dns-listener.ts"
@@ -34,10 +33,11 @@ import { notObserved } from "../observations/monitor.ts"
 import { NameProbe, type NameProbeTools, namesSubject } from "./name-probe.ts"
 import type { OutsideNames } from "./outside-names.ts"
 import { gatewaysOf, type NetworkRecord } from "../../model/networks/network.ts"
-import { DEFAULT_TENANT, problemOfTenant } from "../../model/tenants/tenant.ts"
+import { DEFAULT_TENANT } from "../../model/tenants/tenant.ts"
 import { OwnNames } from "../../dns/own-names.ts"
 import type { ForwardedZones, ZoneQuery } from "./forwarded-zones.ts"
 import { askZone, type NameSources } from "./zone-aliases.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const LISTEN_RETRY_MS = 200
 /** After a start, queries wait at most this long for current cluster state: the cached state may lack new names. */
@@ -141,7 +141,7 @@ export class NameServers {
     return [...this.#served].flatMap(([id, { probes }]) => {
       const { name = id, tenant } = this.#deps.clusterState.networks.get(id) ?? {}
       const problem = (texts: Diagnosis) =>
-        problemOfTenant({ code: "names_not_served", ...texts, level: "error", about: { networkId: id } }, tenant)
+        newProblem("names_not_served", { ...texts, about: { networkId: id }, tenant })
       const title = `network ${name}: no DNS for its workloads on this node`
       const retry = "ovl retries automatically; the daemon's log has details"
       const unopened = this.#lastingFailure(id)

@@ -2,12 +2,12 @@
 import type { Upstreams } from "../../dns/forwarder.ts"
 import { type ResolverEvidence, type ResolverOutcome, ResolverRecord } from "../../dns/resolver-record.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import type { AgentContext } from "../components.ts"
 import { type CauseSearch, diagnosis } from "../observations/cause-search.ts"
 import { CAUSE_MAX_AGE_MS, Monitor, type ProbeResult } from "../observations/monitor.ts"
 import { DNS_PORT } from "../../model/dns/queries.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The time between two judgements without new evidence. A judgement sends nothing. */
 const IDLE_MS = 60_000
@@ -77,15 +77,16 @@ export class OutsideNames {
     const servers = [...new Set(this.#options.upstreams.servers())]
     const failures = servers.flatMap((server) => this.#resolvers.get(server)?.monitor.failure ?? [])
     const effect = failures.length === servers.length ? "workloads cannot resolve outside names: " : ""
-    return failures.map(({ symptom, cause }) => ({
-      code: "resolver_failing",
-      ...diagnosis(
-        effect + symptom,
-        cause,
-        "check the resolver, or name another one in /etc/resolv.conf; no restart is needed",
+    return failures.map(({ symptom, cause }) =>
+      newProblem(
+        "resolver_failing",
+        diagnosis(
+          effect + symptom,
+          cause,
+          "check the resolver, or name another one in /etc/resolv.conf; no restart is needed",
+        ),
       ),
-      level: "warning",
-    }))
+    )
   }
 
   close(): void {

@@ -9,11 +9,11 @@ import { messageOf, OvlError } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import { dataDisk } from "../../linux/files/disk-thread.ts"
 import type { HostMember } from "../../model/kernel/firewall.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { hostMembers } from "../../overlay/desired-rules.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { readTextIfExists, removal, replacement } from "../host/atomic-files.ts"
 import { unencryptedHostWarnings } from "../../model/endpoints/unencrypted-host.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const recordSchema = z.array(
   z.object({

@@ -9,8 +9,7 @@ import { type AttachSpec, type EndpointRecord, isOfWorkload } from "../../model/
 import { hostDeviceName, parseExposedPorts } from "../../model/endpoints/host-device.ts"
 import { endpointName } from "../../model/names.ts"
 import { hasNoSubnet, type NetworkRecord } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
-import { problemOfTenant, tenantOf } from "../../model/tenants/tenant.ts"
+import { tenantOf } from "../../model/tenants/tenant.ts"
 import { subnetsOf } from "../../overlay/desired-network.ts"
 import { hostEndpoints } from "../../overlay/desired-rules.ts"
 import { CATCH_ALL_PREFIX_MAX } from "../../overlay/egress-ipv4.ts"
@@ -18,6 +17,7 @@ import type { AgentContext } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
 import { type EndpointCreator, requestedFields } from "./endpoint-creator.ts"
 import { unencryptedHostWarnings } from "../../model/endpoints/unencrypted-host.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const NOT_FOR_HOSTS = [
   "netns",
@@ -87,7 +87,7 @@ export class HostAttachments {
       const message = `${overlap}: the host reaches only one of the two`
       const hint = `remove that, or \`ovl network disconnect ${network.name} ${workload}\``
       const symptom = `network ${network.name} overlaps another network of this host`
-      return problemOfTenant({ code: "host_subnet_overlap", message, symptom, hint, level: "warning" }, network.tenant)
+      return newProblem("host_subnet_overlap", { message, symptom, hint, tenant: network.tenant })
     })
   }
 

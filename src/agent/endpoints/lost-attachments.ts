@@ -8,7 +8,6 @@ import { type EndpointRecord, endpointRecordSchema, isOfWorkload } from "../../m
 import { attachmentOf, kindOf, namespaceProgramOf } from "../../model/endpoints/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import { type NetworkRecord, networkRecordSchema } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { mayServe, problemOfTenant, qualifiedName, tenantOf } from "../../model/tenants/tenant.ts"
 import type { WorkloadName } from "../../model/workloads/workload-name.ts"
 import type { AgentContext } from "../components.ts"
@@ -16,6 +15,7 @@ import { STATE_FILES } from "../host/data-files.ts"
 import { dataDirError } from "../host/identity.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
 import { lostProtections } from "../../model/access.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The most endpoints that are reported as lost with their removed network. Beyond it, the oldest are dropped. */
 const LOSSES_MAX = 1_024
@@ -166,12 +166,10 @@ function problemOfLoss(loss: Loss, successor: NetworkRecord | undefined): Proble
   const options = lostProtections(network, successor).join(" and ")
   const weaker = successor && options ? `; the new ${network.name} lacks ${options}` : ""
   const create = successor ? "" : `create ${network.name} again${options && ` with ${options}`}, then `
-  return {
-    code: "endpoint_network_removed",
-    level: "warning",
+  return newProblem("endpoint_network_removed", {
     message: `${noun} ${endpoint.workload} is disconnected from network ${network.name}, which was removed${weaker}`,
     hint: `${create}${remedy}; \`ovl network disconnect ${network.name} ${endpoint.workload}\` clears this warning`,
-  }
+  })
 }
 
 function nounAndRemedy({ endpoint, network }: Loss): [string, string] {

@@ -11,7 +11,6 @@ import type { EndpointOwner, EndpointRecord } from "../../model/endpoints/endpoi
 import { attachmentOf } from "../../model/endpoints/endpoint-kind.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import { commandIn, problemOfTenant, qualifiedName } from "../../model/tenants/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
@@ -19,6 +18,7 @@ import { dataDirError } from "../host/identity.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
 import type { FormerAddresses } from "../reservations/former-addresses.ts"
 import { networkNotSecure, plainSuccessor } from "./secure-successor.ts"
+import { type Problem, problemFromError } from "../../model/problem.ts"
 
 /**
  * The most containers that are remembered (marked) as having been on a secure network. A limit is needed because
@@ -148,7 +148,7 @@ export class SecureContainers {
   problems(): Problem[] {
     return this.#marks.flatMap((mark) => {
       const successor = mark.refused && plainSuccessor(this.#deps.clusterState, mark.network)
-      return successor ? problemOfTenant(problemOf(refusal(mark, successor), "warning"), successor.tenant) : []
+      return successor ? problemOfTenant(problemFromError(refusal(mark, successor), "warning"), successor.tenant) : []
     })
   }
 

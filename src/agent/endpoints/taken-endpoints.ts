@@ -12,7 +12,6 @@ import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { addressesOf, isOfWorkload } from "../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { TAKEOVERS_MAX, type TakeoverRecord, takenText, takeoverRecordSchema } from "../../model/endpoints/takeover.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { unconfirmedDetach } from "../../model/wireguard/client-access.ts"
@@ -23,6 +22,7 @@ import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
 import type { FormerAddresses } from "../reservations/former-addresses.ts"
 import type { EndpointRecords } from "./endpoint-records.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const ACKNOWLEDGE_RETRY_MS = 1_000
 
@@ -151,7 +151,7 @@ export class TakenEndpoints {
         ? `remove it with \`ovl rm --force ${workload}\`, or keep it without the network: ${disconnect}`
         : `stop it here if it still runs; ${disconnect} clears this warning`
       const message = `${takenText(loss)} is disconnected: ${why}`
-      return problemOfTenant({ code: "endpoint_taken_over", level: "warning", message, hint }, loss.tenant)
+      return newProblem("endpoint_taken_over", { message, hint, tenant: loss.tenant })
     })
   }
 

@@ -5,9 +5,9 @@
  */
 import { asOvlError } from "../../base/errors.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { AgentContext } from "../components.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** How much longer a response waits for the nodes that lag. */
 const SECOND_WAIT_MS = 3_000
@@ -66,12 +66,7 @@ export class UnconfirmedAttaches {
     ])
     return findings
       .filter((finding) => finding !== null)
-      .map(({ why, hint }) => ({
-        code: "nodes_lagging",
-        message: `${late[0]!.workload}: ${why}`,
-        hint,
-        level: "warning",
-      }))
+      .map(({ why, hint }) => newProblem("nodes_lagging", { message: `${late[0]!.workload}: ${why}`, hint }))
   }
 
   async #findLagging(networkIds: string[], revision: number) {

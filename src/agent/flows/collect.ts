@@ -17,10 +17,10 @@ import {
   type Traits,
 } from "../../model/flows/flow.ts"
 import { type NetworkRecord, recordsEgress, recordsFlows } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The most rows in the answers of all nodes to one request together. */
 const ROWS_PER_REQUEST_MAX = 2_048
@@ -194,15 +194,10 @@ function problemsOf(
     const last = Math.max(...nodes.map(([, { losses }]) => losses[kind]!))
     const after = new Date(Math.ceil((last + 1) / 1_000) * 1_000).toISOString().replace(".000", "")
     const message = `flows before ${after} may be missing: ${listed(nodes.map(([nodeId]) => nameOf(nodeId)))} ${what}`
-    problems.push({
-      code: "flows_lost",
-      message,
-      hint: `for the time after that, add --since ${after}`,
-      level: "error",
-    })
+    problems.push(newProblem("flows_lost", { message, hint: `for the time after that, add --since ${after}` }))
   }
   const message = `only the first ${REPORT_FLOWS_MAX} flows were read`
-  if (isCut) problems.push({ code: "flows_lost", message, hint: "choose a shorter time with --since", level: "error" })
+  if (isCut) problems.push(newProblem("flows_lost", { message, hint: "choose a shorter time with --since" }))
   return problems
 }
 

@@ -8,11 +8,11 @@ import type { FlowEnds } from "../../model/flows/flow-ends.ts"
 import type { RuleOf } from "../../model/flows/suggest.ts"
 import { flowPortText, LOOKUP } from "../../model/flows/text.ts"
 import { COMPOSE_SERVICE_LABEL } from "../../model/labels.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { isExemptFromEgressRules } from "../../model/rules/egress.ts"
 import { describeRule, ruleAddCommand, type RuleSettings } from "../../model/rules/settings.ts"
 import { selectEndpoints } from "../../model/services/members.ts"
 import { type Collected, listed } from "./collect.ts"
+import { newProblem, type Problem, type WarningCode } from "../../model/problem.ts"
 
 /** The most warnings of one kind that each have their own rules. One further warning counts the rest. */
 export const WARNINGS_MAX = 50
@@ -205,12 +205,12 @@ export class SuggestionWarnings {
   }
 }
 
-function warning(code: Problem["code"], message: string, hint: string): Problem {
-  return { code, message, hint, level: "warning" }
+function warning(code: WarningCode, message: string, hint: string): Problem {
+  return newProblem(code, { message, hint })
 }
 
 /** Returns one warning that lists the items, or none without items. */
-function ofItems(code: Problem["code"], what: string, items: readonly string[], hint: string): Problem[] {
+function ofItems(code: WarningCode, what: string, items: readonly string[], hint: string): Problem[] {
   return items.length > 0 ? [warning(code, `${what}: ${listOf(items)}`, hint)] : []
 }
 

@@ -7,10 +7,10 @@ import { flowKey, type SeenFlow, type Suggestion, type SuggestionQuery } from ".
 import { FlowEnds } from "../../model/flows/flow-ends.ts"
 import { type Judge, joinRules, RuleFinder, type RuleOf } from "../../model/flows/suggest.ts"
 import { findWiderRules } from "../../model/flows/wider-rules.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { RuleSettings } from "../../model/rules/settings.ts"
 import { type Collected, type CollectOptions, collectFlows } from "./collect.ts"
 import { SuggestionWarnings, WARNINGS_MAX } from "./suggestion-warnings.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The flows within a network, or those that leave it, with the functions that judge them and find their rules. */
 interface Scope {

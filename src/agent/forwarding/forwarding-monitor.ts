@@ -16,7 +16,6 @@ import {
 } from "../../model/diagnostics/forwarding.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import type { AgentContext, Component } from "../components.ts"
 import type { DataPlane } from "../dataplane/dataplane.ts"
@@ -31,6 +30,7 @@ import type { ProbeTarget } from "./probe-peers.ts"
 import { failing, type Verdict } from "./probe-tools.ts"
 import { vpnObstacle } from "./vpn-causes.ts"
 import { WayOut, type WayOutOptions } from "./way-out.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The time between two readings of the kernel's records. */
 export const READING_MS = 5_000

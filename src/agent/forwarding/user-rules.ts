@@ -6,10 +6,10 @@ import { existsSync } from "node:fs"
 import * as z from "zod"
 import { shellWord } from "../../base/shell-word.ts"
 import { USER_CHAIN, type UserRulesReading } from "../../model/kernel/firewall.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Component } from "../components.ts"
 import { STATE_FILES } from "../host/data-files.ts"
 import type { StateFile, StateFiles } from "../host/state-file.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const savedSchema = z.array(z.object({ family: z.literal([4, 6]), rules: z.array(z.string()) }))
 const FAMILIES = [4, 6] as const
@@ -47,12 +47,12 @@ export class UserRules implements Component {
 
   problems(): Problem[] {
     this.#acceptIfRemoved()
-    return FAMILIES.filter((family) => this.#lost[family].size > 0).map((family) => ({
-      code: "user_rules_lost",
-      level: "warning",
-      message: `${USER_CHAIN} has lost ${this.#lost[family].size} of your IPv${family} rules: what they restricted may be open`,
-      hint: `add them again, or use --publish-from, which lasts; \`rm ${shellWord(this.#file.path)}\` accepts the present rules`,
-    }))
+    return FAMILIES.filter((family) => this.#lost[family].size > 0).map((family) =>
+      newProblem("user_rules_lost", {
+        message: `${USER_CHAIN} has lost ${this.#lost[family].size} of your IPv${family} rules: what they restricted may be open`,
+        hint: `add them again, or use --publish-from, which lasts; \`rm ${shellWord(this.#file.path)}\` accepts the present rules`,
+      }),
+    )
   }
 
   #acceptIfRemoved(): void {

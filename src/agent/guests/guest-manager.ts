@@ -11,7 +11,6 @@ import type { AttachSpec, EndpointRecord } from "../../model/endpoints/endpoint.
 import { type EndpointOfKind, endpointsOfKind, TAP_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
 import { tapNamespace, tapTaken } from "../../model/endpoints/guest.ts"
 import { checkTapName } from "../../model/name-rule.ts"
-import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { desiredGuest } from "../../overlay/desired-guest.ts"
 import type { AgentContext } from "../components.ts"
@@ -23,6 +22,7 @@ import type { DaemonNamespaces } from "../namespaces/daemon-namespaces.ts"
 import { resolveUser } from "../workload/workload-user.ts"
 import { GuestListeners } from "./guest-listeners.ts"
 import { attachByName, type GuestNamesOptions } from "./guest-names.ts"
+import { newProblem, type Problem, problemFromError } from "../../model/problem.ts"
 
 /** How often each guest is compared with the kernel. The data plane watches neither tc filters nor tap devices. */
 const CHECK_INTERVAL_MS = 10_000
@@ -239,12 +239,12 @@ export class GuestManager {
 }
 
 function problemsOf({ tap, listeners, failure }: Guest): Problem[] {
-  if (failure) return [problemOf(failure, "error")]
+  if (failure) return [problemFromError(failure, "error")]
   if (!listeners?.wrongMac) return []
   const { wrongMac, state } = listeners
   const message = `the guest on tap device ${tap} sends from MAC ${wrongMac}, not ${state.mac}: these frames are dropped`
   const hint = `start it with mac=${state.mac}, or detach ${state.hostname} and attach it with --mac ${wrongMac}; additional MACs need a network with --allow-spoof`
-  return [{ code: "guest_mac_wrong", message, hint, level: "warning" }]
+  return [newProblem("guest_mac_wrong", { message, hint })]
 }
 
 function checkSpec(tap: string, spec: AttachSpec): void {

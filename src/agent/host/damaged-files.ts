@@ -7,8 +7,8 @@ import { join } from "node:path"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { shellWord } from "../../base/shell-word.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { StateFileKind } from "./data-files.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** Suffixes of the copies of a damaged file. When all are in use, a further copy replaces the last copy. */
 const COPY_SUFFIXES = [".damaged", ".damaged.2", ".damaged.3", ".damaged.4"]
@@ -81,9 +81,7 @@ export class DamagedFiles {
       const state = remains.includes(path) ? "is damaged" : `was damaged, and is kept as ${remains.at(-1)}`
       const message = `${path} ${state}. May be lost: ${lost}; ${safeSide}`
       const remove = `\`rm -rf ${remains.map(shellWord).join(" ")}\` clears this warning`
-      return [
-        { code: "state_file_damaged", level: "warning", message, hint: remedy ? `${remedy}; then ${remove}` : remove },
-      ]
+      return [newProblem("state_file_damaged", { message, hint: remedy ? `${remedy}; then ${remove}` : remove })]
     })
   }
 

@@ -4,7 +4,7 @@ import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { Diagnostics } from "../../kernel/kernel.ts"
 import type { FoundCause, SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
-import type { Problem } from "../../model/nodes/node.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The longest time that a caller waits for its search, including the searches before it. */
 export const SEARCH_WAIT_MS = 8_000

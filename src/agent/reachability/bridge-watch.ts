@@ -6,15 +6,15 @@ import { Timer } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
-import { problemOfTenant, tenantOf } from "../../model/tenants/tenant.ts"
+import { tenantOf } from "../../model/tenants/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import type { LocalNetworks } from "../dataplane/local-networks.ts"
 import { diagnosis } from "../observations/cause-search.ts"
 import { Monitor, notObserved } from "../observations/monitor.ts"
 import type { ProbeCounters } from "../traffic/probe-counters.ts"
 import { BridgeCheck, type BridgeCheckOptions } from "./bridge-check.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 export const BRIDGE_TURN_MS = 10_000
 /** The most active bridges that one turn looks at, however many the node has. */
@@ -81,7 +81,7 @@ export class BridgeWatch {
     return failing.map(({ network: { id, name, tenant }, symptom, cause }) => {
       const advice = `look for rules and filters of other programs in the namespace ${hiddenNamespace(id)}`
       const texts = diagnosis(`network ${name}: ${symptom}`, cause, advice)
-      return problemOfTenant({ code: "bridge_blocked", ...texts, level: "error" }, tenant)
+      return newProblem("bridge_blocked", { ...texts, tenant })
     })
   }
 

@@ -1,7 +1,7 @@
 /** Computes what `doctor`, `trace`, `ping` and the web page show about the path between two nodes. Pure. */
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import type { NetworkPath } from "../../model/diagnostics/requests.ts"
-import { type Problem, pathViewSchema } from "../../model/nodes/node.ts"
+import { pathViewSchema } from "../../model/nodes/node.ts"
 import {
   isAcrossNat,
   isPlain,
@@ -11,6 +11,7 @@ import {
   pathView,
   worksInTunnel,
 } from "./path-status.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The most paths in one answer to another node. */
 export const REPORTED_PATHS_MAX = 128

@@ -3,13 +3,14 @@ import { VXLAN_PORT } from "../../base/limits.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { ProbeFault } from "../../model/diagnostics/probe.ts"
-import type { NodeRecord, PathView, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord, PathView } from "../../model/nodes/node.ts"
 import { SECURE_VXLAN_PORT } from "../../model/tunnel/addresses.ts"
 import { faultsBetween, isForwardedTo, isTunnelled, canBePlain, requiresTunnel } from "../../model/tunnel/paths.ts"
 import { formatEndpoint } from "../../model/tunnel/wireguard.ts"
 import type { TunnelPair } from "../tunnel/peer-status.ts"
 import type { SharedNetworks } from "./path-monitor.ts"
 import type { ProbeWay } from "./probe-attempt.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 export interface PairFacts {
   clusterState: ClusterState
@@ -94,28 +95,27 @@ function lossProblems({ self, peer, loss }: PairFacts): Problem[] {
   if (!loss) return []
   const message = `the path between ${self.name} and ${peer.name} loses packets: ${Math.round(loss.share * 100)}% of the probes get no answer`
   const hint = "check the cables, switches and load of the network between the two hosts"
-  return [{ code: "path_lossy", message, hint, level: "warning" }]
+  return [newProblem("path_lossy", { message, hint })]
 }
 
 function plainProblems(facts: PairFacts): Problem[] {
   const isCarried = usesTunnel(facts)
   if (isCarried && isAcrossNat(facts)) return []
   return (facts.faults ?? []).map(({ code, message, hint }): Problem => {
-    if (isCarried) return { code, message: `${message}; frames use WireGuard instead`, hint, level: "warning" }
-    if (code === "path_mtu") return { code, message: message + narrowRemedy(facts), hint, level: "warning" }
-    return { code, message, hint: hint + missingWireguard(facts), level: "error" }
+    if (isCarried)
+      return newProblem(code, { message: `${message}; frames use WireGuard instead`, hint, level: "warning" })
+    if (code === "path_mtu") return newProblem(code, { message: message + narrowRemedy(facts), hint, level: "warning" })
+    return newProblem(code, { message, hint: hint + missingWireguard(facts), level: "error" })
   })
 }
 
 function tunnelFault(facts: PairFacts): Problem {
   const { self, peer } = facts
   const port = blockedWayInTunnel(facts) === "secure" ? SECURE_VXLAN_PORT : VXLAN_PORT
-  return {
-    code: "path_blocked",
-    level: "error",
+  return newProblem("path_blocked", {
     message: `VXLAN between ${self.name} and ${peer.name} (UDP port ${port}) is blocked inside their WireGuard tunnel`,
     hint: `allow UDP port ${port} on ovl-wg in the firewalls of both hosts`,
-  }
+  })
 }
 
 /** Returns the lowest MTU that either node's record lists for their plain path, or infinity if neither lists an MTU. */

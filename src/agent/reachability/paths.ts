@@ -4,7 +4,7 @@
  */
 import { sleep } from "../../base/clock.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import type { PathView, Problem } from "../../model/nodes/node.ts"
+import type { PathView } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import { isForwardedTo } from "../../model/tunnel/paths.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
@@ -16,6 +16,7 @@ import type { ProbeWay } from "./probe-attempt.ts"
 import type { Prober } from "./prober.ts"
 import { trafficObservations } from "./traffic-observations.ts"
 import { type TunnelledPeer, TunnelledVxlan } from "./tunnelled-vxlan.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** An attach waits this long for a verdict on plain VXLAN, and for the tunnel of both ends. */
 const SETTLE_WAIT_MS = 6_000
@@ -137,13 +138,13 @@ export class Paths {
     const pairs = this.pairs()
     const shared = pairs.flatMap((pair) => pathProblems(pair).map((each) => ({ ...each, peer: pair.peer.name })))
     const unshared = this.#monitor.unsharedBlocks().map(
-      ({ nodeId, fault: { code, message, hint } }): Problem => ({
-        code,
-        message: `${message}; the nodes share no network at present`,
-        hint,
-        level: "warning",
-        peer: this.#deps.clusterState.nameOf("nodes", nodeId),
-      }),
+      ({ nodeId, fault: { code, message, hint } }): Problem =>
+        newProblem(code, {
+          message: `${message}; the nodes share no network at present`,
+          hint,
+          peer: this.#deps.clusterState.nameOf("nodes", nodeId),
+          level: "warning",
+        }),
     )
     return [...shared, ...unshared]
   }

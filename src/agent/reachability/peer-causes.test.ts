@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test"
 import { ManualClock } from "../../base/manual-clock.ts"
 import type { FoundCause, SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { clusterStateOf, NODE_1, NODE_2, nodeRecord } from "../../overlay/fixture.ts"
 import { PeerCauses, type PeerCausesOptions, RESULT_MAX_AGE_MS } from "./peer-causes.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const self = nodeRecord(NODE_1, "192.0.2.1")
 const peer = nodeRecord(NODE_2, "192.0.2.2")

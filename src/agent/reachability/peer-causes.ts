@@ -5,7 +5,7 @@
 import { sleep, waitAtMost } from "../../base/clock.ts"
 import type { RequestResult } from "../../model/diagnostics/requests.ts"
 import type { FoundCause, SoughtPacket } from "../../model/diagnostics/sought-packet.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import { mayBePlain } from "../../model/tunnel/paths.ts"
 import type { AgentContext } from "../components.ts"
 import { type CauseSearch, diagnosis } from "../observations/cause-search.ts"
@@ -22,6 +22,7 @@ import {
   wireguardPackets,
 } from "./peer-packets.ts"
 import type { Prober } from "./prober.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The result of a search is used for this long. */
 export const RESULT_MAX_AGE_MS = 30_000

@@ -3,7 +3,6 @@ import { waitAtMost } from "../../base/clock.ts"
 import { OvlError } from "../../base/errors.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import {
   type Counts,
   type Entries,
@@ -23,6 +22,7 @@ import type { AgentContext, Component } from "../components.ts"
 import { EntriesWriter, type EntriesWriterOptions } from "./entries-writer.ts"
 import type { LocalDrops } from "../observations/local-drops.ts"
 import { RunningCheck, type RunningCheckOptions } from "./running-check.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** An update of a TTL check waits at most this long for its new status to be committed, and succeeds in any case. */
 const STATUS_COMMIT_WAIT_MS = 2_000
@@ -162,7 +162,7 @@ export class LocalRegistry implements Component {
     const { failure } = this.#writer
     if (!failure || this.#pending.size === 0) return []
     const message = `the status of ${this.#pending.size} registered checks is not stored: ${failure.message}`
-    return [{ code: "check_status_unstored", level: "warning", message, hint: failure.hint || "ovl keeps trying" }]
+    return [newProblem("check_status_unstored", { message, hint: failure.hint || "ovl keeps trying" })]
   }
 
   measures(): Measure[] {

@@ -1,7 +1,6 @@
 /** The problems and observations of the routes that this node carries or stands by for. */
 import { tryOr } from "../../base/errors.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import type { RouteRecord } from "../../model/routing/route.ts"
 import { routerOf } from "../../model/routing/routers.ts"
@@ -15,6 +14,7 @@ import { diagnosis } from "../observations/cause-search.ts"
 import { notObserved } from "../observations/monitor.ts"
 import type { RouteFault } from "./route-watch.ts"
 import type { RouterNamespace } from "./router-namespace.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 type Context = Pick<AgentContext, "nodeId" | "clusterState" | "kernel" | "clock">
 type Seen = Pick<Observation, "state" | "detail" | "observedAt">
@@ -48,9 +48,9 @@ function faultProblem(
       ? "look at this host's `nft list ruleset` and `ip rule`"
       : "check that server and the LAN"
   const texts = diagnosis(`${title}: node ${clusterState.nameOf("nodes", nodeId)} ${symptom}`, cause, advice)
-  if (standsBy) return { code: "route_no_standby", ...texts, level: "warning" }
-  if (kind === "host") return { code: "route_blocked", ...texts, level: "error" }
-  return { code: kind === "connections" ? "route_unanswered" : "route_down", ...texts, level: "warning" }
+  if (standsBy) return newProblem("route_no_standby", texts)
+  if (kind === "host") return newProblem("route_blocked", texts)
+  return newProblem(kind === "connections" ? "route_unanswered" : "route_down", { ...texts })
 }
 
 export function routerObservations(context: Context, router: RouterNamespace): Observation[] {

@@ -6,7 +6,6 @@ import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { RequestAnswer, RequestParams } from "../../model/diagnostics/requests.ts"
 import { isRouterEndpoint, namespaceProgramOf, ROUTE_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import { type RouteGroup, routeGroups } from "../../model/routing/router-namespace.ts"
 import { sortedRoutes } from "../../model/routing/view.ts"
@@ -16,6 +15,7 @@ import { routerObservations, routerProblems, viaObservations } from "./route-sta
 import type { RouteWatchOptions } from "./route-watch.ts"
 import { RouteObstacles, type RouteObstaclesOptions } from "./route-obstacles.ts"
 import { RouterNamespace, type RouterNamespaceOptions } from "./router-namespace.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The time between two readings of the host's routes and carriers, and between two renewals of the LAN leases. */
 const TICK_MS = 2_000

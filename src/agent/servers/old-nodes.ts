@@ -2,8 +2,8 @@
 import type { Clock } from "../../base/clock.ts"
 import type { OvlError } from "../../base/errors.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import type { PeerIdentity, VersionWitness } from "../../transport/peer.ts"
+import { type Problem, problemFromError } from "../../model/problem.ts"
 
 /** A refusal is reported for this long. A refused node and this node both try again within a few seconds. */
 export const REFUSAL_SHOWN_MS = 30_000
@@ -34,7 +34,7 @@ export class OldNodes implements VersionWitness {
   problems(): Problem[] {
     const recent = this.#refusals.values().filter(({ at }) => this.clock.monotonic() - at < REFUSAL_SHOWN_MS)
     const problems = Array.from(recent, ({ name, error }) => ({
-      ...problemOf(error, "error"),
+      ...problemFromError(error, "error"),
       about: { nodes: [name] },
     }))
     return problems.sort((a, b) => (a.message < b.message ? -1 : 1))

@@ -7,10 +7,10 @@ import { Job, type JobResult } from "../../base/job.ts"
 import { dataDisk } from "../../linux/files/disk-thread.ts"
 import { ROTATION_ID, type RotationRecord } from "../../model/nodes/authority.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import { createKeyAndRequest, fingerprint, keyHash } from "../../transport/tls/certificates.ts"
 import type { AgentContext, Component } from "../components.ts"
 import { changeIdentity, type Identity, formerAuthoritiesWith } from "../host/identity.ts"
+import { newProblem, type Problem, problemFromError } from "../../model/problem.ts"
 
 const RETRY_MS = 500
 /** Retry delay after a failure while no rotation is running, when nothing waits for this node. */
@@ -56,16 +56,14 @@ export class RotationFollower implements Component {
   problems(): Problem[] {
     const rotation = this.#deps.clusterState.records("rotations").get(ROTATION_ID)
     const failure = this.#failure
-    if (failure?.code === "node_key_differs") return [problemOf(failure, "warning")]
+    if (failure?.code === "node_key_differs") return [problemFromError(failure, "warning")]
     if (!rotation && !this.#deps.identity.rotation) return []
     const why = failure ? `; this node cannot continue: ${failure.message}` : ""
     return [
-      {
-        code: "rotation_unfinished",
+      newProblem("rotation_unfinished", {
         message: `the certificate authority is being replaced: no token or backup can be made${why}`,
         hint: "`ovl authority rotate` waits until the rotation is complete, and names the nodes that hold it up",
-        level: "warning",
-      },
+      }),
     ]
   }
 

@@ -7,10 +7,10 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { callServer } from "../../cluster/rpc/remote-cluster.ts"
 import { startOnceAs } from "../../linux/host/installed-service.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { PeerConnection } from "../../transport/peer.ts"
 import type { ServerDialer } from "./server-dialer.ts"
 import { rotated, SERVERS_MAX } from "./server-directory.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** At most this many addresses are tried in one round of connection attempts. */
 const ADDRESSES_PER_ROUND_MAX = 64
@@ -155,7 +155,7 @@ export class ServerConnector {
     if (this.#options.clock.monotonic() - this.#splitOffAt >= SPLIT_SHOWN_MS) return []
     const message = `the server at ${this.#splitOff} was recovered or restored, while this node's servers still have a leader`
     const hint = "let the servers of both sides reach each other, and see `ovl status` there; or stop that server"
-    return [{ code: "cluster_split", message, hint, level: "warning" }]
+    return [newProblem("cluster_split", { message, hint, level: "warning" })]
   }
 
   close(): void {

@@ -1,7 +1,6 @@
 /** Warns where the published ports of a service from labels admit more clients than labels ask for, or have asked for. */
 import { type Access, accessChanges, accessWarnings } from "../../model/access.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { formatPublished } from "../../model/ports/port-mapping-text.ts"
 import { isLoopbackOnly } from "../../model/ports/port-mapping.ts"
 import {
@@ -16,6 +15,7 @@ import { labelSelectorText } from "../../model/services/selector.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { AgentContext } from "../components.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** How long `ovl status` names a limit that a member's labels have lifted, and that no other member asks for. */
 export const LIFTED_SHOWN_MS = 86_400_000

@@ -8,9 +8,7 @@ import type { Cluster } from "../../cluster/cluster.ts"
 import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { hasRuleLabels, missingRules, rulesOfLabels } from "../../model/rules/from-labels.ts"
-import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { workloadKey, workloadOf } from "../../model/workloads/workload-name.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { AgentContext } from "../components.ts"
@@ -18,6 +16,7 @@ import { selectEndpoints } from "../../model/services/members.ts"
 import { bareIp, parseIp } from "../../model/addresses/ip.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { isDnsSelector, isNameSelector, OUTSIDE_SELECTOR } from "../../model/services/selector.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The delay before a pass. It is short, because a new container's first DNS answers wait for its rules. */
 const PASS_DELAY_MS = 5
@@ -153,11 +152,11 @@ function onOpenNetworks({ workload, tenant, labels }: EndpointRecord, networks: 
   const { name } = networks[0]!
   const message = `labels ovl.rule.* of ${workload} limit nothing: network ${name} needs no rule to ${open[0]!.to}`
   const hint = `when all rules are there: ovl network update ${name} ${isDnsSelector(open[0]!.to) ? "--closed-egress" : "--closed"}`
-  return [problemOfTenant({ code: "label_protects_nothing", message, hint, level: "warning" }, tenant)]
+  return [newProblem("label_protects_nothing", { message, hint, tenant })]
 }
 
 function notApplied({ workload, tenant }: EndpointRecord, why: Pick<OvlError, "message" | "hint">): Problem {
   const message = `labels ovl.rule.* of ${workload} are not applied: ${why.message}`
   const hint = why.hint ?? "ovl keeps trying"
-  return problemOfTenant({ code: "rule_labels_ignored", message, hint, level: "warning" }, tenant)
+  return newProblem("rule_labels_ignored", { message, hint, tenant })
 }

@@ -8,7 +8,6 @@ import { Job, type JobResult } from "../../base/job.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import {
   definingMember,
   hasServiceLabels,
@@ -18,11 +17,11 @@ import {
   requestOfLabels,
 } from "../../model/services/from-labels.ts"
 import { withDefaults } from "../../model/services/settings.ts"
-import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { workloadKey, type WorkloadName, workloadOf } from "../../model/workloads/workload-name.ts"
 import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { AgentContext } from "../components.ts"
 import { LabelAccess } from "./label-access.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The delay before a pass. A pass reads all endpoints of this node, so changes within this time share one pass. */
 const PASS_DELAY_MS = 20
@@ -157,7 +156,7 @@ export class LabelServices {
 
 function notApplied({ name, tenant }: WorkloadName, why: string, hint = "ovl keeps trying"): Problem {
   const message = `the labels ovl.service.* of ${name} are not applied: ${why}`
-  return problemOfTenant({ code: "service_labels_ignored", message, hint, level: "warning" }, tenant)
+  return newProblem("service_labels_ignored", { message, hint, tenant })
 }
 
 function madeByUser(service: string): OvlError {

@@ -7,7 +7,6 @@ import type { Diagnostics } from "../../kernel/kernel.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { isSameVerdict, type Verdict } from "../../model/services/findings.ts"
 import { isWithdrawn, selectorOf, selects, whyNotReady, WORKLOAD_PAUSED } from "../../model/services/members.ts"
@@ -28,6 +27,7 @@ import { AcceptWatch } from "./accept-watch.ts"
 import { CheckHistory } from "./check-history.ts"
 import { probeAll, probeTargets } from "./member-probe.ts"
 import { UnservedPorts } from "./unserved-ports.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /**
  * The pause between two reports. Every write makes all nodes read the service's members, so a wave of results is sent
@@ -212,12 +212,10 @@ export class MemberChecks {
     return Array.from(stalled.take(PROBLEMS_MAX), ({ service, endpoint, result }) => {
       const { clusterState } = this.#deps
       const network = clusterState.nameOf("networks", service.networkId)
-      const problem: Problem = {
-        code: "service_member_stalled",
+      const problem: Problem = newProblem("service_member_stalled", {
         message: `member ${endpoint.name} of service ${service.name} on ${network} is slow, stopped or hangs: ${result!.output}`,
         hint: `resume or restart the program, or raise --check-timeout; \`ovl service inspect ${service.name}.${network}\` lists the other members`,
-        level: "warning",
-      }
+      })
       return problemOfTenant(problem, clusterState.networks.get(service.networkId)?.tenant)
     })
   }

@@ -9,7 +9,6 @@ import { isShortage } from "../../linux/errno.ts"
 import { type Family, familyOf } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Reach, Verdict } from "../../model/services/findings.ts"
 import { encodeHealth, type HealthPacket } from "../../model/services/health-packet.ts"
 import type { TransitState } from "../../model/services/ports.ts"
@@ -18,6 +17,7 @@ import type { AgentContext, Component } from "../components.ts"
 import type { StateFile } from "../host/state-file.ts"
 import { type PeerPath, peerPaths } from "./peer-paths.ts"
 import { ASK_TURNS, PeerState, TURN_MS } from "./peer-state.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The most hosts that a problem in the status names. */
 const NAMED_MAX = 5
@@ -116,7 +116,7 @@ export class PeerWatch implements Component {
     if (names.length === 0) return []
     const more = names.length > NAMED_MAX ? `, and ${names.length - NAMED_MAX} more` : ""
     const message = `hosts with members of services do not answer this node: ${names.slice(0, NAMED_MAX).join(", ")}${more}`
-    return [{ code: "service_host_silent", message, hint: "ovl service ls", level: "warning", about: { nodes: names } }]
+    return [newProblem("service_host_silent", { message, hint: "ovl service ls", about: { nodes: names } })]
   }
 
   close(): void {

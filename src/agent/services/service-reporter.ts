@@ -5,7 +5,6 @@
 import { Timer } from "../../base/clock.ts"
 import type { Measure } from "../../base/measures.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { lostFamily } from "../../model/services/families.ts"
 import { type Member, NOT_CHECKED } from "../../model/services/members.ts"
 import { healthSchema, type ServiceRecord } from "../../model/services/service.ts"
@@ -15,6 +14,7 @@ import type { ClusterStateReplica } from "../cluster-state/replica.ts"
 import type { AgentContext, BatchSource, Component } from "../components.ts"
 import { impossibleSelectorWarning } from "../../model/services/unusable-members.ts"
 import { parseSelector } from "../../model/services/selector.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The most services that get a problem of their own in the status. */
 const PROBLEMS_MAX = 10
@@ -115,7 +115,7 @@ export class ServiceReporter implements Component {
         const hint = service.fromLabels
           ? "give each project's service its own name with the label ovl.service.name"
           : "select the members by a label, or by a name that only one project has"
-        return [{ code: "service_projects_mixed", message, hint, level: "warning", tenant: this.#tenantOf(service) }]
+        return [newProblem("service_projects_mixed", { message, hint, tenant: this.#tenantOf(service) })]
       })
     return problems.take(PROBLEMS_MAX).toArray()
   }
@@ -143,9 +143,7 @@ export class ServiceReporter implements Component {
         const { network } = this.#names(service)
         const message = `service ${service.name} on ${network}: member ${member.endpoint.name} passes, but ${member.unserved!.why}`
         const hint = "make its program listen on all addresses: 0.0.0.0 or ::"
-        return [
-          { code: "service_member_unreachable", message, hint, level: "warning", tenant: this.#tenantOf(service) },
-        ]
+        return [newProblem("service_member_unreachable", { message, hint, tenant: this.#tenantOf(service) })]
       })
     return problems.take(PROBLEMS_MAX).toArray()
   }
@@ -160,15 +158,13 @@ export class ServiceReporter implements Component {
         .map(({ endpoint }) => clusterState.nameOf("nodes", endpoint.nodeId))
       const others = at === PROBLEMS_MAX - 1 ? unavailable.length - PROBLEMS_MAX : 0
       const message = `service ${service.name} on ${network}: ${whyUnavailable(members)}`
-      return {
-        code: "service_unavailable",
+      return newProblem("service_unavailable", {
         message: others > 0 ? `${message}; the same applies to ${others} more` : message,
         hint: `ovl service inspect ${service.name}.${network}`,
-        level: "warning",
         // A problem that counts further services gets no tenant, because the count includes all tenants' services.
         ...(others <= 0 && { tenant: this.#tenantOf(service) }),
         ...(nodes.length > 0 && { about: { nodes: [...new Set(nodes)] } }),
-      }
+      })
     })
   }
 

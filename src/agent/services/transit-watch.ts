@@ -5,7 +5,6 @@
 import type { Family } from "../../model/addresses/ip.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
 import { hiddenNamespace } from "../../model/kernel/dataplane.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { ServicePortState } from "../../model/services/ports.ts"
 import { GATEWAY_NUMBER, gatewayAddress, pairAddress, transitMac } from "../../model/services/transit.ts"
 import { TRANSIT_PORT_NAME } from "../../overlay/services/transits.ts"
@@ -14,6 +13,7 @@ import type { PublishedPorts } from "../dataplane/published-ports.ts"
 import type { HostProber } from "../forwarding/host-prober.ts"
 import { type CauseSearch, diagnosis } from "../observations/cause-search.ts"
 import { Monitor, type ProbeResult } from "../observations/monitor.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 export const TRANSIT_PROBE_MS = 10_000
 /** A port gets one probe for each local member, which leaves their turns as they were, but no more than this. */
@@ -65,11 +65,9 @@ export class TransitWatch implements Component {
     return [...this.#monitors].flatMap(([family, { failure }]): Problem[] => {
       if (!failure) return []
       return [
-        {
-          code: this.#passed.has(family) ? "service_member_unreachable" : "probe_dropped",
+        newProblem(this.#passed.has(family) ? "service_member_unreachable" : "probe_dropped", {
           ...diagnosis(failure.symptom, failure.cause, "look at this host's `nft list ruleset` and `ip rule`"),
-          level: "warning",
-        },
+        }),
       ]
     })
   }

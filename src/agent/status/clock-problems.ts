@@ -1,8 +1,8 @@
 /** Compares this host's clock with the leader's, by which tokens expire, and the leader's with other nodes'. */
-import type { Problem } from "../../model/nodes/node.ts"
 import { CHECK_CLOCKS, CLOCK_SKEW_MAX_MS } from "../../model/nodes/wall-clock.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The leader compares its clock with this many nodes, and `status` waits this long for them. */
 const COMPARED_NODES_MAX = 3
@@ -27,12 +27,10 @@ export function skewProblems({ leader, sent, received }: ClockReading, leaderNam
   if (difference === null) return []
   const leaderTime = new Date(leader).toISOString()
   return [
-    {
-      code: "clock_skew",
+    newProblem("clock_skew", {
       message: `this host's clock is ${difference} that of the leader ${leaderName}, which shows ${leaderTime}; tokens expire and backups are dated by the servers' clocks`,
       hint: `${CHECK_CLOCKS}; tokens that a wrong clock shows as expired then work again`,
-      level: "warning",
-    },
+    }),
   ]
 }
 
@@ -52,7 +50,7 @@ export async function leaderSkewProblems(
   })
   if (2 * differing.length <= asked.length) return []
   const message = `this host is the leader, by whose clock tokens expire, and its clock is ${differing.join(", and ")}`
-  return [{ code: "clock_skew", message, hint: CHECK_CLOCKS, level: "warning" }]
+  return [newProblem("clock_skew", { message, hint: CHECK_CLOCKS })]
 }
 
 /** Describes how this host's clock differs from another, or returns null. The duration of the call never counts. */

@@ -3,9 +3,9 @@ import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { CLUSTER_VERSION, listWithVersions, membersBefore } from "../../model/versions.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 type NetworkSubnets = Pick<NetworkRecord, "id" | "name" | "subnets">
 
@@ -45,12 +45,10 @@ function problemsOf(
 }
 
 function problem(workload: string, one: NetworkSubnets, two: NetworkSubnets, overlapText: string): Problem {
-  return {
-    code: "networks_overlap",
+  return newProblem("networks_overlap", {
     message: `workload ${workload} is on ${one.name} and ${two.name}, whose subnets overlap (${overlapText}): its traffic for the overlap reaches only one of them`,
     hint: "use one workload per network, or create a network without --subnet, which gets a free one",
-    level: "warning",
-  }
+  })
 }
 
 function describeOverlap(one: NetworkSubnets, two: NetworkSubnets): string | null {
@@ -69,11 +67,9 @@ export function versionProblems({ nodes }: Pick<ClusterState, "nodes">): Problem
   const older = membersBefore(members, CLUSTER_VERSION)
   const waiting = older.length === 0 ? "" : `; the features of ${CLUSTER_VERSION} wait for ${listWithVersions(older)}`
   return [
-    {
-      code: "versions_differ",
+    newProblem("versions_differ", {
       message: `nodes run different versions: ${versions.join(", ")}${waiting}`,
       hint: "`ovl version --cluster` shows the version of each node",
-      level: "warning",
-    },
+    }),
   ]
 }

@@ -8,7 +8,6 @@ import { dataDisk, testWrite, UNNAMED_FILE } from "../../linux/files/disk-thread
 import { isErrno, isShortage } from "../../linux/errno.ts"
 import { freeSpaceOf } from "../../linux/files/free-space.ts"
 import { stalledPaths } from "../../linux/files/stalled-writes.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import type { AgentContext } from "../components.ts"
 import { DATA_FILES } from "../host/data-files.ts"
@@ -16,6 +15,7 @@ import { workloadsDir } from "../host/run-dir.ts"
 import { Monitor, type ProbeResult } from "../observations/monitor.ts"
 import { awaitAnswer } from "../observations/probe-timeout.ts"
 import { spaceProblems } from "./host-problems.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const IDLE_MS = 60_000
 const WRITE_TIMEOUT_MS = 5_000
@@ -77,7 +77,7 @@ export class DirectoryWrites {
       message: `no workload can be started or changed: ${run.text}`,
       hint: run.hint,
     }
-    return [...(ofRun ? [{ code: "dir_unusable", ...ofRun, level: "error" } as const] : []), ...this.#dataProblems()]
+    return [...(ofRun ? [newProblem("dir_unusable", ofRun)] : []), ...this.#dataProblems()]
   }
 
   close(): void {
@@ -93,12 +93,12 @@ export class DirectoryWrites {
     const fault = stalled === undefined ? refusal : stallOf(stalled)
     const ofSpace = spaceProblemsOf(this.#dataDir)
     if (fault?.kind === "stalled")
-      return [{ code: "disk_not_responding", message: fault.text, hint: fault.hint, level: "error" }, ...ofSpace]
+      return [newProblem("disk_not_responding", { message: fault.text, hint: fault.hint }), ...ofSpace]
     // `ofSpace` reports a disk without free bytes, and ends at once when it has some.
     if (!fault || fault.kind === "full") return ofSpace
     const message = `this node cannot save its state, which a restart of the daemon and restart policies need: ${fault.text}`
     const code = fault.kind === "read_only" ? "data_read_only" : "data_unusable"
-    return [{ code, message, hint: fault.hint, level: "warning" }, ...ofSpace]
+    return [newProblem(code, { message, hint: fault.hint }), ...ofSpace]
   }
 }
 

@@ -2,7 +2,7 @@
 import { X509Certificate } from "node:crypto"
 import type { Clock } from "../../base/clock.ts"
 import type { Diagnostics } from "../../kernel/kernel.ts"
-import type { Problem } from "../../model/nodes/node.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const DISK_FULL_BYTES = 4_194_304
 /**
@@ -30,9 +30,7 @@ export function hostProblems(identity: { caPem: string; certPem: string }, clock
 }
 
 export function shortageProblems(host: Pick<Diagnostics, "shortages">): Problem[] {
-  return host
-    .shortages()
-    .map(({ code, text, hint }) => ({ code, message: text, hint, level: "warning", cause: { id: code } }))
+  return host.shortages().map(({ code, text, hint }) => newProblem(code, { message: text, hint, cause: { id: code } }))
 }
 
 export function spaceProblems(dataDir: string, diskBytes: number, freeBytes: number): Problem[] {
@@ -41,24 +39,22 @@ export function spaceProblems(dataDir: string, diskBytes: number, freeBytes: num
   if (diskBytes === 0) return []
   if (freeBytes < DISK_FULL_BYTES) {
     const message = `the disk of ${dataDir} is full: changes that need space are refused`
-    return [{ code: "disk_full", message, hint, level: "warning" }]
+    return [newProblem("disk_full", { message, hint })]
   }
   if (freeBytes >= Math.min(DISK_LOW_BYTES, diskBytes * DISK_LOW_SHARE)) return []
   const mib = (bytes: number) => Math.floor(bytes / 2 ** 20)
   const message = `the disk of ${dataDir} is nearly full: ${mib(freeBytes)} of ${mib(diskBytes)} MiB are free`
-  return [{ code: "disk_low", message, hint, level: "warning" }]
+  return [newProblem("disk_low", { message, hint })]
 }
 
 function certificateProblems(end: Date, now: number): Problem[] {
   if (end.getTime() - now > CERTIFICATE_WARNING_MS) return []
   const when = `${end.getTime() < now ? "expired" : "expire"} on ${end.toISOString().slice(0, 10)}`
   return [
-    {
-      code: "certificate_expiring",
+    newProblem("certificate_expiring", {
       message: `the cluster's certificates ${when}; after that day, nodes cannot connect to servers`,
       hint: "check this host's clock; if it is right: `ovl authority rotate`",
-      level: "warning",
-    },
+    }),
   ]
 }
 
@@ -70,11 +66,9 @@ function startProblems(start: Date, now: number): Problem[] {
   if (start.getTime() <= now) return []
   const times = `begins at ${start.toISOString()}, but this host's clock shows ${new Date(now).toISOString()}`
   return [
-    {
-      code: "certificate_not_valid",
+    newProblem("certificate_not_valid", {
       message: `this node's certificate or its authority ${times}; until then, nodes cannot connect to servers`,
       hint: "correct this host's clock; if it is right, a wrong one has signed: run `ovl authority rotate` on the leader, leave out the nodes that it names, and join them again",
-      level: "warning",
-    },
+    }),
   ]
 }

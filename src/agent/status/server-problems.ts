@@ -5,12 +5,13 @@ import { listOf } from "../../base/name-list.ts"
 import { MEMBER_LAG_MAX_ENTRIES } from "../../base/limits.ts"
 import { isOfOtherAuthority } from "../../base/matched-texts.ts"
 import { joinCommand, startOnceAs } from "../../linux/host/installed-service.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { RaftServerView, RaftView } from "../../model/store/raft.ts"
 import { HistoryRefusal } from "../../transport/session/session-errors.ts"
 import type { Diagnosis } from "../observations/cause-search.ts"
 import { lostNodeIds, lostNodeTexts } from "./lost-nodes.ts"
 import type { StatusFacts } from "./status-facts.ts"
+import { newProblem, type Problem, problemFromError } from "../../model/problem.ts"
 
 type ServerFacts = Pick<
   StatusFacts,
@@ -19,7 +20,7 @@ type ServerFacts = Pick<
 
 export function serverProblems(facts: ServerFacts): Problem[] {
   const failure = facts.here?.failure
-  if (failure) return [{ code: failure.code, message: failure.message, hint: failure.hint, level: "error" }]
+  if (failure) return [problemFromError(failure, "error")]
   const etcd = facts.info?.etcd?.problems ?? []
   return [...etcd, ...(facts.info?.leader ? memberProblems(facts) : [noLeader(facts)])]
 }
@@ -27,14 +28,14 @@ export function serverProblems(facts: ServerFacts): Problem[] {
 function memberProblems(facts: ServerFacts): Problem[] {
   const lost = lostVoters(facts)
   const { servers } = facts
-  if (!servers) return lost.map((voter) => ({ ...voterProblem(facts, voter, null), level: "error" }))
+  if (!servers) return lost.map((voter) => voterProblem(facts, voter, null))
   const voters = votersOf(servers)
   const isEmbedded = servers.store === undefined
   const running = voters.filter(({ state }) => state !== "failed")
   const stalled = running.filter(({ stalledMs }) => stalledMs !== undefined)
   const spare = voters.length - lost.length - stalled.length - (isEmbedded ? majority(voters.length) : 1)
   return [
-    ...lost.map((voter): Problem => ({ ...voterProblem(facts, voter, spare), level: "error" })),
+    ...lost.map((voter) => voterProblem(facts, voter, spare)),
     ...stalled.map((voter) => stalledProblem(voter, spare)),
     ...running.flatMap(roomProblems),
     ...servers.servers
@@ -88,7 +89,7 @@ function voterProblem(
   { servers, lostNode }: ServerFacts,
   { id, name, address, silentMs, unreachable }: LostVoter,
   spare: number | null,
-): Omit<Problem, "level"> {
+): Problem {
   const silence = silentMs === null ? "does not respond" : `has not responded for ${duration(silentMs)}`
   // On etcd, a server without a lease may still run, but be unable or refuse to use etcd. It may then have changes that
   // no other server has, so the hint also points to its `status`.
@@ -102,7 +103,7 @@ function voterProblem(
   const lost = isOtherAuthority ? undefined : lostNode?.(id)
   // A server keeps its lease in etcd without any connection to other servers.
   const found = lost && servers?.store ? { ...lost, connections: undefined } : lost
-  return { code: "voter_lost", about: { nodes: [name] }, ...lostNodeTexts(found, { name, symptom, ifDown }) }
+  return newProblem("voter_lost", { about: { nodes: [name] }, ...lostNodeTexts(found, { name, symptom, ifDown }) })
 }
 
 /** Describes how many more failures the cluster tolerates. `spare` is that number of voters, or null if unknown. */
@@ -114,12 +115,10 @@ function tolerance(spare: number | null): string {
 
 function stalledProblem({ name, address, stalledMs = 0, noRoomFor }: RaftServerView, spare: number): Problem {
   const cause = noRoomFor ? ": its disk is full" : ""
-  return {
-    code: "voter_stalled",
+  return newProblem("voter_stalled", {
     message: `server ${name} (${address}) has stored no change for ${duration(stalledMs)}${cause}${tolerance(spare)}`,
     hint: `${noRoomFor ? "free space on" : "check"} the disk of its data directory; it then catches up by itself`,
-    level: "error",
-  }
+  })
 }
 
 function roomProblems({ name, noRoomFor, refuses, stalledMs }: RaftServerView): Problem[] {
@@ -128,11 +127,11 @@ function roomProblems({ name, noRoomFor, refuses, stalledMs }: RaftServerView): 
   if (refuses) {
     const refused = refuses === "keys" ? "writes of keys and new sessions" : "all changes except deletions"
     const hint = `delete keys, or ${free}; no restart is needed`
-    return [{ code: "store_full", message: `${full}: the cluster refuses ${refused}`, hint, level: "error" }]
+    return [newProblem("store_full", { message: `${full}: the cluster refuses ${refused}`, hint })]
   }
   if (!noRoomFor || stalledMs !== undefined) return []
   const message = `${full}: it stops storing changes when its reserve is used up`
-  return [{ code: "disk_low", message, hint: free, level: "warning" }]
+  return [newProblem("disk_low", { message, hint: free })]
 }
 
 function ifDiskIsMissing(server: string): string {
@@ -159,11 +158,11 @@ function lags({ state, lag, stalledMs }: RaftServerView): boolean {
 function learnerProblem(facts: ServerFacts, { id, name, lag, state, progress, noRoomFor }: RaftServerView): Problem {
   const where = state === "failed" ? "does not respond" : `is ${lag} entries behind`
   const symptom = `server ${name} has no vote yet: it ${where}${progress === "snapshot" ? " and is loading a snapshot" : ""}`
-  const problem = { code: "learner_lagging", level: "warning" } as const
   const ifDown = `if it is not running, start its daemon, or remove it with its endpoints: \`ovl raft rm ${name}\``
-  if (state === "failed") return { ...problem, ...lostNodeTexts(facts.lostNode?.(id), { name, symptom, ifDown }) }
+  if (state === "failed")
+    return newProblem("learner_lagging", lostNodeTexts(facts.lostNode?.(id), { name, symptom, ifDown }))
   const hint = `${noRoomFor ? "free space on its disk; " : ""}it becomes a voter automatically when it has caught up`
-  return { ...problem, message: symptom, hint }
+  return newProblem("learner_lagging", { message: symptom, hint })
 }
 
 /** Returns the part of a hint that makes a server of a client, or an empty text if no client is fit. */
@@ -177,21 +176,17 @@ function countProblems(voters: readonly RaftServerView[], { servers }: RaftView,
   const hasNonVoters = servers.length > voters.length
   if (voters.length === 1 && !hasNonVoters)
     return [
-      {
-        code: "single_server",
+      newProblem("single_server", {
         message: "there is only one server: if its disk is lost, so is the cluster",
         hint: `add two: \`ovl node add --server USER@HOST...\`${orPromote}; or save backups: \`ovl backup save FILE\``,
-        level: "warning",
-      },
+      }),
     ]
   if (voters.length % 2 === 1 || hasNonVoters) return []
   return [
-    {
-      code: "even_voters",
+    newProblem("even_voters", {
       message: `${voters.length} voting servers tolerate no more failures than ${voters.length - 1}`,
       hint: `add a server, or remove one${orPromote}`,
-      level: "warning",
-    },
+    }),
   ]
 }
 
@@ -221,7 +216,7 @@ function otherHistory({ code, message }: HistoryRefusal, isServer: boolean): Pro
     ? rejoinHint({ tokenOn: "a server of that cluster", joinOn: "this host", address: "SERVER" })
     : "existing traffic continues; start a server of the recovered cluster, or check the connection to it"
   const what = isServer ? "the cluster rejects this node" : "only a server from before a recovery answers"
-  return { code, message: `${what}: ${message}`, hint, level: "error" }
+  return newProblem(code, { message: `${what}: ${message}`, hint, level: "error" })
 }
 
 const WHY_NO_MEMBER = "; it was removed, or it joined after the backup or snapshot from which the servers continue"

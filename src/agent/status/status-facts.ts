@@ -3,7 +3,7 @@ import type { ComponentName } from "../components.ts"
 import type { OvlError } from "../../base/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { ClockReading } from "./clock-problems.ts"
-import type { CniView, NodeView, PathView, Problem } from "../../model/nodes/node.ts"
+import type { CniView, NodeView, PathView } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import type { RaftView } from "../../model/store/raft.ts"
 import type { ClusterInfo } from "../../cluster/cluster.ts"
@@ -11,6 +11,7 @@ import type { ReplicationStatus } from "../../store/replication.ts"
 import type { TunnelView } from "../../model/tunnel/schemas.ts"
 import type { KernelHealth } from "../dataplane/kernel-health.ts"
 import type { LostNode } from "../reachability/peer-causes.ts"
+import type { Problem } from "../../model/problem.ts"
 
 export interface StatusFacts {
   nodeId: string

@@ -1,7 +1,7 @@
 /** `ovl status`: this node's and the cluster's health first, then facts. */
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { daemonAction } from "../../linux/host/installed-service.ts"
-import { type ForwardingView, healthOf, type Problem, type StatusView } from "../../model/nodes/node.ts"
+import { type ForwardingView, healthOf, type StatusView } from "../../model/nodes/node.ts"
 import { sortedObservations } from "../../model/nodes/observation.ts"
 import { attributeCauses, faultsOf, withPeerCause } from "../../model/nodes/problem-causes.ts"
 import { type ClockReading, leaderSkewProblems, skewProblems } from "./clock-problems.ts"
@@ -21,6 +21,7 @@ import type { Identity } from "../host/identity.ts"
 import type { Health, LocalNode } from "../node-api.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { raisedVersion } from "../../model/versions.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The sources of problems that `statusView` derives from the facts, beside the components. */
 type DerivedSource = "quorum" | "clocks" | "kernel" | "networkMtus" | "clusterState"
@@ -226,25 +227,22 @@ function lossProblems({ info, components }: StatusFacts): Problem[] {
 function tokenProblems({ here, info }: StatusFacts): Problem[] {
   if (!here || info?.leader) return []
   return [
-    {
-      code: "tokens_outdated",
+    newProblem("tokens_outdated", {
       message: "without a leader this server's tokens may be outdated: it accepts those that were revoked since",
       hint: `if a token is exposed, ${daemonAction("stop")} until it can reach the other servers`,
-      level: "warning",
-    },
+    }),
   ]
 }
 
 export function kernelProblems(facts: Pick<StatusFacts, "kernel">): Problem[] {
   const notInSync = facts.kernel.problems.map(
-    ({ message, since, hint, networkId }): Problem => ({
-      code: "kernel_not_in_sync",
-      message,
-      since,
-      ...(networkId && { about: { networkId } }),
-      hint: hint ? `${hint}; ovl retries automatically` : "ovl retries automatically; the daemon's log has details",
-      level: "error",
-    }),
+    ({ message, since, hint, networkId }): Problem =>
+      newProblem("kernel_not_in_sync", {
+        message,
+        since,
+        ...(networkId && { about: { networkId } }),
+        hint: hint ? `${hint}; ovl retries automatically` : "ovl retries automatically; the daemon's log has details",
+      }),
   )
   return [...notInSync, ...facts.kernel.conflicts]
 }
@@ -266,13 +264,7 @@ function mtuProblems({ clusterState }: StatusFacts): Problem[] {
         : ["between some of its nodes it uses WireGuard, which carries", "larger packets are fragmented or refused:"]
     const message = `network ${name} has an MTU of ${mtu}, but ${cause} ${fits}`
     return [
-      {
-        code: "network_too_wide",
-        message,
-        hint: `${remedy} create the network again without --mtu`,
-        level: "warning",
-        tenant,
-      },
+      newProblem("network_too_wide", { message, hint: `${remedy} create the network again without --mtu`, tenant }),
     ]
   })
 }
@@ -284,14 +276,14 @@ function nodeProblems(facts: StatusFacts): Problem[] {
     .filter(
       (node) => node.state === "member" && !clusterState.alive.has(node.id) && !isReportedAsServer(facts, node.id),
     )
-    .map((node) => ({
-      code: "node_failed",
-      about: { nodes: [node.name] },
-      ...lostNodeTexts(facts.lostNode?.(node.id), {
-        name: node.name,
-        symptom: `node ${node.name} (${node.address}) does not respond`,
-        ifDown: `if it is not running, start its daemon, or remove it with its endpoints: \`ovl node rm ${node.name}\``,
+    .map((node) =>
+      newProblem("node_failed", {
+        about: { nodes: [node.name] },
+        ...lostNodeTexts(facts.lostNode?.(node.id), {
+          name: node.name,
+          symptom: `node ${node.name} (${node.address}) does not respond`,
+          ifDown: `if it is not running, start its daemon, or remove it with its endpoints: \`ovl node rm ${node.name}\``,
+        }),
       }),
-      level: "warning",
-    }))
+    )
 }

@@ -2,11 +2,11 @@
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import type { AgentContext, BatchSource } from "../components.ts"
 import { Monitor, type ProbeResult } from "../observations/monitor.ts"
 import { awaitAnswer } from "../observations/probe-timeout.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The time between two probes while nothing is written. Each write of a probe is an entry in Raft's log. */
 export const STORE_IDLE_MS = 600_000
@@ -71,7 +71,7 @@ export class StoreWrites {
     const { failure } = this.#monitor
     if (failure === null) return []
     const hint = "see `ovl status` and the daemon's log on the leader, and check the disks of the servers, or etcd"
-    return [{ code: "store_not_writable", message: failure.symptom, hint, level: "error" }]
+    return [newProblem("store_not_writable", { message: failure.symptom, hint })]
   }
 
   close(): void {

@@ -5,11 +5,11 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { OvlError } from "../../base/errors.ts"
 import { ManualClock } from "../../base/manual-clock.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { clusterStateOf, NODE_1, nodeRecord } from "../../overlay/fixture.ts"
 import { passTime } from "../observations/test-time.ts"
 import { DirectoryWrites } from "./directory-writes.ts"
 import { mergeStoreFindings, STORE_IDLE_MS, StoreWrites } from "./store-writes.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const NEVER = () => new Promise<void>(() => {})
 const codesOf = (problems: Problem[]) => problems.map(({ level, code }) => `${level} ${code}`)

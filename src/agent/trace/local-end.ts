@@ -17,7 +17,7 @@ import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint
 import { isGuest, managedNamespace } from "../../model/endpoints/endpoint-kind.ts"
 import { hasNoSubnet, type NetworkRecord } from "../../model/networks/network.ts"
 import { isSecureAmong } from "../../model/tunnel/paths.ts"
-import type { PathView, Problem } from "../../model/nodes/node.ts"
+import type { PathView } from "../../model/nodes/node.ts"
 import type { ObservedNetwork, ObservedRoute } from "../../model/kernel/observed.ts"
 import { isRouter } from "../../model/routing/router-routes.ts"
 import { isInTunnelRange, TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
@@ -31,6 +31,7 @@ import { networkPath, workedAround } from "../reachability/path-reports.ts"
 import type { Paths } from "../reachability/paths.ts"
 import type { TunnelManager } from "../tunnel/tunnel-manager.ts"
 import { namespaceSource } from "../../model/wireguard/client-namespace.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The most tap devices that are watched for the packet that a guest forwards. */
 const GUEST_EXITS_MAX = 64

@@ -1,7 +1,7 @@
 /** Describes the path to each peer, the reason why a path is down, and the tunnel's metrics. The functions are pure. */
 import type { Measure } from "../../base/measures.ts"
 import { narrowRemedyText } from "../../base/matched-texts.ts"
-import type { PathView, Problem } from "../../model/nodes/node.ts"
+import type { PathView } from "../../model/nodes/node.ts"
 import { isLinkEndpoint, isRelayed, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { passthroughPort } from "../../model/tunnel/passthrough.ts"
 import { type TunnelPath, type TunnelPeerView, tunnelPathSchema } from "../../model/tunnel/schemas.ts"
@@ -17,6 +17,7 @@ import {
 } from "../../overlay/tunnel/topology.ts"
 import { type Path, RANK, rankOf } from "./pair-paths.ts"
 import { installWireguardOn } from "../../model/diagnostics/probe.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** A peer without a session counts as down after this time, which includes WireGuard's first retry. */
 const CONNECTING_MAX_MS = 6_000
@@ -172,13 +173,13 @@ export function peerProblems(
   isCutOff: (nodeId: string) => boolean,
 ): Problem[] {
   const missing = topology.unreachable.map(
-    (name): Problem => ({
-      code: "tunnel_missing",
-      message: `node ${name} cannot be reached: it has no WireGuard tunnel`,
-      hint: installWireguardOn(name),
-      level: "error",
-      peer: name,
-    }),
+    (name): Problem =>
+      newProblem("tunnel_missing", {
+        message: `node ${name} cannot be reached: it has no WireGuard tunnel`,
+        hint: installWireguardOn(name),
+        peer: name,
+        level: "error",
+      }),
   )
   const alive = statuses.filter(({ peer }) => peer.alive)
   const problemsOfPeer = (status: PeerStatus) =>
@@ -197,13 +198,13 @@ function problemsOf(topology: Topology, status: PeerStatus, isCutOff: boolean): 
   const way = isLinkEndpoint(status.observed.endpoint ?? "") ? "a TLS link" : pathText(peerView(topology, status))
   const detour = `frames to node ${name} go by ${way}: ${relayed?.why}`
   const problems: Problem[] = relayed?.isFault
-    ? [{ code: "path_relayed", message: detour, hint: relayed.hint, level: "warning" }]
+    ? [newProblem("path_relayed", { message: detour, hint: relayed.hint })]
     : []
   if (status.loss !== "full-size") return problems
   const remedy = narrowMtu === null ? "" : `; ${narrowRemedyText(narrowMtu)}`
   const message = `full-size frames (MTU ${mtu}) in the tunnel to node ${name} are lost, small ones pass${remedy}`
   const hint = "set the MTU of the network between the hosts on their network interfaces, and ovl follows"
-  return [...problems, { code: "tunnel_mtu", message, hint, level: "warning" }]
+  return [...problems, newProblem("tunnel_mtu", { message, hint })]
 }
 
 /**

@@ -8,7 +8,7 @@ import type { Measure } from "../../base/measures.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import { TUNNEL_DEVICE } from "../../model/tunnel/addresses.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
 import {
@@ -42,6 +42,7 @@ import type { TlsLinks } from "./tls-links.ts"
 import { Tunnel } from "./tunnel.ts"
 import type { RequestAnswer, RequestParams } from "../../model/diagnostics/requests.ts"
 import { transitOf } from "../../model/services/transit.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The time to the next reconcile of the tunnel after a failed one. It doubles up to the maximum. */
 const RETRY_MIN_MS = 200

@@ -1,7 +1,6 @@
 /** The running tunnel of a node: each reconcile brings its devices in step with the topology and checks the paths. */
 import type { Kernel } from "../../kernel/kernel.ts"
 import { bootId } from "../../linux/process/process.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { isRelayed, STANDBY_DEVICE, STANDBY_PORT, TUNNEL_DEVICE, TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import { PASSTHROUGH_PORTS } from "../../model/tunnel/passthrough.ts"
 import type { TunnelFacts, TunnelView } from "../../model/tunnel/schemas.ts"
@@ -23,6 +22,7 @@ import { isSettling, pathOf, type PeerStatus, peerView } from "./peer-status.ts"
 import { RelayBindings } from "./relay-bindings.ts"
 import { TunnelSockets } from "./sockets.ts"
 import type { TlsLinks } from "./tls-links.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /**
  * The time between two reconciles of the tunnel while a peer is connecting, while paths are watched, and otherwise. The
@@ -300,7 +300,7 @@ export class Tunnel {
       },
     ]
     return parts.flatMap(({ why, effect, hint }): Problem[] =>
-      why === null ? [] : [{ code: "tunnel_slow", message: `${effect}: ${why}`, hint, level: "warning" }],
+      why === null ? [] : [newProblem("tunnel_slow", { message: `${effect}: ${why}`, hint })],
     )
   }
 

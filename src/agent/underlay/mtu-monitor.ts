@@ -7,12 +7,13 @@ import { asOvlError } from "../../base/errors.ts"
 import { MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import { isNeverPlain } from "../../model/tunnel/paths.ts"
 import type { PathMtu } from "../../model/kernel/observed.ts"
 import { underlayMtu } from "../../overlay/egress-ipv4.ts"
 import type { Cluster } from "../../cluster/cluster.ts"
 import type { AgentContext } from "../components.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const MTU_CHECK_INTERVAL_MS = 2_000
 /** The most paths in one check. If there are more nodes, they take turns. */
@@ -60,12 +61,10 @@ export class MtuMonitor {
       const node = clusterState.nodes.get(id)
       if (refused === null || refused >= mtu || node?.state !== "member") return []
       return [
-        {
-          code: "path_too_narrow",
+        newProblem("path_too_narrow", {
           message: `the path to node ${node.name} (${node.address}) has an MTU of ${refused}, this host uses ${mtu}`,
           hint: `set it on the route (ip route replace ${node.address} ... mtu ${refused}) or lower the device's MTU`,
-          level: "warning",
-        },
+        }),
       ]
     })
   }

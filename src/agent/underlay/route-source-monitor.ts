@@ -6,10 +6,10 @@ import { aligned, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import { restartWith } from "../../linux/host/installed-service.ts"
 import { familyOf } from "../../model/addresses/ip.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { AgentContext } from "../components.ts"
 import { deviceWithAddress } from "./choose-vtep.ts"
 import { type RouteKernel, routeSource, vtepToward } from "./route-source.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const CHECK_INTERVAL_MS = 60_000
 /** A check connects to the servers, so its result is kept this long unless the addresses or routes change. */
@@ -73,12 +73,10 @@ export class RouteSourceMonitor {
       if (other === null) continue
       const device = deviceWithAddress(kernel.hostFacts(), own)
       if (device === null || device === other.underlay.device) return null
-      return {
-        code: "address_off_route",
+      return newProblem("address_off_route", {
         message: `this node advertises ${own} on ${device}, but reaches server ${server.name} (${server.address}) from ${other.address} on ${other.underlay.device}: its workloads' traffic may bypass that network`,
         hint: `${restartWith("advertise", other.address)}; --advertise ${own} keeps the address without this warning`,
-        level: "warning",
-      }
+      })
     }
     return null
   }

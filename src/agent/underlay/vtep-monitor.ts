@@ -12,7 +12,7 @@ import type { AgentContext } from "../components.ts"
 import type { UnderlayDevice } from "../../model/nodes/underlay-device.ts"
 import { describeDevice, deviceWithAddress, replacementAddress, VTEP_RETRY_MS, VTEP_SETTLE_MS } from "./choose-vtep.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import type { Problem } from "../../model/nodes/node.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /**
  * How long the node's address family must be missing before it takes the other family. DHCP is often slower than SLAAC.
@@ -66,12 +66,10 @@ export class VtepMonitor {
       ? `bring up ${this.#underlay.device}, which had the address`
       : "add the address to an interface"
     return [
-      {
-        code: "vtep_missing",
+      newProblem("vtep_missing", {
         message: `no interface of this host has this node's address ${this.#address}`,
         hint: `${remedy}, or ${restartWith("advertise", "ADDR")}`,
-        level: "error",
-      },
+      }),
     ]
   }
 

@@ -7,7 +7,7 @@ import { addressesOf, type AttachSpec, type EndpointRecord, isOfWorkload } from 
 import { isWireguardClient, WIREGUARD_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import { mappingsOverlap, parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { wireguardMissing } from "../../model/tunnel/wireguard.ts"
 import { udpPort } from "../../model/wireguard/client-namespace.ts"
@@ -25,6 +25,7 @@ import { waitAtMost } from "../../base/clock.ts"
 import { resolveHost } from "../../transport/resolve.ts"
 import { isReachableAddress } from "../../model/nodes/node-addresses.ts"
 import { expiryOf } from "./client-expiry.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** WireGuard's customary port, and how many are tried from there on. */
 const FIRST_PORT = 51_820

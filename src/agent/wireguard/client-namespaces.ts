@@ -8,7 +8,6 @@ import { asOvlError, OvlError } from "../../base/errors.ts"
 import { KeyedQueue } from "../../base/keyed-queue.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { clientNamespacePath } from "../../model/endpoints/daemon-namespaces.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { clientDeviceName, type ClientNamespaceState } from "../../model/wireguard/client-namespace.ts"
@@ -20,6 +19,7 @@ import type { DaemonNamespaces } from "../namespaces/daemon-namespaces.ts"
 import { outdatedServers } from "./outdated-servers.ts"
 import type { ServerConfigs } from "./server-configs.ts"
 import { expiryOf } from "./client-expiry.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** How often the devices are checked. The kernel reports neither a change of peers nor the exit of wireguard-go. */
 const CHECK_INTERVAL_MS = 10_000
@@ -170,7 +170,7 @@ export class ClientNamespaces {
       if (failure) {
         const message = `WireGuard clients of network ${network.name}: ${failure.message}`
         const symptom = `WireGuard clients of network ${network.name} are not served`
-        problems.push({ code: "wireguard_failed", message, symptom, hint: failure.hint, level: "error" })
+        problems.push(newProblem("wireguard_failed", { message, symptom, hint: failure.hint }))
       }
       return problems.map((problem) => problemOfTenant(problem, network.tenant))
     })

@@ -1,10 +1,11 @@
 /** Warnings about WireGuard clients whose files have another key or address than their node. */
 import { listOf } from "../../base/name-list.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import { formatEndpoint } from "../../model/tunnel/wireguard.ts"
 import { hasFormerAddress, type ServerConfig } from "../../model/wireguard/server-config.ts"
 import { keyPairOf } from "../../transport/wireguard-keys.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** Returns the warnings of `ovl status` about one network's clients on this node. */
 export function outdatedServers(
@@ -39,14 +40,12 @@ function endpointDiffers(clients: readonly EndpointRecord[], what: string, netwo
   const names = clients.map((each) => `${each.name} (${endpointLine(each)})`).sort()
   const message = `the files of these WireGuard clients have ${what}: ${listOf(names)}`
   const hint = `if a client cannot connect, copy Endpoint from \`ovl attach --network ${network} --wireguard NAME\``
-  return [{ code: "wireguard_endpoint_differs", message, hint, level: "warning" }]
+  return [newProblem("wireguard_endpoint_differs", { message, hint })]
 }
 
 function keyLost(name: string, network: string): Problem {
-  return {
-    code: "wireguard_key_lost",
+  return newProblem("wireguard_key_lost", {
     message: `the file of WireGuard client ${name} has a key that this node has lost`,
     hint: `ovl attach --network ${network} --wireguard ${name}`,
-    level: "warning",
-  }
+  })
 }

@@ -17,10 +17,10 @@ import {
   SIGSTOP,
   SIGTERM,
 } from "../../linux/process/process.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { processesInCgroups } from "./cgroup.ts"
 import { type FinalExit, readCommandState, readExit, readFinalExit, type WorkloadRecord } from "./record.ts"
 import { killedProblem } from "./workload-errors.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The supervisor writes the exit file shortly after the command's end. */
 const EXIT_FILE_WAIT_MS = 200

@@ -4,12 +4,12 @@ import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { networkNotSecure } from "../endpoints/secure-successor.ts"
 import { isNamed } from "./network-references.ts"
 import type { NetworkReference, WorkloadRecord } from "./record.ts"
 import { lostProtections } from "../../model/access.ts"
+import { newProblem, type Problem, problemFromError } from "../../model/problem.ts"
 
 /** The reason why a workload does not join a network by itself. */
 type Obstacle = "gone" | "not secure" | "not closed" | "egress open" | "not internal" | "overlap"
@@ -116,7 +116,7 @@ function networkNotInternal(workload: string, network: string, accept: string): 
 /** The warning of `ovl status`. There is none for a network that the workload is about to join. */
 export function missingNetworkProblems({ name: workload, status }: WorkloadRecord, missing: MissingNetwork): Problem[] {
   const refusal = refusalOf(workload, missing, status === "running")
-  if (refusal) return [problemOf(refusal, "warning")]
+  if (refusal) return [problemFromError(refusal, "warning")]
   if (missing.obstacle === null) return []
   const { name } = missing.reference
   const giveUp = `\`ovl network disconnect ${name} ${workload}\` removes that network from the workload`
@@ -127,5 +127,5 @@ export function missingNetworkProblems({ name: workload, status }: WorkloadRecor
       ? ["which no longer exists", `${joins} when ${name} is created again${options && ` with ${options}`}`]
       : ["which overlaps another of its networks", `${joins} when it is disconnected from the other one`]
   const message = `${status === "running" ? "" : "stopped "}workload ${workload} waits for network ${name}, ${why}`
-  return [{ code: "workload_incomplete", level: "warning", message, hint: `${remedy}; ${giveUp}` }]
+  return [newProblem("workload_incomplete", { message, hint: `${remedy}; ${giveUp}` })]
 }

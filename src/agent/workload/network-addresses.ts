@@ -3,8 +3,8 @@ import { bareIp, canonicalIp } from "../../model/addresses/ip.ts"
 import { subnetOfAddress } from "../../model/addresses/network-subnets.ts"
 import { addressesOf, type EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses } from "./record.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 type Addresses = NonNullable<NetworkReference["last"]>
 
@@ -52,5 +52,5 @@ export function changedAddresses(
   if (lost.length === 0) return []
   const has = now.join(" and ") || "no address"
   const message = `workload ${endpoint.workload} has ${has} on ${network}: ${lost.join(" and ")} is not available any more`
-  return [{ code: "workload_address_changed", level: "warning", message, hint }]
+  return [newProblem("workload_address_changed", { message, hint })]
 }

@@ -7,12 +7,12 @@ import { bareAddresses, type EndpointRecord } from "../../model/endpoints/endpoi
 import { CONTAINER_EGRESS_IFNAME } from "../../model/kernel/dataplane.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { droppedRouteWarnings, hasDefaultRoute, isDefaultRoute } from "../../model/routing/router-routes.ts"
 import { mayServe, tenantOf } from "../../model/tenants/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import { heldBy } from "./network-addresses.ts"
 import { type NetworkReference, NOTHING_REQUESTED, type RequestedAddresses, type WorkloadRecord } from "./record.ts"
+import type { Problem } from "../../model/problem.ts"
 
 export function referenceTo(network: NetworkRecord): Omit<NetworkReference, "requested"> {
   const { id, name, secure, closed, closedEgress, internal, subnets } = network

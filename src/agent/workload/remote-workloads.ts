@@ -6,7 +6,7 @@ import { KeyedQueue } from "../../base/keyed-queue.ts"
 import { randomHex } from "../../base/random.ts"
 import { limitedNode } from "../../cluster/nodes/errors.ts"
 import { REQUEST_NODES_MAX, type RequestResult } from "../../model/diagnostics/requests.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import { ALL_TENANTS, mayServe, tenantOf } from "../../model/tenants/tenant.ts"
 import type {
   TaskRequest,
@@ -17,6 +17,7 @@ import type {
 } from "../../model/workloads/workload-task.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** Pause before a task without progress is asked about again; doubled each time. */
 const POLL_MIN_MS = 20
@@ -180,7 +181,7 @@ function nodeSilent({ name }: NodeRecord, why: string): OvlError {
 
 function workloadsMissing({ name }: NodeRecord, why: string): Problem {
   const message = `the workloads of node ${name} are not known: ${why}`
-  return { code: "workload_node_silent", message, hint: "ovl node ls", level: "error", about: { nodes: [name] } }
+  return newProblem("workload_node_silent", { message, hint: "ovl node ls", about: { nodes: [name] } })
 }
 
 function taskLost(node: NodeRecord, { action, name }: WorkloadTask, why: string): OvlError {

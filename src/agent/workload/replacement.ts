@@ -6,7 +6,6 @@ import { checkProgram, ExecError } from "../../linux/process/exec.ts"
 import { type Access, accessChanges, accessWarnings } from "../../model/access.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { accessOfLabels } from "../../model/services/from-labels.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { supervisorOf } from "./command-processes.ts"
 import { WorkloadPaths, type WorkloadRecord } from "./record.ts"
 import { notStarted } from "./start-supervisor.ts"
@@ -14,6 +13,7 @@ import { workloadInForeground } from "./workload-errors.ts"
 import type { WorkloadLifecycle } from "./workload-lifecycle.ts"
 import type { WorkloadOptions } from "./workload-options.ts"
 import type { WorkloadTable } from "./workload-table.ts"
+import type { Problem } from "../../model/problem.ts"
 
 interface Parts extends Pick<WorkloadOptions, "catchUp" | "clusterState" | "endpoints" | "runDir"> {
   lifecycle: WorkloadLifecycle

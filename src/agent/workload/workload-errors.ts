@@ -1,8 +1,8 @@
 /** Refusals of an action that the state of a workload does not allow. `verb` names the action. */
 import { OvlError } from "../../base/errors.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { signalName } from "../../model/workloads/signals.ts"
 import type { CommandState, WorkloadRecord } from "./record.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 export function workloadExited(verb: string, { name }: WorkloadRecord): OvlError {
   return new OvlError("workload_exited", `cannot ${verb} ${name}: it has exited`, {
@@ -16,12 +16,12 @@ export function workloadPaused(verb: string, { name }: WorkloadRecord): OvlError
 
 export function pausedProblem({ name }: WorkloadRecord): Problem {
   const message = `workload ${name} is paused`
-  return { code: "workload_paused", level: "warning", message, hint: unpauseHint(name), about: { workload: name } }
+  return newProblem("workload_paused", { message, hint: unpauseHint(name), about: { workload: name } })
 }
 
 export function notRestoredProblem({ name, reason }: WorkloadRecord): Problem {
   const message = `workload ${name} has not started again: ${reason}`
-  return { code: "workload_incomplete", level: "warning", message, hint: "remove the cause; the daemon keeps trying" }
+  return newProblem("workload_incomplete", { message, hint: "remove the cause; the daemon keeps trying" })
 }
 
 /** Warns of a command that keeps failing. An older supervisor reports a failure only until the next start. */
@@ -31,19 +31,19 @@ export function failingProblems({ name }: WorkloadRecord, state: CommandState | 
   const why = exit.reason === "oom" ? "out of memory" : (exit.reason ?? `exit status ${exit.exitCode}`)
   const message = `workload ${name} keeps failing: ${why}`
   const hint = `its restart policy keeps trying; \`ovl logs ${name}\` shows its output`
-  return [{ code: "workload_failing", level: "warning", message, hint, about: { workload: name } }]
+  return [newProblem("workload_failing", { message, hint, about: { workload: name } })]
 }
 
 export function unsavedProblem({ name }: WorkloadRecord, why: OvlError): Problem {
   const message = `workload ${name} is not saved, so it would not come back after a reboot: ${why.message}`
   const hint = "remove the cause; the daemon then saves it"
-  return { code: why.code === "disk_full" ? "disk_full" : "data_read_only", level: "warning", message, hint }
+  return newProblem(why.code === "disk_full" ? "disk_full" : "data_read_only", { message, hint })
 }
 
 export function killedProblem({ name }: WorkloadRecord, signal: number, graceMs: number): Problem {
   const message = `workload ${name} was killed with SIGKILL: it had not ended ${graceMs / 1_000}s after ${signalName(signal)}`
   const hint = "run it with a longer --stop-timeout, or with the --stop-signal that its program expects"
-  return { code: "workload_killed", level: "warning", message, hint }
+  return newProblem("workload_killed", { message, hint })
 }
 
 function unpauseHint(name: string): string {

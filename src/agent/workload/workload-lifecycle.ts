@@ -1,7 +1,6 @@
 /** Starts, restores, restarts, pauses and stops workloads. `WorkloadState` says which of these a workload accepts. */
 import { asOvlError, type OvlError } from "../../base/errors.ts"
 import { processesIn } from "../../linux/namespaces.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { localName } from "../../model/workloads/workload-name.ts"
 import { turnForSlice } from "../dataplane/jobs.ts"
 import { createCgroups, removeCgroups } from "./cgroup.ts"
@@ -22,6 +21,7 @@ import { WorkloadNetworks } from "./workload-networks.ts"
 import type { WorkloadOptions } from "./workload-options.ts"
 import type { WorkloadTable } from "./workload-table.ts"
 import { enterSpec } from "./workload-view.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** Pause before the command of a killed supervisor is started again. */
 const SUPERVISOR_RETRY_MS = 2_000

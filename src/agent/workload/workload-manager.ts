@@ -11,7 +11,6 @@ import type { Change, ChangeBatch } from "../../model/cluster-state.ts"
 import { HOLD_SCRIPT } from "../../model/workloads/lab-start.ts"
 import { findByIdPrefix } from "../../model/lookup.ts"
 import { foldName } from "../../model/names.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { ALL_TENANTS, DEFAULT_TENANT, problemOfTenant, tenantOf } from "../../model/tenants/tenant.ts"
 import { localName, type WorkloadName, workloadKey } from "../../model/workloads/workload-name.ts"
 import type { EnterSpec, RunSpec, WorkloadView } from "../../model/workloads/workload.ts"
@@ -42,6 +41,7 @@ import { WorkloadTable } from "./workload-table.ts"
 import { libraryFinds } from "./library-lookup.ts"
 import { enterSpec, workloadView } from "./workload-view.ts"
 import type { ServiceManager } from "../host/sd-notify.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** At a shutdown of the host, the daemon has this long to end after the longest stop timeout. */
 const SHUTDOWN_MARGIN_MS = 45_000

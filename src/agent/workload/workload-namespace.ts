@@ -3,11 +3,11 @@ import { Timer } from "../../base/clock.ts"
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { isErrno } from "../../linux/errno.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { interfaceOf } from "../../model/workloads/sysctls.ts"
 import { setSysctl } from "../../overlay/operations.ts"
 import type { AgentContext } from "../components.ts"
 import { saveRecord, type WorkloadRecord } from "./record.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** Delay after a workload was created, before a namespace is prepared for the next one. */
 const NAMESPACE_PREPARE_DELAY_MS = 1
@@ -100,9 +100,7 @@ export class WorkloadNamespaces {
     const [first] = Object.values(sysctlFailures)
     if (first === undefined) return []
     const message = `workload ${name} has started without a setting: ${first}`
-    return [
-      { code: "workload_incomplete", level: "warning", message, hint: "remove the workload, and repeat its `ovl run`" },
-    ]
+    return [newProblem("workload_incomplete", { message, hint: "remove the workload, and repeat its `ovl run`" })]
   }
 
   delete({ netns }: WorkloadRecord): void {

@@ -9,7 +9,6 @@ import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import type { Labels } from "../../model/labels.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { isWayOut, routerRoutes } from "../../model/routing/router-routes.ts"
 import { endpointLabels } from "../../model/endpoints/endpoint-labels.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
@@ -38,6 +37,7 @@ import type { WorkloadRecord } from "./record.ts"
 import type { WorkloadOptions } from "./workload-options.ts"
 import type { WorkloadTable } from "./workload-table.ts"
 import { lostPorts } from "./workload-view.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /**
  * How long a workload without endpoints waits for this node to get the cluster state, before the missing server is
@@ -218,7 +218,7 @@ export class WorkloadNetworks {
     if (failure === undefined || record.status === "exited") return problems
     const message = `workload ${record.name} ${failure}`
     const hint = `connect it to a network: \`ovl network connect NETWORK ${record.name}\`, or remove the cause`
-    return [...problems, { code: "workload_incomplete", level: "warning", message, hint }]
+    return [...problems, newProblem("workload_incomplete", { message, hint })]
   }
 
   #changedAddresses(record: WorkloadRecord, references: WorkloadRecord["networks"]): Problem[] {

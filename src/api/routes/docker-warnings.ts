@@ -3,8 +3,8 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import { isOfDockerDriver } from "../../model/endpoints/endpoint-kind.ts"
 import { ownNameOf } from "../../model/flows/workload-names.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { qualifiedName } from "../../model/name-rule.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 export function dockerNotUpdated(clusterState: ClusterState, removed: readonly EndpointRecord[]): Problem[] {
   return removed.filter(isOfDockerDriver).flatMap((endpoint): Problem[] => {
@@ -14,6 +14,6 @@ export function dockerNotUpdated(clusterState: ClusterState, removed: readonly E
     const container = ownNameOf(endpoint)
     const message = `container ${container} is disconnected, but Docker still lists it on network ${network}`
     const hint = `run \`docker network disconnect ${network} ${container}\` too`
-    return [{ code: "docker_not_updated", message, hint, level: "warning" }]
+    return [newProblem("docker_not_updated", { message, hint })]
   })
 }

@@ -13,7 +13,6 @@ import {
   ruleTexts,
   serviceTexts,
 } from "../../model/networks/network-removal.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { flagSchema, type ApiRoute, route } from "../route.ts"
 import { standardRoutes } from "./resource.ts"
 import { settleRemoval } from "./settle.ts"
@@ -21,6 +20,7 @@ import { tenantOf } from "../../model/tenants/tenant.ts"
 import { nameSchema } from "../../model/names.ts"
 import { kindOf } from "../../model/endpoints/endpoint-kind.ts"
 import { openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const { remove } = standardRoutes("networks")
 const RISK = "the network's endpoints and published ports may still work there"
@@ -122,7 +122,7 @@ function encryptionRemoved(network: string): Problem {
   const message = `network ${network}: was made secure after its creation, so it may be created again unencrypted`
   const hint =
     'give a new network of this name --secure, `secure: true`, or `encrypted: "true"` in Compose\'s driver_opts'
-  return { code: "encryption_removed", message, hint, level: "warning" }
+  return newProblem("encryption_removed", { message, hint })
 }
 
 /**
@@ -134,7 +134,7 @@ function removedWith(network: string, kind: "rule" | "route" | "name", texts: st
   const message = `network ${network}: ${count} removed with it: ${texts.join("; ")}`
   const hint = `a new network of this name starts ${successor}`
   const code = ({ rule: "rules_removed", route: "routes_removed", name: "names_removed" } as const)[kind]
-  return texts.length === 0 ? [] : [{ code, message, hint, level: "warning" }]
+  return texts.length === 0 ? [] : [newProblem(code, { message, hint })]
 }
 
 /** Drops the settings of a network that `compose down` has removed, and resolves to them, or to null. */

@@ -11,7 +11,6 @@ import {
   networkUpdateSchema,
   type NetworkView,
 } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { endpointView, networkProblems, networkView, spoofWithoutMulticast } from "../../model/views.ts"
 import { admit } from "../access.ts"
 import { longJsonResponse } from "../render-json.ts"
@@ -25,6 +24,7 @@ import { sharedPrefixWarnings, hasConsulSetting } from "../../model/networks/con
 import { dockerNotUpdated } from "./docker-warnings.ts"
 import { egressGapWarnings, openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 import { prepareSecuring, withUnencryptedNodes } from "./securing.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const { list, create, get } = standardRoutes("networks")
 
@@ -175,7 +175,7 @@ function show(
 
 function labelAbsent(network: string, key: string): Problem {
   const hint = `\`ovl network inspect ${network}\` shows its labels`
-  return { code: "label_absent", message: `network ${network} had no label ${key}`, hint, level: "warning" }
+  return newProblem("label_absent", { message: `network ${network} had no label ${key}`, hint })
 }
 
 /** Returns the hint for an update that stops or encrypts traffic and that a node has not confirmed; undefined for other updates. */

@@ -8,7 +8,6 @@ import {
   nodeUpdatedSchema,
   nodeUpdateSchema,
   type NodeView,
-  type Problem,
 } from "../../model/nodes/node.ts"
 import { serviceView } from "../../model/services/members.ts"
 import { ALL_TENANTS, DEFAULT_TENANT, withTenantsAmong } from "../../model/tenants/tenant.ts"
@@ -25,6 +24,7 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import { keyRotationViewSchema } from "../../model/tunnel/schemas.ts"
 import { notFound } from "../../model/lookup.ts"
 import { unboundWarnings } from "../../model/routing/view.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** How long a request waits for a node's new WireGuard key. It outlasts a key rotation in which both steps time out. */
 const ROTATION_WAIT_MS = 40_000
@@ -145,12 +145,12 @@ async function awaitErasure(
     })
   const message = `node ${name} is down: it still has the records and workloads of other tenants that it had`
   const hint = "it erases them when its daemon reaches a server; if it never will, wipe its disk"
-  return [{ code: "records_not_erased", message, hint, level: "warning" }]
+  return [newProblem("records_not_erased", { message, hint })]
 }
 
 function cutOff(name: string): Problem {
   const message = `node ${name} has no WireGuard: as a limited node, its workloads reach no other node`
-  return { code: "wireguard_missing", message, hint: `see \`ovl status\` on ${name}`, level: "warning" }
+  return newProblem("wireguard_missing", { message, hint: `see \`ovl status\` on ${name}` })
 }
 
 const drainRoute: ApiRoute = route({

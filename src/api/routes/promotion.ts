@@ -1,9 +1,10 @@
 /** Makes a client a server, for `POST /api/v1/nodes/:ref/update` with a role. */
 import { OvlError } from "../../base/errors.ts"
 import { notMember } from "../../cluster/nodes/errors.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import { checkNotLimited, promotionUnfinished } from "../../model/nodes/promotion.ts"
 import type { RouteCall } from "../route.ts"
+import type { Problem } from "../../model/problem.ts"
 
 type Call = Pick<RouteCall<unknown, unknown>, "node" | "requests">
 

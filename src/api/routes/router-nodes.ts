@@ -4,7 +4,6 @@
  */
 import type { ForwardingFault } from "../../agent/dataplane/forwarding-faults.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { liveNodes, type Obstacle, type Obstacles } from "../../model/routing/router-namespace.ts"
 import type { RouteRecord } from "../../model/routing/route.ts"
 import { routerOf } from "../../model/routing/routers.ts"
@@ -12,6 +11,7 @@ import { majorityProblem, obstacleProblem, routeProblem } from "../../model/rout
 import type { RouteCall } from "../route.ts"
 import { settle } from "./settle.ts"
 import { defaultGatewayWarning } from "../../model/routing/reach-warnings.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /**
  * How long a node may take to create a router namespace. The creation waits for the other nodes, and on a secure

@@ -11,9 +11,9 @@ import type { ClusterState } from "../../model/cluster-state.ts"
 import { REQUEST_NODES_MAX, type RequestParams, type RequestResult } from "../../model/diagnostics/requests.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { checkMayBeSecure, sendersOf } from "../../model/networks/securing.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
 import type { RouteCall } from "../route.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The time for all sessions. It suffices for an election, and for a node that has just died to count as failed. */
 const SESSIONS_WAIT_MS = 2 * NODE_LEASE_TTL_MS + 5_000

@@ -1,9 +1,9 @@
 /** Adds up the connections that the nodes of a service's network have counted for its members. */
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import type { RouteCall } from "../route.ts"
+import { newProblem, type Problem, type WarningCode } from "../../model/problem.ts"
 
 const COUNT_TIMEOUT_MS = 2_000
 /** The most nodes that a warning names. */
@@ -31,10 +31,10 @@ export async function connectionsOf(
       else for (const [id, count] of Object.entries(result.answer)) counts.set(id, (counts.get(id) ?? 0) + count)
     }
   }
-  const warning = (code: Problem["code"], nodes: string[]): Problem[] => {
+  const warning = (code: WarningCode, nodes: string[]): Problem[] => {
     const more = nodes.length > NAMED_MAX ? `, and ${nodes.length - NAMED_MAX} more` : ""
     const message = `service ${name}: connections are not counted on ${nodes.slice(0, NAMED_MAX).join(", ")}${more}`
-    return nodes.length > 0 ? [{ code, message, hint: "ovl node ls", level: "warning" }] : []
+    return nodes.length > 0 ? [newProblem(code, { message, hint: "ovl node ls" })] : []
   }
   return { counts, problems: [...warning("nodes_lagging", lagging), ...warning("nodes_failed", failed)] }
 }

@@ -8,7 +8,6 @@ import { forEachInSlices, sortInSlices } from "../../linux/runtime/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { type EndpointRecord, isOfWorkload } from "../../model/endpoints/endpoint.ts"
 import { foldName } from "../../model/names.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { parsePortMapping, type PortMapping } from "../../model/ports/port-mapping.ts"
 import { behindRouterWarnings } from "../../model/services/behind-router.ts"
 import { accessChanges } from "../../model/access.ts"
@@ -34,6 +33,7 @@ import { standardRoutes } from "./resource.ts"
 import { connectionsOf } from "./service-connections.ts"
 import { settle, withProblems } from "./settle.ts"
 import { unusableMemberWarnings } from "../../model/services/unusable-members.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const SOURCES_UNCONFIRMED = "the list is stored, but those nodes may still admit other clients; see `ovl status` there"
 
@@ -200,7 +200,7 @@ export function lastMemberWarning({ name, members }: ServiceView, hint: string):
   if (members.some(({ health }) => health === "passing")) return []
   const outcome = members.some(({ tried }) => tried) ? "go to members that do not answer in time" : "are refused"
   const message = `service ${name} has no passing member left: new connections ${outcome}`
-  return [{ code: "service_unavailable", message, hint, level: "warning" }]
+  return [newProblem("service_unavailable", { message, hint })]
 }
 
 /**
@@ -229,7 +229,7 @@ export async function lossWarnings(
     ])
   } catch (error) {
     const message = `the change is stored, but it is unknown whether it cuts clients off: ${messageOf(error)}`
-    return [{ code: "service_cut_off", message, hint: "ovl service ls", level: "warning" }]
+    return [newProblem("service_cut_off", { message, hint: "ovl service ls" })]
   }
   const warnings = routed.flatMap((service) => {
     const network = clusterState.networks.get(service.networkId)
@@ -256,7 +256,7 @@ function changeWarnings(
   const view = serviceView(clusterState, after, findings)
   const hint = `ovl service inspect ${view.name}.${view.network}`
   const message = `service ${view.name}: the change is stored, but has not taken effect yet`
-  const pending: Problem[] = after.previous ? [{ code: "service_change_pending", message, hint, level: "warning" }] : []
+  const pending: Problem[] = after.previous ? [newProblem("service_change_pending", { message, hint })] : []
   const hadMembers = selectedEndpoints(clusterState, before).length > 0
   const cutOffs = clusterState.networks.get(after.networkId)?.closed
     ? cutOffWarnings(clusterState, before, after, rules)

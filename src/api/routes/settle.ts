@@ -5,9 +5,9 @@
 import { OvlError, messageOf } from "../../base/errors.ts"
 import { NODE_LEASE_TTL_MS } from "../../cluster/limits.ts"
 import { AWAITED_NODES_MAX } from "../../cluster/nodes/convergence-methods.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { hasLimitedNodes } from "../../model/tunnel/paths.ts"
 import type { RouteCall } from "../route.ts"
+import { newProblem, type Problem, type WarningCode } from "../../model/problem.ts"
 
 const CHANGE_WAIT_MS = 5_000
 /**
@@ -54,8 +54,8 @@ export async function settle(
   const isConcerned = (name: string) => listedNames?.has(name) ?? true
   const lagging = seen.lagging.filter(isConcerned)
   const failed = seen.failed.filter(isConcerned)
-  const warning = (code: Problem["code"], nodes: string[], why: string, hint: string): Problem[] =>
-    nodes.length === 0 ? [] : [{ code, message: `${what}: ${why}: ${nodes.join(", ")}`, hint, level: "warning" }]
+  const warning = (code: WarningCode, nodes: string[], why: string, hint: string): Problem[] =>
+    nodes.length === 0 ? [] : [newProblem(code, { message: `${what}: ${why}: ${nodes.join(", ")}`, hint })]
   const problems = [
     ...warning("nodes_lagging", lagging, "nodes have not confirmed the change", "see `ovl status` there"),
     ...warning("nodes_failed", failed, "failed nodes lack the change", "they follow when their daemons return"),
@@ -78,7 +78,7 @@ export async function settleRemoval(
     const failed = [...nodes.values()].filter(({ id, state }) => state === "member" && !alive.has(id))
     const named = failed.length > 0 ? `; failed nodes: ${failed.map(({ name }) => name).join(", ")}` : ""
     const text = `${change.what}: removed, but no node has confirmed the change: ${messageOf(error)}${named}`
-    return [{ code: "nodes_lagging", message: text, hint: "see `ovl status` on each", level: "warning" }]
+    return [newProblem("nodes_lagging", { message: text, hint: "see `ovl status` on each" })]
   })
   return problems.map((problem) => ({ ...problem, hint: `${risk}; ${problem.hint}` }))
 }

@@ -6,7 +6,7 @@ import { limitedNode } from "../../cluster/nodes/errors.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import { foldName } from "../../model/names.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import {
   ALL_TENANTS,
   DEFAULT_TENANT,
@@ -21,6 +21,7 @@ import { flagSchema, type ApiRoute, type RouteCall, route } from "../route.ts"
 import { tenantNotFound } from "../tenant-scope.ts"
 import { standardRoutes } from "./resource.ts"
 import { settle } from "./settle.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const UNCONFIRMED_HINT =
   "the tenant is removed, but these nodes may still run its workloads, and a server among them may accept its tokens; see `ovl status` there"
@@ -137,7 +138,7 @@ async function awaitWorkloadsEnd(
     })
   }
   const hint = "each erases them when its daemon reaches a server; if it never will, wipe its disk"
-  return down.length > 0 ? [{ code: "records_not_erased", message: downNodesMessage, hint, level: "warning" }] : []
+  return down.length > 0 ? [newProblem("records_not_erased", { message: downNodesMessage, hint })] : []
 }
 
 /** Warns of limited nodes whose only tenant was removed. `serving` holds the node records from before the removal. */
@@ -146,7 +147,7 @@ function withoutTenant(serving: NodeRecord[]): Problem[] {
   if (names.length === 0) return []
   const message = `limited nodes are still in the cluster, without any tenant: ${names.join(", ")}`
   const hint = `they have no endpoints left; to remove them: \`ovl node rm ${names.join(" ")}\``
-  return [{ code: "node_without_tenant", message, hint, level: "warning" }]
+  return [newProblem("node_without_tenant", { message, hint })]
 }
 
 function tenantsOf({ node, tenant }: Call): Tenant[] {

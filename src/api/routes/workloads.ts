@@ -1,7 +1,7 @@
 /**
  * `/api/v1/workloads`: the workloads of `ovl run`. A request is about this node, unless its query names another node.
  */
-import { type Problem, problemSchema } from "../../model/nodes/node.ts"
+import { problemSchema } from "../../model/nodes/node.ts"
 import * as z from "zod"
 import type { LocalNode } from "../../agent/node-api.ts"
 import { waitAtMost } from "../../base/clock.ts"
@@ -26,6 +26,7 @@ import {
 import { parseToken } from "../../transport/tls/join-token.ts"
 import { type ApiRoute, type RouteCall, route, flagSchema } from "../route.ts"
 import { performHere } from "../workload-actions.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** How long a request for a missing workload waits for the other nodes to report whether they have the workload. */
 const SEARCH_MAX_MS = 1_500

@@ -1,7 +1,8 @@
 import { expect, test } from "bun:test"
 import type { ProbeView } from "../../model/diagnostics/probe.ts"
-import type { NodeView, Problem, StatusView } from "../../model/nodes/node.ts"
+import type { NodeView, StatusView } from "../../model/nodes/node.ts"
 import { assessNode } from "./health.ts"
+import type { Problem } from "../../model/problem.ts"
 
 interface Case {
   node?: Partial<NodeView>

@@ -10,11 +10,11 @@ import type { LabWorkload, Topology } from "../../lab/topology.ts"
 import { labUp } from "../../lab/up.ts"
 import { programOf } from "../../linux/process/descriptors.ts"
 import { ignoresHangup, SIGKILL, watchExit } from "../../linux/process/process.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Context } from "../context.ts"
 import { progressOf } from "../render/progress.ts"
 import { callersCommand } from "./caller.ts"
 import { labOfFile, recordFile } from "./options.ts"
+import type { Problem } from "../../model/problem.ts"
 
 type RunContext = Pick<Context, "io" | "settings" | "errorStyle" | "warn" | "warnOf" | "reportError">
 

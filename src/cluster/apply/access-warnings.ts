@@ -3,10 +3,10 @@ import { type Access, type AccessChange, accessChanges, accessWarnings } from ".
 import { titleOf } from "../../model/file/parts.ts"
 import type { Step } from "../../model/file/plan.ts"
 import type { ClusterFile } from "../../model/file/schema.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { mappingsOverlap } from "../../model/ports/port-mapping.ts"
 import { ANY_SOURCE } from "../../model/ports/sources.ts"
 import { newSettings } from "../../model/services/settings.ts"
+import type { Problem } from "../../model/problem.ts"
 
 interface Compared extends ReturnType<typeof accessChanges> {
   step: Step

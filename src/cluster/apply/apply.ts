@@ -4,7 +4,6 @@ import { sortedBy } from "../../base/sort.ts"
 import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { checkNamed, checkSize, type Unlisted } from "../../model/file/apply.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { PART_PLURALS } from "../../model/resources.ts"
 import { FilePlan, type Step } from "../../model/file/plan.ts"
 import { waitingServices } from "../../model/services/members.ts"
@@ -35,6 +34,7 @@ import {
 import { changedByUndo, openedByFile } from "./access-warnings.ts"
 import { predictedState } from "./predicted-state.ts"
 import { stagesOf } from "./stages.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /**
  * Plans the file's changes and commits them, unless the request is a dry run. `undoOf` returns the command that undoes

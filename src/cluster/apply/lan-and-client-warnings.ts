@@ -2,11 +2,11 @@
 import { forEachInSlices } from "../../linux/runtime/slices.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import type { Step } from "../../model/file/plan.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { describeRoute } from "../../model/routing/settings.ts"
 import { unusableMemberWarnings } from "../../model/services/unusable-members.ts"
 import { outdatedByRoutes } from "../../model/wireguard/outdated-files.ts"
 import { unboundWarnings } from "../../model/routing/view.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** Returns the warnings about routes and services. The cluster state must have the result of the steps. */
 export async function lanAndClientWarnings(clusterState: ClusterState, steps: readonly Step[]): Promise<Problem[]> {

@@ -14,7 +14,6 @@ import {
 } from "../../model/file/parts.ts"
 import type { Step } from "../../model/file/plan.ts"
 import { foldName } from "../../model/names.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { describeRoute } from "../../model/routing/settings.ts"
 import { routeWarnings } from "../../model/routing/view.ts"
 import { cutOffWarnings, missingPortWarnings } from "../../model/rules/cut-off.ts"
@@ -34,6 +33,7 @@ import { egressTargetOf } from "../../model/rules/egress.ts"
 import { nameWarnings } from "../../model/dns/view.ts"
 import { lanAndClientWarnings } from "./lan-and-client-warnings.ts"
 import { sharedPrefixWarnings } from "../../model/networks/consul-access.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The limit on warnings about selectors that match no endpoint, in one answer. */
 const SELECTOR_WARNINGS_MAX = 10
@@ -92,7 +92,7 @@ export function unlistedWarning(file: ClusterFile, steps: readonly Step[], unlis
   const message = `in force, though not in the file: ${firstOf(unmanaged)}`
   const hint =
     "add it to the file as `ovl export` shows it; --dry-run --prune --adopt shows what the file alone would remove"
-  return [{ code: "apply_unlisted", message, hint, level: "warning" }]
+  return [newProblem("apply_unlisted", { message, hint })]
 }
 
 /**
@@ -108,7 +108,7 @@ export function droppedWarnings(request: ApplyRequest, steps: readonly Step[], u
     const hint = areRulesReplaced(steps, dropped)
       ? "apply it with --prune"
       : "if the file is whole, --prune removes the lines with `!`; otherwise `ovl export` shows what the file has lost"
-    warnings.push({ code: "apply_not_pruned", message, hint, level: "warning" })
+    warnings.push(newProblem("apply_not_pruned", { message, hint }))
   }
   return [...warnings, ...emptiedWarning(request, steps, dropped, undo)]
 }
@@ -121,7 +121,7 @@ export function sharedWarning(steps: readonly Step[]): Problem[] {
   const { listedBy, kind, action } = firstObject(shared)
   const again = action === "keep" ? ", then repeat this command" : ""
   const hint = `take it out of the file ${listedBy} and apply that with --prune${again}; if that file is gone, use \`ovl ${kind} rm\``
-  return [{ code: "apply_not_pruned", message, hint, level: "warning" }]
+  return [newProblem("apply_not_pruned", { message, hint })]
 }
 
 export function isLeftForOtherFile({ action, listedBy }: Step): boolean {
@@ -153,7 +153,7 @@ function emptiedWarning(
   const message = `--prune ${isDone ? "has removed" : "would remove"} ${what} of the file ${name}${exception}`
   const remedy = `apply a whole copy of it${undo === undefined ? "" : `, or undo this: \`${undo}\``}`
   const hint = `if the file was cut off, ${isDone ? remedy : "restore it before you prune"}`
-  return [{ code: "apply_emptied", message, hint, level: "warning" }]
+  return [newProblem("apply_emptied", { message, hint })]
 }
 
 /** Predicts for a dry run which clients the changes of services would cut off, under the rules that would remain. */
@@ -215,7 +215,7 @@ function emptySelectorWarning(clusterState: ClusterState, before: ServiceRecord,
   if (before.select === after.select || !hasMembers(before) || hasMembers(after)) return []
   const message = `service ${after.name}: ${after.select} selects no endpoint now, so new connections would be refused`
   const hint = "check the selector; labels of containers count only once a service or rule names their key"
-  return [{ code: "service_unavailable", message, hint, level: "warning" }]
+  return [newProblem("service_unavailable", { message, hint })]
 }
 
 /**

@@ -13,7 +13,6 @@ import * as keys from "../../model/store/keys.ts"
 import { parsePortMapping } from "../../model/ports/port-mapping.ts"
 import { recordKey } from "../../model/resources.ts"
 import { hostPortKey } from "../../model/services/ports.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Transaction } from "../../store/store.ts"
 import { type ClusterContext, timestamp } from "../context.ts"
 import type { Draft } from "../draft.ts"
@@ -29,6 +28,7 @@ import { decideService, decideServiceUpdate, newService, serviceRemoval } from "
 import { defaultConsulPrefix } from "../../model/networks/consul-access.ts"
 import { egressChanges } from "../../model/networks/egress-settings.ts"
 import { decideName, nameChange, nameRemoval, newName } from "../dns/names.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const REMOVALS_PER_STAGE = 64
 

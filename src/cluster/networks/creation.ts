@@ -14,7 +14,7 @@ import { tenantOf } from "../../model/tenants/tenant.ts"
 import { admitRecord, hasRoom } from "../tenants/quotas.ts"
 import { restoreTenant, storedTenants } from "../tenants/tenants.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/networks/network.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import { mayServe } from "../../model/tenants/tenant.ts"
 import type { Operation } from "../../store/store.ts"
 import { type ClusterContext, clusterRecord, timestamp } from "../context.ts"
@@ -31,6 +31,7 @@ import type { Records } from "../draft.ts"
 import { checkConsulPrefix } from "../../model/networks/consul-access.ts"
 import { withFormerClosings } from "./former-closings.ts"
 import { inheritedSettings, settingsRemoval } from "./former-settings.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The allocation cursor for new networks: the last VNI and the number of the last default subnet. */
 export interface NetworksCursor {

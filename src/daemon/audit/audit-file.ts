@@ -10,7 +10,7 @@ import { messageOf, OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { DiskThread, type Step } from "../../linux/files/disk-thread.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
-import type { Problem } from "../../model/nodes/node.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const AUDIT_FILE_MAX_BYTES = 10_485_760
 export const AUDIT_FILES_KEPT = 5
@@ -78,7 +78,7 @@ export class AuditFile implements AuditSink {
     if (this.#missing === 0) return []
     const message = `cannot write the audit log to ${this.#path}: ${this.#failure}; records lost: ${this.#missing}`
     const hint = "check the file's directory and the free space there; no restart is needed"
-    return [{ code: "audit_log_unwritable", message, hint, level: "warning" }]
+    return [newProblem("audit_log_unwritable", { message, hint })]
   }
 
   close(): void {

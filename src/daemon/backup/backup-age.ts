@@ -11,9 +11,9 @@ import { read } from "../../cluster/records.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { CLUSTER_KEY } from "../../model/store/keys.ts"
 import type { LastBackup } from "../../model/store/last-backup.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Store } from "../../store/store.ts"
 import { fingerprint } from "../../transport/tls/certificates.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const DAY_MS = 86_400_000
 const OUTDATED_DAYS = 7
@@ -45,12 +45,12 @@ function backupProblems({ store, clock, isLabHost }: Options): Problem[] {
   if (isUsable && Math.abs(now - Date.parse(cluster.created)) < DAY_MS) return []
   if (backup === null) {
     const message = "no backup of this cluster is recorded"
-    return [{ code: "backup_missing", message, hint: HINT, level: "warning" }]
+    return [newProblem("backup_missing", { message, hint: HINT })]
   }
   const why = isUsable ? whyTooOld(backup, now) : OF_FORMER_AUTHORITY
   if (why === null) return []
   const message = `the last recorded backup, of ${backup.time}, ${why}`
-  return [{ code: "backup_outdated", message, hint: HINT, level: "warning" }]
+  return [newProblem("backup_outdated", { message, hint: HINT })]
 }
 
 function whyTooOld(backup: LastBackup, now: number): string | null {

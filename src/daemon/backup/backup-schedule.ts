@@ -8,8 +8,8 @@ import type { Clock } from "../../base/clock.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { selfCommand } from "../../linux/process/self-command.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { BackupFiles } from "./backup-files.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 export interface BackupSchedule {
   everyMs: number
@@ -68,7 +68,7 @@ export class BackupScheduler {
 
   problems(): Problem[] {
     const problem = this.#problem()
-    return problem === null ? [] : [{ code: "backup_failed", ...problem, level: "warning" }]
+    return problem === null ? [] : [newProblem("backup_failed", problem)]
   }
 
   #problem(): { message: string; hint: string } | null {

@@ -6,7 +6,6 @@
 import { type Clock, Timer } from "../../base/clock.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import {
   areRivals,
   isSuperseded,
@@ -16,6 +15,7 @@ import {
 } from "../../model/store/recovery.ts"
 import type { MetServer, RecoveryWitness } from "../../transport/peer.ts"
 import { otherSideProblem, supersededProblem } from "./recovery-problems.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** A server with another recovery history is reported for this long after its last greeting. */
 export const OTHER_SIDE_SHOWN_MS = 15_000

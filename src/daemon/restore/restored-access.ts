@@ -14,7 +14,7 @@ import { allRecords, put, read } from "../../cluster/records.ts"
 import { CLUSTER_KEY, RESTORED_KEY } from "../../model/store/keys.ts"
 import { foldName } from "../../model/names.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import type { NodeRecord, Problem } from "../../model/nodes/node.ts"
+import type { NodeRecord } from "../../model/nodes/node.ts"
 import { recordsPrefix } from "../../model/resources.ts"
 import { describeToken } from "../../model/nodes/tokens.ts"
 import type { Store } from "../../store/store.ts"
@@ -25,6 +25,7 @@ import { describeClient } from "../../model/wireguard/client-access.ts"
 import { expiryOf } from "../../agent/wireguard/client-expiry.ts"
 import { type ClusterRecord, clusterRecord } from "../../cluster/context.ts"
 import { qualifiedName } from "../../model/name-rule.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** How long `ovl status` warns after a restore. */
 export const RESTORE_WARNING_MS = 86_400_000
@@ -153,7 +154,7 @@ function restoredAccess(
   const withConsul = restored.filter(({ consul, updated = "" }) => consul && updated <= restore.time)
   const warning = (what: string, texts: string[], hint: string): Problem[] => {
     const message = `the restore of ${restore.time} brought back ${what}: ${listOf(texts, namedMax)}`
-    return texts.length === 0 ? [] : [{ code: "access_restored", message, hint, level: "warning" }]
+    return texts.length === 0 ? [] : [newProblem("access_restored", { message, hint })]
   }
   return [
     ...warning(

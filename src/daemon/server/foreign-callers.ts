@@ -6,9 +6,9 @@
 import type { Clock } from "../../base/clock.ts"
 import { listOf } from "../../base/name-list.ts"
 import { daemonAction } from "../../linux/host/installed-service.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { hostOf } from "../../transport/address.ts"
 import type { PeerIdentity } from "../../transport/peer.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** A caller is reported when it has made this many calls, the first and the last at least this far apart. */
 const CALLS_MIN = 3

@@ -6,7 +6,6 @@ import { messageOf, type OvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { counter, gauge, type Measure } from "../../base/measures.ts"
 import type { LocalCluster } from "../../cluster/local-cluster.ts"
-import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import type { RaftView } from "../../model/store/raft.ts"
 import type { StoreCounters } from "../../store/replicated/driver-environment.ts"
 import type { Replication } from "../../store/replication.ts"
@@ -21,6 +20,7 @@ import {
   requireServing,
   supersededError,
 } from "../recovery/recover.ts"
+import { type Problem, problemFromError } from "../../model/problem.ts"
 
 export interface LocalServerOptions extends RecoveryContext {
   cluster: LocalCluster
@@ -83,7 +83,7 @@ export function refusalOf(peers: readonly RaftPeerState[], ownEpoch: number): Ov
 /** Reports replaced store files, unless the store has stopped: the replication status then reports the failure. */
 function storeProblems({ replication, replacedError }: LocalServerOptions): Problem[] {
   const error = replication.status().failure ? null : replacedError()
-  return error ? [problemOf(error, "error")] : []
+  return error ? [problemFromError(error, "error")] : []
 }
 
 export function peerMetrics(peers: readonly RaftPeerState[]): Measure[] {

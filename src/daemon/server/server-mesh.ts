@@ -7,7 +7,6 @@
 import type { ConnectServer, ServerDialer } from "../../agent/servers/server-dialer.ts"
 import { type Clock, Timer } from "../../base/clock.ts"
 import { asOvlError, type OvlError } from "../../base/errors.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { ServerReach } from "../../model/store/raft.ts"
 import { hostOf, parseAddress } from "../../transport/address.ts"
 import type { CallContext, PeerConnection, PeerHandler } from "../../transport/peer.ts"
@@ -18,6 +17,7 @@ import { STREAM_METHOD, STREAM_POST_KIND } from "../../transport/session/stream-
 import type { ObservedAddresses } from "./observed-addresses.ts"
 import { EXCHANGE_METHOD, type Exchange, exchangeSchema, knownServers, learnServers } from "./server-exchange.ts"
 import { CALLBACKS_METHOD, ServerRelay, type ServerRelayOptions } from "./server-relay.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The pause between two searches for missing servers. It doubles each time, and is short again after a change. */
 const SEARCH_PAUSE_MIN_MS = 100
@@ -136,12 +136,10 @@ export class ServerMesh {
       const detour = via === nodeId ? `${name} opens the connections` : via && `${directory.nameOf(via)} relays`
       const { port } = parseAddress(directory.candidates(nodeId)[0] ?? "")
       return [
-        {
-          code: "server_unreachable",
+        newProblem("server_unreachable", {
           message: `server ${self.name} cannot connect to server ${name}${detour ? `, so ${detour}` : ""}: ${message}`,
           hint: `allow TCP port ${port} from ${self.name} to ${name}; behind NAT, forward it to ${name}`,
-          level: "warning",
-        },
+        }),
       ]
     })
   }

@@ -1,11 +1,12 @@
 /** Checks of the paths to other nodes: probes of plain VXLAN, and what carries the frames in its place. */
 import { OvlError } from "../../base/errors.ts"
 import { probeFaults, type ProbeView, withWorkaround } from "../../model/diagnostics/probe.ts"
-import type { PathView, Problem } from "../../model/nodes/node.ts"
+import type { PathView } from "../../model/nodes/node.ts"
 import { explainedPath } from "../../model/tunnel/usage.ts"
 import { type Check, failed, type Finding, ok, skipped, warning, withoutDaemon } from "../check.ts"
 import { firewalldRemedy } from "../firewall/blockages.ts"
 import { TUNNEL_PORT } from "../../model/tunnel/addresses.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** Checks whether VXLAN passes between this node and every other node, in each direction. */
 export const paths: Check = {

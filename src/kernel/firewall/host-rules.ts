@@ -10,7 +10,6 @@ import {
   TABLES,
   USER_CHAIN,
 } from "../../model/kernel/firewall.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
 import { BackendChoice, legacyPlace, ownTables, PLACES, sharedTables } from "./backends.ts"
 import { DOCKER_CHAIN, withHairpin } from "./hairpin.ts"
@@ -36,6 +35,7 @@ import { portFamilies } from "./port-map.ts"
 import { toIptables } from "./rule.ts"
 import { SOURCE_NAT_CHAIN, type WantedTable, wantedTables } from "./rules.ts"
 import { heldBack, heldInFormer, leftBehind, type UserRulesReader } from "./user-chains.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const FAMILIES: readonly Family[] = [4, 6]
 const NO_RULES: FirewallState = { vxlan: null, egress: null }

@@ -5,7 +5,6 @@ import { runBlocking, type Steps } from "../../base/steps.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/kernel/firewall.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { UPLINK_TABLE } from "../../model/routing/vpn.ts"
 import type { ServicePortState, ServicePortsState } from "../../model/services/ports.ts"
 import { PAIR_RANGES } from "../../model/services/transit.ts"
@@ -32,6 +31,7 @@ import { isMappable, portFamilies } from "./port-map.ts"
 import { addReplyRoutes, compareReplyRoutes, hasReplyRouteChanges } from "./reply-routes.ts"
 import { RulesetCache } from "./ruleset-cache.ts"
 import { UserRulesReader } from "./user-chains.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const NO_PORTS: readonly ServicePortState[] = []
 

@@ -2,9 +2,9 @@
 import type { Steps } from "../../base/steps.ts"
 import type { Family } from "../../model/addresses/ip.ts"
 import { NATIVE_TABLE_PREFIX, USER_CHAIN, type UserRulesReading } from "../../model/kernel/firewall.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { ownTables, PLACES, sharedTables } from "./backends.ts"
 import type { InstalledTable, RulesPlace } from "./installed-rules.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /**
  * The name that the hints give to OVL-USER in the former tables. Jumps follow a renamed chain, so its rules apply until
@@ -81,7 +81,7 @@ export function leftBehind(family: Family, former: RulesPlace, used: RulesPlace)
   const program = variantOf(family, former)
   const message = `your rules in ${USER_CHAIN} of ${program} have no effect: ovl's rules are in ${used.name}`
   const hint = `add them to ${USER_CHAIN} there, then: ${program} -F ${USER_CHAIN}`
-  return { code: "firewall_backend_mismatch", level: "error", message, hint }
+  return newProblem("firewall_backend_mismatch", { message, hint })
 }
 
 /** Builds the problem that the administrator's rules keep ovl's rules in `former`, which `iptables` no longer uses. */
@@ -94,7 +94,7 @@ export function heldInFormer(family: Family, former: RulesPlace): Problem {
   const rules = `${read} && printf '%s\\n' "$table" | grep -E '^([*]|-A ${USER_CHAIN} |COMMIT)' | grep -vxF -e "$present"`
   const copy = `${programOf(family)} -N ${USER_CHAIN}; ${rules} | ${programOf(family)}-restore -n`
   const hint = `copy the chains that your rules jump to, then: ${copy} && ${program} -E ${USER_CHAIN} ${FORMER_USER_CHAIN}`
-  return { code: "firewall_backend_mismatch", level: "error", message, hint }
+  return newProblem("firewall_backend_mismatch", { message, hint })
 }
 
 /**
@@ -103,7 +103,7 @@ export function heldInFormer(family: Family, former: RulesPlace): Problem {
  */
 export function heldBack(family: Family): Problem {
   const message = `the policy DROP of ${programOf(family)}' FORWARD applies to workloads: your rules in ${USER_CHAIN} keep ovl's in ${ownTables.name}`
-  return { code: "firewall_backend_mismatch", level: "error", message, hint: changeoverHint(family) }
+  return newProblem("firewall_backend_mismatch", { message, hint: changeoverHint(family) })
 }
 
 export function changeoverHint(family: Family): string {

@@ -3,7 +3,6 @@ import { nullIfNotFound, OvlError } from "../../base/errors.ts"
 import { POLL_MS, READY_TIMEOUT_MS } from "../limits.ts"
 import type { Client } from "../../client/client.ts"
 import { qualifiedName, tenantOf } from "../../model/tenants/tenant.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { UpProgress } from "../progress.ts"
 import { interfacesOf, type LabWorkload, runsPrograms, type Topology } from "../topology.ts"
 import { runLimited } from "../run-limited.ts"
@@ -24,6 +23,7 @@ import { removeWorkloadDir, removeWorkloadDirs } from "../workload/container.ts"
 import { keepLog, withKeptLog } from "../workload/kept-logs.ts"
 import { WorkloadDir } from "../workload/workload-dir.ts"
 import { removeHost } from "../underlay/apply.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const RETRY_DELAY_MS = 500
 

@@ -5,7 +5,6 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import type { NetworkSpec } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { commandIn } from "../../model/tenants/tenant.ts"
 import type { WorkloadName } from "../../model/workloads/workload-name.ts"
 import { type LabState, type SavedNode, savedNetworks, savedWorkloads } from "../saved-state.ts"
@@ -30,6 +29,7 @@ import { DEFAULT_TENANT } from "../../model/names.ts"
 import { type Access, accessChanges, accessWarnings } from "../../model/access.ts"
 import { egressChanges, type EgressRequest } from "../../model/networks/egress-settings.ts"
 import { proxyLabelsChange } from "../../model/networks/proxy-labels.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The cluster as its daemons report it. */
 export interface ObservedCluster {

@@ -3,7 +3,6 @@
  * it reads the current state like `up`; without root it plans a new lab.
  */
 import { existsSync } from "node:fs"
-import type { Problem } from "../../model/nodes/node.ts"
 import { type NodePlan, openedWarnings, planCluster, planNodes } from "../cluster/plan.ts"
 import { type ClusterStep, renderClusterStep } from "../cluster/steps.ts"
 import { observeWorkloads, pendingSteps, stepsOfNew } from "../cluster/startup-state.ts"
@@ -21,6 +20,7 @@ import { readCurrentState, NO_LAB } from "../current-state.ts"
 import { type ObservedUnderlay, planUnderlay, renderStep } from "../underlay/plan.ts"
 import { desiredUnderlay } from "../underlay/desired.ts"
 import { recordsEgress } from "../../model/networks/network.ts"
+import type { Problem } from "../../model/problem.ts"
 
 export interface DryRun {
   /** The number of steps of `lab up`, without the daemons' kernel commands; 0 if the lab matches its file. */

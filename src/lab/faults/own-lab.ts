@@ -4,7 +4,6 @@ import { type Clock, Timer } from "../../base/clock.ts"
 import { messageOf, tryOr } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { runInBackground } from "../../base/steps.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { onMachine } from "../host/enter.ts"
 import { type OwnLab, ownLab, ownTopology } from "../host/own-lab.ts"
 import type { Sites } from "../sites/reach.ts"
@@ -12,6 +11,7 @@ import { awaitCuts, hostBypassingCuts, inspectFaults, repairFaults } from "./enf
 import { hasExpired, remainingMs } from "./expiry.ts"
 import { faultText, type FaultView, timeLeftText } from "./fault.ts"
 import { loadFaults } from "./saved-faults.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The interval between repairs of the faults. A delay process that was killed is replaced after about this time. */
 const REPAIR_INTERVAL_MS = 2_000
@@ -75,7 +75,7 @@ class FaultKeeper {
     return loadFaults(this.lab.paths).flatMap((fault): Problem[] => {
       const left = timeLeftText({ remainingMs: remainingMs(fault, this.clock.now()) })
       const message = `the lab has a fault: ${faultText(fault)}${left}`
-      return left ? [{ code: "lab_fault", level: "warning", message, hint: "`ovl lab ls` lists all faults" }] : []
+      return left ? [newProblem("lab_fault", { message, hint: "`ovl lab ls` lists all faults" })] : []
     })
   }
 

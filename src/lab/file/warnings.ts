@@ -4,7 +4,6 @@ import { nameOfEntry, ruleOfEntry, routeOfEntry } from "../../model/file/entries
 import type { MistakeReport } from "../../model/file/file-error.ts"
 import { pathOfService } from "../../model/file/resolve-networks.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { droppedRouteWarnings } from "../../model/routing/router-routes.ts"
 import type { RouteRecord } from "../../model/routing/route.ts"
 import { routeWarnings } from "../../model/routing/view.ts"
@@ -25,6 +24,7 @@ import type { LabFile } from "./schema.ts"
 import { egressGapWarnings } from "../../model/rules/egress-gaps.ts"
 import { nameWarnings } from "../../model/dns/view.ts"
 import { unusableMemberWarnings } from "../../model/services/unusable-members.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** Hints in terms of the lab file's keys, which replace the hints that name options and commands. */
 const FILE_HINTS: Partial<Record<Problem["code"], string>> = {

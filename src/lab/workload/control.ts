@@ -5,7 +5,6 @@
 import { OvlError } from "../../base/errors.ts"
 import type { Client } from "../../client/client.ts"
 import { SIGKILL, SIGTERM } from "../../linux/process/process.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { tenantOf } from "../../model/tenants/tenant.ts"
 import { parseSignal } from "../../model/workloads/signals.ts"
 import { waitForReady } from "../cluster/readiness.ts"
@@ -18,6 +17,7 @@ import { withoutFinalWaits } from "../start-order.ts"
 import { ownName } from "../tenants.ts"
 import { findWorkload } from "./find.ts"
 import { readKeptLog } from "./kept-logs.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** Matches a hint's command for a node that has a counterpart in `ovl lab`. */
 const NODE_COMMAND = /`ovl\s(?:--tenant \S+ )?(start|unpause|logs) [^`]*`/g

@@ -2,7 +2,7 @@
 import { OvlError } from "../../base/errors.ts"
 import { tenantOf } from "../name-rule.ts"
 import type { NetworkRecord } from "../networks/network.ts"
-import type { NodeRecord, Problem } from "../nodes/node.ts"
+import type { NodeRecord } from "../nodes/node.ts"
 import {
   type AddressRange,
   coarsenRanges,
@@ -13,6 +13,7 @@ import {
   rangeSize,
 } from "./address-ranges.ts"
 import { type Family, formatSubnet } from "./ip.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 export const DEFAULT_PREFIX: Record<Family, number> = { 4: 24, 6: 64 }
 /** IPv4 subnets begin at 10.0.1.0/24, as in Docker's overlay. IPv6 subnets are unique local addresses (RFC 4193). */
@@ -109,12 +110,10 @@ export function rangesOfHost(ranges: readonly AddressRange[]): AddressRange[] {
 
 /** The warning names neither host nor route, because a tenant may read it. */
 export function subnetInUse(network: string, subnet: string): Problem {
-  return {
-    code: "subnet_in_use",
+  return newProblem("subnet_in_use", {
     message: `network ${network}: no private subnet is free, and ${subnet} overlaps a route or an address pool of a host`,
     hint: "create the network again with a --subnet that its workloads need not reach outside",
-    level: "warning",
-  }
+  })
 }
 
 export function subnetsExhausted(why: string): OvlError {

@@ -6,7 +6,6 @@ import { isWireguardClient } from "../endpoints/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import { tenantField } from "../name-rule.ts"
 import { namesOfNetwork, type NetworkRecord } from "../networks/network.ts"
-import type { Problem } from "../nodes/node.ts"
 import { destinationsOf } from "../routing/settings.ts"
 import { selectorsMatching } from "../rules/dns-selector.ts"
 import { hasPort, parseRulePort } from "../rules/settings.ts"
@@ -15,6 +14,7 @@ import type { NameRecord, NameSettings, NameView } from "./name.ts"
 import { selectedEndpoints, selectEndpoints } from "../services/members.ts"
 import { isOutside, outsideOf } from "../rules/outside.ts"
 import { CONSUL_SELECTOR, isDnsSelector, OUTSIDE_SELECTOR, parseSelector } from "../services/selector.ts"
+import { newProblem, type Problem, type WarningCode } from "../problem.ts"
 
 export function nameView(clusterState: ClusterState, { networkId, ...record }: NameRecord): NameView {
   const network = clusterState.get("networks", networkId)
@@ -45,8 +45,8 @@ function addressesNamed(clusterState: ClusterState, network: NetworkRecord, name
 export function nameWarnings(clusterState: ClusterState, network: NetworkRecord, settings: NameSettings): Problem[] {
   const { name, to = [], forward = [] } = settings
   const warnings: Problem[] = []
-  const warn = (code: Problem["code"], why: string, hint: string) =>
-    warnings.push({ code, message: `name ${name} of ${network.name}: ${why}`, hint, level: "warning" })
+  const warn = (code: WarningCode, why: string, hint: string) =>
+    warnings.push(newProblem(code, { message: `name ${name} of ${network.name}: ${why}`, hint }))
   const exists = (each: string) => addressesNamed(clusterState, network, each).length > 0
   if (to.length > 0 && exists(name))
     warn("name_hidden", "a workload or service has this name, and keeps its answer", "choose another name")

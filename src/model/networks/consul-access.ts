@@ -4,7 +4,7 @@ import { DEFAULT_TENANT } from "../names.ts"
 import { protectedPrefix, TENANT_KEYS_FOLDER, tenantKeysPrefix } from "../store/keys.ts"
 import { hasGateway, type NetworkRecord, type NetworkUpdate } from "./network.ts"
 import { listOf } from "../../base/name-list.ts"
-import type { Problem } from "../nodes/node.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 const PREFIX_MAX_CHARS = 255
 /** Matches folders whose names need no encoding in a URL, and are neither `.` nor `..`. */
@@ -74,7 +74,7 @@ export function sharedPrefixWarnings(networks: ReadonlyMap<string, NetworkRecord
   if (sharing.length === 0) return []
   const message = `network ${network.name} (${prefix}) shares keys with the workloads of ${listOf(sharing.sort())}`
   const hint = "unless that is intended, choose another folder with --consul-prefix"
-  return [{ code: "consul_prefix_shared", message, hint, level: "warning" }]
+  return [newProblem("consul_prefix_shared", { message, hint })]
 }
 
 /** Whether a request or a record has `--consul` or `--consul-prefix`. */

@@ -176,14 +176,6 @@ export const problemSchema = z.object({
   /** The message without the cause and other facts of the host. If it is set, only administrators see message and hint. */
   symptom: z.string().optional(),
 })
-export type Problem = z.infer<typeof problemSchema>
-
-export function problemOf(
-  { code, message, hint }: Pick<Problem, "code" | "message" | "hint">,
-  level: Problem["level"],
-): Problem {
-  return { code, message, hint, level }
-}
 
 const forwardingViewSchema = z.object({
   network: z.string(),

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test"
-import type { Problem } from "./node.ts"
 import { attributeCauses, faultsOf, withPeerCause } from "./problem-causes.ts"
+import type { Problem } from "../problem.ts"
 
 function problem(code: Problem["code"], more: Partial<Problem> = {}): Problem {
   return { code, message: code, hint: `mend ${code}`, level: "warning", ...more }

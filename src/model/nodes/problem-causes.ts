@@ -1,5 +1,5 @@
 /** Relates problems to their causes, so that the terminal, `doctor` and the page show one entry for one fault. Pure. */
-import type { Problem } from "./node.ts"
+import type { Problem } from "../problem.ts"
 
 /** The codes of the warnings that give advice, while nothing fails. */
 export const ADVICE_CODES: readonly string[] = ["single_server", "even_voters", "backup_missing", "backup_outdated"]

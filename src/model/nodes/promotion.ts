@@ -1,6 +1,6 @@
 /** The conditions under which a client may become a server, as far as the node records show them. */
 import { OvlError } from "../../base/errors.ts"
-import type { Problem } from "./node.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 /** Takes the record or the view of a node. Errors: server_not_limited. */
 export function checkNotLimited({ name, tenants }: { name: string; tenants?: readonly string[] | undefined }): void {
@@ -16,10 +16,9 @@ export function checkNotLimited({ name, tenants }: { name: string; tenants?: rea
 
 /** Returns the warning for a node that is recorded as a server, and does not vote or serve yet. */
 export function promotionUnfinished(name: string): Problem {
-  return {
-    code: "promotion_unfinished",
+  return newProblem("promotion_unfinished", {
     message: `node ${name} is recorded as a server, but has not finished loading the store`,
     hint: `it continues by itself while its daemon runs and reaches a leader; see \`ovl raft ls\`, and \`ovl status\` on ${name}`,
     level: "warning",
-  }
+  })
 }

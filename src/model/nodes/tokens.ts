@@ -2,7 +2,8 @@
 import { messageOf } from "../../base/errors.ts"
 import { LISTED_MAX, listOf } from "../../base/name-list.ts"
 import { withoutTokens } from "../../base/secrets.ts"
-import type { NodeRecord, NodeView, Problem, TokenView } from "./node.ts"
+import type { NodeRecord, NodeView, TokenView } from "./node.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 /** The name of the tokens that logins to the web page create. */
 export const LOGIN_TOKEN_NAME = "login of ovl ui"
@@ -85,22 +86,20 @@ export function accessFromTokens(
   if (joined.length === 0) return problems
   const message = `${what}: nodes that joined with it stay in the cluster: ${listOf(joined.map(({ name }) => name))}`
   const hint = "remove a node that should not have joined, with its endpoints: `ovl node rm NAME`"
-  return [...problems, { code: "nodes_remain", message, hint, level: "warning" }]
+  return [...problems, newProblem("nodes_remain", { message, hint })]
 }
 
 export function tokensUnknown(error: unknown): Problem[] {
   const message = `cannot list the tokens that stay valid: ${messageOf(error)}`
-  return [{ code: "tokens_remain", message, hint: "`ovl token ls` shows the creator of each", level: "warning" }]
+  return [newProblem("tokens_remain", { message, hint: "`ovl token ls` shows the creator of each" })]
 }
 
 /** Returns the warning that a removed server's disk still has the authority's private key. */
 export function authorityExposed({ name }: NodeView): Problem {
-  return {
-    code: "authority_key_remains",
+  return newProblem("authority_key_remains", {
     message: `server ${name}: its disk has the private key of the cluster's authority, which can sign a certificate for any node`,
     hint: "unless that disk is wiped or destroyed, run `ovl authority rotate`; that also revokes all tokens",
-    level: "warning",
-  }
+  })
 }
 
 /** The tokens that were created with one of `ids`, directly or through other tokens of the list. */
@@ -119,7 +118,7 @@ function tokensRemain(what: string, tokens: readonly TokenView[]): Problem[] {
     tokens.length > LISTED_MAX
       ? "`ovl token ls` lists all, and `ovl token rm ID` revokes one"
       : `if they may be exposed: \`ovl token rm ${idsOf(tokens).join(" ")}\``
-  return [{ code: "tokens_remain", message, hint, level: "warning" }]
+  return [newProblem("tokens_remain", { message, hint })]
 }
 
 function idsOf(tokens: readonly TokenView[]): string[] {

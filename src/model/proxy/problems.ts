@@ -1,11 +1,10 @@
 /** The warnings about routes that Traefik drops although their containers are in the catalog. */
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
-import type { Problem } from "../nodes/node.ts"
 import type { TrackedService } from "../services/tracker.ts"
-import { problemOfTenant } from "../tenants/tenant.ts"
 import { type Placed, placedBackends } from "./backends.ts"
 import { Routes, targetOf } from "./routes.ts"
 import { isHidden, objectsOf, pathOf, type TraefikObject } from "./traefik-labels.ts"
+import { newProblem, type Problem, type WarningCode } from "../problem.ts"
 
 /** Returns the warnings about the containers of one node. All arguments must belong to one tenant. */
 export function routeProblems(
@@ -69,6 +68,6 @@ function definitionText(object: TraefikObject, { backend }: Placed): string {
   return JSON.stringify(Object.entries(options).sort())
 }
 
-function warning(code: Problem["code"], { workload, tenant }: EndpointRecord, why: string, hint: string): Problem {
-  return problemOfTenant({ code, message: `container ${workload}: ${why}`, hint, level: "warning" }, tenant)
+function warning(code: WarningCode, { workload, tenant }: EndpointRecord, why: string, hint: string): Problem {
+  return newProblem(code, { message: `container ${workload}: ${why}`, hint, tenant })
 }

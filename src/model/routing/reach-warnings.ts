@@ -2,11 +2,11 @@
 import { bareIp, parseSubnet } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { candidateAddresses, isPrivateAddress } from "../nodes/node-addresses.ts"
-import type { Problem } from "../nodes/node.ts"
 import { containsAny } from "../services/selector.ts"
 import { mayServe } from "../tenants/tenant.ts"
 import type { RouteRecord } from "./route.ts"
 import { titleOf } from "./view.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 /** Warns if a route's destination is private. Call it for a node whose host reaches that only by its default route. */
 export function defaultGatewayWarning(clusterState: ClusterState, route: RouteRecord, nodeId: string): Problem[] {
@@ -23,5 +23,5 @@ export function defaultGatewayWarning(clusterState: ClusterState, route: RouteRe
   const message = `${titleOf(clusterState, route)}: node ${node} sends these private addresses to its default gateway`
   const other = inside.find(({ id }) => !route.nodeIds?.includes(id))
   const hint = `unless that gateway leads there, replace the route with one by a node in that LAN${other ? `, such as ${other.name}` : ""}`
-  return [{ code: "route_by_default_gateway", message, hint, level: "warning" }]
+  return [newProblem("route_by_default_gateway", { message, hint })]
 }

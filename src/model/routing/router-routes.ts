@@ -16,7 +16,7 @@ import {
 import { subnetOfAddress } from "../addresses/network-subnets.ts"
 import type { EndpointRecord, EndpointRoute } from "../endpoints/endpoint.ts"
 import type { NetworkRecord } from "../networks/network.ts"
-import type { Problem } from "../nodes/node.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 /** The IPv4 destinations of multicast and limited broadcast. */
 export const IPV4_GROUPS = ["224.0.0.0/4", "255.255.255.255/32"]
@@ -110,7 +110,7 @@ export function droppedRouteWarnings(
     if (!dropped || network.allowSpoof) return []
     const message = `workload ${name}: network ${network.name} drops what ${dropped.via} forwards, so the route to ${dropped.dst} gets no answers`
     const hint = `create the network with --allow-spoof, or with --router ${dropped.via}`
-    return [{ code: "route_not_forwarded", level: "warning", message, hint }]
+    return [newProblem("route_not_forwarded", { message, hint })]
   })
 }
 

@@ -1,7 +1,6 @@
 /** A route as the API shows it, and the reasons why it carries nothing at present. */
 import { shellWord } from "../../base/shell-word.ts"
 import type { ClusterState } from "../cluster-state.ts"
-import type { Problem } from "../nodes/node.ts"
 import { selectEndpoints } from "../services/members.ts"
 import { parseSelector } from "../services/selector.ts"
 import { problemOfTenant, tenantField } from "../tenants/tenant.ts"
@@ -10,6 +9,7 @@ import type { RouteRecord, RouteView } from "./route.ts"
 import { mayBeVia, routerOf } from "./routers.ts"
 import { describeRoute } from "./settings.ts"
 import { nodesOfRoute, removedNodesOf } from "./route-nodes.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 /** Builds the API's view of a route. All functions of this file need the network's endpoints in the cluster state. */
 export function routeView(clusterState: ClusterState, route: RouteRecord): RouteView {
@@ -70,7 +70,7 @@ export function removedStandbyProblem(clusterState: ClusterState, route: RouteRe
   const removed = removedNodesOf(clusterState, route)
   if (removed.length === 0) return null
   const message = `${titleOf(clusterState, route)} lacks a standby: ${removalText(clusterState, removed)}`
-  return { code: "route_no_standby", message, hint: bindingHint(clusterState, route), level: "warning" }
+  return newProblem("route_no_standby", { message, hint: bindingHint(clusterState, route) })
 }
 
 /** Returns a warning for each of the routes that has a node which is no longer in the cluster. */
@@ -107,7 +107,7 @@ export function routeProblem(clusterState: ClusterState, route: RouteRecord): Pr
   const remedy = remedyOf(clusterState, route)
   const router = routerOf(clusterState, route)
   const about = router ? { about: { nodes: [clusterState.nameOf("nodes", router.nodeId)] } } : {}
-  return { code: "route_down", message, hint: `${remedy}, or ${removalHint(route)}`, level: "warning", ...about }
+  return newProblem("route_down", { message, hint: `${remedy}, or ${removalHint(route)}`, ...about })
 }
 
 /**
@@ -131,7 +131,7 @@ export function obstacleProblem(
   const effect = standsBy ? "lacks a standby" : obstacle.isPartial ? "refuses IPv6" : "is down"
   const message = `${titleOf(clusterState, route)} ${effect}: node ${node} ${obstacle.why}`
   const hint = `it follows by itself once that has changed; or ${removalHint(route)}`
-  return { code: standsBy ? "route_no_standby" : "route_down", message, hint, level: "warning" }
+  return newProblem(standsBy ? "route_no_standby" : "route_down", { message, hint })
 }
 
 /**
@@ -148,7 +148,7 @@ export function majorityProblem(
   if (isOnEtcd ? left > 0 : 2 * left > voters.length) return null
   const why = `without node ${clusterState.nameOf("nodes", nodeId)} the cluster has no leader, which a takeover needs`
   const hint = "use three servers, or put a node that is no server first"
-  return { code: "route_no_standby", message: `${titleOf(clusterState, route)}: ${why}`, hint, level: "warning" }
+  return newProblem("route_no_standby", { message: `${titleOf(clusterState, route)}: ${why}`, hint })
 }
 
 /** Returns the warnings for the answer to `route add`. `ofRouter` is the problem that the router's own node reports. */
@@ -160,7 +160,7 @@ export function routeWarnings(clusterState: ClusterState, route: RouteRecord, of
   if (selector.kind !== "any" && selectEndpoints(clusterState, network.id, selector).length === 0) {
     const message = `route ${route.id}: ${route.from} selects nothing on network ${network.name} at present`
     const hint = `ovl endpoint ls --network ${shellWord(network.name)}`
-    warnings.push({ code: "route_selects_nothing", message, hint, level: "warning" })
+    warnings.push(newProblem("route_selects_nothing", { message, hint }))
   }
   return warnings
 }

@@ -3,7 +3,6 @@ import { bareIp } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { addressesOf, type EndpointRecord } from "../endpoints/endpoint.ts"
 import { foldName } from "../names.ts"
-import type { Problem } from "../nodes/node.ts"
 import { selectedEndpoints, selectEndpoints } from "../services/members.ts"
 import { isNameSelector } from "../services/selector.ts"
 import type { ServiceRecord } from "../services/service.ts"
@@ -12,6 +11,7 @@ import type { Stage } from "../services/stages.ts"
 import { allows, type ConnectionEnd, resolveRule, type RuleSide, sortedRules } from "./resolve.ts"
 import type { RulesByTarget } from "./rules-by-target.ts"
 import { describeRule, parseRulePort, ruleAddCommand, ruleSettings } from "./settings.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 const WARNINGS_MAX = 10
 
@@ -58,9 +58,7 @@ export function cutOffWarnings(
     })
     const why = `network ${network.name} is closed, and its rule ${rule.id} (${describeRule(rule)}) no longer applies`
     const message = `service ${after.name}: ${rule.from} is cut off: ${why}`
-    return [
-      { code: "service_cut_off", message, hint: ruleAddCommand(network.name, missing), level: "warning" } as const,
-    ]
+    return [newProblem("service_cut_off", { message, hint: ruleAddCommand(network.name, missing) })]
   })
   return warnings.take(WARNINGS_MAX).toArray()
 }
@@ -85,7 +83,7 @@ export function missingPortWarnings(
     const why = `rule ${rule.id} allows ${missing.join(", ")}, but the name now leads to the service, which lacks that`
     const message = `service ${service.name}: ${rule.from} is cut off: ${why}`
     const hint = `ovl service update ${service.name}.${network} --port ${all.join(",")}`
-    return [{ code: "service_cut_off", message, hint, level: "warning" }]
+    return [newProblem("service_cut_off", { message, hint })]
   })
   return warnings.take(WARNINGS_MAX).toArray()
 }

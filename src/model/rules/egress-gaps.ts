@@ -4,9 +4,9 @@ import type { ClusterState } from "../cluster-state.ts"
 import { attachmentOf, isHost, isWireguardClient } from "../endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import type { NetworkSpec } from "../networks/network.ts"
-import type { Problem } from "../nodes/node.ts"
 import { hasDefaultRoute } from "../routing/router-routes.ts"
 import { closingNetworks, isExemptFromEgressRules } from "./egress.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 type Network = { id: string } & Pick<
   NetworkSpec,
@@ -80,7 +80,7 @@ export function openedByLoss(clusterState: ClusterState, lost: readonly Endpoint
 export function openedEgressWarning(opened: readonly string[]): Problem[] {
   if (opened.length === 0) return []
   const message = `egress is open now, by other networks, for: ${listOf(opened)}`
-  return [{ code: "egress_open", message, hint: "give one of these networks --closed-egress", level: "warning" }]
+  return [newProblem("egress_open", { message, hint: "give one of these networks --closed-egress" })]
 }
 
 function partsOf(clusterState: ClusterState, { id }: Network): Parts {
@@ -100,10 +100,10 @@ function internalWarning({ name, internal }: Network): Problem[] {
   if (!internal) return []
   const message = `network ${name} is internal: its rules apply only to egress that its workloads get from other networks`
   const hint = "for limited egress by this network, create it with a gateway and without --internal"
-  return [{ code: "egress_internal", message, hint, level: "warning" }]
+  return [newProblem("egress_internal", { message, hint })]
 }
 
 function gap({ name }: Network, what: string, hint: string): Problem {
   const message = `network ${name}: closed egress does not cover ${what}`
-  return { code: "egress_uncovered", message, hint, level: "warning" }
+  return newProblem("egress_uncovered", { message, hint })
 }

@@ -5,7 +5,6 @@ import { parseSubnet, subnetsOverlap } from "../addresses/ip.ts"
 import { aliasesOf } from "../endpoints/aliases.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { hasGateway, type NetworkRecord, recordsEgress } from "../networks/network.ts"
-import type { Problem } from "../nodes/node.ts"
 import { DEFAULT_DESTINATION, destinationsOf } from "../routing/settings.ts"
 import { selectEndpoints } from "../services/members.ts"
 import { CONSUL_SELECTOR, DNS_PREFIX, isDnsSelector, OUTSIDE_SELECTOR, parseSelector } from "../services/selector.ts"
@@ -14,6 +13,7 @@ import { type ResolvedRule, resolveRule } from "./resolve.ts"
 import type { RuleRecord, RuleView } from "./rule.ts"
 import { selectorOfName, selectorsMatching } from "./dns-selector.ts"
 import { resolveEgressRule } from "./egress.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 const OUTSIDE_HINT = "it needs a route to default or a --router, or as a destination --closed-egress"
 
@@ -38,11 +38,11 @@ export function ruleWarnings(clusterState: ClusterState, rule: RuleRecord): Prob
     const hint =
       recordHint(clusterState, network, text) ??
       selectorHint(clusterState, network, text) + (asEgress ? `; ${asEgress}` : "")
-    return { code: "rule_selects_nothing", message, hint, level: "warning" }
+    return newProblem("rule_selects_nothing", { message, hint })
   })
   if (!isForEgress && mixesFamilies(resolveRule(clusterState, rule))) {
     const message = `${what}: allows nothing, because one side is IPv4 and the other IPv6`
-    warnings.push({ code: "rule_selects_nothing", message, hint: `ovl rule rm ${rule.id}`, level: "warning" })
+    warnings.push(newProblem("rule_selects_nothing", { message, hint: `ovl rule rm ${rule.id}` }))
   }
   if (isForEgress) return [...warnings, ...openEgressWarning(clusterState, network, rule)]
   const isOnlyEgress = isEgressRule && unknown.includes(rule.to) && !network.internal && !network.allowSpoof
@@ -58,14 +58,14 @@ function openNetworkWarning(network: NetworkRecord, { id, to }: RuleRecord, isOn
   const hint = closedEgress
     ? "for egress, --to takes net:outside, an address or dns:NAME; rules between workloads need --closed"
     : closingHint(network, isOnlyEgress ? "--closed-egress" : "--closed")
-  return [{ code: "network_open", message, hint, level: "warning" }]
+  return [newProblem("network_open", { message, hint })]
 }
 
 function openEgressWarning(clusterState: ClusterState, network: NetworkRecord, { id, to }: RuleRecord): Problem[] {
   if (network.closedEgress || (network.closed && !selectsNothing(clusterState, network, to))) return []
   const message = `rule ${id}: has no effect while the egress of network ${network.name} is open`
   const hint = (network.closed && recordHint(clusterState, network, to)) || closingHint(network, "--closed-egress")
-  return [{ code: "egress_open", message, hint, level: "warning" }]
+  return [newProblem("egress_open", { message, hint })]
 }
 
 function closingHint({ name, allowSpoof }: NetworkRecord, option: string): string {

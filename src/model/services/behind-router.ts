@@ -3,9 +3,9 @@
  */
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import type { NetworkRecord } from "../networks/network.ts"
-import type { Problem } from "../nodes/node.ts"
 import { isDefaultRoute, isRouter } from "../routing/router-routes.ts"
 import { unpublishableKind } from "./unusable-members.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 /** The most members that one warning names. */
 const NAMED_MAX = 3
@@ -31,5 +31,5 @@ export function behindRouterWarnings(
   const named = names.length > 0 ? `: ${names.slice(0, NAMED_MAX).join(", ")}${others}` : ""
   const message = `service ${service.name}: its published ports do not reach members whose default route is the --router of network ${network.name}${named}`
   const hint = `publish the port at the router, and let that forward it; or create the network without --router, then: ovl route add ${network.name} --to default --via ROUTER`
-  return [{ code: "service_member_unreachable", message, hint, level: "warning" }]
+  return [newProblem("service_member_unreachable", { message, hint })]
 }

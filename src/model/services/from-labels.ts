@@ -5,10 +5,8 @@
 import { durationMs } from "../../base/duration.ts"
 import { tryOr } from "../../base/errors.ts"
 import type { Access } from "../access.ts"
-import type { Problem } from "../nodes/node.ts"
 import { parsePortMapping } from "../ports/port-mapping.ts"
 import { parseSources } from "../ports/sources.ts"
-import { problemOfTenant } from "../tenants/tenant.ts"
 import { canonicalIp } from "../addresses/ip.ts"
 import { subnetOfAddress } from "../addresses/network-subnets.ts"
 import type { ClusterState } from "../cluster-state.ts"
@@ -19,6 +17,7 @@ import { namesOfNetwork, type NetworkRecord } from "../networks/network.ts"
 import { labelSelectorText } from "./selector.ts"
 import type { ServiceRecord, ServiceUpdate } from "./service.ts"
 import { CHECK_INTERVAL_DEFAULT_MS, checkText, newSettings, serviceInvalid } from "./settings.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 export const MEMBERSHIP_LABEL = "ovl.service"
 const PREFIX = `${MEMBERSHIP_LABEL}.`
@@ -194,5 +193,5 @@ export function accessOfLabels(labels: Labels = {}): Access {
 export function unlimitedPorts({ workload, tenant }: EndpointRecord, ports: string): Problem {
   const message = `the label ${PUBLISH_FROM_LABEL} of ${workload} does not limit ${ports}`
   const hint = `it covers only the ports of the label ${PUBLISH_LABEL}: move those of -p or \`ports:\` there`
-  return problemOfTenant({ code: "label_protects_nothing", message, hint, level: "warning" }, tenant)
+  return newProblem("label_protects_nothing", { message, hint, tenant })
 }

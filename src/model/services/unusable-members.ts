@@ -6,10 +6,10 @@ import { isHost, isWireguardClient } from "../endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import { gatewaysOf, type NetworkRecord } from "../networks/network.ts"
 import { outsideAddresses } from "../nodes/node-addresses.ts"
-import type { Problem } from "../nodes/node.ts"
 import { selectedEndpoints, selectEndpoints, selectorOf, selects } from "./members.ts"
 import { containsAny, formatSelector, type Selector } from "./selector.ts"
 import type { ServiceRecord } from "./service.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 const PROXY_HINT = "run a proxy such as socat as a workload, and select that"
 
@@ -34,7 +34,7 @@ export function translatedAddressWarnings(
     if (!node) return []
     const message = `service ${name}: its ports on ${address} get no connections if NAT translates that address of ${node.name}`
     const hint = `publish them on ${node.address}, which the node's interface has`
-    return [{ code: "service_member_unreachable", message, hint, level: "warning" }]
+    return [newProblem("service_member_unreachable", { message, hint })]
   })
 }
 
@@ -45,7 +45,7 @@ export function impossibleSelectorWarning(clusterState: ClusterState, service: S
   const found = network && whyImpossible(clusterState, network, selector)
   if (!found) return []
   const message = `service ${service.name} on ${network.name}: ${formatSelector(selector)} cannot be a member: ${found.why}`
-  return [{ code: "service_selects_nothing", message, hint: found.hint, level: "warning" }]
+  return [newProblem("service_selects_nothing", { message, hint: found.hint })]
 }
 
 function whyImpossible(
@@ -96,7 +96,7 @@ export function unpublishableWarnings(
     if (kind === null) return []
     const names = listOf(own.map(({ name }) => name).sort())
     const message = `service ${service.name}: its published ports do not reach ${kind}: ${names}`
-    return [{ code: "service_member_unreachable", message, hint: PROXY_HINT, level: "warning" }]
+    return [newProblem("service_member_unreachable", { message, hint: PROXY_HINT })]
   })
 }
 

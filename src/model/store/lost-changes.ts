@@ -4,12 +4,12 @@ import { listOf } from "../../base/name-list.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { qualifiedName } from "../name-rule.ts"
 import type { NetworkRecord } from "../networks/network.ts"
-import type { Problem } from "../nodes/node.ts"
 import type { Plural, RecordOf } from "../resources.ts"
 import { describeRoute } from "../routing/settings.ts"
 import { describeRule } from "../rules/settings.ts"
 import { type AccessChange, accessChanges, lostProtections } from "../access.ts"
 import type { ServiceRecord } from "../services/service.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 /** The most differing records that one node reports after a rollback, and the longest text for each. */
 export const DIFFERENCES_MAX = 200
@@ -195,12 +195,10 @@ export function lostChangesProblem({ time, reports }: LostChanges, usesEtcd: boo
   const details = named.length > 0 ? `: ${listOf(named, NAMED_MAX)}` : ""
   const seenBy = nodes === "" ? "" : ` that ${nodes} had seen`
   const ifKept = isEtcd ? "if `ovl status` on a server shows etcd_rewound, follow its hint. Otherwise " : ""
-  return {
-    code: isEtcd ? "etcd_changes_lost" : "changes_lost",
+  return newProblem(isEtcd ? "etcd_changes_lost" : "changes_lost", {
     message: `${causeOf(reports, isEtcd)}, and the cluster lost changes${seenBy} (noticed at ${time})${details}`,
     hint: `${ifKept}repeat the changes that you still want, also those of keys and each \`ovl token rm\`, which no node can name; then clear this warning with \`ovl backup accept-loss\``,
-    level: "warning",
-  }
+  })
 }
 
 function isOfRestore(reports: LostChanges["reports"]): boolean {

@@ -1,7 +1,7 @@
 /** A tenant owns networks with all that is on them, and the keys below `tenants/<name>/`. `default` has no record. */
 import * as z from "zod"
 import { DEFAULT_TENANT, TENANT_PATTERN, TENANT_RULE } from "../name-rule.ts"
-import type { Problem } from "../nodes/node.ts"
+import type { Problem } from "../problem.ts"
 
 export { ALL_TENANTS, DEFAULT_TENANT, qualifiedName, tenantField, tenantOf } from "../name-rule.ts"
 

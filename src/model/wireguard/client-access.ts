@@ -1,6 +1,6 @@
 /** A WireGuard client as a credential: its name in lists and warnings. */
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
-import type { Problem } from "../nodes/node.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 /** Describes a client, such as `phone (on vps)` or `phone (tenant acme, on vps)`. */
 export function describeClient({ name, tenant }: Pick<EndpointRecord, "name" | "tenant">, node: string): string {
@@ -8,10 +8,8 @@ export function describeClient({ name, tenant }: Pick<EndpointRecord, "name" | "
 }
 
 export function unconfirmedDetach(client: string, node: string): Problem {
-  return {
-    code: "wireguard_still_served",
+  return newProblem("wireguard_still_served", {
     message: `WireGuard client ${client} is detached, but its node ${node} has not confirmed that`,
     hint: `until the daemon of ${node} reaches a server, the client may reach the workloads and routes of that host`,
-    level: "warning",
-  }
+  })
 }

@@ -2,7 +2,6 @@
 import { familyOf, parseIp, parseSubnet } from "../addresses/ip.ts"
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
 import { isPrivateAddress, isReachableAddress } from "../nodes/node-addresses.ts"
-import type { Problem } from "../nodes/node.ts"
 import { containsAny } from "../services/selector.ts"
 import { IPV6_MTU_MIN_BYTES } from "../views.ts"
 import { isSearchDomain } from "./client-file.ts"
@@ -12,6 +11,7 @@ import { listOf } from "../../base/name-list.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { gatewaysOf, type NetworkRecord } from "../networks/network.ts"
 import { clientDeviceMtu } from "./client-mtu.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 /** Returns the warnings for the answer to an attach. Other endpoints than WireGuard clients have none. */
 export function fileWarnings(clusterState: ClusterState, endpoint: EndpointRecord): Problem[] {
@@ -84,5 +84,5 @@ function unreachableNameServer({ allowedIps, placeholder }: ClientView, address:
 }
 
 function warning(message: string, hint: string): Problem {
-  return { code: "wireguard_file_limited", message, hint, level: "warning" }
+  return newProblem("wireguard_file_limited", { message, hint })
 }

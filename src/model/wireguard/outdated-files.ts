@@ -4,12 +4,12 @@ import { parseSubnet } from "../addresses/ip.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { isWireguardClient } from "../endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../endpoints/endpoint.ts"
-import type { Problem } from "../nodes/node.ts"
 import type { RouteRecord } from "../routing/route.ts"
 import { isWithin } from "../routing/settings.ts"
 import { clientView } from "./client-view.ts"
 import { omittedRoute } from "./file-warnings.ts"
 import type { ClientView } from "./schemas.ts"
+import { newProblem, type Problem } from "../problem.ts"
 
 /**
  * Warns of the clients whose `AllowedIPs` differ from those that the network's routes `before` gave them. The cluster
@@ -76,10 +76,8 @@ function outdatedFiles(clusterState: ClusterState, clients: readonly EndpointRec
   const subject =
     names.length === 1 ? `file of WireGuard client ${names[0]} is` : `files of WireGuard clients ${listOf(names)} are`
   const command = `ovl attach --network ${network} --wireguard ${names.length === 1 ? names[0] : "NAME"}`
-  return {
-    code: "wireguard_file_outdated",
+  return newProblem("wireguard_file_outdated", {
     message: `the ${subject} outdated: ${why}`,
     hint: `on ${nodes.length === 1 ? nodes[0] : "each client's node"}, \`${command}\` prints the lines to copy; with --new-key, a whole new file`,
-    level: "warning",
-  }
+  })
 }

@@ -5,9 +5,10 @@
 import * as z from "zod"
 import { type ErrorKind, isErrorKind } from "../../base/error-kind.ts"
 import { STOP_GRACE_MAX_MS } from "../../base/limits.ts"
-import { type Problem, problemSchema } from "../nodes/node.ts"
+import { problemSchema } from "../nodes/node.ts"
 import { SIGRTMAX } from "./signals.ts"
 import { workloadViewSchema } from "./workload.ts"
+import type { Problem } from "../problem.ts"
 
 /** An action on a workload. `verb` is the command's name. */
 const workloadActionSchema = z.discriminatedUnion("verb", [

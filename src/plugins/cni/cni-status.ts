@@ -8,10 +8,11 @@ import { tryOr } from "../../base/errors.ts"
 import { parseJson } from "../../base/json.ts"
 import type { ClusterState } from "../../model/cluster-state.ts"
 import { DEFAULT_TENANT } from "../../model/name-rule.ts"
-import type { CniView, Problem } from "../../model/nodes/node.ts"
+import type { CniView } from "../../model/nodes/node.ts"
 import { CNI_DIRECTORY, CONFIG_FILE_PATTERN } from "./config-files.ts"
 import { CHOICE_FILE, choiceSchema, networkCalled } from "./default-network.ts"
 import { CHOOSE_DEFAULT_HINT } from "./protocol.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 export class CniStatus {
   constructor(
@@ -34,11 +35,11 @@ export class CniStatus {
     if (!choice) return []
     return choice.networks.flatMap((name): Problem[] => {
       const network = networkCalled(this.clusterState.networks.values(), name)
-      const warning = { hint: CHOOSE_DEFAULT_HINT, level: "warning" } as const
+      const hint = CHOOSE_DEFAULT_HINT
       const subject = `the default network of CNI runtimes, ${name},`
-      if (!network) return [{ code: "cni_default_missing", message: `${subject} does not exist`, ...warning }]
+      if (!network) return [newProblem("cni_default_missing", { message: `${subject} does not exist`, hint })]
       if (choice.byOperator || network.tenant === DEFAULT_TENANT) return []
-      return [{ code: "cni_default_of_tenant", message: `${subject} is a tenant's and was not chosen`, ...warning }]
+      return [newProblem("cni_default_of_tenant", { message: `${subject} is a tenant's and was not chosen`, hint })]
     })
   }
 }

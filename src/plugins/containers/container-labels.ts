@@ -17,7 +17,6 @@ import {
   type Labels,
 } from "../../model/labels.ts"
 import { foldName } from "../../model/name-rule.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import {
   isServiceLabel,
   MEMBERSHIP_LABEL,
@@ -28,13 +27,13 @@ import type { RuleRecord } from "../../model/rules/rule.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import { labelSelectorText, parseSelector } from "../../model/services/selector.ts"
 import { selectorsInUse } from "../../model/services/stages.ts"
-import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { DockerContainer } from "../docker/docker-api.ts"
 import { type LabelOrigin, LabelOrigins } from "./label-origins.ts"
 import { endpointLabels } from "../../model/endpoints/endpoint-labels.ts"
 import { clientLabelOf, isRuleLabel } from "../../model/rules/from-labels.ts"
 import { isTraefikLabel } from "../../model/proxy/traefik-labels.ts"
 import { ProxyEntries, type ProxyEntriesOptions } from "./proxy-entries.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /**
  * The longest wait for containers' endpoints to store the labels that a new rule or service selects by. After it, the
@@ -215,7 +214,7 @@ export class ContainerLabels {
       const { name, tenant } = this.#deps.clusterState.endpoints.get(id) ?? {}
       const first = JSON.stringify(keys[0]!.slice(0, 100))
       const message = `endpoint ${name}: ${keys.length} of its container's labels are not stored, such as ${first}`
-      return problemOfTenant({ code: "labels_omitted", message, hint, level: "warning" }, tenant)
+      return newProblem("labels_omitted", { message, hint, tenant })
     })
   }
 }

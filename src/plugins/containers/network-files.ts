@@ -14,10 +14,10 @@ import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import type { EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { DEFAULT_SOCKET } from "./plugin-program.ts"
 import { nullOnErrno } from "../../linux/errno.ts"
 import { problemOfTenant, qualifiedName } from "../../model/tenants/tenant.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const FILE_MODE = 0o644
 

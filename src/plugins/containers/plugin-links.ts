@@ -8,6 +8,7 @@ import { writeLinkAtomic } from "../../agent/host/atomic-files.ts"
 import { messageOf } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
 import { isInstalled, type NetworkFiles } from "./network-files.ts"
+import { newProblem } from "../../model/problem.ts"
 
 /**
  * Points dangling links to `program` at the start, and reports links that dangle later. If `program` is null, nothing
@@ -28,11 +29,11 @@ export function pluginLinks(integrations: readonly NetworkFiles[], program: stri
       }
     },
     problems: () =>
-      dangling().map(({ runtime, link }) => ({
-        code: "plugin_link_dangling",
-        level: "warning",
-        message: `${link} points to a program that does not exist: containers cannot start on ovl's networks`,
-        hint: `ovl install ${runtime}`,
-      })),
+      dangling().map(({ runtime, link }) =>
+        newProblem("plugin_link_dangling", {
+          message: `${link} points to a program that does not exist: containers cannot start on ovl's networks`,
+          hint: `ovl install ${runtime}`,
+        }),
+      ),
   }
 }

@@ -5,7 +5,6 @@ import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { addressesOf, type EndpointRecord, type LabelsAndHealth } from "../../model/endpoints/endpoint.ts"
 import type { Labels } from "../../model/labels.ts"
 import { qualifiedName, tenantOf } from "../../model/name-rule.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { composeProjectOf, decideProxyEntry, type Flaw, type ProxyDecision } from "../../model/proxy/entry.ts"
 import { isEnabled, NETWORK_LABEL } from "../../model/proxy/traefik-labels.ts"
 import { MEMBERSHIP_LABEL } from "../../model/services/from-labels.ts"
@@ -13,6 +12,7 @@ import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { DockerContainer } from "../docker/docker-api.ts"
 import { routeProblems } from "../../model/proxy/problems.ts"
 import { DOCKER_PROGRAM } from "../../model/endpoints/endpoint-kind.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 type Container = Pick<DockerContainer, "Name" | "Config"> & Partial<Pick<DockerContainer, "NetworkSettings">>
 
@@ -115,10 +115,7 @@ export class ProxyEntries {
       const flaws = isListed ? found : this.#whyNotListed(own)
       const subject = `${this.#verdicts.has(first.id) ? "container" : "workload"} ${first.workload}${isListed ? "" : " is not listed for Traefik"}`
       return flaws.map(({ why, hint }) =>
-        problemOfTenant(
-          { code: "proxy_labels_ignored", message: `${subject}: ${why}`, hint, level: "warning" },
-          first.tenant,
-        ),
+        problemOfTenant(newProblem("proxy_labels_ignored", { message: `${subject}: ${why}`, hint }), first.tenant),
       )
     })
   }

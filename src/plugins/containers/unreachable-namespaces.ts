@@ -3,7 +3,7 @@ import { OvlError, tryOr } from "../../base/errors.ts"
 import { listPids } from "../../linux/process/descriptors.ts"
 import { isNamespace } from "../../linux/namespaces.ts"
 import { pathInRootOf } from "../../linux/process/process-root.ts"
-import { type Problem, problemOf } from "../../model/nodes/node.ts"
+import { type Problem, problemFromError } from "../../model/problem.ts"
 
 /** A report ends after this time, because its runtime may be gone for good. */
 const REPORTED_MS = 600_000
@@ -39,6 +39,6 @@ export class UnreachableNamespaces {
 
   problems(): Problem[] {
     const current = [...this.#byRuntime.values()].filter(({ until }) => performance.now() < until)
-    return current.map(({ error }) => problemOf(error, "error"))
+    return current.map(({ error }) => problemFromError(error, "error"))
   }
 }

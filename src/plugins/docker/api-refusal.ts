@@ -1,7 +1,7 @@
 /** Reports once that Docker refuses a call which the plugin needs, as an authorization plugin or a proxy may make it do. */
 import { asOvlError } from "../../base/errors.ts"
 import type { Log } from "../../base/log.ts"
-import type { Problem } from "../../model/nodes/node.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const HINT = "remove the cause in Docker; ovl tries again by itself. With `--docker off`, ovl does not use Docker"
 
@@ -31,8 +31,6 @@ export class ApiRefusal {
   }
 
   problems(): Problem[] {
-    return this.#message === null
-      ? []
-      : [{ code: "docker_refused", message: this.#message, hint: HINT, level: "warning" }]
+    return this.#message === null ? [] : [newProblem("docker_refused", { message: this.#message, hint: HINT })]
   }
 }

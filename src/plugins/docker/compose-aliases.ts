@@ -11,12 +11,12 @@ import {
   composeServiceOf,
 } from "../../model/labels.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { DockerContainer, DockerNetwork, ListedContainer } from "./docker-api.ts"
 import { hasLeftFirstNetwork } from "./first-networks.ts"
 import type { PluginContext } from "./host.ts"
 import { aliasesOn, type LocalContainers } from "./names/local-containers.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The labels in which Compose records how it was called. */
 const DIRECTORY_LABEL = "com.docker.compose.project.working_dir"
@@ -116,12 +116,10 @@ type Members = ReturnType<typeof membersOf>
 function lostSettings(unnamed: readonly Unnamed[], members: Members): Problem {
   const { project, name, network } = unnamed[0]!
   const services = [...new Set(unnamed.map(({ service }) => service))].sort()
-  const problem: Problem = {
-    code: "compose_aliases_lost",
+  const problem: Problem = newProblem("compose_aliases_lost", {
     message: `Compose project ${project}: the containers of ${services.join(", ")} were connected to ${name} again, without any aliases, links or fixed addresses of their file`,
     hint: `only the services' own names resolve; run \`${recreateCommand(unnamed, members)}\`, ${WITHOUT_FILES}`,
-    level: "warning",
-  }
+  })
   return problemOfTenant(problem, network.tenant)
 }
 
@@ -131,12 +129,10 @@ function lostSettings(unnamed: readonly Unnamed[], members: Members): Problem {
  */
 function lostName(unnamed: Unnamed, members: Members): Problem {
   const { container, project, service, name, network } = unnamed
-  const problem: Problem = {
-    code: "compose_aliases_lost",
+  const problem: Problem = newProblem("compose_aliases_lost", {
     message: `Compose project ${project}: container ${container.Name} was moved to ${name} without the name of its service, ${service}`,
     hint: `make sure that its Compose file names the network ${name}, and run \`${recreateCommand([unnamed], members)}\`, ${WITHOUT_FILES}`,
-    level: "warning",
-  }
+  })
   return problemOfTenant(problem, network.tenant)
 }
 

@@ -8,7 +8,6 @@ import { messageOf, nullIfNotFound } from "../../base/errors.ts"
 import { systemClock } from "../../linux/runtime/system-clock.ts"
 import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
-import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import { problemOfTenant, qualifiedName } from "../../model/tenants/tenant.ts"
@@ -40,6 +39,7 @@ import { CONSTANT_CALLS, type PluginCalls } from "./plugin-socket.ts"
 import { sandboxPath } from "./sandbox-paths.ts"
 import { StoppedContainers } from "./stopped-containers.ts"
 import { needsEndpoint, unattachedLabels } from "./unattached-labels.ts"
+import { newProblem, type Problem, problemFromError } from "../../model/problem.ts"
 
 /**
  * The time between two comparisons of Docker's state with the cluster's while the last one has left work unfinished.
@@ -372,7 +372,7 @@ function disconnectedContainers(
       .map((step) => `docker network ${step} ${qualifiedName(successor)} ${id.slice(0, 12)}`)
       .join(" && ")
     return problemOfTenant(
-      problemOf(networkNotSecure(`container ${workload}`, successor.name, accept), "warning"),
+      problemFromError(networkNotSecure(`container ${workload}`, successor.name, accept), "warning"),
       successor.tenant,
     )
   })
@@ -390,6 +390,6 @@ function gwbridgeOverlaps(networks: Iterable<NetworkRecord>, routes: HostFacts["
     .map(({ name, tenant }) => {
       const message = `network ${name} overlaps ${GWBRIDGE} (${route.dst}): Docker's containers on this host cannot use it`
       const hint = `create ${name} again with another --subnet`
-      return problemOfTenant({ code: "docker_gwbridge_overlap", message, hint, level: "warning" }, tenant)
+      return newProblem("docker_gwbridge_overlap", { message, hint, tenant })
     })
 }

@@ -1,10 +1,10 @@
 /** Builds the warnings about containers that cannot start. Docker keeps a start's error until the container runs. */
 import { shellWord } from "../../base/shell-word.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import { type DockerContainer, hasRestartPolicy } from "./docker-api.ts"
 import type { PluginContext } from "./host.ts"
 import { TEMPORARY_REFUSAL } from "./plugin-socket.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** Matches Docker's errors for a missing or unresponsive driver, and ovl's for an unavailable cluster. */
 const DRIVER_WAS_DOWN = new RegExp(`plugin "ovl" not found|ovl\\.sock|ovl: .*${TEMPORARY_REFUSAL}`)
@@ -32,33 +32,39 @@ export function failedStartProblem(context: Context, container: DockerContainer,
   if (container.State.Running || !hasRestartPolicy(container)) return null
   const cause = causeOf(context, container, isInSwarm)
   if (cause === null) return null
-  return ofItsTenant(context, container, {
-    code: "container_not_started",
-    message: `container ${container.Name} has a restart policy, but could not start: ${cause.why}`,
-    hint: `${cause.remedy}, then run \`docker start ${container.Name}\``,
-    level: "warning",
-  })
+  return ofItsTenant(
+    context,
+    container,
+    newProblem("container_not_started", {
+      message: `container ${container.Name} has a restart policy, but could not start: ${cause.why}`,
+      hint: `${cause.remedy}, then run \`docker start ${container.Name}\``,
+    }),
+  )
 }
 
 /** Returns the warning about a running container whose first network is missing: see `FirstNetworks`. */
 export function nextStartProblem(context: Context, container: DockerContainer, isInSwarm: boolean): Problem {
   const { why, remedy } = firstNetworkCause(container, isInSwarm)
-  return ofItsTenant(context, container, {
-    code: "container_cannot_restart",
-    message: `container ${container.Name} runs, but Docker cannot start it again: ${why}`,
-    hint: remedy,
-    level: "warning",
-  })
+  return ofItsTenant(
+    context,
+    container,
+    newProblem("container_cannot_restart", {
+      message: `container ${container.Name} runs, but Docker cannot start it again: ${why}`,
+      hint: remedy,
+    }),
+  )
 }
 
 /** Returns the warning about a stopped container whose network was removed, and whose name a network of ovl now has. */
 export function replacedNetworkProblem(context: Context, container: DockerContainer, network: string): Problem {
-  return ofItsTenant(context, container, {
-    code: "container_cannot_restart",
-    message: `container ${container.Name} is stopped, and Docker cannot start it again: its network ${network} was replaced`,
-    hint: `create the container again or remove it, or run ${reconnectCommands(container, network)}`,
-    level: "warning",
-  })
+  return ofItsTenant(
+    context,
+    container,
+    newProblem("container_cannot_restart", {
+      message: `container ${container.Name} is stopped, and Docker cannot start it again: its network ${network} was replaced`,
+      hint: `create the container again or remove it, or run ${reconnectCommands(container, network)}`,
+    }),
+  )
 }
 
 /** A container refers to its network by id, so it must be connected to the new network of that name. */

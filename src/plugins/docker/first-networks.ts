@@ -5,10 +5,10 @@
  */
 import { nullIfNotFound } from "../../base/errors.ts"
 import { COMPOSE_ONE_OFF_LABEL } from "../../model/labels.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { type DockerContainer, type DockerNetwork, isInSwarm, type ListedContainer } from "./docker-api.ts"
 import { nextStartProblem } from "./failed-starts.ts"
 import type { PluginContext } from "./host.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** Marks the network that stands in for a container's first network during one start. */
 const PLACEHOLDER_LABEL = "ovl.placeholder"

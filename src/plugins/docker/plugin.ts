@@ -9,7 +9,6 @@ import { messageOf, nullIfNotFound, tryOr } from "../../base/errors.ts"
 import { FileReplacements } from "../../linux/files/file-replacements.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { isOfDockerDriver } from "../../model/endpoints/endpoint-kind.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import { ApiRefusal } from "./api-refusal.ts"
 import { DockerApi, isPodmanError } from "./docker-api.ts"
@@ -20,6 +19,7 @@ import { removeDockerNetworks } from "./networks/network-removal.ts"
 import { removePortTranslations } from "./options/docker-ports.ts"
 import { PLUGIN_SOCKET, servePlugin } from "./plugin-socket.ts"
 import { SavedState } from "./saved-state.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /**
  * The pause before a lost connection is opened again. `ABSENT_PAUSE_MS` applies to a socket that is missing or refuses,
@@ -194,10 +194,8 @@ function identityOf(path: string): string | null {
 }
 
 function engineHidden(socket: string): Problem {
-  return {
-    code: "docker_is_podman",
+  return newProblem("docker_is_podman", {
     message: `containers of Docker have endpoints, but ${socket} is a socket of Podman now`,
     hint: "restart Docker, or name its socket with --docker",
-    level: "warning",
-  }
+  })
 }

@@ -1,6 +1,5 @@
 /** Repairs stopped containers that Docker would not start again by itself, and reports those that stay stopped. */
 import { asOvlError, messageOf, nullIfNotFound } from "../../base/errors.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import {
   type DockerContainer,
   type DockerNetwork,
@@ -13,6 +12,7 @@ import type { CopiedMacs } from "./endpoints/copied-macs.ts"
 import { failedStartProblem, replacedNetworkProblem, wasDriverDown, wasFirstNetworkMissing } from "./failed-starts.ts"
 import { FirstNetworks } from "./first-networks.ts"
 import type { PluginContext } from "./host.ts"
+import type { Problem } from "../../model/problem.ts"
 
 export class StoppedContainers {
   readonly #c: PluginContext

@@ -1,12 +1,12 @@
 /** Reports the labels of Traefik and of ovl on running containers that have no endpoint to store them. */
 import type { Labels } from "../../model/labels.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { isEnabled } from "../../model/proxy/traefik-labels.ts"
 import { isRuleLabel } from "../../model/rules/from-labels.ts"
 import { isServiceLabel } from "../../model/services/from-labels.ts"
 import { problemOfTenant } from "../../model/tenants/tenant.ts"
 import type { ListedContainer } from "./docker-api.ts"
 import type { PluginContext } from "./host.ts"
+import { newProblem, type Problem, type WarningCode } from "../../model/problem.ts"
 
 /** Whether a container with these labels needs an endpoint of its own for them. */
 export function needsEndpoint(labels: Labels): boolean {
@@ -37,9 +37,9 @@ export function unattachedLabels(
     const hint = holder
       ? `move the labels to ${holder.Name}, on a network of ovl`
       : "put it on a network of ovl, or remove the labels"
-    const warning = (code: Problem["code"], labels: string) => {
+    const warning = (code: WarningCode, labels: string) => {
       const message = `the labels ${labels} of container ${Name} are ignored: ${why}`
-      const problem: Problem = { code, message, hint, level: "warning" }
+      const problem: Problem = newProblem(code, { message, hint })
       return shared[0] ? problemOfTenant(problem, shared[0].tenant) : problem
     }
     const keys = Object.keys(own)

@@ -15,7 +15,6 @@ import { canonicalIp, familyOf } from "../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { endpointsOfKind } from "../../model/endpoints/endpoint-kind.ts"
 import { gatewaysOf, type NetworkRecord, recordsEgress } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { Observation } from "../../model/nodes/observation.ts"
 import { isOfPodman } from "../containers/container-attachments.ts"
 import { addRouteOfLastResort } from "../containers/container-namespace.ts"
@@ -25,6 +24,7 @@ import { AARDVARK_DIRECTORY, type BridgeNetwork, readBridgeNetworks } from "./aa
 import type { PodmanStorage } from "./podman-storage.ts"
 import { askInTurn, isBehindEgress, permittedServers } from "../containers/names/chosen-servers.ts"
 import type { DataPlane } from "../../agent/dataplane/dataplane.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 const BY_CNI = "cni"
 /**
@@ -105,7 +105,7 @@ export class MixedNetworks {
     const failures = this.#listeners.failures()
     if (failures.length === 0) return []
     const message = `${failures.length} of Podman's containers cannot resolve the names of all their networks: ${failures[0]}`
-    return [{ code: "container_names_failed", message, hint: LISTENER_HINT, level: "warning" }]
+    return [newProblem("container_names_failed", { message, hint: LISTENER_HINT })]
   }
 
   close(): void {

@@ -9,11 +9,11 @@ import { aliasesOf, isDomainName } from "../../model/endpoints/aliases.ts"
 import type { ChangeBatch } from "../../model/cluster-state.ts"
 import { type EndpointOfKind, endpointsOfKind } from "../../model/endpoints/endpoint-kind.ts"
 import { labelsAndHealthOf } from "../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { isOfPodman, namesFor } from "../containers/container-attachments.ts"
 import type { ContainerAliases } from "../containers/names/container-aliases.ts"
 import { hasPodman, listContainers } from "./podman-command.ts"
 import type { PodmanStorage } from "./podman-storage.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 
 /** The delay before Podman is asked for the names, so that all changes within this time share one call. */
 const AFTER_CHANGE_MS = 1_000
@@ -58,7 +58,7 @@ export class RenamedContainers {
     if (this.#failure === null || this.#endpoints().length === 0) return []
     const message = `cannot follow the names of Podman's containers: ${this.#failure}`
     const hint = "ovl tries again by itself; a renamed container also gets its name by `podman restart`"
-    return [{ code: "container_manager_failed", message, hint, level: "warning" }]
+    return [newProblem("container_manager_failed", { message, hint })]
   }
 
   close(): void {

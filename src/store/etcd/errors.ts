@@ -1,6 +1,6 @@
 /** Faults of etcd and of ovl's keys in it. */
 import { OvlError } from "../../base/errors.ts"
-import type { Problem } from "../../model/nodes/node.ts"
+import { newProblem, type Problem, type WarningCode } from "../../model/problem.ts"
 
 const RESTORE =
   "`ovl backup save --stale FILE` on the server that reports this with the highest index; stop all servers, and move `node.json` and `store` out of their data directories; then `ovl serve --restore FILE --store URL` on that one, and `ovl join --server --store URL` on the others"
@@ -105,6 +105,6 @@ export function prefixUsed(prefix: string, owner: string): OvlError {
   })
 }
 
-export function warning(code: Problem["code"], message: string, hint: string): Problem {
-  return { code, message, hint, level: "warning" }
+export function warning(code: WarningCode, message: string, hint: string): Problem {
+  return newProblem(code, { message, hint })
 }

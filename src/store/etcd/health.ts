@@ -1,11 +1,11 @@
 /** Runs the background work on etcd, and collects its problems for `ovl status`. */
-import { type Problem, problemOf } from "../../model/nodes/node.ts"
 import type { EtcdContext } from "./context.ts"
 import { warning } from "./errors.ts"
 import { type EtcdConsensus, POLL_MS } from "./etcd-consensus.ts"
 import { SLOW_REQUEST_MS } from "./gateway.ts"
 import { LogUpkeep } from "./log-upkeep.ts"
 import { SpaceMonitor } from "./space-monitor.ts"
+import { type Problem, problemFromError } from "../../model/problem.ts"
 
 /** How long `ovl status` reports that a missing or changed key of ovl in etcd was rewritten. */
 const REPAIR_SHOWN_MS = 600_000
@@ -42,7 +42,7 @@ export class Health {
     const { gateway, clock } = this.context
     if (copy.failure) return []
     const error = fault ?? writer.refusal ?? this.upkeep.refusal
-    const problems = error ? [problemOf(error, "error")] : []
+    const problems = error ? [problemFromError(error, "error")] : []
     if (reader.fault) return problems
     if (reader.isLoadingSnapshot)
       problems.push(warning("etcd_behind", "this server loads a snapshot from etcd", "wait until it has caught up"))

@@ -1,7 +1,6 @@
 /** Opens the store of a server whose log is in etcd. Importing this file loads LMDB's native addon. */
 import type { Measure } from "../../base/measures.ts"
 import { systemClock } from "../../linux/runtime/system-clock.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { StoreEngine } from "../engine.ts"
 import type { EmbeddedStore, StandaloneStoreOptions } from "../open.ts"
 import type { Store } from "../store.ts"
@@ -13,6 +12,7 @@ import { Health } from "./health.ts"
 import { keysOf } from "./layout.ts"
 import { replicationOf } from "./replication.ts"
 import type { EtcdSettings } from "./settings.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /**
  * The TTL of a server's lease. After a leader is killed, there is none for this time, or longer if etcd grants more.

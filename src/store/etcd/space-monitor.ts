@@ -1,9 +1,9 @@
 /** Compares the size of etcd's database with its quota, and compacts its history if that was asked for. */
 import { asOvlError, messageOf } from "../../base/errors.ts"
 import { gauge, type Measure } from "../../base/measures.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { EtcdContext } from "./context.ts"
 import { AUTO_COMPACTION, FREE_SPACE, isOutage, warning } from "./errors.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** Shares of the quota from which a missing compaction, and the size itself, are reported. */
 const UNCOMPACTED_SHARE = 0.25

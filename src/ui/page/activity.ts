@@ -1,7 +1,8 @@
 /** Rates, events and problems of the nodes. Visible nodes are polled with each request, the others round-robin. */
 import type { Activity, NetworkPath, RequestParams, RequestResult, Traffic } from "../../model/diagnostics/requests.ts"
 import type { EventView } from "../../model/event.ts"
-import type { NodeView, Problem } from "../../model/nodes/node.ts"
+import type { NodeView } from "../../model/nodes/node.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /** The most events that the page keeps. */
 export const EVENTS_MAX = 500

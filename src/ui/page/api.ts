@@ -1,7 +1,7 @@
 /** Requests of the page to its own node. The token stays in this tab's sessionStorage and is sent as a header. */
 import { isProxyFailure, KEEP_ALIVE_HEADER, unframed } from "../../client/keep-alive.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { param } from "./address.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const TOKEN_KEY = "ovl-token"
 /**

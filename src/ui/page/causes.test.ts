@@ -1,11 +1,12 @@
 import { expect, test } from "bun:test"
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
-import type { NodeView, Problem } from "../../model/nodes/node.ts"
+import type { NodeView } from "../../model/nodes/node.ts"
 import type { ServiceView } from "../../model/services/service.ts"
 import type { WorkloadView } from "../../model/workloads/workload.ts"
 import type { LabFacts } from "../lab-facts.ts"
 import { causesOf, type Findings, type Report } from "./causes.ts"
 import { servicesOf } from "./service-model.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const EMPTY_LISTS = { reports: [], nodes: [], services: [], workloads: [], endpoints: [] }
 const NOTHING = { ...EMPTY_LISTS, tenant: "default", flows: new Map(), lab: null }

@@ -6,7 +6,7 @@ import { shellWord } from "../../base/shell-word.ts"
 import type { EndpointView } from "../../model/endpoints/endpoint.ts"
 import { flowPortText } from "../../model/flows/text.ts"
 import { tenantOf } from "../../model/name-rule.ts"
-import type { NodeView, Problem } from "../../model/nodes/node.ts"
+import type { NodeView } from "../../model/nodes/node.ts"
 import { ADVICE_CODES, concerns, faultOf, withPeerCause } from "../../model/nodes/problem-causes.ts"
 import type { WorkloadView } from "../../model/workloads/workload.ts"
 import { hasCrashed, workloadStatus } from "../../model/workloads/workload-status.ts"
@@ -16,6 +16,7 @@ import { compareNames } from "./map-model.ts"
 import type { Selection } from "./selection.ts"
 import { isFailing, type Member, type Service } from "./service-model.ts"
 import { isCommandLine } from "./trace-hints.ts"
+import type { Problem } from "../../model/problem.ts"
 
 const LEVELS = ["error", "warning", "advice"] as const
 

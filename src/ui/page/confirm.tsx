@@ -5,11 +5,11 @@
  */
 import type { Child } from "hono/jsx"
 import { useContext, useLayoutEffect, useRef } from "hono/jsx/dom"
-import type { Problem } from "../../model/nodes/node.ts"
 import { type FieldSpec, FormField, type RequestState, useAction, useDraft } from "./form.tsx"
 import { useState } from "./hooks.ts"
 import { classes, Command, ErrorNote, Hint, Notes, Session } from "./parts.tsx"
 import { may, type Need } from "./rights.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /**
  * How long a new dialog ignores a confirmation, which is the usual limit of a double click. Two taps or two presses of

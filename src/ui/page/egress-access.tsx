@@ -2,13 +2,13 @@
 /** Whether a network's egress is open, recorded or closed, with the actions that change that. */
 import type { FlowReport } from "../../model/flows/flow.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { RuleSettings } from "../../model/rules/settings.ts"
 import { Action, type Plan } from "./confirm.tsx"
 import { stoppedFlowsText } from "./network-access.tsx"
 import { planToUpdate } from "./network-update.ts"
 import { countOf } from "./parts.tsx"
 import { planToAllow } from "./rules.tsx"
+import type { Problem } from "../../model/problem.ts"
 
 const CLOSING = "Its workloads then open only the connections to the outside that a rule allows, and the others end."
 

@@ -4,12 +4,12 @@ import { createContext, useContext } from "hono/jsx/dom"
 import type { Child } from "hono/jsx"
 import { shellWord } from "../../base/shell-word.ts"
 import { DEFAULT_TENANT } from "../../model/name-rule.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import { withTenant } from "../../model/tenants/tenant-hints.ts"
 import { ApiError } from "./api.ts"
 import { lineForTenant } from "./command-line.ts"
 import { useState } from "./hooks.ts"
 import { linkToDetails, type Selection } from "./selection.ts"
+import type { Problem } from "../../model/problem.ts"
 
 /**
  * The session's context: where commands run, and what the user may do. `own` is the page's host, and `firstNetwork`

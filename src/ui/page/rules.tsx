@@ -2,7 +2,6 @@
 /** The table of rules, which adds and removes them. */
 import { parseIp } from "../../model/addresses/ip.ts"
 import type { NetworkView } from "../../model/networks/network.ts"
-import type { Problem } from "../../model/nodes/node.ts"
 import type { RuleView } from "../../model/rules/rule.ts"
 import { describeRule, ruleAddCommand, type RuleSettings } from "../../model/rules/settings.ts"
 import { linkTo } from "./address.ts"
@@ -13,6 +12,7 @@ import { networkField, wordsOf } from "./form.tsx"
 import { Command, type Failure, ScreenHeader } from "./parts.tsx"
 import { usePolled } from "./polled.ts"
 import { type Column, Table } from "./table.tsx"
+import type { Problem } from "../../model/problem.ts"
 
 export const RULE_COLUMNS: Column<RuleSettings>[] = [
   { title: "From", text: ({ from }) => from },

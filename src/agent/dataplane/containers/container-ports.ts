@@ -11,11 +11,11 @@ import { CONTAINER_PORTS_TABLE, type ContainerPortsState } from "../../../model/
 import { DOCKER_GATEWAY_BRIDGE, type EdgeContainer } from "../../../model/kernel/edge.ts"
 import { HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/dataplane.ts"
 import { recordsEgress } from "../../../model/networks/network.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { closingNetworks, recordingNetworks } from "../../../model/rules/egress.ts"
 import type { EdgeFilter } from "../edge/edge-filter.ts"
 import type { Part, PartContext, PassRequest, Update } from "../part.ts"
 import { type KnownPort, KnownPorts } from "./known-ports.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 /** Before version 28, Docker connects a container some ten milliseconds before its command starts, and does not wait. */
 const POLL_MS = 5
@@ -122,12 +122,12 @@ export class ContainerPorts implements Part {
   }
 
   problems(): Problem[] {
-    return this.#ports.orphans.map(({ device, bridge, addresses }) => ({
-      code: "container_egress_blocked",
-      message: `the container with ${addresses[0] ?? device} on ${bridge} had closed egress and has lost its endpoints: it reaches nothing there`,
-      hint: "restart the container",
-      level: "warning",
-    }))
+    return this.#ports.orphans.map(({ device, bridge, addresses }) =>
+      newProblem("container_egress_blocked", {
+        message: `the container with ${addresses[0] ?? device} on ${bridge} had closed egress and has lost its endpoints: it reaches nothing there`,
+        hint: "restart the container",
+      }),
+    )
   }
 
   close(): void {

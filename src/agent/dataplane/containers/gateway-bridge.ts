@@ -11,9 +11,9 @@ import { addressesOf, type EndpointRecord } from "../../../model/endpoints/endpo
 import { HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/dataplane.ts"
 import { DOCKER_GATEWAY_BRIDGE } from "../../../model/kernel/edge.ts"
 import { GATEWAY_BRIDGE_TABLE, type PortTranslation, type SegmentLimit } from "../../../model/kernel/gateway-bridge.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
 import type { Part, PartContext, PassRequest, Update } from "../part.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 /** The limit applies to all containers of the host, so one network must not make their segments tiny. */
 const SHARED_MTU_MIN_BYTES = 1_280
@@ -99,10 +99,7 @@ export class GatewayBridge implements Part {
         : "downloads of Docker's containers may hang on a narrow uplink"
       const message = `${effect}: cannot write the table inet ${GATEWAY_BRIDGE_TABLE}: ${why}`
       const hint = "the kernel needs the modules nft_socket and nft_nat; ovl tries again by itself"
-      return problemOfTenant(
-        { code: "docker_gwbridge_failed", message, symptom: effect, hint, level: "warning" },
-        endpoint?.tenant,
-      )
+      return problemOfTenant(newProblem("docker_gwbridge_failed", { message, symptom: effect, hint }), endpoint?.tenant)
     })
   }
 

@@ -5,10 +5,9 @@ import { isBehindNamespace, isOfDockerDriver } from "../../../model/endpoints/en
 import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import type { ForeignInterface } from "../../../model/kernel/container-ports.ts"
 import type { NamespacePath } from "../../../model/kernel/dataplane.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { closingNetworks } from "../../../model/rules/egress.ts"
-import { problemOfTenant } from "../../../model/tenants/tenant.ts"
 import type { Attach, Part, PartContext, Pass, Update } from "../part.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 const NAMESPACES_PER_SLICE = 16
 const SLICE_PAUSE_MS = 50
@@ -43,7 +42,7 @@ export class UnfilteredInterfaces implements Part {
       const { workload, tenant } = this.#closedIn(netns)[0]!
       const message = `the egress of ${workload} is not closed: ovl does not filter ${interfaces}`
       const hint = "take it off that network, and connect it only to networks of ovl"
-      return problemOfTenant({ code: "egress_not_closed", message, hint, level: "warning" }, tenant)
+      return newProblem("egress_not_closed", { message, hint, tenant })
     })
   }
 

@@ -1,5 +1,4 @@
 /** Decides whether a service or a program of this host gets a port that both want. */
-import type { Problem } from "../../../model/nodes/node.ts"
 import { formatHostPorts } from "../../../model/ports/port-mapping-text.ts"
 import {
   type HostPorts,
@@ -13,6 +12,7 @@ import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
 import { hostPortKey } from "../../../model/services/ports.ts"
 import type { ServiceRecord } from "../../../model/services/service.ts"
 import type { AgentContext } from "../../components.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 /** A program that listens below this port is root's, such as sshd, and keeps its port even if it starts after the daemon. */
 const FIRST_UNPRIVILEGED_PORT = 1_024
@@ -76,7 +76,7 @@ export class HostListeners {
       const result = use === "kept" ? "so this node does not publish it" : "and receives nothing"
       const message = `service ${name}: a program of this host listens on ${port}, ${result}`
       const hint = `\`ss -lntup sport ${hostPort}\` names the program; stop it, or publish another port`
-      return [{ code: "service_port_taken", message, hint, level: "warning" }]
+      return [newProblem("service_port_taken", { message, hint })]
     })
   }
 

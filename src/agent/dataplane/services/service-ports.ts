@@ -7,7 +7,6 @@ import type { Family } from "../../../model/addresses/ip.ts"
 import type { ChangeBatch } from "../../../model/cluster-state.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import {
   SERVICE_PORT_TARGETS_MAX,
   type ServicePortState,
@@ -34,6 +33,7 @@ import type { Part, PartContext, PassRequest } from "../part.ts"
 import { HostListeners } from "./host-listeners.ts"
 import { type MemberRoute, MemberRoutes } from "./member-routes.ts"
 import { UnreachableMembers, type UnreachableMembersOptions } from "./unreachable-members.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 export interface ServicePortsOptions
   extends Pick<PartContext, "serviceTracker" | "kernel">,
@@ -291,15 +291,15 @@ export class ServicePorts implements Part {
 function kernelProblem(family: Family, reason: string): Problem {
   const ports = family === 4 ? "ports" : "IPv6 ports"
   const message = `this node publishes no ${ports} of services, because its kernel refuses their rules: ${reason}`
-  return { code: "service_port_unsupported", message, hint: "see `ovl doctor`", level: "warning" }
+  return newProblem("service_port_unsupported", { message, hint: "see `ovl doctor`" })
 }
 
 function limitProblem({ name }: ServiceRecord): Problem {
   const message = `service ${name}: only ${SERVICE_PORT_TARGETS_MAX} of its members get connections from its published ports`
-  return { code: "service_member_unreachable", message, hint: "split it into several services", level: "warning" }
+  return newProblem("service_member_unreachable", { message, hint: "split it into several services" })
 }
 
 function tunnelProblem(service: string): Problem {
   const message = `service ${service}: this node does not publish its ports, because it has no tunnel`
-  return { code: "service_port_without_tunnel", message, hint: "see `ovl doctor`", level: "warning" }
+  return newProblem("service_port_without_tunnel", { message, hint: "see `ovl doctor`" })
 }

@@ -2,8 +2,9 @@
 import { tryOr } from "../../../base/errors.ts"
 import { hiddenNamespace } from "../../../model/kernel/dataplane.ts"
 import { needsBridgeFilter } from "../../../overlay/service-networks.ts"
-import { problemOfTenant, tenantField } from "../../../model/tenants/tenant.ts"
+import { tenantField } from "../../../model/tenants/tenant.ts"
 import type { AgentContext, Component } from "../../components.ts"
+import { newProblem } from "../../../model/problem.ts"
 
 const WARNING_SHARE = 0.9
 /** This sysctl limits the tracked connections. It is set for the whole host, and applies to each namespace by itself. */
@@ -35,7 +36,7 @@ export function trackedConnections(
         .map(({ network, tenant, count, max }) => {
           const message = `network ${network} tracks ${count} connections on this node; beyond ${max}, new ones are dropped`
           const hint = `sysctl -w ${MAX_KEY}=${max * 2}`
-          return problemOfTenant({ code: "conntrack_full", message, symptom: message, hint, level: "warning" }, tenant)
+          return newProblem("conntrack_full", { message, symptom: message, hint, tenant })
         }),
     measures() {
       const all = usage()

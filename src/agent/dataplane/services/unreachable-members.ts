@@ -2,7 +2,6 @@
 import { messageOf } from "../../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../../base/limits.ts"
 import type { Family } from "../../../model/addresses/ip.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { whyNotReady } from "../../../model/services/members.ts"
 import { memberId } from "../../../model/services/service.ts"
 import type { TrackedService } from "../../../model/services/tracker.ts"
@@ -10,6 +9,7 @@ import { familiesOf } from "../../../overlay/services/ports.ts"
 import type { AgentContext } from "../../components.ts"
 import type { MemberRoutes } from "./member-routes.ts"
 import { unpublishableKind, unpublishableWarnings } from "../../../model/services/unusable-members.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 interface Finding {
   serviceId: string
@@ -73,10 +73,8 @@ export class UnreachableMembers {
 }
 
 function problemOf(service: string, member: string, family: Family, reason: string): Problem {
-  return {
-    code: "service_member_unreachable",
+  return newProblem("service_member_unreachable", {
     message: `service ${service}: member ${member} gets no IPv${family} connections from published ports: ${reason}`,
     hint: "give it a default route by this host, such as ovl's egress",
-    level: "warning",
-  }
+  })
 }

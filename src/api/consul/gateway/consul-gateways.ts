@@ -5,11 +5,10 @@ import { Shares } from "../../../base/shares.ts"
 import type { Kernel } from "../../../kernel/kernel.ts"
 import { hiddenNamespace } from "../../../model/kernel/dataplane.ts"
 import { gatewaysOf, type NetworkRecord } from "../../../model/networks/network.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import type { Observation } from "../../../model/nodes/observation.ts"
-import { problemOfTenant } from "../../../model/tenants/tenant.ts"
 import { GatewayListener } from "./gateway-listener.ts"
 import { NetworkClients, type NetworkClientsOptions } from "./network-clients.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 /** The limit on the connections of all workloads of a node, which the tenants share. */
 const NODE_CONNECTIONS_MAX = 4_096
@@ -65,7 +64,7 @@ export class ConsulGateways implements Component {
         const message = `network ${network.name}: no Consul API for its workloads on this node: ${symptom}`
         const hint = `look for listeners and rules of other programs in the namespace ${hiddenNamespace(network.id)}`
         const about = { networkId: network.id }
-        return problemOfTenant({ code: "consul_not_served", message, hint, level: "error", about }, network.tenant)
+        return newProblem("consul_not_served", { message, hint, about, tenant: network.tenant })
       })
     })
   }

@@ -7,10 +7,10 @@ import { ROUTE_PROGRAM, WIREGUARD_PROGRAM } from "../../../model/endpoints/endpo
 import type { EndpointView } from "../../../model/endpoints/endpoint.ts"
 import { unencryptedHostWarnings } from "../../../model/endpoints/unencrypted-host.ts"
 import { ALL_TENANTS, tenantOf } from "../../../model/name-rule.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { localName } from "../../../model/workloads/workload-name.ts"
 import { defineCommand } from "../../command.ts"
 import { withProgress } from "../../render/progress.ts"
+import type { Problem } from "../../../model/problem.ts"
 
 export const leave = defineCommand({
   path: ["leave"],

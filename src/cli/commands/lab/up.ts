@@ -1,9 +1,9 @@
-import type { Problem } from "../../../model/nodes/node.ts"
 import { defineCommand } from "../../command.ts"
 import { noticeOnInterrupt } from "../../io/interrupt.ts"
 import { LAB_OPTIONS, labOfFile, noticeFaults, noticePage, recordFile, tryNext } from "../../lab/options.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { progressOf } from "../../render/progress.ts"
+import type { Problem } from "../../../model/problem.ts"
 
 export const labUp = defineCommand({
   path: ["lab", "up"],

@@ -5,9 +5,8 @@ import { STATE_FILES } from "../../../agent/host/data-files.ts"
 import type { StateFiles } from "../../../agent/host/state-file.ts"
 import { type AliasFields, splitAliases } from "../../../model/endpoints/aliases.ts"
 import { CONTAINER_ALIASES_MAX, DOMAIN_NAME_MAX_CHARS } from "../../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
-import { problemOfTenant } from "../../../model/tenants/tenant.ts"
 import { ContainerFiles } from "./container-files.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 /** Version 0.6.0 requires `hadOldNodes`, which is not read. */
 const omissionSchema = z.object({ count: z.int(), first: z.string(), hadOldNodes: z.boolean() })
@@ -52,7 +51,7 @@ export class ContainerAliases {
       const endpoint = this.#clusterState.endpoints.get(id)
       if (!endpoint) return []
       const message = `endpoint ${endpoint.name}: ovl does not resolve ${count} of its aliases, such as ${JSON.stringify(first)}`
-      return problemOfTenant({ code: "aliases_omitted", message, hint: LIMITS, level: "warning" }, endpoint.tenant)
+      return newProblem("aliases_omitted", { message, hint: LIMITS, tenant: endpoint.tenant })
     })
   }
 

@@ -18,13 +18,13 @@ import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
 import type { ChangeBatch } from "../../../model/cluster-state.ts"
 import { kindOf } from "../../../model/endpoints/endpoint-kind.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import type { ServiceRecord } from "../../../model/services/service.ts"
 import { lastPort } from "../../../model/services/settings.ts"
 import { ContainerFiles } from "./container-files.ts"
 import { gatewayTables, LISTENER_PORT, NO_TABLES } from "./dns-tables.ts"
 import { OwnedTable } from "../../../kernel/tables/owned-table.ts"
 import { DNS_PORT } from "../../../model/dns/queries.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 /**
  * The time between two checks that the containers' `ovl_dns` tables are intact. Each check covers only some containers,
@@ -154,7 +154,7 @@ export class DnsRedirects {
     const [first] = this.#failures.values()
     if (first === undefined) return []
     const message = `cannot restore the DNS redirect in ${this.#failures.size} containers: ${first}`
-    return [{ code: "container_names_failed", message, hint: "restart the containers", level: "warning" }]
+    return [newProblem("container_names_failed", { message, hint: "restart the containers" })]
   }
 
   close(): void {

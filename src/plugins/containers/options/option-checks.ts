@@ -1,10 +1,10 @@
 /** Applies the table of options: refuses what must not be ignored, and words the warnings for the rest. Pure. */
 import { OvlError } from "../../../base/errors.ts"
 import type { NetworkRecord } from "../../../model/networks/network.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
 import { type NetworkSettings, OPTION_TABLE, OPTIONS_HINT, type OptionRow } from "./option-table.ts"
 import { DRIVER_OPTION_LABEL } from "../../../model/networks/closing-options.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 /** The values of options, by their names in `OPTION_TABLE`. The value of a flag is empty. */
 export type GivenOptions = Record<string, string>
@@ -72,12 +72,10 @@ export function checkOptions(scope: OptionScope, given: GivenOptions, network: N
 
 /** Returns the warning for an ignored option. `subject` names its owner, such as `network red`. */
 export function optionProblem(subject: string, { option, why }: IgnoredOption): Problem {
-  return {
-    code: "container_option_ignored",
+  return newProblem("container_option_ignored", {
     message: `${subject}: option ${option} is not honoured: ${why}`,
     hint: "create it again without the option",
-    level: "warning",
-  }
+  })
 }
 
 export function labelsOfOptions(prefix: string, options: GivenOptions): Record<string, string> {

@@ -7,9 +7,9 @@ import * as z from "zod"
 import type { AgentContext } from "../../../agent/components.ts"
 import { STATE_FILES } from "../../../agent/host/data-files.ts"
 import type { StateFile, StateFiles } from "../../../agent/host/state-file.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
 import { type IgnoredOption, networkOptionProblems, optionProblem } from "./option-checks.ts"
+import type { Problem } from "../../../model/problem.ts"
 
 const OPTIONS_PER_ENDPOINT_MAX = 32
 

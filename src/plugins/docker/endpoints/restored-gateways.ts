@@ -6,12 +6,12 @@
  * ovl does not connect the container again by itself: that takes its interface away, which live-restore is to prevent.
  * Nor can it set the route in place of Docker, whose resolver forwards queries only for a container with a gateway.
  */
-import type { Problem } from "../../../model/nodes/node.ts"
 import { routerRoutes } from "../../../model/routing/router-routes.ts"
-import { problemOfTenant, qualifiedName } from "../../../model/tenants/tenant.ts"
+import { qualifiedName } from "../../../model/tenants/tenant.ts"
 import type { EngineInfo } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
 import type { LocalContainers } from "../names/local-containers.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 const FIRST_THAT_FORGETS = 29
 
@@ -28,6 +28,6 @@ export function restoredGateways(
     if (!isOfEarlierEngine || !name || !network || routerRoutes({ ...endpoint, network }).length === 0) return []
     const message = `container ${name}: since its restart with live-restore, Docker ${engine.ServerVersion} cannot move the default route from ${qualifiedName(network)} to another network`
     const hint = `traffic is not affected; run \`docker restart ${name}\` before a \`docker network connect\`, or connect with --gw-priority=-1`
-    return problemOfTenant({ code: "docker_gateway_forgotten", message, hint, level: "warning" }, network.tenant)
+    return newProblem("docker_gateway_forgotten", { message, hint, tenant: network.tenant })
   })
 }

@@ -14,7 +14,6 @@ import { tryOr } from "../../../base/errors.ts"
 import { lastAddress, type Query } from "../../../dns/message.ts"
 import { systemClock } from "../../../linux/runtime/system-clock.ts"
 import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import type { Observation } from "../../../model/nodes/observation.ts"
 import { qualifiedName } from "../../../model/tenants/tenant.ts"
 import { ContainerListeners, type ContainerQuery, LISTENER_HINT } from "../../containers/names/container-listeners.ts"
@@ -24,6 +23,7 @@ import { type Attachment, inLookupOrder, lookups } from "./lookup-order.ts"
 import { type Client, OutsideQueries } from "./outside-queries.ts"
 import { DOCKER_RESOLVER } from "../../containers/names/dns-tables.ts"
 import { recordsEgress } from "../../../model/networks/network.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 /** The first queries of a container wait this long for Docker's API to show it. */
 const DESCRIBED_WITHIN_MS = 2_000
@@ -109,7 +109,7 @@ export class ContainerResolvers {
     const open = this.#listeners.guardFailures().map(resolverOpen)
     if (failures.length === 0) return open
     const message = `${failures.length} of Docker's containers cannot resolve names of other hosts: ${failures[0]}`
-    return [...open, { code: "docker_names_failed", message, hint: LISTENER_HINT, level: "warning" }]
+    return [...open, newProblem("docker_names_failed", { message, hint: LISTENER_HINT })]
   }
 
   close(): void {
@@ -234,7 +234,7 @@ export class ContainerResolvers {
 
 function resolverOpen(why: string): Problem {
   const message = `a container with closed egress reaches Docker's resolver: ${why}`
-  return { code: "egress_not_closed", message, hint: "restart the container", level: "warning" }
+  return newProblem("egress_not_closed", { message, hint: "restart the container" })
 }
 
 function newSandbox(): Omit<Sandbox, "dockerNetworks" | "endpointIds"> {

@@ -2,7 +2,6 @@ import { asOvlError, messageOf, nullIfNotFound, OvlError } from "../../../base/e
 import { systemClock } from "../../../linux/runtime/system-clock.ts"
 import { COMPOSE_NETWORK_LABEL } from "../../../model/labels.ts"
 import { hasGateway, type NetworkRecord } from "../../../model/networks/network.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
 import { DRIVER, type DockerApi, type DockerNetwork, type ListedContainer } from "../docker-api.ts"
 import type { PluginContext } from "../host.ts"
@@ -21,8 +20,9 @@ import { disconnectAll } from "./network-removal.ts"
 import { RecentRemovals } from "./recent-removals.ts"
 import { RefusedCreations } from "./refused-creations.ts"
 import { KeyedQueue } from "../../../base/keyed-queue.ts"
-import { problemOfTenant, qualifiedName } from "../../../model/tenants/tenant.ts"
+import { qualifiedName } from "../../../model/tenants/tenant.ts"
 import { tenantInName } from "../../containers/runtime-names.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 /**
  * How long the id that `docker network create` printed stays valid after ovl has replaced the network. A network with
@@ -76,7 +76,7 @@ export class NetworkMirror {
       const hint = failure.hint ?? "compare `docker network ls` with `ovl network ls`; ovl tries again by itself"
       const { clusterState } = this.#c.node
       const tenant = clusterState.findNetwork(name)?.tenant ?? tenantInName(clusterState, name)
-      return problemOfTenant({ code: "docker_network_differs", message, hint, level: "warning" }, tenant)
+      return newProblem("docker_network_differs", { message, hint, tenant })
     })
   }
 

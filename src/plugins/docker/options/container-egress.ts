@@ -11,11 +11,11 @@ import { systemClock } from "../../../linux/runtime/system-clock.ts"
 import { familyOf } from "../../../model/addresses/ip.ts"
 import { HOST_NAMESPACE, mark } from "../../../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { routerRoutes } from "../../../model/routing/router-routes.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
 import { hasIpv6Subnet } from "../../../overlay/egress-ipv6.ts"
 import { GWBRIDGE, type PluginContext } from "../host.ts"
+import type { Problem } from "../../../model/problem.ts"
 
 /**
  * The time between polls of a joining container's namespace. Docker configures the interface after Join, some ten

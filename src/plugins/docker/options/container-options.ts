@@ -9,13 +9,13 @@ import { linkLocalOf, macOfAddress } from "../../../model/addresses/mac.ts"
 import { subnetOfAddress } from "../../../model/addresses/network-subnets.ts"
 import type { ClusterState } from "../../../model/cluster-state.ts"
 import { type EndpointRecord, LINK_LOCAL_ADDRESSES_MAX } from "../../../model/endpoints/endpoint.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { hasIpv6Subnet } from "../../../overlay/egress-ipv6.ts"
 import { type GivenOptions, ignoredOptions, optionProblem } from "../../containers/options/option-checks.ts"
 import { INTERFACE_NAME_OPTION } from "../../containers/options/option-table.ts"
 import type { PluginContext } from "../host.ts"
 import { gatewaysOf } from "../../../model/networks/network.ts"
 import { problemOfTenant } from "../../../model/tenants/tenant.ts"
+import type { Problem } from "../../../model/problem.ts"
 
 /** The time between polls for an endpoint's container id, which it gets shortly after the container's start. */
 const JOINING_POLL_MS = 50

@@ -2,16 +2,15 @@
 import * as z from "zod"
 import type { StateFiles } from "../../../agent/host/state-file.ts"
 import { removePortTranslation } from "../../../kernel/gateway-bridge/linux-gateway-bridge.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import { listOf } from "../../../base/name-list.ts"
 import { isLoopbackOnly } from "../../../model/ports/port-mapping.ts"
 import { accessOfLabels, unlimitedPorts } from "../../../model/services/from-labels.ts"
-import { problemOfTenant } from "../../../model/tenants/tenant.ts"
 import { PROTOCOL } from "../../../packets/fields.ts"
 import type { DockerContainer } from "../docker-api.ts"
 import { GWBRIDGE, type PluginContext } from "../host.ts"
 import type { LocalContainers } from "../names/local-containers.ts"
 import { SavedState } from "../saved-state.ts"
+import { newProblem, type Problem } from "../../../model/problem.ts"
 
 /** The option of Join that lists a container's published ports. */
 export const portMapSchema = z.array(z.object({ Proto: z.number(), Port: z.number() })).nullish()
@@ -71,7 +70,7 @@ export class DockerPorts {
       if (!endpoint || !container || !usesIpv6Proxy(container)) return []
       const message = `container ${container.Name} sees all IPv6 clients of its published ports as one private IPv4 address, because ${GWBRIDGE} has no IPv6`
       const hint = `create ${GWBRIDGE} with IPv6, as \`ovl explain docker_ipv6_proxied\` shows, or publish on 0.0.0.0 only`
-      return problemOfTenant({ code: "docker_ipv6_proxied", message, hint, level: "warning" }, endpoint.tenant)
+      return newProblem("docker_ipv6_proxied", { message, hint, tenant: endpoint.tenant })
     })
   }
 

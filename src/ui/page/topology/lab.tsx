@@ -3,7 +3,6 @@
 import { shellWord } from "../../../base/shell-word.ts"
 import type { LabVerify } from "../../../lab/verify/check.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import type { LabFacts, ShownFault } from "../../lab-facts.ts"
 import { request } from "../api.ts"
 import type { Cluster, View } from "../cluster.ts"
@@ -14,6 +13,7 @@ import { Command, ErrorNote, timeOf } from "../parts.tsx"
 import { may } from "../rights.ts"
 import type { Ends } from "../trace-form.tsx"
 import { faultsBetween, nameInLab, networkInLab } from "./marks.ts"
+import type { Problem } from "../../../model/problem.ts"
 
 function runLab<Answer>(words: readonly string[]) {
   return request<{ answer: Answer; warnings: string[] }>("POST", "/ui/lab/commands", { words })

@@ -3,7 +3,6 @@
 import { useLayoutEffect, useMemo, useRef } from "hono/jsx/dom"
 import type { Inside } from "../../../model/diagnostics/trace.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
-import type { Problem } from "../../../model/nodes/node.ts"
 import type { RouteView } from "../../../model/routing/route.ts"
 import { hasCrashed } from "../../../model/workloads/workload-status.ts"
 import { linkTo, linkWith, useParam } from "../address.ts"
@@ -25,6 +24,7 @@ import { Expectations, Faults } from "./lab.tsx"
 import { Part } from "./part.tsx"
 import { type Step, stepsOf, stepText } from "./trace-steps.ts"
 import { choose, type Workload, workloadsOf } from "./workloads.ts"
+import type { Problem } from "../../../model/problem.ts"
 
 const ENDED_MAX = 12
 
