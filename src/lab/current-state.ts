@@ -13,7 +13,6 @@ import type { Topology } from "./topology.ts"
 import { observeUnderlay } from "./underlay/observe.ts"
 import { NO_UNDERLAY, type ObservedUnderlay } from "./underlay/plan.ts"
 import type { ForeignAddress } from "./file/resolve-workloads.ts"
-import { egressSettings } from "../model/networks/egress-settings.ts"
 
 export interface CurrentState {
   saved: LabState | null
@@ -63,16 +62,7 @@ function savedCluster(topology: Topology): ObservedCluster {
   const { tenants, networks, workloads, hosts } = topology
   return {
     tenants,
-    networks: networks.map(({ name, closed, flows, consul, consulPrefix, ...others }) => ({
-      name,
-      secure: others.secure ?? false,
-      closed,
-      flows,
-      ...egressSettings(others),
-      proxyLabels: others.proxyLabels,
-      consul,
-      consulPrefix,
-    })),
+    networks: networks.map((network) => ({ ...network, secure: network.secure ?? false })),
     parts: partsAfterUp(topology),
     endpoints: workloads.flatMap(({ name, tenant, networks: on, host }) =>
       on.map((network, at) => ({ name: endpointNameOf({ name, tenant }, network, at === 0), network, node: host })),

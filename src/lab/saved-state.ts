@@ -6,6 +6,7 @@
 import * as z from "zod"
 import { nameSchema } from "../model/names.ts"
 import { type Topology, topologySchema } from "./topology.ts"
+import { IN_PLACE_SETTINGS } from "../model/networks/setting-table.ts"
 
 const savedNodeSchema = z.strictObject({ name: nameSchema, address: z.string(), role: z.enum(["server", "client"]) })
 export type SavedNode = z.infer<typeof savedNodeSchema>
@@ -46,8 +47,9 @@ export function savedNodes({ hosts }: Topology): SavedNode[] {
  * releases left out.
  */
 export function savedNetworks({ networks }: Topology): LabState["networks"] {
-  return networks.map(({ closed, flows, closedEgress, egressFlows, labelRules, consul, consulPrefix, ...network }) => {
-    const asked = { ...network, proxyLabels: undefined, secure: network.secure || undefined }
+  return networks.map((network) => {
+    const asked = { ...network, secure: network.secure || undefined }
+    for (const { field, inPlace } of IN_PLACE_SETTINGS) if (inPlace === "freely") delete asked[field]
     return { name: network.name, asked: JSON.stringify(asked) }
   })
 }

@@ -10,28 +10,18 @@ import { coversSources } from "./ports/sources.ts"
 import { describeRoute, type RouteSettings } from "./routing/settings.ts"
 import { describeRule, mergePorts, parseRulePort, type RulePort, type RuleSettings } from "./rules/settings.ts"
 import { newProblem, type Problem } from "./problem.ts"
+import { IN_PLACE_SETTINGS, SETTINGS } from "./networks/setting-table.ts"
+import type { HasSettings } from "./networks/setting-values.ts"
 
-/** The settings of a network that allow access when they are `opensIf`. `key` is the name in a file, and the option. */
-const FLAGS = [
-  { field: "secure", key: "secure", opensIf: false, code: "access_opened", what: "unencrypted traffic" },
-  { field: "closed", key: "closed", opensIf: false, code: "network_open", what: "connections without a rule" },
-  { field: "closedEgress", key: "closed-egress", opensIf: false, code: "egress_open", what: "egress without a rule" },
-  { field: "internal", key: "internal", opensIf: false, code: "egress_open", what: "a way to the outside" },
-  { field: "allowSpoof", key: "allow-spoof", opensIf: true, code: "access_opened", what: "forged source addresses" },
-  { field: "labelRules", key: "label-rules", opensIf: true, code: "access_opened", what: "rules from labels" },
-  {
-    field: "proxyLabels",
-    key: "proxy-labels",
-    opensIf: true,
-    code: "access_opened",
-    what: "routes from Traefik's labels",
-  },
-] as const
+/** The flags of a network that decide access. Messages name first the flags that `network update` can set again. */
+const FLAGS = [...new Set([...IN_PLACE_SETTINGS, ...SETTINGS])].flatMap(({ field, key, opens }) =>
+  opens ? { field, key, ...opens } : [],
+)
 
 /** What decides the access to and from a network, a service or a workload. Each of them has some of the fields. */
-export interface Access
-  extends Partial<Record<(typeof FLAGS)[number]["field"], unknown>>,
-    Pick<NetworkSpec, "consul" | "consulPrefix"> {
+export interface Access extends HasSettings {
+  consul?: NetworkSpec["consul"]
+  consulPrefix?: string
   rules?: readonly RuleSettings[]
   routes?: readonly Pick<RouteSettings, "to" | "from">[]
   publish?: readonly PortMapping[]
@@ -54,9 +44,9 @@ export function accessChanges(before: Access, after: Access): { opened: AccessCh
 }
 
 function onlyIn(own: Access, other: Access): AccessChange[] {
-  const flags = FLAGS.filter(({ field, opensIf }) => !!own[field] === opensIf && !!other[field] !== opensIf)
+  const flags = FLAGS.filter(({ field, when }) => !!own[field] === when && !!other[field] !== when)
   return [
-    ...flags.map(({ key, code, what, opensIf }) => ({ key, code, what, liftsLimit: !opensIf })),
+    ...flags.map(({ key, code, what, when }) => ({ key, code, what, liftsLimit: !when })),
     ...consulOnlyIn(own, other),
     ...rulesOnlyIn(own, other),
     ...routesOnlyIn(own, other),
@@ -120,8 +110,7 @@ function portsOnlyIn({ publish = [], publishFrom }: Access, other: Access): Acce
 
 /** Returns the options, such as `--secure`, that limit access in `before` and not in `after`. */
 export function lostProtections(before: Access = {}, after: Access = {}): string[] {
-  const flags = ({ secure, closed, closedEgress, internal }: Access) => ({ secure, closed, closedEgress, internal })
-  return accessChanges(flags(before), flags(after)).opened.map(({ key }) => `--${key}`)
+  return FLAGS.filter(({ field, when }) => !when && before[field] && !after[field]).map(({ key }) => `--${key}`)
 }
 
 /**

@@ -15,8 +15,8 @@ import { pathsAmong, pathsOfNetwork } from "./tunnel/paths.ts"
 import { mayServe } from "./tenants/tenant.ts"
 import { isTransitId } from "./services/transit.ts"
 import { consulPrefixOf } from "./networks/consul-access.ts"
-import { egressSettings } from "./networks/egress-settings.ts"
 import { newProblem, type Problem } from "./problem.ts"
+import { enabledFlags } from "./networks/setting-values.ts"
 
 const VLAN_TAG_BYTES = 4
 /** The smallest MTU that IPv6 allows (RFC 8200, section 5), and the smallest that DHCP needs (RFC 2131, section 2). */
@@ -161,13 +161,10 @@ export function networkView(
     internal: network.internal,
     multicast: network.multicast,
     allowSpoof: network.allowSpoof ?? false,
-    ...(network.closed && { closed: true }),
-    ...(network.flows && { flows: true }),
-    ...egressSettings(network),
+    ...enabledFlags(network),
     ...(network.proxyLabels !== undefined && { proxyLabels: network.proxyLabels !== false }),
     ...(network.consul && { consul: network.consul }),
     ...((network.consul || network.consulPrefix) && { consulPrefix: consulPrefixOf(network) }),
-    ...(network.noDhcp && { noDhcp: true }),
     ...(network.routers && { routers: network.routers }),
     labels: network.labels,
     ...(network.origin && { origin: network.origin }),

@@ -25,6 +25,8 @@ import { dockerNotUpdated } from "./docker-warnings.ts"
 import { egressGapWarnings, openedByLoss, openedEgressWarning } from "../../model/rules/egress-gaps.ts"
 import { prepareSecuring, withUnencryptedNodes } from "./securing.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
+import { IN_PLACE_SETTINGS } from "../../model/networks/setting-table.ts"
+import { flagWord } from "../../model/networks/setting-values.ts"
 
 const { list, create, get } = standardRoutes("networks")
 
@@ -88,7 +90,7 @@ export const networkRoutes: ApiRoute[] = [
     body: networkUpdateSchema,
     answer: get.answer,
     change: "network update",
-    object: ({ params, body }) => [params.ref, ...accessChanges(body)].join(" "),
+    object: ({ params, body }) => [params.ref, ...auditWords(body)].join(" "),
     async handle({ body, ...call }) {
       const { node, localNetworks, params } = call
       const { secure, ...settings } = body
@@ -188,21 +190,10 @@ function hintIfUnconfirmed({ secure, closed, closedEgress, labelRules }: Network
 }
 
 /** Returns the words by which the audit names the changes of access in an update. */
-function accessChanges({
-  secure,
-  closed,
-  closedEgress,
-  labelRules,
-  proxyLabels,
-  consul,
-  consulPrefix,
-}: NetworkUpdate): string[] {
-  const words: string[] = secure ? ["secure"] : []
-  if (closed !== undefined) words.push(closed ? "closed" : "open")
-  if (closedEgress !== undefined) words.push(closedEgress ? "closed-egress" : "open-egress")
-  if (labelRules !== undefined) words.push(labelRules ? "label-rules" : "no-label-rules")
-  if (proxyLabels !== undefined) words.push(proxyLabels ? "proxy-labels" : "no-proxy-labels")
-  if (consul) words.push(`consul=${consul}`)
-  if (consulPrefix) words.push(`consul-prefix=${consulPrefix}`)
-  return words
+function auditWords(update: NetworkUpdate): string[] {
+  return IN_PLACE_SETTINGS.flatMap((row) => {
+    const value = update[row.field]
+    if (typeof value !== "boolean") return value ? `${row.key}=${value}` : []
+    return row.opens && (value || row.inPlace === "freely") ? flagWord(row, value) : []
+  })
 }

@@ -7,6 +7,8 @@ import { mappingsOverlap } from "../../model/ports/port-mapping.ts"
 import { ANY_SOURCE } from "../../model/ports/sources.ts"
 import { newSettings } from "../../model/services/settings.ts"
 import type { Problem } from "../../model/problem.ts"
+import { SETTINGS } from "../../model/networks/setting-table.ts"
+import { collectSettings } from "../../model/networks/setting-values.ts"
 
 interface Compared extends ReturnType<typeof accessChanges> {
   step: Step
@@ -48,8 +50,8 @@ function compare(steps: readonly Step[]): Compared[] {
     const { found, wanted } = step
     const rules = byNetwork.get(step.network)!.filter((each) => each.kind === "rule")
     const routes = byNetwork.get(step.network)!.filter((each) => each.kind === "route")
-    // A file that omits `secure` or `proxy-labels` leaves that setting as it is.
-    const settings = isChange(step) ? { secure: found.secure, proxyLabels: found.proxyLabels, ...wanted } : found
+    const kept = collectSettings(SETTINGS, ({ field, keptIfOmitted }) => keptIfOmitted && found[field])
+    const settings = isChange(step) ? { ...kept, ...wanted } : found
     const before = { ...found, rules: present(rules), routes: present(routes) }
     return { step, ...accessChanges(before, { ...settings, rules: remaining(rules), routes: remaining(routes) }) }
   })

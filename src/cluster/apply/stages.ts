@@ -25,10 +25,9 @@ import { decideRoute, newRoute, routeRemoval, routerChange } from "../routing/ro
 import { decideRule, newRule, ruleRemoval } from "../rules/rules.ts"
 import { HeldByService } from "../services/holders.ts"
 import { decideService, decideServiceUpdate, newService, serviceRemoval } from "../services/services.ts"
-import { defaultConsulPrefix } from "../../model/networks/consul-access.ts"
-import { egressChanges } from "../../model/networks/egress-settings.ts"
 import { decideName, nameChange, nameRemoval, newName } from "../dns/names.ts"
 import type { Problem } from "../../model/problem.ts"
+import { updateToMatch } from "../../model/networks/network-settings.ts"
 
 const REMOVALS_PER_STAGE = 64
 
@@ -73,14 +72,9 @@ export function* stagesOf(
   yield* each("service", ["update"], release)
   yield* each("network", ["remove", "replace"], (step) => removeNetwork(draft, step))
   yield* each("network", ["update"], ({ found, wanted }) => {
-    const { closed = false, flows = false, secure, labels, proxyLabels } = wanted!
-    const { consul = "off", consulPrefix = defaultConsulPrefix(found!.name) } = wanted!
-    const access = { secure, closed, flows, ...egressChanges(found!, wanted!), proxyLabels, consul, consulPrefix }
-    return decideNetworkUpdate(
-      draft,
-      { id: found!.id, ...access, labels, removeLabels: Object.keys(found!.labels) },
-      now,
-    )
+    const { id, name, labels } = found!
+    const update = { ...updateToMatch({ ...wanted, name }), labels: wanted!.labels, removeLabels: Object.keys(labels) }
+    return decideNetworkUpdate(draft, { id, ...update }, now)
   })
   yield* each("network", ["create", "replace"], (step) => {
     const { found, wanted } = step

@@ -4,8 +4,7 @@
  */
 import { CREATED_BY_LABEL } from "../../model/labels.ts"
 import { foldName } from "../../model/names.ts"
-import { DRIVER_OPTION_LABEL, isOptionOn } from "../../model/networks/closing-options.ts"
-import { CLOSINGS } from "../../model/networks/closings.ts"
+import { DRIVER_OPTION_LABEL, hasDriverOption, isOptionOn } from "../../model/networks/closing-options.ts"
 import type { NetworkRecord, NetworkSpec, NetworkUpdate } from "../../model/networks/network.ts"
 import { chosenProxyLabels } from "../../model/networks/proxy-labels.ts"
 import { formerSettingsPrefix } from "../../model/store/keys.ts"
@@ -16,6 +15,8 @@ import type { Records } from "../draft.ts"
 import { decode, entriesWithPrefix, put, read, readRecord, remove } from "../records.ts"
 import { NETWORKS_LOCK } from "../transactions.ts"
 import { networkWasMadeSecure } from "./errors.ts"
+import { CLOSINGS, IN_PLACE_SETTINGS } from "../../model/networks/setting-table.ts"
+import { collectSettings } from "../../model/networks/setting-values.ts"
 
 /** A tenant keeps the settings of this many removed networks. The oldest are dropped first, but never an encryption. */
 export const FORMER_SETTINGS_MAX = 256
@@ -37,12 +38,13 @@ function keyOf(store: Records, network: Named): string {
 
 /** Returns the settings that the network's driver options would not give it. A closed network is not removed. */
 function updatedSettings(network: NetworkRecord): NetworkUpdate {
-  const { wasUnencrypted: secure, flows, egressFlows, consul, consulPrefix, labels } = network
-  const hasClosingOption = CLOSINGS.some(({ key }) => isOptionOn(labels[DRIVER_OPTION_LABEL + key]))
+  const { wasUnencrypted: secure, labels } = network
+  const rows = IN_PLACE_SETTINGS.filter((row) => !row.isClosing && !hasDriverOption(network, row))
+  const hasClosingOption = CLOSINGS.some((row) => hasDriverOption(network, row))
   const labelRules = hasClosingOption ? undefined : network.labelRules
   const chosen = chosenProxyLabels(network)
   const proxyLabels = PROXY_OPTION in labels && chosen === isOptionOn(labels[PROXY_OPTION]) ? undefined : chosen
-  return { secure, flows, egressFlows, labelRules, proxyLabels, consul, consulPrefix }
+  return { ...collectSettings(rows, ({ field }) => network[field]), secure, labelRules, proxyLabels }
 }
 
 /**

@@ -71,8 +71,7 @@ export async function applyCluster(
   }
   await everyNodeSees(topology, clients, topology.networks.map(nameOf), networksOf)
   await changeParts("allow")
-  for (const step of stepsOfKind("network-update"))
-    await clientFor(step).updateNetwork(step.name, { closed: step.closed, flows: step.flows, ...step.access })
+  for (const step of stepsOfKind("network-update")) await clientFor(step).updateNetwork(step.name, step.update)
   await changeParts("change")
   progress("workloads")
   const runs = planned.filter((step) => step.do === "workload-run")

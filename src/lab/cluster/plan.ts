@@ -4,7 +4,6 @@
  * then the plan is refused.
  */
 import { OvlError } from "../../base/errors.ts"
-import type { NetworkSpec } from "../../model/networks/network.ts"
 import { commandIn } from "../../model/tenants/tenant.ts"
 import type { WorkloadName } from "../../model/workloads/workload-name.ts"
 import { type LabState, type SavedNode, savedNetworks, savedWorkloads } from "../saved-state.ts"
@@ -24,20 +23,23 @@ import { nameChangingTenant, planTenants, withTenantOf } from "./plan-tenants.ts
 import { type ClusterStep, nodeOptions } from "./steps.ts"
 import { outerAddress, portOf } from "../sites/reach.ts"
 import { endpointNameOf, ownName, tenantIn } from "../tenants.ts"
-import { consulPrefixOf, type ConsulRequest, parseConsulPrefix } from "../../model/networks/consul-access.ts"
+import {
+  consulPrefixOf,
+  type ConsulRequest,
+  hasConsulSetting,
+  parseConsulPrefix,
+} from "../../model/networks/consul-access.ts"
 import { DEFAULT_TENANT } from "../../model/names.ts"
 import { type Access, accessChanges, accessWarnings } from "../../model/access.ts"
-import { egressChanges, type EgressRequest } from "../../model/networks/egress-settings.ts"
-import { proxyLabelsChange } from "../../model/networks/proxy-labels.ts"
 import type { Problem } from "../../model/problem.ts"
+import { updateToMatch } from "../../model/networks/network-settings.ts"
+import { IN_PLACE_SETTINGS, type SettingValues } from "../../model/networks/setting-table.ts"
+import { collectSettings } from "../../model/networks/setting-values.ts"
 
 /** The cluster as its daemons report it. */
 export interface ObservedCluster {
   tenants?: readonly LabTenant[]
-  networks: readonly Pick<
-    NetworkSpec,
-    "name" | "secure" | "closed" | "flows" | "consul" | "consulPrefix" | "proxyLabels" | keyof EgressRequest
-  >[]
+  networks: readonly (SettingValues & { name: string })[]
   parts: ObservedParts
   endpoints: readonly ObservedEndpoint[]
   /** The addresses that the lab's workloads last had, including workloads that have no endpoint now. */
@@ -178,21 +180,19 @@ export function planCluster(
 
 /** Returns a step for each kept network that differs from the file in a setting that changes in place. */
 function networkUpdates(wanted: Topology, live: ObservedCluster, kept: readonly string[]): ClusterStep[] {
-  return wanted.networks.flatMap(({ name, closed = false, flows = false, ...spec }): ClusterStep[] => {
+  return wanted.networks.flatMap((spec): ClusterStep[] => {
+    const { name, closed = false, flows = false } = spec
     const found = kept.includes(name) ? liveNetwork(live, name) : undefined
     if (!found) return []
     const consul = consulAccessOf(wanted, name, spec)
-    const isConsulChanged = !Bun.deepEquals(consul, consulAccessOf(wanted, name, found))
-    const secure = spec.secure && !found.secure && { secure: true as const }
-    const access = {
-      ...secure,
-      ...egressChanges(found, spec),
-      ...proxyLabelsChange(found, spec),
-      ...(isConsulChanged && consul),
-    }
-    if (Object.keys(access).length > 0) return [{ do: "network-update", name, closed, flows, access }]
-    const differs = !found.closed !== !closed || !found.flows !== !flows
-    return differs ? [{ do: "network-update", name, closed, flows }] : []
+    const target = updateToMatch({ ...spec, ...consul, secure: spec.secure || undefined })
+    const present = updateToMatch({ ...found, ...consulAccessOf(wanted, name, found) })
+    const changes = collectSettings(IN_PLACE_SETTINGS, ({ field }) =>
+      target[field] === present[field] ? undefined : target[field],
+    )
+    if (Object.keys(changes).length === 0) return []
+    const update = { closed, flows, ...changes, ...(hasConsulSetting(changes) && consul) }
+    return [{ do: "network-update", name, update }]
   })
 }
 

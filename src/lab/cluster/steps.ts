@@ -6,7 +6,7 @@ import { HOLD_SCRIPT } from "../../model/workloads/lab-start.ts"
 import { withoutControls } from "../../base/excerpt.ts"
 import { shellWord } from "../../base/shell-word.ts"
 import { unreachable } from "../../base/assert.ts"
-import type { NetworkSpec } from "../../model/networks/network.ts"
+import type { NetworkSpec, NetworkUpdate } from "../../model/networks/network.ts"
 import {
   isHeldAtStart,
   type LabHost,
@@ -22,9 +22,8 @@ import { commandIn } from "../../model/tenants/tenant.ts"
 import { addressFrom, portOf, serversToJoin } from "../sites/reach.ts"
 import { ownName } from "../tenants.ts"
 import type { PartStep } from "./plan-parts.ts"
-import type { ConsulRequest } from "../../model/networks/consul-access.ts"
-import { egressOptions, type EgressRequest } from "../../model/networks/egress-settings.ts"
-import { proxyLabelsOptions, type ProxyLabelsRequest } from "../../model/networks/proxy-labels.ts"
+import { SETTINGS, type SettingValues } from "../../model/networks/setting-table.ts"
+import { flagWord } from "../../model/networks/setting-values.ts"
 
 /**
  * A step is one action of a plan. `tenant` owns the object that the step changes, and is omitted for the tenant
@@ -41,13 +40,7 @@ type Action =
   | { do: "tenant-remove"; name: string }
   | { do: "network-create"; spec: NetworkSpec }
   | { do: "network-remove"; name: string }
-  | {
-      do: "network-update"
-      name: string
-      closed: boolean
-      flows: boolean
-      access?: ConsulRequest & EgressRequest & ProxyLabelsRequest & { secure?: true }
-    }
+  | { do: "network-update"; name: string; update: NetworkUpdate }
   | PartStep
   | { do: "workload-run"; workload: LabWorkload }
   | { do: "workload-remove"; name: string; host: string }
@@ -161,17 +154,7 @@ function objectWords(step: Extract<ClusterStep, { do: `${"tenant" | "network"}-$
     case "network-create":
       return ["network", "create", ...networkWords(step.spec)]
     case "network-update":
-      return [
-        "network",
-        "update",
-        step.name,
-        step.closed ? "--closed" : "--open",
-        step.flows ? "--flows" : "--no-flows",
-        ...(step.access?.secure ? ["--secure"] : []),
-        ...egressOptions(step.access ?? {}),
-        ...proxyLabelsOptions(step.access ?? {}),
-        ...consulWords(step.access ?? {}),
-      ]
+      return ["network", "update", step.name, ...settingWords(step.update)]
     case "network-remove":
       return ["network", "rm", step.name]
     default:
@@ -193,14 +176,7 @@ function networkWords(spec: NetworkSpec): string[] {
   if (spec.ipRange !== undefined) words.push("--ip-range", spec.ipRange)
   if (spec.vni !== undefined) words.push("--vni", String(spec.vni))
   if (spec.mtu !== undefined) words.push("--mtu", String(spec.mtu))
-  if (spec.internal) words.push("--internal")
-  if (spec.secure) words.push("--secure")
-  if (spec.multicast) words.push("--multicast")
-  if (spec.allowSpoof) words.push("--allow-spoof")
-  if (spec.noDhcp) words.push("--no-dhcp")
-  if (spec.closed) words.push("--closed")
-  if (spec.flows) words.push("--flows")
-  words.push(...egressOptions(spec), ...proxyLabelsOptions(spec), ...consulWords(spec))
+  words.push(...settingWords({ ...spec, secure: spec.secure || undefined }))
   for (const [key, value] of Object.entries(spec.labels ?? {})) words.push("--label", `${key}=${value}`)
   return words
 }
@@ -239,6 +215,10 @@ function remarks({ furtherInterfaces = [], files = [], image }: LabWorkload): st
   return parts.length === 0 ? "" : ` # ${withoutControls(parts.join(", "))}`
 }
 
-function consulWords({ consul, consulPrefix }: ConsulRequest): string[] {
-  return [...(consul ? ["--consul", consul] : []), ...(consulPrefix ? ["--consul-prefix", consulPrefix] : [])]
+function settingWords(request: SettingValues): string[] {
+  return SETTINGS.flatMap((row) => {
+    const value = request[row.field]
+    if (typeof value === "boolean") return `--${flagWord(row, value)}`
+    return value ? [`--${row.key}`, value] : []
+  })
 }

@@ -17,10 +17,11 @@ import {
   type SettingsRequest,
 } from "../services/settings.ts"
 import type { NameEntry, NetworkEntry, RouteEntry, RuleEntry, ServiceEntry } from "./schema.ts"
-import { type EgressRequest, egressSettings } from "../networks/egress-settings.ts"
 import type { NameSettings } from "../dns/name.ts"
 import { nameSettings } from "../dns/settings.ts"
 import { chosenProxyLabels } from "../networks/proxy-labels.ts"
+import { SETTINGS, type Setting } from "../networks/setting-table.ts"
+import { requestedSettings } from "../networks/setting-values.ts"
 
 /**
  * Converts a network's entry to a request. Keys that the entry lacks are left out, because labs compare requests as
@@ -35,23 +36,13 @@ export function networkOfEntry(name: string, entry: NetworkEntry): NetworkSpec {
     ...(entry["ip-range"] !== undefined && { ipRange: entry["ip-range"] }),
     ...(entry.vni !== undefined && { vni: entry.vni }),
     ...(entry.mtu !== undefined && { mtu: entry.mtu }),
-    ...(entry.internal && { internal: true }),
-    ...(entry.secure !== undefined && { secure: entry.secure }),
-    ...(entry.multicast && { multicast: true }),
-    ...(entry["allow-spoof"] && { allowSpoof: true }),
-    ...((entry["no-dhcp"] || entry.dhcp === false) && { noDhcp: true }),
-    ...(entry.closed && { closed: true }),
-    ...(entry.flows && { flows: true }),
-    ...egressSettings(egressOfEntry(entry)),
-    ...(entry["proxy-labels"] !== undefined && { proxyLabels: entry["proxy-labels"] }),
-    ...(entry.consul && entry.consul !== "off" && { consul: entry.consul }),
-    ...(entry["consul-prefix"] !== undefined && { consulPrefix: entry["consul-prefix"] }),
+    ...requestedSettings((row) => settingInEntry(entry, row)),
     ...(labels.length > 0 && { labels: Object.fromEntries(labels) }),
   }
 }
 
-export function egressOfEntry(entry: NetworkEntry): EgressRequest {
-  return { closedEgress: entry["closed-egress"], egressFlows: entry["egress-flows"], labelRules: entry["label-rules"] }
+function settingInEntry(entry: NetworkEntry, { key, oppositeKey }: Setting) {
+  return oppositeKey && entry[oppositeKey.key as keyof NetworkEntry] === false ? true : entry[key]
 }
 
 /** Converts a rule's entry to its settings. Errors: those of `ruleSettings`. */
@@ -117,19 +108,8 @@ export function entryOfNetwork(network: Omit<NetworkRecord, "id" | "name" | "ten
     "ip-range": network.ipRange ?? undefined,
     vni: network.vni,
     mtu: network.mtu || undefined,
-    internal: network.internal || undefined,
-    secure: network.secure || undefined,
-    multicast: network.multicast || undefined,
-    "allow-spoof": network.allowSpoof || undefined,
-    "no-dhcp": network.noDhcp,
-    closed: network.closed,
-    flows: network.flows,
-    "closed-egress": network.closedEgress,
-    "egress-flows": network.egressFlows,
-    "label-rules": network.labelRules,
+    ...Object.fromEntries(SETTINGS.map(({ field, key }) => [key, network[field] || undefined])),
     "proxy-labels": chosenProxyLabels(network),
-    consul: network.consul,
-    "consul-prefix": network.consulPrefix,
     labels: labels.length > 0 ? Object.fromEntries(labels) : undefined,
   }
 }

@@ -26,6 +26,7 @@ import { nameRemovalCommand } from "../dns/settings.ts"
 import { namesSameNodes } from "../routing/route-nodes.ts"
 import { hasLostMembers } from "../services/members.ts"
 import { networkStaysSecure } from "../networks/network-settings.ts"
+import { IN_PLACE_SETTINGS } from "../networks/setting-table.ts"
 
 interface Match<Kind extends FileChange["kind"], Wanted, Found> extends Pick<FileChange, "network" | "name"> {
   kind: Kind
@@ -62,18 +63,6 @@ type Stored = NetworkRecord | StoredPart<PartKind>
  */
 type PlanRequest = ApplyRequest & { isByTenant?: boolean; undo?: { ids: string[] }; removesShared?: boolean }
 
-/** The settings of a network that `network update` changes. It also sets `secure`, but never clears it. */
-const IN_PLACE = [
-  "closed",
-  "flows",
-  "closed-egress",
-  "egress-flows",
-  "label-rules",
-  "proxy-labels",
-  "consul",
-  "consul-prefix",
-  "labels",
-]
 /** An object records only its latest other files, so that files with ever new names cannot inflate its record. */
 const OTHER_FILES_MAX = 16
 /** Labels that container runtimes, Compose and ovl itself put on a network. */
@@ -314,8 +303,12 @@ function passedTo(record: Stored, newOrigin: string) {
   return { newOrigin, otherFiles: otherFilesWithout(record, newOrigin) }
 }
 
+function changesFreely(key: string): boolean {
+  return key === "labels" || IN_PLACE_SETTINGS.some((row) => row.key === key && row.inPlace === "freely")
+}
+
 function changesInPlace({ key, wanted }: Difference): boolean {
-  return IN_PLACE.includes(key) || (key === "secure" && wanted === true)
+  return changesFreely(key) || (wanted === true && IN_PLACE_SETTINGS.some((row) => row.key === key))
 }
 
 function isFromLabels(record: Stored): boolean {
@@ -323,7 +316,7 @@ function isFromLabels(record: Stored): boolean {
 }
 
 export function networkStays({ action, name, differences }: Step, why: string, hint: string): OvlError {
-  const needsNew = differences.filter(({ key }) => !IN_PLACE.includes(key)).map(differenceText)
+  const needsNew = differences.filter(({ key }) => !changesFreely(key)).map(differenceText)
   const what = action === "remove" ? "removed" : `replaced for its change (${needsNew.join(", ")})`
   return new OvlError("network_in_use", `network ${name} cannot be ${what}: ${why}`, { hint })
 }

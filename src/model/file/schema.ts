@@ -6,7 +6,7 @@ import * as z from "zod"
 import { MTU_MAX_BYTES, MTU_MIN_BYTES, SUBNETS_PER_NETWORK_MAX, VNI_MAX } from "../../base/limits.ts"
 import { NAME_PATTERN, NAME_RULE } from "../name-rule.ts"
 import { originSchema } from "../names.ts"
-import { CONSUL_MODES } from "../networks/consul-mode.ts"
+import { settingKeys } from "../networks/setting-schemas.ts"
 
 const TEXT_MAX_CHARS = 4_096
 
@@ -100,23 +100,7 @@ export const networkEntrySchema = z.strictObject({
     z.int().min(MTU_MIN_BYTES).max(MTU_MAX_BYTES),
     "MTU in bytes; default: that of the underlay minus 50",
   ).optional(),
-  internal: described(z.boolean(), "No connection to the outside").optional(),
-  secure: described(z.boolean(), "Encrypt between nodes with WireGuard").optional(),
-  multicast: described(z.boolean(), "Forward multicast and broadcast between nodes").optional(),
-  "allow-spoof": described(z.boolean(), "Let endpoints send from other MAC and IP addresses than their own").optional(),
-  dhcp: described(z.boolean(), "Answer the DHCP requests of guests; default: true").optional(),
-  "no-dhcp": described(z.boolean(), "The opposite of dhcp, as on the command line").optional(),
-  closed: described(z.boolean(), "Pass only the connections between workloads that a rule allows").optional(),
-  flows: described(z.boolean(), "Record flows also while the network is open").optional(),
-  "closed-egress": described(z.boolean(), "Pass only the connections to the outside that a rule allows").optional(),
-  "egress-flows": described(z.boolean(), "Record egress also while it is open").optional(),
-  "label-rules": described(z.boolean(), "Let the labels of its Docker containers add rules").optional(),
-  "proxy-labels": described(
-    z.boolean(),
-    "List its containers with traefik.enable=true in the catalog; default: true for a new network, else unchanged",
-  ).optional(),
-  consul: described(z.enum(CONSUL_MODES), "What workloads may do with Consul's API at the gateway").optional(),
-  "consul-prefix": described(z.string(), "The folder of the workloads' keys; default: networks/NAME/").optional(),
+  ...settingKeys(),
   labels: described(z.record(z.string(), scalar), "Labels of the network").optional(),
   rules: described(z.array(ruleEntrySchema), "Its rules, as `ovl rule add` makes them").optional(),
   routes: described(z.array(routeEntrySchema), "Its routes, as `ovl route add` makes them").optional(),

@@ -3,9 +3,10 @@ import { SubjectError } from "../../base/errors.ts"
 import type { SubnetSettings } from "../addresses/network-subnets.ts"
 import { hasGateway, hasNoSubnet, type NetworkRecord, type NetworkSpec, type NetworkUpdate } from "./network.ts"
 import { parseRouters } from "../routing/router-routes.ts"
-import { consulSettings } from "./consul-access.ts"
-import { egressSettings } from "./egress-settings.ts"
+import { consulSettings, defaultConsulPrefix } from "./consul-access.ts"
 import { proxyLabelsSetting } from "./proxy-labels.ts"
+import { IN_PLACE_SETTINGS, type SettingValues, SPARSE_FLAGS } from "./setting-table.ts"
+import { collectSettings, enabledFlags } from "./setting-values.ts"
 
 type NetworkSettings = Omit<NetworkRecord, "id" | "name" | "tenant" | "vni" | "secure" | "created">
 
@@ -20,12 +21,9 @@ export function networkSettings(spec: NetworkSpec, addresses: SubnetSettings): N
     mtu: spec.mtu ?? 0,
     internal: spec.internal || !hasGateway(addresses),
     multicast: spec.multicast || withoutSubnet,
-    ...((spec.allowSpoof || withoutSubnet) && { allowSpoof: true }),
-    ...((spec.noDhcp || withoutSubnet) && { noDhcp: true }),
+    ...enabledFlags(spec),
+    ...(withoutSubnet && { allowSpoof: true, noDhcp: true }),
     ...(spec.routers?.length ? { routers: parseRouters(spec.routers, addresses.subnets) } : {}),
-    ...(spec.closed && { closed: true }),
-    ...(spec.flows && { flows: true }),
-    ...egressSettings(spec),
     ...proxyLabelsSetting(spec),
     ...consulSettings({ name: spec.name, ...addresses }, spec),
     labels: spec.labels ?? {},
@@ -34,18 +32,32 @@ export function networkSettings(spec: NetworkSpec, addresses: SubnetSettings): N
 
 /** Returns the network with the update applied. Errors: network_not_closable, consul_access_invalid, network_stays_secure. */
 export function updatedNetwork(before: NetworkRecord, update: NetworkUpdate): NetworkRecord {
-  const { closed, flows, closedEgress, egressFlows, labelRules, consul, consulPrefix, ...network } = before
+  const { consul, consulPrefix, ...network } = before
+  const changes: SettingValues = update
+  for (const { field } of SPARSE_FLAGS) if (changes[field] === false) delete network[field]
   const kept = Object.entries(network.labels).filter(([key]) => !update.removeLabels?.includes(key))
   return checkClosable<NetworkRecord>(network.name, {
     ...network,
     ...(becomesSecure(before, update) && { secure: true, wasUnencrypted: true }),
-    ...((update.closed ?? closed) && { closed: true }),
-    ...((update.flows ?? flows) && { flows: true }),
-    ...egressSettings(update, { closedEgress, egressFlows, labelRules }),
+    ...enabledFlags(update),
     ...proxyLabelsSetting(update, before),
     ...consulSettings(network, { consul: update.consul ?? consul, consulPrefix: update.consulPrefix ?? consulPrefix }),
     labels: { ...Object.fromEntries(kept), ...update.labels },
   })
+}
+
+/**
+ * Returns the update that gives a network the in-place settings of a request. A setting that the request omits is reset
+ * to its default, unless its row has `keptIfOmitted`.
+ */
+export function updateToMatch(wanted: SettingValues & { name: string }): NetworkUpdate {
+  const defaults = collectSettings(IN_PLACE_SETTINGS, ({ keptIfOmitted }) => (keptIfOmitted ? undefined : false))
+  return {
+    ...defaults,
+    consul: "off",
+    consulPrefix: defaultConsulPrefix(wanted.name),
+    ...collectSettings(IN_PLACE_SETTINGS, ({ field }) => wanted[field]),
+  }
 }
 
 /** Whether the update makes an unencrypted network secure. Errors: network_stays_secure, for the other direction. */

@@ -10,7 +10,8 @@ import { KERNEL_OBJECTS, KERNEL_STATES, type KernelView } from "../kernel/kernel
 import { labelsSchema } from "../labels.ts"
 import { foldName, nameSchema } from "../names.ts"
 import { problemSchema } from "../nodes/node.ts"
-import { CONSUL_MODES } from "./consul-mode.ts"
+import { settingFields, STORED_FLAG_FIELDS } from "./setting-schemas.ts"
+import { IN_PLACE_SETTINGS, SETTINGS, SPARSE_FLAGS } from "./setting-table.ts"
 
 /** A subnet of a network. `gateway` is null in all subnets of a network or in none. */
 const subnetSchema = z.object({ subnet: z.string(), gateway: z.string().nullable() })
@@ -27,20 +28,8 @@ export const networkSpecSchema = z.strictObject({
   ipRange: z.string().optional(),
   vni: z.int().optional(),
   mtu: z.int().optional(),
-  internal: z.boolean().optional(),
-  secure: z.boolean().optional(),
-  multicast: z.boolean().optional(),
-  allowSpoof: z.boolean().optional(),
-  noDhcp: z.boolean().optional(),
+  ...settingFields(SETTINGS),
   routers: z.array(z.string()).optional(),
-  closed: z.boolean().optional(),
-  flows: z.boolean().optional(),
-  closedEgress: z.boolean().optional(),
-  egressFlows: z.boolean().optional(),
-  labelRules: z.boolean().optional(),
-  proxyLabels: z.boolean().optional(),
-  consul: z.enum(CONSUL_MODES).optional(),
-  consulPrefix: z.string().optional(),
   tenant: z.string().optional(),
   driver: z.string().optional(),
   labels: labelsSchema.optional(),
@@ -48,20 +37,11 @@ export const networkSpecSchema = z.strictObject({
 export type NetworkSpec = z.infer<typeof networkSpecSchema>
 
 /** The body of `POST /api/v1/networks/{ref}/update`. What is left out keeps its value, and so do other labels. */
-export const networkUpdateSchema = networkSpecSchema
-  .pick({
-    secure: true,
-    closed: true,
-    flows: true,
-    closedEgress: true,
-    egressFlows: true,
-    labelRules: true,
-    proxyLabels: true,
-    consul: true,
-    consulPrefix: true,
-    labels: true,
-  })
-  .extend({ removeLabels: z.array(z.string()).optional() })
+export const networkUpdateSchema = z.strictObject({
+  ...settingFields(IN_PLACE_SETTINGS),
+  labels: labelsSchema.optional(),
+  removeLabels: z.array(z.string()).optional(),
+})
 export type NetworkUpdate = z.infer<typeof networkUpdateSchema>
 
 const formerClosingSchema = z.object({
@@ -87,25 +67,14 @@ export const networkRecordSchema = z.object({
   /** Set if the network was created unencrypted, and an update has made it secure. */
   wasUnencrypted: z.literal(true).optional(),
   multicast: z.boolean(),
-  /** Whether endpoints may send with source addresses other than their own. Old records do not have the field. */
+  ...STORED_FLAG_FIELDS,
+  /** Every release accepts `false` in this field, so such a record stays valid. */
   allowSpoof: z.boolean().optional(),
-  /** Set if ovl does not answer the DHCP requests and router solicitations of guests. */
-  noDhcp: z.literal(true).optional(),
   /**
    * The routers that are the endpoints' default route, in place of the egress interface. There is at most one for each
    * address family.
    */
   routers: z.array(z.string()).optional(),
-  /** Set if a connection between workloads passes only when a rule allows it. */
-  closed: z.literal(true).optional(),
-  /** Set if flows are recorded even while the network is open. Read this field through `recordsFlows`. */
-  flows: z.literal(true).optional(),
-  /** Set if the workloads open a connection by the egress of their nodes only when a rule allows it. */
-  closedEgress: z.literal(true).optional(),
-  /** Set if egress flows are recorded even while egress is open. Read this field through `recordsEgress`. */
-  egressFlows: z.literal(true).optional(),
-  /** Set if the labels of Docker containers may add rules to the network. */
-  labelRules: z.literal(true).optional(),
   /**
    * Whether the catalog lists the containers with `traefik.enable=true`. `default` is on without a user's choice. The
    * field is absent, and so off, on a network that was created before every node had 0.6.0.
@@ -183,17 +152,9 @@ export const networkViewSchema = z.object({
   secure: z.boolean(),
   internal: z.boolean(),
   multicast: z.boolean(),
+  ...settingFields(SPARSE_FLAGS),
+  /** Unlike the other sparse flags, this one is also shown while it is off. */
   allowSpoof: z.boolean(),
-  /** `closed`, `flows` and `noDhcp` are absent unless they are true. */
-  closed: z.boolean().optional(),
-  /** Whether `--flows` is set. A closed network records flows without that option. */
-  flows: z.boolean().optional(),
-  noDhcp: z.boolean().optional(),
-  /** `closedEgress`, `egressFlows` and `labelRules` are absent unless they are true. */
-  closedEgress: z.boolean().optional(),
-  /** Whether `--egress-flows` is set. Closed egress is recorded without that option. */
-  egressFlows: z.boolean().optional(),
-  labelRules: z.boolean().optional(),
   /** The value of `--proxy-labels`. Absent, and so off, on a network of an older version until a user sets it. */
   proxyLabels: z.boolean().optional(),
   /** The value of `--consul`. Absent for `off`. */

@@ -2,14 +2,15 @@
 import { OvlError } from "../../base/errors.ts"
 import { canonicalIp } from "../../model/addresses/ip.ts"
 import type { NetworkRecord, NetworkSpec } from "../../model/networks/network.ts"
-import { FLAG_OPTIONS, NUMBER_OPTIONS, OPTIONS_HINT } from "./options/option-table.ts"
+import { DRIVER_FLAGS, NUMBER_OPTIONS, OPTIONS_HINT } from "./options/option-table.ts"
 import { isOptionOn } from "../../model/networks/closing-options.ts"
-import { CLOSINGS } from "../../model/networks/closings.ts"
 import { commandIn } from "../../model/tenants/tenant.ts"
+import { CLOSINGS } from "../../model/networks/setting-table.ts"
 
 /** The options that are set and cannot change, as pairs of name and value. */
 export function optionsOfNetwork(network: NetworkRecord): [string, string][] {
-  return Object.entries({ ...NUMBER_OPTIONS, ...FLAG_OPTIONS })
+  const flags = DRIVER_FLAGS.filter(({ inPlace }) => inPlace !== "freely")
+  return [...Object.entries(NUMBER_OPTIONS), ...flags.map(({ field, names }) => [field, names] as const)]
     .filter(([field]) => network[field as keyof NetworkRecord])
     .map(([field, [name]]) => [name!, String(network[field as keyof NetworkRecord])])
 }
@@ -19,13 +20,9 @@ export function optionsOfNetwork(network: NetworkRecord): [string, string][] {
  * container_option_unsupported.
  */
 export function specOfOptions(options: Record<string, string>): Partial<NetworkSpec> {
-  const fieldIn = (table: Record<string, readonly string[]>, name: string) =>
-    Object.keys(table).find((field) => table[field]!.includes(name))
   const fields = Object.entries(options).flatMap(([name, value]): [string, number | boolean][] => {
-    const number = fieldIn(NUMBER_OPTIONS, name)
-    const flag =
-      fieldIn({ ...FLAG_OPTIONS, proxyLabels: ["proxy-labels"] }, name) ??
-      CLOSINGS.find(({ key }) => key === name)?.field
+    const number = Object.entries(NUMBER_OPTIONS).find(([, names]) => names.includes(name))?.[0]
+    const flag = DRIVER_FLAGS.find(({ names }) => names.some((each) => each === name))?.field
     if (number && /^\d+$/.test(value)) return [[number, Number(value)]]
     if (flag && /^(|true|false|1|0)$/i.test(value)) return [[flag, isOptionOn(value)]]
     if (number || flag) throw optionRefused(`${name}=${value}: must be ${number ? "a number" : "true or false"}`)

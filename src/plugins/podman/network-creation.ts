@@ -30,6 +30,7 @@ import {
 import { splitNetworkName } from "../containers/runtime-names.ts"
 import { emitSubnetWarnings } from "../containers/subnet-warnings.ts"
 import { routeSchema, routeText, type StaticRoute } from "./routes.ts"
+import { DRIVER_FLAGS } from "../containers/options/option-table.ts"
 
 const textsSchema = z.record(z.string(), z.string()).nullish()
 
@@ -107,7 +108,7 @@ function checkFits(spec: NetworkSpec, network: NetworkRecord): void {
       "--gateway": hasEach("gateway"),
       "--ip-range": fits("ipRange"),
       "--route": wantedRoutes === routes,
-      "-o": (["mtu", "vni", "multicast", "allowSpoof"] as const).every(fits),
+      "-o": fits("mtu") && fits("vni") && DRIVER_FLAGS.every(({ field, inPlace }) => inPlace || fits(field)),
     }).find(([, isSame]) => !isSame) ?? []
   if (option === undefined) return
   throw new OvlError("network_name_taken", `network ${spec.name}: exists in the cluster and differs in ${option}`, {

@@ -5,9 +5,11 @@ import { parseRouters } from "../../../model/routing/router-routes.ts"
 import { defineCommand } from "../../command.ts"
 import { labelsOf } from "../../labels.ts"
 import { withProgress } from "../../render/progress.ts"
-import { CONSUL_OPTION, CONSUL_PREFIX_OPTION, PROXY_LABELS_OPTION } from "./consul-options.ts"
-import type { ConsulMode } from "../../../model/networks/consul-mode.ts"
-import { CLOSED_EGRESS_OPTION, EGRESS_FLOWS_OPTION, LABEL_RULES_OPTION } from "./egress-options.ts"
+import { requestedSettings } from "../../../model/networks/setting-values.ts"
+import { createOptions } from "./setting-options.ts"
+
+/** The help lists `--internal` beside the addresses, and the other settings last. */
+const { internal, ...otherSettings } = createOptions()
 
 export const networkCreate = defineCommand({
   path: ["network", "create"],
@@ -74,7 +76,7 @@ export const networkCreate = defineCommand({
       description:
         "MTU of the network (default: that of the hosts' network, less 50, or 70 over IPv6; 60 less if secure)",
     },
-    internal: { kind: "flag", description: "No egress: endpoints reach only each other" },
+    internal,
     label: { kind: "pair", value: "KEY=VALUE", description: "Label" },
     driver: {
       kind: "text",
@@ -86,37 +88,7 @@ export const networkCreate = defineCommand({
     },
     // This repeats the global `--tenant`, so that the released configuration key `network.create.tenant` keeps working.
     tenant: { kind: "text", value: "NAME", suggests: "tenant", description: "Tenant that owns the network" },
-    secure: {
-      kind: "flag",
-      description: "Encrypt between nodes with WireGuard; --no-secure overrides --secure-by-default",
-    },
-    multicast: { kind: "flag", description: "Forward multicast and broadcast between nodes" },
-    "allow-spoof": {
-      kind: "flag",
-      description:
-        "Allow endpoints to send from other MAC and IP addresses than their own, as routers do; VRRP also needs --multicast",
-    },
-    "no-dhcp": {
-      kind: "flag",
-      description: "Do not answer the DHCP requests of guests; leave them to another server",
-      variable: "OVL_NETWORK_CREATE_NO_DHCP",
-    },
-    closed: {
-      kind: "flag",
-      description: "Pass only the connections between workloads that a rule allows",
-      variable: "OVL_NETWORK_CREATE_CLOSED",
-    },
-    flows: {
-      kind: "flag",
-      description: "Record who connects to whom; a closed network always does",
-      variable: "OVL_NETWORK_CREATE_FLOWS",
-    },
-    "closed-egress": { ...CLOSED_EGRESS_OPTION, variable: "OVL_NETWORK_CREATE_CLOSED_EGRESS" },
-    "egress-flows": { ...EGRESS_FLOWS_OPTION, variable: "OVL_NETWORK_CREATE_EGRESS_FLOWS" },
-    "label-rules": { ...LABEL_RULES_OPTION, variable: "OVL_NETWORK_CREATE_LABEL_RULES" },
-    "proxy-labels": { ...PROXY_LABELS_OPTION, variable: "OVL_NETWORK_CREATE_PROXY_LABELS" },
-    consul: { ...CONSUL_OPTION, variable: "OVL_NETWORK_CREATE_CONSUL" },
-    "consul-prefix": { ...CONSUL_PREFIX_OPTION, variable: "OVL_NETWORK_CREATE_CONSUL_PREFIX" },
+    ...otherSettings,
   },
   headings: {
     Addresses: ["gateway", "router", "ip-range", "no-dhcp"],
@@ -125,7 +97,7 @@ export const networkCreate = defineCommand({
     "Consul's API": ["proxy-labels", "consul", "consul-prefix"],
   },
   async run(context) {
-    const { options } = context
+    const { options, origins } = context
     const spec: NetworkSpec = {
       name: context.arguments.name,
       ...subnetRequest(options.subnet, options.gateway),
@@ -133,19 +105,7 @@ export const networkCreate = defineCommand({
       ipRange: options["ip-range"],
       vni: options.vni,
       mtu: options.mtu,
-      internal: options.internal,
-      secure: context.origins.secure === "default" ? undefined : options.secure,
-      multicast: options.multicast,
-      allowSpoof: options["allow-spoof"] || undefined,
-      noDhcp: options["no-dhcp"] || undefined,
-      closed: options.closed || undefined,
-      flows: options.flows || undefined,
-      closedEgress: options["closed-egress"] || undefined,
-      egressFlows: options["egress-flows"] || undefined,
-      labelRules: options["label-rules"] || undefined,
-      proxyLabels: context.origins["proxy-labels"] === "default" ? undefined : options["proxy-labels"],
-      consul: options.consul === "off" ? undefined : (options.consul as ConsulMode | undefined),
-      consulPrefix: options["consul-prefix"],
+      ...requestedSettings(({ key }) => (origins[key] === "default" ? undefined : options[key])),
       driver: options.driver,
       labels: labelsOf(`network ${context.arguments.name}`, options.label),
     }

@@ -22,7 +22,6 @@ test("create prints only the id", async () => {
     vni: 300,
     mtu: 1400,
     internal: true,
-    multicast: false,
     driver: "overlay",
     labels: { a: "1", b: "" },
   })

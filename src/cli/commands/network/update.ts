@@ -2,25 +2,9 @@ import { defineCommand } from "../../command.ts"
 import { labelsOf } from "../../labels.ts"
 import { withProgress } from "../../render/progress.ts"
 import { optionMissing, usageError } from "../../usage-error.ts"
-import { CONSUL_OPTION, CONSUL_PREFIX_OPTION, PROXY_LABELS_OPTION } from "./consul-options.ts"
-import type { ConsulMode } from "../../../model/networks/consul-mode.ts"
-import { CLOSED_EGRESS_OPTION, LABEL_RULES_OPTION } from "./egress-options.ts"
-
-/**
- * These flags count only on the command line: a variable or the configuration file must not open every network that a
- * script relabels.
- */
-const SWITCH = { kind: "flag", commandLineOnly: true } as const
-type Switch =
-  | "secure"
-  | "closed"
-  | "open"
-  | "flows"
-  | "closed-egress"
-  | "open-egress"
-  | "egress-flows"
-  | "label-rules"
-  | "proxy-labels"
+import { IN_PLACE_SETTINGS, type Setting } from "../../../model/networks/setting-table.ts"
+import { collectSettings } from "../../../model/networks/setting-values.ts"
+import { updateOptions } from "./setting-options.ts"
 
 export const networkUpdate = defineCommand({
   path: ["network", "update"],
@@ -37,17 +21,7 @@ export const networkUpdate = defineCommand({
   ],
   arguments: { name: { name: "NAME", description: "The network's name or id", format: "network" } },
   options: {
-    secure: { ...SWITCH, description: "Encrypt between nodes with WireGuard; this cannot be undone" },
-    closed: { ...SWITCH, description: "Pass only the connections between workloads that a rule allows" },
-    open: { ...SWITCH, description: "Pass everything between workloads; the rules stay stored" },
-    flows: { ...SWITCH, description: "Record flows also while the network is open; --no-flows turns that off" },
-    "closed-egress": { ...SWITCH, ...CLOSED_EGRESS_OPTION },
-    "open-egress": { ...SWITCH, description: "Let its workloads connect anywhere outside; the rules stay stored" },
-    "egress-flows": { ...SWITCH, description: "Record egress also while it is open; --no-egress-flows turns that off" },
-    "label-rules": { ...SWITCH, description: `${LABEL_RULES_OPTION.description}; --no-label-rules turns that off` },
-    "proxy-labels": { ...SWITCH, ...PROXY_LABELS_OPTION },
-    consul: { ...CONSUL_OPTION, commandLineOnly: true },
-    "consul-prefix": { ...CONSUL_PREFIX_OPTION, commandLineOnly: true },
+    ...updateOptions(),
     label: { kind: "pair", value: "KEY=VALUE", description: "Add or change a label", commandLineOnly: true },
     "label-rm": { kind: "list", value: "KEY", description: "Remove a label", commandLineOnly: true },
   },
@@ -58,24 +32,18 @@ export const networkUpdate = defineCommand({
   async run(context) {
     const { name } = context.arguments
     const { options, origins } = context
-    const given = (flag: Switch) => (origins[flag] === "line" ? options[flag] : undefined)
-    const isClosed = (closing: Switch, opening: Switch) => {
-      const closed = given(closing)
-      const open = given(opening)
-      if (closed !== undefined && closed === open)
-        throw usageError("options_conflict", `--${closing} and --${opening} exclude each other`, "leave one out")
-      return open === undefined ? closed : !open
+    const given = (key: string) => {
+      const option = key as keyof typeof options
+      return origins[option] === "line" ? options[option] : undefined
+    }
+    const readSetting = ({ key, offOption }: Setting) => {
+      const isOff = offOption && given(offOption.key)
+      if (isOff === undefined) return given(key)
+      if (isOff !== given(key)) return !isOff
+      throw usageError("options_conflict", `--${key} and --${offOption!.key} exclude each other`, "leave one out")
     }
     const update = {
-      secure: given("secure"),
-      closed: isClosed("closed", "open"),
-      flows: given("flows"),
-      closedEgress: isClosed("closed-egress", "open-egress"),
-      egressFlows: given("egress-flows"),
-      labelRules: given("label-rules"),
-      proxyLabels: given("proxy-labels"),
-      consul: options.consul as ConsulMode | undefined,
-      consulPrefix: options["consul-prefix"],
+      ...collectSettings(IN_PLACE_SETTINGS, readSetting),
       labels: labelsOf(`network ${name}`, options.label),
       removeLabels: options["label-rm"].length > 0 ? options["label-rm"] : undefined,
     }

@@ -6,6 +6,7 @@
 import { canonicalIp, familyOf, parseIp, parseSubnet, subnetContains } from "../../../model/addresses/ip.ts"
 import { LINK_LOCAL_ADDRESSES_MAX } from "../../../model/endpoints/endpoint.ts"
 import type { NetworkSpec } from "../../../model/networks/network.ts"
+import { SETTINGS } from "../../../model/networks/setting-table.ts"
 
 export type NetworkSettings = Pick<NetworkSpec, "internal" | "allowSpoof" | "multicast" | "mtu"> & {
   subnets?: readonly { subnet: string; gateway?: string | null }[]
@@ -31,7 +32,7 @@ export interface OptionRow {
 type Details = Pick<OptionRow, "compose" | "unless">
 const row =
   (handling: OptionRow["handling"]) =>
-  (names: string | string[], text: string, details: Details = {}): OptionRow => ({
+  (names: string | readonly string[], text: string, details: Details = {}): OptionRow => ({
     names: [names].flat(),
     handling,
     text,
@@ -70,9 +71,10 @@ export const NUMBER_OPTIONS = {
   mtu: [`${DOCKER}.driver.mtu`, "mtu"],
   vni: [`${DOCKER}.driver.overlay.vxlanid_list`, "vni"],
 }
-export const FLAG_OPTIONS = { secure: ["encrypted", "secure"], multicast: ["multicast"], allowSpoof: ["allow-spoof"] }
-export const OPTIONS_HINT =
-  "the options are mtu, vni, encrypted, multicast, allow-spoof, closed, closed-egress and proxy-labels"
+/** The settings of a network that a driver option turns on or off. */
+export const DRIVER_FLAGS = SETTINGS.flatMap((row) => (row.driverOption ? { ...row, ...row.driverOption } : []))
+const OPTION_NAMES = ["mtu", "vni", ...DRIVER_FLAGS.map(({ names }) => names[0])]
+export const OPTIONS_HINT = `the options are ${OPTION_NAMES.slice(0, -1).join(", ")} and ${OPTION_NAMES.at(-1)}`
 
 const NO_HOST_BRIDGE = "the network has no bridge in the host's namespace"
 const MASQUERADED = "packets to the outside leave with the address of the host's route"
@@ -80,12 +82,7 @@ const MASQUERADED = "packets to the outside leave with the address of the host's
 const DRIVER_OPTIONS = [
   honoured(NUMBER_OPTIONS.mtu, "the network's MTU"),
   honoured(NUMBER_OPTIONS.vni, "the network's VNI; one number"),
-  honoured(FLAG_OPTIONS.secure, "traffic between hosts is encrypted"),
-  honoured(FLAG_OPTIONS.multicast, "broadcast and multicast reach other hosts"),
-  honoured(FLAG_OPTIONS.allowSpoof, "containers may send from other addresses than their own"),
-  honoured(["closed"], "containers reach each other only as rules allow; labels may define rules"),
-  honoured(["closed-egress"], "containers reach the outside only as rules allow; labels may define rules"),
-  honoured(["proxy-labels"], "`false` keeps the containers with Traefik's labels out of the catalog"),
+  ...DRIVER_FLAGS.map(({ names, effect }) => honoured(names, effect)),
   honoured("ovl.network", "the name of the cluster's network, if Docker's has another"),
   honoured("ovl.socket", "the daemon's socket, for Podman"),
   honoured(INTERFACE_PREFIX_OPTION, "replaces `eth` in the interface's name"),

@@ -7,8 +7,8 @@ import { commandIn } from "../../../model/tenants/tenant.ts"
 import { specOfOptions } from "../../containers/network-options.ts"
 import type { DockerNetwork } from "../docker-api.ts"
 import { creationOf, isCreatedByDocker, specOf } from "./network-spec.ts"
-import { CLOSINGS } from "../../../model/networks/closings.ts"
-import { FLAG_OPTIONS } from "../../containers/options/option-table.ts"
+import { DRIVER_FLAGS } from "../../containers/options/option-table.ts"
+import { collectSettings } from "../../../model/networks/setting-values.ts"
 
 /**
  * The labels and options that are not compared: those of Compose and the engine, which vary by version, and
@@ -28,9 +28,10 @@ export function checkSameSettings(network: DockerNetwork, chosen: readonly strin
   const existing = existingSettings(record, wanted)
   // An option that asks for what `ovl network update` has closed or encrypted meanwhile is no difference.
   const asked = specOfOptions(network.Options ?? {})
-  const closed = CLOSINGS.filter(({ field }) => asked[field] && record[field])
-  const encrypted = asked.secure && record.wasUnencrypted ? FLAG_OPTIONS.secure : []
-  const fulfilled = [...closed.map(({ key }) => key), ...encrypted].map((key) => `driver_opts ${key}`)
+  const fulfilled = DRIVER_FLAGS.flatMap(({ field, isClosing, names }) => {
+    const isUpdated = isClosing ? record[field] : field === "secure" && record.wasUnencrypted
+    return asked[field] && isUpdated ? names.map((name) => `driver_opts ${name}`) : []
+  })
   const differences = Object.keys({ ...wanted, ...existing })
     .filter((name) => wanted[name] !== existing[name] && !fulfilled.includes(name))
     .map((name) => `${name} is ${existing[name] ?? "not set"} there, ${wanted[name] ?? "not set"} here`)
@@ -70,9 +71,10 @@ function wantedSettings(network: DockerNetwork, chosen: readonly string[], recor
  */
 function existingSettings(record: NetworkRecord, wanted: Settings): Settings {
   const { Options, Labels } = creationOf(record)
-  const effects = Object.entries(
-    prefixed("driver_opts", { allowSpoof: false, ...record, proxyLabels: Boolean(record.proxyLabels) }),
+  const flags = collectSettings(DRIVER_FLAGS, ({ field, isClosing }) =>
+    isClosing ? undefined : Boolean(record[field]),
   )
+  const effects = Object.entries(prefixed("driver_opts", { ...record, ...flags }))
   return {
     internal: record.internal,
     ...addressSettings(record.subnets, record.ipRange),

@@ -1,0 +1,36 @@
+/** The options of `network create` and `network update` that follow from the table of a network's settings. */
+import { IN_PLACE_SETTINGS, SETTINGS, type Setting } from "../../../model/networks/setting-table.ts"
+import { type FlagOption, type TextOption, variableOf } from "../../option.ts"
+
+type SettingOptions = Record<Setting["key"], FlagOption | TextOption>
+
+/** These options are as old as `network create`, so their variables lack the command's name. */
+const WITH_SHORT_VARIABLE = ["internal", "secure", "multicast", "allow-spoof"]
+
+function settingOption(row: Setting, help?: string): FlagOption | TextOption {
+  const description = help ?? row.help ?? row.description
+  return row.text ? { kind: "text", ...row.text, description } : { kind: "flag", description }
+}
+
+export function createOptions(): SettingOptions {
+  const options: Record<string, FlagOption | TextOption> = {}
+  for (const row of SETTINGS) {
+    const variable = variableOf(WITH_SHORT_VARIABLE.includes(row.key) ? row.key : `network-create-${row.key}`)
+    options[row.key] = { ...settingOption(row), variable }
+  }
+  return options as SettingOptions
+}
+
+/**
+ * The options of an update count only on the command line: a variable or the configuration file must not open every
+ * network that a script relabels.
+ */
+export function updateOptions(): SettingOptions {
+  const options: Record<string, FlagOption | TextOption> = {}
+  for (const row of IN_PLACE_SETTINGS) {
+    const { key, offOption, updateHelp } = row
+    options[key] = { ...settingOption(row, updateHelp), commandLineOnly: true }
+    if (offOption) options[offOption.key] = { kind: "flag", description: offOption.description, commandLineOnly: true }
+  }
+  return options as SettingOptions
+}
