@@ -2,8 +2,7 @@
  * TCP from a workload to the outside by another node: through a route's router, and through a router built by hand. And
  * the takeover of a router.
  */
-import { parseInterfaceAddress } from "../src/model/addresses/ipv4.ts"
-import { macOfIpv4 } from "../src/model/addresses/mac.ts"
+import { macOfAddress } from "../src/model/addresses/mac.ts"
 import { OUTSIDE, type TestCluster, type TestNode, withCluster } from "../test/support/cluster.ts"
 import { setUnderlay } from "../test/support/router-namespaces.ts"
 import { until } from "../test/support/wait.ts"
@@ -78,7 +77,7 @@ ${masquerade("ip saddr 172.18.0.0/16")}`)
 }
 
 function join(node: TestNode, name: string, ip: string, peer: { ip: string; vtep: string }): void {
-  const macOf = (address: string) => macOfIpv4(parseInterfaceAddress(`${address}/24`).address)
+  const macOf = (address: string) => macOfAddress(address)
   buildNetwork(node, [{ ...peer, mac: macOf(peer.ip) }])
   addWorkload(node, name, { ip, mac: macOf(ip) })
 }

@@ -1,6 +1,5 @@
 /** TCP between workloads of two hosts: through ovl's overlay, an equal hand-built VXLAN, and Docker's swarm overlay. */
-import { macOfIpv4 } from "../src/model/addresses/mac.ts"
-import { parseInterfaceAddress } from "../src/model/addresses/ipv4.ts"
+import { macOfAddress } from "../src/model/addresses/mac.ts"
 import { type TestCluster, type TestNode, withCluster } from "../test/support/cluster.ts"
 import { until } from "../test/support/wait.ts"
 import type { Benchmark, Row } from "./benchmark.ts"
@@ -111,7 +110,7 @@ async function handBuiltOverlay(cluster: TestCluster): Promise<Overlay> {
 }
 
 function macOf(ip: string): string {
-  return macOfIpv4(parseInterfaceAddress(`${ip}/24`).address)
+  return macOfAddress(ip)
 }
 
 export const throughput: Benchmark = {

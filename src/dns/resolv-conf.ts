@@ -1,7 +1,7 @@
 /** Parses the host's resolv.conf(5), and writes that of a workload. */
-import { isAddress } from "../model/addresses/ipv4.ts"
 import type { Clock } from "../base/clock.ts"
 import { RecentKeys } from "./recent-keys.ts"
+import { isAddress } from "../model/addresses/ip.ts"
 
 /** The maximum number of nameservers that the C library uses (MAXNS, resolv.h). */
 const DNS_RESOLVERS_MAX = 3

@@ -1,9 +1,8 @@
 import { expect, test } from "bun:test"
-import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
 import { BUILT_IN_LAB, builtInLab } from "./file/read.ts"
 import { suggestedCommands } from "./suggestions.ts"
 import { areConnected, topologySchema } from "./topology.ts"
-import { bareIp } from "../model/addresses/ip.ts"
+import { bareIp, subnetOfInterface, formatSubnet } from "../model/addresses/ip.ts"
 
 const RED_GREEN = builtInLab()
 
@@ -28,7 +27,7 @@ test("the built-in lab has the documented hosts, networks and workloads", () => 
 
 test("each address is unique in its network and used in both networks", () => {
   for (const { address } of RED_GREEN.workloads)
-    expect(formatCidr(subnetOf(parseInterfaceAddress(`${address}/24`)))).toBe("10.65.10.0/24")
+    expect(formatSubnet(subnetOfInterface(`${address}/24`))).toBe("10.65.10.0/24")
   const paths = RED_GREEN.workloads.map(({ networks, address }) => `${networks[0]} ${address}`)
   expect(new Set(paths).size).toBe(paths.length)
   // The built-in lab exists to show workloads with the same address on different networks.

@@ -1,7 +1,6 @@
 /** The state that the egress bridge should have, and the ports published on this node. */
 import type { ClusterState } from "../model/cluster-state.ts"
-import { bareIp } from "../model/addresses/ip.ts"
-import { parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
+import { bareIp, hostOffset } from "../model/addresses/ip.ts"
 import {
   EGRESS_PORT_INDEX_BASE,
   CONTAINER_EGRESS_IFNAME,
@@ -12,7 +11,7 @@ import {
   type PortState,
 } from "../model/kernel/dataplane.ts"
 import type { Egress, EndpointRecord } from "../model/endpoints/endpoint.ts"
-import { linkLocalOf, macOfIpv4, macOfIpv6, hostVethMac } from "../model/addresses/mac.ts"
+import { linkLocalOf, macOfAddress, macOfIpv6, hostVethMac } from "../model/addresses/mac.ts"
 import type { PublishedPort } from "../model/kernel/firewall.ts"
 import type { HostFacts } from "../model/kernel/observed.ts"
 import { ANY_IPV6, isOnLoopback } from "../model/ports/port-mapping.ts"
@@ -40,20 +39,20 @@ export function egressPort(
 ): PortState | null {
   const { egress } = endpoint
   if (egress === null) return null
-  const address = parseInterfaceAddress(egress.ip)
+  const mac = macOfAddress(bareIp(egress.ip))
   return {
     endpointId: endpoint.id,
     device: egressDevice(endpoint.id),
-    index: EGRESS_PORT_INDEX_BASE + address.address - subnetOf(address).address,
+    index: EGRESS_PORT_INDEX_BASE + Number(hostOffset(egress.ip)),
     mac: hostVethMac(`egress/${endpoint.id}`),
     flags: bridgesFiltered && endpoint.ports?.length ? PUBLISHED_PORT_FLAGS : EGRESS_PORT_FLAGS,
     bandwidth: endpoint.bandwidth,
     workload: {
       netns: endpoint.netns ?? "",
       ifname: egress.ifname,
-      mac: macOfIpv4(address.address),
+      mac,
       mtu,
-      ...egressInterface(egress, macOfIpv4(address.address)),
+      ...egressInterface(egress, mac),
       ...selfConfiguration(clusterState, endpoint),
     },
   }
@@ -126,7 +125,7 @@ export function egressBase(
   mtu: number,
   facts: HostFacts,
 ): Omit<EgressState, "ports" | "loopback" | "ipv6"> {
-  const mac = macOfIpv4(parseInterfaceAddress(address).address)
+  const mac = macOfAddress(bareIp(address))
   return { address, mac, mtu, forwarding: forwardingDevices(facts) }
 }
 

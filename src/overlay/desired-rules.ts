@@ -1,8 +1,7 @@
 /** The rules that this node should have: the anti-spoof rules of bridge ports and the host's firewall. */
 import { VXLAN_PORT } from "../base/limits.ts"
 import type { ClusterState } from "../model/cluster-state.ts"
-import { bareIp, familyOf } from "../model/addresses/ip.ts"
-import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
+import { bareIp, familyOf, subnetOfInterface, formatSubnet } from "../model/addresses/ip.ts"
 import { type EgressState, HOST_NAMESPACE, type NetworkState, type PortState } from "../model/kernel/dataplane.ts"
 import { addressesOf, type EndpointRecord } from "../model/endpoints/endpoint.ts"
 import { isHost } from "../model/endpoints/endpoint-kind.ts"
@@ -148,7 +147,7 @@ export function desiredFirewall(
       : null,
     ...(clusterUsesTunnel(clusterState) && { tunnel: true }),
     egress: egress && {
-      subnet: formatCidr(subnetOf(parseInterfaceAddress(egress.address))),
+      subnet: formatSubnet(subnetOfInterface(egress.address)),
       ...(egress.sources?.length ? { sources: egress.sources } : {}),
       guarded: guardedDevices(egress.forwarding, facts),
       vxlanPort: VXLAN_PORT,

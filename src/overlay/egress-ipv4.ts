@@ -4,33 +4,33 @@
  */
 import { OvlError } from "../base/errors.ts"
 import type { ClusterState } from "../model/cluster-state.ts"
-import {
-  type Cidr,
-  firstHost,
-  formatCidr,
-  formatIpv4,
-  lastHost,
-  overlaps,
-  parseInterfaceAddress,
-  parseIpv4,
-  subnetOf,
-} from "../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME } from "../model/kernel/dataplane.ts"
-import { collectIpv4Subnets } from "../model/addresses/network-subnets.ts"
 import { nextFit } from "../model/addresses/ipam.ts"
 import type { EgressSource } from "../model/kernel/firewall.ts"
 import type { HostFacts } from "../model/kernel/observed.ts"
 import { DEFAULT_TENANT, tenantOf } from "../model/name-rule.ts"
+import {
+  parseIpv4,
+  subnetOfInterface,
+  formatSubnet,
+  subnetsOverlap,
+  parseSubnet,
+  firstHostIp,
+  lastHostIp,
+  bareIp,
+  parseIp,
+  type Subnet,
+} from "../model/addresses/ip.ts"
 
 const EGRESS_PREFIX = 16
 /** The maximum number of source NAT rules for single destinations that have a source address of their own. */
 const EGRESS_SOURCES_MAX = 64
 /** The /16 subnets to try for the egress bridge: first 172.18 to 172.31, then 10.0 to 10.255, then 192.168. */
-const CANDIDATES: readonly Cidr[] = [
+const CANDIDATES: readonly Subnet[] = [
   ...Array.from({ length: 14 }, (_, i) => 172 * 256 + 18 + i),
   ...Array.from({ length: 256 }, (_, i) => 10 * 256 + i),
   192 * 256 + 168,
-].map((octets) => ({ address: octets * 65_536, prefix: EGRESS_PREFIX }))
+].map((octets) => ({ family: 4, address: BigInt(octets) << 16n, prefix: EGRESS_PREFIX }))
 /** Routes this short cover half of all addresses or more. VPN clients add them in place of a default route. */
 export const CATCH_ALL_PREFIX_MAX = 1
 
@@ -64,7 +64,7 @@ export function chooseEgressAddress(
     ...addresses.flatMap(({ address }) => subnetsIn(address)),
     ...(tenantSubnets.get(DEFAULT_TENANT) ?? []),
   ]
-  const isFree = (subnet: Cidr, others: readonly Cidr[]) => !others.some((other) => overlaps(subnet, other))
+  const isFree = (subnet: Subnet, others: readonly Subnet[]) => !others.some((other) => subnetsOverlap(subnet, other))
   if (chosen !== null) {
     const [subnet] = subnetsIn(chosen)
     if (subnet !== undefined && isFree(subnet, taken)) return gatewayOf(subnet)
@@ -72,8 +72,8 @@ export function chooseEgressAddress(
   }
   const used = routes.filter(({ prefix }) => prefix > CATCH_ALL_PREFIX_MAX)
   const exact = used.filter(({ prefix }) => prefix >= EGRESS_PREFIX)
-  const candidates = [...CANDIDATES.filter((subnet) => formatCidr(subnet) === former), ...CANDIDATES]
-  let found: { subnet: Cidr; tenants: number } | undefined
+  const candidates = [...CANDIDATES.filter((subnet) => formatSubnet(subnet) === former), ...CANDIDATES]
+  let found: { subnet: Subnet; tenants: number } | undefined
   for (const avoided of [used, exact])
     for (const subnet of candidates.values().filter((each) => isFree(each, taken) && isFree(each, avoided))) {
       const tenants = [...tenantSubnets.values()].filter((own) => !isFree(subnet, own)).length
@@ -84,9 +84,10 @@ export function chooseEgressAddress(
   throw egressSubnetTaken("egress bridge: every private subnet overlaps a route of this host")
 }
 
-function subnetsByTenant({ networks }: Pick<ClusterState, "networks">): Map<string, Cidr[]> {
-  const subnets = new Map<string, Cidr[]>()
-  for (const network of networks.values()) collectIpv4Subnets(network, subnets.getOrInsert(tenantOf(network), []))
+function subnetsByTenant({ networks }: Pick<ClusterState, "networks">): Map<string, Subnet[]> {
+  const subnets = new Map<string, Subnet[]>()
+  for (const network of networks.values())
+    subnets.getOrInsert(tenantOf(network), []).push(...network.subnets.flatMap(({ subnet }) => subnetsIn(subnet)))
   return subnets
 }
 
@@ -96,15 +97,14 @@ function egressSubnetTaken(message: string): OvlError {
   })
 }
 
-function gatewayOf(subnet: Cidr): string {
-  return formatCidr({ address: firstHost(subnet), prefix: subnet.prefix })
+function gatewayOf(subnet: Subnet): string {
+  return formatSubnet({ ...subnet, address: firstHostIp(subnet) })
 }
 
 /** Parses an IPv4 address or prefix into a list with its subnet. The list is empty for `default` and for IPv6. */
-export function subnetsIn(text: string): Cidr[] {
+export function subnetsIn(text: string): Subnet[] {
   const [address = "", prefix = "32"] = text.split("/")
-  const number = parseIpv4(address)
-  return number === null ? [] : [subnetOf({ address: number, prefix: Number(prefix) })]
+  return parseIpv4(address) === null ? [] : [subnetOfInterface(`${address}/${prefix}`)]
 }
 
 /**
@@ -116,19 +116,17 @@ export function nextEgressAddress(
   last: string | null,
   taken: Pick<ReadonlySet<string>, "has">,
 ): string {
-  const bridge = parseInterfaceAddress(bridgeAddress)
-  const subnet = subnetOf(bridge)
-  const hosts = { first: firstHost(subnet), last: lastHost(subnet) }
-  const previous = last === null ? null : parseInterfaceAddress(last).address
-  const isTaken = (address: number) =>
-    address === bridge.address || taken.has(`${formatIpv4(address)}/${subnet.prefix}`)
-  const address = nextFit(hosts, previous, isTaken)
-  if (address === null) {
+  const subnet = subnetOfInterface(bridgeAddress)
+  const addressAt = (offset: number) => formatSubnet({ ...subnet, address: subnet.address + BigInt(offset) })
+  const hosts = { first: 1, last: Number(lastHostIp(subnet) - subnet.address) }
+  const previous = last === null ? null : Number(parseIp(bareIp(last))!.value - subnet.address)
+  const offset = nextFit(hosts, previous, (each) => addressAt(each) === bridgeAddress || taken.has(addressAt(each)))
+  if (offset === null) {
     throw new OvlError("egress_exhausted", `egress bridge ${bridgeAddress}: no free address`, {
       hint: "remove workloads, or use --internal networks",
     })
   }
-  return formatCidr({ address, prefix: subnet.prefix })
+  return addressAt(offset)
 }
 
 /**
@@ -149,7 +147,7 @@ function uplinksOf({ uplinks, routes }: Pick<HostFacts, "uplinks" | "routes">): 
 /** A subnet with at least this prefix length counts as a transfer network between routers. */
 const TRANSFER_PREFIX_MIN = 30
 /** The IPv4 link-local range (RFC 3927). */
-const LINK_LOCAL: Cidr = { address: (169 * 256 + 254) * 65_536, prefix: 16 }
+const LINK_LOCAL = parseSubnet("169.254.0.0/16")
 
 /**
  * Returns the cases in which workloads' packets get another source than the address of the device that they leave by. A
@@ -184,7 +182,7 @@ export function egressSources(facts: HostFacts, nodeAddress: string): EgressSour
 /** Whether the device has only transfer addresses, or no address. */
 function hasTransferAddress({ addresses }: Pick<HostFacts, "addresses">, device: string): boolean {
   const own = addresses.filter((each) => each.device === device).flatMap(({ address }) => subnetsIn(address))
-  return own.every((subnet) => subnet.prefix >= TRANSFER_PREFIX_MIN || overlaps(subnet, LINK_LOCAL))
+  return own.every((subnet) => subnet.prefix >= TRANSFER_PREFIX_MIN || subnetsOverlap(subnet, LINK_LOCAL))
 }
 
 function prefixOf(dst: string | null): number {

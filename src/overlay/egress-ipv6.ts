@@ -12,9 +12,9 @@ import {
   parseSubnet,
   type Subnet,
   subnetsOverlap,
+  hostOffset,
 } from "../model/addresses/ip.ts"
 import type { ClusterState } from "../model/cluster-state.ts"
-import { parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
 import {
   deviceSysctl,
   EGRESS_BRIDGE_NAME,
@@ -97,8 +97,7 @@ export function egressIpv6Subnet(address: string): string {
  * address is.
  */
 export function egressIpv6For(ip: string, bridgeAddress: string): string {
-  const own = parseInterfaceAddress(ip)
-  return addressAt(BigInt(own.address - subnetOf(own).address), bridgeAddress)
+  return addressAt(hostOffset(ip), bridgeAddress)
 }
 
 /**

@@ -1,7 +1,6 @@
 /** A small cluster for tests: two nodes, a network, endpoints on both. */
 import { ClusterState } from "../model/cluster-state.ts"
-import { bareIp } from "../model/addresses/ip.ts"
-import { formatIpv4, parseIpv4 } from "../model/addresses/ipv4.ts"
+import { bareIp, formatIpv4, parseIpv4 } from "../model/addresses/ip.ts"
 import type { EndpointRecord } from "../model/endpoints/endpoint.ts"
 import { macOfAddress } from "../model/addresses/mac.ts"
 import type { NetworkRecord } from "../model/networks/network.ts"

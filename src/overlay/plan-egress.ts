@@ -1,5 +1,4 @@
 /** The operations that turn the egress bridge's observed state into the wanted one. */
-import { formatCidr, parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
 import { EGRESS_BRIDGE_NAME, EGRESS_MARK, type EgressState, HOST_NAMESPACE } from "../model/kernel/dataplane.ts"
 import type { HostFacts, ObservedEgress } from "../model/kernel/observed.ts"
 import type { Operation } from "../model/kernel/operation.ts"
@@ -14,6 +13,7 @@ import {
   setRouteLocalnet,
 } from "./operations.ts"
 import { changeOf, NOT_OBSERVED, type ObservedInterfaces, planAddresses, planPorts } from "./plan-links.ts"
+import { subnetOfInterface, formatSubnet } from "../model/addresses/ip.ts"
 
 type RouteFacts = Pick<HostFacts, "addresses" | "routes">
 
@@ -63,7 +63,7 @@ function repairEgress(desired: EgressState, observed: ObservedEgress): Operation
  * goes up.
  */
 function repairSubnetRoute(address: string, { addresses, routes }: RouteFacts): Operation[] {
-  const dst = formatCidr(subnetOf(parseInterfaceAddress(address)))
+  const dst = formatSubnet(subnetOfInterface(address))
   const hasAddress = addresses.some((each) => each.device === EGRESS_BRIDGE_NAME && each.address === address)
   const hasRoute = routes.some((each) => each.device === EGRESS_BRIDGE_NAME && each.dst === dst)
   return hasAddress && !hasRoute ? [addRoute(HOST_NAMESPACE, EGRESS_BRIDGE_NAME, { dst, via: null })] : []

@@ -1,7 +1,14 @@
 /** How the subnets of a network determine a port's name and index, and the link routes of its workload. */
 import { IPV6_POOL_MAX_ADDRESSES } from "../base/limits.ts"
-import { bareIp, familyOf, subnetContains, parseIp, parseSubnet, subnetSize } from "../model/addresses/ip.ts"
-import { parseInterfaceAddress, subnetOf } from "../model/addresses/ipv4.ts"
+import {
+  bareIp,
+  familyOf,
+  subnetContains,
+  parseIp,
+  parseSubnet,
+  subnetSize,
+  hostOffset,
+} from "../model/addresses/ip.ts"
 import type { PortState } from "../model/kernel/dataplane.ts"
 import type { EndpointRecord } from "../model/endpoints/endpoint.ts"
 
@@ -28,7 +35,7 @@ function isOf(subnet: string, address: string): boolean {
  * instead if a user-chosen address has too large an offset, or if the network has no subnet.
  */
 export function portName({ id, ip }: EndpointRecord, subnets: readonly string[]): Pick<PortState, "device" | "index"> {
-  const offset = ip === null ? Number.POSITIVE_INFINITY : offsetInSubnet(ip)
+  const offset = ip === null ? Number.POSITIVE_INFINITY : hostOffset(ip)
   if (ip !== null && offset <= IPV6_POOL_MAX_ADDRESSES) {
     const number = Number(offset) + offsetsBefore(ip, subnets)
     return { device: `veth${number}`, index: OVERLAY_PORT_INDEX_BASE + number }
@@ -47,14 +54,4 @@ function offsetsBefore(address: string, subnets: readonly string[]): number {
   )
   const sizes = before.map((subnet) => Math.min(Number(subnetSize(parseSubnet(subnet))), IPV6_POOL_MAX_ADDRESSES + 1))
   return sizes.reduce((sum, size) => sum + size, 0)
-}
-
-function offsetInSubnet(address: string): bigint | number {
-  if (familyOf(address) === 4) {
-    const own = parseInterfaceAddress(address)
-    return own.address - subnetOf(own).address
-  }
-  const value = parseIp(bareIp(address))?.value ?? 0n
-  const hostBits = 128n - BigInt(address.split("/")[1] ?? "128")
-  return value & ((1n << hostBits) - 1n)
 }

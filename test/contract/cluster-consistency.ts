@@ -1,6 +1,5 @@
 /** Checks that the store's indexes match its records exactly. */
-import { bareIp, subnetContains, parseIp } from "../../src/model/addresses/ip.ts"
-import { parseIpv4 } from "../../src/model/addresses/ipv4.ts"
+import { bareIp, subnetContains, parseIp, parseIpv4 } from "../../src/model/addresses/ip.ts"
 import { addressesOf, type EndpointRecord } from "../../src/model/endpoints/endpoint.ts"
 import { addressPools, cursorOf, type NetworkCursor, NEW_CURSOR, withCursor } from "../../src/model/addresses/ipam.ts"
 import { macOfIpv4 } from "../../src/model/addresses/mac.ts"

@@ -1,6 +1,5 @@
 /** Describes the problems of the egress network that other programs have caused, and that ovl must not repair. */
-import { parseSubnet, subnetsOverlap } from "../../model/addresses/ip.ts"
-import { formatCidr, overlaps, parseInterfaceAddress, subnetOf } from "../../model/addresses/ipv4.ts"
+import { parseSubnet, subnetsOverlap, subnetOfInterface, formatSubnet } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { HostFacts, Ipv6Facts } from "../../model/kernel/observed.ts"
 import { CATCH_ALL_PREFIX_MAX, subnetsIn } from "../../overlay/egress-ipv4.ts"
@@ -18,7 +17,7 @@ export function egressConflicts(facts: Pick<HostFacts, "routes" | "egressDiverte
 }
 
 function divertedReplies(device: string, address: string): Problem {
-  const subnet = formatCidr(subnetOf(parseInterfaceAddress(address)))
+  const subnet = formatSubnet(subnetOfInterface(address))
   return newProblem("egress_subnet_clash", {
     message: `a routing rule sends packets for the egress subnet ${subnet} to ${device}: workloads get no replies`,
     hint: `exempt the subnet: \`ip rule add to ${subnet} lookup main priority 1\``,
@@ -26,9 +25,9 @@ function divertedReplies(device: string, address: string): Problem {
 }
 
 function overlappingRoutes(facts: Pick<HostFacts, "routes">, address: string): Problem[] {
-  const subnet = subnetOf(parseInterfaceAddress(address))
+  const subnet = subnetOfInterface(address)
   return routeConflicts(facts.routes, address, (dst) =>
-    subnetsIn(dst).some((target) => target.prefix > CATCH_ALL_PREFIX_MAX && overlaps(subnet, target)),
+    subnetsIn(dst).some((target) => target.prefix > CATCH_ALL_PREFIX_MAX && subnetsOverlap(subnet, target)),
   )
 }
 

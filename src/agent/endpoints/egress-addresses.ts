@@ -2,9 +2,8 @@
 import { asOvlError, OvlError } from "../../base/errors.ts"
 import { ENDPOINTS_PER_CALL_MAX } from "../../base/limits.ts"
 import { daemonAction } from "../../linux/host/installed-service.ts"
-import { bareIp } from "../../model/addresses/ip.ts"
+import { bareIp, subnetOfInterface, formatSubnet } from "../../model/addresses/ip.ts"
 import { endpointsOfKind } from "../../model/endpoints/endpoint-kind.ts"
-import { formatCidr, parseInterfaceAddress, subnetOf } from "../../model/addresses/ipv4.ts"
 import type { Egress, EndpointRecord } from "../../model/endpoints/endpoint.ts"
 import type { NetworkRecord } from "../../model/networks/network.ts"
 import { workloadKey, workloadOf } from "../../model/workloads/workload-name.ts"
@@ -169,7 +168,7 @@ export class EgressAddresses {
   async reportSubnet(egress: Pick<Egress, "ip"> | null): Promise<void> {
     const { cluster, replica, nodeId } = this.#deps
     if (!egress) return
-    const egressSubnet = formatCidr(subnetOf(parseInterfaceAddress(egress.ip)))
+    const egressSubnet = formatSubnet(subnetOfInterface(egress.ip))
     if (replica.clusterState.nodes.get(nodeId)?.egressSubnet === egressSubnet) return
     await cluster.updateNode({ id: nodeId, facts: { egressSubnet } })
   }

@@ -3,9 +3,8 @@
  * probes of ovl's own count as obstacles. Workloads' unanswered connections cause a warning at most.
  */
 import { type Clock, Timer } from "../../base/clock.ts"
-import { bareIp, familyOf, hostPrefix } from "../../model/addresses/ip.ts"
-import { parseInterfaceAddress } from "../../model/addresses/ipv4.ts"
-import { macOfIpv4 } from "../../model/addresses/mac.ts"
+import { bareIp, familyOf } from "../../model/addresses/ip.ts"
+import { macOfAddress } from "../../model/addresses/mac.ts"
 import type { FoundCause } from "../../model/diagnostics/sought-packet.ts"
 import type { Egress } from "../../model/endpoints/endpoint.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, type NamespacePath } from "../../model/kernel/dataplane.ts"
@@ -107,7 +106,7 @@ export class RouteWatch {
     this.#forwardsSince = this.#deps.clock.monotonic()
     const from = this.#addressOf(source)
     if (from && source.egress) {
-      const macOf = (address: string) => macOfIpv4(parseInterfaceAddress(hostPrefix(bareIp(address))).address)
+      const macOf = (address: string) => macOfAddress(bareIp(address))
       const macs = { from: macOf(source.egress.ip), to: macOf(source.egress.gateway) }
       const sender = { ns: source.ns, device: source.egress.ifname, macs, from }
       this.#start("host", { probe: () => this.#probeHost(sender), findCause: () => this.path.findCause(sender) })

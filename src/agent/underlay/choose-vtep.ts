@@ -10,8 +10,7 @@ import { ETHERNET_MTU_BYTES, MTU_MAX_BYTES } from "../../base/limits.ts"
 import type { Log } from "../../base/log.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
 import { restartWith } from "../../linux/host/installed-service.ts"
-import { bareIp, canonicalIp, type Family, familyOf } from "../../model/addresses/ip.ts"
-import { isAddress } from "../../model/addresses/ipv4.ts"
+import { bareIp, canonicalIp, type Family, familyOf, isAddress } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import {
   ADDRESSES_MAX,

@@ -1,8 +1,7 @@
 /** Finds the address from which this host reaches a server, such as its address on a cloud's private network. */
 import { tryOr } from "../../base/errors.ts"
 import type { Kernel } from "../../kernel/kernel.ts"
-import { bareIp, familyOf } from "../../model/addresses/ip.ts"
-import { isAddress } from "../../model/addresses/ipv4.ts"
+import { bareIp, familyOf, isAddress } from "../../model/addresses/ip.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { UnderlayDevice } from "../../model/nodes/underlay-device.ts"
 import { hostOf } from "../../transport/address.ts"

@@ -4,8 +4,7 @@
  */
 import { OvlError } from "../../base/errors.ts"
 import { NETWORKS_PER_WORKLOAD_MAX } from "../../base/limits.ts"
-import { type Family, familyOf } from "../../model/addresses/ip.ts"
-import { parseIpv4 } from "../../model/addresses/ipv4.ts"
+import { type Family, familyOf, parseIpv4 } from "../../model/addresses/ip.ts"
 import { type EndpointRecord, labelsAndHealthOf } from "../../model/endpoints/endpoint.ts"
 import {
   type AddressPool,

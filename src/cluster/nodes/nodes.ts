@@ -1,6 +1,5 @@
 /** Node records: which nodes are in the cluster, and the facts that each node reports about itself. */
 import { OvlError } from "../../base/errors.ts"
-import { isAddress, parseCidr } from "../../model/addresses/ipv4.ts"
 import { aliveKey } from "../../model/store/keys.ts"
 import type { NodeRecord } from "../../model/nodes/node.ts"
 import type { Store } from "../../store/store.ts"
@@ -14,6 +13,7 @@ import { nodeRecords } from "./node-records.ts"
 import { recordKey } from "../../model/resources.ts"
 import { notFound } from "../../model/lookup.ts"
 import type { Records } from "../draft.ts"
+import { isAddress, parseIpv4Subnet } from "../../model/addresses/ip.ts"
 
 /** Whether the node joined and has neither left nor been removed. Its certificate does not show that. */
 export function isInCluster(store: Store, nodeId: string): boolean {
@@ -68,7 +68,7 @@ export async function updateNode(
   { id, facts }: Params<"updateNode">,
 ): Promise<{ revision: number }> {
   if (facts.address !== undefined) checkNodeAddress(facts.address)
-  if (facts.egressSubnet) parseCidr(facts.egressSubnet)
+  if (facts.egressSubnet) parseIpv4Subnet(facts.egressSubnet)
   return context.transactions.change([NODES_LOCK], () => decideUpdate(context.store, id, facts))
 }
 

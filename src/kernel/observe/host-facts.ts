@@ -1,8 +1,7 @@
 /** Reads the routes, forwarding settings and path MTUs of the host's own namespace. */
 import { readdirSync } from "node:fs"
 import { nullOnErrno } from "../../linux/errno.ts"
-import { parseIp, parseSubnet, subnetContains } from "../../model/addresses/ip.ts"
-import { formatIpv4, parseIpv4 } from "../../model/addresses/ipv4.ts"
+import { parseIp, parseSubnet, subnetContains, formatIpv4, parseIpv4 } from "../../model/addresses/ip.ts"
 import { deviceSysctl, EGRESS_BRIDGE_NAME } from "../../model/kernel/dataplane.ts"
 import type { ReplyTable } from "../../model/kernel/firewall.ts"
 import { isOverlayDevice } from "../../model/endpoints/host-device.ts"

@@ -1,15 +1,15 @@
 /** Assigns the addresses of a lab's hosts, on the underlay and in sites. */
-import { bareIp } from "../../model/addresses/ip.ts"
 import {
-  type Cidr,
-  containsAddress,
-  firstHost,
-  formatCidr,
-  formatIpv4,
-  lastHost,
-  parseCidr,
-  parseIpv4,
-} from "../../model/addresses/ipv4.ts"
+  bareIp,
+  formatSubnet,
+  parseIpv4Subnet,
+  firstHostIp,
+  lastHostIp,
+  parseIp,
+  formatIp,
+  subnetContains,
+  type Subnet,
+} from "../../model/addresses/ip.ts"
 import { type MistakeReport, UniqueValues } from "../../model/file/file-error.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
 
@@ -30,17 +30,17 @@ export interface AddressRequest {
 /** The subnet of the underlay or of a site. */
 export class Segment {
   readonly #used = new UniqueValues()
-  readonly #assigned = new Map<string, number>()
+  readonly #assigned = new Map<string, bigint>()
 
   private constructor(
-    readonly subnet: Cidr,
+    readonly subnet: Subnet,
     private readonly label: string,
     private readonly report: MistakeReport,
   ) {}
 
   /** Parses a subnet; `label` is `underlay` or `site`. For an invalid subnet it reports a mistake and returns null. */
   static parse(text: string, label: string, path: Path, report: MistakeReport): Segment | null {
-    const subnet = report.validate(path, () => parseCidr(text))
+    const subnet = report.validate(path, () => parseIpv4Subnet(text))
     if (subnet === null) return null
     if (subnet.prefix >= PREFIX_MIN && subnet.prefix <= PREFIX_MAX) return new Segment(subnet, label, report)
     report.add(path, `the prefix length of the ${label} must be from ${PREFIX_MIN} to ${PREFIX_MAX}`)
@@ -51,7 +51,7 @@ export class Segment {
    * Assigns the gateway's address, by default the subnet's last, and returns it in CIDR form. Call it before `assign`.
    */
   assignGateway(owner: string, path: Path, requested?: string): string {
-    const address = (requested === undefined ? null : this.#parse(requested, path)) ?? lastHost(this.subnet)
+    const address = (requested === undefined ? null : this.#parse(requested, path)) ?? lastHostIp(this.subnet)
     this.#claim(owner, address)
     return this.addressOf(owner)
   }
@@ -64,13 +64,13 @@ export class Segment {
       if (other !== null) this.report.add(path, `${requested} is used by ${other}`)
     }
     for (const { owner, requested, current } of requests) {
-      const address = requested === undefined && current !== undefined ? parseIpv4(bareIp(current)) : null
+      const address = requested === undefined && current !== undefined ? ipv4Value(bareIp(current)) : null
       if (address !== null && this.#whyUnusable(address) === null) this.#claim(owner, address)
     }
     for (const { owner, path, requested } of requests) {
       if (requested !== undefined) continue
       // This loop takes at most as many steps as there are hosts.
-      for (let at = firstHost(this.subnet); at <= lastHost(this.subnet) && !this.#assigned.has(owner); at++)
+      for (let at = firstHostIp(this.subnet); at <= lastHostIp(this.subnet) && !this.#assigned.has(owner); at++)
         this.#claim(owner, at)
       if (!this.#assigned.has(owner)) this.report.addForKey(path.slice(0, -1), `${this.#text} has no free address`)
     }
@@ -80,30 +80,35 @@ export class Segment {
    * Returns the owner's address in CIDR form, or the subnet's own address if a reported mistake left it without one.
    */
   addressOf(owner: string): string {
-    return `${formatIpv4(this.#assigned.get(owner) ?? this.subnet.address)}/${this.subnet.prefix}`
+    return `${formatIp({ family: 4, value: this.#assigned.get(owner) ?? this.subnet.address })}/${this.subnet.prefix}`
   }
 
   get #text(): string {
-    return `the ${this.label} subnet ${formatCidr(this.subnet)}`
+    return `the ${this.label} subnet ${formatSubnet(this.subnet)}`
   }
 
   /** Claims the address for `owner` and returns null, or returns the owner that already has the address. */
-  #claim(owner: string, address: number): string | null {
-    const other = this.#used.claim(formatIpv4(address), owner)
+  #claim(owner: string, address: bigint): string | null {
+    const other = this.#used.claim(formatIp({ family: 4, value: address }), owner)
     if (other === null) this.#assigned.set(owner, address)
     return other
   }
 
-  #parse(text: string, path: Path): number | null {
-    const address = parseIpv4(text)
+  #parse(text: string, path: Path): bigint | null {
+    const address = ipv4Value(text)
     const why = address === null ? "not an IPv4 address" : this.#whyUnusable(address)
     if (why !== null) this.report.add(path, `${text}: ${why}`)
     return why === null ? address : null
   }
 
-  #whyUnusable(address: number): string | null {
-    if (!containsAddress(this.subnet, address)) return `outside ${this.#text}`
-    if (address < firstHost(this.subnet)) return "the network address of the subnet"
-    return address > lastHost(this.subnet) ? "the broadcast address of the subnet" : null
+  #whyUnusable(address: bigint): string | null {
+    if (!subnetContains(this.subnet, { family: 4, value: address })) return `outside ${this.#text}`
+    if (address < firstHostIp(this.subnet)) return "the network address of the subnet"
+    return address > lastHostIp(this.subnet) ? "the broadcast address of the subnet" : null
   }
+}
+
+function ipv4Value(text: string): bigint | null {
+  const ip = parseIp(text)
+  return ip?.family === 4 ? ip.value : null
 }

@@ -1,6 +1,5 @@
 /** Resolves `sites` of a lab file, and the keys of nodes that refer to them. */
-import { bareIp } from "../../model/addresses/ip.ts"
-import { containsAddress, formatCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
+import { bareIp, formatSubnet, subnetsOverlap, parseIp, subnetContains } from "../../model/addresses/ip.ts"
 import { obstacleTo } from "../sites/reach.ts"
 import { type LabSite, overlaps, parseTraffic, type Traffic, TRAFFIC_FORMS } from "../sites/site.ts"
 import type { LabHost, Topology } from "../topology.ts"
@@ -26,9 +25,10 @@ export function siteSegments(file: LabFile, underlay: Segment, outside: string, 
     if (segment === null) continue
     const own = segment.subnet
     const internet = underlay.subnet
-    if (containsAddress(own, internet.address) || containsAddress(internet, own.address))
-      report.add(path, `${text} overlaps the underlay subnet ${formatCidr(internet)}`)
-    else if (containsAddress(own, parseIpv4(bareIp(outside)) ?? 0))
+    const outsideIp = parseIp(bareIp(outside))
+    if (subnetsOverlap(own, internet))
+      report.add(path, `${text} overlaps the underlay subnet ${formatSubnet(internet)}`)
+    else if (outsideIp && subnetContains(own, outsideIp))
       report.add(path, `${text} contains the address of the outside host`)
     segment.assignGateway(routerOf(name), path)
     segments.set(name, segment)
@@ -68,7 +68,7 @@ export function resolveSites(
     const hosts = Object.keys(entries).map((host) => ({ name: host, address: segment.addressOf(hostOf(host)) }))
     return {
       name,
-      subnet: formatCidr(segment.subnet),
+      subnet: formatSubnet(segment.subnet),
       gateway: segment.addressOf(routerOf(name)),
       address: underlay.addressOf(routerOf(name)),
       nat,

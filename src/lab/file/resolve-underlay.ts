@@ -1,7 +1,6 @@
 /** Resolves the underlay of a lab file: its subnet, its sites, and the hosts with their addresses and cables. */
 import { ETHERNET_MTU_BYTES } from "../../base/limits.ts"
 import { nearest } from "../../base/nearest.ts"
-import { containsAddress, formatCidr, parseIpv4 } from "../../model/addresses/ipv4.ts"
 import { parseValue } from "../faults/values.ts"
 import { SWITCH_NAMESPACE } from "../paths.ts"
 import type { LabHost, Topology } from "../topology.ts"
@@ -18,6 +17,7 @@ import {
 } from "./resolve-sites.ts"
 import type { LabFile } from "./schema.ts"
 import type { Path } from "../../model/file/yaml-source.ts"
+import { formatSubnet, parseIp, subnetContains } from "../../model/addresses/ip.ts"
 
 const DEFAULT_SUBNET = "192.168.1.0/24"
 /**
@@ -67,7 +67,7 @@ export function resolveUnderlay(
   const placed = { hosts, ...(hasSites && { sites: resolveSites(file, segments, underlay, report) }) }
   // Sites are checked only in an otherwise valid file, because earlier mistakes would cause follow-up errors.
   if (report.mistakes.length === 0) checkSites(placed, report)
-  return { underlay: { subnet: formatCidr(underlay.subnet), mtu }, ...placed, outside }
+  return { underlay: { subnet: formatSubnet(underlay.subnet), mtu }, ...placed, outside }
 }
 
 function resolveOutside(
@@ -80,9 +80,9 @@ function resolveOutside(
   names.claim(name, "the outside host")
   const underlay = segment.assignGateway("the outside host", ["underlay", "gateway"], file.underlay?.gateway)
   const path = ["outside", "address"]
-  const parsed = parseIpv4(address)
-  if (parsed === null) report.add(path, `${address}: not an IPv4 address`)
-  else if (containsAddress(segment.subnet, parsed)) report.add(path, `${address}: inside the underlay subnet`)
+  const parsed = parseIp(address)
+  if (parsed?.family !== 4) report.add(path, `${address}: not an IPv4 address`)
+  else if (subnetContains(segment.subnet, parsed)) report.add(path, `${address}: inside the underlay subnet`)
   if (RESERVED.has(name)) report.add(["outside", "name"], `${name} is ${RESERVED.get(name)}`)
   return { name, underlay, address: `${address}/32` }
 }

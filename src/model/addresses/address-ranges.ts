@@ -2,8 +2,7 @@
  * Sets of addresses as sorted ranges of plain numbers, which stay fast for 100,000 subnets. An IPv4 address is its own
  * number. An IPv6 address is the number of its /48, which is larger than that of any IPv4 address.
  */
-import { bareIp, type Family, familyOf, parseIp } from "./ip.ts"
-import { parseIpv4 } from "./ipv4.ts"
+import { bareIp, type Family, familyOf, parseIp, parseIpv4 } from "./ip.ts"
 
 export type AddressRange = [first: number, last: number]
 

@@ -1,11 +1,9 @@
 /**
- * IPv4 and IPv6 addresses and subnets, as big integers. Code that only handles IPv4 uses numbers: `ipv4.ts`. Addresses
- * are formatted canonically (RFC 5952 for IPv6), so that equal addresses have equal texts: they are keys in the store
- * and are compared with the kernel's.
+ * IPv4 and IPv6 addresses and subnets, as big integers. Addresses are formatted canonically (RFC 5952 for IPv6), so
+ * that equal addresses have equal texts: they are keys in the store and are compared with the kernel's.
  */
 import { assert } from "../../base/assert.ts"
 import { OvlError } from "../../base/errors.ts"
-import { formatIpv4, isIpv6, parseIpv4 } from "./ipv4.ts"
 
 export type Family = 4 | 6
 
@@ -27,8 +25,45 @@ export interface Subnet {
 export const ADDRESS_BITS: Record<Family, number> = { 4: 32, 6: 128 }
 const GROUPS = 8
 const GROUP_DIGITS = 4
+const IPV4_PATTERN = /^(0|[1-9]\d{0,2})\.(0|[1-9]\d{0,2})\.(0|[1-9]\d{0,2})\.(0|[1-9]\d{0,2})$/
 const PREFIX_PATTERN = /^(0|[1-9]\d{0,2})$/
 const EXAMPLES: Record<Family, string> = { 4: "10.65.10.0/24", 6: "fd00:65:10::/64" }
+
+/** Parses an IPv4 address, or returns null. Leading zeros are refused, because some programs read them as octal. */
+export function parseIpv4(text: string): number | null {
+  const match = IPV4_PATTERN.exec(text)
+  if (!match) return null
+  let address = 0
+  for (let at = 1; at <= 4; at++) {
+    const octet = Number(match[at])
+    if (octet > 255) return null
+    address = address * 256 + octet
+  }
+  return address
+}
+
+export function formatIpv4(address: number): string {
+  assert(Number.isInteger(address) && address >= 0 && address <= 0xffffffff, `not an IPv4 address: ${address}`)
+  return [24, 16, 8, 0].map((shift) => (address >>> shift) & 255).join(".")
+}
+
+/** Whether the text is an IPv6 address in any of the forms of RFC 4291 section 2.2. */
+export function isIpv6(text: string): boolean {
+  const halves = text.split("::")
+  if (halves.length > 2) return false
+  const groups = halves.map((half) => (half === "" ? [] : half.split(":")))
+  const all = groups.flat()
+  const embedded = all.at(-1)?.includes(".") ? all.pop() : undefined
+  if (embedded !== undefined && parseIpv4(embedded) === null) return false
+  if (!all.every((group) => /^[0-9a-fA-F]{1,4}$/.test(group))) return false
+  const count = all.length + (embedded === undefined ? 0 : 2)
+  return halves.length === 2 ? count < 8 : count === 8
+}
+
+/** Whether the text is an address of either family, without a prefix length. */
+export function isAddress(text: string): boolean {
+  return parseIpv4(text) !== null || isIpv6(text)
+}
 
 /** Parses a bare address. Returns null for any other text, including an address with a prefix length or a zone. */
 export function parseIp(text: string): Ip | null {
@@ -146,6 +181,17 @@ export function subnetOfInterface(address: string): Subnet {
   const prefix = Number(address.split("/")[1])
   const hostBits = BigInt(ADDRESS_BITS[family] - prefix)
   return { family, address: (value >> hostBits) << hostBits, prefix }
+}
+
+/** Returns the position in its subnet of a valid address with its prefix length: 2 for `10.65.10.2/24`. */
+export function hostOffset(address: string): bigint {
+  return parseIp(bareIp(address))!.value - subnetOfInterface(address).address
+}
+
+/** Parses an IPv4 subnet as `parseSubnet` does, and refuses one of IPv6. */
+export function parseIpv4Subnet(text: string): Subnet {
+  if (parseIpv4(bareIp(text)) !== null) return parseSubnet(text)
+  throw subnetError("subnet_invalid", text, "not an IPv4 subnet", `write it as ${EXAMPLES[4]}`)
 }
 
 function subnetError(code: SubnetCode, text: string, why: string, correction: string): OvlError {

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test"
 import * as fc from "fast-check"
-import { parseIpv4 } from "./ipv4.ts"
 import { ipv4OfMac, linkLocalOf, macOfIpv4, macOfIpv6, parseMac, hostVethMac, vxlanMac } from "./mac.ts"
+import { parseIpv4 } from "./ip.ts"
 
 test("an endpoint's MAC is 02:42 and its IPv4 address, and can be converted back", async () => {
   expect(macOfIpv4(parseIpv4("10.65.10.2")!)).toBe("02:42:0a:41:0a:02")

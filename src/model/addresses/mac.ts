@@ -6,8 +6,7 @@
  */
 import { fnv1a } from "../../base/hash.ts"
 import { type Hint, OvlError } from "../../base/errors.ts"
-import { formatIpv6Groups, parseSubnet, subnetContains } from "./ip.ts"
-import { formatIpv4, parseIpv4 } from "./ipv4.ts"
+import { formatIpv6Groups, parseSubnet, subnetContains, formatIpv4, parseIpv4 } from "./ip.ts"
 
 /**
  * Matches the accepted forms of a MAC: `02:42:0a:41:0a:02`, `02-42-...` as in Windows, `0242.0a41.0a02` as in Cisco's

@@ -19,21 +19,11 @@ import {
   subnetsOverlap,
   whyNotAssignable,
 } from "./ip.ts"
-import { type Cidr, parseIpv4 } from "./ipv4.ts"
 import { addressPools, poolCapacity } from "./ipam.ts"
 import type { NetworkRecord, NetworkSpec } from "../networks/network.ts"
 
 /** The word that users write in place of a subnet or a gateway to have none. */
 export const NONE = "none"
-
-/** Appends the network's IPv4 subnets to `list`. It allocates little, because callers run it for all networks. */
-export function collectIpv4Subnets({ subnets }: { subnets: readonly { subnet: string }[] }, list: Cidr[]): void {
-  for (const { subnet } of subnets) {
-    const slash = subnet.indexOf("/")
-    const address = parseIpv4(subnet.slice(0, slash))
-    if (address !== null) list.push({ address, prefix: Number(subnet.slice(slash + 1)) })
-  }
-}
 
 /**
  * Ranges that no network can use. IPv4: "this network", loopback, multicast and reserved (RFC 6890). IPv6: loopback and

@@ -3,10 +3,10 @@ import { VXLAN_PORT } from "../../base/limits.ts"
 import type { NetworkRecord } from "../networks/network.ts"
 import type { PathView } from "../nodes/node.ts"
 import { SECURE_VXLAN_PORT } from "./addresses.ts"
-import { parseIpv4 } from "../addresses/ipv4.ts"
 import type { TunnelPeerView } from "./schemas.ts"
 import type { ClusterState } from "../cluster-state.ts"
 import { clusterUsesTunnel } from "./paths.ts"
+import { parseIpv4 } from "../addresses/ip.ts"
 
 /** Whether the node has a tunnel or needs one. Before a network becomes secure, its nodes have a tunnel that nothing needs yet. */
 export function nodeUsesTunnel(clusterState: ClusterState, nodeId: string): boolean {

@@ -3,9 +3,8 @@
  * added is accepted. So are its changes to ovl's values, if it runs programs or is on a network that allows spoofing.
  */
 import { VXLAN_OVERHEAD_V4_BYTES } from "../../../base/limits.ts"
-import { formatCidr, parseInterfaceAddress, subnetOf } from "../../../model/addresses/ipv4.ts"
-import { familyOf } from "../../../model/addresses/ip.ts"
-import { macOfIpv4 } from "../../../model/addresses/mac.ts"
+import { familyOf, subnetOfInterface, formatSubnet, bareIp } from "../../../model/addresses/ip.ts"
+import { macOfAddress } from "../../../model/addresses/mac.ts"
 import { addressesOf, type EndpointView } from "../../../model/endpoints/endpoint.ts"
 import type { NetworkView } from "../../../model/networks/network.ts"
 import { WIREGUARD_OVERHEAD_BYTES } from "../../../model/tunnel/addresses.ts"
@@ -162,19 +161,18 @@ function expectedInterfaces(context: VerifyContext, workload: VerifiedWorkload):
     }),
   )
   if (!egress) return own
-  const address = parseInterfaceAddress(egress.ip)
   const routes = [
-    { dst: formatCidr(subnetOf(address)), via: null },
+    { dst: formatSubnet(subnetOfInterface(egress.ip)), via: null },
     { dst: "default", via: egress.gateway, isOptional: allowsSpoof(workload) },
   ]
-  const mac = macOfIpv4(address.address)
+  const mac = macOfAddress(bareIp(egress.ip))
   const mtu = underlayMtu(host)
   return [...own, { name: egress.ifname, mac, mtu, addresses: [egress.ip], routes }]
 }
 
 /** Expected MAC: 02:42 and the IPv4 address, unless the endpoint has no IPv4 address or a requested MAC. */
 function macOf({ ip, mac }: EndpointView): string {
-  const derived = ip && isIpv4(ip) ? macOfIpv4(parseInterfaceAddress(ip).address) : mac
+  const derived = ip && isIpv4(ip) ? macOfAddress(bareIp(ip)) : mac
   return mac.startsWith(OVERLAY_MAC_PREFIX) ? derived : mac
 }
 
