@@ -11,7 +11,7 @@ import { NO_CONFIG_KEY } from "../../option.ts"
 import type { Style } from "../../render/style.ts"
 import { escapeControls } from "../../render/text.ts"
 import { nearest, usageError } from "../../usage-error.ts"
-import { SINCE, sinceOf } from "../../since.ts"
+import { SINCE, parseSince } from "../../since.ts"
 
 const TYPE_WIDTH = Math.max(...EVENT_TYPES.map((type) => type.length))
 /** Time between two attempts to reconnect to the daemon. */
@@ -44,7 +44,7 @@ export const events = defineCommand({
   async run(context) {
     const { follow, type } = context.options
     for (const each of type) checkType(each)
-    const since = sinceOf(context.options.since, context.now())
+    const since = parseSince(context.options.since, context.now()) ?? null
     const wanted = (event: EventView) => type.length === 0 || type.includes(event.type)
     const client = await context.client()
     if (follow) {

@@ -4,10 +4,9 @@ import { HISTORY_MAX_BYTES, HISTORY_MAX_CHANGES } from "../../../model/history/l
 import { withTenant } from "../../../model/tenants/tenant-hints.ts"
 import { defineCommand } from "../../command.ts"
 import { escapeControls } from "../../render/text.ts"
-import { SINCE } from "../../since.ts"
+import { SINCE, parseSince } from "../../since.ts"
 import { allTenantsOption } from "../../tenant-option.ts"
-import { localTime, parseTime } from "../../times.ts"
-import { usageError } from "../../usage-error.ts"
+import { localTime } from "../../times.ts"
 
 type Texts = typeof import("../../../model/history/object-text.ts")
 
@@ -26,15 +25,11 @@ export const history = defineCommand({
     network: { name: "NET", description: "Only the changes of this network", optional: true, format: "network" },
   },
   options: {
-    since: {
-      ...SINCE,
-      variable: "OVL_HISTORY_SINCE",
-      description: "Start at a time: 10m (ago), 12:00, 2026-03-01 12:00, or RFC 3339",
-    },
+    since: { ...SINCE, variable: "OVL_HISTORY_SINCE" },
     ...allTenantsOption(["history"]),
   },
   async run(context) {
-    const since = context.options.since === undefined ? undefined : startOf(context.options.since, context.now())
+    const since = parseSince(context.options.since, context.now())
     const { begins, entries } = await (await context.client()).history({ network: context.arguments.network, since })
     const texts = await import("../../../model/history/object-text.ts")
     context.writeResult(entries, () => {
@@ -51,14 +46,6 @@ export const history = defineCommand({
     )
   },
 })
-
-/** Parses `--since`. A time without a zone is local, as in the listing. Errors: option_value_invalid. */
-function startOf(text: string, nowMs: number): string {
-  const ms = parseTime(text, nowMs)
-  if (ms !== null) return new Date(ms).toISOString()
-  const hint = 'write 10m, 12:00, "2026-03-01 12:00" or 2026-03-01T12:00:00Z'
-  throw usageError("option_value_invalid", `--since: "${text}" is not a time`, hint)
-}
 
 function entryText(entry: HistoryEntry, isOfAll: boolean, { objectText, makesSecure }: Texts): string {
   const { change, time, gapSince, command, author, objects, undo } = entry

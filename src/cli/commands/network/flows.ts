@@ -11,7 +11,7 @@ import { untilInterrupted } from "../../io/interrupt.ts"
 import { NO_CONFIG_KEY } from "../../option.ts"
 import { withProgress } from "../../render/progress.ts"
 import { type Column, escapeLines, plural, relativeTime, table } from "../../render/text.ts"
-import { SINCE, sinceOf } from "../../since.ts"
+import { SINCE, parseSince } from "../../since.ts"
 import { usageError } from "../../usage-error.ts"
 
 const FOLLOW_PAUSE_MS = 1_000
@@ -37,7 +37,7 @@ export const flows = defineCommand({
   },
   async run(context): Promise<number> {
     const { egress, follow, refused } = context.options
-    const since = sinceOf(context.options.since, context.now()) ?? undefined
+    const since = parseSince(context.options.since, context.now())
     const client = await context.client()
     const read = () => client.flows(context.arguments.network, { egress, refused, since })
     const report = await withProgress(context, read(), "asking the nodes")
@@ -156,7 +156,7 @@ export const ruleSuggest = defineCommand({
     const { egress, refused, widen, yaml } = context.options
     if (yaml && context.settings.json)
       throw usageError("options_conflict", "--yaml and --json exclude each other", "leave one out")
-    const since = sinceOf(context.options.since, context.now()) ?? undefined
+    const since = parseSince(context.options.since, context.now())
     const client = await context.client()
     const suggested = client.suggestRules(context.arguments.network, { egress, refused, since, widen })
     const { rules, ...coverage } = await withProgress(context, suggested, "asking the nodes")
