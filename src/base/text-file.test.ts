@@ -12,10 +12,8 @@ function read(bytes: Uint8Array | string): string {
 
 const TEXT = "name: Büro\n# 日本 😀\n"
 
-test("UTF-8 and UTF-16 are read with and without their marks", () => {
-  const utf16 = Buffer.from(`\ufeff${TEXT}`, "utf16le")
-  for (const bytes of [Buffer.from(TEXT), Buffer.from(`\ufeff${TEXT}`), utf16, Buffer.from(utf16).swap16()])
-    expect(read(bytes)).toBe(TEXT)
+test("UTF-8 is read with and without its byte order mark", () => {
+  for (const text of [TEXT, `\ufeff${TEXT}`]) expect(read(Buffer.from(text))).toBe(TEXT)
   expect(read("")).toBe("")
   expect(read(Buffer.from("a \ufffd\n"))).toBe("a \ufffd\n")
 })
@@ -25,27 +23,11 @@ test("all line ends become \\n", () => {
   expect(read("a\r\n\r\nb\n")).toBe("a\n\nb\n")
 })
 
-test("any other encoding is refused with its line", () => {
-  expect(read("a: 1\nname: B\xfcro\n")).toBe("text_undecodable: cannot read f: line 2: the byte 0xfc is not UTF-8")
-  expect(read("\xef\xbb\xbfa\r\nb\rc \x80")).toBe("text_undecodable: cannot read f: line 3: the byte 0x80 is not UTF-8")
-  expect(read("a\nb \xe2\x82")).toBe("text_undecodable: cannot read f: line 2: the byte 0xe2 is not UTF-8")
-})
-
-test("UTF-16 without a mark, and UTF-16 that is broken", () => {
-  expect(read(Buffer.from("a\nb\n", "utf16le"))).toBe(
-    "text_undecodable: cannot read f: line 1: there is a NUL character",
-  )
-  expect(read("\xff\xfea\0\n\0b\0c")).toBe(
-    "text_undecodable: cannot read f: line 2: a character is not UTF-16, as the rest of the file is",
-  )
-})
-
-test("a NUL is a warning where warnings are allowed, but not in UTF-16 without a mark", () => {
-  const warnings: string[] = []
-  const lenient = (bytes: Uint8Array) => decodeTextFile("f", bytes, (message) => warnings.push(message))
-  expect(lenient(Buffer.from("a: 1\n# b\0c\0\n"))).toBe("a: 1\n# b\ufffdc\ufffd\n")
-  const littleEndian = Buffer.from("a: 1\n", "utf16le")
-  for (const bytes of [littleEndian, Buffer.from(littleEndian).swap16()])
-    expect(() => lenient(bytes)).toThrow("there is a NUL character")
-  expect(warnings).toEqual(["f: line 2: there is a NUL character; it is read as U+FFFD"])
+test.each([
+  ["Windows-1252", Buffer.from("name: Büro", "latin1")],
+  ["UTF-16", Buffer.from(`\ufeff${TEXT}`, "utf16le")],
+  ["UTF-16 without a byte order mark", Buffer.from("a: 1", "utf16le")],
+  ["a character that is cut off", Buffer.from("€").subarray(0, 2)],
+])("%s is refused", (_, bytes) => {
+  expect(read(bytes)).toBe("text_undecodable: cannot read f: it is not UTF-8 text")
 })

@@ -126,10 +126,10 @@ export const FILE_CODES = {
   },
   text_undecodable: {
     kinds: ["usage"],
-    means: "A text file is neither UTF-8 nor UTF-16 with a byte order mark.",
-    causes: "An editor on Windows that saved it in its own code page, or a file that is not text.",
-    remedy:
-      "Save it as UTF-8; the message has the line. `iconv -f WINDOWS-1252 -t UTF-8 FILE` converts one from Windows.",
+    means: "A text file is not UTF-8.",
+    causes:
+      "PowerShell's `>`, which writes UTF-16; an editor that uses a code page of Windows; or a file that is not text.",
+    remedy: "Save it as UTF-8, or convert it with `iconv -f UTF-16 -t UTF-8 FILE` or `-f WINDOWS-1252`.",
   },
   output_unwritable: {
     kinds: ["failed"],

@@ -128,7 +128,7 @@ async function nameInFile(file: string, io: Io): Promise<string> {
     throw withSampleHint(error, file, io)
   }
   const { labNameOf } = await import("../../lab/file/lab-name.ts")
-  const name = labNameOf(decodeTextFile(sourceName(file), bytes, () => {}))
+  const name = labNameOf(decodeTextFile(sourceName(file), bytes))
   if (name !== null) return io.env[RUN_LAB_VARIABLE] || io.env[variableOf("name")] || name
   throw new OvlError("lab_file_invalid", `${sourceName(file)} has no lab's name`, {
     hint: "choose the lab with --name; `ovl lab ls` lists the names",

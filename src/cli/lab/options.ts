@@ -34,7 +34,7 @@ export async function labOfFile(
   const { LabPaths } = await import("../../lab/paths.ts")
   // A user who has labs is root in their namespaces, so for any other caller the lab is new.
   const known = (lab: string) => (io.isRoot ? new LabPaths(lab).loadTopology() : null)
-  const text = decodeTextFile(sourceName(file), bytes, (message) => context.warn(message))
+  const text = decodeTextFile(sourceName(file), bytes)
   const { thisMachine } = await import("../../lab/workload/this-machine.ts")
   const machine = thisMachine(file === "-" ? "." : dirname(file), io.isRoot)
   const topology = readLabFile(sourceName(file), text, { name, known, machine, warn: (all) => context.warnOf(all) })

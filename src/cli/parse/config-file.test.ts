@@ -106,7 +106,7 @@ test("token is an option and a command group", async () => {
 
 const SAVED = "# Büro\nname: swarm-01\ndata-dir: /srv/ovl\n"
 
-test("files in UTF-16, with a byte order mark, with CR line ends, in ISO 8859-1, with null paths, and in JSON", async () => {
+test("files with a byte order mark, with CR line ends, with null paths, and in JSON", async () => {
   const dir = mkdtempSync(join(tmpdir(), "ovl-config-"))
   try {
     const path = join(dir, "c.yaml")
@@ -119,12 +119,10 @@ test("files in UTF-16, with a byte order mark, with CR line ends, in ISO 8859-1,
         (message) => warnings.push(message),
       )
     }
-    const utf16 = Buffer.from(`\ufeff${SAVED}`, "utf16le")
-    for (const content of [`\ufeff${SAVED}`, utf16, SAVED.replaceAll("\n", "\r"), SAVED.replaceAll("\n", "\r\n")])
+    for (const content of [`\ufeff${SAVED}`, SAVED.replaceAll("\n", "\r"), SAVED.replaceAll("\n", "\r\n")])
       expect((await load(content)).get("data-dir")?.texts).toEqual(["/srv/ovl"])
     expect(warnings).toEqual([])
-    expect((await load(Buffer.from(SAVED, "latin1"))).get("data-dir")?.texts).toEqual(["/srv/ovl"])
-    expect(warnings).toEqual([`${path}: line 1: the byte 0xfc is not UTF-8; it is read as U+FFFD`])
+    await expect(load(Buffer.from(SAVED, "latin1"))).rejects.toThrow("it is not UTF-8 text")
     expect((await load("audit-log: ~\ndata-dir: ~\n")).size).toBe(0)
     expect((await load('{ // the node\n"data-dir": "$HOME/ovl" }')).get("data-dir")?.texts).toEqual(["$HOME/ovl"])
     expect(warnings.at(-1)).toStartWith(`${path}:2: data-dir: the variable $HOME is not expanded`)

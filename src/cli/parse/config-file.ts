@@ -26,7 +26,7 @@ export async function loadConfiguration(
   const bytes = readFile(path, path !== DEFAULT_CONFIG)
   if (bytes === null || bytes.length === 0) return new Map()
   const { decodeTextFile } = await import("../../base/text-file.ts")
-  let text = decodeTextFile(path, bytes, warn)
+  let text = decodeTextFile(path, bytes)
   if (/^\s*[{/]/.test(text)) text = (await import("../../model/file/json-text.ts")).withoutJsonComments(text)
   // `ovl install` writes a file of comments, which needs no parser.
   if (/^([ \t]*(#.*)?\n)*([ \t]*(#.*)?)?$/.test(text)) return new Map()

@@ -109,7 +109,7 @@ test("inspect shows what is readable without a key, and everything with it", asy
 })
 
 test.each([
-  ["UTF-16", (text: string) => Buffer.from(`\ufeff${text}`, "utf16le")],
+  ["with a byte order mark", (text: string) => `\ufeff${text}`],
   ["indented", (text: string) => `  # created: today\n  ${text}`],
 ])("a key file is read: %s", async (_, saved) => {
   const stdin = saved(readFileSync(key, "utf8"))
@@ -123,7 +123,7 @@ test("a mistyped key is not blamed on the backup", async () => {
 })
 
 test.each([
-  ["the byte 0xe4 is not UTF-8", Buffer.from("äöü", "latin1")],
+  ["it is not UTF-8 text", Buffer.from("äöü", "latin1")],
   ["a public key", `age1${"q".repeat(58)}`],
   ["a public key of SSH", "ssh-ed25519 AAAAC3Nz root@host\n"],
   ["the header of a key file", "-----BEGIN PRIVATE KEY-----\nabc\n"],

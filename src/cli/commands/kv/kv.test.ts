@@ -311,12 +311,11 @@ test("export names keys that are not UTF-8, and import writes them outside of tr
   expect(calls).toEqual([["a", "b"], "c\udce8", "c\udce9", ["d", "e"]])
 })
 
-test("import takes @FILE, an export of Consul Enterprise, and UTF-16", async () => {
+test("import takes @FILE, an export of Consul Enterprise, and a byte order mark", async () => {
   const item = { key: "a", flags: 0, value: "eA==", namespace: "default", partition: "default" }
   const written: string[] = []
   const kv = { put: ({ key }: { key: string }) => written.push(key) > 0 }
-  const utf16 = Buffer.from(`\ufeff${JSON.stringify([item])}`, "utf16le")
-  for (const content of [JSON.stringify([item]), utf16])
+  for (const content of [JSON.stringify([item]), `\ufeff${JSON.stringify([item])}`])
     expect(await ovl(line("kv import @all.json"), { kv, files: { "all.json": content } })).toEqual({
       status: 0,
       stdout: "",
