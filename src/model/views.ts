@@ -16,6 +16,7 @@ import { isTransitId } from "./services/transit.ts"
 import { consulPrefixOf } from "./networks/consul-access.ts"
 import { newProblem, type Problem } from "./problem.ts"
 import { enabledFlags } from "./networks/setting-values.ts"
+import { listOf } from "../base/name-list.ts"
 
 const VLAN_TAG_BYTES = 4
 /** The smallest MTU that IPv6 allows (RFC 8200, section 5), and the smallest that DHCP needs (RFC 2131, section 2). */
@@ -335,6 +336,5 @@ export function spoofWithoutMulticast({ name, allowSpoof, multicast }: NetworkRe
 }
 
 function formatList(names: readonly string[]): string {
-  const others = names.length - NAMED_MAX
-  return others > 0 ? `${names.slice(0, NAMED_MAX).join(", ")} and ${others} more` : names.join(", ")
+  return listOf(names, NAMED_MAX)
 }

@@ -29,6 +29,7 @@ import type { RefusedEndpoints } from "./refused-endpoints.ts"
 import type { LeaderContact } from "../servers/leader-contact.ts"
 import { type KeptRecords, presenceOf } from "./kept-records.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
+import { listOf } from "../../base/name-list.ts"
 
 /**
  * How long a report is retried while its name or address is taken. After a restore, the name or address may belong to
@@ -146,7 +147,7 @@ export class UnreportedEndpoints {
   problems(): Problem[] {
     const unreported = Array.from(Map.groupBy(this.#own(), tenantOf), ([tenant, endpoints]) => {
       const names = endpoints.map(({ name }) => name)
-      const listed = `${names.slice(0, 3).join(", ")}${names.length > 3 ? `, and ${names.length - 3} more` : ""}`
+      const listed = listOf(names, 3)
       const message = `no server knows these endpoints as they are now, so other hosts may not reach them: ${listed}`
       const hint = "ovl reports them when a server answers"
       return newProblem("endpoints_unreported", { message, hint, tenant })

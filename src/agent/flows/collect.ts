@@ -21,6 +21,7 @@ import { mayServe } from "../../model/tenants/tenant.ts"
 import type { AgentContext } from "../components.ts"
 import type { NodeRequests } from "../requests/node-requests.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
+import { listOf } from "../../base/name-list.ts"
 
 /** The most rows in the answers of all nodes to one request together. */
 const ROWS_PER_REQUEST_MAX = 2_048
@@ -202,6 +203,5 @@ function problemsOf(
 }
 
 export function listed(nodes: readonly string[]): string {
-  const more = nodes.length > NODES_NAMED_MAX ? ` and ${nodes.length - NODES_NAMED_MAX} more` : ""
-  return `node${nodes.length > 1 ? "s" : ""} ${nodes.slice(0, NODES_NAMED_MAX).join(", ")}${more}`
+  return `node${nodes.length > 1 ? "s" : ""} ${listOf(nodes, NODES_NAMED_MAX)}`
 }

@@ -13,6 +13,7 @@ import { describeRule, ruleAddCommand, type RuleSettings } from "../../model/rul
 import { selectEndpoints } from "../../model/services/members.ts"
 import { type Collected, listed } from "./collect.ts"
 import { newProblem, type Problem, type WarningCode } from "../../model/problem.ts"
+import { listOf } from "../../base/name-list.ts"
 
 /** The most warnings of one kind that each have their own rules. One further warning counts the rest. */
 export const WARNINGS_MAX = 50
@@ -75,7 +76,7 @@ export class SuggestionWarnings {
     const leftOut = (why: string, condition: string, otherwise: string) =>
       warning(
         "flows_without_rule",
-        `left out, since ${why}: ${listOf(flows.map(flowText))}`,
+        `left out, since ${why}: ${firstFew(flows.map(flowText))}`,
         wider.length > 0 ? `${condition}, run ${commands}, or suggest with --widen` : otherwise,
       )
     if (flows.every(({ isRelayed }) => isRelayed))
@@ -211,7 +212,7 @@ function warning(code: WarningCode, message: string, hint: string): Problem {
 
 /** Returns one warning that lists the items, or none without items. */
 function ofItems(code: WarningCode, what: string, items: readonly string[], hint: string): Problem[] {
-  return items.length > 0 ? [warning(code, `${what}: ${listOf(items)}`, hint)] : []
+  return items.length > 0 ? [warning(code, `${what}: ${firstFew(items)}`, hint)] : []
 }
 
 function doubt(what: string, items: readonly string[], hint: string): Problem[] {
@@ -219,9 +220,8 @@ function doubt(what: string, items: readonly string[], hint: string): Problem[] 
 }
 
 /** Names the first few items, and counts the others. */
-function listOf(items: readonly string[]): string {
-  const named = items.slice(0, ITEMS_NAMED_MAX).join(", ")
-  return items.length > ITEMS_NAMED_MAX ? `${named}, and ${items.length - ITEMS_NAMED_MAX} more` : named
+function firstFew(items: readonly string[]): string {
+  return listOf(items, ITEMS_NAMED_MAX)
 }
 
 function flowText(flow: SeenFlow): string {

@@ -18,6 +18,7 @@ import type { StateFile } from "../host/state-file.ts"
 import { type PeerPath, peerPaths } from "./peer-paths.ts"
 import { ASK_TURNS, PeerState, TURN_MS } from "./peer-state.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
+import { listOf } from "../../base/name-list.ts"
 
 /** The most hosts that a problem in the status names. */
 const NAMED_MAX = 5
@@ -114,8 +115,7 @@ export class PeerWatch implements Component {
     const silent = this.#peers.values().filter(({ isSilent }) => isSilent)
     const names = [...new Set(silent.map(({ path }) => this.#deps.clusterState.nameOf("nodes", path.nodeId)))].sort()
     if (names.length === 0) return []
-    const more = names.length > NAMED_MAX ? `, and ${names.length - NAMED_MAX} more` : ""
-    const message = `hosts with members of services do not answer this node: ${names.slice(0, NAMED_MAX).join(", ")}${more}`
+    const message = `hosts with members of services do not answer this node: ${listOf(names, NAMED_MAX)}`
     return [newProblem("service_host_silent", { message, hint: "ovl service ls", about: { nodes: names } })]
   }
 

@@ -15,6 +15,7 @@ import type { AgentContext, BatchSource, Component } from "../components.ts"
 import { impossibleSelectorWarning } from "../../model/services/unusable-members.ts"
 import { parseSelector } from "../../model/services/selector.ts"
 import { newProblem, type Problem } from "../../model/problem.ts"
+import { listOf } from "../../base/name-list.ts"
 
 /** The most services that get a problem of their own in the status. */
 const PROBLEMS_MAX = 10
@@ -110,7 +111,7 @@ export class ServiceReporter implements Component {
       .flatMap(({ service, members }): Problem[] => {
         const projects = [...new Set(members.flatMap(({ endpoint }) => endpoint.project ?? []))].sort()
         if (projects.length < 2) return []
-        const named = `${projects[0]}, ${projects[1]}${projects.length > 2 ? ` and ${projects.length - 2} more` : ""}`
+        const named = listOf(projects, 2)
         const message = `service ${service.name} on ${this.#names(service).network} has members of different Compose projects: ${named}`
         const hint = service.fromLabels
           ? "give each project's service its own name with the label ovl.service.name"

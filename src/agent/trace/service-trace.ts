@@ -18,6 +18,7 @@ import { diagnose, hopsOf } from "./diagnosis.ts"
 import { stepsOf, type TraceFacts } from "./steps.ts"
 import { ownerOf, planTrace } from "./trace-plan.ts"
 import { type RunContext, run, WAIT_MS } from "./trace-run.ts"
+import { listOf } from "../../base/name-list.ts"
 
 const MEMBERS_NAMED_MAX = 5
 /** The number of hops before the service's address is translated: the source's interface and its bridge port. */
@@ -177,8 +178,7 @@ export function whyNonePasses(selection: Omit<Selection, "refusal">): Fault | nu
 }
 
 function listed(members: readonly string[]): string {
-  const more = members.length - MEMBERS_NAMED_MAX
-  return members.slice(0, MEMBERS_NAMED_MAX).join(", ") + (more > 0 ? `, and ${more} more` : "")
+  return listOf(members, MEMBERS_NAMED_MAX)
 }
 
 function serviceHop({ facts, service, network }: ServiceTrace, detail: string, member?: string): TraceHop {

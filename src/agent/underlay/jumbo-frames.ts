@@ -6,6 +6,7 @@ import type { ProbeView } from "../../model/diagnostics/probe.ts"
 import type { HostFacts } from "../../model/kernel/observed.ts"
 import { vxlanOverhead } from "../../model/views.ts"
 import { deviceWithAddress } from "./choose-vtep.ts"
+import { listOf } from "../../base/name-list.ts"
 
 const JUMBO_MTU_BYTES = 9_000
 /** Smallest MTU that counts as jumbo. Some clouds allow slightly less than 9000, which performs the same. */
@@ -34,7 +35,7 @@ export function jumboAdvice(facts: HostFacts, address: string, paths: readonly P
   const gain = "jumbo frames can double the overlay's throughput"
   if (device.mtu >= JUMBO_MTU_MIN_BYTES)
     return {
-      message: `${name} has MTU ${device.mtu}, but a smaller one is used with ${listOf(narrow)}; ${gain}`,
+      message: `${name} has MTU ${device.mtu}, but a smaller one is used with ${nodeNames(narrow)}; ${gain}`,
       hint: `raise the MTU of that host's network interface; \`ip route get ${narrow[0]!.address}\` shows whether a route here limits it`,
     }
   return {
@@ -43,8 +44,9 @@ export function jumboAdvice(facts: HostFacts, address: string, paths: readonly P
   }
 }
 
-function listOf(paths: readonly ProbeView[]): string {
-  const names = paths.slice(0, NAMED_NODES_MAX).map(({ node }) => node)
-  const more = paths.length - names.length
-  return `${names.join(", ")}${more > 0 ? ` and ${more} more` : ""}`
+function nodeNames(paths: readonly ProbeView[]): string {
+  return listOf(
+    paths.map(({ node }) => node),
+    NAMED_NODES_MAX,
+  )
 }

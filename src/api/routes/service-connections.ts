@@ -4,6 +4,7 @@ import { REQUEST_NODES_MAX } from "../../model/diagnostics/requests.ts"
 import type { ServiceRecord } from "../../model/services/service.ts"
 import type { RouteCall } from "../route.ts"
 import { newProblem, type Problem, type WarningCode } from "../../model/problem.ts"
+import { listOf } from "../../base/name-list.ts"
 
 const COUNT_TIMEOUT_MS = 2_000
 /** The most nodes that a warning names. */
@@ -32,8 +33,7 @@ export async function connectionsOf(
     }
   }
   const warning = (code: WarningCode, nodes: string[]): Problem[] => {
-    const more = nodes.length > NAMED_MAX ? `, and ${nodes.length - NAMED_MAX} more` : ""
-    const message = `service ${name}: connections are not counted on ${nodes.slice(0, NAMED_MAX).join(", ")}${more}`
+    const message = `service ${name}: connections are not counted on ${listOf(nodes, NAMED_MAX)}`
     return nodes.length > 0 ? [newProblem(code, { message, hint: "ovl node ls" })] : []
   }
   return { counts, problems: [...warning("nodes_lagging", lagging), ...warning("nodes_failed", failed)] }

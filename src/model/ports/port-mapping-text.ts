@@ -1,4 +1,5 @@
 /** Published ports as values and as text. */
+import { listOf } from "../../base/name-list.ts"
 
 /** A published port range: `count` consecutive ports, from `hostPort` on the node to `port` in the workload. */
 export interface PortMapping {
@@ -27,8 +28,7 @@ const SOURCES_LISTED_MAX = 3
 export function formatPublished(mappings: readonly PortMapping[], sources = mappings[0]?.publishFrom): string {
   const ports = mappings.map(formatPortMapping).join(", ")
   if (!sources || mappings.length === 0) return ports
-  const more = sources.length > SOURCES_LISTED_MAX ? ` and ${sources.length - SOURCES_LISTED_MAX} more` : ""
-  return `${ports} from ${sources.slice(0, SOURCES_LISTED_MAX).join(", ")}${more}`
+  return `${ports} from ${listOf(sources, SOURCES_LISTED_MAX)}`
 }
 
 /** Formats only the node's side of a mapping: `0.0.0.0:8080`. */

@@ -6,6 +6,7 @@ import type { NetworkRecord } from "../networks/network.ts"
 import { isDefaultRoute, isRouter } from "../routing/router-routes.ts"
 import { unpublishableKind } from "./unusable-members.ts"
 import { newProblem, type Problem } from "../problem.ts"
+import { listOf } from "../../base/name-list.ts"
 
 /** The most members that one warning names. */
 const NAMED_MAX = 3
@@ -27,8 +28,7 @@ export function behindRouterWarnings(
     .map(({ name }) => name)
     .sort()
   if (members.length > 0 && names.length === 0) return []
-  const others = names.length > NAMED_MAX ? `, and ${names.length - NAMED_MAX} more` : ""
-  const named = names.length > 0 ? `: ${names.slice(0, NAMED_MAX).join(", ")}${others}` : ""
+  const named = names.length > 0 ? `: ${listOf(names, NAMED_MAX)}` : ""
   const message = `service ${service.name}: its published ports do not reach members whose default route is the --router of network ${network.name}${named}`
   const hint = `publish the port at the router, and let that forward it; or create the network without --router, then: ovl route add ${network.name} --to default --via ROUTER`
   return [newProblem("service_member_unreachable", { message, hint })]

@@ -10,6 +10,7 @@ import { etcdUrl } from "../../../model/store/store-url.ts"
 import { DEFAULT_TENANT } from "../../../model/name-rule.ts"
 import { explainedPath, pairText, pathText } from "../../../model/tunnel/usage.ts"
 import type { TunnelView } from "../../../model/tunnel/schemas.ts"
+import { listOf } from "../../../base/name-list.ts"
 
 export const status = defineCommand({
   path: ["status"],
@@ -100,8 +101,7 @@ const LISTED_NETWORKS_MAX = 5
 function forwardingLines(networks: readonly ForwardingView[]): [string, string][] {
   return [...Map.groupBy(networks, ({ reason }) => reason)].map(([reason, group], at) => {
     const names = group.map(({ network, tenant }) => (tenant === DEFAULT_TENANT ? network : `${network} of ${tenant}`))
-    const more = names.length - LISTED_NETWORKS_MAX
-    const list = `${names.slice(0, LISTED_NETWORKS_MAX).join(", ")}${more > 0 ? ` and ${more} more` : ""}`
+    const list = listOf(names, LISTED_NETWORKS_MAX)
     const text = reason === null ? `by the shortcut: ${list}` : `by the bridge, which is slower: ${list} (${reason})`
     return [at === 0 ? "frames" : "", escapeControls(text)]
   })

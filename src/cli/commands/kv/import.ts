@@ -8,6 +8,7 @@ import { readInput, sourceName } from "../../io/read-input.ts"
 import { fitsInPath, prefixOf } from "../../kv/checks.ts"
 import { EXCLUDE_OPTION, isExcluded } from "../../kv/formats.ts"
 import { plural } from "../../render/text.ts"
+import { listOf } from "../../../base/name-list.ts"
 
 const KV_IMPORT_MAX_BYTES = 536_870_912
 /** Maximum size of the keys and values in one transaction. Even as base64 it stays well below TXN_BODY_MAX_BYTES. */
@@ -52,18 +53,13 @@ export const kvImport = defineCommand({
     if (context.settings.json) context.writeJson({ imported: written, skipped })
     else {
       if (skipped.length > 0)
-        context.notice(`skipped ${plural(skipped.length, "read-only key")}: ${formatList(skipped)}`)
+        context.notice(`skipped ${plural(skipped.length, "read-only key")}: ${listOf(skipped, SKIPPED_SHOWN_MAX)}`)
       context.notice(`imported ${plural(written, "key")}`)
     }
   },
 })
 
 const SKIPPED_SHOWN_MAX = 10
-
-function formatList(keys: readonly string[]): string {
-  const more = keys.length - SKIPPED_SHOWN_MAX
-  return `${keys.slice(0, SKIPPED_SHOWN_MAX).join(", ")}${more > 0 ? ` and ${more} more` : ""}`
-}
 
 /**
  * Writes the keys in batches, and skips read-only keys. Errors: that of the first batch that failed, with the number of
