@@ -6,6 +6,7 @@ import { statfs } from "../../linux/libc.ts"
 import { nearestExisting, networkFileSystem } from "../../linux/files/mounts.ts"
 import { missingCapabilities, OPTIONAL_CAPABILITIES } from "../../linux/process/process.ts"
 import { type Check, failed, type Finding, ok, skipped, warning } from "../check.ts"
+import { isReleaseAtLeast } from "../../base/version.ts"
 
 const IN_A_CONTAINER = "in a container, add them with --cap-add, or use --privileged"
 
@@ -37,8 +38,8 @@ export function rightsFinding(status: string): Finding {
   return ok("root with the required capabilities")
 }
 
-const LINUX_MIN = [5, 11]
-const GLIBC_MIN = [2, 34]
+const LINUX_MIN = "5.11"
+const GLIBC_MIN = "2.34"
 
 /** Checks the versions of the kernel and of the C library. */
 export const versions: Check = {
@@ -53,18 +54,11 @@ export const versions: Check = {
 /** Checks the kernel's and glibc's versions. `glibc` is null with another C library. Exported for tests. */
 export function versionFindings(kernel: string, glibc: string | null): Finding[] {
   const found: Finding[] = []
-  if (isOlder(kernel, LINUX_MIN))
-    found.push(failed(`Linux ${kernel} is too old: ovl needs ${LINUX_MIN.join(".")} or later`, "upgrade the kernel"))
-  if (glibc !== null && isOlder(glibc, GLIBC_MIN))
-    found.push(
-      failed(`glibc ${glibc} is too old: ovl needs ${GLIBC_MIN.join(".")} or later`, "upgrade the distribution"),
-    )
+  if (!isReleaseAtLeast(kernel, LINUX_MIN))
+    found.push(failed(`Linux ${kernel} is too old: ovl needs ${LINUX_MIN} or later`, "upgrade the kernel"))
+  if (glibc !== null && !isReleaseAtLeast(glibc, GLIBC_MIN))
+    found.push(failed(`glibc ${glibc} is too old: ovl needs ${GLIBC_MIN} or later`, "upgrade the distribution"))
   return found.length > 0 ? found : [ok(`Linux ${kernel}${glibc === null ? "" : `, glibc ${glibc}`}`)]
-}
-
-function isOlder(version: string, [major = 0, minor = 0]: readonly number[]): boolean {
-  const [ownMajor = 0, ownMinor = 0] = version.split(".").map((part) => Number.parseInt(part, 10))
-  return ownMajor < major || (ownMajor === major && ownMinor < minor)
 }
 
 /** The mount flags of statvfs(3). */

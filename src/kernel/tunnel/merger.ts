@@ -48,6 +48,7 @@ import { writeSysctl } from "../sysctl.ts"
 import { type Contents, NO_CONTENTS } from "../tables/contents.ts"
 import { OwnedTable } from "../tables/owned-table.ts"
 import { hasChain, type Table } from "../tables/table.ts"
+import { isReleaseAtLeast } from "../../base/version.ts"
 
 /** The feature of a tun device whose program reads large UDP packets (TUN_F_USO4, Linux 6.2). */
 const TAKES_LARGE_UDP: Features = { "tx-udp-segmentation": true }
@@ -99,8 +100,7 @@ export function canMerge(host: NetlinkSocket, tunnel: Link): boolean {
  * offloads delivers such packets. Linux 6.9 does; only some stable releases before it do.
  */
 export function cutsMergedVxlan(kernel = release()): boolean {
-  const [major = 0, minor = 0] = kernel.split(".").map((part) => Number.parseInt(part, 10))
-  return major > 6 || (major === 6 && minor >= 9)
+  return isReleaseAtLeast(kernel, "6.9")
 }
 
 let wasBuilt: boolean | undefined

@@ -2,9 +2,10 @@
 import { readdirSync } from "node:fs"
 import { readTextIfExists } from "../../agent/host/atomic-files.ts"
 import { tryOr } from "../../base/errors.ts"
+import { isReleaseAtLeast } from "../../base/version.ts"
 
 /** The first Podman whose netavark has plugins. */
-const FIRST_WITH_PLUGINS = [4, 5] as const
+const FIRST_WITH_PLUGINS = "4.5"
 const VERSION_TIMEOUT_MS = 5_000
 /** Podman's configuration files, of which the later override the earlier (containers.conf(5)). */
 const CONFIG_FILES = ["/usr/share/containers/containers.conf", "/etc/containers/containers.conf"]
@@ -20,12 +21,7 @@ export function podmanVersion(): string | null {
 
 /** True if Podman is too old for plugins of netavark, or is set to use CNI. */
 export function needsCni(version: string): boolean {
-  return !hasPlugins(version) || networkBackend() === "cni"
-}
-
-function hasPlugins(version: string): boolean {
-  const [major = 0, minor = 0] = version.split(".").map(Number)
-  return major > FIRST_WITH_PLUGINS[0] || (major === FIRST_WITH_PLUGINS[0] && minor >= FIRST_WITH_PLUGINS[1])
+  return !isReleaseAtLeast(version, FIRST_WITH_PLUGINS) || networkBackend() === "cni"
 }
 
 /** The value of `network_backend`; null if no file sets it. */
