@@ -44,3 +44,12 @@ test("relative times", () => {
 test("plurals", () => {
   expect([plural(0, "node"), plural(1, "node"), plural(2, "node")]).toEqual(["0 nodes", "1 node", "2 nodes"])
 })
+
+test("columns stay aligned with wide characters and combining marks", () => {
+  const columns = [0, 1].map((at) => ({ title: "T", text: (row: string[]) => row[at]! }))
+  const rows = [
+    ["日本", "a"],
+    ["e\u0301", "b"],
+  ]
+  expect(table(columns, rows)).toBe("T      T\n日本   a\ne\u0301      b\n")
+})

@@ -13,22 +13,20 @@ const GAP = "   "
 /** Aligned columns with a heading line, like docker's. */
 export function table<Row>(columns: readonly Column<Row>[], rows: readonly Row[]): string {
   const lines = [columns.map((c) => c.title), ...rows.map((row) => columns.map((c) => escapeControls(c.text(row))))]
-  const widths = columns.map((_, at) => Math.max(...lines.map((line) => line[at]!.length)))
-  return lines
-    .map(
-      (line) =>
-        `${line
-          .map((cell, at) => cell.padEnd(widths[at]!))
-          .join(GAP)
-          .trimEnd()}\n`,
-    )
-    .join("")
+  const widths = columns.map((_, at) => Math.max(...lines.map((line) => Bun.stringWidth(line[at]!))))
+  const padded = lines.map((line) => line.map((cell, at) => padCell(cell, widths[at]!)))
+  return padded.map((line) => `${line.join(GAP).trimEnd()}\n`).join("")
+}
+
+/** Pads by a terminal's columns, of which a wide character takes two and a combining mark none. */
+function padCell(text: string, width: number): string {
+  return text + " ".repeat(width - Bun.stringWidth(text))
 }
 
 /** Formats `name   value` lines with the values aligned. */
 export function alignedFacts(pairs: readonly (readonly [string, string])[]): string {
-  const width = Math.max(...pairs.map(([name]) => name.length))
-  return pairs.map(([name, value]) => `${name.padEnd(width)}${GAP}${value}\n`).join("")
+  const width = Math.max(...pairs.map(([name]) => Bun.stringWidth(name)))
+  return pairs.map(([name, value]) => `${padCell(name, width)}${GAP}${value}\n`).join("")
 }
 
 /** Makes text from users safe for a terminal: control characters become escapes such as `\x1b`. */
@@ -101,14 +99,6 @@ export const PAGE_COLUMNS = 80
  * splits a word.
  */
 export function wrap(text: string, width: number, indent = 0): string {
-  const available = Math.max(1, width - indent)
-  const lines: string[] = []
-  let line = ""
-  for (const word of text.split(" ")) {
-    if (line !== "" && line.length + 1 + word.length > available) {
-      lines.push(line)
-      line = word
-    } else line = line === "" ? word : `${line} ${word}`
-  }
-  return [...lines, line].join(`\n${" ".repeat(indent)}`)
+  const wrapped = Bun.wrapAnsi(text, Math.max(1, width - indent))
+  return wrapped.replaceAll("\n", `\n${" ".repeat(indent)}`)
 }
