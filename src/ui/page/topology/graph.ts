@@ -183,13 +183,12 @@ function flowLines(flows: ReadonlyMap<string, readonly ShownFlow[]>): Line[] {
     const group = groups.get(id)!
     const { flow, from, to } = group[0]!
     const ports = [...new Set(group.map((each) => flowPortText(each.flow)))].sort()
-    const more = ports.length > PORTS_MAX ? ` and ${ports.length - PORTS_MAX} more` : ""
     return {
       kind: "flow",
       id,
       from,
       to,
-      text: ports.slice(0, PORTS_MAX).join(", ") + more,
+      text: listOf(ports, PORTS_MAX),
       look: lookOf(flow),
     }
   })
