@@ -59,6 +59,7 @@ const PURE = ["base", "model", "raft", "packets", "overlay", "dns"]
  */
 const COMPILED_IN = [
   "@dagrejs/dagre",
+  "@peculiar/x509",
   "age-encryption",
   "cac",
   "hono",
@@ -66,6 +67,7 @@ const COMPILED_IN = [
   "lmdb",
   "netlink",
   "re2js",
+  "reflect-metadata",
   "uqr",
   "yaml",
   "zod",
@@ -83,6 +85,11 @@ const PACKAGES: { matches: RegExp; only: string[]; reason: string }[] = [
   { matches: /^netlink\/dist\//, only: ["netlink/"], reason: "only our own netlink library uses its codec" },
   { matches: /^netlink\//, only: [], reason: "only netlink/dist/* works here" },
   { matches: /^(hono(\/|$)|@hono\/)/, only: ["api/", "ui/"], reason: "the HTTP framework stays behind the API" },
+  {
+    matches: /^(@peculiar\/x509|reflect-metadata)$/,
+    only: ["transport/tls/certificates.ts"],
+    reason: "only signing a certificate loads it",
+  },
   { matches: /^age-encryption$/, only: ["backup/"], reason: "backups are sealed and opened in one place" },
   { matches: /^cac$/, only: ["cli/parse/split-line.ts"], reason: "it changes values unless the adapter prepares them" },
   {

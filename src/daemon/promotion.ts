@@ -98,7 +98,7 @@ export class Promotion implements Component {
     await options.prepareServer()
     const url = etcdUrl(choice?.url ?? (await cluster.raft()).store)
     const etcd = url === null ? null : await (await import("../agent/host/etcd-store.ts")).findCluster(url, choice)
-    const request = { id: identity.nodeId, csrPem: requestForKey(identity), peerPort: bind.port, etcd, ...asked }
+    const request = { id: identity.nodeId, csrPem: await requestForKey(identity), peerPort: bind.port, etcd, ...asked }
     const promote = async () => cluster.promoteNode({ ...request, addresses: await this.#addresses() })
     const { certPem } = await (url === null ? this.#withNewStore(promote) : promote())
     // A daemon that stops may have removed `node.json`.

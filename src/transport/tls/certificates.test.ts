@@ -61,20 +61,12 @@ describe("certificates", () => {
   })
 })
 
-/**
- * These tests check compatibility with release 0.1.0, which uses the library `@peculiar/x509` for certificates.
- * `package.json` therefore keeps that release's version of it.
- */
-describe("nodes with the X.509 library", () => {
+describe("requests and authorities from elsewhere", () => {
   const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" }
   const newKeys = async () => (await crypto.subtle.generateKey(ALGORITHM, true, ["sign", "verify"])) as CryptoKeyPair
 
-  test("accept a request and a certificate, and their requests are accepted", async () => {
+  test("a request is signed with the extensions of a node", async () => {
     const x509 = await loadX509()
-    const { csrPem } = await createKeyAndRequest(NODE)
-    const request = new x509.Pkcs10CertificateRequest(csrPem)
-    expect([await request.verify(), request.subject]).toEqual([true, "CN=swarm-02"])
-
     const keys = await newKeys()
     const name = [{ CN: ["swarm-02"] }]
     const theirs = await x509.Pkcs10CertificateRequestGenerator.create({ name, keys, signingAlgorithm: ALGORITHM })
@@ -91,12 +83,13 @@ describe("nodes with the X.509 library", () => {
     ])
   })
 
-  test("their authority signs for new nodes", async () => {
+  // Releases 0.2.0 to 0.6.0 wrote the name as a UTF8String, and the library writes a PrintableString.
+  test("a new certificate repeats the bytes of its authority's name", async () => {
     const x509 = await loadX509()
     const keys = await newKeys()
     const certificate = await x509.X509CertificateGenerator.createSelfSigned({
       serialNumber: "01",
-      name: [{ CN: ["ovl authority old"] }],
+      name: new x509.Name([{ CN: [{ utf8String: "ovl authority old" }] }]),
       signingAlgorithm: ALGORITHM,
       keys,
       extensions: [
@@ -115,6 +108,7 @@ describe("nodes with the X.509 library", () => {
     const issuer = new X509Certificate(old.certPem)
     // `checkIssued` compares the names and the key identifiers.
     expect([signed.checkIssued(issuer), signed.verify(issuer.publicKey)]).toEqual([true, true])
+    expect(signed.raw.includes(Buffer.from(certificate.subjectName.toArrayBuffer()))).toBe(true)
   })
 })
 

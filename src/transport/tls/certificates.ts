@@ -1,39 +1,14 @@
 /**
  * The cluster's certificate authority: creates its key and signs node certificates that contain the node's identity.
- * EC P-256 and SHA-256 throughout. Written with `der.ts`, because loading a general X.509
- * library takes longer than all other work of a first start.
+ * EC P-256 and SHA-256 throughout.
  */
-import {
-  createHash,
-  createPrivateKey,
-  createPublicKey,
-  generateKeyPairSync,
-  type KeyObject,
-  randomBytes,
-  sign,
-  verify,
-  X509Certificate,
-} from "node:crypto"
+import { createHash, createPrivateKey, createPublicKey, KeyObject, randomBytes, X509Certificate } from "node:crypto"
+import type { PublicKey } from "@peculiar/x509"
 import { assert } from "../../base/assert.ts"
 import { OvlError } from "../../base/errors.ts"
 import { UNAUTHENTICATED_FRAME_MAX_BYTES } from "../../base/limits.ts"
 import type { Role } from "../../model/nodes/node.ts"
 import { NAME_PATTERN } from "../../model/names.ts"
-import {
-  bitString,
-  boolean,
-  element,
-  integer,
-  objectId,
-  octetString,
-  readBitString,
-  readSequence,
-  sequence,
-  set,
-  tagged,
-  time,
-  utf8String,
-} from "./der.ts"
 import type { PeerIdentity } from "../peer.ts"
 
 /** Validity of the cluster's authority. `ovl authority rotate` makes a new one. */
@@ -51,26 +26,7 @@ const EARLIEST_SIGNING_MS = Date.UTC(2025, 0)
 
 const DAY_MS = 86_400_000
 
-/** Object identifiers of RFC 5280 and RFC 5758. */
-const ID = {
-  ecdsaWithSha256: "1.2.840.10045.4.3.2",
-  commonName: "2.5.4.3",
-  subjectKeyIdentifier: "2.5.29.14",
-  keyUsage: "2.5.29.15",
-  subjectAltName: "2.5.29.17",
-  basicConstraints: "2.5.29.19",
-  authorityKeyIdentifier: "2.5.29.35",
-  extendedKeyUsage: "2.5.29.37",
-  serverAuth: "1.3.6.1.5.5.7.3.1",
-  clientAuth: "1.3.6.1.5.5.7.3.2",
-} as const
-/** KeyUsage as a bit string with its unused bits, RFC 5280 4.2.1.3. */
-const DIGITAL_SIGNATURE = bitString(Buffer.of(0b1000_0000), 7)
-const CERTIFICATE_AND_CRL_SIGN = bitString(Buffer.of(0b0000_0110), 1)
-/** The tag of `uniformResourceIdentifier` in a GeneralName. */
-const URI_TAG = 0x86
-/** The tag of `keyIdentifier` in an AuthorityKeyIdentifier. */
-const KEY_IDENTIFIER_TAG = 0x80
+const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" }
 
 /** The authority's certificate and private key, as PEM. The key must not leave the servers. */
 export interface Authority {
@@ -88,24 +44,21 @@ export interface CertificateSubject {
 
 /** Creates an authority, valid for AUTHORITY_DAYS. Its name is random, so that each cluster's is different. */
 export async function createAuthority(): Promise<Authority> {
-  const { privateKey, publicKey } = newKeys()
-  const name = nameOf(`ovl authority ${randomBytes(6).toString("hex")}`)
-  const certificate = signed(
-    privateKey,
-    certificateBody({
-      issuer: name,
-      subject: name,
-      days: AUTHORITY_DAYS,
-      publicKey: spkiOf(publicKey),
-      extensions: [
-        // The path length is 0, so that no node can act as an authority below this authority.
-        extension(ID.basicConstraints, sequence(boolean(true), integer(0)), true),
-        extension(ID.keyUsage, CERTIFICATE_AND_CRL_SIGN, true),
-        extension(ID.subjectKeyIdentifier, octetString(keyIdentifier(spkiOf(publicKey)))),
-      ],
-    }),
-  )
-  return { certPem: pem("CERTIFICATE", certificate), keyPem: pemOf(privateKey) }
+  const x509 = await loadX509()
+  const keys = await newKeys()
+  const certificate = await x509.X509CertificateGenerator.createSelfSigned({
+    name: distinguishedName(`ovl authority ${randomBytes(6).toString("hex")}`),
+    keys,
+    ...validFor(AUTHORITY_DAYS),
+    signingAlgorithm: ALGORITHM,
+    extensions: [
+      // The path length is 0, so that no node can act as an authority below this authority.
+      new x509.BasicConstraintsExtension(true, 0, true),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
+      await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
+    ],
+  })
+  return { certPem: `${certificate.toString("pem")}\n`, keyPem: exportKey(keys.privateKey) }
 }
 
 /** Creates a node's private key, which stays on the node, and the signing request for the authority. */
@@ -114,14 +67,20 @@ export async function createKeyAndRequest(node: { nodeId: string; name: string }
   csrPem: string
 }> {
   assert(NODE_ID_PATTERN.test(node.nodeId) && NAME_PATTERN.test(node.name), "a node's id and name are well formed")
-  const keyPem = pemOf(newKeys().privateKey)
-  return { keyPem, csrPem: requestForKey({ name: node.name, keyPem }) }
+  const keyPem = exportKey((await newKeys()).privateKey)
+  return { keyPem, csrPem: await requestForKey({ name: node.name, keyPem }) }
 }
 
-/** Returns the signing request for a node's key. The request (RFC 2986) has version 0 and no attributes. */
-export function requestForKey({ name, keyPem }: { name: string; keyPem: string }): string {
-  const body = sequence(integer(0), nameOf(name), spkiOf(createPublicKey(keyPem)), tagged(0))
-  return pem("CERTIFICATE REQUEST", signed(createPrivateKey(keyPem), body))
+/** Returns the signing request (RFC 2986) for a node's key. */
+export async function requestForKey({ name, keyPem }: { name: string; keyPem: string }): Promise<string> {
+  const x509 = await loadX509()
+  const publicKey = createPublicKey(keyPem).toCryptoKey(ALGORITHM, true, ["verify"]) as CryptoKey
+  const request = await x509.Pkcs10CertificateRequestGenerator.create({
+    name: distinguishedName(name),
+    keys: { publicKey, privateKey: importKey(keyPem) },
+    signingAlgorithm: ALGORITHM,
+  })
+  return `${request.toString("pem")}\n`
 }
 
 /**
@@ -131,40 +90,39 @@ export function requestForKey({ name, keyPem }: { name: string; keyPem: string }
  */
 export async function signRequest(authority: Authority, csrPem: string, subject: CertificateSubject): Promise<string> {
   assert(NODE_ID_PATTERN.test(subject.nodeId) && NAME_PATTERN.test(subject.name), "an identity is well formed")
-  const publicKey = keyOfRequest(csrPem)
-  const issuer = issuerOf(authority.certPem)
-  // A client's certificate lacks `serverAuth`, so every TLS library refuses it when it is presented by a server.
-  const usages = subject.role === "server" ? [ID.serverAuth, ID.clientAuth] : [ID.clientAuth]
-  const uri = Buffer.from(identityUri(subject.nodeId, subject.role))
-  const certificate = signed(
-    createPrivateKey(authority.keyPem),
-    certificateBody({
-      issuer: issuer.name,
-      subject: nameOf(subject.name),
-      days: subject.days,
-      publicKey,
-      extensions: [
-        extension(ID.basicConstraints, sequence(), true),
-        extension(ID.keyUsage, DIGITAL_SIGNATURE, true),
-        extension(ID.extendedKeyUsage, sequence(...usages.map(objectId))),
-        extension(ID.subjectAltName, sequence(element(URI_TAG, uri))),
-        extension(ID.authorityKeyIdentifier, sequence(element(KEY_IDENTIFIER_TAG, keyIdentifier(issuer.publicKey)))),
-        extension(ID.subjectKeyIdentifier, octetString(keyIdentifier(publicKey))),
-      ],
-    }),
-  )
-  return pem("CERTIFICATE", certificate)
+  const x509 = await loadX509()
+  const publicKey = await keyOfRequest(csrPem)
+  const issuer = new x509.X509Certificate(authority.certPem)
+  const { serverAuth, clientAuth } = x509.ExtendedKeyUsage
+  const certificate = await x509.X509CertificateGenerator.create({
+    issuer: issuer.subjectName,
+    subject: distinguishedName(subject.name),
+    publicKey,
+    ...validFor(subject.days),
+    signingKey: importKey(authority.keyPem),
+    signingAlgorithm: ALGORITHM,
+    extensions: [
+      new x509.BasicConstraintsExtension(false, undefined, true),
+      new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+      // A client's certificate lacks `serverAuth`, so every TLS library refuses it when it is presented by a server.
+      new x509.ExtendedKeyUsageExtension(subject.role === "server" ? [serverAuth, clientAuth] : [clientAuth]),
+      new x509.SubjectAlternativeNameExtension([{ type: "url", value: identityUri(subject.nodeId, subject.role) }]),
+      await x509.AuthorityKeyIdentifierExtension.create(issuer.publicKey),
+      await x509.SubjectKeyIdentifierExtension.create(publicKey),
+    ],
+  })
+  return `${certificate.toString("pem")}\n`
 }
 
 /** SHA-256 of a certificate (its DER form), as 64 hexadecimal digits. */
 export function fingerprint(certPem: string): string {
-  return createHash("sha256").update(derOf("CERTIFICATE", certPem)).digest("hex")
+  return createHash("sha256").update(new X509Certificate(certPem).raw).digest("hex")
 }
 
 /** SHA-256 of a certificate's SubjectPublicKeyInfo, as 64 hexadecimal digits. The certificate is in PEM or DER. */
 export function keyHash(certificate: string | Uint8Array): string {
   return createHash("sha256")
-    .update(spkiOf(new X509Certificate(certificate).publicKey))
+    .update(new X509Certificate(certificate).publicKey.export({ format: "der", type: "spki" }))
     .digest("hex")
 }
 
@@ -173,15 +131,15 @@ export function isSignedBy(certificate: Uint8Array, caPem: string): boolean {
   return new X509Certificate(certificate).verify(new X509Certificate(caPem).publicKey)
 }
 
-/** The public key of a request as SubjectPublicKeyInfo. */
-function keyOfRequest(csrPem: string): Uint8Array {
+/** Returns the public key of a request that is signed with that key. */
+async function keyOfRequest(csrPem: string): Promise<PublicKey> {
   if (csrPem.length > UNAUTHENTICATED_FRAME_MAX_BYTES) throw requestInvalid("too long")
+  const x509 = await loadX509()
   try {
-    const [body, , signature] = readSequence(derOf("CERTIFICATE REQUEST", csrPem))
-    const spki = readSequence(body!.whole)[2]!.whole
-    const key = createPublicKey({ key: Buffer.from(spki), format: "der", type: "spki" })
-    if (key.asymmetricKeyDetails?.namedCurve !== "prime256v1") throw new TypeError("another algorithm")
-    if (verify("sha256", body!.whole, key, readBitString(signature))) return spkiOf(key)
+    const request = new x509.Pkcs10CertificateRequest(csrPem)
+    // The import fails for a key of another algorithm or curve.
+    await request.publicKey.export(ALGORITHM, ["verify"])
+    if (await request.verify()) return request.publicKey
   } catch (cause) {
     throw requestInvalid("malformed, or its key is not EC P-256", cause)
   }
@@ -196,81 +154,31 @@ function requestInvalid(why: string, cause?: unknown): OvlError {
   })
 }
 
-function newKeys(): { privateKey: KeyObject; publicKey: KeyObject } {
-  return generateKeyPairSync("ec", { namedCurve: "P-256" })
+/** Loads the library only when something is signed, so that most starts of a daemon do not pay for it. */
+async function loadX509() {
+  // The library's dependency injection needs this polyfill before it loads.
+  await import("reflect-metadata")
+  return await import("@peculiar/x509")
 }
 
-function pemOf(privateKey: KeyObject): string {
-  return privateKey.export({ format: "pem", type: "pkcs8" }) as string
+function newKeys(): Promise<CryptoKeyPair> {
+  return crypto.subtle.generateKey(ALGORITHM, true, ["sign", "verify"])
 }
 
-/** SubjectPublicKeyInfo in DER. */
-function spkiOf(publicKey: KeyObject): Buffer {
-  return publicKey.export({ format: "der", type: "spki" })
+function importKey(keyPem: string): CryptoKey {
+  return createPrivateKey(keyPem).toCryptoKey(ALGORITHM, false, ["sign"]) as CryptoKey
 }
 
-interface CertificateFields {
-  issuer: Uint8Array
-  subject: Uint8Array
-  days: number
-  publicKey: Uint8Array
-  extensions: readonly Uint8Array[]
+function exportKey(privateKey: CryptoKey): string {
+  return KeyObject.from(privateKey).export({ format: "pem", type: "pkcs8" }) as string
 }
 
-/** TBSCertificate of RFC 5280 4.1, version 3. */
-function certificateBody({ issuer, subject, days, publicKey, extensions }: CertificateFields): Buffer {
-  const now = Math.max(Date.now(), EARLIEST_SIGNING_MS)
-  const validity = sequence(time(VALID_FROM), time(new Date(now + days * DAY_MS)))
-  return sequence(
-    tagged(0, integer(2)),
-    // The serial number must be positive and at most 20 octets; the leading 1 keeps it positive.
-    integer(1, ...randomBytes(15)),
-    sequence(objectId(ID.ecdsaWithSha256)),
-    issuer,
-    validity,
-    subject,
-    publicKey,
-    tagged(3, sequence(...extensions)),
-  )
+function distinguishedName(commonName: string) {
+  return [{ CN: [commonName] }]
 }
 
-/** A certificate or request: the body, the algorithm, and the signature over the body. */
-function signed(key: KeyObject, body: Buffer): Buffer {
-  return sequence(body, sequence(objectId(ID.ecdsaWithSha256)), bitString(sign("sha256", body, key)))
-}
-
-function nameOf(commonName: string): Buffer {
-  return sequence(set(sequence(objectId(ID.commonName), utf8String(commonName))))
-}
-
-function extension(id: string, value: Uint8Array, isCritical = false): Buffer {
-  return sequence(objectId(id), ...(isCritical ? [boolean(true)] : []), octetString(value))
-}
-
-/** Computes a key identifier by RFC 5280 4.2.1.2, method 1: SHA-1 of the key itself, without its algorithm. */
-function keyIdentifier(spki: Uint8Array): Buffer {
-  return createHash("sha1")
-    .update(readBitString(readSequence(spki)[1]))
-    .digest()
-}
-
-/** The authority's name, byte for byte as in its certificate, and its key. */
-function issuerOf(certPem: string): { name: Uint8Array; publicKey: Uint8Array } {
-  const [body] = readSequence(derOf("CERTIFICATE", certPem))
-  const fields = readSequence(body!.whole)
-  return { name: fields[5]!.whole, publicKey: fields[6]!.whole }
-}
-
-function pem(label: string, der: Buffer): string {
-  const lines = der.toString("base64").match(/.{1,64}/g) ?? []
-  return `-----BEGIN ${label}-----\n${lines.join("\n")}\n-----END ${label}-----\n`
-}
-
-/** The DER form of the first PEM block with this label. */
-function derOf(label: string, text: string): Uint8Array<ArrayBuffer> {
-  const [, base64] = new RegExp(`-----BEGIN ${label}-----([A-Za-z0-9+/=\\s]+)-----END ${label}-----`).exec(text) ?? []
-  if (base64 === undefined) throw new TypeError(`no PEM block ${label} in the text`)
-  return new Uint8Array(Buffer.from(base64, "base64"))
+function validFor(days: number): { notBefore: Date; notAfter: Date } {
+  return { notBefore: VALID_FROM, notAfter: new Date(Math.max(Date.now(), EARLIEST_SIGNING_MS) + days * DAY_MS) }
 }
 
 // The node identity in a certificate. The subject's common name is the node's name; node id and role are in the only

@@ -11,6 +11,7 @@ import { type Box, boxId, type Line, serviceId } from "./elements.ts"
 import type { Step } from "./trace-steps.ts"
 import { type Way, withTrace } from "./trace-ways.ts"
 import { forwardsFor, type Sources, type Workload, workloadName } from "./workloads.ts"
+import { listOf } from "../../../base/name-list.ts"
 
 /** The most lines that are drawn. The time of a layout grows faster than the number of its lines. */
 const LINES_MAX = 160
