@@ -18,7 +18,7 @@ import type { Binding, BoundPair } from "../model/tunnel/passthrough.ts"
 import type { TunnelSenders } from "../model/tunnel/senders.ts"
 import type { DeviceChange, LinkSettings, MergerLimits, ObservedDevice } from "../model/tunnel/wireguard.ts"
 import type { ClientDevice, ClientNamespaceState } from "../model/wireguard/client-namespace.ts"
-import type { ContainerPortsState, ForeignInterface, GatewayBridge } from "../model/kernel/container-ports.ts"
+import type { ContainerPortsState, ForeignInterface } from "../model/kernel/container-ports.ts"
 import type { PortTranslation, SegmentLimit } from "../model/kernel/gateway-bridge.ts"
 
 export interface WireguardDevice {
@@ -351,7 +351,8 @@ export interface EdgeDriver {
 export interface ContainerPortsDriver {
   /** The list is empty if the namespace does not exist. */
   interfacesOf(netns: NamespacePath): ForeignInterface[]
-  gateway(): GatewayBridge
+  /** Lists the ports of containers that have a carrier. A port gets it when its other end is up in the container. */
+  livePorts(): string[]
   /** Returns the bridge of a device of the host, or null if the device is on none or does not exist. */
   bridgeOf(device: string): string | null
   /** True if a port of the bridge is no veth, so that frames can leave the host without being routed. */
@@ -360,6 +361,11 @@ export interface ContainerPortsDriver {
   installed(): ContainerPortsState | null
   /** Corrects that table, or with null removes it. Returns false if it was as wanted. Errors: guard_refused. */
   ensure(state: ContainerPortsState | null): boolean
+  /**
+   * Makes a container hold its packets on every veth that it gets later, and on those whose port on another program's
+   * bridge is not in `boundPorts`. Null ends that. Does nothing if the namespace does not exist. Errors: guard_refused.
+   */
+  setGate(netns: NamespacePath, boundPorts: readonly string[] | null): void
 }
 
 /** Each function corrects a table `inet ovl-gwbridge`, or with null removes it, and returns false if it was as wanted. */

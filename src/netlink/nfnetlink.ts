@@ -68,6 +68,7 @@ const received = Buffer.alloc(RECEIVE_BYTES)
 /** NFPROTO_INET: IPv4 and IPv6. */
 export const FAMILY_INET = 1
 export const FAMILY_IPV4 = 2
+export const FAMILY_ARP = 3
 /** NFPROTO_NETDEV: frames as one device receives or sends them. */
 export const FAMILY_NETDEV = 5
 /** NFPROTO_BRIDGE: frames as a bridge sees them. */

@@ -18,7 +18,7 @@ import {
 
 /** What a rule reads of a packet. */
 export type Field =
-  | { meta: Exclude<keyof typeof META_KEYS, "iif" | "oif"> }
+  | { meta: keyof typeof META_KEYS }
   /**
    * The packet's direction: 0 is that of the connection's first packet, and 1 is a reply. A rule with this field
    * matches no untracked packet.
@@ -88,6 +88,7 @@ export const META_KEYS = {
   nfproto: 15,
   l4proto: 16,
   iifkind: 26,
+  oifkind: 27,
   time: 30,
 } as const
 const META_NFTRACE = 12

@@ -49,8 +49,9 @@ export type SetKey = readonly (keyof typeof KEY_TYPES)[]
 export function newSet(table: string, name: string, key: SetKey, id: number): NftChange {
   const { type, length } = concatenation(key)
   const attributes = [text(1, table), text(2, name), number(3, 0), number(4, type), number(5, length), number(10, id)]
-  // Without a note of the byte order, nft prints a key that is only an interface name as an empty string.
-  if (key.join() === "ifname") attributes.push(bytes(13, HOST_BYTE_ORDER))
+  // Without a note of the byte order, nft prints a key that is only an interface name as an empty string, and
+  // swaps the bytes of an index.
+  if (["ifname", "iface_index"].includes(key.join())) attributes.push(bytes(13, HOST_BYTE_ORDER))
   if (key.includes("raw64")) attributes.push(bytes(13, typeofNote(key)))
   return { type: NEW_SET, attributes }
 }

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test"
 import { LinuxKernel } from "../../src/kernel/linux-kernel.ts"
 import { TestHost } from "../support/host.ts"
 import { describeAsRoot } from "../support/needs.ts"
+import { until } from "../support/wait.ts"
 
 const PORT = { device: "veth1", mac: "02:42:ac:12:00:02", addresses: ["172.18.0.2", "fd00:18::2"] }
 
@@ -35,23 +36,29 @@ describeAsRoot("the port of a container", () => {
   test("reaches the host during a start only if it is admitted", () => {
     kernel.containerPorts.ensure({ bound: [], admitted: [] })
     const unknown = pings("-W0.2")
-    kernel.containerPorts.ensure({ bound: [], admitted: kernel.containerPorts.gateway().livePorts })
+    kernel.containerPorts.ensure({ bound: [], admitted: kernel.containerPorts.livePorts() })
     expect({ unknown, admitted: pings("-w20") }).toEqual({ unknown: false, admitted: true })
   })
 
-  test("is held on a docker_gwbridge that appears during a start, and on no other bridge", () => {
-    const rename = (from: string, to: string) => host.sh(`ip link set ${from} down; ip link set ${from} name ${to} up`)
-    rename("docker_gwbridge", "docker0")
-    kernel.containerPorts.ensure({ bound: [], admitted: [] })
-    const other = pings("-w20")
-    rename("docker0", "docker_gwbridge")
-    const held = pings("-W0.2")
-    kernel.containerPorts.ensure(null)
-    expect({ other, held, afterwards: pings("-w20") }).toEqual({ other: true, held: false, afterwards: true })
+  test("holds its datagrams behind a gate, without an error, and delivers them when the gate opens", async () => {
+    const counters = "udp dport 7 counter; udp dport 9 counter"
+    host.run(["nft", `table inet seen { chain in { type filter hook input priority 0; ${counters}; }; }`])
+    host.run("ip addr add fd00:18::1/64 dev docker_gwbridge nodad")
+    const arrivals = () =>
+      [...host.run("nft list table inet seen").matchAll(/packets (\d+)/g)].map(([, n]) => Number(n))
+    container.sh("ip addr add fd00:18::3/128 dev eth1 nodad; ip neighbour flush all")
+    // The kernel would give up on a neighbour after three seconds.
+    container.run("sysctl -qw net.ipv4.neigh.eth1.mcast_solicit=100 net.ipv6.neigh.eth1.mcast_solicit=100")
+    kernel.containerPorts.setGate(container.netns, [])
+    container.run(["bash", "-ec", "echo >/dev/udp/172.18.0.1/7; echo >/dev/udp/fd00:18::1/9"])
+    const held = { answers: pings("-W0.2"), arrivals: arrivals() }
+    kernel.containerPorts.setGate(container.netns, [PORT.device])
+    await until(() => arrivals().every((count) => count === 1), "both datagrams arrive")
+    expect(held).toEqual({ answers: false, arrivals: [0, 0] })
   })
 
   test("passes only the addresses that it is bound to, which are read back", () => {
-    const state = { bound: [PORT], admitted: ["veth9"] }
+    const state = { bound: [PORT], admitted: [PORT.device] }
     kernel.containerPorts.ensure(state)
     expect({ own: pings("-w20"), second: pings("-W0.2 -I 172.18.0.99") }).toEqual({ own: true, second: false })
     expect(kernel.containerPorts.installed()).toEqual(state)

@@ -57,7 +57,7 @@ export class DataPlane {
   readonly firewall: Pick<Parts["firewall"], "difference">
   readonly containerPorts: Pick<
     Parts["containerPorts"],
-    "setSandboxes" | "refresh" | "requireClosed" | "setReportedAddress" | "release"
+    "setSandboxes" | "setUnrouted" | "refresh" | "requireClosed" | "setReportedAddress" | "release"
   >
   readonly gatewayBridge: Pick<Parts["gatewayBridge"], "setContainers" | "refresh" | "families">
   readonly routing: Pick<Parts["routing"], "setStarting">

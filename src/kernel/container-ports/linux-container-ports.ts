@@ -1,39 +1,48 @@
 /** Finds the ports of containers on other programs' bridges, and keeps the table that binds them to their addresses. */
 import { OvlError } from "../../base/errors.ts"
 import type { LinuxError } from "../../linux/errno.ts"
-import type { GatewayBridge, ForeignInterface } from "../../model/kernel/container-ports.ts"
+import type { ForeignInterface } from "../../model/kernel/container-ports.ts"
 import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE, markedId } from "../../model/kernel/dataplane.ts"
 import { addr, type Link, link, type NetlinkSocket } from "../../netlink/index.ts"
 import type { ContainerPortsDriver } from "../drivers.ts"
 import { OwnedTable, type TableContext } from "../tables/owned-table.ts"
-import { NEW_BRIDGE_TABLE, portContents, PORTS_TABLE, readPorts } from "./table.ts"
-import { NO_CONTENTS } from "../tables/contents.ts"
+import { GATE_TABLES, gateContents } from "./gate.ts"
+import { DOCKER_PORT_PREFIX, portContents, PORTS_TABLE, readPorts } from "./table.ts"
 
 const LOOPBACK_INDEX = 1
 
 export function linuxContainerPorts(context: TableContext): ContainerPortsDriver {
   const { namespaces } = context
   const table = new OwnedTable(HOST_NAMESPACE, PORTS_TABLE, { context, refusal })
-  const newBridge = new OwnedTable(HOST_NAMESPACE, NEW_BRIDGE_TABLE, { context, refusal })
   return {
     interfacesOf: (netns) => namespaces.with(netns, ({ socket }) => foreignInterfaces(socket, namespaces.host)) ?? [],
-    gateway: () => readGateway(namespaces.host),
+    livePorts: () => livePorts(namespaces.host),
     hasUplink: (bridge) => hasUplink(namespaces.host, bridge),
     bridgeOf: (device) => bridgeOf(namespaces.host, link.get(namespaces.host, device)),
     installed: () => (table.matches(null) ? null : table.read(readPorts)),
-    ensure: (state) => {
-      const mac = link.get(namespaces.host, DOCKER_GATEWAY_BRIDGE)?.mac ?? null
-      const hasChanged = table.ensure(state && portContents(state, mac))
-      return newBridge.ensure(state?.admitted && mac === null ? NO_CONTENTS : null) || hasChanged
-    },
+    ensure: (state) => table.ensure(state && portContents(state)),
+    setGate: (netns, boundPorts) =>
+      void namespaces.with(netns, ({ socket }) => {
+        const contents = boundPorts && gateContents(openIndexes(socket, namespaces.host, boundPorts))
+        for (const gate of GATE_TABLES) new OwnedTable(netns, gate, { context, refusal: gateRefusal }).ensure(contents)
+      }),
   }
 }
 
-/** Removes the tables, and returns a line for each that existed. */
+/** Removes the table, and returns a line if it existed. */
 export function removeContainerPorts(): string[] {
-  const tables = [PORTS_TABLE, NEW_BRIDGE_TABLE].map((table) => new OwnedTable(HOST_NAMESPACE, table))
-  return tables.flatMap((table) => (table.ensure(null) ? `nf_tables ${table.name}` : []))
+  const table = new OwnedTable(HOST_NAMESPACE, PORTS_TABLE)
+  return table.ensure(null) ? [`nf_tables ${table.name}`] : []
+}
+
+/** Returns the indexes of a container's veths, except those whose port on another program's bridge is not bound. */
+function openIndexes(socket: NetlinkSocket, host: NetlinkSocket, boundPorts: readonly string[]): number[] {
+  const isOpen = (one: Link) => {
+    const port = portOf(host, one)
+    return port === null || port.bridge === EGRESS_BRIDGE_NAME || boundPorts.includes(port.device)
+  }
+  return link.list(socket).flatMap((one) => (one.kind === "veth" && isOpen(one) ? one.index : []))
 }
 
 function foreignInterfaces(socket: NetlinkSocket, host: NetlinkSocket): ForeignInterface[] {
@@ -64,11 +73,9 @@ function bridgeOf(host: NetlinkSocket, port: Link | null): string | null {
   return master?.kind === "bridge" ? master.name : null
 }
 
-function readGateway(host: NetlinkSocket): GatewayBridge {
-  const bridge = link.get(host, DOCKER_GATEWAY_BRIDGE)
-  const ports = bridge ? link.list(host, { master: bridge.index }) : []
-  const livePorts = ports.filter(({ up, noCarrier }) => up && !noCarrier).map(({ name }) => name)
-  return { mac: bridge?.mac ?? undefined, livePorts }
+function livePorts(host: NetlinkSocket): string[] {
+  const live = link.list(host).filter(({ master, up, noCarrier }) => master && up && !noCarrier)
+  return live.map(({ name }) => name).filter((name) => name.startsWith(DOCKER_PORT_PREFIX))
 }
 
 function hasUplink(host: NetlinkSocket, bridge: string): boolean {
@@ -80,6 +87,13 @@ function hasUplink(host: NetlinkSocket, bridge: string): boolean {
 function refusal(cause: LinuxError): OvlError {
   return new OvlError("guard_refused", `table bridge ${PORTS_TABLE.name}: ${cause.message}`, {
     hint: "the kernel needs nf_tables for bridges (CONFIG_NF_TABLES_BRIDGE, module nf_tables)",
+    cause,
+  })
+}
+
+function gateRefusal(cause: LinuxError): OvlError {
+  return new OvlError("guard_refused", `table ${GATE_TABLES[0]!.name} in a container: ${cause.message}`, {
+    hint: "the kernel needs nf_tables for ARP (CONFIG_NF_TABLES_ARP)",
     cause,
   })
 }

@@ -6,19 +6,21 @@ import { formatIp } from "../../model/addresses/ip.ts"
 import { CONTAINER_PORTS_TABLE, type ContainerPortsState } from "../../model/kernel/container-ports.ts"
 import { FAMILY_BRIDGE, type NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { readElements } from "../../netlink/nft-elements.ts"
-import { deviceNameBytes, IP_PRIORITY, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
+import { deviceNameBytes, PRIORITY_FILTER_BRIDGED } from "../../netlink/nft-rules.ts"
 import { contentsOf, listedPortRules, PORT_SETS } from "../anti-spoof/rules.ts"
-import { etherDaddr, iif, memberOf, not, saddr } from "../firewall/matches.ts"
+import { iif, memberOf, not, saddr } from "../firewall/matches.ts"
 import { DROP, rule } from "../firewall/rule.ts"
 import { type Contents, setOf } from "../tables/contents.ts"
 import { hasChain, type Table } from "../tables/table.ts"
-import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
 
 const HOOK = { hook: "prerouting", priority: PRIORITY_FILTER_BRIDGED } as const
 const STARTING_CHAIN = "starting"
 const isPortIn = (set: string) => memberOf(set, { meta: "iifname" })
 /** Anti-spoofing passes packets without a source address, which the filter of egress could not attribute. */
 const NO_SOURCE = ["0.0.0.0", "::"].map((address) => rule([isPortIn("ports"), saddr(address)], DROP))
+/** Docker's ports are recognised by their names, because its bridges may have any name, or not exist yet. */
+export const DOCKER_PORT_PREFIX = "veth"
+const HOLD = rule([iif({ prefix: DOCKER_PORT_PREFIX }), not(isPortIn("admitted"))], DROP)
 
 export const PORTS_TABLE: Table = {
   family: "bridge",
@@ -30,31 +32,9 @@ export const PORTS_TABLE: Table = {
   ],
 }
 
-/** Drops all that arrives by a `docker_gwbridge` that ovl has not seen yet. */
-export const NEW_BRIDGE_TABLE: Table = {
-  family: "inet",
-  name: CONTAINER_PORTS_TABLE,
-  chains: [
-    {
-      name: STARTING_CHAIN,
-      hook: "prerouting",
-      priority: IP_PRIORITY.raw,
-      rules: [rule([iif(DOCKER_GATEWAY_BRIDGE)], DROP)],
-    },
-  ],
-}
-
-/**
- * Frames for `docker_gwbridge` are recognised by its MAC, because `meta ibrname` needs a module that some kernels lack.
- * Until Docker has created that bridge, `NEW_BRIDGE_TABLE` takes the rule's place.
- */
-export function portContents({ bound, admitted }: ContainerPortsState, gatewayMac: string | null): Contents {
+export function portContents({ bound, admitted }: ContainerPortsState): Contents {
   const contents = contentsOf(bound)
-  const isUnknown = [not(isPortIn("admitted")), not(isPortIn("ports"))]
-  contents.chains.set(
-    STARTING_CHAIN,
-    admitted && gatewayMac ? [rule([etherDaddr(gatewayMac), ...isUnknown], DROP)] : [],
-  )
+  contents.chains.set(STARTING_CHAIN, admitted ? [HOLD] : [])
   for (const device of admitted ?? []) setOf(contents, "admitted").set(deviceNameBytes(device).toHex(), "")
   return contents
 }
@@ -77,7 +57,7 @@ export function readPorts(socket: NetfilterSocket): ContainerPortsState {
     mac: key.slice(KEY.mac, KEY.macEnd).match(/../g)!.join(":"),
     addresses: byDevice.get(deviceOf(key))?.map(({ address }) => address) ?? [],
   }))
-  const isStarting = [PORTS_TABLE, NEW_BRIDGE_TABLE].some((table) => hasChain(socket, table, STARTING_CHAIN))
+  const isStarting = hasChain(socket, PORTS_TABLE, STARTING_CHAIN)
   return { bound, admitted: isStarting ? keysOf("admitted").map(deviceOf) : null }
 }
 

@@ -1,20 +1,24 @@
 /** The ports of containers in memory. A test gives a container its interfaces by setting them in `interfaces`. */
-import type { ContainerPortsState, ForeignInterface, GatewayBridge } from "../../model/kernel/container-ports.ts"
-import { DOCKER_GATEWAY_BRIDGE } from "../../model/kernel/edge.ts"
+import type { ContainerPortsState, ForeignInterface } from "../../model/kernel/container-ports.ts"
 import type { NamespacePath } from "../../model/kernel/dataplane.ts"
 import type { ContainerPortsDriver } from "../drivers.ts"
 
 export class FakeContainerPorts implements ContainerPortsDriver {
   readonly interfaces = new Map<NamespacePath, ForeignInterface[]>()
+  readonly gates = new Map<NamespacePath, readonly string[]>()
   #table: ContainerPortsState | null = null
 
   interfacesOf(netns: NamespacePath): ForeignInterface[] {
     return this.interfaces.get(netns) ?? []
   }
 
-  gateway(): GatewayBridge {
-    const live = this.#all().filter(({ isUp, port }) => isUp && port?.bridge === DOCKER_GATEWAY_BRIDGE)
-    return { mac: "02:42:00:00:00:01", livePorts: live.map(({ port }) => port!.device) }
+  livePorts(): string[] {
+    return this.#all().flatMap(({ isUp, port }) => (isUp && port ? port.device : []))
+  }
+
+  setGate(netns: NamespacePath, boundPorts: readonly string[] | null): void {
+    if (boundPorts) this.gates.set(netns, boundPorts)
+    else this.gates.delete(netns)
   }
 
   bridgeOf(device: string): string | null {

@@ -75,6 +75,11 @@ function device(meta: "iifname" | "oifname", option: string, devices: Devices): 
   }
 }
 
+/** Matches the type of the input or output device, such as `veth`. It matches no physical device, even if it is negated. */
+export function linkKind(meta: "iifkind" | "oifkind", kind: string): Match {
+  return { text: [`meta ${meta}`, kind], netlink: (not) => equals({ meta }, deviceNameBytes(kind), not) }
+}
+
 /** `saddr` and `daddr` each take an address or a subnet. */
 export const saddr = (addresses: string) => address("saddr", "-s", addresses)
 export const daddr = (addresses: string) => address("daddr", "-d", addresses)

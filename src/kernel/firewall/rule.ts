@@ -9,7 +9,7 @@ import * as nft from "../../netlink/nft-rules.ts"
 import { uint16, ETHERTYPE } from "../../packets/fields.ts"
 
 /** The families of nf_tables. */
-export type TableFamily = "inet" | "ip" | "ip6" | "bridge" | "netdev"
+export type TableFamily = "inet" | "ip" | "ip6" | "arp" | "bridge" | "netdev"
 /** The protocol behind the Ethernet header. */
 export type Network = keyof typeof ETHERTYPE
 

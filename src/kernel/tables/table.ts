@@ -2,6 +2,7 @@
 import {
   attributeOf,
   DELETE_TABLE,
+  FAMILY_ARP,
   FAMILY_BRIDGE,
   FAMILY_INET,
   FAMILY_IPV4,
@@ -25,6 +26,7 @@ export const FAMILY_NUMBERS = {
   inet: FAMILY_INET,
   ip: FAMILY_IPV4,
   ip6: FAMILY_IPV6,
+  arp: FAMILY_ARP,
   bridge: FAMILY_BRIDGE,
   netdev: FAMILY_NETDEV,
 }
@@ -90,7 +92,7 @@ export function tableNames(socket: NetfilterSocket): string[] {
   const families = new Map(Object.entries(FAMILY_NUMBERS).map(([name, number]) => [number, name]))
   const names: string[] = []
   socket.list(nftType(GET_TABLE), 0, [], ({ family, attributes }) =>
-    names.push(`${families.get(family) ?? "arp"} ${readString(attributeOf(attributes, 1))}`),
+    names.push(`${families.get(family) ?? family} ${readString(attributeOf(attributes, 1))}`),
   )
   return names
 }

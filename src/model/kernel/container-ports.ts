@@ -16,16 +16,9 @@ export interface ForeignInterface {
   port: { device: string; bridge: string } | null
 }
 
-/** The state of `docker_gwbridge`, which has neither MAC nor ports until Docker has created it. */
-export interface GatewayBridge {
-  mac: string | undefined
-  /** The ports with a carrier. A container's port gets it when its other end is up in the container. */
-  livePorts: string[]
-}
-
 export interface ContainerPortsState {
   /** The ports that pass only their own MAC and addresses. A port without addresses passes no IP. */
   bound: readonly AntiSpoofPort[]
-  /** While a closed container starts, only these ports and the bound ones reach the host by `docker_gwbridge`. */
+  /** While a container starts that needs closed egress or routes first, no other port of a container passes a frame. */
   admitted: readonly string[] | null
 }

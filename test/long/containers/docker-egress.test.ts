@@ -4,7 +4,7 @@ import { DockerEdge } from "../../support/docker-edge.ts"
 import { DOCKER_TEST_MS } from "../../support/docker-lab.ts"
 import { startResolver } from "../../support/dns.ts"
 import { describeAsRoot } from "../../support/needs.ts"
-import { answering, API, API6, NAS, NAS6, OTHER, OTHER6, startServer } from "../../support/outside.ts"
+import { answering, API, API6, NAS, NAS6, OTHER, OTHER6, startServer, WATCHED } from "../../support/outside.ts"
 import { NEW_BOOT_ID } from "../../support/reboot.ts"
 import { until } from "../../support/wait.ts"
 
@@ -77,6 +77,7 @@ for (const release of ["installed", "current"] as const)
       node.ovl("network update live --open-egress --no-egress-flows")
       expect(answering(edge.inside("app"), ["other.example.test:80"])).toEqual(["other.example.test:80"])
       expect(node.machine.run("nft list tables")).not.toContain("ovl-containers")
+      expect(node.machine.run([...edge.inside("app").prefix!, "nft", "list tables"])).not.toContain("ovl_gate")
     })
 
     test("a container on a bridge network too keeps its neighbours there, and is closed until it leaves ovl's", async () => {
@@ -95,6 +96,38 @@ for (const release of ["installed", "current"] as const)
       engine.docker("network disconnect shut app")
       for (const name of ["app", "db"])
         expect(answering(edge.inside(name), ["other.example.test:80"])).toEqual(["other.example.test:80"])
+    })
+
+    test("a container that starts on a bridge network too sends no packet to the outside", async () => {
+      edge.engine.docker("network create first")
+      edge.engine.docker(`create --stop-signal KILL --name app --network shut busybox ping -q -i 0.05 ${WATCHED}`)
+      edge.engine.docker("network connect first app")
+      edge.engine.docker("start app")
+      await expectClosed("after the start")
+    })
+
+    test("a bridge network that is connected while the daemon is down opens nothing", async () => {
+      const { engine, node } = edge
+      engine.docker("network create meanwhile")
+      engine.run("app", "--network shut")
+      await engine.endpoint("app")
+      await node.stop("SIGKILL")
+      engine.docker("network connect meanwhile app")
+      const answers = answering(edge.inside("app"), [], [`${OTHER}:80`, `${NAS}:7/udp`])
+      await node.resume()
+      expect(answers).toEqual([])
+      await expectClosed("after the daemon's return")
+    })
+
+    test("a bridge network that is connected to a container without endpoints opens nothing", async () => {
+      const { engine, node } = edge
+      engine.docker("network create late")
+      engine.run("app", "--network shut")
+      await engine.endpoint("app")
+      node.ovl("detach app")
+      await until(() => edge.problems("container_egress_blocked").length > 0)
+      engine.docker("network connect late app")
+      expect(answering(edge.inside("app"), [], REFUSED)).toEqual([])
     })
 
     test("a container that loses its endpoint stays closed on a bridge network, until Docker disconnects it", async () => {
@@ -212,9 +245,9 @@ for (const release of ["installed", "current"] as const)
       await edge.runSender("app", "--network shut")
       const inApp = (line: string) => machine.run([...edge.inside("app").prefix!, "nft", line])
       machine.run("nft delete table bridge ovl-containers")
-      inApp("delete table ip ovl_resolver")
+      inApp("delete table ip ovl_resolver; delete table arp ovl_gate")
       await until(() => machine.run("nft list tables").includes("ovl-containers"))
-      await until(() => inApp("list tables").includes("ovl_resolver"))
+      await until(() => ["ovl_resolver", "arp ovl_gate"].every((table) => inApp("list tables").includes(table)))
       await expectClosed("after the repair")
     })
 
@@ -246,8 +279,10 @@ for (const release of ["installed", "current"] as const)
       await edge.runSender("app", "--network shut")
       const { stderr } = edge.node.try(`down --data-dir ${edge.node.dataDir}`)
       const tables = edge.node.machine.run("nft list tables")
+      const inApp = edge.node.machine.run([...edge.inside("app").prefix!, "nft", "list tables"])
       await edge.node.resume()
       expect(stderr).toContain("container app runs on, and its egress is no longer closed")
       expect(tables).not.toContain("ovl")
+      expect(inApp).not.toContain("ovl")
     })
   })

@@ -58,7 +58,7 @@ test("a port passes nothing until the filter has its address", () => {
   connect("app", ADDRESS)
   expect(sources()).toEqual([[]])
   edge.isCurrent = true
-  part.endPass({ withHost: true })
+  part.endPass({ withHost: true, endpoints: [] })
   expect(sources()).toEqual([[ADDRESS]])
 })
 
@@ -119,7 +119,7 @@ test("a port is blocked when the filter is lost and cannot be written", () => {
   const { edge, part, connect, sources } = world()
   connect("app", ADDRESS)
   edge.isCurrent = false
-  part.endPass({ withHost: true })
+  part.endPass({ withHost: true, endpoints: [] })
   expect(sources()).toEqual([[]])
 })
 
@@ -127,4 +127,34 @@ test("a port with IPv6 may also send from its link-local address", () => {
   const { connect, sources } = world()
   connect("app", "fd00:99::2")
   expect(sources()).toEqual([["fd00:99::2", "fe80::42:acff:fe12:2"]])
+})
+
+test("a gate opens only for bound ports, outlasts the container's endpoint, and ends with the disconnect", () => {
+  const { clusterState, kernel, part, connect } = world()
+  const atJoin = kernel.gates.get("app")
+  connect("app", ADDRESS, "docker0")
+  clusterState.applyUnversioned([{ type: "endpoint", id: endpoint.id, value: null }])
+  part.refresh()
+  const whenLost = kernel.gates.get("app")
+  part.release("app")
+  expect({ atJoin, whenLost, left: kernel.gates.size }).toEqual({ atJoin: [], whenLost: ["veth-app"], left: 0 })
+})
+
+test("a gate stays shut for a port that the host has refused to bind", () => {
+  const { kernel, connect } = world()
+  kernel.ensure = () => {
+    throw new Error("refused")
+  }
+  connect("app", ADDRESS, "docker0")
+  expect(kernel.gates.get("app")).toEqual([])
+})
+
+test("the port of a container without its routes is not admitted", () => {
+  const { kernel, part, connect } = world()
+  connect("app", ADDRESS)
+  part.setUnrouted(["routed"])
+  connect("routed", "172.18.0.3")
+  const held = kernel.installed()?.admitted
+  part.setUnrouted([])
+  expect({ held, afterwards: kernel.installed()?.admitted }).toEqual({ held: ["veth-app"], afterwards: null })
 })

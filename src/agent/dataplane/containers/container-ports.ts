@@ -1,10 +1,10 @@
 /**
  * Brings Docker's containers under the filter of egress. They leave by Docker's bridges, and no call of the driver names
  * their ports or addresses there, so this part finds both in the kernel. It gives the addresses to the filter, and binds
- * a closed container's ports to them.
+ * a closed container's ports to them. Until then, the container's gate or the host holds its packets.
  */
 import { Timer } from "../../../base/clock.ts"
-import { OvlError } from "../../../base/errors.ts"
+import { OvlError, tryOr } from "../../../base/errors.ts"
 import { isOfDockerDriver } from "../../../model/endpoints/endpoint-kind.ts"
 import type { EndpointRecord } from "../../../model/endpoints/endpoint.ts"
 import { CONTAINER_PORTS_TABLE, type ContainerPortsState } from "../../../model/kernel/container-ports.ts"
@@ -13,7 +13,8 @@ import { HOST_NAMESPACE, type NamespacePath } from "../../../model/kernel/datapl
 import { recordsEgress } from "../../../model/networks/network.ts"
 import { closingNetworks, recordingNetworks } from "../../../model/rules/egress.ts"
 import type { EdgeFilter } from "../edge/edge-filter.ts"
-import type { Part, PartContext, PassRequest, Update } from "../part.ts"
+import type { Attach, Part, PartContext, PassRequest, Update } from "../part.ts"
+import { ContainerGates } from "./container-gates.ts"
 import { type KnownPort, KnownPorts } from "./known-ports.ts"
 import { newProblem, type Problem } from "../../../model/problem.ts"
 
@@ -43,6 +44,7 @@ export class ContainerPorts implements Part {
   /** False while the kernel lacks a change. */
   isCurrent = true
   readonly #ports: KnownPorts
+  readonly #gates: ContainerGates
   readonly #poll: Timer
   /** The namespace of each joined endpoint by its id, or null until the driver has started. */
   #sandboxes: ReadonlyMap<string, NamespacePath> | null = null
@@ -55,10 +57,13 @@ export class ContainerPorts implements Part {
   #written: ContainerPortsState | null = null
   /** The ports that an earlier daemon has admitted during a start, until this one knows the starting container. */
   #inheritedAdmitted: readonly string[] | null = null
-  #gatewayMac: string | undefined
+  #unrouted: readonly NamespacePath[] = []
+  /** True until the gates that an earlier daemon may have left in open containers are removed. */
+  #mayHaveStaleGates = true
 
   constructor(private readonly deps: ContainerPortsOptions) {
     this.#ports = new KnownPorts(deps.kernel.containerPorts)
+    this.#gates = new ContainerGates(deps.kernel.containerPorts)
     this.#poll = new Timer(deps.clock, () => this.refresh())
   }
 
@@ -71,6 +76,13 @@ export class ContainerPorts implements Part {
     this.refresh()
   }
 
+  /** Holds the packets of these starting containers, which lack their routes. Repeat the call often while there are any. */
+  setUnrouted(namespaces: readonly NamespacePath[]): void {
+    const hadAny = this.#unrouted.length > 0
+    this.#unrouted = namespaces
+    if (hadAny || namespaces.length > 0) this.refresh()
+  }
+
   /** Filters a container whose namespace cannot be opened by the address that Docker reports on `docker_gwbridge`. */
   setReportedAddress(netns: NamespacePath, address: string): void {
     this.#reported.set(netns, address)
@@ -79,7 +91,7 @@ export class ContainerPorts implements Part {
 
   /** Reads the ports of the starting containers, and of the container in `netns`. Never throws. */
   refresh(netns?: NamespacePath): void {
-    if (netns !== undefined) this.#ports.outdate(netns)
+    if (netns !== undefined) this.#outdate(netns)
     if (this.#written) this.#attempt(() => this.#update())
   }
 
@@ -94,19 +106,23 @@ export class ContainerPorts implements Part {
 
   /** Frees the ports of a container that Docker has disconnected from its last network of ovl. Call it after Leave. */
   release(netns: NamespacePath): void {
-    if (this.#ports.size > 0 && !this.#containers().some((each) => each.netns === netns)) this.#ports.forget(netns)
+    if (!this.#containers().some((each) => each.netns === netns)) {
+      this.#ports.forget(netns)
+      // The removal fails only if the container has ended.
+      tryOr(undefined, () => this.deps.kernel.containerPorts.setGate(netns, null))
+    }
     this.refresh(netns)
   }
 
   applyBatch({ snapshot, changes, localEndpoints }: Update): void {
     const own = localEndpoints.filter(isOfDockerDriver)
-    for (const endpoint of own) this.#ports.outdate(this.#namespaceOf(endpoint))
+    for (const endpoint of own) this.#outdate(this.#namespaceOf(endpoint))
     const mayHaveLost = this.#registered.size > 0 && changes.some(({ type, value }) => type === "endpoint" && !value)
     if (snapshot || own.length > 0 || mayHaveLost || changes.some(({ type }) => type === "network")) this.refresh()
   }
 
   beginPass({ endpoints, withHost, namespaces }: PassRequest): void {
-    for (const endpoint of endpoints) this.#ports.outdate(this.#namespaceOf(endpoint))
+    for (const endpoint of endpoints) this.#outdate(this.#namespaceOf(endpoint))
     this.#attempt(() => {
       if (!this.#written) this.#takeOver()
       else if (withHost || namespaces.has(HOST_NAMESPACE)) this.#repair(this.#written)
@@ -114,11 +130,15 @@ export class ContainerPorts implements Part {
     })
   }
 
+  attach({ endpoints }: Attach): void {
+    if (this.#outdateGates(endpoints)) this.refresh()
+  }
+
   /** The filter confirms containers only after its own part of the first reconcile, or of a repair. */
-  endPass({ withHost }: Pick<PassRequest, "withHost">): void {
+  endPass({ withHost, endpoints }: Pick<PassRequest, "withHost" | "endpoints">): void {
     // With the cluster state from the disk, the filter may keep its former table and confirm nothing.
     if (withHost && this.deps.scheduler.mayRemove) this.#withdrawUnfiltered()
-    if (this.#hasUnconfirmed) this.refresh()
+    if (this.#outdateGates(endpoints) || this.#hasUnconfirmed) this.refresh()
   }
 
   problems(): Problem[] {
@@ -138,6 +158,16 @@ export class ContainerPorts implements Part {
     return this.#registered.values().some((container) => container === null)
   }
 
+  #outdate(netns: NamespacePath): void {
+    this.#ports.outdate(netns)
+    this.#gates.outdate(netns)
+  }
+
+  /** ovl may have created the interfaces of these endpoints. Returns true if a gate must open for one of them. */
+  #outdateGates(endpoints: readonly EndpointRecord[]): boolean {
+    return endpoints.filter((endpoint) => this.#gates.outdate(this.#namespaceOf(endpoint))).length > 0
+  }
+
   #attempt(step: () => void): void {
     this.isCurrent = false
     this.deps.scheduler.attempt({ part: "ports of containers" }, () => {
@@ -155,8 +185,7 @@ export class ContainerPorts implements Part {
 
   #repair(state: ContainerPortsState): void {
     const { kernel, scheduler } = this.deps
-    // While a container starts, the table also changes when Docker creates its bridge.
-    if (isEmpty(state) || !kernel.containerPorts.ensure(state) || state.admitted) return
+    if (isEmpty(state) || !kernel.containerPorts.ensure(state)) return
     const object = `table bridge ${CONTAINER_PORTS_TABLE}`
     const finding = { object, expected: "as ovl made it", found: "missing or changed" }
     scheduler.report({ findings: [finding], plan: `nf_tables: replace ${object}` })
@@ -170,9 +199,10 @@ export class ContainerPorts implements Part {
     if (starting.length > 0)
       this.#poll.set(clock.monotonic() - this.#joinedAt < FAST_POLLS_MAX_MS ? POLL_MS : SLOW_POLL_MS)
     const lacksPort = ({ netns, isClosed }: Container) => isClosed && !this.#ports.isOn(netns, DOCKER_GATEWAY_BRIDGE)
+    const mustHold = () => this.#unrouted.length > 0 || starting.some(lacksPort)
     // The host is read before the containers, so a live port that none of them has is another container's.
-    const gateway = starting.some(lacksPort) ? kernel.containerPorts.gateway() : null
-    for (const { netns } of starting) this.#ports.outdate(netns)
+    const livePorts = mustHold() ? kernel.containerPorts.livePorts() : null
+    for (const { netns } of starting) this.#outdate(netns)
     const hasUnknown = this.#mayLackContainer()
     if (!hasUnknown) this.#inheritedAdmitted = null
     this.#ports.update(containers, hasUnknown || !scheduler.mayRemove, this.#lostContainers())
@@ -183,15 +213,33 @@ export class ContainerPorts implements Part {
       ...closed.map((port) => binding(port, port.isFiltered)),
       ...this.#ports.orphans.map((port) => binding(port, false)),
     ]
-    const admitted = gateway && starting.some(lacksPort) ? gateway.livePorts : null
-    this.#write({ bound, admitted: this.#inheritedAdmitted ?? admitted }, gateway?.mac)
+    const admitted = livePorts && mustHold() ? this.#withoutUnrouted(livePorts) : null
+    // A gate must exist before the host stops holding its container, and may open only for ports that are bound.
+    for (const container of starting) this.#updateGate(container)
+    this.#write({ bound, admitted: this.#inheritedAdmitted ?? admitted })
+    for (const container of containers) this.#updateGate(container)
+    this.#gates.keepOnly(containers.map(({ netns }) => netns))
+    if (scheduler.mayRemove) this.#mayHaveStaleGates = false
     this.#unregisterOthers(recorded)
     if (this.#hasUnconfirmed) this.#poll.setUnlessPending(SLOW_POLL_MS)
+  }
+
+  #withoutUnrouted(devices: readonly string[]): string[] {
+    const interfaces = this.#unrouted.flatMap((netns) => this.deps.kernel.containerPorts.interfacesOf(netns))
+    return devices.filter((device) => !interfaces.some(({ port }) => port?.device === device))
+  }
+
+  #updateGate({ netns, isClosed }: Container): void {
+    const isBound = (device: string) => this.#written!.bound.some((port) => port.device === device)
+    const devices = this.#ports.of(netns).map(({ device }) => device)
+    if (isClosed) this.#gates.set(netns, devices.filter(isBound))
+    else if (this.deps.scheduler.mayRemove) this.#gates.set(netns, null)
   }
 
   /** A node that does not use the filter of egress reads neither its endpoints nor the kernel. */
   #isNeeded(): boolean {
     const { clusterState, nodeId } = this.deps
+    if (this.#mayHaveStaleGates || this.#unrouted.length > 0) return true
     if (this.#registered.size > 0 || !isEmpty(this.#written!)) return true
     const networks = [...clusterState.indexOfNode(nodeId).byNetwork.keys()].flatMap(
       (id) => clusterState.networks.get(id) ?? [],
@@ -229,11 +277,10 @@ export class ContainerPorts implements Part {
     }
   }
 
-  #write(state: ContainerPortsState, gatewayMac: string | undefined): void {
-    if (Bun.deepEquals(state, this.#written) && gatewayMac === this.#gatewayMac) return
+  #write(state: ContainerPortsState): void {
+    if (Bun.deepEquals(state, this.#written)) return
     this.deps.kernel.containerPorts.ensure(isEmpty(state) ? null : state)
     this.#written = state
-    this.#gatewayMac = gatewayMac
   }
 
   #containers(): Container[] {

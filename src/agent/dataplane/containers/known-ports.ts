@@ -35,10 +35,6 @@ export class KnownPorts {
 
   constructor(private readonly kernel: Pick<ContainerPortsDriver, "interfacesOf" | "bridgeOf">) {}
 
-  get size(): number {
-    return this.#byDevice.size
-  }
-
   of(netns: NamespacePath): KnownPort[] {
     return this.#byNamespace.get(netns) ?? []
   }

@@ -1,4 +1,5 @@
 /** The nf_tables tables `ovl_dns`, which redirect the DNS queries of a container. Pure. */
+import { GATE_TABLES } from "../../../kernel/container-ports/gate.ts"
 import { DNS_TABLE, leaseTable, WHILE_LEASED } from "../../../kernel/firewall/listener-lease.ts"
 import { ADDRESS_FIELDS, daddr, dport, iif, metaMark, not, payload, saddr } from "../../../kernel/firewall/matches.ts"
 import type { Chain, Table } from "../../../kernel/tables/table.ts"
@@ -35,8 +36,13 @@ const NOT_TO_IPV6_LOOPBACK = not(daddr("::1"))
 /** Exempts the queries that the daemon sends to the server of a zone, which would otherwise return to the daemon. */
 const PASS_ZONE_QUERIES = rule([metaMark(ZONE_QUERY_MARK)], ACCEPT)
 
-/** All tables, without chains. Writing them removes the tables. */
-export const NO_TABLES: readonly Table[] = [absent(4), absent(6), resolverGuard(false)]
+/** All tables, without chains. Writing them removes the tables. A closed container's gate ends with its guard. */
+export const NO_TABLES: readonly Table[] = [
+  absent(4),
+  absent(6),
+  resolverGuard(false),
+  ...GATE_TABLES.map((table) => ({ ...table, chains: [] })),
+]
 
 function absent(family: Family): Table {
   return { family: family === 4 ? "ip" : "ip6", name: DNS_TABLE, chains: [] }

@@ -2,14 +2,23 @@
  * Sets the routes of a container that is starting. Its endpoints get their namespace in the cluster state only once it
  * runs, so its first packets would otherwise leave by docker_gwbridge.
  */
+import { isNamespace } from "../../../linux/namespaces.ts"
 import { HOST_NAMESPACE } from "../../../model/kernel/dataplane.ts"
 import type { PluginContext } from "../host.ts"
 import { JOINING_MAX_MS, JOINING_POLL_MS } from "./container-egress.ts"
 
+interface JoiningContainer {
+  sandbox: string
+  /** When polling of the namespace stops, on the monotonic clock. */
+  end: number
+  /** False until the namespace exists. The host holds the container's packets meanwhile. */
+  hasRoutes: boolean
+}
+
 export class ContainerRoutes {
   readonly #c: PluginContext
-  /** The starting containers by endpoint id. `end` is when polling of the namespace stops, on the monotonic clock. */
-  readonly #joining = new Map<string, { sandbox: string; end: number }>()
+  /** The starting containers by endpoint id. */
+  readonly #joining = new Map<string, JoiningContainer>()
   #timer: ReturnType<typeof setTimeout> | undefined
 
   constructor(context: PluginContext) {
@@ -24,7 +33,7 @@ export class ContainerRoutes {
     const { clusterState } = this.#c.node
     const [route] = clusterState.routesOf(clusterState.endpoints.get(endpointId)?.networkId ?? "")
     if (!route) return
-    this.#joining.set(endpointId, { sandbox, end: performance.now() + JOINING_MAX_MS })
+    this.#joining.set(endpointId, { sandbox, end: performance.now() + JOINING_MAX_MS, hasRoutes: false })
     this.update()
   }
 
@@ -35,10 +44,16 @@ export class ContainerRoutes {
   update(): void {
     clearTimeout(this.#timer)
     if (this.#joining.size === 0) return
-    const { clusterState } = this.#c.node
-    for (const [id, { end }] of this.#joining)
-      if (clusterState.endpoints.get(id)?.netns !== HOST_NAMESPACE || performance.now() > end) this.#joining.delete(id)
-    this.#c.dataplane.routing.setStarting(new Map([...this.#joining].map(([id, { sandbox }]) => [id, sandbox])))
+    const { dataplane, node } = this.#c
+    const now = performance.now()
+    for (const [id, container] of this.#joining) {
+      if (!container.hasRoutes && isNamespace(container.sandbox))
+        Object.assign(container, { hasRoutes: true, end: now + JOINING_MAX_MS })
+      if (node.clusterState.endpoints.get(id)?.netns !== HOST_NAMESPACE || now > container.end) this.#joining.delete(id)
+    }
+    dataplane.routing.setStarting(new Map([...this.#joining].map(([id, { sandbox }]) => [id, sandbox])))
+    const unrouted = [...this.#joining.values()].filter(({ hasRoutes }) => !hasRoutes)
+    dataplane.containerPorts.setUnrouted(unrouted.map(({ sandbox }) => sandbox))
     if (this.#joining.size > 0) this.#timer = setTimeout(() => this.update(), JOINING_POLL_MS)
   }
 
