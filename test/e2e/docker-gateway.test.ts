@@ -40,9 +40,13 @@ describeUnless(whyNoDocker(), notInstalled("python3", "nft"))("the interface on 
   test("a published port answers beside a VPN whose routing table takes everything, also on an open connection", async () => {
     lab.docker.run("news", "--network shop -p 8085:80")
     const netns = `/proc/${lab.docker.pidOf("news")}/ns/net`
-    using earlier = await ListeningClients.connect(lab.node.machine, netns, lab.outside, [
-      [OUTSIDE, lab.node.address, 8085],
-    ])
+    using earlier = await ListeningClients.connect(
+      lab.node.machine,
+      netns,
+      lab.outside,
+      [[OUTSIDE, lab.node.address, 8085]],
+      { keepsAlive: true },
+    )
     using vpn = new DisposableStack()
     vpn.defer(() => lab.node.machine.sh("ip rule del pref 5270; ip link del vpn0"))
     lab.node.machine.sh(`set -e; ip link add vpn0 up type veth peer name vpn1; ip link set vpn1 up

@@ -65,6 +65,12 @@ describeUnless(NOT_ROOT, notInstalled("python3", "curl"))("beside a VPN with the
       () => `the ports answer: ${unanswered()}\n${routing()}`,
     )
 
+  /** Lets the client behind the VPN reach the uplink's address through the VPN. */
+  function routeByVpn(): void {
+    cluster.outside.sh(`set -e; ip addr replace 198.18.0.1/30 dev vpn0; ip route replace default via 198.18.0.2 table 7
+      ip rule | grep -q 'lookup 7' || ip rule add from ${BEHIND_VPN} to ${one.address} lookup 7`)
+  }
+
   async function withVpn(name: keyof typeof VPNS, run: () => Promise<void>): Promise<void> {
     one.machine.sh(`set -e; ${VPNS[name].up}`)
     try {
@@ -132,13 +138,19 @@ describeUnless(NOT_ROOT, notInstalled("python3", "curl"))("beside a VPN with the
   )
 
   test.each(Object.keys(VPNS) as (keyof typeof VPNS)[])(
-    "connections whose clients only listen outlast the start of %s",
+    "connections whose clients send only keepalives outlast the start of %s",
     async (name) => {
-      using listeners = await ListeningClients.connect(one.machine, NEWS, cluster.outside, [
-        [OUTSIDE, one.address, 8082],
-        [FAR6, "2001:db8:1::51", 8082],
-        [OUTSIDE, one.address, 8083],
-      ])
+      using listeners = await ListeningClients.connect(
+        one.machine,
+        NEWS,
+        cluster.outside,
+        [
+          [OUTSIDE, one.address, 8082],
+          [FAR6, "2001:db8:1::51", 8082],
+          [OUTSIDE, one.address, 8083],
+        ],
+        { keepsAlive: true },
+      )
       await withVpn(name, async () => {
         await untilAnswered()
         await listeners.announce()
@@ -153,8 +165,7 @@ describeUnless(NOT_ROOT, notInstalled("python3", "curl"))("beside a VPN with the
       const isBypassed = () => one.machine.run("ip rule").includes("4795")
       const connect = (port: number) =>
         ListeningClients.connect(one.machine, NEWS, cluster.outside, [[BEHIND_VPN, one.address, port]])
-      cluster.outside.sh(`set -e; ip addr replace 198.18.0.1/30 dev vpn0
-        ip route add default via 198.18.0.2 table 7; ip rule add from ${BEHIND_VPN} to ${one.address} lookup 7`)
+      routeByVpn()
       await withVpn("wg-quick", async () => {
         for (const port of [8082, 8083]) {
           await until(isBypassed, routing)
@@ -165,6 +176,23 @@ describeUnless(NOT_ROOT, notInstalled("python3", "curl"))("beside a VPN with the
           await untilAnswered()
           await listeners.announce()
         }
+      })
+    },
+    TIMEOUT_MS,
+  )
+
+  test(
+    "a connection that came by the VPN while the daemon was stopped stays in it",
+    async () => {
+      routeByVpn()
+      await one.stop()
+      await withVpn("wg-quick", async () => {
+        using earlier = await ListeningClients.connect(one.machine, NEWS, cluster.outside, [
+          [BEHIND_VPN, one.address, 8082],
+        ])
+        await one.resume()
+        await untilAnswered()
+        await earlier.announce()
       })
     },
     TIMEOUT_MS,

@@ -1,4 +1,4 @@
-/** TCP clients that send nothing after they have connected, and a server that later sends them a word. */
+/** TCP clients that send no data after they have connected, and a server that later sends them a word. */
 import type { Background, TestHost } from "./host.ts"
 import { until } from "./wait.ts"
 
@@ -16,8 +16,12 @@ for client in clients: client.sendall(b"news")
 `
 const LISTENER = `
 import socket, sys
-source, host, port = sys.argv[1:]
-print(socket.create_connection((host, port), source_address=(source, 0)).recv(4).decode())
+source, host, port, keeps_alive = sys.argv[1:]
+client = socket.create_connection((host, port), source_address=(source, 0))
+client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, keeps_alive == "true")
+for option, value in (socket.TCP_KEEPIDLE, 1), (socket.TCP_KEEPINTVL, 1), (socket.TCP_KEEPCNT, 127):
+  client.setsockopt(socket.IPPROTO_TCP, option, value)
+print(client.recv(4).decode())
 `
 
 export class ListeningClients implements Disposable {
@@ -32,10 +36,11 @@ export class ListeningClients implements Disposable {
     netns: string,
     outside: TestHost,
     ways: [source: string, address: string, port: number][],
+    { keepsAlive } = { keepsAlive: false },
   ): Promise<ListeningClients> {
     const server = host.start(["nsenter", `--net=${netns}`, "python3", "-uSc", ANNOUNCER])
     await server.waitForOutput("listening")
-    const clients = ways.map((way) => outside.start(["python3", "-uSc", LISTENER, ...way.map(String)]))
+    const clients = ways.map((way) => outside.start(["python3", "-uSc", LISTENER, ...[...way, keepsAlive].map(String)]))
     await server.waitForOutput(new RegExp(`(accepted\n){${ways.length}}`))
     return new ListeningClients(server, clients)
   }

@@ -47,7 +47,6 @@ const MARK = 8
 const ID = 12
 const NAT_DESTINATION = 13
 const ZONE = 18
-const MARK_MASK = 21
 const FILTER = 25
 const FILTER_ORIGINAL_FLAGS = 1
 const FILTER_REPLY_FLAGS = 2
@@ -88,8 +87,6 @@ const FILTER_BY_DESTINATION_PORT = 1 << 5
 export interface ConnectionFilter {
   family: 4 | 6
   only: { protocol: "tcp" | "udp"; port: number } | null
-  /** The bits of the connection's mark that must all be clear. */
-  clearBits?: number
 }
 
 /** Returns the filters that list all connections of these families. */
@@ -109,47 +106,24 @@ export function connectionFilters(ports: readonly Omit<PublishedPort, "address" 
  * CONFIG_NF_CT_NETLINK). Each dump takes ten milliseconds or more, because even with a filter the kernel walks a hash
  * table that all namespaces share.
  */
-export function deleteConnections(
+export function* deleteConnections(
   filters: readonly ConnectionFilter[],
   isStale: (connection: TrackedConnection) => boolean,
   namespace = HOST_NAMESPACE,
 ): Steps<number> {
-  return changeConnections(namespace, filters, isStale, (socket, { family, key }) =>
-    socket.request(DELETE, family, key),
-  )
-}
-
-/** Sets the bits `mask` of the mark to `mark`, for the host's chosen connections that have none of these bits yet. */
-export function markConnections(
-  family: 4 | 6,
-  isChosen: (connection: TrackedConnection) => boolean,
-  { mark, mask }: { mark: number; mask: number },
-): Steps<number> {
-  return changeConnections(HOST_NAMESPACE, [{ family, only: null, clearBits: mask }], isChosen, (socket, entry) =>
-    socket.request(NEW, entry.family, [...entry.key, number(MARK, mark), number(MARK_MASK, mask)]),
-  )
-}
-
-/** Calls `change` for each chosen connection, and returns how often it succeeded. */
-function* changeConnections(
-  namespace: string,
-  filters: readonly ConnectionFilter[],
-  isChosen: (connection: TrackedConnection) => boolean,
-  change: (socket: NetfilterSocket, entry: Entry) => boolean,
-): Steps<number> {
   const socket = nullOnErrno(UNSUPPORTED, () => NetfilterSocket.open(namespace))
   if (socket === null) return 0
-  let changed = 0
+  let deleted = 0
   try {
     for (const filter of filters) {
       // The dump is read to its end first, because a deletion during a dump may make the kernel skip entries.
-      for (const entry of yield* list(socket, filter, isChosen))
-        if (change(socket, entry) && ++changed % CHANGES_PER_TURN_MAX === 0) yield* nextTurn()
+      for (const { family, key } of yield* list(socket, filter, isStale))
+        if (socket.request(DELETE, family, key) && ++deleted % CHANGES_PER_TURN_MAX === 0) yield* nextTurn()
     }
   } finally {
     socket.release()
   }
-  return changed
+  return deleted
 }
 
 export type ConnectionAddresses = Pick<
@@ -315,9 +289,8 @@ function keyOf(attributes: Map<number, Buffer>): Entry["key"] {
   })
 }
 
-function filterAttributes({ only, clearBits }: ConnectionFilter): Attribute[] {
-  const byMark = clearBits === undefined ? [] : [number(MARK, 0), number(MARK_MASK, clearBits)]
-  if (only === null) return byMark
+function filterAttributes({ only }: ConnectionFilter): Attribute[] {
+  if (only === null) return []
   const protocol = Buffer.from([only.protocol === "tcp" ? 6 : 17])
   const port = Buffer.from([only.port >> 8, only.port & 0xff])
   const tuple = nested(TUPLE_PROTOCOL, [bytes(PROTOCOL_NUMBER, protocol), bytes(DESTINATION_PORT, port)])
@@ -325,7 +298,6 @@ function filterAttributes({ only, clearBits }: ConnectionFilter): Attribute[] {
   const flags = Buffer.alloc(4)
   flags.writeUInt32LE(FILTER_BY_PROTOCOL | FILTER_BY_DESTINATION_PORT)
   return [
-    ...byMark,
     nested(TUPLE_ORIGINAL, [tuple]),
     nested(FILTER, [bytes(FILTER_ORIGINAL_FLAGS, flags), number(FILTER_REPLY_FLAGS, 0)]),
   ]

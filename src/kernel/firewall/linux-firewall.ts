@@ -5,15 +5,13 @@ import { runBlocking, type Steps } from "../../base/steps.ts"
 import { bareIp } from "../../model/addresses/ip.ts"
 import { EGRESS_BRIDGE_NAME, HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import { type FirewallState, portsOfFamily, type PublishedPort } from "../../model/kernel/firewall.ts"
-import { UPLINK_TABLE } from "../../model/routing/vpn.ts"
 import type { ServicePortState, ServicePortsState } from "../../model/services/ports.ts"
 import { PAIR_RANGES } from "../../model/services/transit.ts"
 import { addr, link, type NetlinkSocket } from "../../netlink/index.ts"
 import { endConnections } from "../services/end-connections.ts"
 import { staleServicePortConnections } from "../services/ports/stale-connections.ts"
 import { ServicePortsTable } from "../services/ports/table.ts"
-import { onlyIn } from "../routing/by-difference.ts"
-import { addMissingRules, deleteSurplusRules } from "../routing/host-routing-rules.ts"
+import { deleteSurplusRules } from "../routing/host-routing-rules.ts"
 import type { SavedHostState } from "../saved-host-state.ts"
 import {
   allConnections,
@@ -23,7 +21,6 @@ import {
   untranslatedConnections,
 } from "./conntrack.ts"
 import { applyDockerExceptions, DOCKER_EXCEPTION, dockerExceptionsMatch } from "./docker-exceptions.ts"
-import { markEarlierConnections } from "./earlier-connections.ts"
 import { HostRules } from "./host-rules.ts"
 import { HostTable } from "./host-table.ts"
 import type { InstalledJump } from "./installed-rules.ts"
@@ -96,11 +93,7 @@ export class LinuxFirewall {
     const fellBack = hasPortMap !== this.table.hasPortMap
     if (fellBack) yield* this.rules.apply(state, false)
     const routingRules = compareReplyRoutes(this.host, state)
-    const bypasses = routingRules.missing.filter(({ table }) => table === UPLINK_TABLE)
-    addReplyRoutes(this.host, { ...routingRules, missing: onlyIn(routingRules.missing, bypasses) })
-    for (const vpn of state.vpns ?? []) yield* markEarlierConnections(this.host, vpn, bypasses)
-    // The rules past a VPN come last, so that an interrupted marking leaves a difference and is repeated.
-    addMissingRules(this.host, { ...routingRules, missing: bypasses })
+    addReplyRoutes(this.host, routingRules)
     const changedServicePorts = yield* this.applyServicePorts(state.servicePorts)
     // A routing rule must stay as long as the table sets its mark.
     deleteSurplusRules(this.host, routingRules)

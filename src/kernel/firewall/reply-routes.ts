@@ -214,8 +214,8 @@ const REPLY_TABLES_MAX = 15
 /** The mark of connections that have come by the uplink beside a VPN. Only a fifteenth table has the same mark. */
 export const VPN_BYPASS_MARK = REPLY_TABLES_MAX * REPLY_MARK_UNIT
 /**
- * The mark of connections that have come by a VPN. The mark selects no route, and only keeps `markEarlierConnections`
- * off these connections. A fourteenth table has the same mark, so a host with that many tables must not set it.
+ * The mark of connections that have come by a VPN. The mark selects no route, and keeps a packet that arrives by the uplink
+ * from taking such a connection out of the VPN. A fourteenth table has the same mark, so a host with that many tables must not set it.
  */
 export const IN_VPN_MARK = VPN_BYPASS_MARK - REPLY_MARK_UNIT
 
