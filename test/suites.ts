@@ -134,7 +134,7 @@ export const SUITES: readonly Suite[] = [
         "test/netns",
         `attach-together attack attack-node causes container-ports dns egress-uplinks full-bridge idle-daemon inside-changes
         kernel-notifications lab lab-changes lab-egress lab-faults large-tables node-address overlapping-requests repair-kernel
-        edge-table rules-table shortages sysctls`,
+        edge-table kept-table rules-table shortages sysctls`,
       ),
       ...named(
         "test/e2e",

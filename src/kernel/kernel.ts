@@ -259,10 +259,16 @@ export interface Kernel {
    */
   untrackVxlan(vxlan: OwnVxlan | null): void
   /**
+   * Call this before the rules are compared or written. Returns true if a flush may have removed them: the caller must
+   * then check the filter of egress too.
+   */
+  beginFirewallWrite(state: FirewallState, closedBridges: readonly string[]): boolean
+  /**
    * Lets the open connections of the published ports, and the guards of the host, of its workloads, of VXLAN and of
    * closed egress, outlast a flush of all rules, until the next call or `close`. `closedBridges` are the bridges from
    * which workloads with closed egress send. Set `areRulesWritten` only right after `applyFirewall` or a comparison
-   * without a difference, because the call then ends the drops that a flush has begun.
+   * without a difference, because the call then ends the drops that a flush has begun, unless another flush has come
+   * since `beginFirewallWrite`.
    * The call also extends the life of half-closed connections, which outlasts `close`. Errors: `sysctl_failed`.
    */
   keepThroughFlush(state: FirewallState, closedBridges: readonly string[], areRulesWritten: boolean): void

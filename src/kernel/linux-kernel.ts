@@ -416,10 +416,17 @@ export class LinuxKernel implements Kernel {
     this.untracked.set(vxlan)
   }
 
-  keepThroughFlush(state: FirewallState, closedBridges: readonly string[], areRulesWritten: boolean): void {
+  beginFirewallWrite(state: FirewallState, closedBridges: readonly string[]): boolean {
+    return this.kept.beginWrite(state, { closedBridges, usesOnlyLegacy: this.#usesOnlyLegacy() })
+  }
+
+  #usesOnlyLegacy(): boolean {
     const { legacyFamilies, ipv6Rules } = this.saved.read()
-    const usesOnlyLegacy = legacyFamilies.includes(4) && (legacyFamilies.includes(6) || !ipv6Rules)
-    this.kept.set(state, { closedBridges, usesOnlyLegacy, areRulesWritten })
+    return legacyFamilies.includes(4) && (legacyFamilies.includes(6) || !ipv6Rules)
+  }
+
+  keepThroughFlush(state: FirewallState, closedBridges: readonly string[], areRulesWritten: boolean): void {
+    this.kept.set(state, { closedBridges, usesOnlyLegacy: this.#usesOnlyLegacy() }, areRulesWritten)
     keepHalfClosed(hasPublishedPorts(state), this.saved)
   }
 

@@ -270,6 +270,7 @@ export class HostFirewall implements Part {
     if (rules === null) {
       if (!this.#suffices(inputs)) this.#written = null
       rules = this.#inputs.rulesFor(inputs)
+      this.deps.kernel.beginFirewallWrite(rules, this.#closedBridges())
       this.deps.edge.check()
       yield* this.deps.kernel.applyFirewall(rules)
     }
@@ -293,6 +294,7 @@ export class HostFirewall implements Part {
     const wanted = this.#inputs.rulesFor(inputs)
     this.#attempted.push(inputs)
     if (!this.#suffices(inputs)) this.#written = null
+    const mayBeFlushed = kernel.beginFirewallWrite(wanted, this.#closedBridges())
     const difference = yield* kernel.firewallDifference(wanted)
     let byOthers: string[] = []
     if (difference.length > 0) {
@@ -301,8 +303,8 @@ export class HostFirewall implements Part {
       if (before)
         byOthers = Bun.deepEquals(before.rules, wanted) ? difference : yield* kernel.firewallDifference(before.rules)
       if (byOthers.length > 0) this.#written = null
-      this.deps.edge.check()
     }
+    if (mayBeFlushed || difference.length > 0) this.deps.edge.check()
     this.#sources.beforeNat(inputs)
     if (difference.length > 0) yield* kernel.applyFirewall(wanted)
     this.#recordWritten(inputs, wanted, difference.length > 0)

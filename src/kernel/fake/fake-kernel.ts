@@ -310,6 +310,10 @@ export class FakeKernel extends FakeObserver implements Kernel {
 
   untrackVxlan(): void {}
 
+  beginFirewallWrite(): boolean {
+    return false
+  }
+
   keepThroughFlush(): void {}
 
   subnetsContainedByGuard(): string[] {

@@ -3,10 +3,10 @@
  * belongs to the keeper's socket, so it also lasts while no daemon runs.
  */
 import { tryOr } from "../../base/errors.ts"
-import { isErrno, LinuxError } from "../../linux/errno.ts"
+import { isErrno, LinuxError, nullOnErrno } from "../../linux/errno.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
 import type { FirewallState } from "../../model/kernel/firewall.ts"
-import { FAMILY_INET } from "../../netlink/nfnetlink.ts"
+import { FAMILY_INET, NetfilterSocket } from "../../netlink/nfnetlink.ts"
 import { IP_PRIORITY } from "../../netlink/nft-rules.ts"
 import { transitMarkChains } from "../services/ports/rules.ts"
 import { compareContents, contentChanges, type Contents, NO_CONTENTS } from "../tables/contents.ts"
@@ -70,63 +70,95 @@ export function hasPublishedPorts({ servicePorts, egress }: FirewallState): bool
   return servicePorts !== undefined || (egress?.published.length ?? 0) > 0
 }
 
-/** `Kernel.keepThroughFlush` describes the first two fields. */
+/** `Kernel.keepThroughFlush` describes `closedBridges`. */
 export interface KeepOptions {
   closedBridges: readonly string[]
-  areRulesWritten: boolean
   /** True if ovl's chains of every family are in iptables-legacy, which a flush leaves in place. */
   usesOnlyLegacy: boolean
+}
+
+function wantedTable(state: FirewallState, { closedBridges, usesOnlyLegacy }: KeepOptions): Table {
+  const hasClosedEgress = closedBridges.length > 0
+  const flushable = usesOnlyLegacy ? { ...state, egress: null } : state
+  // The fallback keeps connections tracked, so it must keep them translated too.
+  const hooks = hasPublishedPorts(state) || flushable.egress || hasClosedEgress ? [HOOKS_CHAIN] : []
+  // OVL-GUARD outlasts a flush in iptables-legacy, and would drop bridged packets without their mark.
+  const bridged = bridgedMarking({ egress: usesOnlyLegacy ? state.egress : null })
+  const chains = [
+    ...bridged.chains,
+    ...hooks,
+    ...keptChains(state, hasClosedEgress),
+    ...fallbackChains(flushable, closedBridges),
+  ]
+  return { ...TABLE, ...bridged, chains, sets: NODE_SETS }
+}
+
+function isIntact(socket: NetfilterSocket): boolean {
+  return compareContents(socket, UNMARK_TABLE, NO_CONTENTS)?.chains.length === 0
 }
 
 export class KeptTable {
   #installed: { text: string; nodes: Contents } | null = null
   /** The rules that this kernel does not support. They are not sent again, because a refused transaction is slow. */
   #refusedText: string | null = null
+  #hasFailed = false
+  /** True from `beginWrite` until the rules are written. */
+  #isWriting = false
 
   constructor(private readonly keeper: Keeper) {}
 
+  /**
+   * Implements `Kernel.beginFirewallWrite`. It creates `UNMARK_TABLE` without chains, and `set` fills only a table that
+   * still exists. So a flush between the two calls leaves the drops in force.
+   */
+  beginWrite(state: FirewallState, options: KeepOptions): boolean {
+    this.#isWriting = this.#installed !== null || (!this.#hasFailed && wantedTable(state, options).chains.length > 0)
+    if (!this.#isWriting) return false
+    const begin = (socket: NetfilterSocket) => {
+      if (isIntact(socket)) return false
+      if (!hasTable(socket, UNMARK_TABLE)) socket.commit(creationOf({ ...UNMARK_TABLE, chains: [] }), FAMILY_INET)
+      return true
+    }
+    return NetfilterSocket.useIfSupported(HOST_NAMESPACE, begin) ?? false
+  }
+
   /** Writes the table, or removes it if it would be empty. A kernel that refuses the table causes no error. */
-  set(state: FirewallState, { closedBridges, areRulesWritten, usesOnlyLegacy }: KeepOptions): void {
-    const hasClosedEgress = closedBridges.length > 0
-    const flushable = usesOnlyLegacy ? { ...state, egress: null } : state
-    // The fallback keeps connections tracked, so it must keep them translated too.
-    const hooks = hasPublishedPorts(state) || flushable.egress || hasClosedEgress ? [HOOKS_CHAIN] : []
-    // OVL-GUARD outlasts a flush in iptables-legacy, and would drop bridged packets without their mark.
-    const bridged = bridgedMarking({ egress: usesOnlyLegacy ? state.egress : null })
-    const chains = [
-      ...bridged.chains,
-      ...hooks,
-      ...keptChains(state, hasClosedEgress),
-      ...fallbackChains(flushable, closedBridges),
-    ]
-    const text = JSON.stringify([state.servicePorts?.transits, chains.map(({ rules }) => rules.map(toText))])
-    if (text === this.#refusedText) return this.remove()
+  set(state: FirewallState, options: KeepOptions, areRulesWritten: boolean): void {
+    const table = wantedTable(state, options)
+    const text = JSON.stringify([state.servicePorts?.transits, table.chains.map(({ rules }) => rules.map(toText))])
+    const isFirst = this.#installed === null && !this.#isWriting
+    if (areRulesWritten) this.#isWriting = false
+    this.#hasFailed = text === this.#refusedText
+    if (this.#hasFailed || table.chains.length === 0) return this.remove()
+    const write = () => this.#write(table, text, nodeElements(state.vxlan), { areRulesWritten, isFirst })
     try {
-      if (chains.length === 0) this.remove()
-      else
-        this.#write({ ...TABLE, ...bridged, chains, sets: NODE_SETS }, text, nodeElements(state.vxlan), areRulesWritten)
+      // A flush between the reading and the transaction fails the transaction, and must not cost the table.
+      if (nullOnErrno(["ENOENT"], write) === null) write()
     } catch (error) {
+      this.#hasFailed = true
       this.remove()
       if (!(error instanceof LinuxError)) throw error
       if (isErrno(error, "EINVAL", "EOPNOTSUPP")) this.#refusedText = text
     }
   }
 
-  #write(table: Table, text: string, nodes: Contents, areRulesWritten: boolean): void {
+  /** `isFirst` means that no table and no `beginWrite` precede this write. */
+  #write(table: Table, text: string, nodes: Contents, when: { areRulesWritten: boolean; isFirst: boolean }): void {
     const before = this.#installed
     const owner = this.keeper.socket()
-    this.#installed = { text, nodes }
     const deletion = (each: Table) => (hasTable(owner, each) ? [deletionOf(each)] : [])
     const changes =
       text === before?.text
         ? contentChanges(table, before.nodes, nodes)
         : [...deletion(table), ...creationOf(table, true), ...contentChanges(table, NO_CONTENTS, nodes)]
     // Both tables share a transaction, so that a kernel which refuses the kept table gets neither.
-    const mayEndDrops = areRulesWritten || before === null
-    if (mayEndDrops && compareContents(owner, UNMARK_TABLE, NO_CONTENTS)?.chains.length !== 0)
-      changes.unshift(...deletion(UNMARK_TABLE), ...creationOf(UNMARK_TABLE))
+    if ((when.areRulesWritten || when.isFirst) && !isIntact(owner)) {
+      const ofExisting = deletion(UNMARK_TABLE)
+      if (ofExisting.length > 0 || when.isFirst) changes.unshift(...ofExisting, ...creationOf(UNMARK_TABLE))
+    }
     if (before === null) changes.unshift(...deletion(FORMER_UNMARK_TABLE))
     if (changes.length > 0) owner.commit(changes, FAMILY_INET)
+    this.#installed = { text, nodes }
   }
 
   /** Removes the table, also that of a former daemon, and ends the keeper unless it has another table. */
