@@ -2,6 +2,7 @@
  * Stops, starts, reboots and upgrades: docs/operate/servers.md and docs/operate/upgrade.md. Nothing more is stopped while the majority of
  * the servers is lost, so that one start always restores it.
  */
+import { deepStrictEqual } from "node:assert"
 import type { Chore, Situation } from "../chore.ts"
 import { canRestartDockerd, removeDocker, restartDockerd } from "../container-life.ts"
 import { endDaemon, startDaemon, terminateCommands } from "../life-cycle.ts"
@@ -50,6 +51,25 @@ export const restart: Chore = {
   async perform(site, situation) {
     await site.stopDaemon(situation.host.name, signalOf(situation))
     await site.startDaemon(situation.host.name)
+  },
+}
+
+/** As the reload of a firewall does during an upgrade. The keeper's table must stand in until the next daemon runs. */
+const flushWhileStopped: Chore = {
+  ...restart,
+  command: "flush-while-stopped",
+  weight: 1,
+  possible: (situation) => isReadyHost(situation) && !situation.host.hasDocker,
+  async perform(site, situation) {
+    const { name } = situation.host
+    const { machine } = site.node(name)
+    const keptTables = () => machine.run("nft list tables").match(/ovl-keep\S*/g) ?? []
+    await site.stopDaemon(name, signalOf(situation))
+    const before = keptTables()
+    machine.run("nft flush ruleset")
+    const after = keptTables()
+    await site.startDaemon(name)
+    deepStrictEqual(after, before, "the flush has removed a kept table")
   },
 }
 
@@ -150,4 +170,16 @@ const upgrade: Chore = {
   },
 }
 
-export const HOST_CHORES = [stop, start, restart, down, powerOff, powerOn, reboot, installOld, installNew, upgrade]
+export const HOST_CHORES = [
+  stop,
+  start,
+  restart,
+  flushWhileStopped,
+  down,
+  powerOff,
+  powerOn,
+  reboot,
+  installOld,
+  installNew,
+  upgrade,
+]

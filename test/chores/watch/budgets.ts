@@ -41,7 +41,7 @@ const TAKES_NODE_DOWN = ["ovl down", "ovl down --all", "ovl leave"]
 const WITHDRAWS = ["ovl down", "ovl down --all", "ovl leave", "ovl stop", "ovl rm"]
 /** These restart the daemon of their host, as does each chore that has the `apply` of `restart-daemon`. */
 const ENDS_DAEMON = ["upgrade", "switch-preference"]
-const FLUSHES = ["nft flush ruleset", "flush-and-restart-dockerd"]
+const FLUSHES = ["nft flush ruleset", "flush-while-stopped", "flush-and-restart-dockerd"]
 const DOCKERD_RESTARTS = ["restart-dockerd", "flush-and-restart-dockerd"]
 
 export interface Client {

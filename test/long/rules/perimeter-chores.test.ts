@@ -20,6 +20,8 @@ const STEPS = parseSteps(`
   h2: reboot
   h1: reboot
   h2: nft flush ruleset
+  h2: flush-while-stopped --kill
+  h1: flush-while-stopped
   h1: apply-export
   h2: ovl restart w2
   h2: remove-rule red --from=db --to=dns:*.chores.test
