@@ -243,7 +243,7 @@ export interface Kernel {
   hasNativeFirewall(): boolean
   /**
    * Returns problems for the administrator's rules and policies that the last `firewallDifference` or `applyFirewall`
-   * found in another back end's tables than ovl's rules.
+   * found in another back end's tables than ovl's rules, and for a keeper that cannot start.
    */
   firewallConflicts(): Problem[]
   /** Calls `listener` for each family whose rules `firewallDifference` reads. */

@@ -397,7 +397,7 @@ export class LinuxKernel implements Kernel {
   }
 
   firewallConflicts(): Problem[] {
-    return this.firewall.conflicts
+    return [...this.firewall.conflicts, ...this.keeper.problems()]
   }
 
   watchUserRules(listener: (reading: UserRulesReading) => void): void {

@@ -70,6 +70,19 @@ describeUnless(NOT_ROOT, notInstalled("nft", "python3"))("a host that loses ovl'
     await node.resume()
   })
 
+  test("reports a keeper that cannot start, until it can", async () => {
+    const isReported = () => node.status().problems.some(({ code }) => code === "keeper_not_running")
+    // Any change of nf_tables makes the daemon compare its rules.
+    const changeRules = "nft 'add table inet other; delete table inet other'"
+    node.machine.sh(`mount --bind /dev/null /usr/bin/sleep; kill ${keepers()}`)
+    await until(() => keepers().length === 0, "the keeper has ended")
+    node.machine.sh(changeRules)
+    await until(isReported, "status reports the keeper")
+    node.machine.sh(`umount /usr/bin/sleep; ${changeRules}`)
+    await until(() => !isReported(), "the report has ended")
+    expect(keepers()).toHaveLength(1)
+  })
+
   test("gets a new keeper if that is killed, and has none after `ovl down`", async () => {
     const [killed] = keepers()
     node.machine.run(`kill ${killed}`)

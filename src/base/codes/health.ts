@@ -122,6 +122,13 @@ export const HEALTH_CODES = {
     causes: "A switch between iptables-nft and iptables-legacy, or iptables on a host that had none.",
     remedy: "Move your rules as the hint says.",
   },
+  keeper_not_running: {
+    kinds: [],
+    problem: "warning",
+    means: "No process holds ovl's filters through a flush of the firewall while the daemon is stopped.",
+    causes: "The daemon's `PATH` has no `sleep`, or its limit of processes is reached.",
+    remedy: "Install `sleep`, or raise the limit. The daemon tries again.",
+  },
   user_rules_lost: {
     kinds: [],
     problem: "warning",

@@ -3,10 +3,11 @@
  * table ends with its socket. So a sleeping process, the keeper, holds the socket too, and the next daemon takes it back.
  */
 import { readFileSync, statSync } from "node:fs"
-import { tryOr } from "../../base/errors.ts"
+import { messageOf, tryOr } from "../../base/errors.ts"
 import { processesIn } from "../../linux/namespaces.ts"
 import { copyDescriptor, kill, pidAlive, processStartTime, SIGKILL } from "../../linux/process/process.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
+import type { Problem } from "../../model/nodes/node.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 
 /** The duration is "ovlk" in ASCII, and tells the keeper from other processes. */
@@ -25,13 +26,21 @@ export class Keeper {
   #socket: NetfilterSocket | null = null
   /** Undefined until the processes have been searched for the keeper of a former daemon. */
   #process: KeeperProcess | null | undefined
+  /** Why the last start of a keeper has failed. */
+  #failure: string | null = null
 
   /** Returns the socket, and starts a keeper unless one runs. On a host without `sleep`, the tables end with the daemon. */
   socket(): NetfilterSocket {
     this.#socket = this.existingSocket() ?? NetfilterSocket.open(HOST_NAMESPACE)
-    const { fd } = this.#socket
-    if (!this.#runs()) this.#process = tryOr(null, () => start(fd))
+    if (!this.#runs()) this.#start(this.#socket)
     return this.#socket
+  }
+
+  problems(): Problem[] {
+    if (this.#socket === null || this.#failure === null) return []
+    const message = `a flush of the firewall while the daemon is stopped would open what ovl restricts: cannot start \`${COMMAND[0]}\`: ${this.#failure}`
+    const hint = "install `sleep` in the daemon's PATH, or raise its limit of processes; ovl tries again by itself"
+    return [{ code: "keeper_not_running", message, hint, level: "warning" }]
   }
 
   /** Returns the socket of this daemon or of a former one, or null if there is none. */
@@ -58,6 +67,16 @@ export class Keeper {
   leave(): void {
     this.#socket?.release()
     this.#socket = null
+  }
+
+  #start({ fd }: NetfilterSocket): void {
+    try {
+      this.#process = start(fd)
+      this.#failure = null
+    } catch (error) {
+      this.#process = null
+      this.#failure = messageOf(error)
+    }
   }
 
   #runs(): boolean {
