@@ -67,7 +67,8 @@ export const KERNEL_CODES = {
     kinds: ["failed"],
     means: "The anti-spoofing rules of a network's bridge cannot be installed.",
     causes: "The kernel does not support nf_tables for bridges.",
-    remedy: "Run `modprobe nf_tables`; the kernel needs CONFIG_NF_TABLES_BRIDGE, and for Docker's closed egress CONFIG_NF_TABLES_ARP.",
+    remedy:
+      "Run `modprobe nf_tables`; the kernel needs CONFIG_NF_TABLES_BRIDGE, and for Docker's closed egress CONFIG_NF_TABLES_ARP.",
   },
   sysctl_failed: {
     kinds: ["failed"],

@@ -7,7 +7,7 @@ import { messageOf, tryOr } from "../../base/errors.ts"
 import { processesIn } from "../../linux/namespaces.ts"
 import { copyDescriptor, kill, pidAlive, processStartTime, SIGKILL } from "../../linux/process/process.ts"
 import { HOST_NAMESPACE } from "../../model/kernel/dataplane.ts"
-import type { Problem } from "../../model/nodes/node.ts"
+import { newProblem, type Problem } from "../../model/problem.ts"
 import { NetfilterSocket } from "../../netlink/nfnetlink.ts"
 
 /** The duration is "ovlk" in ASCII, and tells the keeper from other processes. */
@@ -40,7 +40,7 @@ export class Keeper {
     if (this.#socket === null || this.#failure === null) return []
     const message = `a flush of the firewall while the daemon is stopped would open what ovl restricts: cannot start \`${COMMAND[0]}\`: ${this.#failure}`
     const hint = "install `sleep` in the daemon's PATH, or raise its limit of processes; ovl tries again by itself"
-    return [{ code: "keeper_not_running", message, hint, level: "warning" }]
+    return [newProblem("keeper_not_running", { message, hint })]
   }
 
   /** Returns the socket of this daemon or of a former one, or null if there is none. */
