@@ -141,7 +141,7 @@ export function hostContents({ onLink, nodes, neighbours, published }: EdgeHost,
     [CHAINS.allowed, allowedRules()],
     ...epochChains(epoch),
     [CHAINS.recorded, recordedRules()],
-    ["record-refused", recordRefused(HOST_FLOW_KINDS, RETURN).map(withShortComment)],
+    ["record-refused", recordRefused(HOST_FLOW_KINDS, RETURN)],
     [CHAINS.refused, refusedRules()],
     [CHAINS.onlyOutside, onlyOutsideRules(onLink)],
     ["request", [...betweenNeighbours, ...requestRules()]],
@@ -152,11 +152,6 @@ export function hostContents({ onLink, nodes, neighbours, published }: EdgeHost,
   const contents = { chains, elements: new Map() }
   for (const address of nodes) setOf(contents, nodesSet(familyOf(address))).set(addressHex(address), "")
   return merged(contents, publishedContents(published))
-}
-
-/** Gives a rule its action as the comment. nft(8) loads no saved rule whose comment exceeds 128 characters. */
-function withShortComment({ matches, action }: FirewallRule): FirewallRule {
-  return rule(matches, action, action.text)
 }
 
 /** These rules continue in the chain of the workload that has opened the connection. They skip untracked packets. */

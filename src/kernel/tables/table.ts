@@ -32,6 +32,9 @@ export const FAMILY_NUMBERS = {
 }
 
 const NFT_SET_ANONYMOUS = 1
+/** nft(8) refuses a saved rule set in which a comment is longer. */
+const COMMENT_MAX_CHARS = 128
+const COMMENT_HASH_CHARS = 16
 
 export interface RegularChain {
   name: string
@@ -136,6 +139,10 @@ export function wantedComments({ chains }: { chains: readonly RegularChain[] }):
   return chains.flatMap((chain) => chain.rules.map((rule) => `${chain.name} ${commentOf(rule)}`))
 }
 
-function commentOf(rule: FirewallRule): string {
-  return rule.comment ?? toText(rule)
+/** Returns the comment that identifies an installed rule. A text that is too long ends in its hash. */
+export function commentOf(rule: FirewallRule): string {
+  const comment = rule.comment ?? toText(rule)
+  if (comment.length <= COMMENT_MAX_CHARS) return comment
+  const hash = ` ${Bun.SHA256.hash(comment, "hex").slice(0, COMMENT_HASH_CHARS)}`
+  return comment.slice(0, COMMENT_MAX_CHARS - hash.length) + hash
 }

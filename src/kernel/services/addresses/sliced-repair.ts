@@ -18,9 +18,10 @@ import {
 import { type MapElements, readElementsInSteps } from "../../../netlink/nft-elements.ts"
 import { commentText } from "../../../netlink/nft-rules.ts"
 import { addressHex, nextTurn } from "../../firewall/conntrack.ts"
-import { type FirewallRule, rule, toText } from "../../firewall/rule.ts"
+import { type FirewallRule, rule } from "../../firewall/rule.ts"
 import { type Contents, NO_CONTENTS, setOf } from "../../tables/contents.ts"
 import type { OwnedTable } from "../../tables/owned-table.ts"
+import { commentOf } from "../../tables/table.ts"
 import { baseTable, chainOf, contentsOf } from "./rules.ts"
 
 const BASE = baseTable()
@@ -164,5 +165,5 @@ function rulesOf(socket: NetfilterSocket, chain: string): FirewallRule[] {
 }
 
 function areEqual(some: readonly FirewallRule[] | undefined, others: readonly FirewallRule[] | undefined): boolean {
-  return some?.map(toText).join() === others?.map(toText).join()
+  return some?.map(commentOf).join() === others?.map(commentOf).join()
 }
